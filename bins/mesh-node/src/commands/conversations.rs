@@ -62,53 +62,86 @@ fn ask(home: &Path, node: Option<String>, what: Kept) -> Result<Output> {
         return Ok(Output::new(json!({ "deleted": true }), ["deleted"])
             .unsaved(answer == Response::Unsaved));
     };
-    Ok(Output::new(json!({ "messages": turns }), lines_of(turns)))
+    let messages = Vec::from_iter(turns.iter().map(|it| json!(it)));
+    Ok(Output::new(
+        json!({ "messages": messages }),
+        lines_of(&messages),
+    ))
+}
+
+/// All messages that these requests give, each from so many on.
+fn read_all(home: &Path, page: impl Fn(u32) -> Kept) -> Result<Vec<Turn>> {
+    let mut all = Vec::new();
+    loop {
+        let request = Request::Conversations(page(all.len().try_into()?));
+        let Response::Turns(more) = client(home).ask(&request)? else {
+            return Err(other_answer());
+        };
+        if more.is_empty() {
+            return Ok(all);
+        }
+        all.extend(more);
+    }
+}
+
+/// The messages of the current branch or of the others, with the `rounds` of those that have calls.
+fn read_branch(home: &Path, id: &str, others: bool) -> Result<Vec<Value>> {
+    let id = || id.to_owned();
+    let turns = read_all(home, |skip| Kept::ReadFrom {
+        id: id(),
+        skip,
+        others,
+    })?;
+    // A node of version 0.5 does not know this request.
+    let calls = read_all(home, |skip| Kept::CallsFrom {
+        id: id(),
+        skip,
+        others,
+    });
+    let mut messages = Vec::from_iter(turns.iter().map(|it| json!(it)));
+    for (message, calls) in messages.iter_mut().zip(calls.unwrap_or_default()) {
+        if let Ok(rounds) = serde_json::from_str(&calls.content) {
+            message["rounds"] = rounds;
+        }
+    }
+    Ok(messages)
 }
 
 fn show(home: &Path, id: String) -> Result<Output> {
-    let read = |others| -> Result<Vec<Turn>> {
-        let mut all = Vec::new();
-        loop {
-            let page = Kept::ReadFrom {
-                id: id.clone(),
-                skip: all.len().try_into()?,
-                others,
-            };
-            let Response::Turns(more) = client(home).ask(&Request::Conversations(page))? else {
-                return Err(other_answer());
-            };
-            if more.is_empty() {
-                return Ok(all);
-            }
-            all.extend(more);
-        }
-    };
     // A node of an earlier release knows only the plain request.
-    let Ok(turns) = read(false) else {
+    let Ok(messages) = read_branch(home, &id, false) else {
         return ask(home, None, Kept::Read(id));
     };
-    let (others, mut lines, mut json) =
-        (read(true)?, lines_of(&turns), json!({ "messages": turns }));
+    let (others, mut lines) = (read_branch(home, &id, true)?, lines_of(&messages));
+    let mut json = json!({ "messages": messages });
     if !others.is_empty() {
-        lines.extend(
-            ["In other versions of this chat:", ""]
-                .into_iter()
-                .chain(lines_of(&others)),
-        );
+        lines.extend(["In other versions of this chat:", ""].map(str::to_owned));
+        lines.extend(lines_of(&others));
         json["others"] = json!(others);
     }
     Ok(Output::new(json, lines))
 }
 
-fn lines_of(turns: &[Turn]) -> Vec<&str> {
+fn lines_of(messages: &[Value]) -> Vec<String> {
+    let text = |it: &Value| it.as_str().unwrap_or_default().to_owned();
     let mut lines = Vec::new();
-    for turn in turns {
-        lines.push(match turn.role {
-            Speaker::User => "User:",
-            Speaker::Assistant => "Model:",
-        });
-        lines.extend(turn.content.lines());
-        lines.push("");
+    for message in messages {
+        let is_user = message["role"] == json!(Speaker::User);
+        lines.push(if is_user { "User:" } else { "Model:" }.to_owned());
+        for round in message["rounds"].as_array().into_iter().flatten() {
+            lines.extend(text(&round["text"]).lines().map(str::to_owned));
+            for call in round["calls"].as_array().into_iter().flatten() {
+                let [name, arguments, state, result] =
+                    ["name", "arguments", "state", "result"].map(|it| text(&call[it]));
+                lines.push(format!(
+                    "Tool call ({}): {name} {arguments}",
+                    state.replace('_', " ")
+                ));
+                lines.extend(result.lines().map(|it| format!("  {it}")));
+            }
+        }
+        lines.extend(text(&message["content"]).lines().map(str::to_owned));
+        lines.push(String::new());
     }
     lines
 }
