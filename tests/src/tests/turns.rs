@@ -1,5 +1,9 @@
 //! The node owns a chat's answer, and runs its tools.
 
+mod audience;
+mod saving;
+mod tools;
+
 use super::access::phone;
 use super::household::{anna, home, joined, link};
 use super::linked::link_chats;
