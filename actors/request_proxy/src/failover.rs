@@ -369,6 +369,7 @@ impl RequestProxy {
         if self.handover.is_underway() {
             return self.fall_back(now, loss, goes_on, out);
         }
+        self.search.without_model += u32::from(loss == Loss::NoModel);
         if has_replied {
             self.search.lost += 1;
         }

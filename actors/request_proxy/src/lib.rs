@@ -86,7 +86,7 @@
 //! - Resets, crashes, ends and refusals, before or after Accepted: 16 such attempts, and 3 s from
 //!   the first time that no provider is left to ask. Only a token restarts the 3 s. A job that only
 //!   one provider took and lost waits until at least 10 s after its last progress, because that
-//!   provider may come back. The 3 s become 10 s while a provider's engine restarts.
+//!   provider may come back. So does one that lost a provider while another's engine restarts.
 //! - Silence, half a frame, a repeated Accepted, replies of other attempts, known or empty Tokens,
 //!   a Beacon that does not grow: the provider is suspected by its pace, then replaced. Where there
 //!   is no other, the limit is 10 s for the attempt and 13 s with the search and all later
@@ -465,7 +465,9 @@ impl Machine for RequestProxy {
             } => {
                 self.limits.on_routed(&others);
                 let is_reloading = others.iter().any(|it| it.why == WhyNot::Withdrawn);
-                self.search.awaits_engine = is_reloading && self.attempts > 0;
+                // An unload looks the same, so only a request that had a provider waits longer.
+                self.search.awaits_engine =
+                    is_reloading && self.attempts > self.search.without_model;
                 self.on_routed(now, attempt, choice, out);
             }
             Input::NotOpened { why, .. } => self.on_not_opened(now, why, out),

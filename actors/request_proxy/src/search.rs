@@ -19,6 +19,8 @@ pub(crate) struct ProviderSearch {
     pub(crate) has_seen_model: bool,
     /// Whether the router's last answer named a provider whose engine is loading the model again.
     pub(crate) awaits_engine: bool,
+    /// Attempts that were refused for want of the model.
+    pub(crate) without_model: u32,
     /// The search is not given up before this time.
     pub(crate) not_before: Mono,
     /// Providers that are not to be asked, oldest first; at most [`EXCLUDED_MAX`].

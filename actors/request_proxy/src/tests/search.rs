@@ -578,23 +578,27 @@ fn auto_may_get_a_longer_model_from_the_provider_whose_first_one_was_too_short()
 #[test]
 fn a_request_waits_for_a_provider_whose_engine_restarts() {
     use messages::router::{Other, WhyNot};
-    let mut rig = Rig::new(seed());
-    rig.asked(peer(1));
-    rig.refused(Refusal::NoModel);
-    let (provider, why) = (peer(1).node(), WhyNot::Withdrawn);
-    for waited in (0..=10_000).step_by(200) {
-        assert_eq!(rig.ended, None, "after {waited} ms");
-        rig.tell(Input::Routed {
-            attempt: 2,
-            choice: Err(NoRoute::NoneLeft),
-            others: messages::List::truncated([Other { provider, why }]),
-        });
-        if waited < 9_800 {
-            rig.wait(200);
+    for (had_provider, limit) in [(false, 3_000), (true, 10_000)] {
+        let mut rig = Rig::new(seed());
+        if had_provider {
+            rig.asked(peer(2));
+            rig.stream_ended();
         }
+        rig.asked(peer(1));
+        rig.refused(Refusal::NoModel);
+        let (provider, why) = (peer(1).node(), WhyNot::Withdrawn);
+        let mut waited = 0;
+        while rig.ended.is_none() && waited < 20_000 {
+            rig.tell(Input::Routed {
+                attempt: 2 + u32::from(had_provider),
+                choice: Err(NoRoute::NoneLeft),
+                others: messages::List::truncated([Other { provider, why }]),
+            });
+            rig.wait(200);
+            waited += 200;
+        }
+        assert!((limit..=limit + 400).contains(&waited), "{waited}");
     }
-    rig.wait(400);
-    assert_eq!(rig.ended, lost(1, GaveUp::NoneLeft));
 }
 
 #[test]
