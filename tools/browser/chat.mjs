@@ -48,6 +48,8 @@ await inBrowser(async (open) => {
   await press(page, "Delete Slowly");
   await press(dialog, "Delete");
   await page.getByText("What can I help with?").waitFor();
+  // The page takes no text until then.
+  await dialog.waitFor({ state: "hidden" });
 
   await send("<b>Hello</b>");
   await growing.waitFor();
