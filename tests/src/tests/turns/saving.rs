@@ -155,10 +155,11 @@ fn a_recovered_draft_hides_no_later_message_of_another_computer() {
 #[test]
 fn an_answer_follows_its_question_when_an_earlier_deletion_arrives() {
     let (mut tower, mut laptop) = with_copies();
-    let start_tower = power_cut(&mut tower);
+    let address = tower.status()["networks"][0]["addrs"][0].take();
+    tower.kill();
     out(&laptop, &["conversations", "delete", ID]);
     let start_laptop = power_cut(&mut laptop);
-    let tower = start_tower();
+    let tower = scripted(&tower.home, "50", &["--listen", address.as_str().unwrap()]);
     let tab = Tab::of(&tower);
     let mut lines = tab.begin(follow_up(&tab, "Second question"));
     let turn = lines.find(|it| it["is_open"] == true).unwrap();
