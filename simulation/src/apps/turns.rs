@@ -1,6 +1,8 @@
 //! A chat's turns in scenarios: the real actors, what their user does, and the twins of their
 //! drivers. The twins keep their own account of the rights, and report each call that breaks it.
 
+#[cfg(test)]
+mod planted;
 mod twins;
 
 use crate::checkers::marked;

@@ -242,8 +242,12 @@ impl Record {
         let parts = draft.and_then(|it| it.split_at_checked(usize::try_from(at).ok()?));
         let (before, rest) = parts.ok_or("although it is not on the disk")?;
         let number = before.matches(r#"{"call":"#).count();
-        let last = rest.lines().rfind(|it| it.starts_with(r#"{"result":"#));
-        let is_recorded = last.is_some_and(|it| it.contains(r#""running""#));
+        // After a crash, Continue needs to know who may see the result.
+        let mut last = (rest.lines().rev()).skip_while(|it| !it.starts_with(r#"{"result":"#));
+        let is_recorded = last.next().is_some_and(|it| it.contains(r#""running""#))
+            && last
+                .next()
+                .is_some_and(|it| it.starts_with(r#"{"readers":"#));
         let line = rest.lines().next().unwrap_or_default();
         let is_own = mine.iter().any(|it| line.contains(&ids[*it].to_string()));
         if !self.ran.insert(number) {

@@ -1,9 +1,9 @@
 //! Requests that only some nodes may see.
 
 use super::{caught_if, intercept};
-use crate::{Ask, Mesh, secs};
-use messages::ports::gateway;
-use messages::{Audience, Message, NodeId, router};
+use crate::{Ask, Mesh, millis, secs};
+use messages::ports::{gateway, transport};
+use messages::{Audience, Message, NodeId, router, splitter};
 
 #[test]
 fn marked_text_outside_its_audience_is_caught() {
@@ -63,4 +63,69 @@ fn a_request_does_not_trust_a_router_that_ignores_its_audience() {
     let client = mesh.ask(0, ask);
     assert!(mesh.run_until(secs(60), |mesh| !mesh.answer(client).is_open()));
     assert_eq!(mesh.answer(client).served_by, None);
+}
+
+/// Node 2 can replace the helper, which is killed during an answer that only these nodes may see.
+fn with_a_lost_helper(only: &[usize], sentence: &str, bug: fn(&mut Message)) {
+    for planted in [false, true] {
+        let mut mesh = super::splits::split();
+        mesh.run_for(secs(8));
+        intercept(&mut mesh, move |_, _, message| {
+            if planted {
+                bug(message);
+            }
+            true
+        });
+        let mut ask = Ask::new(7).max_tokens(100);
+        ask.only = Some(only.iter().copied().collect());
+        mesh.ask(0, ask);
+        mesh.run_for(secs(1));
+        mesh.kill(1);
+        mesh.run_for(secs(20));
+        caught_if(planted, &mesh, "audience", sentence);
+    }
+}
+
+#[test]
+fn a_new_helper_outside_the_audience_is_caught() {
+    with_a_lost_helper(&[0, 1], "to a helper outside its audience", |message| {
+        if let Message::Splitter(splitter::Input::Pass(_, pass)) = message {
+            pass.audience = Audience::default();
+        }
+    });
+}
+
+#[test]
+fn a_new_helper_that_is_not_named_is_caught() {
+    with_a_lost_helper(&[0, 1, 2], "does not name node 2", |message| {
+        if let Message::Gateway(gateway::Command::Seen { nodes, .. }) = message {
+            nodes.clear();
+        }
+    });
+}
+
+#[test]
+fn a_cache_that_leaves_its_audience_is_caught() {
+    for planted in [false, true] {
+        let mut builder = Mesh::seed(1).nodes(4).engines(&[0, 2]).checked();
+        builder.prefill = [(0, millis(1)), (2, millis(1))].into();
+        let mut mesh = builder.build();
+        mesh.run_for(secs(2));
+        let outsider = mesh.id(3);
+        intercept(&mut mesh, move |_, _, message| {
+            if planted && let Message::Transport(transport::Command::GiveCache(to, ..)) = message {
+                *to = outsider;
+            }
+            true
+        });
+        let mut ask = Ask::new(1).max_tokens(2_000).turn(0, 0).document(4_000);
+        ask.only = Some([0, 1, 2].into());
+        let client = mesh.ask(1, ask);
+        mesh.run_for(secs(6));
+        let provider = mesh.answer(client).served_by.and_then(|it| mesh.index(it));
+        mesh.world.show(0, &super::super::Seen::Fault);
+        mesh.pause(provider.unwrap(), true);
+        mesh.run_for(secs(10));
+        caught_if(planted, &mesh, "audience", "goes to node 3, outside");
+    }
 }

@@ -7,7 +7,7 @@ use messages::ports::stage_runner::{Command, Event, Operation, Outcome};
 use messages::{Message, Token, stage_host};
 
 /// Node 0 splits its model with node 1, and node 2 stands by.
-fn split() -> Mesh {
+pub(super) fn split() -> Mesh {
     let mut builder = Mesh::seed(1).nodes(3).engines(&[0]).checked();
     let (with, by_name, layers) = (vec![1], false, 8);
     builder.splits.insert(
