@@ -364,7 +364,7 @@ async function saveCopy(of, parent, reason) {
   const [id, branch_of] = reason ? [random(8), branch.length ? of.id : undefined] : [of.id];
   const messages = branch.map(({ role, content, by }) => ({ role, content, by }));
   const path = `${base}chat/conversations/${id}`;
-  const { ids } = branch.length ? await ask(`${path}/messages`, { body: { messages, notes: branch.map((it) => it.notes ?? null), branch_of } }) : {};
+  const { ids } = branch.length ? await ask(`${path}/messages`, { body: { messages, notes: branch.map((it) => it.notes ?? null), branch_of, system: of.system, settings: of.settings } }) : {};
   for (const key of branch.flatMap((it) => keysOf(it.content)).filter((it) => pictures.has(it))) {
     const bytes = Uint8Array.from(atob(pictures.get(key).split(",")[1]), (it) => it.charCodeAt(0));
     await call(`${path}/pictures/${key}`, { method: "PUT", body: new Blob([bytes]) });
