@@ -64,7 +64,7 @@ await inBrowser(async (open, faults) => {
   await press(page, "Continue");
   await answer().getByText(/^And then.*That is all.$/).waitFor();
   await answer().getByText(/^[12] of 2$/).waitFor();
-  expectFailed(faults, /ERR_CONNECTION|ERR_INCOMPLETE|ERR_EMPTY|40[13]|503/);
+  expectFailed(faults, /ERR_CONNECTION|ERR_SOCKET_NOT_CONNECTED|ERR_INCOMPLETE|ERR_EMPTY|40[13]|503/);
 
   // Thoughts have a timer. Maths is typeset, prices are not, and code has colours.
   await press(page, "New chat");

@@ -8,7 +8,7 @@ import { readFileSync, readdirSync, rmSync } from "node:fs";
 import { engine, folder, inBrowser, look, press, run, serve, start } from "./nodes.mjs";
 import { ask, buttonOf, expectFailed, fillIn, go, gone, row, say } from "./steps.mjs";
 
-const OFFLINE = /ERR_CONNECTION|ERR_EMPTY_RESPONSE|50[03]|40[19]/;
+const OFFLINE = /ERR_CONNECTION|ERR_SOCKET_NOT_CONNECTED|ERR_EMPTY_RESPONSE|50[03]|40[19]/;
 
 await inBrowser(async (open, faults) => {
   const first = await serve("desk", ...engine);

@@ -143,7 +143,7 @@ await inBrowser(async (open, faults) => {
   await gone(friend.getByRole("dialog"));
   await gone(removed);
   await buttonOf(friend, "Add a computer").waitFor();
-  expectFailed(faults, /ERR_CONNECTION|ERR_EMPTY_RESPONSE|50[03]|401/);
+  expectFailed(faults, /ERR_CONNECTION|ERR_SOCKET_NOT_CONNECTED|ERR_EMPTY_RESPONSE|50[03]|401/);
 
   await fillIn(desk, "Revoke the invitation for Anna", {}, "Revoke");
   await gone(row(desk, "laptop"));

@@ -11,7 +11,7 @@ import { folder, inBrowser, look, press, run, serve, userOf } from "./nodes.mjs"
 import * as steps from "./steps.mjs";
 
 const { ask, buttonOf, expectFailed, fillIn, go, gone, introduce, invite, join, row, say } = steps;
-const RESTARTING = /ERR_CONNECTION|ERR_EMPTY_RESPONSE|50[03]|401/;
+const RESTARTING = /ERR_CONNECTION|ERR_SOCKET_NOT_CONNECTED|ERR_EMPTY_RESPONSE|50[03]|401/;
 
 function put(path, content) {
   mkdirSync(dirname(path), { recursive: true });

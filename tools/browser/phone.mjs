@@ -15,7 +15,7 @@ const PHONE = {
   viewport: { width: 390, height: 780 },
   userAgent: "Mozilla/5.0 (iPhone; CPU iPhone OS 18_0 like Mac OS X) Mobile/15E148",
 };
-const DOWN = /ERR_CONNECTION|ERR_EMPTY_RESPONSE|401|403/;
+const DOWN = /ERR_CONNECTION|ERR_SOCKET_NOT_CONNECTED|ERR_EMPTY_RESPONSE|401|403/;
 const DAY_MS = 86_400_000;
 
 const chats = (page) => page.getByLabel("Chats", { exact: true });
