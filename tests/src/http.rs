@@ -122,7 +122,12 @@ pub fn json_lines(
 
 /// `POST` whose answer is an event stream.
 pub fn stream(address: &str, path: &str, body: &str) -> Stream {
-    stream_of(send(address, ("POST", path), &[], body).expect("the node listens"))
+    stream_with(address, path, &[], body)
+}
+
+/// The same with headers.
+pub fn stream_with(address: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Stream {
+    stream_of(send(address, ("POST", path), headers, body).expect("the node listens"))
 }
 
 /// `POST` of a file.

@@ -2,7 +2,8 @@
 
 use super::builtin::{COUNT, chat, children, counted};
 use crate::{
-    CHAT, Folder, Node, Stream, json_of, out, post, refused_with, signal, stream, ticket, until,
+    CHAT, Folder, Node, Stream, json_of, out, post, refused_with, request_with, signal, stream,
+    stream_with, ticket, until,
 };
 use messages::Address;
 use messages::ports::management::{Request, Response};
@@ -83,6 +84,41 @@ fn an_answer_goes_on_with_a_third_computer_when_its_helper_is_killed_or_frozen()
     carla.signal("STOP");
     is_whole(answer);
     says(&anna, "layers on ben");
+}
+
+#[test]
+fn a_lost_helper_is_replaced_only_by_a_computer_that_the_request_allows() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let mut ben = helper("ben", &client);
+    let anna = owner(&client, &[]);
+    says(&anna, "layers on ben");
+    let (carla, mut dora) = (helper("carla", &client), helper("dora", &client));
+    out(&carla, &["lend-memory", "4GiB"]);
+    anna.wait_for_peers(4);
+    client.wait_for_model("builtin", true);
+    let ask = |only: &str| {
+        let header = [("x-mesh-only", only)];
+        let mut answer = stream_with(&client.api, CHAT, &header, &chat(COUNT, true));
+        assert!(answer.read_deltas(2), "{:?}", answer.errors);
+        answer
+    };
+    let only = [&*anna.id, &ben.id, &dora.id].join(",");
+    let answer = ask(&only);
+    ben.kill();
+    is_whole(answer);
+    says(&anna, "layers on dora");
+    assert_eq!((stages(&carla), children(&carla).len()), (0, 0));
+
+    // The model may use Carla's computer again once the restricted answer has failed.
+    let mut answer = ask(&only);
+    dora.kill();
+    answer.read_all();
+    assert_eq!(answer.errors.len(), 1, "{}", answer.text);
+    says(&anna, "layers on carla");
+    is_whole(counting(&client));
+    let header = ("x-mesh-only", &*only);
+    let refusal = request_with(&client.api, ("POST", CHAT), header, &chat(COUNT, false));
+    assert_eq!(refusal.status, 503, "{}", refusal.body);
 }
 
 #[test]
