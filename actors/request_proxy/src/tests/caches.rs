@@ -67,3 +67,17 @@ fn a_prompt_that_moves_half_read_does_not_count_as_cached() {
     rig.end(EndReason::Stop, 0);
     assert_eq!(rig.finished().1.cached, 0);
 }
+
+#[test]
+fn the_helpers_of_a_follower_are_named() {
+    let mut rig = keeping(seed());
+    rig.stream_tokens(0..3);
+    rig.waits();
+    rig.routed(Ok(modern(peer(2))));
+    let helper = messages::NodeId([9; 32]);
+    rig.reply(JobReply::Helpers(messages::wire::latest::Helpers {
+        attempt: FOLLOWERS_FROM,
+        nodes: messages::List::truncated([helper]),
+    }));
+    assert!(rig.seen.contains(&helper));
+}

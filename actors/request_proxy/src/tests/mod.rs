@@ -118,6 +118,7 @@ pub(super) struct Rig {
     /// What the client read.
     pub(super) text: String,
     pub(super) interims: Vec<gateway::Interim>,
+    pub(super) seen: Vec<messages::NodeId>,
     /// The parameters that each provider has answered without, if there are any.
     pub(super) ignored: Vec<String>,
     /// Whether the response began.
@@ -166,6 +167,7 @@ impl Rig {
             on: kernel::Bench { actor, now },
             text: String::new(),
             interims: Vec::new(),
+            seen: Vec::new(),
             ignored: Vec::new(),
             begun: false,
             ended: None,
@@ -457,7 +459,8 @@ impl Rig {
             }
             gateway::Command::Ignored { names, .. } => self.ignored.push(names.to_string()),
             gateway::Command::Moved { .. } => assert!(self.begun, "it moves and has not begun"),
-            gateway::Command::Seen { .. } | gateway::Command::FollowHelpers(_) => {}
+            gateway::Command::Seen { nodes, .. } => self.seen.extend(nodes),
+            gateway::Command::FollowHelpers(_) => {}
             gateway::Command::Interim(_, interim) => {
                 assert!(self.begun, "news before the response began");
                 self.interims.push(interim.clone());

@@ -60,6 +60,9 @@ fn a_server_keeps_its_state_for_its_chat_and_is_replaced_if_it_hangs() {
         "1",
         "another chat has its own session"
     );
+    let mut other = turn("count");
+    other["question"] = format!("Hi. {}", other["question"].as_str().unwrap()).into();
+    assert_eq!(count(other), "1", "so has one that is not stored");
 
     let view = tab.begin(stored(turn("hang"))).next().unwrap();
     let said = || fs::read_to_string(&file).unwrap_or_default();

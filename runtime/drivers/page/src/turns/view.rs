@@ -281,3 +281,18 @@ pub(super) fn stream(view: watch::Receiver<View>, guard: impl Send + 'static) ->
     )
         .into_response()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_model_that_waits_is_not_shown_as_thinking() {
+        let mut view = View::new(1);
+        view.apply(Change::Thought("Hm".to_owned(), 5));
+        let sent = view.sent();
+        assert_eq!(view.since(None)["is_thinking"], true);
+        view.apply(Change::Status("Finding a computer…".to_owned()));
+        assert_eq!(view.since(Some(&sent))["is_thinking"], false);
+    }
+}
