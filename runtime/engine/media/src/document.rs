@@ -1,10 +1,12 @@
 //! A document's text, as Markdown.
 
-mod annotations;
-mod fonts;
+mod body;
+mod headings;
 mod legacy;
+mod mail;
 mod office;
 mod pdf;
+mod scripts;
 mod text;
 
 use crate::guarded;
@@ -20,7 +22,7 @@ pub struct Document {
     pub left_out: Vec<String>,
 }
 
-/// Reads a PDF, an office file or a text, and keeps at most `most` bytes of its text.
+/// Reads a PDF, an office file, an e-mail or a text, and keeps at most `most` bytes of its text.
 ///
 /// # Errors
 /// A sentence for the sender.
@@ -29,7 +31,7 @@ pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, String> {
         Some(Format::Pdf) => pdf::read(bytes),
         Some(format) if bytes.starts_with(b"PK") => office::read(bytes, format),
         Some(format) => legacy::read(bytes, format),
-        None => text::read(bytes),
+        None => mail::read(bytes).map_or_else(|| text::read(bytes), Ok),
     })?;
     if document.text.trim().is_empty() {
         return Err(match &document.left_out[..] {
@@ -71,6 +73,12 @@ impl Document {
             _ => self.left_out.push(format!("{count} {what}s")),
         }
     }
+}
+
+/// The body of an office file.
+fn markdown(bytes: &[u8], format: Format) -> Result<String, &'static str> {
+    let text = anydoc::to_markdown_bytes(bytes, format).map_err(why)?;
+    Ok(headings::find(&text))
 }
 
 fn why(error: ConvertError) -> &'static str {

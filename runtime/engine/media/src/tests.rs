@@ -1,6 +1,7 @@
 //! Files of other people's encoders (`samples/make.sh`), whole and damaged.
 
 mod documents;
+mod pdfs;
 mod sound;
 
 use super::*;

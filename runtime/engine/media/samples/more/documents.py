@@ -1,7 +1,9 @@
-"""Documents with text outside their body, and a PDF with fonts that are not embedded."""
+"""Documents with text outside their body or off its line, and a PDF without embedded fonts."""
 
 from docx import Document
 from openpyxl import Workbook
+from openpyxl.cell.rich_text import CellRichText, TextBlock
+from openpyxl.cell.text import InlineFont
 from openpyxl.comments import Comment
 from pptx import Presentation
 from reportlab.pdfbase import pdfmetrics
@@ -57,5 +59,27 @@ def pdf() -> None:
     page.save()
 
 
-for make in [word, excel, powerpoint, pdf]:
+def numbers() -> None:
+    letter, talk, book = Document(), Presentation(), Workbook()
+    paragraph = letter.add_paragraph()
+    title = talk.slides.add_slide(talk.slide_layouts[5]).shapes.title.text_frame.paragraphs[0]
+    cell = CellRichText()
+    for text, height in [("10", 0), ("6", 1), (" and 101", 0), ("2", -1)]:
+        place = [None, "superscript", "subscript"][height]
+        font = paragraph.add_run(text).font
+        if place:
+            setattr(font, place, True)
+        run = title.add_run()
+        run.text = text
+        run.font._element.set("baseline", str(30_000 * height))
+        cell.append(TextBlock(InlineFont(vertAlign=place), text))
+    rows = [["Item", "Debit", "Credit"], ["Salary", None, 2400], [cell, None, "=IF(C4>0,C4,0)"]]
+    for row in [["Budget"], [], *rows]:
+        book.active.append(row)
+    letter.save("numbers.docx")
+    talk.save("numbers.pptx")
+    book.save("numbers.xlsx")
+
+
+for make in [word, excel, powerpoint, pdf, numbers]:
     make()

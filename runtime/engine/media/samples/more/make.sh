@@ -33,3 +33,8 @@ convert xls margins.xlsx
 convert ods margins.xlsx
 convert odp margins.pptx
 convert pptx margins.odp
+convert odt numbers.docx
+for kind in docx doc rtf; do convert "$kind" numbers.odt; done
+convert ods numbers.xlsx
+convert odp numbers.pptx
+convert pptx numbers.odp

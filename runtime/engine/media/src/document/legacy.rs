@@ -3,7 +3,8 @@
 //! anydoc reads only the body of a text. So a copy of the file is changed to have its headers,
 //! footers and comments in the body.
 
-use super::{DAMAGED, Document, why};
+use super::scripts::Script;
+use super::{DAMAGED, Document, markdown, why};
 use anydoc::Format;
 use cfb::CompoundFile;
 use memchr::memmem::find_iter;
@@ -11,18 +12,26 @@ use std::io::{self, Cursor, Read, Write};
 
 pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
     let bytes = &match format == Format::Rtf {
-        true => rtf_with_margins(bytes),
+        true => rtf_with_margins(&rtf_with_scripts(bytes)),
         false => bytes.to_vec(),
     };
     let mut document = Document {
-        text: anydoc::to_markdown_bytes(bytes, format).map_err(why)?,
+        text: markdown(bytes, format)?,
         left_out: Vec::new(),
     };
     if let Some(header) = stream(bytes, WORD).and_then(|it| it.first_chunk().copied()) {
+        add_word_scripts(bytes, &mut document)?;
         add_word_margins(bytes, header, &mut document)?;
     }
     if let Some(workbook) = stream(bytes, "Workbook") {
-        let count = |kinds: &[u16]| records(&workbook).filter(|it| kinds.contains(it)).count();
+        let count = |kinds: &[u16]| {
+            records(&workbook)
+                .filter(|it| kinds.contains(&it.0))
+                .count()
+        };
+        if records(&workbook).any(|it| it.0 == FONT && it.1.get(FONT_SCRIPT_AT) > Some(&0)) {
+            document.left_out.push(FLATTENED.to_owned());
+        }
         document.leave_out(count(&[NOTE]), "comment");
         if count(&[HEADER, FOOTER]) > 0 {
             document
@@ -65,6 +74,90 @@ fn rtf_with_margins(bytes: &[u8]) -> Vec<u8> {
     whole
 }
 
+/// Replaces the digits and signs that are raised or lowered with Unicode's.
+fn rtf_with_scripts(mut rest: &[u8]) -> Vec<u8> {
+    let (mut all, mut script, mut outer) = (Vec::with_capacity(rest.len()), None, Vec::new());
+    while let [first, after @ ..] = rest {
+        let count = |from: usize, is: fn(&u8) -> bool| {
+            from + after.iter().skip(from).take_while(|it| is(it)).count()
+        };
+        let mut length = 0;
+        match first {
+            b'{' => outer.push(script),
+            b'}' => script = outer.pop().flatten(),
+            b'\\' => {
+                let word = count(0, u8::is_ascii_alphabetic);
+                length = match after.first() {
+                    Some(b'\'') => 3,
+                    _ if word == 0 => 1,
+                    _ => count(
+                        word + usize::from(after.get(word) == Some(&b'-')),
+                        u8::is_ascii_digit,
+                    ),
+                };
+                let number = after
+                    .get(word..length)
+                    .and_then(|it| str::from_utf8(it).ok());
+                let number = number.and_then(|it| it.parse::<i16>().ok()).unwrap_or(6);
+                script = match &after[..word] {
+                    b"up" => Script::of_offset(number),
+                    b"dn" => Script::of_offset(number.saturating_neg()),
+                    b"super" => Some(Script::Raised),
+                    b"sub" => Some(Script::Lowered),
+                    b"nosupersub" | b"plain" | b"footnote" | b"fldinst" | b"pict" => None,
+                    _ => script,
+                };
+            }
+            _ => {}
+        }
+        let token;
+        (token, rest) = rest.split_at(rest.len().min(length + 1));
+        match script.and_then(|it| it.of_sign(char::from(*first))) {
+            Some(sign) => all.extend(format!("{{\\uc0\\u{} }}", u32::from(sign)).bytes()),
+            None => all.extend(token),
+        }
+    }
+    all
+}
+
+/// anydoc ignores that a text is raised, but marks one that is struck out. So a copy of the file
+/// has the one property in place of the other.
+fn add_word_scripts(bytes: &[u8], to: &mut Document) -> Result<(), String> {
+    let mut word = stream(bytes, WORD).unwrap_or_default();
+    let mut raised = Vec::from_iter(find_iter(&word, RAISED).map(|at| (at, STRUCK)));
+    let mut has_others = find_iter(&word, LOWERED).next().is_some();
+    for at in find_iter(&word, MOVED) {
+        if let [low, high, rest @ ..] = &word[at + MOVED.len()..] {
+            match Script::of_offset(i16::from_le_bytes([*low, *high])) {
+                Some(Script::Raised) if rest.starts_with(SIZED) && rest.len() >= 4 => {
+                    raised.push((at, STRUCK_AND_PADDED));
+                }
+                other => has_others |= other.is_some(),
+            }
+        }
+    }
+    let is_struck = to.text.contains("~~");
+    if is_struck && !raised.is_empty() || has_others {
+        to.left_out.push(FLATTENED.to_owned());
+    }
+    if is_struck || raised.is_empty() {
+        return Ok(());
+    }
+    for (at, struck) in raised {
+        word[at..at + struck.len()].copy_from_slice(struck);
+    }
+    let text = markdown(
+        &with_beginning(bytes, &word).map_err(|_| DAMAGED)?,
+        Format::Doc,
+    )?;
+    let part = |(at, it): (usize, &str)| match at % 2 {
+        0 => it.to_owned(),
+        _ => Script::Raised.apply(&it.replace(['*', '\\'], "")),
+    };
+    to.text = text.split("~~").enumerate().map(part).collect();
+    Ok(())
+}
+
 fn stream(bytes: &[u8], name: &str) -> Option<Vec<u8>> {
     let (mut file, mut all) = (CompoundFile::open(Cursor::new(bytes)).ok()?, Vec::new());
     file.open_stream(name).ok()?.read_to_end(&mut all).ok()?;
@@ -100,16 +193,21 @@ fn add_word_margins(bytes: &[u8], header: WordHeader, to: &mut Document) -> Resu
 fn with_body_length(bytes: &[u8], mut header: WordHeader, length: u32) -> io::Result<Vec<u8>> {
     header[LENGTHS_AT..].fill(0);
     header[LENGTHS_AT..][..4].copy_from_slice(&length.to_le_bytes());
+    with_beginning(bytes, &header)
+}
+
+/// A copy of a Word file whose main stream begins with other bytes.
+fn with_beginning(bytes: &[u8], beginning: &[u8]) -> io::Result<Vec<u8>> {
     let mut file = CompoundFile::open(Cursor::new(bytes.to_vec()))?;
     let mut stream = file.open_stream(WORD)?;
-    stream.write_all(&header)?;
+    stream.write_all(beginning)?;
     stream.flush()?;
     drop(stream);
     Ok(file.into_inner().into_inner())
 }
 
-/// The kinds of a workbook's records, without the empty ones.
-fn records(mut workbook: &[u8]) -> impl Iterator<Item = u16> {
+/// The kinds and contents of a workbook's records, without the empty ones.
+fn records(mut workbook: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         loop {
             let ([a, b, c, d], rest) = workbook.split_first_chunk()?;
@@ -117,7 +215,7 @@ fn records(mut workbook: &[u8]) -> impl Iterator<Item = u16> {
             workbook = rest.get(length..)?;
             // An empty text is its length and its flags.
             if length > 3 {
-                return Some(u16::from_le_bytes([*a, *b]));
+                return Some((u16::from_le_bytes([*a, *b]), &rest[..length]));
             }
         }
     })
@@ -130,6 +228,18 @@ type WordHeader = [u8; LENGTHS_AT + 8 * 4];
 const WORD: &str = "WordDocument";
 /// `FibRgLw97.ccpText`.
 const LENGTHS_AT: usize = 0x4c;
+/// `sprmCIss` with its two values, and `sprmCFStrike`.
+const RAISED: &[u8] = b"\x48\x2a\x01";
+const LOWERED: &[u8] = b"\x48\x2a\x02";
+const STRUCK: &[u8] = b"\x37\x08\x01";
+/// `sprmCHpsPos` and `sprmCHps`, each before two bytes. An empty `sprmCShd` fills their place.
+const MOVED: &[u8] = b"\x45\x48";
+const SIZED: &[u8] = b"\x43\x4a";
+const STRUCK_AND_PADDED: &[u8] = b"\x37\x08\x01\x71\xca\x02\0\0";
+const FLATTENED: &str = "which digits are raised or lowered";
+const FONT: u16 = 0x31;
+/// `Font.sss`.
+const FONT_SCRIPT_AT: usize = 8;
 const HEADER: u16 = 0x14;
 const FOOTER: u16 = 0x15;
 const NOTE: u16 = 0x1c;

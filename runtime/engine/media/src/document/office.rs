@@ -1,7 +1,7 @@
 //! Office files that are ZIP archives. anydoc reads their body; this adds the text around it, and
 //! counts what no text can hold.
 
-use super::{DAMAGED, Document, TOO_LARGE, annotations, why};
+use super::{DAMAGED, Document, TOO_LARGE, body, markdown};
 use anydoc::Format;
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
@@ -10,9 +10,9 @@ use std::io::{Cursor, Read};
 use zip::ZipArchive;
 
 pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
-    let body = annotations::remove(bytes, XML_BYTES_MAX);
+    let (body, formulas) = body::rewrite(bytes, XML_BYTES_MAX).unzip();
     let mut document = Document {
-        text: anydoc::to_markdown_bytes(body.as_deref().unwrap_or(bytes), format).map_err(why)?,
+        text: markdown(body.as_deref().unwrap_or(bytes), format)?,
         left_out: Vec::new(),
     };
     let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(|_| DAMAGED)?;
@@ -42,6 +42,7 @@ pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
     document.leave_out(count(is_picture), "picture");
     document.leave_out(count(|it| it.starts_with("xl/charts/chart")), "chart");
     document.leave_out(count(is_object), "embedded object");
+    document.leave_out(formulas.unwrap_or(0), "formula result");
     if found.has_hidden {
         document
             .left_out
@@ -205,7 +206,7 @@ impl Open {
     }
 }
 
-fn attribute(element: &BytesStart<'_>, name: &[u8]) -> Option<String> {
+pub(super) fn attribute(element: &BytesStart<'_>, name: &[u8]) -> Option<String> {
     let mut all = element.attributes().flatten();
     let found = all.find(|it| it.key.local_name().as_ref() == name)?;
     let value = String::from_utf8_lossy(&found.value);

@@ -1,173 +1,113 @@
 //! The text of a PDF, and the pages on which something could not be read.
+//!
+//! A PDF has only glyphs and lines at positions. `canvas` collects them, `spans` joins the glyphs,
+//! `layout` puts the spans into reading order, and `table` gives each value its column.
 
-use super::fonts::{self, Seen, name, x_objects};
+mod canvas;
+mod layout;
+mod rules;
+mod spans;
+mod table;
+
 use super::{DAMAGED, Document, PASSWORD};
-use lopdf::{Dictionary, ObjectId, decode_text_string};
-use pdf_inspector::extractor::extract_text_with_positions_mem_pages;
-use pdf_inspector::types::ItemType;
-use pdf_inspector::{MarkdownOptions, PageMarkdown, PdfError, PdfOptions};
-use std::collections::{BTreeMap, BTreeSet};
+use canvas::Canvas;
+use hayro_interpret::InterpreterCache;
+use hayro_interpret::hayro_syntax::object::{self, Array, Dict, Name};
+use hayro_interpret::hayro_syntax::{LoadPdfError, Pdf};
+use std::collections::BTreeSet;
 
 /// The numbers of pages, counted from 1.
 type Pages = BTreeSet<u32>;
 
-/// What the pages lack.
-#[derive(Debug, Default)]
-struct Losses {
-    scans: Pages,
-    unreadable: Pages,
-}
-
 pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
-    // pdf-inspector repairs some files that this cannot load.
-    let mut pdf = lopdf::Document::load_mem(bytes).unwrap_or_default();
-    let (repair, mut repaired) = (fonts::repair(&mut pdf), Vec::new());
-    if repair.is_changed {
-        pdf.save_to(&mut repaired).map_err(|_| DAMAGED)?;
+    let pdf = Pdf::new(bytes.to_vec()).map_err(|error| match error {
+        LoadPdfError::Decryption(_) => PASSWORD,
+        LoadPdfError::Invalid => DAMAGED,
+    })?;
+    let (mut document, cache) = (Document::default(), InterpreterCache::new());
+    let (mut scans, mut unreadable, mut pictures) = (Pages::new(), Pages::new(), BTreeSet::new());
+    let (mut notes, mut headings) = (Annotations::default(), None);
+    for (number, page) in (1..).zip(pdf.pages().iter()) {
+        let mut canvas = Canvas::of(page, &cache);
+        if canvas.is_scan() {
+            scans.insert(number);
+        } else {
+            pictures.append(&mut canvas.pictures);
+        }
+        unreadable.extend(canvas.has_unreadable_text().then_some(number));
+        let text = layout::text(canvas.glyphs, &canvas.lines, &mut headings);
+        if pdf.pages().len() > 1 && !text.is_empty() {
+            // The chat finds a page by this line.
+            document.text += &format!("[Page {number}]\n\n");
+        }
+        document.text += &text;
+        let annotations = page.raw().get::<Array<'_>>("Annots").unwrap_or_default();
+        (annotations.filter_iter()).for_each(|it| notes.add(number, &it));
     }
-    let mut losses = Losses {
-        unreadable: repair.unreadable,
-        ..Losses::default()
-    };
-    let text = text(
-        if repair.is_changed { &repaired } else { bytes },
-        &mut losses,
-    );
-    let mut document = Document {
-        text: text.map_err(|error| {
-            if matches!(error, PdfError::Encrypted) {
-                PASSWORD
-            } else {
-                DAMAGED
-            }
-        })?,
-        left_out: Vec::new(),
-    };
-    let pages = pdf.get_pages();
-    let (mut comments, mut files) = (Vec::new(), 0);
-    for (number, page) in &pages {
-        let annotations = pdf.get_page_annotations(*page).unwrap_or_default();
-        files += annotations.iter().filter(|it| it.has(b"FS")).count();
-        let texts = annotations.into_iter().filter_map(|it| comment(&pdf, it));
-        comments.extend(texts.map(|text| format!("Page {number}: {text}")));
-    }
-    let embedded = pdf.objects.values().filter_map(|it| it.as_stream().ok());
-    let embedded = embedded.filter(|it| name(&it.dict, b"Type") == Some(b"EmbeddedFile"));
-    document.add_section("Comments", comments);
-    document
-        .left_out
-        .extend(listed(&losses.scans).map(|it| format!("the scanned {it}")));
-    document
-        .left_out
-        .extend(listed(&losses.unreadable).map(|it| format!("unreadable text on {it}")));
-    document.leave_out(pictures(&pdf, &losses.scans), "picture");
-    document.leave_out(embedded.count().max(files), "attached file");
+    notes.links.retain(|it| !document.text.contains(it));
+    document.add_section("Form fields", notes.fields);
+    document.add_section("Comments", notes.comments);
+    document.add_section("Links", notes.links);
+    let lost = [
+        listed(&scans).map(|it| format!("the scanned {it}")),
+        listed(&unreadable).map(|it| format!("unreadable text on {it}")),
+    ];
+    document.left_out.extend(lost.into_iter().flatten());
+    document.leave_out(pictures.len(), "picture");
+    let is_file = |it: &Dict<'_>| name(it, "Type").is_some_and(|it| it == "EmbeddedFile");
+    let streams = pdf.objects().into_iter().filter_map(|it| it.into_stream());
+    let files = streams.filter(|it| is_file(it.dict())).count();
+    document.leave_out(files.max(notes.files), "attached file");
     Ok(document)
 }
 
-/// The number of pictures that are no scanned page.
-fn pictures(pdf: &lopdf::Document, scans: &Pages) -> usize {
-    let (pages, mut seen) = (pdf.get_pages(), Seen::default());
-    let mut count = |page: &ObjectId| x_objects(pdf, *page, b"Image", &mut seen).len();
-    let written = pages.iter().filter(|(number, _)| !scans.contains(number));
-    let listed: usize = written.map(|(_, page)| count(page)).sum();
-    // Such a scan is in a list that it shares with other pages.
-    let shared = scans.iter().filter_map(|number| pages.get(number));
-    listed.saturating_sub(shared.filter(|page| count(page) == 0).count())
-}
-
-fn text(bytes: &[u8], losses: &mut Losses) -> Result<String, PdfError> {
-    // A footer on every page may be the only place with an account's number.
-    let options = PdfOptions::new().markdown(MarkdownOptions {
-        strip_headers_footers: false,
-        ..MarkdownOptions::default()
-    });
-    let whole = pdf_inspector::process_pdf_mem_with_options(bytes, options)?;
-    let has_gaps = |text: &String| text.contains(char::REPLACEMENT_CHARACTER);
-    let is_sound = whole.pages_needing_ocr.is_empty() && !whole.has_encoding_issues;
-    if let Some(text) = whole.markdown.filter(|text| is_sound && !has_gaps(text)) {
-        return Ok(text);
-    }
-    let pages = pdf_inspector::extract_pages_markdown_mem(bytes, None)?.pages;
-    let doubtful = pages.iter().filter(|it| it.needs_ocr).map(|it| it.page + 1);
-    let mut pieces = pieces(bytes, doubtful.collect())?;
-    let texts = pages.into_iter().map(|page| {
-        let pieces = pieces.remove(&(page.page + 1));
-        losses.judge(page, &pieces.unwrap_or_default())
-    });
-    Ok(texts.collect::<Vec<_>>().join("\n\n"))
-}
-
-/// What a page shows, piece by piece.
+/// What the pages have besides the text that they draw.
 #[derive(Debug, Default)]
-struct Pieces {
-    texts: Vec<String>,
-    has_picture: bool,
-    /// Whether some of the text is the invisible result of a scanner's own reading.
-    has_text_layer: bool,
+struct Annotations {
+    comments: Vec<String>,
+    fields: Vec<String>,
+    links: Vec<String>,
+    files: usize,
 }
 
-/// pdf-inspector gives no text of a page that it doubts, although most of it may be readable.
-fn pieces(bytes: &[u8], pages: Pages) -> Result<BTreeMap<u32, Pieces>, PdfError> {
-    let mut all: BTreeMap<u32, Pieces> = BTreeMap::new();
-    let pages = pages.into_iter().collect();
-    for item in extract_text_with_positions_mem_pages(bytes, Some(&pages))? {
-        let pieces = all.entry(item.page).or_default();
-        if matches!(item.item_type, ItemType::Image) {
-            pieces.has_picture = true;
-        } else if !item.text.trim().is_empty() {
-            pieces.has_text_layer |= item.render_mode == Some(INVISIBLE);
-            pieces.texts.push(item.text);
-        }
-    }
-    Ok(all)
-}
-
-impl Losses {
-    /// The readable text of a page. Notes what it lacks.
-    fn judge(&mut self, page: PageMarkdown, pieces: &Pieces) -> String {
-        let number = page.page + 1;
-        let has_gaps = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
-        if !page.needs_ocr {
-            self.unreadable
-                .extend(has_gaps(&page.markdown).then_some(number));
-            return page.markdown;
-        }
-        let readable = pieces.texts.iter().filter(|it| !has_gaps(it));
-        let readable: Vec<&str> = readable.map(String::as_str).collect();
-        let has_lost = readable.len() < pieces.texts.len();
-        match page.ocr_reason.as_deref() {
-            // Text that is drawn as lines.
-            Some(pdf_inspector::OCR_REASON_VECTOR_TEXT) => self.unreadable.extend([number]),
-            Some(pdf_inspector::OCR_REASON_SUSPECTED_GARBLED_TEXT) | None
-                if !pieces.texts.is_empty() =>
-            {
-                self.unreadable.insert(number);
-                // Its letters are wrong, and nothing tells which.
-                if !has_lost {
-                    return String::new();
-                }
+impl Annotations {
+    fn add(&mut self, page: u32, it: &Dict<'_>) {
+        self.files += usize::from(it.contains_key("FS"));
+        let labelled = |label: Option<String>, text| match label {
+            Some(label) => format!("Page {page}: {label}: {text}"),
+            None => format!("Page {page}: {text}"),
+        };
+        match name(it, "Subtype").as_deref() {
+            Some("Link") if self.links.len() < LINKS_MAX => {
+                (self.links).extend(it.get::<Dict<'_>>("A").and_then(|it| text(&it, "URI")));
             }
-            // A blank page.
-            None if !pieces.has_picture => {}
-            Some(_) | None => self
-                .scans
-                .extend((!pieces.has_text_layer).then_some(number)),
+            Some("Widget") => {
+                let field = it.get("Parent").filter(|_| !it.contains_key("V"));
+                let field = field.as_ref().unwrap_or(it);
+                // The page shows a text that has an appearance. A tick is not text.
+                let typed = text(field, "V").filter(|_| !it.contains_key("AP"));
+                let value = typed.or_else(|| name(field, "V").filter(|it| it != "Off"));
+                let label = text(field, "TU").or_else(|| text(field, "T"));
+                self.fields.extend(value.map(|it| labelled(label, it)));
+            }
+            Some("Link" | "Popup") | None => {}
+            Some(_) => {
+                let said = text(it, "Contents").map(|said| labelled(text(it, "T"), said));
+                self.comments.extend(said);
+            }
         }
-        readable.join("\n")
     }
 }
 
-/// The text of a note, with its author.
-fn comment(pdf: &lopdf::Document, annotation: &Dictionary) -> Option<String> {
-    let text = |key| decode_text_string(annotation.get_deref(key, pdf).ok()?).ok();
-    let is_comment = !matches!(
-        name(annotation, b"Subtype")?,
-        b"Link" | b"Widget" | b"Popup"
-    );
-    let said = text(b"Contents").filter(|it| is_comment && !it.trim().is_empty())?;
-    let author = text(b"T").filter(|it| !it.is_empty());
-    Some(author.map_or_else(|| said.clone(), |author| format!("{author}: {said}")))
+fn name(of: &Dict<'_>, key: &str) -> Option<String> {
+    Some(of.get::<Name<'_>>(key)?.as_str().to_owned())
+}
+
+/// A text string that is not blank. Without a byte order mark, its letters are those of Latin-1.
+fn text(of: &Dict<'_>, key: &str) -> Option<String> {
+    let string = of.get::<object::String<'_>>(key)?;
+    let text = encoding_rs::WINDOWS_1252.decode(string.as_bytes()).0;
+    Some(text.into_owned()).filter(|it| !it.trim().is_empty())
 }
 
 /// `page 2`, or `pages 1–3, 7`.
@@ -188,7 +128,7 @@ fn listed(pages: &Pages) -> Option<String> {
     (!pages.is_empty()).then(|| format!("{noun} {}", runs.join(", ")))
 }
 
-/// The mode in which text is neither filled nor stroked.
-const INVISIBLE: u8 = 3;
 /// Ranges of pages that fit a line of the chat page.
 const RUNS_MAX: usize = 12;
+/// Each link is looked for in the whole text, so that only hidden addresses are listed.
+const LINKS_MAX: usize = 2_000;

@@ -14,18 +14,23 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
             (text.into_owned(), has_errors)
         }
     };
-    if text.contains('\0') {
+    // A crash leaves zeros at the end of a file, or within it.
+    let text = text.trim_end_matches('\0');
+    let zeros = text.matches('\0').count();
+    if zeros > 0 && text.bytes().filter(is_control).count() > 2 + text.len() / 100 {
         return Err("the file is not a PDF, an office document or a text file".to_owned());
     }
     let mut document = Document {
-        text: text.replace("\r\n", "\n").replace('\r', "\n"),
+        text: (text.replace("\r\n", "\n").replace('\r', "\n")).replace('\0', "\u{fffd}"),
         left_out: Vec::new(),
     };
-    if has_errors {
-        let count = text.matches(char::REPLACEMENT_CHARACTER).count();
-        document.leave_out(count, "damaged character");
-    }
+    let errors = text.matches(char::REPLACEMENT_CHARACTER).count() * usize::from(has_errors);
+    document.leave_out(errors + zeros, "damaged character");
     Ok(document)
+}
+
+fn is_control(byte: &u8) -> bool {
+    *byte < 0x20 && !byte.is_ascii_whitespace() && *byte != ESCAPE
 }
 
 fn utf_32(bytes: &[u8], number: fn([u8; 4]) -> u32) -> String {
@@ -65,13 +70,28 @@ fn guess(bytes: &[u8]) -> &'static Encoding {
     detector.guess(None, Utf8Detection::Allow)
 }
 
-/// UTF-16 without a byte order mark: its blanks and line ends have a zero on one side.
+/// UTF-16 without a byte order mark: most of its blanks and line ends have a zero beside them.
 fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
-    let units = bytes[..bytes.len().min(SAMPLE_BYTES)].as_chunks::<2>().0;
+    let sample = &bytes[..bytes.len().min(SAMPLE_BYTES)];
+    let controls = sample.iter().filter(|it| is_control(it)).count();
+    if controls <= 1 && sample.len() > 2 && str::from_utf8(sample).is_ok() {
+        return None;
+    }
+    let units = sample.as_chunks::<2>().0;
     let is_text = |unit: u16| unit >= 0x20 || [0x09, 0x0a, 0x0c, 0x0d].contains(&unit);
     let reads_as = |number: fn([u8; 2]) -> u16| {
-        let mut numbers = units.iter().map(|unit| number(*unit));
-        numbers.clone().all(is_text) && numbers.any(|it| it == 0x20 || it == 0x0a)
+        let numbers = || units.iter().map(|unit| number(*unit));
+        let blanks = |mask| {
+            numbers()
+                .filter(|it| matches!(it & mask, 0x20 | 0x0a))
+                .count()
+        };
+        // One character in 128 has such a low byte by chance.
+        let (whole, halves) = (
+            blanks(0xffff),
+            blanks(0xff).saturating_sub(units.len() / 64),
+        );
+        numbers().all(is_text) && 2 * whole > halves
     };
     if reads_as(u16::from_le_bytes) {
         Some(UTF_16LE)

@@ -1,9 +1,9 @@
 //! Documents give all their text, and name only what they have lost.
 
+use super::pdfs::pdf_of;
 use super::sample;
 use crate::{Document, read_document};
 use encoding_rs::{EUC_KR, GBK, KOI8_R, SHIFT_JIS, WINDOWS_1250, WINDOWS_1251, WINDOWS_1253};
-use lopdf::{Object, Stream, dictionary};
 
 fn read(bytes: &[u8]) -> Document {
     read_document(bytes, 1 << 20).unwrap()
@@ -11,40 +11,17 @@ fn read(bytes: &[u8]) -> Document {
 
 /// A PDF with a page for each text, in a font that is not embedded and has this encoding.
 fn pdf(pages: &[(&str, &[u8])]) -> Vec<u8> {
-    let mut pdf = lopdf::Document::with_version("1.5");
-    let tree = pdf.new_object_id();
-    let mut kids = Vec::new();
-    for (encoding, text) in pages {
-        let glyphs = dictionary! { "Type" => "Font", "Subtype" => "CIDFontType0" };
-        let glyphs = vec![Object::from(pdf.add_object(glyphs))];
-        let font = pdf.add_object(dictionary! {
-            "Type" => "Font", "Subtype" => "Type0", "BaseFont" => "Mincho",
-            "Encoding" => *encoding, "DescendantFonts" => glyphs,
-        });
-        let latin = pdf.add_object(dictionary! {
-            "Type" => "Font", "Subtype" => "Type1", "BaseFont" => "Helvetica",
-        });
-        let hex: String = text
-            .iter()
-            .map(|it| format!("{it:02x}"))
-            .collect::<Vec<_>>()
-            .concat();
+    let page = |(encoding, text): &(&str, &[u8])| {
+        let hex = Vec::from_iter(text.iter().map(|it| format!("{it:02x}"))).concat();
+        let font = format!(
+            "/C << /Type /Font /Subtype /Type0 /BaseFont /Mincho /Encoding /{encoding} \
+             /DescendantFonts [<< /Type /Font /Subtype /CIDFontType0 /FontDescriptor << >> >>] >>"
+        );
         let shown =
-            format!("BT /L 12 Tf 72 700 Td (Rent is due) Tj /F 12 Tf 0 -40 Td <{hex}> Tj ET");
-        let content = pdf.add_object(Stream::new(dictionary! {}, shown.into_bytes()));
-        kids.push(Object::from(pdf.add_object(dictionary! {
-            "Type" => "Page", "Parent" => tree, "Contents" => content,
-            "MediaBox" => [0, 0, 595, 842].map(Object::from).to_vec(),
-            "Resources" => dictionary! { "Font" => dictionary! { "F" => font, "L" => latin } },
-        })));
-    }
-    let pages = dictionary! { "Type" => "Pages", "Count" => kids.len() as i64, "Kids" => kids };
-    pdf.objects.insert(tree, pages.into());
-    let root = pdf.add_object(dictionary! { "Type" => "Catalog", "Pages" => tree });
-    pdf.trailer.set("Root", root);
-    let mut file = Vec::new();
-    pdf.save_to(&mut file).unwrap();
-    file
+            format!("BT /F 12 Tf 72 700 Td (Rent is due) Tj /C 12 Tf 0 -40 Td <{hex}> Tj ET");
+        (font, shown)
+    };
+    pdf_of(&Vec::from_iter(pages.iter().map(page)))
 }
 
 #[test]
@@ -140,4 +117,78 @@ fn the_encoding_of_a_text_is_detected() {
     let cut = read(&russian.as_bytes()[..russian.len() - 2]);
     assert!(cut.text.starts_with("Имя;Город"), "{cut:?}");
     assert_eq!(cut.left_out, ["1 damaged character"]);
+}
+
+#[test]
+fn a_zero_byte_costs_one_character_wherever_it_is() {
+    let latin = b"Caf\xe9 rent is due on the first of May, and the water bill a week later.\n";
+    for text in [
+        &b"Rent is due on 1 May.\nPay it.\n"[..],
+        b"a,b\n1,2\n",
+        latin,
+    ] {
+        for at in 1..text.len() {
+            let document = read(&[&text[..at], b"\0", &text[at..]].concat());
+            assert_eq!(
+                document.text.replace('\u{fffd}', ""),
+                read(text).text,
+                "{at}"
+            );
+            assert_eq!(document.left_out, ["1 damaged character"]);
+        }
+        assert_eq!(read(&[text, &[0; 512]].concat()), read(text));
+    }
+}
+
+#[test]
+fn a_mail_is_decoded_and_its_attachments_are_named() {
+    let mail = "From: =?utf-8?Q?J=C3=BCrgen?= <j@example.org>\r\nSubject: Rent\r\n\
+        Content-Type: multipart/mixed; boundary=b\r\n\r\n\
+        --b\r\nContent-Transfer-Encoding: base64\r\n\r\nUGF5IDI0MDAuMDA=\r\n\
+        --b\r\nContent-Type: text/html; charset=iso-8859-1\r\n\
+        Content-Transfer-Encoding: quoted-printable\r\n\r\n\
+        <table><tr><td>Gr=FC=DFe</td><td>1</td><td>10<sup>6</sup></td></tr></table>\r\n\
+        --b\r\nContent-Type: application/pdf; name=bill.pdf\r\n\r\nx\r\n--b--\r\n";
+    let document = read(mail.as_bytes());
+    for text in [
+        "From: Jürgen <j@",
+        "Pay 2400.00",
+        "Grüße | 1 | 10^(6)",
+        "bill.pdf",
+    ] {
+        assert!(document.text.contains(text), "{text}: {document:?}");
+    }
+    assert_eq!(document.left_out, ["1 attached file"]);
+    let both = read(
+        format!("From j Mon May 1\r\n{mail}\r\n")
+            .repeat(2)
+            .as_bytes(),
+    );
+    assert_eq!(both.text.matches("Pay 2400.00").count(), 2, "{both:?}");
+    let note = "From: Anna\nSubject: Rent\nAmount: 800\n\nPay it.";
+    assert_eq!(read(note.as_bytes()).text, note);
+}
+
+#[test]
+fn raised_and_lowered_digits_stay_apart_from_their_base() {
+    for kind in "docx odt rtf doc pptx odp xlsx ods".split(' ') {
+        let document = read(&sample(&format!("more/numbers.{kind}")));
+        assert!(document.text.contains("10⁶"), "{kind}: {document:?}");
+        let is_named = document.left_out.iter().any(|it| it.contains("lowered"));
+        assert_ne!(
+            document.text.contains("101₂"),
+            is_named,
+            "{kind}: {document:?}"
+        );
+    }
+}
+
+#[test]
+fn a_sheet_has_its_headings_below_a_title_and_its_formulas_without_results() {
+    let document = read(&sample("more/numbers.xlsx"));
+    let table = "Budget\n\n| Item | Debit | Credit |\n| --- | --- | --- |\n| Salary |  | 2400 |";
+    assert!(document.text.contains(table), "{document:?}");
+    assert!(document.text.contains("| =IF(C4>0,C4,0) |"), "{document:?}");
+    assert_eq!(document.left_out, ["1 formula result"]);
+    assert_eq!(read(&sample("more/numbers.ods")).left_out, [""; 0]);
 }

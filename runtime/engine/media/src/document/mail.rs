@@ -1,0 +1,101 @@
+//! E-mails, as a mail program saves one, or a mailbox of them.
+
+use super::Document;
+use mail_parser::decoders::html::html_to_text;
+use mail_parser::mailbox::mbox::MessageIterator;
+use mail_parser::{Address, Message, MessageParser, MimeHeaders, PartType};
+
+/// Of the headers: servers add long signatures.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+/// Messages that are forwarded within each other.
+const DEPTH_MAX: usize = 8;
+
+/// Nothing if the file is no MIME message. A text that merely begins like a mail stays as it is.
+pub(super) fn read(bytes: &[u8]) -> Option<Document> {
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    let head = String::from_utf8_lossy(&bytes[..bytes.len().min(HEAD_BYTES_MAX)]).to_lowercase();
+    let is_mailbox = bytes.starts_with(b"From ");
+    let lines = head.lines().skip(usize::from(is_mailbox));
+    let lines = lines
+        .take_while(|it| !it.is_empty())
+        .filter(|it| !it.starts_with([' ', '\t']));
+    let names: Option<Vec<_>> = lines.map(|it| Some(it.split_once(':')?.0)).collect();
+    let has = |some: &[&str]| names.iter().flatten().any(|it| some.contains(it));
+    if !has(&["mime-version", "content-type"]) || !has(&["from", "subject"]) {
+        return None;
+    }
+    let (mut document, mut files, parser) = (Document::default(), 0, MessageParser::new());
+    if is_mailbox {
+        for it in MessageIterator::new(bytes) {
+            files += add(&parser.parse(it.ok()?.contents())?, &mut document, 0);
+        }
+    } else {
+        files = add(&parser.parse(bytes)?, &mut document, 0);
+    }
+    document.leave_out(files, "attached file");
+    Some(document)
+}
+
+/// Returns the number of attachments that are not read.
+fn add(message: &Message<'_>, to: &mut Document, depth: usize) -> usize {
+    let headers = [
+        ("From", message.from().map(people)),
+        ("To", message.to().map(people)),
+        ("Cc", message.cc().map(people)),
+        ("Date", message.date().map(mail_parser::DateTime::to_rfc822)),
+        ("Subject", message.subject().map(str::to_owned)),
+    ];
+    for (name, value) in headers {
+        to.text.extend(value.map(|it| format!("{name}: {it}\n")));
+    }
+    for part in message.text_bodies() {
+        let text = part.text_contents().unwrap_or_default();
+        let text = if part.is_text_html() {
+            of_html(text)
+        } else {
+            text.replace("\r\n", "\n")
+        };
+        to.text += &format!("\n{}\n\n", text.trim());
+        if part.is_encoding_problem && to.left_out.is_empty() {
+            to.left_out.push("text with a damaged encoding".to_owned());
+        }
+    }
+    let mut files = 0;
+    for part in message.attachments() {
+        if let (PartType::Message(inner), ..DEPTH_MAX) = (&part.body, depth) {
+            files += add(inner, to, depth + 1);
+        } else {
+            let name = part.attachment_name().unwrap_or("a file");
+            to.text += &format!("[Attached, and not read: {name}]\n\n");
+            files += 1;
+        }
+    }
+    files
+}
+
+fn people(all: &Address<'_>) -> String {
+    let written = all.iter().map(|it| match (it.name(), it.address()) {
+        (Some(name), Some(address)) => format!("{name} <{address}>"),
+        (name, address) => name.or(address).unwrap_or_default().to_owned(),
+    });
+    Vec::from_iter(written).join(", ")
+}
+
+/// The library removes tags without a trace, which would join the numbers of two cells.
+fn of_html(html: &str) -> String {
+    let mut tags = html.split('<');
+    let mut marked = tags.next().unwrap_or_default().to_owned();
+    for tag in tags {
+        let name = tag.split(|it: char| it == '>' || it.is_whitespace()).next();
+        marked += match &*name.unwrap_or_default().to_ascii_lowercase() {
+            "/td" | "/th" => " | ",
+            "/tr" | "/div" | "/li" | "/h1" | "/h2" | "/h3" | "/h4" | "/dt" | "/dd" => "<br>",
+            "sup" => "^(",
+            "sub" => "_(",
+            "/sup" | "/sub" => ")",
+            _ => "",
+        };
+        marked.extend(["<", tag]);
+    }
+    html_to_text(&marked)
+}

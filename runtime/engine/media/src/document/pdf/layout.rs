@@ -1,0 +1,196 @@
+//! Puts the spans of a page into reading order, as paragraphs and tables.
+//!
+//! Programs draw a column of prose to its end before they begin the next one, and a table row by
+//! row. So the order of drawing separates the columns of prose, and positions decide the rest.
+
+use super::canvas::turned;
+use super::rules::Rules;
+use super::spans::{Gap, Glyph, Spacing, Span};
+use super::table::{self, Headings};
+use std::collections::BTreeMap;
+
+/// A column of prose has at least so many lines, of at least so many ems.
+const PROSE_LINES_MIN: usize = 5;
+const PROSE_EMS_MIN: f64 = 10.0;
+/// The spans that are looked at to recognise such a column.
+const PROSE_SPANS_MAX: usize = 400;
+/// Lines further apart than so many ems belong to different paragraphs.
+const PARAGRAPH_PITCH: f64 = 1.7;
+/// The lines above and below in which a column is looked for.
+const NEIGHBOURS: usize = 4;
+
+/// Spans at one height, from left to right.
+#[derive(Clone, Debug)]
+pub(super) struct Line {
+    pub(super) spans: Vec<Span>,
+    pub(super) baseline: f64,
+    pub(super) size: f64,
+    /// The sides of its cells, if they are drawn.
+    pub(super) walls: Vec<f64>,
+}
+
+/// `headings` are those of the last table on the page before. They become this page's.
+pub(super) fn text(
+    glyphs: Vec<Glyph>,
+    drawn: &[hayro_interpret::kurbo::Line],
+    headings: &mut Option<Headings>,
+) -> String {
+    let (mut directions, mut text) = (BTreeMap::<_, Vec<_>>::new(), String::new());
+    for glyph in glyphs {
+        directions.entry(glyph.degrees).or_default().push(glyph);
+    }
+    let mut directions = Vec::from_iter(directions);
+    directions.sort_by_key(|it| std::cmp::Reverse(it.1.len()));
+    let mut earlier = headings.take();
+    for (degrees, glyphs) in directions {
+        let spacing = Spacing {
+            rules: Rules::new(drawn, turned(degrees)),
+            draws_blanks: glyphs.iter().any(|it| it.text == " "),
+        };
+        for flow in flows(spacing.spans(&glyphs), &spacing.rules) {
+            let lines = lines(flow, &spacing);
+            let (mut at, mut from) = (0, 0);
+            while at < lines.len() {
+                let (count, rules) = (table::extent(&lines[at..], &spacing.rules), &spacing.rules);
+                if let Some(table) = table::read(&lines[at..at + count], rules, &mut earlier) {
+                    text += &(paragraphs(&lines[from..at]) + &table.0);
+                    (*headings, from) = (Some(table.1), at + count);
+                }
+                at += count;
+            }
+            text += &paragraphs(&lines[from..]);
+            *headings = Headings::at_end_of(&lines[from..]).or_else(|| headings.take());
+        }
+    }
+    text
+}
+
+/// Cuts the spans where a column of prose ends and another begins beside it.
+fn flows(spans: Vec<Span>, rules: &Rules) -> Vec<Vec<Span>> {
+    let mut all = vec![Vec::new()];
+    for (at, span) in spans.iter().enumerate() {
+        let last = all.len() - 1;
+        match begins_column(&all[last], &spans[at..]) && rules.walls(span.middle()).is_empty() {
+            true => all.push(vec![span.clone()]),
+            false => all[last].push(span.clone()),
+        }
+    }
+    all
+}
+
+fn begins_column(before: &[Span], after: &[Span]) -> bool {
+    let first = &after[0];
+    let Some(end) = (before.last()).filter(|it| it.baseline > first.baseline + first.size) else {
+        return false;
+    };
+    let beside = before.iter().rev().take(PROSE_SPANS_MAX);
+    let beside = Vec::from_iter(beside.take_while(|it| it.baseline > first.baseline - first.size));
+    let is_prose = |it: &Span| it.length() >= PROSE_EMS_MIN;
+    let is_clear = |it: &Span| it.right <= first.left || it.left >= first.right;
+    let mut next = after.iter().take(PROSE_SPANS_MAX);
+    beside
+        .iter()
+        .filter(|it| is_prose(it) && is_clear(it))
+        .count()
+        >= PROSE_LINES_MIN
+        && next.any(|it| is_prose(it) && it.baseline <= end.baseline + end.size / 2.0)
+}
+
+fn lines(mut spans: Vec<Span>, spacing: &Spacing) -> Vec<Line> {
+    spans.sort_by(|a, b| a.baseline.total_cmp(&b.baseline));
+    let mut lines = Vec::<Line>::new();
+    for span in spans {
+        match lines.last_mut() {
+            Some(it) if span.baseline - it.baseline <= 0.35 * it.size.min(span.size) => {
+                it.size = it.size.max(span.size);
+                it.spans.push(span);
+            }
+            Some(_) | None => lines.push(Line {
+                walls: spacing.rules.walls(span.middle()),
+                baseline: span.baseline,
+                size: span.size,
+                spans: vec![span],
+            }),
+        }
+    }
+    for line in &mut lines {
+        line.spans.sort_by(|a, b| a.left.total_cmp(&b.left));
+        // A shadow.
+        (line.spans).dedup_by(|a, b| a.left - b.left < a.size / 8.0 && a.text() == b.text());
+        line.join(spacing, false);
+    }
+    let is_row = Vec::from_iter((0..lines.len()).map(|at| is_row(&lines, at, spacing)));
+    for (line, is_row) in lines.iter_mut().zip(is_row) {
+        line.join(spacing, !is_row);
+    }
+    lines
+}
+
+/// Whether a line has a clear gap, or a span after its first is aligned with such a span nearby.
+fn is_row(lines: &[Line], at: usize, spacing: &Spacing) -> bool {
+    let mut pairs = lines[at].spans.windows(2);
+    if pairs.any(|it| spacing.gap(&it[0], &it[1]) == Gap::Column) {
+        return true;
+    }
+    let edges = |it: &Span| [it.left, it.right, it.left.midpoint(it.right)];
+    let aligns = |a: &Span, b: &Span| {
+        // Every line of justified prose ends at the same place.
+        let count = if a.length() < PROSE_EMS_MIN { 3 } else { 1 };
+        let mut pairs = edges(a).into_iter().zip(edges(b)).take(count);
+        pairs.any(|(a, b)| (a - b).abs() < 0.6)
+    };
+    let near = at.saturating_sub(NEIGHBOURS)..lines.len().min(at + NEIGHBOURS + 1);
+    let mut others = near
+        .filter(|it| *it != at)
+        .flat_map(|it| &lines[it].spans[1..]);
+    others.any(|other| lines[at].spans[1..].iter().any(|it| aligns(it, other)))
+}
+
+impl Line {
+    fn join(&mut self, spacing: &Spacing, is_prose: bool) {
+        let is_item = self.spans.len() == 2 && self.walls.is_empty() && is_marker(&self.spans[0]);
+        for span in std::mem::take(&mut self.spans) {
+            let Some(last) = self.spans.last_mut() else {
+                self.spans.push(span);
+                continue;
+            };
+            match spacing.gap(last, &span) {
+                Gap::None => last.append(span, false),
+                Gap::Blank => last.append(span, true),
+                _ if is_item => last.append(span, true),
+                Gap::Unclear if is_prose || !self.walls.is_empty() => last.append(span, true),
+                Gap::Unclear | Gap::Column => self.spans.push(span),
+            }
+        }
+    }
+}
+
+/// The bullet or the number of a list's item.
+fn is_marker(span: &Span) -> bool {
+    let text = if span.length() < 2.5 {
+        span.text()
+    } else {
+        return false;
+    };
+    let is_bullet = text.chars().count() == 1 && text.starts_with(['•', '◦', '▪', '●', '‣', 'o']);
+    is_bullet || text.ends_with(['.', ')']) && text.len() <= 4
+}
+
+fn paragraphs(lines: &[Line]) -> String {
+    let mut all = String::new();
+    let is_close = |a: &Line, b: &Line| b.baseline - a.baseline <= PARAGRAPH_PITCH * b.size;
+    for paragraph in lines.chunk_by(is_close) {
+        for line in paragraph {
+            let text = Vec::from_iter(line.spans.iter().map(Span::text)).join("   ");
+            let broken = ["-\n", "\u{2010}\n", "\u{ad}\n"].map(|it| all.strip_suffix(it));
+            let word = broken.into_iter().flatten().next();
+            let word = word.filter(|it| it.ends_with(char::is_lowercase));
+            if let Some(word) = word.filter(|_| text.starts_with(char::is_lowercase)) {
+                all.truncate(word.len());
+            }
+            all.extend([&*text, "\n"]);
+        }
+        all.push('\n');
+    }
+    all
+}

@@ -1,0 +1,121 @@
+//! PDFs that are drawn here. `make documents` checks those that Chromium and LibreOffice write.
+
+use crate::read_document;
+
+/// Each page is its fonts besides `/F`, and what it draws. The reader finds objects without a table.
+pub(super) fn pdf_of(pages: &[(String, String)]) -> Vec<u8> {
+    let kids = Vec::from_iter((0..pages.len()).map(|at| format!("{} 0 R", 3 + 2 * at))).join(" ");
+    let mut objects = vec![
+        "<< /Type /Catalog /Pages 2 0 R >>".to_owned(),
+        format!("<< /Type /Pages /Count {} /Kids [{kids}] >>", pages.len()),
+    ];
+    for (fonts, drawn) in pages {
+        objects.push(format!(
+            "<< /Type /Page /Parent 2 0 R /MediaBox [0 0 595 842] /Contents {} 0 R /Resources \
+             << /Font << /F << /Type /Font /Subtype /Type1 /BaseFont /Courier >> {fonts} >> >> >>",
+            objects.len() + 2
+        ));
+        objects.push(format!(
+            "<< /Length {} >>\nstream\n{drawn}\nendstream",
+            drawn.len()
+        ));
+    }
+    let objects = (1..)
+        .zip(objects)
+        .map(|(id, it)| format!("{id} 0 obj\n{it}\nendobj\n"));
+    let objects = Vec::from_iter(objects).concat();
+    format!("%PDF-1.5\n{objects}trailer << /Root 1 0 R >>").into_bytes()
+}
+
+/// Each character is six points wide, and lines are twelve apart.
+fn at(x: usize, line: usize, text: &str) -> String {
+    format!("BT /F 10 Tf {x} {} Td ({text}) Tj ET\n", 800 - 12 * line)
+}
+
+fn read(pages: &[String]) -> String {
+    let pages = Vec::from_iter(pages.iter().map(|it| (String::new(), it.clone())));
+    let document = read_document(&pdf_of(&pages), 1 << 20).unwrap();
+    assert_eq!(document.left_out, [""; 0]);
+    document.text
+}
+
+#[test]
+fn each_value_of_a_random_table_stays_in_its_column_on_every_page() {
+    for seed in 0..200_usize {
+        let mut state = seed;
+        let mut below = |end: usize| {
+            state = (state * 1_103_515_245 + 12_345) % (1 << 31);
+            (state >> 16) % end
+        };
+        let (is_ruled, is_by_column, alignment) = (below(2) == 0, below(3) == 0, below(3));
+        let (columns, width) = (3 + below(3), if is_ruled { 46 } else { 60 } + below(40));
+        let mut rows = vec![Vec::from_iter(
+            (0..columns).map(|it| format!("Head{}", &"abcde"[it..=it])),
+        )];
+        for row in 0..4 + below(8) {
+            let mut value = |column| match (column, below(2)) {
+                (0, _) => format!("Row{row}"),
+                (2.., 0) => String::new(),
+                _ => format!("{}.00", 10 + below(9_000)),
+            };
+            rows.push((0..columns).map(&mut value).collect());
+        }
+        let page = |rows: &[Vec<String>]| {
+            let mut cells =
+                Vec::from_iter((0..rows.len() * columns).map(|it| (it / columns, it % columns)));
+            cells.sort_by_key(|it| if is_by_column { it.1 } else { 0 });
+            let draw = |(row, column): (usize, usize)| {
+                let (text, left) = (&rows[row][column], 50 + column * width);
+                let border = format!("{left} {} {width} 12 re S\n", 797 - 12 * row);
+                let indent = (width - 4 - 6 * text.len()) * alignment / 2;
+                at(left + 2 + indent, row, text) + if is_ruled { &border } else { "" }
+            };
+            cells.into_iter().map(draw).collect()
+        };
+        let (first, second) = rows.split_at(rows.len() - 2);
+        let text = read(&[page(first), page(second)]);
+        for row in &rows {
+            let line = format!("| {} |\n", row.join(" | "));
+            let count = if *row == rows[0] { 2 } else { 1 };
+            assert_eq!(
+                text.matches(&line).count(),
+                count,
+                "seed {seed}: {line}{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_number_that_is_alone_on_its_line_is_kept() {
+    let page = at(50, 0, "Invoice number") + &at(50, 2, "4711");
+    assert_eq!(read(&[page]), "Invoice number\n\n4711\n\n");
+}
+
+#[test]
+fn columns_of_prose_are_read_one_after_the_other() {
+    let column =
+        |x, name| (0..8).map(move |it| at(x, it, &format!("line {it} of the {name} column")));
+    let text = read(&[column(50, "left").chain(column(300, "right")).collect()]);
+    let joint = "line 7 of the left column\n\nline 0 of the right column\n";
+    assert!(text.contains(joint) && !text.contains('|'), "{text}");
+}
+
+#[test]
+fn a_cell_that_wraps_stays_in_its_row() {
+    let cells = [
+        (50, 0, "Text"),
+        (200, 0, "Sum"),
+        (50, 2, "Rent for"),
+        (50, 3, "May"),
+        (200, 2, "800"),
+    ];
+    let text = read(&[cells.map(|it| at(it.0, it.1, it.2)).concat()]);
+    assert!(text.contains("| Rent for May | 800 |"), "{text}");
+}
+
+#[test]
+fn an_exponent_is_raised() {
+    let page = "BT /F 10 Tf 50 800 Td (10) Tj /F 7 Tf 4 Ts (-6) Tj /F 10 Tf 0 Ts ( m) Tj ET";
+    assert_eq!(read(&[page.to_owned()]).trim(), "10⁻⁶ m");
+}
