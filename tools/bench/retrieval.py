@@ -3,7 +3,8 @@
 retrieval.py PROGRAM XQUAD CHAT_MODEL [EMBEDDING_MODEL]
 
 The chat model has 8,192 tokens of context, so the node retrieves 2,000. Each turn is left as soon
-as it shows its passages.
+as it shows its passages. Each question is asked first in a chat, before a follow-up, and after a
+question about another subject. The answers in between say nothing.
 """
 
 import json
@@ -17,7 +18,16 @@ from pathlib import Path
 from typing import Any
 from urllib.request import Request, urlopen
 
-AIM = 0.9
+FOLLOW_UPS = [
+    "Can you quote the exact sentence that says so?",
+    "Are you sure about that? Please check the document again.",
+    "Explain that in simple words for a child.",
+    "Tell me more about this, including the year and the people involved.",
+    "Kannst du das bitte genauer erklären?",
+    "Why?",
+    "Who else thought so, and what did they write about it at the time?",
+]
+AIMS = {"first question": 0.9, "follow-up": 0.95, "new subject": 0.97}
 
 
 def post(url: str, body: object) -> Any:
@@ -34,8 +44,15 @@ def questions(paragraphs: list[Any]) -> Iterator[tuple[str, int]]:
         start += len(paragraph["context"]) + 2
 
 
-def retrieved(api: str, model: str, question: str) -> dict[str, Any]:
-    with post(f"{api}/chat/turns", {"question": question, "settings": {"model": model}}) as lines:
+def retrieved(api: str, model: str, document: str, chat: list[str]) -> dict[str, Any]:
+    *earlier, question = [
+        f'{chat[0]}\n\n<document name="xquad">\n{document}\n</document>',
+        *chat[1:],
+    ]
+    said = [(role, text) for it in earlier for role, text in [("user", it), ("assistant", "Hm.")]]
+    messages = [{"role": role, "content": text} for role, text in said]
+    turn = {"messages": messages, "question": question, "settings": {"model": model}}
+    with post(f"{api}/chat/turns", turn) as lines:
         for line in map(json.loads, lines):
             notes: dict[str, Any] = line.get("answer", {}).get("notes", {})
             if "passages" in notes:
@@ -43,13 +60,18 @@ def retrieved(api: str, model: str, question: str) -> dict[str, Any]:
     sys.exit(f"the turn has no passages: {line}")
 
 
-def measure(api: str, model: str, paragraphs: list[Any], has_vectors: bool) -> bool:
+def measure(api: str, model: str, paragraphs: list[Any], has_vectors: bool, case: str) -> bool:
     document = "\n\n".join(it["context"] for it in paragraphs)
     found: list[bool] = []
     tokens: list[int] = []
-    for question, place in questions(paragraphs):
-        attached = f'{question}\n\n<document name="xquad">\n{document}\n</document>'
-        notes = retrieved(api, model, attached)
+    asked = list(questions(paragraphs))
+    for at, (question, place) in enumerate(asked):
+        chats = {
+            "first question": [question],
+            "follow-up": [question, FOLLOW_UPS[at % len(FOLLOW_UPS)]],
+            "new subject": [asked[at - len(asked) // 2][0], question],
+        }
+        notes = retrieved(api, model, document, chats[case])
         if bool(notes.get("ranked_by")) != has_vectors:
             sys.exit("the document was not embedded in time")
         texts = [it["text"] for it in notes["passages"]]
@@ -59,10 +81,10 @@ def measure(api: str, model: str, paragraphs: list[Any], has_vectors: bool) -> b
             tokens.append(json.load(counted)["count"])
     share = sum(found) / len(found)
     print(
-        f"{'words and vectors' if has_vectors else 'words'}: {sum(found)} of {len(found)}, "
+        f"{'words and vectors' if has_vectors else 'words'}, {case}: {sum(found)} of {len(found)}, "
         f"{share:.1%}, with {sum(tokens) // len(tokens)} tokens (at most {max(tokens)})"
     )
-    return share >= AIM
+    return share >= AIMS[case]
 
 
 def main(program: str, xquad: str, models: list[str]) -> bool:
@@ -79,7 +101,9 @@ def main(program: str, xquad: str, models: list[str]) -> bool:
                 while len(listed := json.load(urlopen(f"{api}/models"))["data"]) < len(models):
                     time.sleep(0.2)
                 model = next(it["id"] for it in listed if not it["mesh"].get("embeds"))
-                return measure(re.sub("/v1$", "", api), model, paragraphs, len(models) > 1)
+                api = re.sub("/v1$", "", api)
+                met = [measure(api, model, paragraphs, len(models) > 1, it) for it in AIMS]
+                return all(met)
             finally:
                 node.terminate()
 

@@ -4,13 +4,16 @@ mod attachments;
 mod notes;
 mod passages;
 mod prompt;
+mod ranking;
+mod results;
+mod search;
 #[cfg(test)]
 mod tests;
 
 pub use attachments::Document;
 pub use notes::{Call, CallState, Entry, Notes, Passage, Round};
-pub use passages::{by_vectors, by_words, choose, fuse, split};
 pub use prompt::{Budget, Plan, Transcript};
+pub use search::Search;
 
 /// About how many tokens a text has. Four letters make one, and most other characters are one.
 #[must_use]

@@ -38,6 +38,8 @@ pub struct Notes {
     pub left_out: usize,
     /// The tokens of the last prompt and its answer.
     pub tokens: u32,
+    /// Those of them that describe the tools, by estimate.
+    pub tool_tokens: u32,
     /// Those of the model's context.
     pub context: u32,
     /// The model's tokens for a hundred estimated ones; zero if that is unknown.
@@ -117,6 +119,13 @@ pub struct Passage {
     pub percent: u8,
     /// Its text.
     pub text: String,
+    /// The headings of the table in which it begins.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub headings: String,
+    /// Its page; zero in a document without pages.
+    pub page: u32,
+    /// The length of the document's text; zero in chats of version 0.5.
+    pub document_bytes: usize,
 }
 
 impl Notes {

@@ -1,4 +1,8 @@
+mod search;
+
 use crate::attachments::Question;
+use crate::passages::split;
+use crate::ranking::{by_vectors, by_words, fuse};
 use crate::*;
 
 fn entry(is_answer: bool, content: &str) -> Entry {
@@ -16,6 +20,10 @@ const BUDGET: Budget = Budget {
     left_out: 0,
     fixed: 100,
 };
+
+fn places(ranking: &[(usize, f64)]) -> Vec<usize> {
+    ranking.iter().map(|it| it.0).collect()
+}
 
 fn lease(paragraphs: usize) -> String {
     let clause = |at| {
@@ -72,12 +80,7 @@ fn a_document_is_shown_whole_while_it_fits_and_is_searched_otherwise() {
     let found = |history: &[Entry]| {
         let (transcript, mut answer) = (Transcript::new(history), Entry::default());
         let plan = transcript.plan(&answer, BUDGET);
-        let all = split(&transcript.searched(plan));
-        answer.notes.passages = choose(
-            &all,
-            &by_words(&all, &transcript.query()),
-            plan.passage_tokens,
-        );
+        answer.notes.passages = transcript.search(plan).choose(plan.passage_tokens);
         let (messages, tokens) = transcript.messages(plan, &answer, |_| None);
         assert!(tokens <= BUDGET.room());
         let last = messages.last().unwrap()["content"].as_str().unwrap();
@@ -110,26 +113,28 @@ fn words_are_found_in_any_case_composition_and_script() {
         "Договора аренды",
         "No 1234567",
     ];
-    let documents = texts.map(|text| Document { name: "", text });
+    let passages = texts
+        .map(|text| split(Document { name: "", text }))
+        .concat();
     for (at, question) in ["Kündigung?", "租金是多少", "договор", "1234567"]
         .iter()
         .enumerate()
     {
         assert_eq!(
-            by_words(&split(&documents), question),
+            places(&by_words(&passages, &[question])[0]),
             [at + 1],
             "{question}"
         );
     }
-    assert!(by_words(&split(&documents), "1234568").is_empty());
+    assert!(by_words(&passages, &["1234568"])[0].is_empty());
 }
 
 #[test]
 fn vectors_find_what_words_miss() {
     let vectors = [[0.0, 9.0], [2.0, 0.1], [1.0, 1.0], [0.0, 0.0]];
     let ranking = by_vectors(&vectors, &[1.0, 0.0]);
-    assert_eq!(ranking[..2], [1, 2]);
-    assert_eq!(fuse(&[2], &ranking)[..2], [2, 1]);
+    assert_eq!(places(&ranking)[..2], [1, 2]);
+    assert_eq!(places(&fuse(&[(2, 1.0)], &ranking))[..2], [2, 1]);
 }
 
 #[test]
@@ -147,6 +152,8 @@ fn random_texts_lose_nothing_in_attachments_or_passages() {
         "![picture](",
         "\"",
         "word",
+        "[Page 2]\n",
+        "| --- |",
     ];
     let mut seed = 7_u64;
     for length in 0..600 {
@@ -165,10 +172,10 @@ fn random_texts_lose_nothing_in_attachments_or_passages() {
             it.said.len() + documents + 30 * it.pictures.len(),
             text.len()
         );
-        let passages = split(&[Document {
+        let passages = split(Document {
             name: "",
             text: &text,
-        }]);
+        });
         let joined: String = passages
             .iter()
             .flat_map(|it| it.text.split_whitespace())
@@ -196,7 +203,7 @@ fn a_long_answer_with_tools_loses_its_oldest_results_and_is_continued() {
     let (all, tokens) = transcript.messages(transcript.plan(&answer, BUDGET), &answer, |_| None);
     assert!(tokens <= BUDGET.room());
     let length = |at: usize| all[at]["content"].as_str().unwrap().len();
-    assert!(length(2) < 100 && length(6) == "Result of read_file:\n".len() + 12_000);
+    assert!(length(2) < 450 && length(6) == "Result of read_file:\n".len() + 12_000);
     assert_eq!(all[1]["tool_calls"][0]["id"], all[2]["tool_call_id"]);
     assert_eq!(all[1]["tool_calls"][0]["function"]["arguments"], "{}");
     assert_eq!(
@@ -208,10 +215,10 @@ fn a_long_answer_with_tools_loses_its_oldest_results_and_is_continued() {
 }
 
 #[test]
-fn a_result_that_outgrows_the_room_keeps_its_beginning_and_a_picture_is_sent_once() {
+fn a_result_that_outgrows_the_room_keeps_its_ends_and_a_picture_is_sent_once() {
     let mut answer = entry(true, "");
     let calls = vec![Call {
-        result: "1,2\n".repeat(9_000),
+        result: format!("first\n{}error", "1,2\n".repeat(9_000)),
         ..Call::default()
     }];
     answer.notes.rounds.push(Round {
@@ -223,8 +230,68 @@ fn a_result_that_outgrows_the_room_keeps_its_beginning_and_a_picture_is_sent_onc
     let plan = transcript.plan(&answer, BUDGET);
     let (all, tokens) = transcript.messages(plan, &answer, |key| Some(key.to_owned()));
     assert!(
-        (BUDGET.room() - 20..=BUDGET.room()).contains(&tokens),
+        (BUDGET.room() - 150..=BUDGET.room()).contains(&tokens),
         "{tokens}"
     );
     assert_eq!(all[0]["content"].as_array().unwrap().len(), 2);
+    let result = all[2]["content"].as_str().unwrap();
+    assert!(result.contains(":\nfirst\n") && result.ends_with("error"));
+}
+
+fn with_call(arguments: &str, result: &str, text: &str) -> Entry {
+    let calls = vec![Call {
+        arguments: arguments.to_owned(),
+        result: result.to_owned(),
+        ..Call::default()
+    }];
+    let mut answer = entry(true, text);
+    answer.notes.rounds.push(Round {
+        calls,
+        ..Round::default()
+    });
+    answer
+}
+
+#[test]
+fn a_short_result_reaches_the_model_however_much_the_tools_take() {
+    let (history, result) = ([entry(false, "What time is it?")], "12:00, ".repeat(12));
+    for fixed in [2_000, 3_100, 4_000, 9_000] {
+        let budget = Budget {
+            context: 4_096,
+            fixed,
+            ..BUDGET
+        };
+        let (transcript, answer) = (Transcript::new(&history), with_call("{}", &result, ""));
+        let (all, _) = transcript.messages(transcript.plan(&answer, budget), &answer, |_| None);
+        assert!(
+            all[2]["content"].as_str().unwrap().ends_with(&result),
+            "{fixed}"
+        );
+    }
+}
+
+#[test]
+fn old_results_and_arguments_are_shortened_before_a_message_is_left_out() {
+    let long = "some words ".repeat(4_000);
+    let arguments = serde_json::json!({ "path": "a.txt", "content": long }).to_string();
+    let mut history = vec![entry(false, "Tidy up.")];
+    for _ in 0..8 {
+        history.push(with_call(&arguments, &long, "Shall I delete b.txt?"));
+        history.push(entry(false, "Yes, do that."));
+        for answer in [Entry::default(), with_call("{}", &long, "")] {
+            let transcript = Transcript::new(&history);
+            let plan = transcript.plan(&answer, BUDGET);
+            let (all, tokens) = transcript.messages(plan, &answer, |_| None);
+            assert_eq!(
+                (plan.left_out, &all[3]["content"]),
+                (0, &"Shall I delete b.txt?".into())
+            );
+            let sent =
+                estimate(&Vec::from_iter(all.iter().map(|it| it["content"].to_string())).concat());
+            assert!(tokens <= BUDGET.room() && sent <= tokens, "{sent} {tokens}");
+            assert!(
+                all[1].to_string().contains("a.txt") && all[1].to_string().len() < long.len() / 2
+            );
+        }
+    }
 }

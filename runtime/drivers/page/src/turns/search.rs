@@ -47,15 +47,10 @@ pub(super) async fn find(
 ) -> Result<Vec<Passage>, Fault> {
     let status = ChatEvent::Status("Searching the documents…".to_owned());
     task.send(Progress::Search(status)).await?;
-    let (passages, query, mut ranking, networks) = blocking(of, move |_, input| {
-        let transcript = Transcript::new(&input.opened()?.history);
-        let (passages, query) = (
-            transcript::split(&transcript.searched(plan)),
-            transcript.query(),
-        );
-        let ranking = transcript::by_words(&passages, &query);
+    let (mut search, networks) = blocking(of, move |_, input| {
+        let search = Transcript::new(&input.opened()?.history).search(plan);
         let networks = input.gate.front.config().node.auto_networks();
-        Ok((passages, query, ranking, networks.unwrap_or_default()))
+        Ok((search, networks.unwrap_or_default()))
     })
     .await?;
     let mut who = who.clone();
@@ -64,15 +59,15 @@ pub(super) async fn find(
         who.audience.narrow(&Audience::within(networks));
     }
     // Guests may use chat models alone.
-    let may_embed = who.account != Account::Guests && !query.is_empty();
+    let may_embed = who.account != Account::Guests && !search.is_blank();
     let (models, (sender, mut events)) = (input.gate.front.models(), mpsc::channel(BATCH));
     let embedding = async {
         let sender = sender;
         let awake = models.iter().filter(|it| !it.compute.is_asleep());
         for model in awake.filter(|it| may_embed && it.lineage.embeds()) {
-            let texts = (&*query, &passages[..]);
-            if let Ok(other) = by_vectors((turns, input), &who, &model.name, texts, &sender).await {
-                return Some((other, model.name.to_string()));
+            let texts = Vec::from_iter(search.texts());
+            if let Ok(all) = embed((turns, input), &who, &model.name, &texts, &sender).await {
+                return Some((all, model.name.to_string()));
             }
         }
         None
@@ -86,11 +81,17 @@ pub(super) async fn find(
     let bounded = async { timeout(EMBEDDING_WAIT, embedding).await.ok().flatten() };
     let (embedded, reported) = tokio::join!(bounded, reporting);
     reported?;
-    let mut ranked_by = String::new();
-    if let Some((other, model)) = embedded {
-        (ranking, ranked_by) = (transcript::fuse(&ranking, &other), model);
-    }
-    let found = transcript::choose(&passages, &ranking, plan.passage_tokens);
+    let (found, ranked_by) = blocking(of, move |_, _| {
+        let (vectors, model) = embedded.unzip();
+        if let Some(vectors) = vectors {
+            search.add_vectors(&vectors);
+        }
+        Ok((
+            search.choose(plan.passage_tokens),
+            model.unwrap_or_default(),
+        ))
+    })
+    .await?;
     (task.send(Progress::Found(
         serde_json::json!(found).to_string(),
         ranked_by,
@@ -99,18 +100,13 @@ pub(super) async fn find(
     Ok(found)
 }
 
-async fn by_vectors(
+async fn embed(
     (turns, input): (&Turns, &Input),
     who: &Principal,
     model: &str,
-    (query, passages): (&str, &[Passage]),
+    texts: &[&str],
     events: &mpsc::Sender<ChatEvent>,
-) -> Result<Vec<usize>, ApiError> {
-    let texts = Vec::from_iter(
-        [query]
-            .into_iter()
-            .chain(passages.iter().map(|it| &*it.text)),
-    );
+) -> Result<Vec<Arc<[f32]>>, ApiError> {
     let key = |text: &str| {
         Digest::of(
             "mesh-node passage",
@@ -135,9 +131,5 @@ async fn by_vectors(
         }
     }
     let vectors: Option<Vec<_>> = vectors.into_iter().collect();
-    let (question, passages) = vectors
-        .as_deref()
-        .and_then(<[_]>::split_first)
-        .ok_or_else(ApiError::lost)?;
-    Ok(transcript::by_vectors(passages, question))
+    vectors.ok_or_else(ApiError::lost)
 }
