@@ -140,7 +140,7 @@ impl State {
             tools: (rounds > 0).then(|| Selection {
                 built_in: vec![SHELL.to_owned()],
                 servers: vec![SERVER.to_owned()],
-                only: None,
+                ..Selection::default()
             }),
         }
     }

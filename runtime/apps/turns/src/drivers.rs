@@ -49,6 +49,8 @@ pub struct Prepare {
     pub salt: Option<[u64; 2]>,
     /// The tools, each with the name that the model calls it by.
     pub tools: Vec<(String, Tool)>,
+    /// The servers of those tools that have instructions for the model, each with its text.
+    pub instructions: Vec<(String, String)>,
 }
 
 /// Where a call is in the journal of its turn. Its arguments can be larger than a message.
@@ -124,8 +126,8 @@ pub enum Done {
     Saved(u64),
     /// Whether no draft is left.
     Recovered(bool),
-    /// The tools of a server.
-    Tools(Vec<Tool>),
+    /// The tools of a server, and its instructions for the model.
+    Tools(Vec<Tool>, String),
 }
 
 /// What is known once the question is stored.
@@ -217,6 +219,8 @@ pub struct Prepared {
     pub left_out: usize,
     /// Its estimated tokens.
     pub estimated: usize,
+    /// Those of them that describe the tools.
+    pub tool_tokens: u32,
     /// The bytes that one result may take in later prompts.
     pub room: usize,
 }

@@ -29,6 +29,8 @@ pub enum Change {
     By(String),
     /// How the chat fits into the context.
     Fit(Fit),
+    /// A server, and the names of all its tools, for the user to turn single ones off.
+    Listed(String, Vec<String>),
     /// What the model is shown of long documents, and the model that has helped to rank that.
     Passages(Value, String),
     /// More thoughts, and their milliseconds so far.
@@ -62,6 +64,9 @@ pub struct Fit {
     pub left_out: usize,
     /// The tokens of the last prompt and its answer.
     pub tokens: u32,
+    /// Those of them that describe the tools, by estimate.
+    #[serde(default)]
+    pub tool_tokens: u32,
 }
 
 /// A call that waits for the user.

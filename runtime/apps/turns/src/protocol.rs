@@ -91,6 +91,8 @@ pub struct Selection {
     pub servers: Vec<String>,
     /// A shared prompt's selection among them, by the name of a tool or a server.
     pub only: Option<Vec<String>>,
+    /// Single tools of the servers that are off, each as `SERVER/TOOL`.
+    pub off: Vec<String>,
 }
 
 /// What a turn is told or asked.
@@ -112,6 +114,8 @@ pub enum Request {
     Narrow(Place),
     /// From now on only these tools and servers are on.
     Keep(Vec<String>),
+    /// From now on these single tools are off too.
+    TurnOff(Vec<String>),
 }
 
 /// A turn's reply.

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 /// Their descriptions alone would fill most contexts.
 const TOOLS_MAX: usize = 128;
+/// More single tools than all servers of a chat can list.
+const OFF_MAX: usize = 4_096;
 /// The node's own tools. Permissions know these names even where they are off.
 const BUILT_IN: [&str; 3] = ["read_file", "write_file", "shell"];
 
@@ -14,6 +16,7 @@ pub(crate) struct Toolbox {
     selection: Selection,
     /// The latest list of the node, and of each server.
     listed: BTreeMap<Option<String>, Vec<Tool>>,
+    instructions: BTreeMap<String, String>,
     /// What the last prompt has offered, each with the name that the model calls it by.
     offered: Vec<(String, Tool)>,
 }
@@ -38,6 +41,45 @@ impl Toolbox {
         self.listed.insert(server, tools);
     }
 
+    /// Takes a server's list. Returns the names of its tools, if they have changed.
+    pub(crate) fn on_listed(
+        &mut self,
+        server: &str,
+        tools: Vec<Tool>,
+        instructions: String,
+    ) -> Option<Vec<String>> {
+        let names = |all: &Vec<Tool>| Vec::from_iter(all.iter().map(|it| it.name.clone()));
+        let now = names(&tools);
+        self.instructions.insert(server.to_owned(), instructions);
+        let before = self.listed.insert(Some(server.to_owned()), tools);
+        Some(now).filter(|now| before.as_ref().map(names).as_ref() != Some(now))
+    }
+
+    /// Those of the servers that the last prompt has offered a tool of.
+    pub(crate) fn instructions(&self) -> Vec<(String, String)> {
+        let is_offered = |name| {
+            self.offered
+                .iter()
+                .any(|it| it.1.server.as_ref() == Some(name))
+        };
+        let all = self
+            .instructions
+            .iter()
+            .filter(|it| !it.1.is_empty() && is_offered(it.0));
+        all.map(|it| (it.0.clone(), it.1.clone())).collect()
+    }
+
+    /// Turns off single tools. Past the limit, all servers are off.
+    pub(crate) fn turn_off(&mut self, tools: &[String]) {
+        let off = &mut self.selection.off;
+        off.extend_from_slice(tools);
+        off.sort();
+        off.dedup();
+        if off.len() > OFF_MAX {
+            (self.selection.servers, self.selection.off) = Default::default();
+        }
+    }
+
     /// Turns off all but these tools and servers.
     pub(crate) fn keep(&mut self, names: &[String]) {
         self.selection.built_in.retain(|it| names.contains(it));
@@ -47,7 +89,13 @@ impl Toolbox {
     pub(crate) fn is_on(&self, tool: &Tool) -> bool {
         let Selection { built_in, only, .. } = &self.selection;
         let is_selected = |name: &String| only.as_ref().is_none_or(|all| all.contains(name));
+        let is_off = |server| {
+            self.selection
+                .off
+                .contains(&format!("{server}/{}", tool.name))
+        };
         match &tool.server {
+            Some(it) if is_off(it) => false,
             Some(it) => self.has_server(it) && (is_selected(it) || is_selected(&tool.name)),
             None => built_in.contains(&tool.name) && is_selected(&tool.name),
         }
@@ -58,7 +106,7 @@ impl Toolbox {
         let mut offered = Vec::<(String, Tool)>::new();
         for tool in self.listed.values().flatten().filter(|it| self.is_on(it)) {
             if offered.len() >= TOOLS_MAX {
-                let message = format!("A chat can have {TOOLS_MAX} tools. Turn some servers off.");
+                let message = format!("A chat can have {TOOLS_MAX} tools. Turn some off.");
                 return Err(Fault::new("tools_unavailable", &message));
             }
             let is_taken = offered.iter().any(|(alias, _)| *alias == tool.name);
@@ -126,6 +174,7 @@ mod tests {
             built_in: vec!["shell".into()],
             servers: vec!["echo".into()],
             only,
+            off: Vec::new(),
         });
         let listed = ["pid", "shell", "echo_pid"].map(|it| tool(Some("echo"), it));
         toolbox.set_list(Some("echo".into()), listed.into());
@@ -146,6 +195,27 @@ mod tests {
     fn a_prompt_only_narrows_the_choice() {
         let only = vec!["pid".into(), "read_file".into()];
         assert_eq!(aliases(&mut toolbox(Some(only))), ["pid"]);
+    }
+
+    #[test]
+    fn single_tools_are_turned_off_and_a_server_without_any_has_no_instructions() {
+        let mut toolbox = toolbox(None);
+        let tools = Vec::from(["pid", "shell"].map(|it| tool(Some("echo"), it)));
+        let mut list = || toolbox.on_listed("echo", tools.clone(), "Be brief.".into());
+        assert_eq!(
+            [list(), list()],
+            [Some(vec!["pid".into(), "shell".into()]), None]
+        );
+        toolbox.turn_off(&["echo/shell".into()]);
+        assert_eq!(aliases(&mut toolbox), ["shell", "pid"]);
+        assert_eq!(
+            toolbox.instructions(),
+            [("echo".into(), "Be brief.".into())]
+        );
+        toolbox.turn_off(&["echo/pid".into()]);
+        assert_eq!(toolbox.find("pid"), None);
+        assert_eq!(aliases(&mut toolbox), ["shell"]);
+        assert_eq!(toolbox.instructions(), []);
     }
 
     #[test]

@@ -305,6 +305,10 @@ impl Turn {
                 self.toolbox.keep(&names);
                 self.apply_selection(ctx)?;
             }
+            Request::TurnOff(tools) => {
+                self.toolbox.turn_off(&tools);
+                self.apply_selection(ctx)?;
+            }
         }
         Ok(Some(Reply::Done(true)))
     }

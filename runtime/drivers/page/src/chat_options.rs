@@ -123,7 +123,7 @@ async fn check_folder(
     let found = spawn_blocking(move || page.turns().tools.folder(&text, &page.turns().home));
     Ok(ok(&match found.await.map_err(|_| ApiError::lost())? {
         Ok(folder) => json!({ "folder": folder.display().to_string() }),
-        Err(why) => json!({ "why": why }),
+        Err(why) => json!({ "why": why.to_string() }),
     }))
 }
 

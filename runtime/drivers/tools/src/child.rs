@@ -1,6 +1,7 @@
 //! The processes of a tool. They end with its [`Processes`], or with the node.
 
 use process_wrap::tokio::{ChildWrapper, CommandWrap};
+use std::collections::VecDeque;
 use std::io;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -49,8 +50,15 @@ impl Processes {
     /// A job ends at once.
     #[cfg(windows)]
     pub(crate) fn spawn(command: Command, _grace: Duration) -> io::Result<Self> {
-        use process_wrap::tokio::{JobObject, KillOnDrop};
-        let first = piped(command).wrap(JobObject).wrap(KillOnDrop).spawn()?;
+        use process_wrap::tokio::{CreationFlags, JobObject, KillOnDrop};
+        // `CREATE_NO_WINDOW`: a console of its own, whose code page it may change.
+        let mut flags = CreationFlags(Default::default());
+        flags.0.0 = 0x0800_0000;
+        let first = piped(command)
+            .wrap(flags)
+            .wrap(JobObject)
+            .wrap(KillOnDrop)
+            .spawn()?;
         Ok(Self { first })
     }
 }
@@ -71,10 +79,10 @@ pub(crate) struct Output(Arc<Mutex<Written>>);
 
 #[derive(Debug, Default)]
 struct Written {
-    /// The first bytes, up to `most`.
-    kept: Vec<u8>,
-    most: usize,
-    all: u64,
+    first: Vec<u8>,
+    last: VecDeque<u8>,
+    /// The bytes between those.
+    skipped: u64,
 }
 
 impl Output {
@@ -87,16 +95,36 @@ impl Output {
             return;
         };
         while let Ok(count @ 1..) = pipe.read(&mut buffer).await {
-            let mut it = self.lock();
-            let room = most.saturating_sub(it.kept.len());
-            it.kept.extend_from_slice(&buffer[..count.min(room)]);
-            (it.most, it.all) = (most, it.all + count as u64);
+            self.add(&buffer[..count], most);
         }
+    }
+
+    /// Keeps so many bytes: half from the beginning, and half from the end.
+    pub(crate) fn add(&self, bytes: &[u8], most: usize) {
+        let mut it = self.lock();
+        let (first, last) =
+            bytes.split_at(bytes.len().min((most / 2).saturating_sub(it.first.len())));
+        it.first.extend(first);
+        it.last.extend(last);
+        let excess = it.last.len().saturating_sub(most - most / 2);
+        it.last.drain(..excess);
+        it.skipped += excess as u64;
     }
 
     /// Leaves it empty.
     pub(crate) fn take(&self) -> String {
-        let Written { kept, most, all } = std::mem::take(&mut *self.lock());
-        crate::shortened(&String::from_utf8_lossy(&kept), all, most)
+        let Written {
+            first,
+            last,
+            skipped,
+        } = std::mem::take(&mut *self.lock());
+        let last = Vec::from(last);
+        if skipped == 0 {
+            return String::from_utf8_lossy(&[first, last].concat()).into_owned();
+        }
+        let [first, last] = [&first, &last].map(|it| String::from_utf8_lossy(it));
+        let cut = char::REPLACEMENT_CHARACTER;
+        let (first, last) = (first.trim_end_matches(cut), last.trim_start_matches(cut));
+        format!("{first}\n[{skipped} bytes are left out here.]\n{last}")
     }
 }

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 /// Names in a listing: more than any result holds.
 const ENTRIES_MAX: usize = 10_000;
+/// Documents that are written in ASCII, but are not plain text.
+const ENCODED: [&str; 3] = ["eml", "mbox", "rtf"];
 const OUTSIDE: &str = "it is outside the chosen folder. Use a path relative to that folder";
 
 #[derive(Debug)]
@@ -93,7 +95,9 @@ impl Folder {
             return Err(io::Error::other("it is larger than 64 MiB"));
         }
         let bytes = self.dir.read(path)?;
-        match plain_text(&bytes) {
+        let is_encoded =
+            |it: &&std::ffi::OsStr| ENCODED.iter().any(|known| it.eq_ignore_ascii_case(known));
+        match plain_text(&bytes).filter(|_| path.extension().filter(is_encoded).is_none()) {
             Some(text) => Ok(text.to_owned()),
             None => decode(&bytes).map_err(io::Error::other),
         }
@@ -114,7 +118,7 @@ impl Folder {
             .filter(|it| it.0 >= from_line)
         {
             if shown.is_empty() {
-                shown = crate::shortened(line, line.len() as u64, most);
+                shown = crate::shortened(line, most);
             } else if shown.len() + line.len() <= most {
                 shown.push_str(line);
             } else {

@@ -5,6 +5,8 @@
 
 mod arguments;
 mod child;
+mod environment;
+mod error;
 mod files;
 mod mcp;
 mod shell;
@@ -12,6 +14,7 @@ mod shell;
 mod tests;
 mod writing;
 
+pub use error::Error;
 pub use mcp::{Connection, Server};
 
 use child::Output;
@@ -51,6 +54,8 @@ pub struct Choice {
     pub folder: String,
     /// A shared prompt's selection among them, by the name of a tool or a server.
     pub only: Option<Vec<String>>,
+    /// Single tools of servers that are off, each as `SERVER/TOOL`.
+    pub off: Vec<String>,
 }
 
 /// Turns a PDF, an office file, or a text in another encoding into text. It may block.
@@ -80,7 +85,11 @@ pub enum Ran {
 
 /// The folder in which the node's own tools work.
 #[derive(Clone, Debug)]
-pub struct Workspace(Arc<Folder>);
+pub struct Workspace {
+    folder: Arc<Folder>,
+    /// The path as its user wrote it. On Windows, only this has the letter of a network drive.
+    given: PathBuf,
+}
 
 /// The arguments of a call.
 pub type Arguments = Map<String, Value>;
@@ -90,37 +99,45 @@ impl Settings {
     ///
     /// # Errors
     /// It is no folder, or overlaps the node's home.
-    pub fn folder(&self, given: &str, home: &Path) -> Result<PathBuf, String> {
+    pub fn folder(&self, given: &str, home: &Path) -> Result<PathBuf, Error> {
+        let given = self.path_of(given);
+        let found = files::check(&given, home).map_err(Error::Folder)?;
+        Ok(if shell::is_on_network(&found) {
+            given
+        } else {
+            found
+        })
+    }
+
+    fn path_of(&self, given: &str) -> PathBuf {
         let given = Path::new(given.trim().trim_matches('"'));
         let own = given.strip_prefix("~").ok().zip(self.user_folder.as_ref());
-        files::check(
-            &own.map_or_else(|| given.to_owned(), |(rest, user)| user.join(rest)),
-            home,
-        )
+        own.map_or_else(|| given.to_owned(), |(rest, user)| user.join(rest))
     }
 
     /// Opens such a folder.
     ///
     /// # Errors
     /// As for [`Self::folder`], or it cannot be read.
-    pub fn workspace(&self, given: &str, home: &Path) -> Result<Workspace, String> {
-        let folder = Folder::open(self.folder(given, home)?, self.user_folder.as_deref())?;
-        Ok(Workspace(Arc::new(folder)))
+    pub fn workspace(&self, given: &str, home: &Path) -> Result<Workspace, Error> {
+        let given = self.path_of(given);
+        let folder = files::check(&given, home);
+        let folder = folder.and_then(|it| Folder::open(it, self.user_folder.as_deref()));
+        let folder = Arc::new(folder.map_err(Error::Folder)?);
+        Ok(Workspace { folder, given })
     }
 
     /// Checks that each name is that of a built-in tool or of a server.
     ///
     /// # Errors
     /// One is not.
-    pub fn check_names(&self, names: &[String]) -> Result<(), String> {
+    pub fn check_names(&self, names: &[String]) -> Result<(), Error> {
         let servers = self.servers.keys().map(String::as_str);
         let known = Vec::from_iter(BUILT_IN.into_iter().chain(servers));
         let unknown = names.iter().find(|it| !known.contains(&it.as_str()));
         unknown.map_or(Ok(()), |name| {
-            let known = known.join(", ");
-            Err(format!(
-                "There is no tool or MCP server {name}. Choose from {known}."
-            ))
+            let known = known.iter().map(|it| (*it).to_owned());
+            Err(Error::UnknownName(name.clone(), known.collect()))
         })
     }
 }
@@ -165,17 +182,18 @@ pub fn built_in(name: &str) -> Definition {
 ///
 /// # Errors
 /// The tool would not apply them as they are.
-pub fn arguments(schema: &Value, is_built_in: bool, text: &str) -> Result<Arguments, String> {
+pub fn arguments(schema: &Value, is_built_in: bool, text: &str) -> Result<Arguments, Error> {
     let read = || {
         let all: Arguments = serde_json::from_str(text)
             .map_err(|error| format!("The arguments are not a JSON object: {error}"))?;
         arguments::check_names(schema, &all)?;
         if is_built_in {
             arguments::check_values(schema, &all)?;
+            shell::check(&text_of(&all, "command"), cfg!(windows))?;
         }
         Ok(all)
     };
-    read().map_err(|why: String| shortened(&why, why.len() as u64, REASON_BYTES))
+    read().map_err(|why: String| Error::Arguments(shortened(&why, REASON_BYTES)))
 }
 
 /// What `always_accept` is compared with for a built-in tool: a command, or a path.
@@ -199,7 +217,7 @@ impl Workspace {
     /// Its whole path.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.0.path
+        &self.folder.path
     }
 
     /// Runs a built-in tool for at most this time, and returns about `most` bytes of its output.
@@ -212,9 +230,13 @@ impl Workspace {
         let (subject, output) = (subject(tool, arguments), Output::default());
         let running = async {
             if tool == SHELL {
-                return shell::run(&subject, self.path(), &output, most).await;
+                let mut paths = [self.path(), &self.given].into_iter();
+                let folder = paths
+                    .find(|it| !shell::is_on_network(it))
+                    .ok_or(shell::ON_NETWORK)?;
+                return shell::run(&subject, folder, &output, most).await;
             }
-            let (folder, is_read) = (Arc::clone(&self.0), tool == READ_FILE);
+            let (folder, is_read) = (Arc::clone(&self.folder), tool == READ_FILE);
             let from = arguments.get("from_line").and_then(Value::as_u64);
             let (path, content) = (subject.clone(), text_of(arguments, "content"));
             let done = tokio::task::spawn_blocking(move || match is_read {
@@ -222,18 +244,16 @@ impl Workspace {
                 false => folder.write(&path, &content),
             });
             let done = done.await.map_err(|error| error.to_string())?;
-            done.map_err(|why| shortened(&why, why.len() as u64, REASON_BYTES))
+            done.map_err(|why| shortened(&why, REASON_BYTES))
         };
         let ran = timeout(within, running).await;
         ran.map_or_else(|_| Ran::TimedOut(output.take()), Ran::of)
     }
 }
 
-/// The beginning of an output that has `all` bytes.
-fn shortened(text: &str, all: u64, most: usize) -> String {
-    let kept = &text[..text.floor_char_boundary(most)];
-    match all.saturating_sub(kept.len() as u64) {
-        0 => kept.to_owned(),
-        more => format!("{kept}\n[{more} more bytes are left out.]"),
-    }
+/// The two ends of a long text. An error is usually at the end.
+fn shortened(text: &str, most: usize) -> String {
+    let output = Output::default();
+    output.add(text.as_bytes(), most);
+    output.take()
 }

@@ -1,14 +1,17 @@
 //! The tool `shell`.
 
 use crate::child::{Output, Processes};
-use std::path::Path;
+use crate::environment::Environment;
+use std::path::{Component, Path, Prefix};
 use std::time::Duration;
 use tokio::process::Command;
 
 #[cfg(unix)]
 pub(crate) const ABOUT: &str = "Run a command with sh in the user's folder.";
 #[cfg(windows)]
-pub(crate) const ABOUT: &str = "Run a command with cmd.exe in the user's folder.";
+pub(crate) const ABOUT: &str = "Run a one-line command with cmd.exe in the user's folder.";
+pub(crate) const ON_NETWORK: &str =
+    "Commands cannot run in a network folder. Map it to a drive letter, and choose that.";
 /// The wait for the rest of the output. A process that has detached itself may hold the pipes open.
 const OUTPUT_WAIT: Duration = Duration::from_secs(1);
 
@@ -20,11 +23,33 @@ fn in_shell(line: &str) -> Command {
     command
 }
 
+/// Only a shell that starts after `chcp` writes UTF-8. The first shell fills the variable in after
+/// it has parsed its own line, so the second one gets the command as it was approved.
 #[cfg(windows)]
 fn in_shell(line: &str) -> Command {
     let mut command = Command::new("cmd");
-    command.raw_arg(format!("/D /S /C \"{line}\""));
+    // A bare name would be looked for in the user's folder first.
+    let utf8 = r#""%SystemRoot%\System32\chcp.com" 65001 >nul"#;
+    let both = format!(r#"{utf8} & "%ComSpec%" /D /S /C "!MESH_COMMAND!""#);
     command
+        .env("MESH_COMMAND", line)
+        .raw_arg(format!("/D /V:ON /S /C \"{both}\""));
+    command
+}
+
+/// `cmd.exe` would run only a part of what the user approves.
+pub(crate) fn check(line: &str, is_windows: bool) -> Result<(), &'static str> {
+    let why = "cmd.exe runs only one line. Join the lines with &&, or write and run a .cmd file.";
+    match is_windows && line.trim_end().contains(['\n', '\r']) {
+        true => Err(why),
+        false => Ok(()),
+    }
+}
+
+/// `cmd.exe` cannot start in such a folder, and would run the command in the Windows folder.
+pub(crate) fn is_on_network(folder: &Path) -> bool {
+    let first = folder.components().next();
+    matches!(first, Some(Component::Prefix(it)) if matches!(it.kind(), Prefix::UNC(..) | Prefix::VerbatimUNC(..)))
 }
 
 /// If this is cancelled, `output` has what the command has written.
@@ -35,7 +60,10 @@ pub(crate) async fn run(
     most: usize,
 ) -> Result<String, String> {
     let mut command = in_shell(line);
-    command.current_dir(folder);
+    let path = Environment::own().await.get("PATH");
+    command
+        .current_dir(folder)
+        .envs(path.map(|it| ("PATH", it)));
     let failed = |error| format!("The command could not be run: {error}");
     let mut processes = Processes::spawn(command, Duration::ZERO).map_err(failed)?;
     drop(processes.first.stdin().take());

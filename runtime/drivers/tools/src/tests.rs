@@ -1,5 +1,7 @@
 #![cfg(unix)]
 
+mod servers;
+
 use super::*;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -35,7 +37,9 @@ async fn connect(script: &str) -> Result<Connection, String> {
         env: [("GREETING".into(), "Hello".into())].into(),
         ..Server::default()
     };
-    Connection::open("echo", &server).await
+    Connection::open("echo", &server)
+        .await
+        .map_err(|it| it.to_string())
 }
 
 const LIMITS: (usize, Duration) = (100, Duration::from_secs(60));
@@ -82,7 +86,8 @@ if state:
 
 async fn call(tools: &Workspace, name: &str, given: Value) -> Result<String, String> {
     let decode = Arc::new(|bytes: &[u8]| Ok(format!("decoded {}", bytes.len())));
-    let given = arguments(&built_in(name).parameters, true, &given.to_string())?;
+    let given = arguments(&built_in(name).parameters, true, &given.to_string());
+    let given = given.map_err(|it| it.to_string())?;
     result(tools.run((name, &given), LIMITS, decode).await)
 }
 
@@ -198,11 +203,11 @@ async fn a_command_has_bounded_output_and_leaves_no_process() {
         run("cat; echo a >&2; exit 3").await.unwrap_err(),
         "a\n\n[exit status: 3]"
     );
-    let long = run("head -c 10000000 /dev/zero | tr '\\0' a")
+    let long = run("head -c 10000000 /dev/zero | tr '\\0' a; echo error")
         .await
         .unwrap();
     assert!(
-        long.ends_with("a\n[9999900 more bytes are left out.]"),
+        long.contains("a\n[9999906 bytes are left out here.]\na") && long.ends_with("error\n"),
         "{long}"
     );
     wait_for_end(&run("sleep 600 & echo $!").await.unwrap()).await;
@@ -241,7 +246,7 @@ async fn a_server_runs_while_its_connection_lives() {
     assert_eq!(Vec::from_iter(names), ["pid", "shell"]);
     let long = call_server(&server, "shell", json!({})).await;
     assert!(
-        long.ends_with("Hello\n[395 more bytes are left out.]"),
+        long.contains("Hello\n[395 bytes are left out here.]\nHello"),
         "{long}"
     );
     let pid = call_server(&server, "pid", json!({})).await;
@@ -250,7 +255,7 @@ async fn a_server_runs_while_its_connection_lives() {
     let broken = connect("raise SystemExit('no key')").await.unwrap_err();
     assert_eq!(broken, "The MCP server echo is not available: no key");
     let unknown = Settings::default().check_names(&["other".into()]);
-    assert!(unknown.unwrap_err().contains("Choose from"));
+    assert!(unknown.unwrap_err().to_string().contains("Choose from"));
 }
 
 #[tokio::test]
@@ -276,7 +281,10 @@ fn a_call_with_an_argument_that_would_be_ignored_is_refused() {
         (READ_FILE, r#"{"path":"a","from_line":-7}"#, "from_line"),
     ] {
         let why = arguments(&built_in(tool).parameters, true, given).unwrap_err();
-        assert!(why.contains(&format!("argument {name}")), "{why}");
+        assert!(
+            why.to_string().contains(&format!("argument {name}")),
+            "{why}"
+        );
     }
     let given = Map::from_iter([("dry_run".to_owned(), json!(true))]);
     let takes = |schema| arguments::check_names(&schema, &given).is_ok();
@@ -335,4 +343,17 @@ async fn writing_spares_documents_links_and_permissions_and_expands_the_tilde() 
         0o750
     );
     assert_eq!(fs::read_dir(&work).unwrap().count(), 3);
+}
+
+#[test]
+fn a_command_for_windows_has_one_line() {
+    assert!(
+        shell::check("cd old\ndel *", true)
+            .unwrap_err()
+            .contains("one line")
+    );
+    assert_eq!(
+        [shell::check("dir\r\n", true), shell::check("a\nb", false)],
+        [Ok(()); 2]
+    );
 }

@@ -138,7 +138,7 @@ impl Desk {
                 Err(ended())
             }
             Mcp::List(id) if health(id) == Some(Health::Hung) => pending().await,
-            Mcp::List(_) => Ok(Done::Tools(vec![tool(Some(SERVER))])),
+            Mcp::List(_) => Ok(Done::Tools(vec![tool(Some(SERVER))], String::new())),
             Mcp::Call(id, run) => {
                 self.state().run(&run, false);
                 let is_hung = health(id) == Some(Health::Hung);
@@ -179,6 +179,7 @@ impl Record {
             context: 4_096,
             left_out: 0,
             estimated: 0,
+            tool_tokens: 0,
             room: 0,
         }
     }

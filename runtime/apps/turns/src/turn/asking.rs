@@ -3,7 +3,7 @@
 use super::{Ctx, Phase, STEP_WAIT, Tag, Turn};
 use crate::drivers::TIMEOUT;
 use crate::tool_server::{Message, unavailable};
-use crate::{Change, Done, Ending, Fault, Prepare, Prepared, Progress, Step};
+use crate::{Change, Done, Ending, Fault, Fit, Prepare, Prepared, Progress, Step};
 use actor::{Audience, ChatEvent, Outcome, ToolCall};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -66,7 +66,11 @@ impl Turn {
         result: Result<Done, Fault>,
     ) -> Outcome {
         match result {
-            Ok(Done::Tools(tools)) => self.toolbox.set_list(Some(server.clone()), tools),
+            Ok(Done::Tools(tools, instructions)) => {
+                if let Some(names) = self.toolbox.on_listed(server, tools, instructions) {
+                    self.journal.add(&Change::Listed(server.clone(), names));
+                }
+            }
             // The model can still use the results that it has, and is told why further calls fail.
             _ if self.toolbox.has_list(server) || !self.toolbox.has_server(server) => {}
             Err(why) if why.has_code(TIMEOUT) => {
@@ -90,6 +94,7 @@ impl Turn {
             is_private: self.trust.are_own(&self.asking.audience),
             salt: self.has_tools.then(|| self.trust.salt()),
             tools,
+            instructions: self.toolbox.instructions(),
         };
         let wait = MODEL_WAIT + STEP_WAIT;
         self.order(ctx, Phase::Preparing, Step::Prepare(prepare), wait)
@@ -126,6 +131,7 @@ impl Turn {
     /// The step goes on, because its driver keeps the prompt.
     fn ask(&mut self, ctx: &mut Ctx, prepared: Prepared) -> Outcome {
         (self.fit.context, self.fit.left_out) = (prepared.context, prepared.left_out);
+        self.fit.tool_tokens = prepared.tool_tokens;
         self.journal.add(&Change::Fit(self.fit));
         self.set_status("Finding a computer…");
         self.asking = Asking {
@@ -220,7 +226,7 @@ impl Turn {
         self.journal.add(&Change::Fit(self.fit));
         let calls = std::mem::take(&mut self.asking.calls);
         match (is_cut, self.asking.bytes) {
-            (true, 0) => self.on_failed(ctx, &too_long(), None),
+            (true, 0) => self.on_failed(ctx, &too_long(self.fit), None),
             (true, _) => self.end(ctx, Ending::Cut, None),
             (false, 0) if !self.draft.has_content => {
                 self.fail(ctx, &Fault::new("no_answer", "The model gave no answer."))
@@ -250,13 +256,26 @@ impl Turn {
         (self.journal).add(&Change::Passages(json!([]), String::new()));
         self.asking.shortened += 1;
         match self.asking.shortened > SHORTENED_MAX {
-            true => self.fail(ctx, &too_long()),
+            true => self.fail(ctx, &too_long(self.fit)),
             false => self.prepare(ctx),
         }
     }
 }
 
-fn too_long() -> Fault {
+fn too_long(
+    Fit {
+        tool_tokens,
+        context,
+        ..
+    }: Fit,
+) -> Fault {
+    if tool_tokens > context / 2 {
+        let message = format!(
+            "The tools fill this model's context: their descriptions take about {tool_tokens} of \
+             its {context} tokens. Turn some off, or choose a model with a longer context."
+        );
+        return Fault::new("context_length_exceeded", &message);
+    }
     let message = "Your message is too long for this model. Shorten it, or attach it as a file.";
     Fault::new("context_length_exceeded", message)
 }

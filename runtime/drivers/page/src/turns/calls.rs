@@ -60,7 +60,7 @@ pub(super) async fn check(
                 .map(|it| rules(&networks, it, &subject))
                 .collect();
         }
-        Err(why) => facts.invalid = Some(why),
+        Err(why) => facts.invalid = Some(why.to_string()),
     }
     blocking(of, move |turns, input| {
         facts.is_always = turns.approved.has(&facts.digest);

@@ -22,6 +22,10 @@ pub(super) async fn prepare(
     let (opened, answer) = (input.opened()?, journal::view(of).await?.into_answer());
     let tools = Vec::from_iter(order.tools.iter().map(definition));
     let tools_bytes: usize = tools.iter().map(|it| it.to_string().len()).sum();
+    let guides = order.instructions.iter();
+    let guides = guides.map(|(name, text)| format!("\n\nThe tool server {name} says:\n{text}"));
+    let guides = Vec::from_iter(guides).concat();
+    let system = format!("{}{guides}", opened.system).trim().to_owned();
     let budget = Budget {
         context: match order.is_first {
             true => listed_context(input),
@@ -30,7 +34,7 @@ pub(super) async fn prepare(
         scale: answer.notes.scale,
         // A first try with a longer context than the provider has may have left nothing out.
         left_out: answer.notes.left_out.max(opened.begun.notes.left_out),
-        fixed: estimate(&opened.system) + tools_bytes / 3,
+        fixed: estimate(&system) + tools_bytes / 3,
     };
     let so_far = Entry {
         is_answer: true,
@@ -49,7 +53,7 @@ pub(super) async fn prepare(
         so_far.notes.passages = search::find(of, (&who, order.is_private), plan, &mut task).await?;
     }
     let built = blocking(of, move |turns, input| {
-        body(turns, input, (plan, &so_far), tools)
+        body(turns, input, (plan, &so_far), (system, tools))
     });
     let (body, tokens) = built.await?;
     let kept = input.gate.front.prepare(who, body);
@@ -58,6 +62,7 @@ pub(super) async fn prepare(
         context: budget.context,
         left_out: plan.left_out,
         estimated: tokens + budget.fixed,
+        tool_tokens: u32::try_from(tools_bytes / 4 + estimate(&guides)).unwrap_or(u32::MAX),
         room: budget.room(),
     };
     task.send(Progress::Prepared(Box::new(prepared))).await?;
@@ -104,7 +109,7 @@ fn body(
     turns: &Turns,
     input: &Input,
     (plan, so_far): (Plan, &Entry),
-    tools: Vec<Value>,
+    (system, tools): (String, Vec<Value>),
 ) -> Result<(Value, usize), Fault> {
     let (opened, request) = (input.opened()?, &input.request);
     let picture = |key: &str| {
@@ -121,8 +126,8 @@ fn body(
         })
     };
     let (mut messages, tokens) = Transcript::new(&opened.history).messages(plan, so_far, picture);
-    if !opened.system.is_empty() {
-        messages.insert(0, json!({ "role": "system", "content": opened.system }));
+    if !system.is_empty() {
+        messages.insert(0, json!({ "role": "system", "content": system }));
     }
     let mut body = json!({
         "model": &*request.settings.model,

@@ -127,14 +127,19 @@ async fn begin(
     Ok(watch_as(0, turns, input))
 }
 
+fn check_size<'a>(names: impl Iterator<Item = &'a String>) -> Result<(), ApiError> {
+    match names.map(|it| 4 + it.len()).sum::<usize>() > TOOL_NAMES_BYTES_MAX {
+        true => Err(ApiError::value("tools", "These are too many tools.")),
+        false => Ok(()),
+    }
+}
+
 fn question_of(turns: &Turns, input: &Input) -> Result<Question, ApiError> {
     let (settings, choice) = (&input.request.settings, input.request.tools.as_ref());
     let names = choice
         .iter()
-        .flat_map(|it| it.only.iter().flatten().chain(&it.names));
-    if names.map(|it| 4 + it.len()).sum::<usize>() > TOOL_NAMES_BYTES_MAX {
-        return Err(ApiError::value("tools", "These are too many tools."));
-    }
+        .flat_map(|it| it.only.iter().flatten().chain(&it.names).chain(&it.off));
+    check_size(names)?;
     let tools = choice.map(|it| {
         let is_server = |name: &String| turns.tools.servers.contains_key(name);
         let (servers, built_in) = it.names.iter().cloned().partition(is_server);
@@ -142,6 +147,7 @@ fn question_of(turns: &Turns, input: &Input) -> Result<Question, ApiError> {
             built_in,
             servers,
             only: it.only.clone(),
+            off: it.off.clone(),
         }
     });
     Ok(Question {
@@ -261,15 +267,22 @@ struct Narrowed {
     only: Option<String>,
     /// The tools and servers that stay on.
     tools: Option<Vec<String>>,
+    /// Single tools of those servers that are off.
+    off: Option<Vec<String>>,
 }
 
 async fn narrow(
     Extension(page): Extension<WebPage>,
     client: Client,
     id: Named,
-    Sent(Narrowed { only, mut tools }): Sent<Narrowed>,
+    Sent(Narrowed {
+        only,
+        mut tools,
+        off,
+    }): Sent<Narrowed>,
 ) -> Result<Response, ApiError> {
     let place = only.as_deref().map(place_of).transpose()?;
+    check_size(off.iter().flatten())?;
     if let Some(names) = &mut tools {
         names.sort();
         names.dedup();
@@ -283,6 +296,7 @@ async fn narrow(
     let requests = [
         place.map(turns::Request::Narrow),
         tools.map(turns::Request::Keep),
+        off.map(turns::Request::TurnOff),
     ];
     let requests = Vec::from_iter(requests.into_iter().flatten());
     tell(&page, find(&page, &client, id).await?, requests).await

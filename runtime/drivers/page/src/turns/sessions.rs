@@ -50,7 +50,7 @@ impl Sessions {
     async fn open(&self, id: u64, name: &str, mut task: Task) -> Result<Done, Fault> {
         let server = self.turns.tools.servers.get(name);
         let opened = Connection::open(name, server.ok_or_else(Fault::interrupted)?).await;
-        let connection = Arc::new(opened.map_err(|why| unavailable(&why))?);
+        let connection = Arc::new(opened.map_err(|why| unavailable(&why.to_string()))?);
         {
             let mut all = self.connections.locked();
             all.retain(|_, it| it.strong_count() > 0);
@@ -66,7 +66,9 @@ impl Sessions {
 
 async fn list(connection: &Connection) -> Result<Done, Fault> {
     let (name, listed) = (connection.name(), connection.list().await);
-    let listed = listed.map_err(|why| unavailable(&why))?.into_iter();
+    let listed = listed
+        .map_err(|why| unavailable(&why.to_string()))?
+        .into_iter();
     let tools = Vec::from_iter(listed.map(|it| storage::tool_of(it, Some(name))));
     let sizes = tools
         .iter()
@@ -75,6 +77,6 @@ async fn list(connection: &Connection) -> Result<Done, Fault> {
         true => Err(unavailable(&format!(
             "The MCP server {name} describes its tools in more than 192 KiB. Set it up with fewer."
         ))),
-        false => Ok(Done::Tools(tools)),
+        false => Ok(Done::Tools(tools, connection.instructions())),
     }
 }

@@ -7,7 +7,7 @@ use crate::{Conversations, Whose};
 use chat_store::{Base, FileName, MessageId, Messages, PICTURE_BYTES_MAX, hex_id};
 use data_encoding::BASE64;
 use driver_api::server::ApiError;
-use driver_tools::{BUILT_IN, Definition, Workspace};
+use driver_tools::{BUILT_IN, Definition, Error, Workspace};
 use messages::Speaker;
 use serde::Deserialize;
 use serde_json::json;
@@ -53,7 +53,7 @@ pub(super) fn tool_of(it: Definition, server: Option<&str>) -> Tool {
 pub(super) fn open(turns: &Turns, input: &Input) -> Result<Done, Fault> {
     let request = &input.request;
     let (tools, workspace) = open_tools(turns, input)
-        .map_err(|why| fault(ApiError::new(400, "tools_unavailable", &why)))?;
+        .map_err(|why| fault(ApiError::new(400, "tools_unavailable", &why.to_string())))?;
     let mut branch = match input.chat.zip(turns.kept.as_deref()) {
         Some((name, kept)) => store_question(turns, input, kept, name).map_err(fault)?,
         None => unstored(input),
@@ -77,6 +77,7 @@ pub(super) fn open(turns: &Turns, input: &Input) -> Result<Done, Fault> {
             scale: notes.scale,
             left_out: notes.left_out,
             tokens: notes.tokens,
+            tool_tokens: notes.tool_tokens,
         },
         begun_by: is_continued.then(|| begun.by.clone()),
         readers: readers_of(notes),
@@ -93,7 +94,7 @@ pub(super) fn open(turns: &Turns, input: &Input) -> Result<Done, Fault> {
 }
 
 /// The node's own tools that are on, and their folder.
-fn open_tools(turns: &Turns, input: &Input) -> Result<(Vec<Tool>, Option<Workspace>), String> {
+fn open_tools(turns: &Turns, input: &Input) -> Result<(Vec<Tool>, Option<Workspace>), Error> {
     let Some(choice) = &input.request.tools else {
         return Ok((Vec::new(), None));
     };

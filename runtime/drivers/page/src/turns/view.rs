@@ -11,7 +11,7 @@ use chat_store::MessageId;
 use messages::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::mem::take;
 use std::time::Duration;
@@ -45,6 +45,9 @@ pub(super) struct View {
     /// What is happening, as a sentence.
     status: String,
     is_thinking: bool,
+    /// The names of each server's tools.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    listed: BTreeMap<String, Vec<String>>,
     approval: Option<Approval>,
     /// An error object of the API.
     error: Option<Value>,
@@ -119,8 +122,10 @@ impl View {
             Change::By(by) => answer.by = by,
             Change::Fit(it) => {
                 (notes.context, notes.scale) = (it.context, it.scale);
+                notes.tool_tokens = it.tool_tokens;
                 (notes.left_out, notes.tokens) = (it.left_out, it.tokens);
             }
+            Change::Listed(server, names) => _ = self.listed.insert(server, names),
             Change::Passages(all, model) => {
                 notes.passages = serde_json::from_value(all).unwrap_or_default();
                 notes.ranked_by = model;
