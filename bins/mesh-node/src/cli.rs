@@ -896,6 +896,18 @@ pub(crate) enum Config {
         /// The new value, as in the file. Quotes are optional. Separate list items with commas.
         value: String,
     },
+    /// Add MCP servers from the JSON that their instructions show.
+    ///
+    /// Reads "mcpServers" as Claude Desktop, Cursor and LM Studio have it, or VS Code's "servers".
+    /// The servers are available after the next start. They get only basic variables such as PATH.
+    #[command(after_help = "Example: mesh-node config import-mcp claude_desktop_config.json")]
+    ImportMcp {
+        /// The JSON file, or - to paste it.
+        file: PathBuf,
+        /// Replace servers that config.toml already has under the same names.
+        #[arg(long)]
+        replace: bool,
+    },
     /// Reset a setting in config.toml to its default.
     ///
     /// The change takes effect the next time mesh-node starts.
@@ -990,6 +1002,9 @@ pub(crate) struct ChatOptions {
     /// servers from config.toml. shell can do everything that you can.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(crate) tools: Vec<String>,
+    /// Single tools of those servers to leave out, as SERVER/TOOL, separated by commas.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', requires = "tools")]
+    pub(crate) tools_off: Vec<String>,
     /// The folder for read_file, write_file and shell.
     #[arg(long, value_name = "PATH", requires = "tools")]
     pub(crate) folder: Option<std::path::PathBuf>,

@@ -148,6 +148,9 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
             ConfigCommand::Check => config::check(&home?),
             ConfigCommand::Show => config::show(&home?)?,
             ConfigCommand::Set { key, value } => config::edit(&home?, &key, Some(&value))?,
+            ConfigCommand::ImportMcp { file, replace } => {
+                config::import_mcp(&home?, &file, replace)?
+            }
             ConfigCommand::Unset { key } => config::edit(&home?, &key, None)?,
         },
         Command::Identity(command) => match command {

@@ -1,6 +1,7 @@
 //! The node owns a chat's answer, and runs its tools.
 
 mod audience;
+mod mcp;
 mod saving;
 mod tools;
 

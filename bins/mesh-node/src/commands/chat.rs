@@ -61,6 +61,14 @@ impl Chat {
             );
             chat.tools =
                 Some(json!({ "names": options.tools, "folder": folder.unwrap_or_default() }));
+            // A node of version 0.5 refuses the field.
+            if let Some(tools) = chat
+                .tools
+                .as_mut()
+                .filter(|_| !options.tools_off.is_empty())
+            {
+                tools["off"] = options.tools_off.into();
+            }
             chat.log_in(home)?;
         }
         Ok(chat)
@@ -195,18 +203,50 @@ impl Chat {
             if notes["left_out"].as_u64() > Some(before.unwrap_or(0)) {
                 print::note("The chat is long, so the model does not see its beginning any more.");
             }
+            if let Some(percent) = share_read(&notes) {
+                print::note(&format!(
+                    "The text is long, so the model read {percent} % of it."
+                ));
+            }
             answer["role"] = "assistant".into();
             self.messages
                 .extend([json!({ "role": "user", "content": question }), answer]);
         }
         match notes["ending"].as_str().unwrap_or_default() {
             "complete" | "cut" => Ok(()),
+            "failed"
+                if notes["tool_tokens"].as_u64() > notes["context"].as_u64().map(|it| it / 2) =>
+            {
+                let lists = screen.view["listed"].as_object().into_iter().flatten();
+                let names = lists.flat_map(|(server, all)| {
+                    let all = all
+                        .as_array()
+                        .into_iter()
+                        .flatten()
+                        .filter_map(Value::as_str);
+                    all.map(move |it| screen::visible(&format!("{server}/{it}")))
+                });
+                let (why, names) = (notes["error"].as_str(), Vec::from_iter(names).join(","));
+                bail!(
+                    "{} `--tools-off` takes any of these: {names}",
+                    why.unwrap_or_default()
+                )
+            }
             "failed" => bail!("{}", notes["error"].as_str().unwrap_or_default()),
             "limit" => bail!("The model has made too many tool calls, so it was stopped."),
             "unapproved" => bail!("The call was not approved within an hour."),
             _ => bail!("The answer was interrupted."),
         }
     }
+}
+
+/// The percentage of a long text that an answer's passages cover.
+fn share_read(notes: &Value) -> Option<u64> {
+    let passages = notes["passages"].as_array()?;
+    let texts = passages.iter().filter_map(|it| it["text"].as_str());
+    let read = texts.map(|it| it.len() as u64).sum::<u64>();
+    let all = passages.first()?["document_bytes"].as_u64()?;
+    (100 * read).checked_div(all).map(|it| it.clamp(1, 100))
 }
 
 /// A line from the user. It is empty at the end of the input.

@@ -122,6 +122,6 @@ fn is_windows_path(text: &str) -> bool {
     has_drive || escapes.any(|it| !is_unicode(it))
 }
 
-const PATH_KEYS: [&str; 3] = ["models", "api_key_file", "upstream_key_file"];
+const PATH_KEYS: [&str; 4] = ["models", "api_key_file", "upstream_key_file", "cwd"];
 /// Each repair parses the file again. It has a few dozen keys.
 const REPAIRS_MAX: usize = 64;

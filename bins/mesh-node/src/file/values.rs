@@ -82,7 +82,9 @@ const KEYS: [Key; 23] = [
     ("llama", Kind::Llama, "{ threads = 6 }"),
 ];
 
-const SERVER_KEYS: [Key; 5] = [
+const SERVER_KEYS: [Key; 7] = [
+    ("cwd", Kind::Text, "'~/Notes'"),
+    ("inherit_env", Kind::Flag, "false"),
     ("command", Kind::Text, r#""uvx""#),
     ("args", Kind::Texts, r#"["PACKAGE"]"#),
     ("env", Kind::Pairs, r#"{ API_KEY = "…" }"#),
