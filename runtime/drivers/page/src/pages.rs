@@ -23,7 +23,13 @@ const BOTH: &[File] = files![
     "attachments.js",
     "chat.js",
     "chat-answer.js",
+    "chat-errors.js",
     "chat-export.js",
+    "chat-keys.js",
+    "chat-messages.js",
+    "chat-notes.js",
+    "chat-running.js",
+    "chat-storage.js",
     "chat-settings.js",
     "chat-tools.js",
     "chat-turn.js",
@@ -32,6 +38,8 @@ const BOTH: &[File] = files![
     "chat-tree.js",
     "access.js",
     "markdown.js",
+    "markdown-lexer.js",
+    "markdown-maths.js",
     "marked.js"
 ];
 const VIEWS: &[File] = files![
@@ -52,6 +60,7 @@ const VIEWS: &[File] = files![
     "invitations.js",
     "people.js",
     "models.js",
+    "settings.js",
     "standby.js",
     "together.js",
     "usage.js",

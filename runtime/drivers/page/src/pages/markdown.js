@@ -2,39 +2,8 @@
 // is fetched.
 
 import { copyButton, fill, make } from "./dom.js";
-import { Lexer } from "./marked.js";
-import { MATHS, coloured, maths } from "./typeset.js";
-
-// Emphasis costs the square of a paragraph's length. No paragraph for people is longer.
-const PARAGRAPH_MAX = 8_000;
-// Lists and quotes within each other: deeper ones have no room on a screen.
-const DEPTH_MAX = 12;
-
-class Bounded extends Lexer {
-  depth = 0;
-
-  bounded(text, tokens, isTooMuch, find) {
-    if (isTooMuch || this.depth > DEPTH_MAX) {
-      tokens.push({ type: "html", raw: text });
-      return tokens;
-    }
-    this.depth += 1;
-    const found = find();
-    this.depth -= 1;
-    return found;
-  }
-
-  blockTokens(text, tokens = [], ...rest) {
-    return this.bounded(text, tokens, false, () => super.blockTokens(text, tokens, ...rest));
-  }
-
-  inlineTokens(text, tokens = []) {
-    const isLong = text.length > PARAGRAPH_MAX;
-    return this.bounded(text, tokens, isLong, () => super.inlineTokens(text, tokens));
-  }
-}
-
-const blocks = (text) => new Bounded({ gfm: true, breaks: true, extensions: MATHS }).lex(text);
+import { blocks, direction } from "./markdown-lexer.js";
+import { coloured, maths } from "./typeset.js";
 
 const NAMED = { amp: "&", lt: "<", gt: ">", quot: '"', apos: "'", nbsp: "\u00a0" };
 const plain = (text) =>
@@ -44,6 +13,7 @@ const plain = (text) =>
 
 const all = (tokens = []) => tokens.flatMap(elements);
 const around = (name, token, attributes = {}) => make(name, attributes, all(token.tokens));
+const block = (name, token) => around(name, token, { dir: direction(token.raw) });
 
 function link(token, shown) {
   if (!/^(https?|mailto):/i.test(token.href)) return shown;
@@ -52,7 +22,7 @@ function link(token, shown) {
 }
 
 function code({ lang = "", text }) {
-  const caption = [make("span", { text: lang.split(" ")[0] }), copyButton(text, "the code")];
+  const caption = [make("span", { text: lang }), copyButton(text, "the code")];
   const lines = make("pre", { tabindex: 0 }, [coloured(text, lang.split(" ")[0])]);
   return make("div", { class: "code" }, [make("div", {}, caption), lines]);
 }
@@ -64,21 +34,21 @@ function table({ header, rows, raw }) {
     make("thead", {}, [row("th", header)]),
     make("tbody", {}, rows.map((cells) => row("td", cells))),
   ];
-  const wide = make("div", { class: "wide", tabindex: 0 }, [make("table", {}, parts)]);
+  const wide = make("div", { class: "wide", tabindex: 0 }, [make("table", { dir: direction(raw) }, parts)]);
   return [wide, copyButton(raw.trim(), "the table")];
 }
 
 function elements(token) {
   switch (token.type) {
     case "space":
-    case "def":
       return [];
     case "paragraph":
-      return around("p", token);
+      return block("p", token);
     // The page has headings of its own above these.
     case "heading":
-      return around(token.depth < 3 ? "h2" : "h3", token);
+      return block(token.depth < 3 ? "h2" : "h3", token);
     case "blockquote":
+      return block(token.type, token);
     case "strong":
     case "em":
     case "del":
@@ -87,8 +57,8 @@ function elements(token) {
     case "hr":
       return make(token.type);
     case "list": {
-      const items = token.items.map((item) => around("li", item));
-      return make(token.ordered ? "ol" : "ul", { start: token.start }, items);
+      const items = token.items.map((item) => around("li", item, { value: item.value }));
+      return make(token.ordered ? "ol" : "ul", { start: token.start, dir: direction(token.raw) }, items);
     }
     case "checkbox":
       return new Text(token.checked ? "☑ " : "☐ ");

@@ -1,9 +1,10 @@
 // Maths and coloured code. Each library is loaded when a text first needs it.
 
 import { make } from "./dom.js";
+import { TEX_MAX } from "./markdown-maths.js";
 
-// Longer ones stay plain: both are done again for each token of an answer.
-const [TEX_MAX, CODE_MAX] = [4_000, 30_000];
+// Longer code stays plain: it is coloured again for each token of an answer.
+const CODE_MAX = 30_000;
 
 /** @type {Map<string, any>} A library, or nothing while it loads. */
 const libraries = new Map();
@@ -62,65 +63,6 @@ export function maths({ raw, tex, isDisplay }) {
   if (tex.length <= TEX_MAX) typeset(/** @type {HTMLElement} */ (element));
   return element;
 }
-
-const DISPLAY = /^(?:\$\$([^]+?)\$\$|\\\[([^]+?)\\\])/;
-const INLINE = /^(?:\\\((.+?)\\\)|\$((?:\\.|[^\\$`\n])+)\$(?![\w{]))/;
-
-/**
- * Prices, variables of a shell and citations are no maths.
- * @param {string} tex
- * @returns {boolean}
- */
-const isProse = (tex) =>
-  /^[,.;:)]|\($/.test(tex) || (/[a-z]{2,} +[a-z]{2,}/i.test(tex) && !/[\\^_=]/.test(tex));
-
-/**
- * Between single dollars a formula has no space at its ends, unless it has one at both and looks
- * like one.
- * @param {string} tex
- * @returns {boolean}
- */
-const isInline = (tex) => tex === tex.trim() || /^ (?:[a-zA-Z]|.*[\\^_=+<>(].*) $/.test(tex);
-
-/** @typedef {{ type: "maths", raw: string, tex: string, isDisplay: boolean }} Token */
-
-/**
- * @param {string} text
- * @returns {Token | undefined}
- */
-function inline(text) {
-  if (text[0] !== "$" && text[0] !== "\\") return undefined;
-  const display = DISPLAY.exec(text.slice(0, TEX_MAX));
-  const [raw, one, other] = display ?? INLINE.exec(text.slice(0, TEX_MAX)) ?? [];
-  if (!raw || isProse(one ?? other) || /^\\\[\d+\\\]$/.test(raw)) return undefined;
-  if (!display && other && !isInline(other)) return undefined;
-  return { type: "maths", raw, tex: one ?? other, isDisplay: Boolean(display) };
-}
-
-/**
- * A formula on lines of its own, which could otherwise look like a list or a heading.
- * @param {string} text
- * @returns {Token | undefined}
- */
-function block(text) {
-  const indent = /^ {0,3}/.exec(text)?.[0] ?? "";
-  const token = inline(text.slice(indent.length));
-  const rest = token?.isDisplay && text.slice(indent.length + token.raw.length);
-  return token && rest !== false && /^ *(\n|$)/.test(rest ?? "")
-    ? { ...token, raw: indent + token.raw }
-    : undefined;
-}
-
-/** @type {(pattern: RegExp) => (text: string) => number} */
-const finder = (pattern) => (text) => text.slice(0, 2 * TEX_MAX).search(pattern);
-
-/** The extensions by which marked finds maths. */
-export const MATHS = {
-  inline: [inline],
-  startInline: [finder(/\$/)],
-  block: [block],
-  startBlock: [finder(/(?<=\n) {0,3}(\$\$|\\\[) *\n/)],
-};
 
 /** @type {Record<string, string>} */
 const ENTITIES = { amp: "&", lt: "<", gt: ">", quot: '"', "#x27": "'" };
