@@ -3,6 +3,7 @@
 import { button, choice, dialog, field, make, note, sentence, shared } from "./dom.js";
 import * as inventory from "./inventory.js";
 import { limitFields, owns, setLimit } from "./limits.js";
+import * as linked from "./linked.js";
 import { mayInvite, meIn, networks, node, question, slow, task, titleOf } from "./node.js";
 
 const SEARCH =
@@ -30,19 +31,19 @@ export function invite(isOwn) {
   const fields = [
     name,
     Object.assign(choice("Network", "network", options), { hidden: open.length === 1 }),
-    ...(isOwn ? [] : limitFields()),
+    ...(isOwn ? [linked.ownField()].filter(Boolean) : limitFields()),
     field("The computer is in another home", "anywhere", { type: "checkbox", hint }),
   ];
-  const submit = async ({ person, network, anywhere, ...limit }) => {
+  const submit = async ({ person, network, anywhere, mine, ...limit }) => {
     // The limit holds before anybody can use the invitation.
     const isWide = open.some((it) => it.id === network && owns(it));
     if (limit.requests || limit.tokens) await setLimit(person, { ...limit, network: isWide && network }, true);
-    showInvitation(await task("invite", { network, person, anywhere: Boolean(anywhere) }));
+    showInvitation(await task("invite", { network, person, anywhere: Boolean(anywhere) }), mine ? await linked.ownSteps() : []);
   };
   dialog(isOwn ? "Add a computer" : "Invite a person", fields, { action: "Invite", submit });
 }
 
-function showInvitation({ network, person, code, elsewhere, link, qr, begins_local_search }) {
+function showInvitation({ network, person, code, elsewhere, link, qr, begins_local_search }, own) {
   const members = () => node.status.networks.find(({ id }) => id === network)?.computers ?? [];
   const before = new Set(members().map((member) => member.node));
   const state = make("p", { role: "status", class: "quiet", text: "Waiting for the computer…" });
@@ -58,6 +59,7 @@ function showInvitation({ network, person, code, elsewhere, link, qr, begins_loc
     ]),
     note(`${codes.length ? "Or send" : "Send"} this link. Anyone who has it can join, until you revoke it under People.`),
     shared(link, qr),
+    ...own,
     begins_local_search && note(SEARCH),
     state,
   ]);
@@ -74,15 +76,16 @@ function showInvitation({ network, person, code, elsewhere, link, qr, begins_loc
 export function join() {
   const hint = "Ask a member to choose “Add a computer” or “Invite a person”, and to give you the code or the link.";
   const code = field("Invitation", "code", { required: true, autocomplete: "off", hint });
-  const submit = async (values) => {
+  const submit = async ({ mine, chats, ...values }) => {
     const { name, refused, reached, begins_local_search } = await task("join", values);
     if (refused) throw new Error(`Could not join ${name}. ${sentence(refused)}`);
+    if (mine) await linked.linkJoined(chats);
     const why = "mesh-node keeps trying. Check that the other computer is on. If it is in another home, ask for an invitation with “The computer is in another home” turned on.";
     const search = begins_local_search && note(SEARCH);
     if (reached === false) dialog("Joined, but not connected yet", [note(why, ""), search]);
     else if (search) dialog(`You have joined ${name}`, [search]);
   };
-  dialog("Join a network", [code], { action: "Join", submit });
+  dialog("Join a network", [code, ...linked.joinFields()], { action: "Join", submit });
 }
 
 // Members who were offline while their invitation was replaced.

@@ -10,6 +10,7 @@ import {
   head,
   make,
   note,
+  sentence,
   table,
   toggle,
 } from "./dom.js";
@@ -32,7 +33,7 @@ const state = slow(1_000, () => question("linked"));
 export const load = () => state.load(null);
 
 /** @returns {Promise<void>} */
-async function showCode() {
+export async function showCode() {
   const { code } = await task("link", {});
   dialog("Link your other computer", [
     note("On your other computer, choose “Enter a code” under Computers, and enter this:", ""),
@@ -61,6 +62,52 @@ function enterCode() {
     return copies && computers.length === 1 && task("copies", { on: true });
   };
   dialog("Link your other computer", fields, { action: "Link", submit });
+}
+
+/** @returns {Element | false} The choice in “Add a computer”. */
+export const ownField = () =>
+  !session.phone &&
+  field("This computer is mine", "mine", {
+    type: "checkbox",
+    hint: "The two computers will share all of your chats, and “Only mine” can use both.",
+  });
+
+/** @returns {Promise<Element[]>} What an invitation adds for the user's own computer. */
+export async function ownSteps() {
+  const { code } = await task("link", {});
+  return [
+    note("There, tick “Both computers are mine”, and enter this chat code too. It works once, for ten minutes. Whoever has it gets all of your chats.", ""),
+    make("p", { class: "link-code" }, [make("code", { text: code }), copyButton(code, "the chat code")]),
+  ];
+}
+
+/** @returns {Element[]} The choice in “Join a network”. */
+export function joinFields() {
+  if (session.phone) return [];
+  const hint = "They will share all of your chats, and “Only mine” can use both. Never enter a chat code from someone else.";
+  const mine = field("Both computers are mine", "mine", { type: "checkbox", hint });
+  const code = field("Chat code", "chats", { autocomplete: "off", spellcheck: "false" });
+  code.hidden = true;
+  mine.onchange = (/** @type {any} */ { target: { checked } }) => {
+    [code.hidden, code.querySelector("input").required] = [!checked, checked];
+  };
+  return [mine, code];
+}
+
+/**
+ * Links this computer to the one that has just admitted it. The network stays joined if that fails.
+ * @param {string} code
+ * @returns {Promise<void>}
+ */
+export async function linkJoined(code) {
+  try {
+    const { computers } = await task("link", { code });
+    if (computers.length === 1) await task("copies", { on: true });
+  } catch (error) {
+    const again = "To try again, choose “Show a code” and “Enter a code” under Computers.";
+    const why = `${sentence(/** @type {Error} */ (error).message)} ${again}`;
+    dialog("Joined, but the chats are not shared yet", [note(why, "")]);
+  }
 }
 
 /**
