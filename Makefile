@@ -95,6 +95,7 @@ programs:
 	  cargo build --locked $(ALL) --exclude simulation --bins --tests && wait $$!
 
 unit: programs
+	node --test runtime/drivers/page/tests/*.test.js
 	.ci/tests $(ALL)
 
 lint: rust-lint gpu-lint systems docs scripts ## Rust for three systems, its docs, the scripts
@@ -206,6 +207,7 @@ browser: bins ## The other stories in Chromium and one in Firefox, with nodes th
 	$(call STORY,chat)
 	$(call STORY,answers)
 	$(call STORY,tools)
+	$(call STORY,mine)
 	$(call STORY,inside)
 	$(call STORY,media)
 	$(call STORY,together)
@@ -223,6 +225,10 @@ clients: bins ## Client libraries, coding agents and MCP servers [linux micromam
 	tools/npm/install.sh tools/clients/mcp "$(TARGET)/clients/mcp"
 	unshare --map-root-user --net python3 -B tools/clients/mcp_servers.py \
 	  "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/mcp/node_modules"
+
+documents: bins ## Random documents from Chromium and LibreOffice keep every number [linux]
+	@.ci/setup browser && .ci/setup documents
+	python3 -B tools/documents/check.py "$(TARGET)/debug/mesh-node" $(SEEDS)
 
 # XQUAD names xquad.en.json, and EMBEDDER the file of an embedding model.
 XQUAD ?= ../shared/inputs/xquad.en.json

@@ -87,13 +87,13 @@ await inBrowser(async (open, faults) => {
   // A chat keeps its choices, and a new one has the standing instructions.
   const choices = { "Standing instructions": "Be brief.", Temperature: "0.2" };
   await fillIn(page, "Instructions", choices, "Save");
-  await page.getByRole("switch", { name: "Thinking", checked: true }).click();
+  await page.getByLabel("Thinking").selectOption({ label: "No thinking" });
   await page.getByLabel("Model").selectOption("auto");
   await page.getByLabel("Where it runs").selectOption({ label: "Only mine" });
   assert.match(await ask(page, script("More", "Yes.")), /scripted, on Anna’s desk/);
   page = await open(`${node.management}#/chat`);
   await press(page, "Solve it");
-  await page.getByRole("switch", { name: "Thinking", checked: false }).waitFor();
+  await page.getByLabel("Thinking").locator("option:checked", { hasText: "No thinking" }).waitFor({ state: "attached" });
   const sent = page.waitForRequest("**/chat/turns");
   await ask(page, script("Again", "No."));
   const { settings, standing } = (await sent).postDataJSON();
@@ -109,6 +109,19 @@ await inBrowser(async (open, faults) => {
   assert.equal(JSON.parse((await exported("JSON"))[1]).messages.length, 6);
   await press(page, "Close");
 
+  // Arithmetic stays, Arabic runs from the right, and an input method's Enter sends nothing.
+  await press(page, "New chat");
+  await box.fill("注意");
+  await box.dispatchEvent("keydown", { key: "Enter", keyCode: 229 });
+  assert.equal(await box.inputValue(), "注意");
+  const mixed = ["**注意：**2*3*4，3~5天，100~200元", "$$ 20% \\times 85 = 17 $$", "Python هي لغة برمجة سهلة.", "- الأول\n- الثاني", "|a|b|\n|-|-|\n|$P(A|B)$|7|"];
+  await ask(page, script("ما هي بايثون وكيف أبدأ بتعلمها من البداية وما هي أفضل الكتب لذلك؟", mixed.join("\n\n")));
+  assert.equal(await answer().locator(".prose p").first().innerText(), "注意：2*3*4，3~5天，100~200元");
+  assert.match(await answer().locator("math").first().textContent(), /^20%×85=17$/);
+  assert.equal(await answer().getByRole("cell").last().innerText(), "7");
+  assert.equal(await answer().locator(":is(p, ul):dir(rtl)").count(), 2);
+  await look(page, "scripts");
+
   // The end of a lease that is longer than the context is found.
   await press(page, "New chat");
   const clause = (_, at) => `Clause ${at}. ${"The tenant keeps the flat in order. ".repeat(9)}`;
@@ -117,7 +130,7 @@ await inBrowser(async (open, faults) => {
   await chooser.setFiles({ name: "lease.txt", mimeType: "text/plain", buffer: Buffer.from(lease) });
   await buttonOf(page, "Remove lease.txt").waitFor();
   await ask(page, script("May I have a parrot?", "Only with consent."));
-  await page.getByText(/^Searched lease.txt: \d+ passages$/).click();
+  await page.getByText(/^The model read 1 % of lease.txt: \d+ passages$/).click();
   await answer().getByText("Parrots need consent.").scrollIntoViewIfNeeded();
   await look(page, "passages");
 

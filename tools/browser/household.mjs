@@ -82,6 +82,8 @@ await inBrowser(async (open, faults) => {
   await row(desk, /Tiny.*Loaded.*Fits on desk and laptop/).waitFor();
   await look(desk, "models");
   await row(desk, /Tiny.*Loaded/).getByRole("button", { name: /^Test speed/ }).click();
+  await desk.getByText(/^(Fast|Slow).* words a second/).waitFor();
+  await desk.getByText("Technical report").click();
   assert.match(await desk.getByLabel("Report", { exact: true }).innerText(), /reads \d+, writes/);
   await look(desk, "speed");
   await press(desk.getByRole("dialog"), "Close");

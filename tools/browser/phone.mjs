@@ -89,6 +89,11 @@ await inBrowser(async (open, faults) => {
   assert.equal((await fetch(new URL("/api/status", address), { headers })).status, 403);
   assert.ok(!readFileSync(`${folder}/home-desk/visitors.json`, "utf8").includes(token));
   await look(phone, "phone");
+  const { height } = await phone.getByRole("log").boundingBox();
+  assert.ok(height > 0.75 * PHONE.viewport.height, `the messages have ${height} pixels`);
+  await press(phone, "Options");
+  await phone.getByLabel("Where it runs").waitFor();
+  await look(phone, "options");
 
   // It may manage for a while, but never leave, back up or restore.
   await row(desk, /iPhone.*Chat only/).waitFor();

@@ -36,7 +36,7 @@ await inBrowser(async (open) => {
   await page.getByRole("dialog").getByRole("combobox").fill("~/Notes");
   await press(page, "Save");
   await buttonOf(page, "Tools (2)").waitFor();
-  await page.getByRole("switch", { name: "Thinking" }).click();
+  await page.getByLabel("Thinking").selectOption({ label: "No thinking" });
 
   await ask("Read the file plan.txt. On which day is the meeting?", call("read_file", { path: "plan.txt" }), "On Thursday.");
   await approval.getByText("comes from Ben’s tower, which will see its result").waitFor();

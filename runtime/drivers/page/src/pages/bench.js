@@ -4,10 +4,18 @@ import { call, silence } from "./api.js";
 import { actions, button, copyButton, dialog, make, note, sentence } from "./dom.js";
 
 /**
+ * @typedef {object} Report
+ * @property {{ context: number, reading: number, writing: number }[]} speeds
+ * @property {{ verdict: string }} agreement
+ * @property {string | null} failure
+ * @property {string[]} lines
+ * @property {string} [warning]
+ */
+/**
  * @typedef {object} Line
  * @property {string} [step]
  * @property {number} [percent]
- * @property {{ lines: string[], warning?: string }} [report]
+ * @property {Report} [report]
  * @property {string} [error]
  */
 
@@ -51,14 +59,39 @@ async function measure(model) {
   }
 }
 
+// People read about four words a second, and a token is three quarters of a word.
+const [READ_WORDS, WORDS_PER_TOKEN] = [4, 0.75];
+const PAGE_TOKENS = 700;
+
 /**
- * @param {NonNullable<Line["report"]>} report
+ * What the figures mean for a chat.
+ * @param {Report} report
+ * @returns {{ text: string, kind: string }}
+ */
+export function verdict({ speeds, agreement, failure }) {
+  if (agreement.verdict === "differ") {
+    return { text: "The GPU gives wrong results. Update the graphics driver, and test again.", kind: "fault" };
+  }
+  if (failure || !speeds.length) return { text: "The test could not be finished. The report says why.", kind: "fault" };
+  const [words, wait] = [speeds[0].writing * WORDS_PER_TOKEN, Math.ceil(PAGE_TOKENS / speeds[0].reading)];
+  const rate = words.toLocaleString("en", { maximumSignificantDigits: 2 });
+  const facts = `It writes about ${rate} words a second, and needs ${wait} s to read a page.`;
+  if (words < READ_WORDS) return { text: `Slow: you will read faster than this model writes. ${facts} A smaller model is faster.`, kind: "slow" };
+  return { text: `${words < 3 * READ_WORDS ? "Fast enough to chat" : "Fast"}. ${facts}`, kind: "good" };
+}
+
+/**
+ * @param {Report} report
  * @returns {Element[]}
  */
-function shown({ lines, warning }) {
-  const text = lines.join("\n");
+function shown(report) {
+  const [text, { warning }, result] = [report.lines.join("\n"), report, verdict(report)];
   return [
-    make("pre", { text, class: "report", tabindex: 0, "aria-label": "Report" }),
+    make("p", { role: "status", text: result.text, class: result.kind }),
+    make("details", { open: result.kind === "fault" }, [
+      make("summary", { text: "Technical report" }),
+      make("pre", { text, class: "report", tabindex: 0, "aria-label": "Report" }),
+    ]),
     note(`The report has no names, and was not sent anywhere. ${warning ?? ""}`),
     actions(copyButton(text, "the report")),
   ];

@@ -1,6 +1,7 @@
 // An answer with its passages, thoughts and tool calls, stored or still growing.
 
-import { actions, button, count, fill, make, sentence } from "./dom.js";
+import { coverage, crowding } from "./chat-notes.js";
+import { actions, button, fill, make, sentence } from "./dom.js";
 import { Growing, markdown } from "./markdown.js";
 
 /** @typedef {{ name: string, arguments: string, state: string, result: string }} Call */
@@ -8,10 +9,11 @@ import { Growing, markdown } from "./markdown.js";
 /**
  * @typedef {object} Details
  * @property {(Thought & { text: string, calls: Call[] })[]} [rounds]
- * @property {{ document: string, percent: number, text: string }[]} [passages]
+ * @property {import("./chat-notes.js").Passage[]} [passages]
  * @property {string} [ranked_by]
  * @property {number} [left_out]
  * @property {number} [tokens]
+ * @property {number} [tool_tokens]
  * @property {number} [context]
  * @property {string} [ending]
  * @property {string} [error]
@@ -81,19 +83,20 @@ const called = ({ name, arguments: given, state, result }) =>
  * @param {Notes} notes
  * @returns {(Element | false)[]}
  */
-function before({ passages = [], ranked_by, rounds = [] }) {
-  const names = new Intl.ListFormat("en").format(new Set(passages.map((it) => it.document)));
+function before(notes) {
+  const [{ passages = [], ranked_by, rounds = [] }, crowded] = [notes, crowding(notes)];
   const how = ranked_by ? `by words, and by meaning with ${ranked_by}` : "by words";
-  const found = passages.flatMap(({ document, percent, text }) => [
-    make("small", { text: `${document}, at ${percent} %` }),
-    make("blockquote", { class: "raw", text }),
+  const found = passages.flatMap(({ document, percent, page, headings, text }) => [
+    make("small", { text: `${document}, ${page ? `page ${page}` : `at ${percent} %`}` }),
+    make("blockquote", { class: "raw", text: headings ? `${headings}\n${text}` : text }),
   ]);
   return [
     passages.length > 0 &&
-      folded(`Searched ${names}: ${count(passages.length, "passage")}`, "passages", [
+      folded(coverage(passages), "passages", [
         make("p", { text: `The model saw only these passages. They were found ${how}.` }),
         ...found,
       ]),
+    Boolean(crowded) && make("p", { class: "ending", text: crowded }),
     ...rounds.flatMap((it) => [
       thoughts(it),
       Boolean(it.text) && markdown(it.text),

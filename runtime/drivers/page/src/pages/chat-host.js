@@ -4,12 +4,16 @@
 import * as catalog from "./catalog.js";
 import { button, make, size } from "./dom.js";
 import * as inventory from "./inventory.js";
+import { showCode } from "./linked.js";
 
 /**
  * @typedef {object} Advice
  * @property {string} text
  * @property {Element | false} [next]
  */
+
+/** @returns {Element} */
+export const linkButton = () => button("Link my other computer", showCode);
 
 /** @returns {Promise<Advice>} */
 export async function noModel() {

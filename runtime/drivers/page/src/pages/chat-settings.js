@@ -27,7 +27,7 @@ import { actions, button, choice, dialog, field, make } from "./dom.js";
  * @property {() => Chat} chat
  * @property {() => string} base
  * @property {() => unknown} save Stores the chat's settings and instructions.
- * @property {(to: { only?: string, tools?: string[] }) => unknown} narrow Restricts a running answer.
+ * @property {(to: { only?: string, tools?: string[], off?: string[] }) => unknown} narrow Restricts a running answer.
  * @property {(text: string) => void} suggest Offers a first message.
  */
 
@@ -58,6 +58,13 @@ function offer(select, options, value) {
 /** @type {(label: string) => HTMLSelectElement} */
 const select = (label) => /** @type {any} */ (make("select", { "aria-label": label }));
 
+// No provider says whether its model can think, so the page does not claim that it does.
+const THINKING = [
+  ["null", "Thinking: auto"],
+  ["true", "Think if it can"],
+  ["false", "No thinking"],
+];
+
 export class Controls {
   /** @type {string[]} The chat models that are online. */
   models = [];
@@ -67,11 +74,13 @@ export class Controls {
   options = { mine: [] };
   model = select("Model");
   place = select("Where it runs");
-  instructions = button("Instructions", () => this.#instruct());
-  #thinking = button("Thinking", () => this.#change({ thinking: !this.#thinks() }), {
-    role: "switch",
-    class: "small",
+  instructions = button("Instructions", () => this.#instruct(), { class: "optional" });
+  /** A phone shows the rarely used controls only on demand. */
+  more = button("Options", () => (this.more.ariaExpanded = String(this.more.ariaExpanded !== "true")), {
+    class: "more",
+    "aria-expanded": "false",
   });
+  #thinking = select("Thinking");
   #tools = button("Tools", () => this.#chooseTools(), { class: "small", hidden: true });
   #meter = make("meter", { "aria-label": "Context" });
   #tokens = make("span");
@@ -82,7 +91,8 @@ export class Controls {
   /** @param {Page} page */
   constructor(page) {
     this.page = page;
-    this.row.classList.add("controls");
+    this.row.classList.add("controls", "optional");
+    this.#thinking.onchange = () => this.#change({ thinking: JSON.parse(this.#thinking.value) });
     this.model.onchange = () => {
       localStorage.setItem("model", this.model.value);
       this.#change({ model: this.model.value });
@@ -117,13 +127,6 @@ export class Controls {
     void this.page.save();
   }
 
-  /** @returns {boolean} Until the user chooses, it is what the model did last. */
-  #thinks() {
-    const { settings, stored } = this.page.chat();
-    const notes = stored.findLast((it) => it.notes?.ending === "complete")?.notes;
-    return settings.thinking ?? (!notes || Boolean(notes.thought || notes.rounds?.[0].thought));
-  }
-
   show() {
     const [chat, { computers = [], tools }] = [this.page.chat(), this.options];
     const { settings, stored } = chat;
@@ -144,11 +147,12 @@ export class Controls {
       places.push([settings.only, "Only an unlisted computer"]);
     }
     offer(this.place, places, settings.only);
-    this.#thinking.ariaChecked = String(this.#thinks());
+    offer(this.#thinking, THINKING, String(settings.thinking ?? null));
     this.instructions.classList.toggle("set", Boolean(chat.system));
     const on = toolsOf(chat, this.options)?.names.length;
     Object.assign(this.#tools, { hidden: !tools, textContent: on ? `Tools (${on})` : "Tools" });
     this.#tools.classList.toggle("set", Boolean(on));
+    this.more.classList.toggle("set", Boolean(on || chat.system || settings.only));
     const { tokens = 0, context = 0 } = stored.findLast((it) => it.notes?.tokens)?.notes ?? {};
     this.#context.toggleAttribute("hidden", !context);
     Object.assign(this.#meter, { max: context, value: tokens });
@@ -161,7 +165,8 @@ export class Controls {
     const instructions = instructionsOf(chat, standing);
     const done = () => {
       this.show();
-      void this.page.narrow({ tools: toolsOf(chat, this.options)?.names ?? [] });
+      const { names = [], off = [] } = toolsOf(chat, this.options) ?? {};
+      void this.page.narrow({ tools: names, off });
     };
     if (tools) chooseTools(chat, tools, instructions, this.page.base(), done);
   }

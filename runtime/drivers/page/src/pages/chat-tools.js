@@ -11,6 +11,7 @@ import { button, count, dialog, field, make, note } from "./dom.js";
  * @property {string[]} names Built-in tools, and servers with the digest of their settings.
  * @property {string} folder
  * @property {string[] | null} only The selection of a shared prompt.
+ * @property {string[]} [off] Single tools of the servers that are off, each as `SERVER/TOOL`.
  * @property {number} messages It ends if the chat has more: something else has continued it.
  * @property {Message["id"][]} [unseen] The first messages of the other branches. It ends if the chat
  *   switches to one of those elsewhere: a phone may have written it.
@@ -35,6 +36,17 @@ const INSTRUCTIONS_CHARS_MAX = 1_000_000;
 /** @type {() => [string, Grant][]} */
 const saved = () => JSON.parse(localStorage.getItem("tools") ?? "[]");
 
+/** @type {() => Record<string, string[]>} */
+const listed = () => JSON.parse(localStorage.getItem("listed") ?? "{}");
+
+/**
+ * A server lists its tools only while it runs, so the dialog shows those of its last answer.
+ * @param {Record<string, string[]> | undefined} lists
+ */
+export function rememberTools(lists) {
+  if (lists) localStorage.setItem("listed", JSON.stringify({ ...listed(), ...lists }));
+}
+
 /** @type {(server: Server) => string} */
 const keyOf = ({ name, digest }) => `${name}#${digest}`;
 
@@ -50,7 +62,7 @@ const sizeOf = (chat) => chat.stored.length + chat.others.length;
  */
 export function grantOf(chat) {
   const grant = saved().find(([id]) => id === chat.id)?.[1];
-  const none = { names: [], folder: grant?.folder ?? "", only: grant?.only ?? null, messages: 0 };
+  const none = { names: [], folder: grant?.folder ?? "", only: grant?.only ?? null, off: grant?.off, messages: 0 };
   const unseen = new Set(grant?.unseen);
   return grant && sizeOf(chat) <= grant.messages && !chat.stored.some((it) => unseen.has(it.id)) ? grant : none;
 }
@@ -75,14 +87,14 @@ export function setGrant(chat, change, coming = chat.isRunning ? 1 : 0) {
  * The tools as a turn takes them. A server whose settings have changed is off.
  * @param {Chat} chat
  * @param {{ tools?: Offered, standing?: string }} options
- * @returns {{ names: string[], folder: string, only: string[] | null } | undefined}
+ * @returns {{ names: string[], folder: string, only: string[] | null, off: string[] } | undefined}
  */
 export function toolsOf(chat, { tools: offered, standing }) {
-  const { names: keys, folder, only, instructions = "" } = grantOf(chat);
+  const { names: keys, folder, only, off = [], instructions = "" } = grantOf(chat);
   if (instructions !== instructionsOf(chat, standing)) return undefined;
   const known = [...Object.keys(BUILT_IN), ...(offered?.servers.map(keyOf) ?? [])];
   const names = keys.filter((it) => known.includes(it)).map((it) => it.split("#")[0]);
-  return offered && names.length ? { names, folder, only } : undefined;
+  return offered && names.length ? { names, folder, only, off } : undefined;
 }
 
 /**
@@ -93,7 +105,18 @@ export function toolsOf(chat, { tools: offered, standing }) {
  * @param {() => void} done
  */
 export function chooseTools(chat, { servers, folders, approved }, instructions, base, done) {
-  const { names, folder, only } = grantOf(chat);
+  const [{ names, folder, only, off = [] }, lists] = [grantOf(chat), listed()];
+  /** @type {(server: Server) => string[]} */
+  const toolsAt = ({ name }) => (Object.hasOwn(lists, name) ? lists[name] : []).map((it) => `${name}/${it}`);
+  /** @type {(server: Server) => (Element | false)[]} */
+  const server = (it) => {
+    const all = toolsAt(it);
+    const later = all.length ? "" : " After its first answer, you can untick single tools here.";
+    const on = all.filter((key) => !off.includes(key)).length;
+    const boxes = all.map((key) => field(key.slice(it.name.length + 1), key, { type: "checkbox", checked: !off.includes(key) }));
+    const summary = make("summary", { text: `${on} of ${count(all.length, "tool")} of ${it.name}` });
+    return [box(keyOf(it), it.name, `An MCP server from config.toml.${later}`), all.length > 0 && make("details", { class: "single" }, [summary, ...boxes])];
+  };
   /** @type {(key: string, label: string, hint: string) => Element} */
   const box = (key, label, hint) =>
     field(label, key, { type: "checkbox", checked: names.includes(key), hint });
@@ -109,7 +132,7 @@ export function chooseTools(chat, { servers, folders, approved }, instructions, 
     ...Object.entries(BUILT_IN).map(([key, [label, about]]) => box(key, label, about)),
     field("Folder", "#folder", { value, list: "tool-folders", hint, autocomplete: "off" }),
     make("datalist", { id: "tool-folders" }, [...folders.map((it) => new Option(it))]),
-    ...servers.map((it) => box(keyOf(it), it.name, "An MCP server from config.toml.")),
+    ...servers.flatMap(server),
     instructions !== "" &&
       field("Instructions that the model follows", "", {
         ...{ rows: 4, value: instructions, readonly: true },
@@ -120,7 +143,10 @@ export function chooseTools(chat, { servers, folders, approved }, instructions, 
   ];
   /** @type {(values: Record<string, string>) => Promise<void>} */
   const submit = async ({ "#folder": text, ...chosen }) => {
-    const change = { names: Object.keys(chosen), folder: text, instructions };
+    const known = servers.flatMap(toolsAt);
+    // A tool that is not listed at the moment stays off.
+    const unticked = [...off.filter((it) => !known.includes(it)), ...known.filter((it) => !(it in chosen))];
+    const change = { names: Object.keys(chosen).filter((it) => !it.includes("/")), off: unticked, folder: text, instructions };
     if (change.names.some((it) => it in BUILT_IN)) {
       const { folder, why } = await ask(`${base}chat/folder`, { body: { text } });
       if (why) throw new Error(why);

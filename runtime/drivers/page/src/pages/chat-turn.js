@@ -19,6 +19,7 @@ import { lines } from "./api.js";
  * @property {import("./chat-answer.js").Answer} answer
  * @property {string} status
  * @property {boolean} is_thinking
+ * @property {Record<string, string[]>} [listed] The names of each server's tools.
  * @property {Approval | null} approval
  * @property {{ code: string, reason?: string, message: string } | null} error
  * @property {boolean} is_over

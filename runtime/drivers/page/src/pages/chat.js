@@ -1,17 +1,21 @@
 // A chat with the models of the network, and the list of those that the node keeps.
 
 import { Refusal, ask, call, random } from "./api.js";
-import { Tray, dataUrl, join, keysOf, pictures, shown, split } from "./attachments.js";
-import { ENDINGS, LiveAnswer, answerArticle } from "./chat-answer.js";
+import { Tray, join, keysOf, split } from "./attachments.js";
+import { explanation } from "./chat-errors.js";
 import { exportChat } from "./chat-export.js";
+import { sends } from "./chat-keys.js";
 import { grouped, organize } from "./chat-list.js";
+import { articles } from "./chat-messages.js";
+import { Running } from "./chat-running.js";
 import { Controls, lastSettings } from "./chat-settings.js";
-import { grantOf, setGrant, toolsOf } from "./chat-tools.js";
-import { identified, nextVersion, versionOf, withTip } from "./chat-tree.js";
-import { views } from "./chat-turn.js";
+import * as storage from "./chat-storage.js";
+import { grantOf, setGrant } from "./chat-tools.js";
+import { withTip } from "./chat-tree.js";
 import * as dom from "./dom.js";
 
-const { actions, button, copyButton, dialog, field, fill, make, sentence } = dom;
+const { actions, button, dialog, field, fill, make, sentence } = dom;
+const { choicesOf } = storage;
 
 // How many chats are listed at first, and how many messages shown. A button adds as many again.
 const PAGE = 200;
@@ -36,7 +40,7 @@ const controls = new Controls({
   chat: () => chat,
   base: () => base,
   save: () => saveChoices(chat),
-  narrow: (change) => running && narrow(running, change),
+  narrow: (change) => running?.narrow(change),
   suggest: (first) => (text.value ||= first),
 });
 const { model } = controls;
@@ -48,7 +52,7 @@ const steps = actions();
 // Stays while a model is missing, whatever else is said.
 const need = make("div", { class: "hint download", hidden: true });
 const label = "Your message";
-const text = make("textarea", { rows: 2, "aria-label": label, placeholder: label });
+const text = make("textarea", { rows: 2, "aria-label": label, placeholder: label, dir: "auto" });
 const write = (more, isFirst) => (text.value += isFirst && text.value ? ` ${more}` : more);
 const tray = new Tray({
   say,
@@ -69,7 +73,7 @@ let canHear = false;
 let canDiarize = false;
 let hasListed = false;
 const sending = button("Send", () => void send(), { class: "main" });
-const stopping = button("Stop", () => (text.focus(), stop(running)), { hidden: true });
+const stopping = button("Stop", () => (text.focus(), running.stop()), { hidden: true });
 const search = make("input", { type: "search", "aria-label": "Search chats" });
 const kept = make("div");
 const list = make("aside", { "aria-label": "Chats", hidden: true }, [search, kept]);
@@ -79,9 +83,10 @@ const listing = button("Chats", () => showList(listing.ariaExpanded !== "true"),
 });
 const exporting = button("Export", () => {
   const title = saved.conversations?.find(({ id }) => id === chat.id)?.title ?? "";
-  exportChat(chat, title, () => fetchPictures(chat.id, [...chat.stored, ...chat.others]));
+  exportChat(chat, title, () => storage.fetchPictures(base, chat.id, [...chat.stored, ...chat.others]));
 });
-const bar = actions(listing, model, controls.instructions, exporting, button("New chat", begin));
+const bar = actions(listing, model, controls.instructions, exporting, controls.more, button("New chat", begin));
+exporting.classList.add("optional");
 const root = make("div", { class: "chat" }, [
   list,
   make("div", { class: "open" }, [
@@ -115,42 +120,9 @@ function follow(change) {
   if (isAtEnd) talk.scrollTop = talk.scrollHeight;
 }
 
-function article(message, at, all) {
-  const { role, content, id, parent = null, notes } = message;
-  const isLast = at === all.length - 1 && !running;
-  const tip = !running && message === chat.stored[at] && nextVersion(chat, at);
-  const other = tip && [make("span", { class: "quiet", text: versionOf(chat, at) }), button("Other version", () => showVersion(tip), { class: "small" })];
-  const small = (label, turn) => isLast && button(label, () => void answer(turn), { class: "small" });
-  if (role === "user") {
-    const { said, parts } = split(content);
-    const editing = !running && button("Edit", () => edit(at), { class: "small" });
-    const words = said && make("div", { class: "raw", text: said });
-    const buttons = actions(copyButton(said, "the message"), editing, small("Try again", { parent: id }), ...(other || []));
-    return make("article", { class: "own", "aria-label": "You" }, [...parts.map(shown), words, buttons]);
-  }
-  const more = ENDINGS[notes?.ending] && small("Continue", { parent: id });
-  return answerArticle(message, actions(more, copyButton(content, "the message"), small("Regenerate", { parent }), ...(other || [])));
-}
-
-// Shows the current branch, or the one that a running turn answers.
 function showMessages() {
-  const empty = make("p", { class: "empty", text: "What can I help with?" }, [
-    make("small", { text: "Answers come from the computers in your network." }),
-  ]);
-  const all = running ? withTip(chat, running.after).stored : chat.stored;
-  if (running?.question) all.push({ role: "user", content: running.question });
-  const from = Math.max(0, all.length - chat.showLimit);
   const showEarlier = () => ((chat.showLimit += PAGE), showMessages());
-  const articles = all.slice(from).map((it, at) => article(it, from + at, all));
-  const { left_out = 0 } = (running?.view?.answer ?? all.findLast((it) => it.notes))?.notes ?? {};
-  const line = `This chat is too long for the model, so it does not see the first ${dom.count(left_out, "message")}.`;
-  if (left_out) articles.splice(Math.max(0, left_out - from), 0, dom.note(line, "left-out"));
-  const isUnanswered = !running && all.at(-1)?.role === "user";
-  if (isUnanswered && chat.unsaved?.parent === all.at(-1).id) {
-    articles.push(answerArticle({ ...chat.unsaved, by: "Not saved yet" }, actions(copyButton(chat.unsaved.content, "the message"))));
-  } else if (isUnanswered) articles.push(dom.note("This question was not answered.", "ending"));
-  if (from) articles.unshift(actions(button("Show earlier messages", showEarlier)));
-  fill(messages, all.length ? articles : [empty]);
+  fill(messages, articles(chat, running, { answer, edit, showVersion, showEarlier }));
   if (live.firstChild !== (running?.answer.element ?? null)) live.replaceChildren(running?.answer.element ?? "");
   [sending.hidden, stopping.hidden, exporting.hidden] = [Boolean(running), !running, !chat.stored.length];
   controls.show();
@@ -158,7 +130,7 @@ function showMessages() {
 
 async function showVersion(tip) {
   const [of, tree] = [chat, withTip(chat, tip)];
-  await fetchPictures(of.id, tree.stored);
+  await storage.fetchPictures(base, of.id, tree.stored);
   if (running || of !== chat) return;
   const grant = grantOf(of);
   Object.assign(of, tree);
@@ -167,100 +139,34 @@ async function showVersion(tip) {
   await saveChoices(of);
 }
 
-const choicesOf = ({ system, settings }) => JSON.stringify([system, settings]);
-
-// Stores a chat's branch, instructions and settings. Those of a new chat go with its first question.
+// The choices of a new chat go with its first question.
 function saveChoices(of) {
-  const save = async () => {
-    const body = { parent: of.stored.at(-1).id, messages: [], system: of.system, settings: of.settings };
-    of.updated = (await ask(`${base}chat/conversations/${of.id}/messages`, { body })).updated;
-  };
-  if (!keeps || !of.stored.length) return undefined;
   const fail = (error) => of === chat && say(`This change could not be saved. ${sentence(error.message)}`, "fault");
-  // One at a time, so that the last choice stays.
-  const saving = (of.saving = (of.saving ?? Promise.resolve()).then(save).catch(fail));
-  return saving.then(() => of.saving === saving && (of.saving = null));
+  return keeps && of.stored.length ? storage.storeChoices(base, of, fail) : undefined;
 }
 
-async function fetchChat(id) {
-  const { messages, ids, others, notes, system, settings, updated, turn } = await ask(`${base}chat/conversations/${id}`);
-  await fetchPictures(id, messages);
-  const noted = (all) => all.map((it) => ({ ...it, notes: notes[it.id] }));
-  // Version 0.4 stored no settings, but each answer names its model.
-  const model = messages.findLast((it) => it.by)?.by.split(", on ")[0] ?? "";
-  const chosen = settings ?? (id === chat.id ? chat.settings : { ...lastSettings(), model });
-  return { stored: noted(identified(messages, ids)), others: noted(others), system, settings: chosen, updated, turn };
-}
+const fetchChat = (id) => storage.fetchChat(base, id, () => chat);
 
-// The node sends a line at least every 15 s. A phone that has slept may never learn that its
-// connection is gone.
-const SILENCE_MS = 40_000;
-
-const pathOf = (turn, what = "") => `${base}chat/turns/${turn.view.turn}${what}`;
-
-async function stop(turn) {
-  turn.isStopped = true;
-  if (!turn.view) return;
-  const { done } = await ask(pathOf(turn, "/stop"), { body: {}, signal: AbortSignal.timeout(5_000) }).catch(() => ({}));
-  // Its stream may be dead. If the turn still runs, the next poll finds it again.
-  if (!done) setTimeout(() => turn.leaving.abort(), 500);
-}
-
-// What the user takes away applies at once. If the node cannot be told, the answer is stopped.
-async function narrow(turn, change) {
-  const body = (turn.narrowed = { ...turn.narrowed, ...change });
-  if (turn.view) await ask(pathOf(turn, "/narrow"), { body }).catch(() => stop(turn));
-}
-
-// Shows a turn until it ends, or another chat is opened. `after` is the message that its question
-// or its answer follows. Returns it with its last `view`, and its `error`.
+// Shows a turn until it ends, or another chat is opened. Returns it.
 async function watch(request, after, question) {
-  const [of, leaving] = [chat, new AbortController()];
-  const turn = { leaving, after, question, answer: new LiveAnswer() };
+  const [of, turn] = [chat, new Running(base, after, question)];
   [running, opening, of.isRunning, of.unsaved] = [turn, null, true, null];
-  let heardAt = Date.now();
-  const timer = setInterval(() => {
-    turn.answer.tick();
-    if (turn.view && Date.now() - heardAt > SILENCE_MS) leaving.abort();
-  }, 250);
   showMessages();
   talk.scrollTop = talk.scrollHeight;
-  const decider = (step) => (decision) => ask(pathOf(turn, "/approval"), { body: { step, decision } });
-  try {
-    for await (const [view, hasOnlyGrown] of views(await request(turn))) {
-      const [isFirst, leftOut] = [!turn.view, turn.view?.answer.notes.left_out];
-      const isNowOpen = view.is_open && !turn.view?.is_open;
-      [turn.view, heardAt] = [view, Date.now()];
-      if (isFirst && turn.isStopped) await stop(turn);
-      if (isFirst && turn.narrowed) await narrow(turn, {});
-      if (isNowOpen) onOpen(of, turn);
-      // A question is sent whole even if its user has opened another chat.
-      if (running !== turn && view.is_open) break;
-      if (running !== turn) continue;
-      follow(() => {
-        if (isNowOpen || leftOut !== view.answer.notes.left_out) showMessages();
-        turn.answer.show(view, hasOnlyGrown, controls.options.tools && decider(view.approval?.step));
-      });
-      if (!hasOnlyGrown) say(view.status);
-    }
-    turn.error = turn.view?.error;
-    if (turn.view && !turn.view.is_over && running === turn) throw new Refusal("The answer was interrupted.", "silent");
-  } catch (error) {
-    if (error.name !== "AbortError") turn.error = error;
-  }
-  clearInterval(timer);
-  leaving.abort();
+  const show = (view, { hasOnlyGrown, needsRedraw }) => {
+    follow(() => {
+      if (needsRedraw) showMessages();
+      turn.answer.show(view, hasOnlyGrown, controls.options.tools && turn.decider(view.approval?.step));
+    });
+    if (!hasOnlyGrown) say(view.status);
+  };
+  await turn.watch(request, { isShown: () => running === turn, onOpen: () => onOpen(of, turn), show });
   onEnd(of, turn);
   return turn;
 }
 
 function onOpen(of, turn) {
-  const { question: content, after: parent, view } = turn;
-  if (content) {
-    turn.after = view.question ?? random(16);
-    Object.assign(of, withTip(of, turn.after, [{ role: "user", content, id: turn.after, parent }]));
-  } else turn.after = view.question ?? parent;
-  turn.question = null;
+  turn.addQuestion(of);
   if (!keeps) return;
   // They may have changed while the question was on its way.
   if (turn.choices && turn.choices !== choicesOf(of)) void saveChoices(of);
@@ -270,29 +176,24 @@ function onOpen(of, turn) {
 }
 
 function onEnd(of, turn) {
-  const { answer, id, is_open, is_over } = turn.view ?? {};
-  const isEmpty = !is_open || !(answer.content || answer.notes.thought || answer.notes.rounds);
-  if (!isEmpty && (id || !keeps)) {
-    const message = { role: "assistant", ...answer, id: id ?? random(16), parent: turn.after };
-    if (!is_over) message.notes.ending = "interrupted";
-    Object.assign(of, withTip(of, message.id, [message]));
-  }
+  const [{ answer, is_open, is_over } = {}, outcome] = [turn.view, turn.addAnswer(of, keeps)];
   // The place of an answer that has not come must not be filled from elsewhere with the tools on.
   if (turn.choices && controls.options.tools && (is_over || !is_open)) setGrant(of, {}, 0);
   if (running !== turn) return;
   [running, revision, of.turn, of.isRunning, of.updated] = [null, null, null, false, 0];
   // The node stores it when it is back, or has room. Until then it stays on the screen.
-  if (keeps && !isEmpty && !id) of.unsaved = { ...answer, parent: turn.after };
+  if (outcome === "unsaved") of.unsaved = { ...answer, parent: turn.after };
   follow(showMessages);
   if (turn.error) explain(turn.error);
-  else say(isEmpty && answer?.notes.ending === "stopped" ? "Stopped." : "");
+  else say(outcome === "empty" && answer?.notes.ending === "stopped" ? "Stopped." : "");
 }
 
 // Says why there is no whole answer, and offers the next step.
-function explain({ code, reason, message }) {
+function explain(error) {
+  const { text: why, needsLink } = explanation(error, chat.settings.only === "mine" && Boolean(controls.options.computers));
   const choose = () => (model.focus(), model.showPicker?.());
   const other = controls.models.length > 1 && button("Choose another model", choose);
-  if (reason === "no_image_input") {
+  if (error.reason === "no_image_input") {
     const take = () => ((chat.settings.model = seeing[0]), answer({ parent: chat.stored.findLast((it) => it.role === "user").id }));
     const next = seeing.length > 0 && button(`Ask ${seeing[0]}`, () => void take());
     const withoutPictures = () => {
@@ -300,29 +201,10 @@ function explain({ code, reason, message }) {
       const { said, parts } = split(content);
       void answer({ parent, question: join(said, parts.filter((it) => !it.startsWith("!"))) || undefined });
     };
-    return say("This model cannot read pictures.", "fault", next, button("Send without the picture", withoutPictures));
+    return say(why, "fault", next, button("Send without the picture", withoutPictures));
   }
-  const asleep = "No computer that has this model is online.";
-  const known = {
-    busy: "Every computer that has this model is busy.",
-    loading: "The model is still loading. Try again in a moment.",
-    no_provider: asleep,
-    model_not_found: asleep,
-    peer_failed: "The computer that was answering went offline, and no other one could take over.",
-  };
-  const why = known[reason ?? code] ?? sentence(message);
-  if (code === "silent") pollFault = why;
-  say(why, "fault", code !== "silent" && other);
-}
-
-function requestOf(of, parent, question) {
-  const branch = withTip(of, parent).stored;
-  const keys = [...(keeps ? [] : branch), { content: question ?? "" }].flatMap((it) => keysOf(it.content));
-  const history = keeps ? { conversation: of.id, parent } : { messages: branch };
-  const sent = Object.fromEntries(keys.map((key) => [key, pictures.get(key)]));
-  const tools = toolsOf(of, controls.options);
-  if (controls.options.tools) setGrant(of, tools ? {} : { names: [] }, question ? 2 : 1);
-  return { ...history, question, pictures: sent, system: of.system, standing: controls.standing(), settings: of.settings, tools };
+  if (error.code === "silent") pollFault = why;
+  say(why, "fault", needsLink && host?.linkButton(), error.code !== "silent" && other);
 }
 
 // Asks a question after the message `parent`. Without one, a question there is answered again, and
@@ -333,14 +215,14 @@ async function answer({ parent = null, question }, mayRetry = true) {
   const request = async (turn) => {
     await Promise.all([controls.load(), of.saving, knowsIfKeeps || listKept()]);
     turn.choices = choicesOf(of);
-    return call(`${base}chat/turns`, { body: requestOf(of, parent, question?.toWellFormed()), signal: turn.leaving.signal });
+    return call(`${base}chat/turns`, { body: storage.requestOf(of, { parent, question }, controls, keeps), signal: turn.leaving.signal });
   };
   const begun = of.stored.find((it) => it.id === parent && it.role !== "user" && !question);
   say("Finding a computer…");
   const { view, error } = await watch(request, begun ? begun.parent : parent, question);
   if (view?.is_open) return;
   if (error?.code === "differs" && (question || error.reason !== "deleted") && mayRetry && of === chat) {
-    const copy = await saveCopy(of, parent, error.reason).catch((error) => explain(error));
+    const copy = await storage.saveCopy(base, of, parent, error.reason).catch((error) => explain(error));
     if (copy && of === chat) {
       await answer({ parent: of.stored.at(-1)?.id, question }, false);
       return of === chat && !state.textContent && say(copy.note);
@@ -355,28 +237,6 @@ async function answer({ parent = null, question }, mayRetry = true) {
   }
   text.value = [said, text.value].filter(Boolean).join("\n");
   tray.set([...new Set([...parts, ...tray.parts])]);
-}
-
-// Gives a chat that cannot be continued as it is stored a new file, with its messages up to `parent`.
-async function saveCopy(of, parent, reason) {
-  // What was deleted stays so. Without a reason its file is lost, or older.
-  const branch = reason === "deleted" ? [] : withTip(of, parent).stored;
-  const [id, branch_of] = reason ? [random(8), branch.length ? of.id : undefined] : [of.id];
-  const messages = branch.map(({ role, content, by }) => ({ role, content, by }));
-  const path = `${base}chat/conversations/${id}`;
-  const { ids } = branch.length ? await ask(`${path}/messages`, { body: { messages, notes: branch.map((it) => it.notes ?? null), branch_of, system: of.system, settings: of.settings } }) : {};
-  for (const key of branch.flatMap((it) => keysOf(it.content)).filter((it) => pictures.has(it))) {
-    const bytes = Uint8Array.from(atob(pictures.get(key).split(",")[1]), (it) => it.charCodeAt(0));
-    await call(`${path}/pictures/${key}`, { method: "PUT", body: new Blob([bytes]) });
-  }
-  const grant = grantOf(of);
-  Object.assign(of, { id, stored: identified(branch, ids), others: [] });
-  setGrant(of, grant);
-  const notes = {
-    deleted: "This chat was deleted elsewhere. Your new messages are saved as a new chat.",
-    unavailable: "This chat is on a computer that is offline. Your version is saved as a new chat.",
-  };
-  return { note: notes[reason] ?? "" };
 }
 
 // Watches the turn that is answering the open chat, if another tab or an earlier visit has begun one.
@@ -409,15 +269,8 @@ function edit(at) {
     void answer({ parent, question: join(content, parts) });
   };
   const hint = "The chat continues from here. Its earlier version is kept.";
-  const message = field("Message", "content", { rows: 6, required: !parts.length, value, hint });
+  const message = field("Message", "content", { rows: 6, required: !parts.length, value, hint, dir: "auto" });
   dialog("Edit your message", [message], { action: "Send", submit });
-}
-
-async function fetchPictures(id, messages) {
-  for (const key of messages.flatMap(({ content }) => keysOf(content))) {
-    const response = !pictures.has(key) && (await call(`${base}chat/conversations/${id}/pictures/${key}`).catch(() => null));
-    if (response) pictures.set(key, await dataUrl(await response.blob()));
-  }
 }
 
 async function listKept() {
@@ -600,9 +453,7 @@ async function poll() {
 }
 
 text.addEventListener("keydown", (event) => {
-  // A phone has no other way to begin a line.
-  const isPhone = matchMedia("(pointer: coarse)").matches;
-  if (event.key !== "Enter" || event.shiftKey || event.isComposing || isPhone) return;
+  if (!sends(event, matchMedia("(pointer: coarse)").matches)) return;
   event.preventDefault();
   send();
 });

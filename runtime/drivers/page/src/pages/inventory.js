@@ -76,6 +76,13 @@ export function load() {
 export const all = () => details.value ?? {};
 
 /**
+ * The models that this computer serves through an upstream server.
+ * @param {string[]} files The names of those that it has a file of.
+ * @returns {Model[]}
+ */
+export const withoutFile = (files) => (all()[status().node]?.models ?? []).filter((it) => !files.includes(it.name));
+
+/**
  * A computer's own name. It has its person's too if that tells it from another one.
  * @param {string} id
  * @returns {string}

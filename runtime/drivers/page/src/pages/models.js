@@ -35,8 +35,8 @@ function fitHere({ context, on_gpu }) {
   return `Runs ${on_gpu ? "on the GPU " : ""}here, with ${context.toLocaleString()} tokens of context`;
 }
 
-const STATES = { loaded: "Loaded", loading: "Loading", failed: "Failed", unloaded: "Not loaded" };
-const COLOURS = { loaded: "good", loading: "slow", failed: "fault", unloaded: "quiet" };
+const STATES = { served: "Served by another program", loaded: "Loaded", loading: "Loading", failed: "Failed", unloaded: "Not loaded" };
+const COLOURS = { served: "good", loaded: "good", loading: "slow", failed: "fault", unloaded: "quiet" };
 
 export const modelState = (state, text) =>
   make("span", {}, [
@@ -91,6 +91,7 @@ export function ownModels() {
   const kept = byName((catalog.fit.value?.models ?? []).toReversed(), "name");
   const names = [...new Set([...files.keys(), ...kept.keys()])].toSorted();
   const rows = names.map((name) => ownRow(name, kept.get(name), files.get(name)));
+  for (const it of inventory.withoutFile(names)) rows.push([it.name, modelName(it.name, it), modelState("served"), "", ""]);
   return rows.length > 0 && table("On this computer", ["Model", "Status", "Memory", ""], rows);
 }
 
