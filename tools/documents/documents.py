@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from random import Random
 
-WORDS = "salary rent water office final transfer market north garden station repair visit".split()
+WORDS = ["salary", "rent", "water", "office", "final", "transfer"]
+WORDS += ["market", "north", "garden", "station", "repair", "visit"]
 AMOUNTS = ["Debit", "Credit", "Balance", "Fee", "Tax"]
 RAISED = str.maketrans("0123456789-", "⁰¹²³⁴⁵⁶⁷⁸⁹⁻")
 
@@ -21,7 +22,7 @@ class Table:
         """Each amount, after the name of its row and its heading."""
         for row in self.rows:
             amounts = zip(self.headings[2:], row[2:], strict=True)
-            yield from ((row[0], heading, value) for heading, value in amounts if value)
+            yield from ((row[0], heading, it.split()[0]) for heading, it in amounts if it)
 
 
 @dataclass
@@ -40,7 +41,7 @@ def words(random: Random, count: int) -> str:
 def table(random: Random, numbers: Iterator[int]) -> Table:
     headings = ["Entry", "Text", *AMOUNTS[: random.randint(2, 5)]]
     filled, longest = random.choice([0.3, 0.6, 1]), random.choice([1, 3, 14])
-    form = random.choice(["{:.2f}", "{:,.2f}", "-{:.2f}"])
+    form = random.choice(["{:.2f}", "{:,.2f}", "-{:.2f}", "{:.2f} kr"])
     rows = []
     for _ in range(random.choice([1, 2, 5, 12, 70])):
         amounts = [form.format(next(numbers) / 100) for _ in headings[2:]]
@@ -48,7 +49,7 @@ def table(random: Random, numbers: Iterator[int]) -> Table:
         rows.append([f"R{next(numbers)}x", words(random, random.randint(1, longest)), *amounts])
     attributes = [
         random.choice(['border="1"', 'border="1" style="border-collapse: collapse"', ""]),
-        random.choice(["", 'cellpadding="4"', 'cellpadding="8"']),
+        random.choice(["", 'cellpadding="4"', 'cellpadding="8"', 'cellpadding="16"']),
         random.choice(["", 'width="100%"']),
     ]
     return Table(headings, rows, " ".join(attributes), random.choice(["left", "right", "center"]))
@@ -86,8 +87,8 @@ def html(document: Document, is_wide: bool) -> str:
     style = f"body, td, th {{ font: {document.font} }} tr {{ break-inside: avoid }}"
     body = "\n".join(document.blocks)
     if is_wide:
-        style += "@page { size: 42cm 21cm }"
-        body = body.replace(" nowrap", ' width="140"').replace("<tr><td>", '<tr><td width="120">')
+        style += "@page { size: 48cm 21cm }"
+        body = body.replace(" nowrap", ' width="170"').replace("<tr><td>", '<tr><td width="120">')
     return f'<!doctype html><meta charset="utf-8"><style>{style}</style>{body}'
 
 

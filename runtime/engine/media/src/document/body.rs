@@ -2,7 +2,8 @@
 //!
 //! - It runs the comments of an `OpenDocument` file into the sentence around them.
 //! - It puts raised and lowered text on the line.
-//! - It leaves a cell blank if the program that wrote its formula did not compute it.
+//! - It leaves out Word's symbols and non-breaking hyphens, which turns 3×4 into 34.
+//! - It shows a blank or a zero if the program that wrote a formula did not compute it.
 
 use super::office::attribute;
 use super::scripts::Script;
@@ -18,13 +19,26 @@ use zip::{CompressionMethod, ZipArchive, ZipWriter};
 /// Far deeper than anydoc reads.
 const DEPTH_MAX: usize = 4_096;
 
-/// The rewritten file, and the number of formulas without a result. Nothing if no part needs a
-/// change, or if the parts are longer than `most` bytes: anydoc reports that.
-pub(super) fn rewrite(file: &[u8], mut most: u64) -> Option<(Vec<u8>, usize)> {
+/// The characters of the font Symbol from 0x20 on, and those from 0xa0 on.
+const SYMBOLS: [&str; 2] = [
+    " !∀#∃%&∋()∗+,−./0123456789:;<=>?≅ΑΒΧΔΕΦΓΗΙϑΚΛΜΝΟΠΘΡΣΤΥςΩΞΨΖ[∴]⊥_‾αβχδεφγηιϕκλμνοπθρστυϖωξψζ{|}∼",
+    "€ϒ′≤⁄∞ƒ♣♦♥♠↔←↑→↓°±″≥×∝∂•÷≠≡≈…⏐⎯↵ℵℑℜ℘⊗⊕∅∩∪⊃⊇⊄⊂⊆∈∉∠∇®©™∏√⋅¬∧∨⇔⇐⇑⇒⇓◊⟨®©™∑",
+];
+
+/// What is not in a rewritten file.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Missing {
+    pub(super) results: usize,
+    pub(super) symbols: usize,
+}
+
+/// The rewritten file. Nothing if no part needs a change, or if the parts are longer than `most`
+/// bytes: anydoc reports that.
+pub(super) fn rewrite(file: &[u8], mut most: u64) -> Option<(Vec<u8>, Missing)> {
     let mut archive = ZipArchive::new(Cursor::new(file)).ok()?;
     let mut names = Vec::from_iter(archive.file_names().map(str::to_owned));
     names.retain(|it| [".xml", "html", ".htm"].iter().any(|end| it.ends_with(end)));
-    names.sort_by_key(|it| !it.ends_with("styles.xml"));
+    names.sort_by_key(|it| !it.ends_with("styles.xml") && !it.ends_with("workbook.xml"));
     let (mut editor, mut changed) = (Editor::default(), BTreeMap::new());
     for name in names {
         let mut xml = Vec::new();
@@ -47,7 +61,7 @@ pub(super) fn rewrite(file: &[u8], mut most: u64) -> Option<(Vec<u8>, usize)> {
             None => copy.raw_copy_file(part).ok()?,
         }
     }
-    Some((copy.finish().ok()?.into_inner(), editor.formulas))
+    Some((copy.finish().ok()?.into_inner(), editor.missing))
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +72,9 @@ struct Editor {
     /// What applies within each open element.
     open: Vec<Option<Script>>,
     cell: Option<Cell>,
-    formulas: usize,
+    /// Whether the workbook says that its saved results were never computed.
+    is_uncomputed: bool,
+    missing: Missing,
 }
 
 /// A cell that has shown no value so far.
@@ -111,13 +127,14 @@ impl Editor {
         if let Event::Start(element) = event {
             self.on_style(element);
             self.on_cell(element, place.start);
+            return Some((place.start..place.start, self.text_for(element)?));
         } else if let Event::End(element) = event {
             self.open.pop();
             let name = element.local_name();
             self.style.take_if(|_| name.as_ref() == b"style");
             let cell = (self.cell).take_if(|_| matches!(name.as_ref(), b"c" | b"table-cell"))?;
             let ((before, after), formula) = (cell.around, cell.formula?);
-            self.formulas += 1;
+            self.missing.results += 1;
             // Cells that share a formula name it only in the first.
             let formula = if formula.is_empty() { "…" } else { &formula };
             return Some((cell.from..place.end, format!("{before}={formula}{after}")));
@@ -125,6 +142,7 @@ impl Editor {
             let text = str::from_utf8(xml.get(place.clone())?).ok()?;
             match &mut self.cell {
                 Some(it) if it.is_in_formula => it.formula.get_or_insert_default().push_str(text),
+                Some(_) if self.is_uncomputed && text == "0" => {}
                 Some(_) if !text.trim().is_empty() => self.cell = None,
                 Some(_) | None => {}
             }
@@ -132,6 +150,23 @@ impl Editor {
             return Some((place, script.apply(text)));
         }
         None
+    }
+
+    /// The text element for a character that Word writes as an element of its own.
+    fn text_for(&mut self, element: &BytesStart<'_>) -> Option<String> {
+        let character = match element.name().as_ref() {
+            b"w:noBreakHyphen" => '-',
+            b"w:sym" => symbol(element).unwrap_or_else(|| {
+                self.missing.symbols += 1;
+                char::REPLACEMENT_CHARACTER
+            }),
+            _ => return None,
+        };
+        let script = self.open.last().copied().flatten();
+        let character = script
+            .and_then(|it| it.of_sign(character))
+            .unwrap_or(character);
+        Some(format!("<w:t>{}</w:t>", escape(character.to_string())))
     }
 
     fn on_style(&mut self, element: &BytesStart<'_>) {
@@ -183,6 +218,9 @@ impl Editor {
                 let after = format!("</{prefix}t></{prefix}is></{tag}>");
                 self.cell = Some(cell((before, after), None));
             }
+            (b"calcPr", _) => {
+                self.is_uncomputed = has(b"fullCalcOnLoad").is_some_and(|it| it == "1")
+            }
             (b"f", Some(it)) => (it.formula, it.is_in_formula) = (Some(String::new()), true),
             (b"v", Some(it)) => it.is_in_formula = false,
             (b"table-cell", _) => {
@@ -197,6 +235,15 @@ impl Editor {
             _ => self.cell = None,
         }
     }
+}
+
+fn symbol(element: &BytesStart<'_>) -> Option<char> {
+    let code = u32::from_str_radix(&attribute(element, b"char")?, 16).ok()?;
+    if attribute(element, b"font")? == "Symbol" {
+        let at = usize::try_from(code & 0x7f).ok()?.checked_sub(0x20)?;
+        return SYMBOLS[usize::from(code & 0x80 != 0)].chars().nth(at);
+    }
+    char::from_u32(code).filter(|_| (0x100..0xe000).contains(&code))
 }
 
 fn of_offset(half_points: &str) -> Option<Script> {

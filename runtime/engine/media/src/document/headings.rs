@@ -9,11 +9,31 @@ fn filled(row: &str) -> Vec<&str> {
     cells.filter(|it| !it.is_empty()).collect()
 }
 
-/// Headings are mostly words, or years.
-fn are_headings(cells: &[&str]) -> bool {
-    let is_year = |it: &str| it.parse().is_ok_and(|it: u16| (1900..2200).contains(&it));
-    let is_label = |it: &&&str| it.contains(char::is_alphabetic) || is_year(it);
-    2 * cells.iter().filter(is_label).count() > cells.len()
+pub(super) fn is_year(text: &str) -> bool {
+    text.parse().is_ok_and(|it: u16| (1900..2200).contains(&it))
+}
+
+/// Headings are words, years or dates.
+fn is_label(cell: &str) -> bool {
+    let is_date = ['-', '/', '.']
+        .iter()
+        .any(|it| cell.matches(*it).count() == 2)
+        && !cell.contains(',');
+    cell.contains(char::is_alphabetic) || is_year(cell) || is_date
+}
+
+/// The place of the headings among a table's first rows. Rows such as an account's holder and
+/// number may come before them, and are narrower or set apart by a blank row.
+fn place(rows: &[Vec<&str>]) -> Option<usize> {
+    let has_values = |row: &Vec<&str>| row.len() > 2 && !row.iter().all(|it| is_label(it));
+    let above = &rows[..rows.iter().position(has_values).unwrap_or(rows.len())];
+    let widest = rows.iter().map(Vec::len).max()?;
+    let is_candidate = |at: &usize| {
+        let row = &above[*at];
+        row.len() > 1 && 2 * row.len() > widest && row.iter().all(|it| is_label(it))
+    };
+    let rank = |at: &usize| (*at > 0 && above[at - 1].is_empty(), above[*at].len());
+    (0..above.len()).rev().filter(is_candidate).max_by_key(rank)
 }
 
 /// The rows above a table's headings become paragraphs.
@@ -26,12 +46,8 @@ pub(super) fn find(markdown: &str) -> String {
             continue;
         };
         let cells = Vec::from_iter(rows.iter().take(TITLE_ROWS_MAX).map(|it| filled(it)));
-        let widest = cells.iter().map(Vec::len).max().unwrap_or(0);
-        let at = cells
-            .iter()
-            .position(|it| it.len() > 1 && 2 * it.len() > widest);
         let is_bare = delimiter.starts_with("| --- |") && filled(empty).is_empty();
-        match at.filter(|at| is_bare && at + 1 < rows.len() && are_headings(&cells[*at])) {
+        match place(&cells).filter(|at| is_bare && at + 1 < rows.len()) {
             Some(at) => {
                 let titles = cells[..at].iter().filter(|it| !it.is_empty());
                 all.extend(titles.map(|it| it.join(" ") + "\n\n"));
@@ -46,4 +62,29 @@ pub(super) fn find(markdown: &str) -> String {
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn headings_are_found_below_an_accounts_details() {
+        let place = |rows: &[&str]| {
+            super::place(&Vec::from_iter(
+                rows.iter().map(|it| it.split_whitespace().collect()),
+            ))
+        };
+        assert_eq!(
+            place(&["Company ACME", "Name Debit Credit", "Anna 1 2"]),
+            Some(1)
+        );
+        assert_eq!(
+            place(&["Holder Jane Bank Big", "", "Name Debit Credit", "Anna 1 2"]),
+            Some(2)
+        );
+        assert_eq!(
+            place(&["Sales", "Item 2024-01-31 2024-02-29", "Tea 1 2"]),
+            Some(1)
+        );
+        assert_eq!(place(&["Rent 800", "Water 20"]), None);
+    }
 }

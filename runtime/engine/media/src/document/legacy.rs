@@ -112,9 +112,18 @@ fn rtf_with_scripts(mut rest: &[u8]) -> Vec<u8> {
         }
         let token;
         (token, rest) = rest.split_at(rest.len().min(length + 1));
-        match script.and_then(|it| it.of_sign(char::from(*first))) {
-            Some(sign) => all.extend(format!("{{\\uc0\\u{} }}", u32::from(sign)).bytes()),
-            None => all.extend(token),
+        let sign = if token == br"\u8722" {
+            '−'
+        } else {
+            char::from(*first)
+        };
+        let is_alone = all.ends_with(b" ") && rest.starts_with(b"}") && first.is_ascii_alphabetic();
+        match (script, script.and_then(|it| it.of_sign(sign))) {
+            // Its substitute for older readers follows.
+            (_, Some(it)) if sign == '−' => all.extend(format!("\\u{}", u32::from(it)).bytes()),
+            (_, Some(it)) => all.extend(format!("{{\\uc0\\u{} }}", u32::from(it)).bytes()),
+            (Some(it), None) if is_alone => all.extend(it.apply(&sign.to_string()).bytes()),
+            _ => all.extend(token),
         }
     }
     all

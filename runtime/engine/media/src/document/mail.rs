@@ -3,10 +3,12 @@
 use super::Document;
 use mail_parser::decoders::html::html_to_text;
 use mail_parser::mailbox::mbox::MessageIterator;
-use mail_parser::{Address, Message, MessageParser, MimeHeaders, PartType};
+use mail_parser::{Address, Message, MessageParser, MessagePart, MimeHeaders, PartType};
 
 /// Of the headers: servers add long signatures.
 const HEAD_BYTES_MAX: usize = 64 << 10;
+/// The elements of HTML that begin a line.
+const BLOCKS: &str = "p br div table tr li dt dd h1 h2 h3 h4 h5 h6 blockquote pre hr";
 /// Messages that are forwarded within each other.
 const DEPTH_MAX: usize = 8;
 
@@ -48,7 +50,14 @@ fn add(message: &Message<'_>, to: &mut Document, depth: usize) -> usize {
     for (name, value) in headers {
         to.text.extend(value.map(|it| format!("{name}: {it}\n")));
     }
-    for part in message.text_bodies() {
+    let is_blank = |it: &MessagePart<'_>| it.text_contents().is_none_or(|it| it.trim().is_empty());
+    let has_text = !message.text_bodies().all(is_blank);
+    let bodies = if has_text {
+        &message.text_body
+    } else {
+        &message.html_body
+    };
+    for part in bodies.iter().filter_map(|it| message.part(*it)) {
         let text = part.text_contents().unwrap_or_default();
         let text = if part.is_text_html() {
             of_html(text)
@@ -84,18 +93,29 @@ fn people(all: &Address<'_>) -> String {
 /// The library removes tags without a trace, which would join the numbers of two cells.
 fn of_html(html: &str) -> String {
     let mut tags = html.split('<');
-    let mut marked = tags.next().unwrap_or_default().to_owned();
+    let (mut marked, mut is_in_cell) = (tags.next().unwrap_or_default().to_owned(), false);
     for tag in tags {
         let name = tag.split(|it: char| it == '>' || it.is_whitespace()).next();
-        marked += match &*name.unwrap_or_default().to_ascii_lowercase() {
-            "/td" | "/th" => " | ",
-            "/tr" | "/div" | "/li" | "/h1" | "/h2" | "/h3" | "/h4" | "/dt" | "/dd" => "<br>",
+        let name = name.unwrap_or_default().to_ascii_lowercase();
+        let is_block = BLOCKS.split(' ').any(|it| it == name.trim_matches('/'));
+        is_in_cell = matches!(&*name, "td" | "th")
+            || is_in_cell && !matches!(name.trim_start_matches('/'), "tr" | "table");
+        let instead = match &*name {
+            "td" | "th" => " | ",
             "sup" => "^(",
             "sub" => "_(",
             "/sup" | "/sub" => ")",
-            _ => "",
+            "/tr" => " |",
+            _ if is_block && is_in_cell => " ",
+            _ if is_block => "<br>",
+            _ => {
+                marked.extend(["<", tag]);
+                continue;
+            }
         };
-        marked.extend(["<", tag]);
+        marked.extend([instead, tag.split_once('>').map_or("", |it| it.1)]);
     }
-    html_to_text(&marked)
+    let text = html_to_text(&marked);
+    let lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
+    Vec::from_iter(lines).join("\n")
 }

@@ -10,11 +10,14 @@ use std::io::{Cursor, Read};
 use zip::ZipArchive;
 
 pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
-    let (body, formulas) = body::rewrite(bytes, XML_BYTES_MAX).unzip();
+    let (body, missing) = body::rewrite(bytes, XML_BYTES_MAX).unzip();
     let mut document = Document {
         text: markdown(body.as_deref().unwrap_or(bytes), format)?,
         left_out: Vec::new(),
     };
+    // Only the original has the comments of an `OpenDocument` file.
+    let is_open = matches!(format, Format::Odt | Format::Ods | Format::Odp);
+    let bytes = body.as_deref().filter(|_| !is_open).unwrap_or(bytes);
     let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(|_| DAMAGED)?;
     let mut names: Vec<String> = archive.file_names().map(str::to_owned).collect();
     // `header10.xml` comes after `header9.xml`.
@@ -42,7 +45,9 @@ pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
     document.leave_out(count(is_picture), "picture");
     document.leave_out(count(|it| it.starts_with("xl/charts/chart")), "chart");
     document.leave_out(count(is_object), "embedded object");
-    document.leave_out(formulas.unwrap_or(0), "formula result");
+    let missing = missing.unwrap_or_default();
+    document.leave_out(missing.results, "formula result");
+    document.leave_out(missing.symbols, "symbol");
     if found.has_hidden {
         document
             .left_out

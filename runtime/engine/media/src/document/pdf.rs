@@ -1,9 +1,12 @@
 //! The text of a PDF, and the pages on which something could not be read.
 //!
 //! A PDF has only glyphs and lines at positions. `canvas` collects them, `spans` joins the glyphs,
-//! `layout` puts the spans into reading order, and `table` gives each value its column.
+//! `layout` puts the spans into reading order, and `table` rebuilds tables with `bounds` and
+//! `columns`.
 
+mod bounds;
 mod canvas;
+mod columns;
 mod layout;
 mod rules;
 mod spans;
@@ -26,7 +29,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
     })?;
     let (mut document, cache) = (Document::default(), InterpreterCache::new());
     let (mut scans, mut unreadable, mut pictures) = (Pages::new(), Pages::new(), BTreeSet::new());
-    let (mut notes, mut headings) = (Annotations::default(), None);
+    let (mut notes, mut earlier) = (Annotations::default(), layout::Earlier::default());
     for (number, page) in (1..).zip(pdf.pages().iter()) {
         let mut canvas = Canvas::of(page, &cache);
         if canvas.is_scan() {
@@ -35,7 +38,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
             pictures.append(&mut canvas.pictures);
         }
         unreadable.extend(canvas.has_unreadable_text().then_some(number));
-        let text = layout::text(canvas.glyphs, &canvas.lines, &mut headings);
+        let text = layout::text(canvas.glyphs, &canvas.lines, &mut earlier);
         if pdf.pages().len() > 1 && !text.is_empty() {
             // The chat finds a page by this line.
             document.text += &format!("[Page {number}]\n\n");
@@ -84,8 +87,7 @@ impl Annotations {
             Some("Widget") => {
                 let field = it.get("Parent").filter(|_| !it.contains_key("V"));
                 let field = field.as_ref().unwrap_or(it);
-                // The page shows a text that has an appearance. A tick is not text.
-                let typed = text(field, "V").filter(|_| !it.contains_key("AP"));
+                let typed = text(field, "V");
                 let value = typed.or_else(|| name(field, "V").filter(|it| it != "Off"));
                 let label = text(field, "TU").or_else(|| text(field, "T"));
                 self.fields.extend(value.map(|it| labelled(label, it)));

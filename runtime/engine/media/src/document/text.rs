@@ -15,8 +15,13 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
         }
     };
     // A crash leaves zeros at the end of a file, or within it.
-    let text = text.trim_end_matches('\0');
-    let zeros = text.matches('\0').count();
+    let parts = text.trim_end_matches('\0').split('\0').enumerate();
+    let parts = Vec::from_iter(
+        parts
+            .filter(|it| it.0 == 0 || !it.1.is_empty())
+            .map(|it| it.1),
+    );
+    let (text, zeros) = (parts.join("\0"), parts.len() - 1);
     if zeros > 0 && text.bytes().filter(is_control).count() > 2 + text.len() / 100 {
         return Err("the file is not a PDF, an office document or a text file".to_owned());
     }

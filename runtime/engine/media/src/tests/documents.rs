@@ -137,6 +137,7 @@ fn a_zero_byte_costs_one_character_wherever_it_is() {
             assert_eq!(document.left_out, ["1 damaged character"]);
         }
         assert_eq!(read(&[text, &[0; 512]].concat()), read(text));
+        assert_eq!(read(&[text, &[0; 512], text].concat()).left_out.len(), 1);
     }
 }
 
@@ -191,4 +192,61 @@ fn a_sheet_has_its_headings_below_a_title_and_its_formulas_without_results() {
     assert!(document.text.contains("| =IF(C4>0,C4,0) |"), "{document:?}");
     assert_eq!(document.left_out, ["1 formula result"]);
     assert_eq!(read(&sample("more/numbers.ods")).left_out, [""; 0]);
+}
+
+/// A sample in whose parts one text is replaced.
+fn edited(name: &str, changes: &[(&str, &str)]) -> Document {
+    use std::io::{Cursor, Write};
+    let mut old = zip::ZipArchive::new(Cursor::new(sample(name))).unwrap();
+    let mut new = zip::ZipWriter::new(Cursor::new(Vec::new()));
+    for at in 0..old.len() {
+        let part = old.by_index(at).unwrap();
+        new.start_file(part.name(), zip::write::SimpleFileOptions::DEFAULT)
+            .unwrap();
+        let text = std::io::read_to_string(part).unwrap_or_default();
+        let text = changes
+            .iter()
+            .fold(text, |text, it| text.replace(it.0, it.1));
+        new.write_all(text.as_bytes()).unwrap();
+    }
+    read(&new.finish().unwrap().into_inner())
+}
+
+#[test]
+fn words_symbols_and_a_footers_exponent_are_read_or_named() {
+    let symbols = r#"3</w:t><w:sym w:font="Symbol" w:char="F0B4"/><w:t>4</w:t><w:noBreakHyphen/>
+        <w:t>5</w:t><w:sym w:font="Symbol" w:char="F06D"/><w:sym w:font="Wingdings" w:char="F0FC"/><w:t>"#;
+    let power = r#"10</w:t></w:r><w:r><w:rPr><w:vertAlign w:val="superscript"/></w:rPr><w:t>6"#;
+    let document = edited(
+        "more/margins.docx",
+        &[("Rent is due", symbols), ("Account 99", power)],
+    );
+    assert!(
+        document.text.contains("3×4-5μ\u{fffd}") && document.text.contains("10⁶"),
+        "{document:?}"
+    );
+    assert_eq!(document.left_out, ["1 symbol"]);
+    assert_eq!(
+        read(br"{\rtf1 2{\super n} 10{\super \u8722?3}}")
+            .text
+            .trim(),
+        "2^(n) 10⁻³"
+    );
+}
+
+#[test]
+fn a_zero_that_was_never_computed_is_not_a_result() {
+    let zero = [
+        ("</f><v />", "</f><v>0</v>"),
+        ("</f><v></v>", "</f><v>0</v>"),
+    ];
+    assert_eq!(
+        edited("more/numbers.xlsx", &zero).left_out,
+        ["1 formula result"]
+    );
+    let computed = edited(
+        "more/numbers.xlsx",
+        &[zero[0], zero[1], ("fullCalcOnLoad", "other")],
+    );
+    assert!(computed.text.contains("| 0 |"), "{computed:?}");
 }

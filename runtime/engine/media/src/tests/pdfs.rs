@@ -119,3 +119,77 @@ fn an_exponent_is_raised() {
     let page = "BT /F 10 Tf 50 800 Td (10) Tj /F 7 Tf 4 Ts (-6) Tj /F 10 Tf 0 Ts ( m) Tj ET";
     assert_eq!(read(&[page.to_owned()]).trim(), "10⁻⁶ m");
 }
+
+/// Each character has its place, and each line is so many lines below the one before.
+fn typed(lines: &[&str], pitch: usize) -> String {
+    let lines = lines
+        .iter()
+        .enumerate()
+        .map(|(line, text)| at(50, line * pitch, text));
+    lines.collect()
+}
+
+#[test]
+fn a_statement_keeps_its_columns_in_roomy_rows_below_a_note_and_where_they_touch() {
+    let lines = [
+        "Text      Debit     Balance",
+        "Salary              2400.00",
+        "Card payments of the last month",
+        "Refund                30.00",
+        "Shop      1212.00 100000.00",
+    ];
+    for pitch in [1, 5] {
+        let text = read(&[typed(&lines, pitch)]);
+        for row in [
+            "| Salary |  | 2400.00 |",
+            "| Refund |  | 30.00 |",
+            "| 1212.00 | 100000.00 |",
+        ] {
+            assert!(text.contains(row), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_table_does_not_get_the_headings_or_a_row_of_another_one() {
+    let years = typed(&["Item    2023    2024", "Tea     1.00    2.00"], 1);
+    let bare = typed(&["Rice    3.00    4.00", "Salt    5.00    6.00"], 1);
+    let first = typed(&["Name    Debit   Credit", "Anna    7.00    8.00"], 1);
+    assert_eq!(read(&[first, years]).matches("Debit").count(), 1);
+    assert_eq!(
+        read(&[bare.clone(), bare.replace('3', "9")])
+            .matches("3.00")
+            .count(),
+        1
+    );
+}
+
+#[test]
+fn amounts_keep_their_currency_and_their_rows() {
+    let cells = [
+        (50, 0, "Net"),
+        (50, 1, "VAT"),
+        (200, 0, "100.00 EUR"),
+        (200, 1, "19.00 EUR"),
+    ];
+    let text = read(&[cells.map(|it| at(it.0, it.1, it.2)).concat()]);
+    assert!(text.contains("| VAT | 19.00 EUR |"), "{text}");
+    let text = read(&[typed(
+        &["Item        2024", "Tea     $     120", "Salt    $       7"],
+        1,
+    )]);
+    assert!(
+        text.contains("| Item | 2024 |") && text.contains("| Salt | $ 7 |"),
+        "{text}"
+    );
+}
+
+#[test]
+fn only_what_touches_its_base_is_an_exponent() {
+    let beside = "BT /F 16 Tf 50 800 Td (Total ) Tj /F 10 Tf 3 Ts (456) Tj ET";
+    let same_size = "BT /F 10 Tf 50 700 Td 0 Ts (10) Tj 5 Ts (6) Tj 0 Ts ( m) Tj ET";
+    assert_eq!(
+        read(&[format!("{beside} {same_size}")]),
+        "Total 456\n\n10⁶ m\n\n"
+    );
+}

@@ -20,8 +20,9 @@ const EM: f64 = 1_000.0;
 const THICKNESS_MAX: f64 = 3.0;
 /// More lines belong to a drawing, and would only slow the search for a table's cells.
 const LINES_MAX: usize = 20_000;
-/// A scan may have a stamp or a page number.
+/// A scan may have a page number, or the stamp of a signature.
 const SCAN_GLYPHS_MAX: usize = 40;
+const STAMP_GLYPHS_MAX: usize = 300;
 /// The curves in a line of text that is drawn as shapes.
 const OUTLINED_CURVES_MIN: usize = 300;
 
@@ -35,6 +36,8 @@ pub(super) struct Canvas {
     covered: f64,
     area: f64,
     curves: usize,
+    /// Whether a scanner has put its own reading over the picture.
+    has_text_layer: bool,
     /// For each open piece of marked content: its first glyph, and the text that replaces it.
     marked: Vec<(usize, Option<String>)>,
     element: u32,
@@ -74,7 +77,11 @@ impl Canvas {
     }
 
     pub(super) fn is_scan(&self) -> bool {
-        self.glyphs.len() <= SCAN_GLYPHS_MAX && self.covered > 0.5
+        // A slide with a picture behind its text has larger letters than a stamp.
+        let is_stamp =
+            self.glyphs.len() <= STAMP_GLYPHS_MAX && self.glyphs.iter().all(|it| it.size < 13.0);
+        let is_bare = self.glyphs.len() <= SCAN_GLYPHS_MAX || is_stamp;
+        is_bare && self.covered > 0.5 && !self.has_text_layer
             || self.glyphs.is_empty() && !self.pictures.is_empty()
     }
 
@@ -105,7 +112,8 @@ fn text_of(glyph: &font::Glyph<'_>) -> String {
 }
 
 impl<'a> Device<'a> for Canvas {
-    fn draw_glyph_run(&mut self, run: &GlyphRun<'_, 'a>, props: DrawProps<'a>, _: &DrawMode) {
+    fn draw_glyph_run(&mut self, run: &GlyphRun<'_, 'a>, props: DrawProps<'a>, mode: &DrawMode) {
+        self.has_text_layer |= matches!(mode, DrawMode::Invisible);
         let is_vertical = run.writing_mode() == WritingMode::Vertical;
         for glyph in run.glyphs() {
             let [a, b, c, d, x, y] = (props.transform * glyph.transform()).as_coeffs();

@@ -3,6 +3,7 @@
 //! Programs draw a column of prose to its end before they begin the next one, and a table row by
 //! row. So the order of drawing separates the columns of prose, and positions decide the rest.
 
+use super::bounds;
 use super::canvas::turned;
 use super::rules::Rules;
 use super::spans::{Gap, Glyph, Spacing, Span};
@@ -16,6 +17,8 @@ const PROSE_EMS_MIN: f64 = 10.0;
 const PROSE_SPANS_MAX: usize = 400;
 /// Lines further apart than so many ems belong to different paragraphs.
 const PARAGRAPH_PITCH: f64 = 1.7;
+/// More lines between two tables make them unrelated.
+const INTERRUPTION_LINES_MAX: usize = 2;
 /// The lines above and below in which a column is looked for.
 const NEIGHBOURS: usize = 4;
 
@@ -29,12 +32,25 @@ pub(super) struct Line {
     pub(super) walls: Vec<f64>,
 }
 
-/// `headings` are those of the last table on the page before. They become this page's.
+/// What the earlier pages of a document tell about the next one.
+#[derive(Debug, Default)]
+pub(super) struct Earlier {
+    /// Those of the last table on the page before.
+    headings: Option<Headings>,
+    /// Whether the first text had blanks. A page with only a table may have none.
+    draws_blanks: Option<bool>,
+}
+
 pub(super) fn text(
     glyphs: Vec<Glyph>,
     drawn: &[hayro_interpret::kurbo::Line],
-    headings: &mut Option<Headings>,
+    pages: &mut Earlier,
 ) -> String {
+    // A figure in a paper from TeX may have a few.
+    let has_blanks = 100 * glyphs.iter().filter(|it| it.text == " ").count() > glyphs.len();
+    pages.draws_blanks = (pages.draws_blanks).or_else(|| glyphs.first().map(|_| has_blanks));
+    let draws_blanks = has_blanks || pages.draws_blanks == Some(true);
+    let headings = &mut pages.headings;
     let (mut directions, mut text) = (BTreeMap::<_, Vec<_>>::new(), String::new());
     for glyph in glyphs {
         directions.entry(glyph.degrees).or_default().push(glyph);
@@ -45,16 +61,20 @@ pub(super) fn text(
     for (degrees, glyphs) in directions {
         let spacing = Spacing {
             rules: Rules::new(drawn, turned(degrees)),
-            draws_blanks: glyphs.iter().any(|it| it.text == " "),
+            draws_blanks,
         };
         for flow in flows(spacing.spans(&glyphs), &spacing.rules) {
             let lines = lines(flow, &spacing);
             let (mut at, mut from) = (0, 0);
             while at < lines.len() {
-                let (count, rules) = (table::extent(&lines[at..], &spacing.rules), &spacing.rules);
+                let (count, rules) = (bounds::extent(&lines[at..], &spacing.rules), &spacing.rules);
                 if let Some(table) = table::read(&lines[at..at + count], rules, &mut earlier) {
                     text += &(paragraphs(&lines[from..at]) + &table.0);
-                    (*headings, from) = (Some(table.1), at + count);
+                    // It may go on below a line that spans its columns.
+                    earlier.clone_from(&table.1);
+                    (*headings, from) = (table.1, at + count);
+                } else if from > 0 && at >= from + INTERRUPTION_LINES_MAX {
+                    earlier = None;
                 }
                 at += count;
             }
@@ -149,6 +169,11 @@ fn is_row(lines: &[Line], at: usize, spacing: &Spacing) -> bool {
 impl Line {
     fn join(&mut self, spacing: &Spacing, is_prose: bool) {
         let is_item = self.spans.len() == 2 && self.walls.is_empty() && is_marker(&self.spans[0]);
+        // After a number, the sign is that number's.
+        let leads = |it: &[Span]| is_currency(&it[0]) && is_amount(&it[1]);
+        let follows = |it: &[Span]| is_amount(&it[0]) && is_currency(&it[1]);
+        let first = self.spans.windows(2).find(|it| leads(it) || follows(it));
+        let has_signs = self.walls.is_empty() && first.is_some_and(leads);
         for span in std::mem::take(&mut self.spans) {
             let Some(last) = self.spans.last_mut() else {
                 self.spans.push(span);
@@ -157,12 +182,23 @@ impl Line {
             match spacing.gap(last, &span) {
                 Gap::None => last.append(span, false),
                 Gap::Blank => last.append(span, true),
-                _ if is_item => last.append(span, true),
+                _ if is_item || has_signs && is_currency(last) && is_amount(&span) => {
+                    last.append(span, true)
+                }
                 Gap::Unclear if is_prose || !self.walls.is_empty() => last.append(span, true),
                 Gap::Unclear | Gap::Column => self.spans.push(span),
             }
         }
     }
+}
+
+fn is_amount(span: &Span) -> bool {
+    table::is_number(&span.text())
+}
+
+/// Accountants put it at the far side of its amount's cell.
+fn is_currency(span: &Span) -> bool {
+    span.length() < 1.2 && ["$", "€", "£", "¥", "₹"].contains(&&*span.text())
 }
 
 /// The bullet or the number of a list's item.
@@ -185,8 +221,20 @@ fn paragraphs(lines: &[Line]) -> String {
             let broken = ["-\n", "\u{2010}\n", "\u{ad}\n"].map(|it| all.strip_suffix(it));
             let word = broken.into_iter().flatten().next();
             let word = word.filter(|it| it.ends_with(char::is_lowercase));
+            let halves = [
+                word.and_then(|it| it.split_whitespace().next_back()),
+                text.split(' ').next(),
+            ];
+            let is_address = halves
+                .into_iter()
+                .flatten()
+                .any(|it| it.contains(['@', '/']));
             if let Some(word) = word.filter(|_| text.starts_with(char::is_lowercase)) {
-                all.truncate(word.len());
+                all.truncate(if is_address {
+                    all.len() - 1
+                } else {
+                    word.len()
+                });
             }
             all.extend([&*text, "\n"]);
         }

@@ -66,7 +66,17 @@ impl Spacing {
     pub(super) fn gap(&self, one: &Span, next: &Span) -> Gap {
         let width = (next.left - one.right) / one.size.max(next.size);
         let blanks = one.blanks[1].max(next.blanks[0]);
-        let between = (one.right - 0.1 * one.size, next.left + 0.1 * one.size);
+        // A text that is cut off by its cell runs on, unseen, up to the next cell's number.
+        let is_figure = width > WORD_GAP && next.glyphs[0].1.text.starts_with(char::is_numeric);
+        let from = if is_figure {
+            one.left + one.size / 2.0
+        } else {
+            one.right
+        };
+        let between = (
+            from.min(one.right) - 0.1 * one.size,
+            next.left + 0.1 * one.size,
+        );
         let is_new = one.last().element != next.glyphs[0].1.element;
         match blanks {
             _ if width < -OVERLAP_MAX => Gap::Column,
@@ -144,6 +154,18 @@ impl Glyph {
         self.text == next.text && (next.left - self.left).abs() < (self.right - self.left) / 4.0
     }
 
+    /// Whether it is off the line of the largest glyph in its word.
+    fn script_on(&self, base: &Self) -> Option<Script> {
+        match (
+            (base.baseline - self.baseline) / base.size,
+            self.size < 0.92 * base.size,
+        ) {
+            (0.3.., _) | (0.15.., true) => Some(Script::Raised),
+            (..-0.3, _) | (..-0.06, true) => Some(Script::Lowered),
+            _ => None,
+        }
+    }
+
     fn is_right_to_left(&self) -> bool {
         let mut classes = self.text.chars().map(bidi_class);
         classes.any(|it| matches!(it, BidiClass::R | BidiClass::AL))
@@ -181,10 +203,16 @@ impl Span {
         self.shares_line(glyph) && glyph.left > self.right - self.size
     }
 
-    /// Only smaller glyphs are raised or lowered. A drop cap is far larger than its line.
+    /// A smaller glyph may be raised or lowered, and so may any digit that touches the one before.
+    /// A drop cap is far larger than its line.
     fn shares_line(&self, glyph: &Glyph) -> bool {
         let (small, large) = (self.size.min(glyph.size), self.size.max(glyph.size));
-        let is_script = (0.45..0.92).contains(&(small / large));
+        let is_attached = ((glyph.left - self.right) / large).abs() < WORD_GAP;
+        let is_digit = is_attached
+            && glyph
+                .text
+                .starts_with(|it: char| it.is_numeric() || "-−".contains(it));
+        let is_script = (0.45..0.92).contains(&(small / large)) || is_digit;
         (glyph.baseline - self.baseline).abs() <= if is_script { 0.65 * large } else { 0.3 * small }
     }
 
@@ -198,21 +226,27 @@ impl Span {
         self.glyphs.append(&mut next.glyphs);
     }
 
-    fn script_of(&self, glyph: &Glyph) -> Option<Script> {
-        match (self.baseline - glyph.baseline) / self.size {
-            _ if glyph.size > 0.92 * self.size => None,
-            0.15.. => Some(Script::Raised),
-            ..-0.06 => Some(Script::Lowered),
-            _ => None,
-        }
+    /// The parts between its blanks.
+    pub(super) fn words(&self) -> impl Iterator<Item = Self> {
+        self.glyphs.chunk_by(|_, next| !next.0).filter_map(|word| {
+            let glyphs = word.iter().map(|it| Self::of(it.1.clone(), self.order, 0));
+            glyphs.reduce(|mut all, next| {
+                all.append(next, false);
+                all
+            })
+        })
     }
 
     /// Its text, in the order of reading.
     pub(super) fn text(&self) -> String {
         let mut pieces = Vec::new();
-        for (has_blank, glyph) in &self.glyphs {
-            pieces.extend(has_blank.then_some((" ", None)));
-            pieces.push((&*glyph.text, self.script_of(glyph)));
+        for word in self.glyphs.chunk_by(|_, next| !next.0) {
+            let glyphs = || word.iter().map(|it| &it.1);
+            let base = glyphs().fold(&word[0].1, |it, next| {
+                if next.size > 1.02 * it.size { next } else { it }
+            });
+            pieces.extend(word[0].0.then_some((" ", None)));
+            pieces.extend(glyphs().map(|it| (&*it.text, it.script_on(base))));
         }
         let backwards = self.glyphs.iter().filter(|it| it.1.is_right_to_left());
         let latin = self.glyphs.iter().filter(|it| it.1.text.is_ascii());
