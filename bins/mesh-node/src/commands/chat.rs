@@ -59,6 +59,16 @@ impl Chat {
                 has_folder,
                 "Choose the folder for these tools, for example with `--folder .`"
             );
+            let is_of_server = |tool: &&String| {
+                let server = tool.split_once('/').map(|it| it.0);
+                options
+                    .tools
+                    .iter()
+                    .any(|it| Some(&**it) == server && !is_built_in(it))
+            };
+            if let Some(tool) = options.tools_off.iter().find(|it| !is_of_server(it)) {
+                bail!("`--tools-off {tool}`: write it as SERVER/TOOL, with a server of `--tools`");
+            }
             chat.tools =
                 Some(json!({ "names": options.tools, "folder": folder.unwrap_or_default() }));
             // A node of version 0.5 refuses the field.
@@ -240,13 +250,16 @@ impl Chat {
     }
 }
 
-/// The percentage of a long text that an answer's passages cover.
+/// The percentage of the long texts that an answer's passages cover.
 fn share_read(notes: &Value) -> Option<u64> {
     let passages = notes["passages"].as_array()?;
     let texts = passages.iter().filter_map(|it| it["text"].as_str());
     let read = texts.map(|it| it.len() as u64).sum::<u64>();
-    let all = passages.first()?["document_bytes"].as_u64()?;
-    (100 * read).checked_div(all).map(|it| it.clamp(1, 100))
+    let documents = passages.chunk_by(|a, b| a["document"] == b["document"]);
+    let all = documents.filter_map(|it| it[0]["document_bytes"].as_u64());
+    (100 * read)
+        .checked_div(all.sum())
+        .map(|it| it.clamp(1, 100))
 }
 
 /// A line from the user. It is empty at the end of the input.

@@ -52,8 +52,7 @@ impl Processes {
     pub(crate) fn spawn(command: Command, _grace: Duration) -> io::Result<Self> {
         use process_wrap::tokio::{CreationFlags, JobObject, KillOnDrop};
         // `CREATE_NO_WINDOW`: a console of its own, whose code page it may change.
-        let mut flags = CreationFlags(Default::default());
-        flags.0.0 = 0x0800_0000;
+        let flags = CreationFlags(0x0800_0000);
         let first = piped(command)
             .wrap(flags)
             .wrap(JobObject)

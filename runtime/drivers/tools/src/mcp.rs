@@ -1,8 +1,8 @@
 //! MCP servers: child processes, and those that speak streamable HTTP.
 
 mod http;
-mod opening;
-pub(crate) mod repair;
+pub(crate) mod opening;
+mod repair;
 mod server;
 
 pub use server::Server;
@@ -29,7 +29,8 @@ type Client = RunningService<RoleClient, ClientConfig>;
 #[derive(Debug)]
 pub struct Connection {
     name: String,
-    server: Server,
+    written: Server,
+    expanded: Server,
     client: Client,
     _child: Option<Processes>,
 }
@@ -48,14 +49,16 @@ impl Connection {
         server: &Server,
         node: &Environment,
     ) -> Result<Self, Error> {
-        let server = server
+        let expanded = server
             .expanded(node)
-            .map_err(|why| unavailable(name, server, &why))?;
-        let opened = opening::open(&server, node).await;
-        let (client, child) = opened.map_err(|why| unavailable(name, &server, &why))?;
+            .map_err(|why| unavailable(name, &why))?;
+        let opened = opening::open(&expanded, node).await;
+        let (client, child) =
+            opened.map_err(|why| unavailable(name, &expanded.hide(&why, server)))?;
         Ok(Self {
             name: name.to_owned(),
-            server,
+            written: server.clone(),
+            expanded,
             client,
             _child: child,
         })
@@ -95,7 +98,7 @@ impl Connection {
             } else {
                 "the connection has failed.".to_owned()
             };
-            unavailable(&self.name, &self.server, &why)
+            unavailable(&self.name, &self.expanded.hide(&why, &self.written))
         })?;
         let define = |it: Tool| Definition {
             name: it.name.into(),
@@ -161,6 +164,6 @@ impl Connection {
     }
 }
 
-fn unavailable(name: &str, server: &Server, why: &str) -> Error {
-    Error::Server(name.to_owned(), shortened(&server.hide(why), REASON_BYTES))
+fn unavailable(name: &str, why: &str) -> Error {
+    Error::Server(name.to_owned(), shortened(why, REASON_BYTES))
 }

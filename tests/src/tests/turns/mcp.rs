@@ -49,6 +49,8 @@ fn json_is_imported_and_is_recognised_in_the_settings() {
     let more = r#""servers": { "Many Tools": { "command": "other", "cwd": "C:\\new" },
         "wiki": { "type": "http", "url": "https://${HOST}/mcp" } },"#;
     fs::write(&file, format!("\u{feff}{more}")).unwrap();
+    let by_hand = "# Mine\nname = 'desk'\n[mcp.Many-Tools]\ncommand = 'a'\n[mcp.b]\ncommand = 'b'";
+    fs::write(&config, by_hand).unwrap();
     refused_with(&home, &import, "Use --replace");
     out(&home, &[&import[..], &["--replace"]].concat());
     let shown = json_of(&home, &["config", "show"])["mcp"].take();
@@ -58,6 +60,7 @@ fn json_is_imported_and_is_recognised_in_the_settings() {
         (&shown["Many-Tools"], shown["wiki"].is_object()),
         (&expected, true)
     );
+    assert_eq!(shown["b"]["command"], "b");
     out(&home, &["config", "check"]);
     for (text, why) in [
         (
@@ -93,6 +96,16 @@ fn a_single_tool_is_off_from_the_start_or_from_the_middle_of_an_answer() {
         state(&tab.run(without(1..30, &question), |_| "once")),
         "done"
     );
+    let run = [
+        "run",
+        "scripted",
+        "Hi",
+        "--tools",
+        "Many-Tools",
+        "--tools-off",
+        "t0",
+    ];
+    refused_with(&node, &run, "as SERVER/TOOL");
     let mut lines = tab.begin(stored(without(0..0, &question)));
     let view = lines.find(|it| it["approval"].is_object()).unwrap();
     tab.post(&view, "narrow", &json!({ "off": ["Many-Tools/t0"] }));

@@ -40,12 +40,14 @@ pub(in crate::commands) fn import(home: &Path, source: &Path, replace: bool) -> 
                 !added.contains(&name),
                 "an earlier server has the same name"
             );
-            Ok((server, ignored))
+            Ok((
+                with_server(&text, &name, &server, known.get(&name))?,
+                ignored,
+            ))
         });
         match found {
-            Ok((server, ignored)) => {
-                text =
-                    edited(&text, &["mcp", &name], Some(&table_of(&server)?)).with_context(at)?;
+            Ok((new, ignored)) => {
+                text = new;
                 lines.push(format!("Added the MCP server {name}{LATER}."));
                 let ignored =
                     Vec::from_iter(ignored.keys().map(|it| it.escape_debug().to_string()));
@@ -65,6 +67,21 @@ pub(in crate::commands) fn import(home: &Path, source: &Path, replace: bool) -> 
         faults: faults.clone(),
         ..Output::new(json!({ "added": added, "not_added": faults }), lines)
     })
+}
+
+fn with_server(text: &str, name: &str, new: &McpServer, old: Option<&McpServer>) -> Result<String> {
+    let mut file: toml_edit::DocumentMut = text.parse()?;
+    if old == Some(new) {
+        return Ok(text.to_owned());
+    }
+    // `edited` replaces a value, but not a table with a heading of its own.
+    let all = file.get_mut("mcp").and_then(toml_edit::Item::as_table_mut);
+    let all = all.filter(|it| it.get(name).is_some_and(toml_edit::Item::is_table));
+    let text = match all.and_then(|it| it.remove(name)) {
+        Some(_) => &file.to_string(),
+        None => text,
+    };
+    edited(text, &["mcp", name], Some(&table_of(new)?))
 }
 
 fn read(source: &Path) -> Result<String> {

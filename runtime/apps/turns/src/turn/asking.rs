@@ -272,7 +272,7 @@ fn too_long(
     if tool_tokens > context / 2 {
         let message = format!(
             "The tools fill this model's context: their descriptions take about {tool_tokens} of \
-             its {context} tokens. Turn some off, or choose a model with a longer context."
+             its {context} tokens. Turn some off, or shorten your message if it is long."
         );
         return Fault::new("context_length_exceeded", &message);
     }

@@ -22,15 +22,14 @@ pub(super) async fn prepare(
     let (opened, answer) = (input.opened()?, journal::view(of).await?.into_answer());
     let tools = Vec::from_iter(order.tools.iter().map(definition));
     let tools_bytes: usize = tools.iter().map(|it| it.to_string().len()).sum();
-    let guides = order.instructions.iter();
-    let guides = guides.map(|(name, text)| format!("\n\nThe tool server {name} says:\n{text}"));
-    let guides = Vec::from_iter(guides).concat();
+    let context = match order.is_first {
+        true => listed_context(input),
+        false => answer.notes.context,
+    };
+    let guides = instructions(&order.instructions, context);
     let system = format!("{}{guides}", opened.system).trim().to_owned();
     let budget = Budget {
-        context: match order.is_first {
-            true => listed_context(input),
-            false => answer.notes.context,
-        },
+        context,
         scale: answer.notes.scale,
         // A first try with a longer context than the provider has may have left nothing out.
         left_out: answer.notes.left_out.max(opened.begun.notes.left_out),
@@ -67,6 +66,21 @@ pub(super) async fn prepare(
     };
     task.send(Progress::Prepared(Box::new(prepared))).await?;
     std::future::pending().await
+}
+
+/// What the servers tell the model, within about an eighth of its context.
+fn instructions(all: &[(String, String)], context: u32) -> String {
+    let most = context as usize / 2 / all.len().max(1);
+    let one = |(name, text): &(String, String)| {
+        let kept = &text[..text.floor_char_boundary(most)];
+        let mark = if kept.len() < text.len() {
+            " [The rest is left out.]"
+        } else {
+            ""
+        };
+        format!("\n\nThe tool server {name} says:\n{kept}{mark}")
+    };
+    all.iter().map(one).collect()
 }
 
 fn principal(input: &Input, order: &Prepare) -> Principal {
@@ -146,4 +160,16 @@ fn body(
         body["tools"] = tools.into();
     }
     Ok((body, tokens))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn instructions_are_whole_unless_they_would_crowd_the_context() {
+        let all = [("a", "Be brief.".to_owned()), ("b", "é".repeat(4_000))];
+        let all = all.map(|(name, text)| (name.to_owned(), text));
+        let [short, long] = [4_096, 32_768].map(|it| super::instructions(&all, it));
+        assert!(short.contains("a says:\nBe brief.\n") && short.ends_with("left out.]"));
+        assert!(short.len() < 1_200 && long.ends_with(&all[1].1));
+    }
 }

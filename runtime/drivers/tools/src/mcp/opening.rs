@@ -114,6 +114,28 @@ async fn connect(server: &Server, version: &ProtocolVersion) -> Result<Opened, R
     Ok((config.serve_with_lifecycle(transport, mode).await?, None))
 }
 
+/// Instructions for Windows often put `cmd /c` before `npx`, which would cut an argument at `&`.
+/// A whole command line, as one argument, is left to `cmd`.
+pub(crate) fn without_cmd<'a>(
+    command: &'a str,
+    arguments: &'a [String],
+    is_windows: bool,
+) -> (&'a str, &'a [String]) {
+    let is_cmd = is_windows && ["cmd", "cmd.exe"].contains(&&*command.to_lowercase());
+    let is_syntax = |it: &String| ["&", "&&", "|", "||"].contains(&&**it) || it.contains('%');
+    match arguments {
+        [flag, program, rest @ ..] if is_cmd && flag.eq_ignore_ascii_case("/c") => {
+            let is_plain = !program.contains(' ') && !arguments.iter().any(is_syntax);
+            if is_plain {
+                (program, rest)
+            } else {
+                (command, arguments)
+            }
+        }
+        _ => (command, arguments),
+    }
+}
+
 fn command_of(server: &Server, node: &Environment) -> Result<Command, String> {
     let mut own = if server.inherits() {
         node.clone()
@@ -137,9 +159,17 @@ fn command_of(server: &Server, node: &Environment) -> Result<Command, String> {
     if !folder.is_dir() {
         return Err(format!("its folder {} was not found.", folder.display()));
     }
-    let mut command = Command::new(own.find(&server.command, &folder));
+    let (program, arguments) = without_cmd(&server.command, &server.args, cfg!(windows));
+    let program = own.find(program, &folder);
+    let is_script = program
+        .extension()
+        .is_some_and(|it| !it.eq_ignore_ascii_case("exe"));
+    if is_script && crate::shell::is_on_network(&folder) {
+        return Err("it cannot start in a network folder. Map that to a drive letter.".to_owned());
+    }
+    let mut command = Command::new(program);
     command
-        .args(&server.args)
+        .args(arguments)
         .env_clear()
         .envs(&own.0)
         .current_dir(folder);

@@ -15,7 +15,7 @@ fn unit(text: &str) -> Option<u16> {
 
 /// JavaScript writes half of an emoji where it cuts a text, and Python writes `NaN`. A program on
 /// Windows may not write UTF-8.
-pub(crate) fn repaired(json: &[u8]) -> String {
+pub(super) fn repaired(json: &[u8]) -> String {
     let json = String::from_utf8_lossy(json);
     let (mut all, mut rest, mut is_quoted) = (String::with_capacity(json.len()), &*json, false);
     while let Some(first) = rest.chars().next() {

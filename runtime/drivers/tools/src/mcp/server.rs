@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// Shorter values are switches and ports, which also occur by chance in an error.
+const SECRET_BYTES_MIN: usize = 8;
+
 /// A table `[mcp.NAME]` of the settings. It has a command or a URL.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -61,25 +64,33 @@ impl Server {
 
     /// With the values of its variables.
     pub(super) fn expanded(&self, node: &Environment) -> Result<Self, String> {
-        let expand = |from: &Environment, text: &mut String| {
-            let (expanded, unset) = from.expand(text);
-            let why = unset.map(|name| {
-                format!("its settings use ${{{name}}}, but mesh-node has no such variable.")
+        let expand = |text: &mut String, may_be_unset: &dyn Fn(&str) -> bool| {
+            let (expanded, unset) = node.expand(text);
+            let why = unset.filter(|it| !may_be_unset(it)).map(|name| {
+                format!(
+                    "its settings use ${{{name}}}, but mesh-node has no such variable. A node that \
+                     starts at login does not get the variables of your terminal."
+                )
             });
             *text = expanded;
             why.map_or(Ok(()), Err)
         };
-        let (mut it, mut own) = (self.clone(), node.clone());
-        for (name, value) in &mut it.env {
-            expand(node, value)?;
-            own.set(name, &*value);
-        }
+        let mut it = self.clone();
         let texts = [&mut it.command, &mut it.cwd, &mut it.url].into_iter();
-        (texts.chain(it.headers.values_mut())).try_for_each(|it| expand(&own, it))?;
+        for text in texts
+            .chain(it.headers.values_mut())
+            .chain(it.env.values_mut())
+        {
+            expand(text, &|_| false)?;
+        }
+        // A script has variables of its own, and `mcp-remote` reads those of `env` itself.
+        let is_own = |name: &str| self.inherits() || self.env.contains_key(name);
+        let mut is_script = false;
         for argument in &mut it.args {
-            // It may be a script with variables of its own.
-            expand(&own, argument)
-                .or_else(|why| if self.inherits() { Ok(()) } else { Err(why) })?;
+            if !is_script {
+                expand(argument, &is_own)?;
+            }
+            is_script = self.inherits() && ["-c", "-lc", "-e"].contains(&&**argument);
         }
         Ok(it)
     }
@@ -88,20 +99,24 @@ impl Server {
         self.inherit_env != Some(false)
     }
 
-    /// An error without the URL, which may hold a key.
-    pub(super) fn hide(&self, error: &str) -> String {
-        let Ok(url) = self.url.parse::<reqwest::Url>() else {
-            return error.to_owned();
-        };
-        // reqwest removes the password from the URL that it reports, and servers quote the path.
-        let path = Some(url.path()).filter(|it| *it != "/");
-        let parts = [url.query(), url.fragment(), path, url.password()]
-            .into_iter()
-            .flatten();
-        let secrets = parts.chain(self.headers.values().map(String::as_str));
-        let text = error.replace(url.as_str(), "its address");
-        secrets
-            .filter(|it| !it.is_empty())
-            .fold(text, |text, it| text.replace(it, "…"))
+    /// An error without the parts of these settings that may hold a key.
+    pub(super) fn hide(&self, error: &str, written: &Self) -> String {
+        let (url, mut text) = (self.url.parse::<reqwest::Url>().ok(), error.to_owned());
+        let mut secrets = Vec::from_iter(self.headers.values().map(String::as_str));
+        if let Some(url) = &url {
+            text = text.replace(url.as_str(), "its address");
+            // reqwest removes the password from the URL that it reports, and servers quote the path.
+            let path = Some(url.path()).filter(|it| *it != "/");
+            secrets.extend(
+                [url.query(), url.fragment(), path, url.password()]
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        let filled = self.args.iter().filter(|it| !written.args.contains(it));
+        let values = filled.chain(self.env.values()).map(String::as_str);
+        secrets.extend(values.filter(|it| it.len() >= SECRET_BYTES_MIN));
+        let secrets = secrets.into_iter().filter(|it| !it.is_empty());
+        secrets.fold(text, |text, it| text.replace(it, "…"))
     }
 }

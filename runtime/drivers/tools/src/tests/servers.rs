@@ -165,7 +165,7 @@ async fn an_imported_server_gets_only_the_variables_that_it_names() {
         .insert("KEY".into(), "${SECRET}${NONE:-1}".into());
     server
         .args
-        .extend(["${env:KEY}", "$${A}"].map(str::to_owned));
+        .extend(["${env:SECRET}1", "$${A}"].map(str::to_owned));
     for (inherit_env, secret) in [(None, json!("s")), (Some(false), Value::Null)] {
         server.inherit_env = inherit_env;
         let opened = Connection::open_in("a", &server, &node).await.unwrap();
@@ -223,4 +223,26 @@ async fn a_service_finds_the_programs_of_its_users_shell() {
 fn the_settings_of_an_earlier_server_keep_their_digest() {
     let fields = json!({ "command": "", "args": [], "env": {}, "url": "", "headers": {} });
     assert_eq!(json!(Server::default()), fields);
+}
+
+#[tokio::test]
+async fn a_script_keeps_its_own_variables_and_an_error_shows_no_key() {
+    let script = "A=mine; echo \"${A:-default} $KEY $0\" >&2";
+    let server = Server {
+        command: "sh".into(),
+        args: ["-c", script, "--path=${PATH}"].map(str::to_owned).into(),
+        env: [("KEY".into(), "sk-123456".into())].into(),
+        ..Server::default()
+    };
+    let why = Connection::open("a", &server).await.unwrap_err();
+    assert!(why.to_string().ends_with(": mine … …"), "{why}");
+}
+
+#[test]
+fn cmd_is_left_out_where_it_only_starts_a_program() {
+    use crate::mcp::opening::without_cmd;
+    let plain = ["/C", "npx", "db?a=1&b=2"].map(str::to_owned);
+    assert_eq!(without_cmd("cmd", &plain, true), ("npx", &plain[2..]));
+    let line = ["/c", "cd", "app", "&&", "node", "."].map(str::to_owned);
+    assert_eq!(without_cmd("cmd", &line, true), ("cmd", &line[..]));
 }
