@@ -2,6 +2,7 @@
 
 mod attachments;
 mod notes;
+mod pages;
 mod passages;
 mod prompt;
 mod ranking;

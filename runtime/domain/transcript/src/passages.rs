@@ -8,6 +8,8 @@ const PASSAGE_BYTES_MAX: usize = 900;
 const BREAKS: [&str; 5] = ["\n\n", "\n", ". ", "。", " "];
 /// The line with which the reader of PDFs begins a page, up to its number.
 pub(crate) const PAGE: &str = "[Page ";
+/// After so many passages they are full again, so that tiny pages cannot fill the memory.
+const PAGES_MAX: usize = 10_000;
 /// What separates the values in a text that is a table.
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
 
@@ -16,7 +18,7 @@ pub(crate) fn split(Document { name, text }: Document<'_>) -> Vec<Passage> {
     let (mut all, mut rest, mut page) = (Vec::new(), text.trim_start(), 0);
     let (first_row, mut table) = (first_row(name, rest), "");
     while !rest.is_empty() {
-        let piece = first_passage(rest);
+        let piece = first_passage(rest, all.len() < PAGES_MAX);
         page = page_of(piece).unwrap_or(page);
         let headings = match first_row {
             Some(row) if !all.is_empty() => row,
@@ -36,10 +38,10 @@ pub(crate) fn split(Document { name, text }: Document<'_>) -> Vec<Passage> {
     all
 }
 
-fn first_passage(text: &str) -> &str {
+fn first_passage(text: &str, ends_at_page: bool) -> &str {
     let window = &text[..text.floor_char_boundary(PASSAGE_BYTES_MAX)];
     let mut lines = window.match_indices('\n').map(|it| it.0 + 1);
-    let next_page = lines.find(|at| page_of(&text[*at..]).is_some());
+    let next_page = lines.find(|at| ends_at_page && page_of(&text[*at..]).is_some());
     let ends = BREAKS
         .iter()
         .filter_map(|it| Some(window.rfind(it)? + it.len()));

@@ -228,13 +228,18 @@ impl<'a> Transcript<'a> {
     /// Ranks the passages of the documents that the model does not see whole.
     #[must_use]
     pub fn search(&self, plan: Plan) -> Search {
-        let mut searched = Vec::new();
+        let (mut searched, mut whole) = (Vec::new(), Vec::new());
         for (at, it) in self.0.iter().enumerate() {
-            let all = it.question.documents.iter().zip(it.documents(plan.room));
-            searched.extend(
-                all.filter(|it| at < plan.left_out || it.1.1)
-                    .map(|it| *it.0),
-            );
+            for (document, (_, is_long)) in
+                it.question.documents.iter().zip(it.documents(plan.room))
+            {
+                if at < plan.left_out || is_long {
+                    &mut searched
+                } else {
+                    &mut whole
+                }
+                .push(*document);
+            }
         }
         fn query<'a>(text: &'a str, weight: f64, attached: &'a [Document<'a>]) -> Query<'a> {
             let text = text[..text.floor_char_boundary(QUERY_BYTES_MAX)].trim();
@@ -250,7 +255,7 @@ impl<'a> Transcript<'a> {
             .map(|(age, it)| query(&it.question.said, EARLIER.powi(age), &it.question.documents));
         let answer = self.0.iter().rfind(|it| it.entry.is_answer);
         let answer = answer.map(|it| query(&it.entry.content, ANSWERED, &[]));
-        Search::new(&searched, &Vec::from_iter(questions.chain(answer)))
+        Search::new(&searched, &whole, &Vec::from_iter(questions.chain(answer)))
     }
 
     /// The messages as OpenAI's API takes them, and their length. `picture` gives the URL for a

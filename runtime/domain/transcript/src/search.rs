@@ -3,6 +3,7 @@
 //! A follow-up such as "Can you quote that?" cannot be told from a new subject by its wording. So
 //! the last few questions each rank the passages, and share the room by how well they match.
 
+use crate::pages::pages_in;
 use crate::ranking::{by_vectors, by_words, fuse, ranking};
 use crate::{Document, Passage, estimate, passages};
 use std::collections::BTreeSet;
@@ -16,9 +17,8 @@ const VECTOR_SCORE: f64 = 2.0;
 const OVERVIEW_SCORE: f64 = 6.0;
 /// The part of its score that a passage keeps if the question is about another document.
 const ELSEWHERE: f64 = 0.15;
-/// Words for a page, or their beginnings, in the languages that most people write.
-const PAGE_WORDS: &str = "page pág pag seite stron strán стр сторін sid sivu sayfa oldal halaman \
-                          trang σελ صفح الصفح עמוד पृष्ठ पेज หน้า 页 頁 ページ 쪽 페이지";
+/// What a prompt has around a passage, besides the name of its document.
+const LABEL_TOKENS: usize = 10;
 
 /// A message that says what to look for.
 #[derive(Clone, Debug)]
@@ -49,9 +49,17 @@ pub struct Search {
 }
 
 impl Search {
-    pub(crate) fn new(searched: &[Document<'_>], queries: &[Query<'_>]) -> Self {
+    /// `whole` are the documents that the model sees anyway.
+    pub(crate) fn new(
+        searched: &[Document<'_>],
+        whole: &[Document<'_>],
+        queries: &[Query<'_>],
+    ) -> Self {
+        // Those have no passages, but a question can be about them.
+        let whole = whole.iter().map(|it| Document { text: "", ..*it });
+        let searched = Vec::from_iter(searched.iter().copied().chain(whole));
         let (mut passages, mut documents) = (Vec::new(), Vec::new());
-        for document in searched {
+        for document in &searched {
             let from = passages.len();
             passages.extend(passages::split(*document));
             documents.push(from..passages.len());
@@ -129,7 +137,9 @@ impl Search {
                 .enumerate()
                 .filter(|it| it.1 > 0.0),
         );
-        let all = Vec::from_iter(0..self.documents.len());
+        let named = self.queries.first().map(|it| &it.about).filter(|it| it.1);
+        let is_meant = |at: &usize| named.is_none_or(|it| it.0.contains(at));
+        let all = Vec::from_iter((0..self.documents.len()).filter(is_meant));
         for at in found.into_iter().map(|it| it.0).chain(self.overview(&all)) {
             let cost = self.passages[at].tokens();
             if !chosen.is_empty() && cost > tokens && !chosen.contains(&at) {
@@ -205,7 +215,11 @@ impl Search {
 impl Passage {
     /// Its estimated tokens.
     pub(crate) fn tokens(&self) -> usize {
-        estimate(&self.text) + estimate(&self.headings)
+        [&self.text, &self.headings, &self.document]
+            .map(|it| estimate(it))
+            .iter()
+            .sum::<usize>()
+            + LABEL_TOKENS
     }
 }
 
@@ -220,50 +234,4 @@ fn names_file(text: &str, name: &str) -> bool {
         })
     };
     name != stem && has(name) || stem.len() > 3 && has(stem)
-}
-
-/// The pages that a text names, as in "page 31", "pp. 3-5 and 9" or "第31页".
-fn pages_in(text: &str) -> Vec<RangeInclusive<u32>> {
-    let text = Vec::from_iter(text.chars().map(|it| match u32::from(it) {
-        code @ (0x660..=0x669 | 0x6f0..=0x6f9 | 0xff10..=0xff19) => {
-            char::from(b'0' + (code % 16) as u8)
-        }
-        _ => it,
-    }));
-    let parts = text.chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
-    let parts = Vec::from_iter(parts.map(String::from_iter));
-    let is_page = |word: &str| {
-        let mut known = PAGE_WORDS.split(' ');
-        ["p.", "pp.", "s.", "pg", "pg."].contains(&word) || known.any(|it| word.starts_with(it))
-    };
-    let (mut all, mut at) = (Vec::<RangeInclusive<u32>>::new(), 0);
-    while at < parts.len() {
-        // The numbers that are joined by no more than a dash, a comma or a short word.
-        let (from, mut list) = (at, Vec::<RangeInclusive<u32>>::new());
-        while let Some(number) = parts.get(at).and_then(|it| it.parse().ok()) {
-            let joint = at.checked_sub(1).map_or("", |at| parts[at].trim());
-            let is_range = ["-", "–", "~", "to", "bis", "à", "到", "至"].contains(&joint);
-            let first = list.pop_if(|_| is_range).map_or(number, |it| *it.start());
-            list.push(first.max(1)..=number);
-            let is_joined = parts
-                .get(at + 1)
-                .is_some_and(|it| it.trim().chars().count() < 4 && !is_page(it.trim()));
-            at += if is_joined && at + 2 < parts.len() {
-                2
-            } else {
-                1
-            };
-        }
-        let before = from
-            .checked_sub(1)
-            .and_then(|at| parts[at].split_whitespace().next_back());
-        let after = parts.get(at).map(|it| it.trim_start());
-        // "3 pages" is a length.
-        let after = after.filter(|it| it.starts_with(|it| it > '\u{2e80}'));
-        if before.into_iter().chain(after).any(is_page) {
-            all.append(&mut list);
-        }
-        at = at.max(from + 1);
-    }
-    all
 }

@@ -93,6 +93,7 @@ fn a_short_file_stays_whole_beside_a_long_one() {
     let (passages, last) = shown(&[asked("Any pets?", &files)]);
     assert!(last.contains("code.txt\">\nThe code is 4711.\n"));
     assert!(passages.iter().all(|it| it.document == "lease.pdf"));
+    assert_eq!(shown(&[asked("Summarise code.txt", &files)]).0, []);
 }
 
 #[test]
