@@ -34,7 +34,6 @@ await inBrowser(async (open, faults) => {
   await press(laptop, "Invite");
   const [link, code] = [await laptop.getByLabel("Link", { exact: true }).inputValue(), await laptop.locator(".link-code code").innerText()];
   await look(laptop, "own-invitation");
-  await laptop.keyboard.press("Escape");
   await go(tower, "Computers");
   await press(tower, "Join a network");
   await tower.getByLabel(/^Invitation/).fill(link);
@@ -42,6 +41,8 @@ await inBrowser(async (open, faults) => {
   await tower.getByLabel("Chat code", { exact: true }).fill(code);
   await look(tower, "own-join");
   await press(tower.getByRole("dialog"), "Join");
+  await laptop.getByText("tower has joined. Your chats are shared.").waitFor();
+  await laptop.keyboard.press("Escape");
   await buttonOf(laptop, "Unlink Anna’s tower").waitFor();
   await go(laptop, "Chat");
   await laptop.getByLabel("Where it runs").selectOption({ label: "Only mine" });

@@ -9,7 +9,7 @@ const storage = () => {
 Object.assign(globalThis, { localStorage: storage(), sessionStorage: storage(), location: new URL("http://localhost/") });
 
 const load = (name) => import(`../src/pages/${name}.js`);
-const [{ verdict }, { explanation }, { sends }, { coverage, crowding }, { requestOf }, { setGrant }] = await Promise.all(
+const [{ verdict }, { explanation }, { sends }, { coverage, crowding }, { requestOf }, { selection, setGrant }] = await Promise.all(
   ["bench", "chat-errors", "chat-keys", "chat-notes", "chat-storage", "chat-tools"].map(load),
 );
 
@@ -53,4 +53,16 @@ test("a turn gets the tools that are on, and the single ones that are off", () =
   setGrant(chat, { names: ["wiki#a", "changed#b"], off: ["wiki/delete"] });
   const { tools, question, conversation } = requestOf(chat, { parent: null, question: "\ud83d" }, controls, true);
   assert.deepEqual([tools.names, tools.off, question, conversation], [["wiki"], ["wiki/delete"], "\ufffd", "1"]);
+});
+
+test("a single tool stays off until it is ticked again", () => {
+  const now = selection(["shell", "a#1", "a/on"], ["a/on", "a/new"], ["a/on", "a/gone"]);
+  assert.deepEqual(now, { names: ["shell", "a#1"], off: ["a/gone", "a/new"] });
+});
+
+test("an invitation says whether the computer that has joined is linked", async () => {
+  const { outcome } = await load("linked");
+  const linked = { computers: [{ id: "a" }] };
+  assert.match(outcome([{ node: "a" }], linked), /are shared/);
+  assert.match(outcome([{ node: "b" }], linked), /not shared/);
 });

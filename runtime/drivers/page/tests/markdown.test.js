@@ -21,7 +21,12 @@ test("numbers, operators and paths stay as they are", () => {
     "2*3*4",
     "2**3**4 and x**n + y**n",
     "(a+b)*(c+d)*-2*.5",
-    "长*宽*高",
+    "长*宽*高，单价*3*数量",
+    "2**(n-1) + 2**(n+1), 2**.5 + 3**.5, e**(x) + e**(y)",
+    "x²*y²*z and |a|*|b|*|c|",
+    "SELECT COUNT(*), SUM(*)",
+    String.raw`..\..\src`,
+    String.raw`C:\Program Files\*.exe`,
     "3~5天，100~200元",
     "about ~5 or ~7, 1~~2~~3",
     "5$-10$",
@@ -48,6 +53,11 @@ test("formatting works, also without spaces around it", () => {
     ["**2*3** is *a 2*3 b*, ***so***", "〔strong:2*3〕 is 〔em:a 2*3 b〕, 〔em:〔strong:so〕〕"],
     ["**a `**` b** ~~no~~ __very much__", "〔strong:a ** b〕 〔del:no〕 〔strong:very much〕"],
     [String.raw`1\. a\_b \*c\*`, "1. a_b *c*"],
+    ["这是*重点*内容和*Python*语言", "这是〔em:重点〕内容和〔em:Python〕语言"],
+    ["**COVID**-19, **方案A**3天，Python**3.12**版", "〔strong:COVID〕-19, 〔strong:方案A〕3天，Python〔strong:3.12〕版"],
+    ["**2**10** and __bold__", "〔strong:2**10〕 and 〔strong:bold〕"],
+    ["> 80% of it is luck.\n> Anna", "〔blockquote:80% of it is luck.\nAnna〕"],
+    ["+ 2 eggs\n+ salt", "〔:2 eggs〕〔:salt〕"],
     ["> 1. Said", "〔blockquote:〔:Said〕〕"],
     ["1. a\n3. b\n7. c", "〔1:a〕〔3:b〕〔7:c〕"],
     ["1. a\n1. b", "〔:a〕〔:b〕"],
@@ -59,13 +69,14 @@ test("formatting works, also without spaces around it", () => {
 
 test("a formula hides nothing", () => {
   assert.equal(read(String.raw`$$ 20% \times 85\% = 17 $$`), String.raw`〔maths: 20\% \times 85\% = 17 〕`);
-  assert.equal(read("$3~5$ and 10$^6$"), String.raw`〔maths:3\sim 5〕 and 10〔maths:^6〕`);
+  assert.equal(read("$3~5$ and 10$^6$"), String.raw`〔maths:3∼5〕 and 10〔maths:^6〕`);
 });
 
 test("a table keeps each cell", () => {
   const row = (text) => read(`| A | B |\n|---|---|\n${text}`).split("\n").slice(1).join();
   assert.equal(row("| $P(A|B)$ | 0.5 |"), "〔maths:P(A|B)〕¦0.5");
   assert.equal(row(String.raw`| $\|x\|$ | a \| b |`), String.raw`〔maths:\|x\|〕¦a | b`);
+  assert.equal(row(String.raw`| $P(A\|B)$ | 1 |`), "〔maths:P(A|B)〕¦1");
   assert.equal(row("| `a || b` | 1 |"), "a || b¦1");
   assert.equal(row("|$5|$10|"), "$5¦$10");
   assert.equal(row("| ` | ` |"), "`¦`");
@@ -90,5 +101,6 @@ test("no digit of a random text is lost, and no star between two of them", () =>
 test("a text runs in the direction of most of its letters", () => {
   assert.equal(direction("Python هي لغة برمجة سهلة، جرّب `print(hello_world)`"), "rtl");
   assert.equal(direction("שלום means peace, and also hello"), "ltr");
+  assert.equal(direction("قم بتثبيت Visual Studio Code"), "rtl");
   assert.equal(direction("1 + 2"), undefined);
 });

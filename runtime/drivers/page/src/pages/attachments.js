@@ -279,10 +279,12 @@ export class Tray {
     this.recorder.ondataavailable = ({ data }) => {
       for (const track of sound.getTracks()) track.stop();
       [this.recorder, pressed.textContent] = [null, "Speak"];
+      pressed.classList.remove("set");
       void this.take([new File([data], DICTATION, { type: "audio/webm" })]);
     };
     this.recorder.start();
     pressed.textContent = "Done";
+    pressed.classList.add("set");
     this.page.say("Recording. Press Done when you have finished.");
   }
 }

@@ -5,6 +5,7 @@ import * as catalog from "./catalog.js";
 import { button, make, size } from "./dom.js";
 import * as inventory from "./inventory.js";
 import { showCode } from "./linked.js";
+import { session } from "./node.js";
 
 /**
  * @typedef {object} Advice
@@ -12,8 +13,8 @@ import { showCode } from "./linked.js";
  * @property {Element | false} [next]
  */
 
-/** @returns {Element} */
-export const linkButton = () => button("Link my other computer", showCode);
+/** @returns {Element | false} */
+export const linkButton = () => !session.phone && button("Link my other computer", showCode);
 
 /** @returns {Promise<Advice>} */
 export async function noModel() {

@@ -26,7 +26,7 @@ import { direction } from "./markdown-lexer.js";
  * @returns {Element}
  */
 function article(all, at, idle, page) {
-  const { role, content, id, parent = null, notes } = all[at];
+  const { role, content, id = null, parent = null, notes } = all[at];
   const tip = idle && all[at] === idle.stored[at] && nextVersion(idle, at);
   const other = tip
     ? [make("span", { class: "quiet", text: versionOf(idle, at) }), button("Other version", () => page.showVersion(tip), { class: "small" })]
@@ -54,7 +54,7 @@ function article(all, at, idle, page) {
  */
 export function articles(chat, running, page) {
   const all = running ? withTip(chat, running.after).stored : chat.stored;
-  if (running?.question) all.push({ role: "user", content: running.question, id: "" });
+  if (running?.question) all.push({ role: "user", content: running.question });
   if (!all.length) {
     const about = make("small", { text: "Answers come from the computers in your network." });
     return [make("p", { class: "empty", text: "What can I help with?" }, [about])];
@@ -66,8 +66,9 @@ export function articles(chat, running, page) {
   if (left_out) list.splice(Math.max(0, left_out - from), 0, note(line, "left-out"));
   const [last, { unsaved }] = [all[all.length - 1], chat];
   if (!running && last.role === "user") {
-    const buttons = unsaved?.parent === last.id && actions(copyButton(unsaved.content, "the message"));
-    list.push(buttons ? answerArticle({ ...unsaved, by: "Not saved yet" }, buttons) : note("This question was not answered.", "ending"));
+    if (unsaved && unsaved.parent === last.id) {
+      list.push(answerArticle({ ...unsaved, by: "Not saved yet" }, actions(copyButton(unsaved.content, "the message"))));
+    } else list.push(note("This question was not answered.", "ending"));
   }
   return from ? [actions(button("Show earlier messages", page.showEarlier)), ...list] : list;
 }

@@ -60,7 +60,7 @@ export async function fetchChat(base, id, shown) {
   const { messages, ids, others, notes, system, settings, updated, turn } = await ask(`${base}chat/conversations/${id}`);
   await fetchPictures(base, id, messages);
   /** @type {(all: Message[]) => Message[]} */
-  const noted = (all) => all.map((it) => ({ ...it, notes: notes[it.id] }));
+  const noted = (all) => all.map((it) => ({ ...it, notes: notes[it.id ?? ""] }));
   const stored = noted(identified(messages, ids));
   // Version 0.4 stored no settings, but each answer names its model.
   const model = stored.findLast((it) => it.by)?.by?.split(", on ")[0] ?? "";

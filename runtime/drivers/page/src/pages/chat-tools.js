@@ -98,6 +98,18 @@ export function toolsOf(chat, { tools: offered, standing }) {
 }
 
 /**
+ * What the dialog's ticks mean. A single tool that is not listed at the moment stays off.
+ * @param {string[]} ticked
+ * @param {string[]} shown The single tools that have a box.
+ * @param {string[]} off Those that were off before.
+ * @returns {{ names: string[], off: string[] }}
+ */
+export const selection = (ticked, shown, off) => ({
+  names: ticked.filter((it) => !shown.includes(it)),
+  off: [...off.filter((it) => !shown.includes(it)), ...shown.filter((it) => !ticked.includes(it))],
+});
+
+/**
  * @param {Chat} chat
  * @param {Offered} offered
  * @param {string} instructions
@@ -143,10 +155,7 @@ export function chooseTools(chat, { servers, folders, approved }, instructions, 
   ];
   /** @type {(values: Record<string, string>) => Promise<void>} */
   const submit = async ({ "#folder": text, ...chosen }) => {
-    const known = servers.flatMap(toolsAt);
-    // A tool that is not listed at the moment stays off.
-    const unticked = [...off.filter((it) => !known.includes(it)), ...known.filter((it) => !(it in chosen))];
-    const change = { names: Object.keys(chosen).filter((it) => !it.includes("/")), off: unticked, folder: text, instructions };
+    const change = { ...selection(Object.keys(chosen), servers.flatMap(toolsAt), off), folder: text, instructions };
     if (change.names.some((it) => it in BUILT_IN)) {
       const { folder, why } = await ask(`${base}chat/folder`, { body: { text } });
       if (why) throw new Error(why);

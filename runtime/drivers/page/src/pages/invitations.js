@@ -66,7 +66,7 @@ function showInvitation({ network, person, code, elsewhere, link, qr, begins_loc
   const timer = setInterval(() => {
     if (!box.open) clearInterval(timer);
     const come = members().filter((member) => !before.has(member.node));
-    const text = `${inventory.namesOf(come.map((member) => member.node))} ${come.length > 1 ? "have" : "has"} joined.`;
+    const text = `${inventory.namesOf(come.map((member) => member.node))} ${come.length > 1 ? "have" : "has"} joined.${own.length ? linked.outcome(come) : ""}`;
     if (come.length && state.textContent !== text) {
       Object.assign(state, { textContent: text, className: "good" });
     }
@@ -79,10 +79,10 @@ export function join() {
   const submit = async ({ mine, chats, ...values }) => {
     const { name, refused, reached, begins_local_search } = await task("join", values);
     if (refused) throw new Error(`Could not join ${name}. ${sentence(refused)}`);
-    if (mine) await linked.linkJoined(chats);
+    if (mine && reached !== false) await linked.linkJoined(chats);
     const why = "mesh-node keeps trying. Check that the other computer is on. If it is in another home, ask for an invitation with “The computer is in another home” turned on.";
     const search = begins_local_search && note(SEARCH);
-    if (reached === false) dialog("Joined, but not connected yet", [note(why, ""), search]);
+    if (reached === false) dialog("Joined, but not connected yet", [note(why, ""), mine && note(linked.LINK_LATER), search]);
     else if (search) dialog(`You have joined ${name}`, [search]);
   };
   dialog("Join a network", [code, ...linked.joinFields()], { action: "Join", submit });

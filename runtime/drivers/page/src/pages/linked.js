@@ -81,6 +81,16 @@ export async function ownSteps() {
   ];
 }
 
+export const LINK_LATER = "To share your chats later, choose “Show a code” and “Enter a code” under Computers.";
+
+/**
+ * @param {{ node: string }[]} joined
+ * @param {Linked | null} linked
+ * @returns {string} What the inviting computer adds to the news that they have joined.
+ */
+export const outcome = (joined, linked = state.value) =>
+  linked?.computers.some(({ id }) => joined.some((it) => it.node === id)) ? " Your chats are shared." : " Your chats are not shared yet.";
+
 /** @returns {Element[]} The choice in “Join a network”. */
 export function joinFields() {
   if (session.phone) return [];
@@ -104,8 +114,7 @@ export async function linkJoined(code) {
     const { computers } = await task("link", { code });
     if (computers.length === 1) await task("copies", { on: true });
   } catch (error) {
-    const again = "To try again, choose “Show a code” and “Enter a code” under Computers.";
-    const why = `${sentence(/** @type {Error} */ (error).message)} ${again}`;
+    const why = `${sentence(/** @type {Error} */ (error).message)} ${LINK_LATER}`;
     dialog("Joined, but the chats are not shared yet", [note(why, "")]);
   }
 }

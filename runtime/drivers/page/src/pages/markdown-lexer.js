@@ -13,9 +13,23 @@ const DEPTH_MAX = 12;
 // Rows are filled up to the widest one. Further cells share the last column.
 const COLUMNS_MAX = 64;
 
-// A product, and a power of a number.
-const OPERATOR = /(?<=[\p{L}\d)\]])\*(?=[\p{L}\d([]|[-.]\d)|(?<=[a-z\d)\]])\*\*(?=[-(]?\d)/giu;
-const PATH = /(?:^|\W)[a-z]:(?:\\|$)|\\[a-z\d]|%\w+%$/i;
+// A star between two operands. Between Chinese, Japanese or Korean words it marks emphasis, so there
+// it is a product only beside a digit, or between single characters.
+const WIDE = String.raw`[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}]`;
+const [LEFT, RIGHT] = [String.raw`(?:(?!${WIDE})[\p{L}\p{N})\]|])`, String.raw`(?:(?!${WIDE})[\p{L}\p{N}([|]|[-.]\d)`];
+const PRODUCT = new RegExp(
+  String.raw`\*(?:(?<=${LEFT}\*)(?=${RIGHT})|(?<=\d\*)(?=${WIDE})|(?<=${WIDE}\*)(?=\d)|(?<=\(\*)(?=\))|` +
+    String.raw`(?<=${WIDE}\*)(?=${WIDE}\*${WIDE})|(?<=${WIDE}\*${WIDE}\*)(?=${WIDE}))`,
+  "gu",
+);
+const POWER = /(?<=[a-z\d)\]])\*\*(?=[-(]?\d)/gi;
+const BOLD = /^\*\*[^\s*](?:[^*\n]*[^\s*])?\*\*(?!\*)/;
+// Python's special names. Any other word between double underscores is bold.
+const SPECIAL = /^__(?:init|name|main|str|repr|file|all|dict|doc|call|class|len|new|eq|iter|next|enter|exit|future|version|pycache|proto|tests|[gs]et(?:item|attr)?)__/;
+// The end of a line that has a drive in it, or of a word that has a folder.
+const PATH = /(?:^|\W)[a-z]:(?:\\[^,;]*)?$|(?:\\[a-z\d]\S*|\.\.|%\w+%)$/i;
+// A comparison or a term of a sum, unlike a quote or a list that begins with a number.
+const TERM = /^ *(?:>=|(?:> ?[-$€£]?|\+ +)\d[\d.,]*(?<!\.) ?[^\s\d]{0,5}(?: *= *[\d.,]+)? *(?:$|\n(?! *>| *\+ +\D)))/;
 const RIGHT_TO_LEFT = /[\p{sc=Arabic}\p{sc=Hebrew}\p{sc=Syriac}\p{sc=Thaana}\p{sc=Nko}]/gu;
 
 /** @type {(raw: string) => Token} */
@@ -29,8 +43,8 @@ const literal = (raw) => ({ type: "escape", raw, text: raw });
  */
 function backslash(text, before) {
   if (!/^\\[!-/:-@[-`{-~\n]/.test(text)) return undefined;
-  const word = before.slice(-8).map((it) => it.raw.slice(-200)).join("").split(/\s/).at(-1) ?? "";
-  const isKept = PATH.test(word) || /^\\(\\[\w.?]|\.[a-z])/i.test(text);
+  const line = before.slice(-16).map((it) => it.raw.slice(-200)).join("").split("\n").at(-1) ?? "";
+  const isKept = PATH.test(line) || /^\\(\\[\w.?]|\.[a-z])/i.test(text);
   return isKept ? literal(text.slice(0, 2).trimEnd()) : undefined;
 }
 
@@ -45,26 +59,32 @@ function cellsOf(row, keepsSpans) {
     const span = keepsSpans && formula(rest, [{ raw: cells[cells.length - 1] }])?.raw;
     const pattern = keepsSpans ? /^(?:(`+)[^`]{1,200}\1|\\\||[^])[^`$\\|]*/ : /^(?:\\\||[^])[^\\|]*/;
     const part = span || (rest[0] === "|" ? "|" : (pattern.exec(rest)?.[0] ?? rest));
+    // A pair of escaped bars in a formula is a norm. One alone was escaped for the table.
+    const isNorm = span && part.split("\\|").length % 2 === 1;
     rest = rest.slice(part.length);
-    if (part !== "|") cells[cells.length - 1] += span || part.replaceAll("\\|", "|");
+    if (part !== "|") cells[cells.length - 1] += isNorm ? part : part.replaceAll("\\|", "|");
     else if (rest) cells.push("");
   }
   return cells.map((it) => it.trim());
 }
 
 class Faithful extends Tokenizer {
+  /** The last paragraph with its code and links masked, and the same with its products masked too. */
+  #masks = ["", ""];
+
   /** @type {(text: string, masked: string, before?: string) => any} */
   emStrong(text, masked, before = "") {
-    const [stars] = /^(?:\*{1,2}(?=[\p{L}\d([]|[-.]\d))?/u.exec(text) ?? [""];
-    const operand = stars.length === 1 ? /[\p{L}\d)\]]/u : /[a-z\d)\]]/i;
-    const isPower = /^\*\*(?:[-(]?\d|[a-z]\b)/i.test(text);
-    const isOperator = operand.test(before) && (stars.length === 1 || isPower);
-    const name = /^__[a-z\d_]+__/.exec(text)?.[0];
-    if (name || (stars && isOperator)) return literal(name ?? stars);
-    if (!/^[*_]/.test(text)) return undefined;
-    const rest = masked.slice(-text.length).replace(OPERATOR, (it) => "a".repeat(it.length));
+    const special = SPECIAL.exec(text)?.[0];
+    if (text[0] !== "*") return special ? literal(special) : super.emStrong(text, masked, before);
+    if (this.#masks[0] !== masked) this.#masks = [masked, masked.replace(PRODUCT, "a")];
+    const rest = this.#masks[1].slice(-text.length);
+    if (rest[0] !== "*") return literal("*");
+    // An exponent ends where its term does, and a bold word at its closing mark.
+    const isWord = /^\*\*[\w.]+\*\*(?![-(.\w])/.test(text);
+    const isPower = /[a-z\d)\]]/i.test(before) && /^\*\*(?:[-(.\d]|[a-z]\b)/i.test(text) && !isWord;
+    if (isPower) return literal("**");
     // Chinese and Japanese have no space after a closing mark, which CommonMark needs there.
-    const bold = /^\*\*[^\s*](?:[^*\n]*[^\s*])?\*\*(?!\*)/.exec(rest)?.[0].length;
+    const bold = (/^\*\*\S*\d\*\*\d+\*\*/.test(rest) ? BOLD.exec(rest.replace(POWER, "aa")) : BOLD.exec(rest))?.[0].length;
     if (!bold) return super.emStrong(text, rest, before);
     const tokens = /** @type {any} */ (this.lexer).inlineTokens(text.slice(2, bold - 2));
     return { type: "strong", raw: text.slice(0, bold), tokens };
@@ -86,14 +106,14 @@ class Faithful extends Tokenizer {
     return undefined;
   }
 
-  /** @type {(text: string) => any} A sign before a number compares it. */
+  /** @type {(text: string) => any} */
   blockquote(text) {
-    return /^ *>(=| ?[-$€£]?\d(?!\d*[.)] ))/.test(text) ? undefined : super.blockquote(text);
+    return TERM.test(text) ? undefined : super.blockquote(text);
   }
 
   /** @type {(text: string) => any} */
   list(text) {
-    const found = /^ *\+ +\d/.test(text) ? undefined : super.list(text);
+    const found = TERM.test(text) ? undefined : super.list(text);
     /** @type {Token[]} */
     const items = found?.ordered ? found.items : [];
     const numbers = items.map((it) => Number.parseInt(it.raw, 10));
@@ -168,6 +188,7 @@ export function blocks(text) {
 export function direction(text) {
   const words = text.slice(0, PARAGRAPH_MAX).replace(/`[^`]*`|https?:\S+|\$[^$]*\$/g, "");
   const [all, backwards] = [/\p{L}/gu, RIGHT_TO_LEFT].map((it) => words.match(it)?.length ?? 0);
-  // These scripts leave out most vowels, so they need fewer letters for the same words.
-  return all ? (backwards > 0.4 * all ? "rtl" : "ltr") : undefined;
+  // These scripts leave out most vowels, and their sentences often have names in Latin letters.
+  const begins = /\p{L}/u.exec(words)?.[0].match(RIGHT_TO_LEFT);
+  return all ? (backwards > (begins ? 0.2 : 0.4) * all ? "rtl" : "ltr") : undefined;
 }

@@ -30,7 +30,7 @@ const isInline = (tex) => tex === tex.trim() || /^ (?:[a-zA-Z]|.*[\\^_=+<>(].*) 
  * @returns {string}
  */
 const asMeant = (tex) =>
-  tex.replace(/\\[^]|%|(?<=\d ?)~(?= ?\d)/g, (it) => ({ "%": "\\%", "~": "\\sim " })[it] ?? it);
+  tex.replace(/\\[^]|%|(?<=[\d%℃°] ?)~(?= ?-?\d)/g, (it) => ({ "%": "\\%", "~": "∼" })[it] ?? it);
 
 /**
  * @param {string} text
@@ -40,7 +40,7 @@ const asMeant = (tex) =>
 export function inline(text, before = []) {
   if (text[0] !== "$" && text[0] !== "\\") return undefined;
   // A price, as in 5$-10$. An exponent or a sign may also stand alone, as in 10$^6$.
-  if (/^\$[^$^_\\]/.test(text) && /\d$/.test(before.at(-1)?.raw ?? "")) return undefined;
+  if (/^\$[^$^_\\a-z]/i.test(text) && /\d$/.test(before.at(-1)?.raw ?? "")) return undefined;
   const display = DISPLAY.exec(text.slice(0, TEX_MAX));
   const [raw, one, other] = display ?? INLINE.exec(text.slice(0, TEX_MAX)) ?? [];
   if (!raw || isProse(one ?? other) || /^\\\[\d+\\\]$/.test(raw)) return undefined;
