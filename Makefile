@@ -228,7 +228,7 @@ clients: bins ## Client libraries, coding agents and MCP servers [linux micromam
 
 documents: bins ## Random documents from Chromium and LibreOffice keep every number [linux]
 	@.ci/setup browser && .ci/setup documents
-	python3 -B tools/documents/check.py "$(TARGET)/debug/mesh-node" $(SEEDS)
+	python3 -B tools/documents/check.py "$(TARGET)/debug/mesh-node" $(DOCUMENTS)
 
 # XQUAD names xquad.en.json, and EMBEDDER the file of an embedding model.
 XQUAD ?= ../shared/inputs/xquad.en.json
