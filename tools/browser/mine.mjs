@@ -3,9 +3,11 @@
 // mine.mjs PROGRAM FOLDER: pictures of the page stay in the folder.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
-import { engine, folder, inBrowser, look, press, restart, run, serve } from "./nodes.mjs";
-import { ask, buttonOf, expectFailed, go, row, say, script } from "./steps.mjs";
+import { createServer } from "node:http";
+import { folder, inBrowser, look, press, restart, run, serve } from "./nodes.mjs";
+import { ask, buttonOf, expectFailed, go, row, say } from "./steps.mjs";
 
 const SERVER = `
 require("readline").createInterface(process.stdin).on("line", (line) => {
@@ -15,15 +17,22 @@ require("readline").createInterface(process.stdin).on("line", (line) => {
   if (id !== undefined) console.log(JSON.stringify({ jsonrpc: "2.0", id, result: method === "initialize" ? about : { tools } }));
 });`;
 
+const upstream = createServer(({ url }, response) => {
+  const chunk = { choices: [{ delta: { content: "Hi." }, finish_reason: "stop" }] };
+  if (url === "/v1/models") response.end(JSON.stringify({ data: [{ id: "theirs" }] }));
+  else if (url === "/v1/chat/completions") response.end(`data: ${JSON.stringify(chunk)}\n\ndata: [DONE]\n\n`);
+  else response.writeHead(404).end();
+});
+await once(upstream.unref().listen(0, "127.0.0.1"), "listening");
+
 await inBrowser(async (open, faults) => {
-  const other = await serve("other", ...engine);
-  const nodes = [await serve("laptop"), await serve("tower", "--upstream", other.api)];
+  const nodes = [await serve("laptop"), await serve("tower", "--upstream", `http://127.0.0.1:${upstream.address().port}`)];
   for (const name of ["laptop", "tower"]) {
     run(name, "config", "set", "person", "Anna");
     run(name, "config", "set", "name", name);
   }
   const [laptop, tower] = [await open(`${nodes[0].management}#/computers`), await open(`${nodes[1].management}#/models`)];
-  await row(tower, /scripted.*Served by another program/).waitFor();
+  await row(tower, /theirs.*Served by another program/).waitFor();
   await go(tower, "Settings");
   await tower.getByRole("heading", { name: "Sharing" }).waitFor();
   await look(tower, "settings");
@@ -46,25 +55,25 @@ await inBrowser(async (open, faults) => {
   await buttonOf(laptop, "Unlink Anna’s tower").waitFor();
   await go(laptop, "Chat");
   await laptop.getByLabel("Where it runs").selectOption({ label: "Only mine" });
-  assert.match(await ask(laptop, script("Hello", "Hi.")), /on Anna’s tower/);
+  assert.match(await ask(laptop, "Hello"), /on Anna’s tower/);
 
   // Single tools are listed once their server has run.
   writeFileSync(`${folder}/mcp.json`, JSON.stringify({ mcpServers: { wiki: { command: "node", args: ["-e", SERVER] } } }));
   run("laptop", "config", "import-mcp", `${folder}/mcp.json`);
   await restart(nodes[0]);
   await laptop.reload();
-  await laptop.getByLabel("Model").locator("option:checked", { hasText: /^scripted$/ }).waitFor({ state: "attached" });
+  await laptop.getByLabel("Model").locator("option:checked", { hasText: /^theirs$/ }).waitFor({ state: "attached" });
   await press(laptop, "Tools");
   await laptop.getByLabel(/^wiki/).check();
   await press(laptop, "Save");
-  await ask(laptop, script("Again", "Hi."));
+  await ask(laptop, "Again");
   await press(laptop, "Tools (1)");
   await laptop.getByText("2 of 2 tools of wiki").click();
   await laptop.getByLabel("delete", { exact: true }).uncheck();
   await look(laptop, "single-tools");
   await press(laptop, "Save");
   const sent = laptop.waitForRequest("**/chat/turns");
-  await ask(laptop, script("Once more", "Hi."));
+  await ask(laptop, "Once more");
   assert.deepEqual((await sent).postDataJSON().tools.off, ["wiki/delete"]);
 
   // Without the link, the refusal says what is missing, right below the question.

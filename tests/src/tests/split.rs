@@ -118,7 +118,11 @@ fn a_lost_helper_is_replaced_only_by_a_computer_that_the_request_allows() {
     is_whole(counting(&client));
     let header = ("x-mesh-only", &*only);
     let refusal = request_with(&client.api, ("POST", CHAT), header, &chat(COUNT, false));
-    assert_eq!(refusal.status, 503, "{}", refusal.json());
+    assert!(
+        refusal.text().contains("allow more computers"),
+        "{}",
+        refusal.text()
+    );
 }
 
 #[test]

@@ -32,7 +32,8 @@ fn the_commands_are_those() {
                     models (find fit unload load) \
                     devices bench prompts (add edit remove list show) permissions (show set check) \
                     network (add show set) stop service (install status uninstall) uninstall \
-                    config (check show set unset) identity (show nostr export import) backup \
+                    config (check show set import-mcp unset) \
+                    identity (show nostr export import) backup \
                     restore state (check export import) completions man-pages version)";
     assert_eq!(names(&Cli::command()), expected);
 }

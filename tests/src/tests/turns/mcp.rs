@@ -90,7 +90,7 @@ fn a_single_tool_is_off_from_the_start_or_from_the_middle_of_an_answer() {
     let node = scripted(&with_many(), "0", &[]);
     let (tab, question) = (Tab::of(&node), script(&[&call("t0", &json!({})), "Done."]));
     let view = tab.run(without(0..1, &question), |_| "once");
-    assert_eq!(state(&view), "refused");
+    assert_eq!(state(&view), &Value::Null, "the model was not offered it");
     assert_eq!(view["listed"]["Many-Tools"].as_array().unwrap().len(), 30);
     assert_eq!(
         state(&tab.run(without(1..30, &question), |_| "once")),
@@ -115,7 +115,7 @@ fn a_single_tool_is_off_from_the_start_or_from_the_middle_of_an_answer() {
 #[cfg(feature = "real")]
 #[test]
 fn tools_that_fill_a_real_context_are_named_as_the_cause() {
-    let model = crate::tests::real::file("call-qwen.gguf");
+    let model = crate::tests::real::file("smol.gguf");
     let flags = [
         "--model",
         model.to_str().unwrap(),
@@ -125,10 +125,10 @@ fn tools_that_fill_a_real_context_are_named_as_the_cause() {
         "1",
     ];
     let node = crate::Node::serve(&with_many(), &flags);
-    node.wait_for_model("call-qwen", true);
+    node.wait_for_model("smol", true);
     let ask = |off| {
         let mut turn = without(off, "Hi");
-        (turn["settings"], turn["max_tokens"]) = (json!({ "model": "call-qwen" }), 4.into());
+        (turn["settings"], turn["max_tokens"]) = (json!({ "model": "smol" }), 4.into());
         Tab::of(&node).lines("POST", "turns", &turn).last().unwrap()
     };
     let refused = ask(0..0);

@@ -4,7 +4,6 @@ import { shown, split } from "./attachments.js";
 import { ENDINGS, answerArticle } from "./chat-answer.js";
 import { nextVersion, versionOf, withTip } from "./chat-tree.js";
 import { actions, button, copyButton, count, make, note } from "./dom.js";
-import { direction } from "./markdown-lexer.js";
 
 /** @typedef {import("./chat-tree.js").Message} Message */
 /** @typedef {import("./chat-answer.js").Answer & { parent: string | null }} Unsaved */
@@ -37,7 +36,7 @@ function article(all, at, idle, page) {
   if (role === "user") {
     const { said, parts } = split(content);
     const editing = idle && button("Edit", () => page.edit(at), { class: "small" });
-    const words = said && make("div", { class: "raw", text: said, dir: direction(said) });
+    const words = said && make("div", { class: "raw", text: said });
     const buttons = actions(copyButton(said, "the message"), editing, small("Try again", id), ...other);
     return make("article", { class: "own", "aria-label": "You" }, [...parts.map(shown), words, buttons]);
   }

@@ -194,7 +194,14 @@ async fn the_pages_work_below_a_path_of_another_server() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restriction_is_not_acknowledged_while_the_turns_cannot_be_asked() {
-    let only = serde_json::json!({ "only": "mine" });
-    let path = "/chat/turns/00000000000000a1/narrow";
-    Stage::new().await.post(path, &only).await.is("503");
+    let (stage, path) = (Stage::new().await, "/chat/turns/00000000000000a1/narrow");
+    let headers = format!(
+        "Content-Type: application/json\nX-Mesh-Browser: {}",
+        "0".repeat(32)
+    );
+    let mut client = stage.client().await;
+    let answer = client
+        .request("POST", path, &headers, r#"{"only":"mine"}"#)
+        .await;
+    assert_eq!(answer.status(), 503, "{}", answer.body);
 }

@@ -17,7 +17,8 @@ use std::error::Error;
 use std::io;
 use std::sync::Arc;
 
-const BRIDGE: &str = "command = \"npx\" and args = [\"-y\", \"mcp-remote\", \"URL\"]";
+/// The page leaves out sentences with code in them, so this names none.
+const BRIDGE: &str = "connect through the program mcp-remote, as “Tools in a chat” describes";
 /// A server adds a slash, and perhaps a version.
 const REDIRECTS_MAX: usize = 3;
 
@@ -83,13 +84,15 @@ pub(super) fn explain(failure: &Failure) -> String {
             format!("its address cannot be reached{cause}.")
         }
         (_, status) if needs_login || matches!(status, Some(401 | 403)) => format!(
-            "it needs a key or a login. Put a valid key in `headers`. mesh-node cannot log in with \
-             OAuth itself: for that, replace `url` with {BRIDGE}."
+            "it needs a key or a login. Put a valid key in its headers. mesh-node cannot log in with \
+             OAuth itself: for that, {BRIDGE}."
         ),
-        (_, Some(300..400)) => "it redirects to another address. Set `url` to that one.".to_owned(),
+        (_, Some(300..400)) => {
+            "it redirects to another address. Enter that one in config.toml.".to_owned()
+        }
         (_, status) if is_other || matches!(status, Some(400 | 404..=406)) => format!(
             "its address does not speak streamable HTTP. That one usually ends in /mcp. If the \
-             server only has the older SSE transport, replace `url` with {BRIDGE}."
+             server only has the older SSE transport, {BRIDGE}."
         ),
         (_, Some(status)) => format!("it answered with the HTTP status {status}."),
         _ => "its answer is not valid.".to_owned(),

@@ -154,6 +154,8 @@ fn command_of(server: &Server, node: &Environment) -> Result<Command, String> {
     );
     let folder = match server.cwd.is_empty() && server.inherits() {
         true => PathBuf::from("."),
+        // A service's account may have no folder.
+        false if server.cwd.is_empty() && !user.is_dir() => std::env::temp_dir(),
         false => user.join(given.strip_prefix("~").unwrap_or(given)),
     };
     if !folder.is_dir() {
@@ -184,7 +186,7 @@ async fn start(
     let (name, command) = (&server.command, command_of(server, node)?);
     let mut child = Processes::spawn(command, EXIT_WAIT).map_err(|error| {
         match error.kind() == ErrorKind::NotFound {
-            true => format!("{name} was not found. Install it, or set `command` to its full path."),
+            true => format!("{name} was not found. Install it, or enter its full path."),
             false => format!("cannot start {name}: {error}"),
         }
     })?;

@@ -144,7 +144,10 @@ async fn an_address_is_followed_within_its_origin_and_a_refusal_is_explained() {
         ("/login", "OAuth"),
     ] {
         let why = open(path).await.unwrap_err().to_string();
-        assert!(why.contains(cause) && !why.contains("::"), "{why}");
+        assert!(
+            why.contains(cause) && !why.contains("::") && !why.contains('`'),
+            "{why}"
+        );
     }
     web.kill().await.unwrap();
     let why = open("/mcp").await.unwrap_err().to_string();

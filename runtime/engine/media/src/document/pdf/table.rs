@@ -1,6 +1,6 @@
 //! Rebuilds a table from its lines, and gives its continuation the same headings.
 
-use super::columns::{Extent, by_column, column_of, columns, under};
+use super::columns::{Extent, by_column, column_of, columns, extent_of, under};
 use super::layout::Line;
 use super::rules::Rules;
 use super::spans::Span;
@@ -161,7 +161,16 @@ impl Headings {
     /// Whether each cell of these lines has a column of its own here.
     fn fit(&self, lines: &[Line]) -> bool {
         lines.iter().all(|line| {
-            let places = line.cells().into_iter().map(|it| under(it, &self.columns));
+            let parts = line
+                .spans
+                .iter()
+                .flat_map(|it| by_column(it, line, &self.columns));
+            let cells = if line.is_ruled() {
+                line.cells()
+            } else {
+                parts.map(|it| extent_of(&it)).collect()
+            };
+            let places = cells.into_iter().map(|it| under(it, &self.columns));
             let places = Vec::from_iter(places);
             places.iter().all(|it| it.len() == 1) && places.windows(2).all(|it| it[0] != it[1])
         })
