@@ -61,6 +61,9 @@ def main():
                 if path.is_file():
                     inner = path.read_text(errors="replace").strip()
                     found.setdefault(inner, []).append(str(path.relative_to(folder)))
+        if package["name"] in ("hayro-font", "hayro-cmap"):
+            for inner in texts(folder / "assets"):
+                found.setdefault(inner, []).append(f"the data of {package['name']}")
         if package["license"] == "MPL-2.0":
             name += f", whose source is at {package['repository']}"
         text = "\n\n".join(texts(folder, package["license"]))

@@ -98,7 +98,7 @@ pub struct Transcript<'a>(Vec<Measured<'a>>);
 struct Measured<'a> {
     entry: &'a Entry,
     question: Question<'a>,
-    /// Its length without its documents and the texts of its calls, and the length of each of those.
+    /// Its length without its documents and its calls' texts, and the length of each of those.
     tokens: usize,
     documents: Vec<usize>,
     calls: Vec<usize>,

@@ -4,7 +4,9 @@ use crate::child::Processes;
 use std::collections::BTreeMap;
 use std::env::{join_paths, split_paths};
 use std::ffi::OsString;
+use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
@@ -23,24 +25,41 @@ const LOGIN_WAIT: Duration = Duration::from_secs(10);
 /// Of all that a shell prints when it starts.
 const LOGIN_BYTES_MAX: u64 = 1 << 20;
 
+/// The variables of the node's process. Without them, a server's settings cannot name any, and one
+/// with `inherit_env = false` gets only its own.
+#[derive(Clone, Default)]
+pub struct Variables(Arc<(Environment, OnceCell<Environment>)>);
+
 /// Variables by name. On Windows the names are in upper case.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Environment(pub(crate) BTreeMap<String, OsString>);
 
-impl Environment {
-    /// That of this process, with the user's own `PATH`.
-    pub(crate) async fn own() -> &'static Self {
-        static OWN: OnceCell<Environment> = OnceCell::const_new();
-        OWN.get_or_init(async || {
-            let mut all = Self::default();
-            for (name, value) in std::env::vars_os() {
-                all.set(&name.to_string_lossy(), value);
-            }
-            all.with_login_path().await
-        })
-        .await
+impl FromIterator<(OsString, OsString)> for Variables {
+    fn from_iter<T: IntoIterator<Item = (OsString, OsString)>>(variables: T) -> Self {
+        let mut all = Environment::default();
+        for (name, value) in variables {
+            all.set(&name.to_string_lossy(), value);
+        }
+        Self(Arc::new((all, OnceCell::new())))
     }
+}
 
+impl fmt::Debug for Variables {
+    /// Any of them can hold a key.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Variables")
+    }
+}
+
+impl Variables {
+    /// With the user's own `PATH`, which is asked for once.
+    pub(crate) async fn whole(&self) -> &Environment {
+        let (given, whole) = &*self.0;
+        whole.get_or_init(|| given.clone().with_login_path()).await
+    }
+}
+
+impl Environment {
     fn key(name: &str) -> String {
         if cfg!(windows) {
             name.to_uppercase()

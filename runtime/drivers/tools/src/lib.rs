@@ -14,6 +14,7 @@ mod shell;
 mod tests;
 mod writing;
 
+pub use environment::Variables;
 pub use error::Error;
 pub use mcp::{Connection, Server};
 
@@ -42,6 +43,8 @@ pub struct Settings {
     pub servers: BTreeMap<String, Server>,
     /// What `~` stands for.
     pub user_folder: Option<PathBuf>,
+    /// What servers and commands start with.
+    pub variables: Variables,
 }
 
 /// The tools that a user has turned on.
@@ -89,6 +92,7 @@ pub struct Workspace {
     folder: Arc<Folder>,
     /// The path as its user wrote it. On Windows, only this has the letter of a network drive.
     given: PathBuf,
+    variables: Variables,
 }
 
 /// The arguments of a call.
@@ -124,7 +128,11 @@ impl Settings {
         let folder = files::check(&given, home);
         let folder = folder.and_then(|it| Folder::open(it, self.user_folder.as_deref()));
         let folder = Arc::new(folder.map_err(Error::Folder)?);
-        Ok(Workspace { folder, given })
+        Ok(Workspace {
+            folder,
+            given,
+            variables: self.variables.clone(),
+        })
     }
 
     /// Checks that each name is that of a built-in tool or of a server.
@@ -234,7 +242,8 @@ impl Workspace {
                 let folder = paths
                     .find(|it| !shell::is_on_network(it))
                     .ok_or(shell::ON_NETWORK)?;
-                return shell::run(&subject, folder, &output, most).await;
+                let path = self.variables.whole().await.get("PATH");
+                return shell::run(&subject, (folder, path), &output, most).await;
             }
             let (folder, is_read) = (Arc::clone(&self.folder), tool == READ_FILE);
             let from = arguments.get("from_line").and_then(Value::as_u64);

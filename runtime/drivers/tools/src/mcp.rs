@@ -8,7 +8,7 @@ mod server;
 pub use server::Server;
 
 use crate::child::Processes;
-use crate::environment::Environment;
+use crate::environment::Variables;
 use crate::{Arguments, Definition, Error, REASON_BYTES, Ran, shortened};
 use rmcp::RoleClient;
 use rmcp::model::{CallToolRequestParams, ClientConfig, Tool};
@@ -40,15 +40,8 @@ impl Connection {
     ///
     /// # Errors
     /// It does not start.
-    pub async fn open(name: &str, server: &Server) -> Result<Self, Error> {
-        Self::open_in(name, server, Environment::own().await).await
-    }
-
-    pub(crate) async fn open_in(
-        name: &str,
-        server: &Server,
-        node: &Environment,
-    ) -> Result<Self, Error> {
+    pub async fn open(name: &str, server: &Server, variables: &Variables) -> Result<Self, Error> {
+        let node = variables.whole().await;
         let expanded = server
             .expanded(node)
             .map_err(|why| unavailable(name, &why))?;

@@ -1,7 +1,7 @@
 //! The tool `shell`.
 
 use crate::child::{Output, Processes};
-use crate::environment::Environment;
+use std::ffi::OsString;
 use std::path::{Component, Path, Prefix};
 use std::time::Duration;
 use tokio::process::Command;
@@ -48,19 +48,20 @@ pub(crate) fn check(line: &str, is_windows: bool) -> Result<(), &'static str> {
 
 /// `cmd.exe` cannot start in such a folder, and would run the command in the Windows folder.
 pub(crate) fn is_on_network(folder: &Path) -> bool {
-    let first = folder.components().next();
-    matches!(first, Some(Component::Prefix(it)) if matches!(it.kind(), Prefix::UNC(..) | Prefix::VerbatimUNC(..)))
+    let Some(Component::Prefix(prefix)) = folder.components().next() else {
+        return false;
+    };
+    matches!(prefix.kind(), Prefix::UNC(..) | Prefix::VerbatimUNC(..))
 }
 
 /// If this is cancelled, `output` has what the command has written.
 pub(crate) async fn run(
     line: &str,
-    folder: &Path,
+    (folder, path): (&Path, Option<&OsString>),
     output: &Output,
     most: usize,
 ) -> Result<String, String> {
     let mut command = in_shell(line);
-    let path = Environment::own().await.get("PATH");
     command
         .current_dir(folder)
         .envs(path.map(|it| ("PATH", it)));

@@ -23,8 +23,8 @@ impl Stage {
 
     fn open(&self) -> Workspace {
         let settings = Settings {
-            servers: BTreeMap::new(),
             user_folder: Some(self.0.clone()),
+            ..Settings::default()
         };
         settings.workspace("~/work", &self.0.join("home")).unwrap()
     }
@@ -37,7 +37,7 @@ async fn connect(script: &str) -> Result<Connection, String> {
         env: [("GREETING".into(), "Hello".into())].into(),
         ..Server::default()
     };
-    Connection::open("echo", &server)
+    Connection::open("echo", &server, &Variables::default())
         .await
         .map_err(|it| it.to_string())
 }

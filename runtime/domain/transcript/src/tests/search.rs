@@ -105,7 +105,7 @@ fn a_row_comes_with_its_headings() {
     );
     let after = lease(9);
     let sheet = format!(
-        "| A | B |\n| --- | --- |\n\n| Name | Debit | Credit |\n| --- | --- | --- |\n{bars}\n{after}"
+        "| A |\n| --- |\n\n| Name | Debit | Credit |\n| --- | --- | --- |\n{bars}\n{after}"
     );
     for (name, text, headings) in [
         ("a.xlsx", sheet, "| Name | Debit | Credit |"),

@@ -49,7 +49,8 @@ impl Sessions {
 
     async fn open(&self, id: u64, name: &str, mut task: Task) -> Result<Done, Fault> {
         let server = self.turns.tools.servers.get(name);
-        let opened = Connection::open(name, server.ok_or_else(Fault::interrupted)?).await;
+        let server = server.ok_or_else(Fault::interrupted)?;
+        let opened = Connection::open(name, server, &self.turns.tools.variables).await;
         let connection = Arc::new(opened.map_err(|why| unavailable(&why.to_string()))?);
         {
             let mut all = self.connections.locked();

@@ -84,8 +84,8 @@ pub(super) fn explain(failure: &Failure) -> String {
             format!("its address cannot be reached{cause}.")
         }
         (_, status) if needs_login || matches!(status, Some(401 | 403)) => format!(
-            "it needs a key or a login. Put a valid key in its headers. mesh-node cannot log in with \
-             OAuth itself: for that, {BRIDGE}."
+            "it needs a key or a login. Put a valid key in its headers. mesh-node cannot log in \
+             with OAuth itself: for that, {BRIDGE}."
         ),
         (_, Some(300..400)) => {
             "it redirects to another address. Enter that one in config.toml.".to_owned()

@@ -170,11 +170,10 @@ fn command_of(server: &Server, node: &Environment) -> Result<Command, String> {
         return Err("it cannot start in a network folder. Map that to a drive letter.".to_owned());
     }
     let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .env_clear()
-        .envs(&own.0)
-        .current_dir(folder);
+    if !server.inherits() {
+        command.env_clear();
+    }
+    command.args(arguments).envs(&own.0).current_dir(folder);
     Ok(command)
 }
 

@@ -105,7 +105,7 @@ impl Server {
         let mut secrets = Vec::from_iter(self.headers.values().map(String::as_str));
         if let Some(url) = &url {
             text = text.replace(url.as_str(), "its address");
-            // reqwest removes the password from the URL that it reports, and servers quote the path.
+            // reqwest reports a URL without its password, and servers quote the path.
             let path = Some(url.path()).filter(|it| *it != "/");
             secrets.extend(
                 [url.query(), url.fragment(), path, url.password()]

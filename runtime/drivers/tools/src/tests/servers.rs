@@ -2,7 +2,7 @@
 
 use super::{Stage, call_server};
 use crate::environment::Environment;
-use crate::{Connection, Server};
+use crate::{Connection, Error, Server, Variables};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -66,6 +66,12 @@ fn strict(version: &str) -> Server {
     }
 }
 
+async fn open(server: &Server) -> Result<Connection, Error> {
+    let all = [("PATH", env!("PATH")), ("SECRET", "s")];
+    let variables = Variables::from_iter(all.map(|it| (it.0.into(), it.1.into())));
+    Connection::open("a", server, &variables).await
+}
+
 async fn echo(server: &Connection, result: &str) -> String {
     call_server(server, "echo", json!({ "json": result })).await
 }
@@ -73,10 +79,10 @@ async fn echo(server: &Connection, result: &str) -> String {
 #[tokio::test]
 async fn a_server_that_refuses_other_versions_gets_its_own() {
     for version in ["2024-11-05", "2025-11-25", "2026-07-28"] {
-        let server = Connection::open("a", &strict(version)).await.unwrap();
+        let server = open(&strict(version)).await.unwrap();
         assert_eq!(server.instructions(), "Be brief.", "{version}");
     }
-    let refusal = Connection::open("a", &strict("1999")).await.unwrap_err();
+    let refusal = open(&strict("1999")).await.unwrap_err();
     assert!(
         refusal.to_string().ends_with("it refused the session: no"),
         "{refusal}"
@@ -85,7 +91,7 @@ async fn a_server_that_refuses_other_versions_gets_its_own() {
 
 #[tokio::test]
 async fn a_result_keeps_its_data_and_survives_invalid_json() {
-    let server = Connection::open("a", &strict("2025-11-25")).await.unwrap();
+    let server = open(&strict("2025-11-25")).await.unwrap();
     assert_eq!(echo(&server, HALF_AN_EMOJI).await, REPAIRED);
     for (text, data, expected) in [
         ("NaN found", r#"{"n":-1,"mean":NaN}"#, None),
@@ -120,20 +126,17 @@ async fn an_address_is_followed_within_its_origin_and_a_refusal_is_explained() {
         .next_line()
         .await;
     let origin = format!("http://127.0.0.1:{}", port.unwrap().unwrap());
-    let open = async |path| {
+    let open_at = async |path| {
         let url = format!("{origin}{path}");
-        Connection::open(
-            "a",
-            &Server {
-                url,
-                ..Server::default()
-            },
-        )
+        open(&Server {
+            url,
+            ..Server::default()
+        })
         .await
     };
     for path in ["/mcp", "/old", "/events"] {
         assert_eq!(
-            echo(&open(path).await.unwrap(), HALF_AN_EMOJI).await,
+            echo(&open_at(path).await.unwrap(), HALF_AN_EMOJI).await,
             REPAIRED,
             "{path}"
         );
@@ -143,14 +146,14 @@ async fn an_address_is_followed_within_its_origin_and_a_refusal_is_explained() {
         ("/sse", "older SSE"),
         ("/login", "OAuth"),
     ] {
-        let why = open(path).await.unwrap_err().to_string();
+        let why = open_at(path).await.unwrap_err().to_string();
         assert!(
             why.contains(cause) && !why.contains("::") && !why.contains('`'),
             "{why}"
         );
     }
     web.kill().await.unwrap();
-    let why = open("/mcp").await.unwrap_err().to_string();
+    let why = open_at("/mcp").await.unwrap_err().to_string();
     assert!(
         why.contains("cannot be reached (Connection refused"),
         "{why}"
@@ -159,8 +162,7 @@ async fn an_address_is_followed_within_its_origin_and_a_refusal_is_explained() {
 
 #[tokio::test]
 async fn an_imported_server_gets_only_the_variables_that_it_names() {
-    let (stage, mut node) = (Stage::new("variables"), Environment::own().await.clone());
-    node.set("SECRET", "s");
+    let stage = Stage::new("variables");
     let mut server = strict("2025-11-25");
     server.cwd = stage.0.join("work").display().to_string();
     server
@@ -171,7 +173,7 @@ async fn an_imported_server_gets_only_the_variables_that_it_names() {
         .extend(["${env:SECRET}1", "$${A}"].map(str::to_owned));
     for (inherit_env, secret) in [(None, json!("s")), (Some(false), Value::Null)] {
         server.inherit_env = inherit_env;
-        let opened = Connection::open_in("a", &server, &node).await.unwrap();
+        let opened = open(&server).await.unwrap();
         let seen = json!({ "seen": ["work", ["s1", "${A}"], secret, "s1"] });
         assert_eq!(
             call_server(&opened, "look", json!({})).await,
@@ -179,13 +181,10 @@ async fn an_imported_server_gets_only_the_variables_that_it_names() {
         );
     }
     server.args.push("${NONE}".into());
-    let why = Connection::open_in("a", &server, &node).await.unwrap_err();
+    let why = open(&server).await.unwrap_err();
     assert!(why.to_string().contains("${NONE}, but"), "{why}");
     server.inherit_env = None;
-    assert!(
-        Connection::open_in("a", &server, &node).await.is_ok(),
-        "a script's own variable"
-    );
+    assert!(open(&server).await.is_ok(), "a script's own variable");
 }
 
 #[tokio::test]
@@ -237,7 +236,7 @@ async fn a_script_keeps_its_own_variables_and_an_error_shows_no_key() {
         env: [("KEY".into(), "sk-123456".into())].into(),
         ..Server::default()
     };
-    let why = Connection::open("a", &server).await.unwrap_err();
+    let why = open(&server).await.unwrap_err();
     assert!(why.to_string().ends_with(": mine … …"), "{why}");
 }
 

@@ -215,7 +215,8 @@ fn edited(name: &str, changes: &[(&str, &str)]) -> Document {
 #[test]
 fn words_symbols_and_a_footers_exponent_are_read_or_named() {
     let symbols = r#"3</w:t><w:sym w:font="Symbol" w:char="F0B4"/><w:t>4</w:t><w:noBreakHyphen/>
-        <w:t>5</w:t><w:sym w:font="Symbol" w:char="F06D"/><w:sym w:font="Wingdings" w:char="F0FC"/><w:t>"#;
+        <w:t>5</w:t><w:sym w:font="Symbol" w:char="F06D"/>
+        <w:sym w:font="Wingdings" w:char="F0FC"/><w:t>"#;
     let power = r#"10</w:t></w:r><w:r><w:rPr><w:vertAlign w:val="superscript"/></w:rPr><w:t>6"#;
     let document = edited(
         "more/margins.docx",

@@ -2,7 +2,7 @@
 
 use crate::read_document;
 
-/// Each page is its fonts besides `/F`, and what it draws. The reader finds objects without a table.
+/// Each page is its fonts besides `/F`, and what it draws. The file needs no table of objects.
 pub(super) fn pdf_of(pages: &[(String, String)]) -> Vec<u8> {
     let kids = Vec::from_iter((0..pages.len()).map(|at| format!("{} 0 R", 3 + 2 * at))).join(" ");
     let mut objects = vec![

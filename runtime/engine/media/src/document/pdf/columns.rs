@@ -110,7 +110,7 @@ pub(super) fn column_of(span: &Span, columns: &[Extent]) -> usize {
         .unwrap_or(0)
 }
 
-/// In a font of fixed width, a single blank may be all that separates a number from the next column.
+/// In a font of fixed width, a single blank may separate a number from the next column.
 pub(super) fn by_column(span: &Span, line: &Line, columns: &[Extent]) -> Vec<Span> {
     if line.is_ruled() || under(extent_of(span), columns).len() < 2 {
         return vec![span.clone()];
