@@ -189,6 +189,22 @@ fn an_answer_outlives_its_tab_and_a_crash_leaves_a_part_that_continues() {
 }
 
 #[test]
+fn no_turn_loses_its_question_while_many_begin_at_once() {
+    let node = scripted(&Folder::new(), "0", &[]);
+    let tab = Tab::of(&node);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                for _ in 0..50 {
+                    let view = tab.run(json!({ "question": script(&["Hi."]) }), nobody_is_asked);
+                    assert_eq!(view["answer"]["notes"]["ending"], "complete", "{view}");
+                }
+            });
+        }
+    });
+}
+
+#[test]
 fn phones_guests_and_keys_have_no_tools_and_their_turns_end_with_them_as_root() {
     in_own_network(|| {
         build_lan();

@@ -43,6 +43,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
+use tokio::sync::watch;
 use transcript::{Entry, Notes};
 use turns::{Fault, Message, Place, Reply, TURNS, TurnId};
 use view::Answer;
@@ -123,6 +124,8 @@ struct Input {
     conversation: Digest,
     opened: OnceLock<Opened>,
     revocation: routes::Revocable,
+    /// Whether its turn's lease holds it. Before that, only its client does.
+    is_leased: watch::Sender<bool>,
     _room: Room,
 }
 

@@ -43,6 +43,7 @@ async fn lease(
     mut task: Task<Notice>,
 ) -> Result<Done, Fault> {
     let input = input.ok_or_else(Fault::interrupted)?;
+    input.is_leased.send_replace(true);
     let revoked = input.revocation.take();
     let revoked = revoked.unwrap_or_else(|| Box::pin(pending()));
     let reviewing = async {
@@ -74,7 +75,11 @@ async fn step(
     let input = turns.input(id).ok_or_else(Fault::interrupted)?;
     let of = (&turns, &input);
     match step {
-        Step::Open => blocking(of, storage::open).await,
+        Step::Open => {
+            // The client lets go of the question as soon as it is open.
+            let _ = input.is_leased.subscribe().wait_for(|it| *it).await;
+            blocking(of, storage::open).await
+        }
         Step::Review => blocking(of, storage::rights).await.map(Done::Reviewed),
         Step::Prepare(order) => prompt::prepare(of, order, task).await,
         Step::Check(call, tool, names) => calls::check(of, call, tool, &names).await,

@@ -121,6 +121,7 @@ async fn begin(
         who: Principal::try_from(&arrival)?,
         opened: OnceLock::new(),
         revocation: Revocable(Mutex::new(revoked.map(|it| Box::pin(it) as Revocation))),
+        is_leased: watch::Sender::new(false),
         _room: room,
     });
     start(turns, question_of(turns, &input)?).await?;
