@@ -94,7 +94,7 @@ export const outcome = (joined, linked = state.value) =>
 /** @returns {Element[]} The choice in “Join a network”. */
 export function joinFields() {
   if (session.phone) return [];
-  const hint = "They will share all of your chats, and “Only mine” can use both. Never enter a chat code from someone else.";
+  const hint = "They will share all of your chats, each with its own copy, and “Only mine” can use both. Never enter a chat code from someone else.";
   const mine = field("Both computers are mine", "mine", { type: "checkbox", hint });
   const code = field("Chat code", "chats", { autocomplete: "off", spellcheck: "false" });
   code.hidden = true;

@@ -39,6 +39,11 @@ pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
                 .push("the headers and footers of printed pages".to_owned());
         }
     }
+    if format == Format::Ppt {
+        document
+            .left_out
+            .push(format!("any comments, and {FLATTENED}"));
+    }
     let assets = anydoc::to_document(bytes, format).map_err(why)?.assets;
     let pictures = assets
         .iter()

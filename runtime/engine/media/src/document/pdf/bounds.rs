@@ -23,7 +23,8 @@ impl Line {
 }
 
 /// How many of these lines may form a table that begins with the first. It is at least one.
-pub(super) fn extent(lines: &[Line], rules: &Rules) -> usize {
+/// The rest of an earlier table may begin with a row that has few values.
+pub(super) fn extent(lines: &[Line], rules: &Rules, may_continue: bool) -> usize {
     // A cell of several lines may begin above its row's first cell, which is drawn before it.
     let is_first = |it: &Line| it.is_ruled() || it.spans.len() > 1;
     let start = lines.iter().take(ROW_LINES_MAX / 2).position(is_first);
@@ -47,15 +48,11 @@ pub(super) fn extent(lines: &[Line], rules: &Rules) -> usize {
         } else {
             let is_crossing = line.bridges(last_row) || line.bridges(first);
             let is_within = line.spans.len() > 1 || line.spans[0].left > first.spans[0].right;
-            let is_aligned = first.spans.len() > 2 && is_within && !is_crossing;
+            let is_aligned = (first.spans.len() > 2 || may_continue) && is_within && !is_crossing;
+            let pitch_max = ROW_PITCH_MAX * if is_aligned { 2.0 } else { 1.0 };
             let is_wider = line.spans.len() > first.spans.len().max(last_row.spans.len());
             line.is_ruled()
-                || pitch
-                    > if is_aligned {
-                        2.0 * ROW_PITCH_MAX
-                    } else {
-                        ROW_PITCH_MAX
-                    }
+                || pitch > pitch_max
                 || pitch > ROW_PITCH_MAX
                     && is_heading(line)
                     && line.spans.len() == first.spans.len()

@@ -67,7 +67,8 @@ pub(super) fn text(
             let lines = lines(flow, &spacing);
             let (mut at, mut from) = (0, 0);
             while at < lines.len() {
-                let (count, rules) = (bounds::extent(&lines[at..], &spacing.rules), &spacing.rules);
+                let rules = &spacing.rules;
+                let count = bounds::extent(&lines[at..], rules, earlier.is_some());
                 if let Some(table) = table::read(&lines[at..at + count], rules, &mut earlier) {
                     text += &(paragraphs(&lines[from..at]) + &table.0);
                     // It may go on below a line that spans its columns.
