@@ -198,6 +198,11 @@ fn changes_of_settings() -> Vec<Vec<String>> {
 fn given(command: &str, word: &str, node: &Node, rest: &Folder) -> String {
     let text = |value: &Value| value.as_str().expect("a text").to_owned();
     match (command, word) {
+        ("config", "FILE" | "servers.json") => {
+            let servers = r#"{ "mcpServers": { "time": { "command": "uvx" } } }"#;
+            std::fs::write(rest.path().join(word), servers).expect("a file");
+            word.to_owned()
+        }
         ("admin", "NODE") => {
             out(node, &["admin", "grant", &node.id]);
             node.id.clone()
