@@ -75,11 +75,7 @@ async fn step(
     let input = turns.input(id).ok_or_else(Fault::interrupted)?;
     let of = (&turns, &input);
     match step {
-        Step::Open => {
-            // The client lets go of the question as soon as it is open.
-            let _ = input.is_leased.subscribe().wait_for(|it| *it).await;
-            blocking(of, storage::open).await
-        }
+        Step::Open => blocking(of, storage::open).await,
         Step::Review => blocking(of, storage::rights).await.map(Done::Reviewed),
         Step::Prepare(order) => prompt::prepare(of, order, task).await,
         Step::Check(call, tool, names) => calls::check(of, call, tool, &names).await,

@@ -25,7 +25,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use turns::{Answer, Message, Question, Refusal, Reply, Selection, TurnId};
 
 /// Ends when a client has lost its access.
@@ -125,6 +125,9 @@ async fn begin(
         _room: room,
     });
     start(turns, question_of(turns, &input)?).await?;
+    // The client may leave as soon as it has a reply. If the lease never comes, the turn says so.
+    let mut is_leased = input.is_leased.subscribe();
+    let _ = timeout(START_WAIT, is_leased.wait_for(|it| *it)).await;
     Ok(watch_as(0, turns, input))
 }
 
