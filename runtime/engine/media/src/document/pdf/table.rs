@@ -66,42 +66,7 @@ pub(super) fn read(
         return None;
     }
     let columns = continued.map_or_else(|| columns(lines), |it| it.columns.clone());
-    let mut entries = Vec::new();
-    for (at, line) in lines.iter().enumerate() {
-        let spans = line
-            .spans
-            .iter()
-            .flat_map(|it| by_column(it, line, &columns));
-        entries.extend(spans.map(|span| Entry {
-            text: span.text(),
-            line: at,
-            column: column_of(&span, &columns),
-            span,
-        }));
-    }
-    let mut table = Vec::new();
-    for row in rows(lines, &entries, rules) {
-        let mut cells = vec![String::new(); columns.len()];
-        for entry in of_lines(&entries, &row) {
-            let cell = &mut cells[entry.column];
-            let has_blank = !cell.is_empty() && cell != "-";
-            cell.extend([if has_blank { " " } else { "" }, &entry.text]);
-        }
-        table.push(cells);
-    }
-    // A heading above several columns is that of each.
-    for cell in lines[0].cells().into_iter().filter(|_| lines[0].is_ruled()) {
-        let cells = &mut table[0][under(cell, &columns)];
-        if let [text] =
-            Vec::from_iter(cells.iter().filter(|it| !it.is_empty() && !is_amount(it)))[..]
-        {
-            let text = text.clone();
-            cells
-                .iter_mut()
-                .filter(|it| it.is_empty())
-                .for_each(|it| it.clone_from(&text));
-        }
-    }
+    let mut table = cells(lines, &columns, rules);
     // The same columns below other headings are another table.
     let has_values = table[0][1..]
         .iter()
@@ -127,6 +92,47 @@ pub(super) fn read(
             alone,
         }),
     ))
+}
+
+/// The texts of each row.
+fn cells(lines: &[Line], columns: &[Extent], rules: &Rules) -> Vec<Vec<String>> {
+    let mut entries = Vec::new();
+    for (at, line) in lines.iter().enumerate() {
+        let spans = line
+            .spans
+            .iter()
+            .flat_map(|it| by_column(it, line, columns));
+        entries.extend(spans.map(|span| Entry {
+            text: span.text(),
+            line: at,
+            column: column_of(&span, columns),
+            span,
+        }));
+    }
+    let mut table = Vec::new();
+    for row in rows(lines, &entries, rules) {
+        let mut cells = vec![String::new(); columns.len()];
+        for entry in of_lines(&entries, &row) {
+            let cell = &mut cells[entry.column];
+            let has_blank = !cell.is_empty() && cell != "-";
+            cell.extend([if has_blank { " " } else { "" }, &entry.text]);
+        }
+        table.push(cells);
+    }
+    // A heading above several columns is that of each.
+    for cell in lines[0].cells().into_iter().filter(|_| lines[0].is_ruled()) {
+        let cells = &mut table[0][under(cell, columns)];
+        if let [text] =
+            Vec::from_iter(cells.iter().filter(|it| !it.is_empty() && !is_amount(it)))[..]
+        {
+            let text = text.clone();
+            cells
+                .iter_mut()
+                .filter(|it| it.is_empty())
+                .for_each(|it| it.clone_from(&text));
+        }
+    }
+    table
 }
 
 /// Whether a line is three or more words apart from each other, without a digit.
