@@ -193,3 +193,13 @@ fn only_what_touches_its_base_is_an_exponent() {
         "Total 456\n\n10⁶ m\n\n"
     );
 }
+
+#[test]
+fn numbers_to_the_left_of_their_headings_skip_an_empty_column() {
+    let lines = [
+        "Text        Debit       Credit        Fee",
+        "Rent  1.00                      2.00",
+    ];
+    let text = read(&[typed(&lines, 1)]);
+    assert!(text.contains("| Rent | 1.00 |  | 2.00 |"), "{text}");
+}

@@ -64,7 +64,8 @@ pub(super) fn columns(lines: &[Line]) -> Vec<Extent> {
 }
 
 /// In a wide column, a heading need not overlap its values if the two are aligned differently.
-/// Numbers then are to the right of their heading, and words to the left.
+/// Words then are to the left of their heading. Numbers are to the right, unless those of an
+/// earlier column were not.
 fn meet_headings(columns: &mut Vec<Extent>, lines: &[Line]) {
     // For each column: whether it has a heading, and whether its values are numbers, if it has any.
     let mut kinds = vec![(false, None); columns.len()];
@@ -86,15 +87,19 @@ fn meet_headings(columns: &mut Vec<Extent>, lines: &[Line]) {
             }
         }
     }
-    let mut at = 0;
+    let (mut at, mut are_left) = (0, false);
     while let Some(&[one, next]) = kinds.get(at..at + 2) {
         let is_right_free = kinds.get(at + 2) == Some(&(true, None));
         let is_pair = match (one, next) {
-            ((true, None), (false, Some(are_numbers))) => are_numbers || !is_right_free,
+            ((true, None), (false, Some(are_numbers))) => {
+                are_numbers && !are_left || !is_right_free
+            }
             ((false, Some(_)), (true, None)) => true,
             _ => false,
         };
         if is_pair {
+            // Dates and ids in the first column are at the left in any table.
+            are_left |= at > 0 && one == (false, Some(true));
             columns[at].1 = columns.remove(at + 1).1;
             kinds.remove(at + 1);
         }
