@@ -245,10 +245,10 @@ chat-real: household ## The story of the tools with SmolLM3, and document search
 
 natlab: bins ## Which home routers let two nodes meet [root linux]
 	@.ci/setup natlab
-	python3 tools/natlab/natlab.py "$(TARGET)/debug" $(if $(WRITE),--write docs/BENCHMARKS.md)
+	python3 tools/natlab/natlab.py "$(TARGET)/debug" $(if $(WRITE),--write docs/reference/benchmarks.md)
 	tools/npm/install.sh tools/nostr "$(TARGET)/nostr"
 	python3 -B tools/natlab/stun.py "$(TARGET)/debug" "$(TARGET)/nostr" \
-	  $(if $(WRITE),--write docs/BENCHMARKS.md)
+	  $(if $(WRITE),--write docs/reference/benchmarks.md)
 
 acme: bins ## A relay that gets its certificate from an ACME server [root debian12]
 	@.ci/setup acme
@@ -279,7 +279,8 @@ granite: setup
 	  "$(MESH_MODELS)/long/granite.gguf" "$(GRANITE).part" && mv "$(GRANITE).part" "$(GRANITE)"; }
 
 # Code and prose that the models do not know by heart.
-TEXT = <(cat examples/{client,ping,queue,serve}.rs docs/{ARCHITECTURE,PROTOCOL}.md)
+TEXT = <(cat examples/{client,ping,queue,serve}.rs docs/ARCHITECTURE.md \
+  docs/internals/protocol.md)
 
 kernels: granite ## Our kernels against f64 and llama.cpp's, also for ARM [debian12]
 	@.ci/setup kernels

@@ -11,10 +11,12 @@ pub(crate) fn commands_of(program: &str) -> Vec<Example> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let root = root.into_iter().find(|folder| folder.join("docs").is_dir());
     let root = root.expect("the manual");
-    let pages = fs::read_dir(root.join("docs")).expect("its pages");
+    let folders = ["", "start", "guides", "reference", "internals"].into_iter();
+    let pages = folders.flat_map(|it| fs::read_dir(root.join("docs").join(it)).expect("a folder"));
     let pages = pages.map(|page| page.expect("a page").path());
-    // It names the contexts of signatures, which begin like a command.
-    let pages = pages.filter(|page| !page.ends_with("PROTOCOL.md"));
+    // Signature contexts and usage lines look like commands, but are not examples.
+    let skipped = ["protocol.md", "commands.md"];
+    let pages = pages.filter(|page| !skipped.iter().any(|name| page.ends_with(name)));
     let pages = pages.chain([root.join("README.md")]);
     let examples = pages.flat_map(|page| {
         let text = fs::read_to_string(&page).unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::PathBuf;
 
-const MANUAL: &str = "../docs/EMBEDDING.md";
+const MANUAL: &str = "../docs/guides/embedding.md";
 const README: &str = "../README.md";
 
 #[expect(

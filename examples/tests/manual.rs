@@ -1,4 +1,4 @@
-//! The code of `docs/EMBEDDING.md` and of the README: programs compile, and tests run.
+//! The code of `docs/guides/embedding.md` and of the README: programs compile, and tests run.
 
 #![allow(
     dead_code,

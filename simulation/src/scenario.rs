@@ -1,10 +1,11 @@
 //! Scenarios: a mesh, its clients, its faults and what must hold, in a file.
 //!
-//! `docs/SIMULATION.md` shows how to write one, and `docs/SCENARIOS.md` lists all keys.
+//! `docs/internals/simulation.md` shows how to write one, and `docs/reference/scenarios.md` lists
+//! all keys.
 
 /// The examples of the page that explains scenarios.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/SIMULATION.md")]
+#[doc = include_str!("../../docs/internals/simulation.md")]
 struct Page;
 
 mod check;

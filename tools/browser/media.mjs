@@ -59,8 +59,8 @@ await inBrowser(async (open, faults) => {
 
   // A document that is too long for a real model is searched.
   await press(page, "New chat");
-  await give("drop", "docs/PROTOCOL.md", "text/markdown");
-  await page.getByLabel("Attached").getByText("PROTOCOL.md").first().waitFor();
+  await give("drop", "docs/internals/protocol.md", "text/markdown");
+  await page.getByLabel("Attached").getByText("protocol.md").first().waitFor();
   await box.fill("How large may a preset be?");
   await press(page, "Send");
   await page.locator("article footer").waitFor();

@@ -20,7 +20,7 @@ API = "127.0.0.1:9337"
 # A busy machine takes seconds for what takes one tenth.
 PATIENCE = 60.0
 HERE = pathlib.Path(__file__).parent
-PAGE = (HERE.parents[1] / "docs/CODING_AGENT.md").read_text()
+PAGE = (HERE.parents[1] / "docs/guides/coding-agents.md").read_text()
 EXPORTS = " ".join(re.findall(r"^export (.*)", PAGE, re.MULTILINE))
 EXPORTS = dict(export.split("=", 1) for export in EXPORTS.split())
 

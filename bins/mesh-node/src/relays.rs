@@ -61,7 +61,7 @@ fn is_public(text: &str) -> bool {
 }
 
 /// Warns what the operators of public relays see of a node that uses them. A relay of Nostr sees
-/// less: `docs/RELAY.md` says what.
+/// less: `docs/guides/relay.md` says what.
 pub(crate) fn log_relay_visibility(relays: &[RelayAccess]) {
     let open = |of: &&RelayAccess| of.relay.serves == Serves::Anybody && of.relay.is_carrier();
     let names: Vec<&str> = relays

@@ -26,9 +26,9 @@ const USAGE: &str = "usage: cargo run -p xtask -- COMMAND
 
   tidy                     rules for files, comments, names, links, and what must be absent
   edges [--write]          who may depend on whom; --write records the closures of pure crates
-  protocol-hash [--write]  docs/PROTOCOL.md describes the wire as it is; --write records its hash
+  protocol-hash [--write]  the protocol page matches the wire; --write records its hash
   marks [--write]          simulation/marks.txt lists every mark; --write records them
-  scenarios [--write]      docs/SCENARIOS.md describes scenario files as they are; --write makes it
+  scenarios [--write]      the scenario reference is current; --write generates it
   all                      all of these checks";
 
 fn main() -> ExitCode {

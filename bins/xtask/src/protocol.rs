@@ -1,5 +1,5 @@
-//! `docs/PROTOCOL.md` carries a digest of the sources that define the wire, so that neither changes
-//! alone.
+//! `docs/internals/protocol.md` carries a digest of the sources that define the wire, so that
+//! neither changes alone.
 
 #[cfg(test)]
 mod tests;
@@ -9,7 +9,7 @@ use crate::source::{self, is_test};
 use crate::workspace::{File, Workspace};
 use anyhow::{Context, Result, ensure};
 
-const DOCUMENT: &str = "docs/PROTOCOL.md";
+const DOCUMENT: &str = "docs/internals/protocol.md";
 /// The folder of the version, all of it.
 const FOLDER: &str = "messages/src/wire/v1/";
 /// The sources of the types in its frames.

@@ -1,5 +1,6 @@
-//! `docs/SCENARIOS.md`, the reference of scenario files. It is made from the types that read such a
-//! file and from their doc comments, so it lists exactly the keys that the simulator accepts.
+//! `docs/reference/scenarios.md`, the reference of scenario files. It is made from the types that
+//! read such a file and from their doc comments, so it lists exactly the keys that the simulator
+//! accepts.
 
 mod schema;
 #[cfg(test)]
@@ -11,7 +12,7 @@ use crate::workspace::{File, Workspace};
 use anyhow::{Result, bail, ensure};
 use schema::{Field, Item, Payload, Shape, Variant, snake_case};
 
-const PAGE: &str = "docs/SCENARIOS.md";
+const PAGE: &str = "docs/reference/scenarios.md";
 /// The type of a whole scenario file. The page has a section for each type that is reached from it.
 const ROOT: &str = "File";
 /// The folder of the types.
@@ -22,7 +23,7 @@ const HEAD: &str = "\
 # Scenario files
 
 This page lists every key, fault and expectation of a scenario file. \
-[SIMULATION](SIMULATION.md) shows how to write and run one.
+[Simulation](../internals/simulation.md) shows how to write and run one.
 
 A word in capitals stands for a value: NUMBER is a whole number, TEXT a string, BOOL `true` or \
 `false`, and the others have a section each. `[NODE]` is a list of nodes. A key with `?` may be \

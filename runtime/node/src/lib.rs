@@ -1,7 +1,7 @@
 //! A whole node: actors, drivers and home.
 //!
 //! [`Node::builder`] starts one inside another program and gives a [`Handle`]. [`actor`] has what
-//! that program needs for actors of its own. `docs/EMBEDDING.md` is the manual.
+//! that program needs for actors of its own. `docs/guides/embedding.md` is the manual.
 //!
 //! [`Node::start`] and its variants take a whole [`Config`], and open both HTTP ports. Nothing here
 //! reads `config.toml` or a variable of `mesh-node`.

@@ -1,8 +1,9 @@
 //! The schema of a scenario file. A new fault or expectation is one variant in `file/` and one arm
 //! where the compiler asks for it.
 //!
-//! `cargo run -p xtask -- scenarios --write` makes `docs/SCENARIOS.md` from these types, so their
-//! doc comments address the author of a scenario. A `doc(alias)` is a type's name on that page.
+//! `cargo run -p xtask -- scenarios --write` makes `docs/reference/scenarios.md` from these types,
+//! so their doc comments address the author of a scenario. A `doc(alias)` is a type's name on that
+//! page.
 
 pub(crate) mod expectation;
 pub(crate) mod fault;

@@ -240,7 +240,7 @@ fn pools() -> u64 {
     wanted.and_then(|count| count.parse().ok()).unwrap_or(5)
 }
 
-/// Prints a figure of the table in `docs/BENCHMARKS.md`.
+/// Prints a figure of the table in `docs/reference/benchmarks.md`.
 fn say(what: &str, worst: f64) {
     eprintln!("{what}: {worst:.2} in the worst of {} pools", pools());
 }

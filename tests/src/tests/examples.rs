@@ -183,7 +183,7 @@ fn every_command_in_the_manual_works() {
 
 /// A command for each row of the table of a network's settings, with the first value.
 fn changes_of_settings() -> Vec<Vec<String>> {
-    let page = include_str!("../../../docs/SHARING.md");
+    let page = include_str!("../../../docs/guides/shared-prompts.md");
     let (_, table) = page.split_once("| setting | value |").expect("a table");
     let rows = table.lines().skip(2).take_while(|row| row.starts_with('|'));
     let changes = rows.map(|row| {
@@ -258,7 +258,7 @@ fn every_filter_of_tests_in_the_manual_finds_some() {
         let is_filter = ["test", "nextest"].contains(&&**action) && !before.starts_with('-');
         is_filter.then(|| (package.clone(), filter.clone()))
     });
-    let page = include_str!("../../../docs/DEVELOPING.md");
+    let page = include_str!("../../../docs/internals/developing.md");
     let (_, table) = page.split_once("| filter |").expect("a table");
     let rows = table.lines().skip(2).map_while(|row| row.split('`').nth(1));
     let in_table = rows.map(|filter| ("system-tests".to_owned(), filter.to_owned()));

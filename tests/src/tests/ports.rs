@@ -134,13 +134,13 @@ fn the_manual_names_every_port_of_a_node_as_root() {
                 let home = Folder::new();
                 let started: Vec<&str> = words.split(' ').collect();
                 let node = Node::start(&home, &mut command(&home, &started));
-                seen.extend(check("NETWORKS.md", &words));
+                seen.extend(check("guides/networks.md", &words));
                 for later in ["chat-link", "ticket new --code"] {
                     let arguments: Vec<&str> = later.split(' ').collect();
                     drop(out(&node, &arguments));
                 }
                 let words = format!("{words}, chat-link, ticket new --code");
-                seen.extend(check("NETWORKS.md", &words));
+                seen.extend(check("guides/networks.md", &words));
             }
         }
         let (home, words) = (Folder::new(), format!("serve {}", engines[0]));
@@ -152,7 +152,7 @@ fn the_manual_names_every_port_of_a_node_as_root() {
         for setting in ["on", "off"] {
             out(&node, &["network", "set", "local-search", setting]);
             seen.extend(check(
-                "NETWORKS.md",
+                "guides/networks.md",
                 &format!("{words}, local-search {setting}"),
             ));
         }
@@ -161,8 +161,8 @@ fn the_manual_names_every_port_of_a_node_as_root() {
         let home = Folder::new();
         let mut join = command(&home, &["join", "4821-9037"]);
         let (_process, _) = Process::start(&home, &mut join);
-        seen.extend(check("NETWORKS.md", "join 4821-9037"));
-        assert_eq!(seen, named_in("NETWORKS.md"));
+        seen.extend(check("guides/networks.md", "join 4821-9037"));
+        assert_eq!(seen, named_in("guides/networks.md"));
         assert!(seen.len() > 5, "{seen:?}");
     });
 }
@@ -199,9 +199,9 @@ fn the_manual_names_every_port_of_a_relay_as_root() {
             for _ in 0..lines {
                 drop(printed.wait_for_line());
             }
-            seen.extend(check("RELAY.md", &format!("serve {more}")));
+            seen.extend(check("guides/relay.md", &format!("serve {more}")));
         }
-        assert_eq!(seen, named_in("RELAY.md"));
+        assert_eq!(seen, named_in("guides/relay.md"));
         assert!(seen.len() > 5, "{seen:?}");
     });
 }

@@ -1,4 +1,4 @@
-//! Walks the table of `docs/SECURITY.md`: each cell is tried against real nodes.
+//! Walks the table of `docs/reference/security.md`: each cell is tried against real nodes.
 
 use super::household::{home, link};
 use super::rules::Client;
@@ -10,7 +10,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
-const PAGE: &str = include_str!("../../../docs/SECURITY.md");
+const PAGE: &str = include_str!("../../../docs/reference/security.md");
 const TITLE: &str = "A secret of Anna";
 
 /// One way into the node.

@@ -54,8 +54,8 @@ fn every_command_in_the_manual_is_one() {
 
 #[test]
 fn the_manual_has_each_key_of_the_configuration_with_its_flag() {
-    let settings = include_str!("../../../../docs/SETTINGS.md");
-    let models = include_str!("../../../../docs/MODELS.md");
+    let settings = include_str!("../../../../docs/reference/environment.md");
+    let models = include_str!("../../../../docs/guides/models.md");
     let (_, example) = models.split_once("```toml\n").unwrap();
     let (parsed, unknown) = File::parse(example.split("```").next().unwrap()).unwrap();
     assert_eq!(unknown, Vec::<String>::new());

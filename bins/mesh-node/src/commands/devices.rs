@@ -39,9 +39,9 @@ pub(super) fn show() -> Result<Output> {
             "No GPU was found. If this computer has one, install the manufacturer's driver. On \
              Linux, also install libvulkan1.",
         ),
-        (false, _) => {
-            output.note("This copy of mesh-node was built without GPU support. See docs/MODELS.md.")
-        }
+        (false, _) => output.note(
+            "This copy of mesh-node was built without GPU support. See docs/guides/models.md.",
+        ),
     })
 }
 

@@ -308,8 +308,8 @@ fn of_model(fact: &ModelFact) -> Finding {
         ModelState::Failed => "Fix this problem, then restart mesh-node.",
         ModelState::Loading => "Wait for the model to load.",
         ModelState::Loaded if fact.lacks_memory() => {
-            "A smaller quantisation needs less memory. See docs/PERFORMANCE.md for how to divide \
-             memory."
+            "A smaller quantisation needs less memory. See docs/guides/performance.md for how \
+             to divide memory."
         }
         ModelState::Loaded | ModelState::Unloaded => return ok(about, &*fact.text),
     };
@@ -399,7 +399,7 @@ const fn after_dial(why: &DialError, relay: Option<bool>) -> &'static str {
         (DialError::TimedOut, None) => {
             "If that computer is on and in your local network, a firewall on one of the two \
              computers is blocking the connection: open mesh-node's UDP port and UDP 7339 there. \
-             If it is somewhere else, you need a relay (see docs/RELAY.md) or a VPN."
+             If it is somewhere else, you need a relay (see docs/guides/relay.md) or a VPN."
         }
         (DialError::NoAddress, _) => {
             "That computer has not connected since its address changed. Start mesh-node on it."

@@ -1,4 +1,4 @@
-//! Version 1: `docs/PROTOCOL.md` describes it and carries the hash of this folder.
+//! Version 1: `docs/internals/protocol.md` describes it and carries the hash of this folder.
 
 pub mod actors;
 pub mod control;

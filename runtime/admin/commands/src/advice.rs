@@ -1,5 +1,5 @@
-//! Which model to begin with, by the memory and the speed of a computer. `docs/MODELS.md` has the
-//! same table.
+//! Which model to begin with, by the memory and the speed of a computer. `docs/guides/models.md`
+//! has the same table.
 
 use crate::speed::Speeds;
 use messages::Abilities;
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_same_models() {
-        let page = include_str!("../../../../docs/MODELS.md");
+        let page = include_str!("../../../../docs/guides/models.md");
         for advice in ALL {
             let memory = format!("| {} GB", advice.computer.max(4));
             let row = page.lines().find(|line| line.contains(advice.command));

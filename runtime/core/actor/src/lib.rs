@@ -1,4 +1,4 @@
-//! Actors of your own, on a node and in its simulator. `docs/EMBEDDING.md` is the manual.
+//! Actors of your own, on a node and in its simulator. `docs/guides/embedding.md` is the manual.
 //!
 //! An [`Actor`] is plain data with synchronous methods. A call uses no
 //! clock, file, socket or random source but its [`Context`], so the same actor runs on real nodes,

@@ -147,8 +147,8 @@ pub(crate) enum Expectation {
     /// without `controllers`, and a file without `hosts`. No node recovers from what users want:
     /// `unload`, `relay_refuses`, `accepting`, `share`, tickets that expire.
     Recovers(Nodes),
-    /// The mesh comes to rest, and then agrees with the
-    /// [reference model](CHECKS.md#the-reference-model). Each error since the last such moment
+    /// The mesh comes to rest, and then agrees with the [reference
+    /// model](../internals/checks.md#the-reference-model). Each error since the last such moment
     /// needs a cause. This takes time, so later items happen later. It takes one network in which
     /// all nodes can reach each other unless they are cut, and disks and engines that work again.
     Settles,

@@ -55,7 +55,7 @@ fn is_equal_on_hosts(source: &str) {
 
 #[test]
 fn the_examples_of_the_documentation_hold() {
-    let page = include_str!("../../../../docs/SIMULATION.md");
+    let page = include_str!("../../../../docs/internals/simulation.md");
     let examples: Vec<&str> = page
         .split("```toml\n")
         .skip(1)

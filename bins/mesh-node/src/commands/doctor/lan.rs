@@ -6,7 +6,8 @@ use messages::observer::{RelayFact, Snapshot};
 use messages::ports::transport::DialError;
 use messages::waker::Sleep;
 
-const NEEDS_RELAY: &str = "To reach members in other homes, you need a relay (see docs/RELAY.md).";
+const NEEDS_RELAY: &str =
+    "To reach members in other homes, you need a relay (see docs/guides/relay.md).";
 
 /// The likeliest remedy for a lost member in a network without a relay, if it is not a firewall.
 pub(super) fn advice(why: &DialError, own: Own, snapshot: &Snapshot) -> Option<&'static str> {
@@ -22,7 +23,8 @@ pub(super) fn advice(why: &DialError, own: Own, snapshot: &Snapshot) -> Option<&
         Some(Mapping::ChangesPorts) => Some(NEEDS_RELAY),
         Some(Mapping::KeepsPorts(_)) => Some(
             "If that computer is on, up to date and in another home, its router probably changes \
-             ports, so you need a relay (see docs/RELAY.md). `mesh-node doctor` there confirms it.",
+             ports, so you need a relay (see docs/guides/relay.md). `mesh-node doctor` there \
+             confirms it.",
         ),
         Some(Mapping::Unanswered) | None => (!own.searches).then_some(
             "If it is on, its address may have changed, as with a new router. Choose \"Look for my \
