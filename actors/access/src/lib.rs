@@ -35,7 +35,7 @@ mod grants;
 mod tests;
 
 use grants::{Report, Reports};
-use kernel::{Deadline, Failure, Machine, Outbox, Signal, View, Watched};
+use kernel::{Deadline, Failure, Machine, Outbox, Signal, View};
 use messages::access::{Answer, Grants, Input, Request, Table, Visitors};
 use messages::ports::access_store::Command;
 use messages::{Address, Follower, Message, Micros, Mono, Now, QueryId, Token, lender, observer};
@@ -70,7 +70,6 @@ pub struct Access {
     is_unsaved: bool,
     waiting: Vec<QueryId>,
     expires_at: Option<Mono>,
-    watched: Watched,
 }
 
 fn tell(out: &mut Outbox, command: Command) {
@@ -78,18 +77,6 @@ fn tell(out: &mut Outbox, command: Command) {
 }
 
 impl Access {
-    fn attach(&mut self, who: Address, out: &mut Outbox) {
-        out.watch(who);
-        if who == Address::Lender {
-            out.tell(Message::Lender(lender::Input::AttachAccess));
-        } else if who == Address::Observer {
-            out.tell(Message::Observer(observer::Input::Follow(Follower::Access)));
-        } else {
-            self.published = None;
-            tell(out, Command::Load);
-        }
-    }
-
     fn on_request(&mut self, now: Now, query: QueryId, request: Request, out: &mut Outbox) {
         if !self.is_loaded || self.waiting.len() >= WAITING_MAX {
             return tell(out, Command::Answer(query, Answer::Busy));
@@ -213,23 +200,30 @@ impl Machine for Access {
     }
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
-        match signal {
-            Signal::Started(incarnation) => {
-                // No answer to an earlier incarnation matches.
-                self.token = incarnation.n << 32;
-                PARTNERS.into_iter().for_each(|who| self.attach(who, out));
-            }
-            Signal::Down { who, why, .. } => {
-                if self.watched.on_down(now.mono, who, &why) {
-                    self.attach(who, out);
-                }
-            }
-            Signal::Returned { message, why } => {
-                self.watched.on_returned(now.mono, message.to(), why);
-            }
+        if let Signal::Started(incarnation) = signal {
+            // No answer to an earlier incarnation matches.
+            self.token = incarnation.n << 32;
+            PARTNERS
+                .into_iter()
+                .for_each(|who| self.follow(now, who, out));
         }
         self.settle(now, out);
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        PARTNERS.contains(&who)
+    }
+
+    fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
+        if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::AttachAccess));
+        } else if who == Address::Observer {
+            out.tell(Message::Observer(observer::Input::Follow(Follower::Access)));
+        } else {
+            self.published = None;
+            tell(out, Command::Load);
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -237,15 +231,10 @@ impl Machine for Access {
             Deadline::at(self.expires_at, "a link or a phone may end"),
             Deadline::at(self.retry_at, "write again"),
             Deadline::at(self.settles_at, "the members are known"),
-            self.watched.deadline(),
         ])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        self.watched
-            .take_due(now.mono)
-            .into_iter()
-            .for_each(|who| self.attach(who, out));
         if self.retry_at.take_if(|at| *at <= now.mono).is_some() {
             self.retry_at = Some(now.mono + RETRY);
             tell(

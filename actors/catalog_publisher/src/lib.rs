@@ -61,7 +61,7 @@ mod tests;
 
 use bytes::Bytes;
 use catalog::Catalog;
-use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, Signal, View, Watched};
+use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, Signal, View};
 use messages::catalog_publisher::{Input, Seed};
 use messages::gossip_store::Fact;
 use messages::ports::nostr::{Lent, ServedModels};
@@ -83,7 +83,6 @@ pub struct CatalogPublisher {
     own: Option<Bytes>,
     /// What the relay signaler reports.
     names: Option<(ServedModels, Lent)>,
-    watched: Watched,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,45 +105,18 @@ impl CatalogPublisher {
             offered: None,
             own: None,
             names: None,
-            watched: Watched::default(),
         }
     }
 
-    fn on_started(&mut self, now: Mono, out: &mut Outbox) {
+    fn on_started(&mut self, now: Now, out: &mut Outbox) {
         self.phase = Phase::Waiting;
-        self.publish_at = Some(now + PATIENCE);
+        self.publish_at = Some(now.mono + PATIENCE);
         let mut all: Vec<_> = self.catalog.devices().map(Address::Worker).collect();
         let network = self.seed.network;
         all.push(Address::Lender);
         all.extend([Address::GossipStore(network), Address::Roster(network)]);
         for who in all {
-            self.resync(now, who, out);
-        }
-    }
-
-    /// Watches an actor, asks it for its report, and tells it what it may have missed.
-    fn resync(&mut self, now: Mono, who: Address, out: &mut Outbox) {
-        out.watch(who);
-        let network = self.seed.network;
-        if let Address::Worker(device) = who {
-            let attach = inference_worker::Input::Attach(network);
-            out.tell(Message::Worker(device, attach));
-        } else if who == Address::Lender {
-            out.tell(Message::Lender(lender::Input::Attach(network)));
-        } else if let Address::GossipStore(_) = who {
-            out.tell(Message::GossipStore(network, gossip_store::Input::Attach));
-            if self.offered.take().is_some() {
-                self.change(now);
-            }
-        } else if let Address::Roster(_) = who {
-            self.tell_serves(out);
-            let load = self.catalog.load();
-            if load != messages::wire::latest::Load::default() {
-                self.tell_roster(roster::Input::Load(load), out);
-            }
-            if self.own.take().is_some() {
-                self.change(now);
-            }
+            self.follow(now, who, out);
         }
     }
 
@@ -194,19 +166,6 @@ impl CatalogPublisher {
 
     fn tell_roster(&self, input: roster::Input, out: &mut Outbox) {
         out.tell(Message::Roster(self.seed.network, input));
-    }
-
-    fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
-        if self.watched.on_down(now, who, why) {
-            return self.resync(now, who, out);
-        }
-        if let Address::Worker(device) = who
-            && self.catalog.set_models(device, List::new())
-        {
-            kernel::sometimes!(true, "publisher: a device is gone for good");
-            self.tell_serves(out);
-            self.change(now);
-        }
     }
 }
 
@@ -285,30 +244,57 @@ impl Machine for CatalogPublisher {
     }
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
-        let now = now.mono;
-        match signal {
-            Signal::Started(_) => self.on_started(now, out),
-            Signal::Down { who, why, .. } => self.on_down(now, who, &why, out),
-            // The next resync sends an actor all that it missed. An absent one is reported as down.
-            Signal::Returned { message, why } => {
-                let is_full = self.watched.on_returned(now, message.to(), why);
-                kernel::sometimes!(is_full, "publisher: a watched actor has no room");
-            }
+        if let Signal::Started(_) = signal {
+            self.on_started(now, out);
         }
         Ok(())
     }
 
+    fn follows(&self, _who: Address) -> bool {
+        true
+    }
+
+    fn lose(&mut self, now: Now, who: Address, why: &Exit, out: &mut Outbox) {
+        if let Address::Worker(device) = who
+            && !why.is_crash()
+            && self.catalog.set_models(device, List::new())
+        {
+            kernel::sometimes!(true, "publisher: a device is gone for good");
+            self.tell_serves(out);
+            self.change(now.mono);
+        }
+    }
+
+    fn resync(&mut self, now: Now, who: Address, out: &mut Outbox) {
+        let network = self.seed.network;
+        if let Address::Worker(device) = who {
+            let attach = inference_worker::Input::Attach(network);
+            out.tell(Message::Worker(device, attach));
+        } else if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::Attach(network)));
+        } else if let Address::GossipStore(_) = who {
+            out.tell(Message::GossipStore(network, gossip_store::Input::Attach));
+            if self.offered.take().is_some() {
+                self.change(now.mono);
+            }
+        } else if let Address::Roster(_) = who {
+            self.tell_serves(out);
+            let load = self.catalog.load();
+            if load != messages::wire::latest::Load::default() {
+                self.tell_roster(roster::Input::Load(load), out);
+            }
+            if self.own.take().is_some() {
+                self.change(now.mono);
+            }
+        }
+    }
+
     fn deadline(&self) -> Option<Deadline> {
-        let publish = Deadline::at(self.publish_at, "publish");
-        Deadline::earliest([publish, self.watched.deadline()])
+        Deadline::at(self.publish_at, "publish")
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
         let now = now.mono;
-        for who in self.watched.take_due(now) {
-            kernel::sometimes!(true, "publisher: an absent actor is resynced");
-            self.resync(now, who, out);
-        }
         if self.publish_at.take_if(|at| *at <= now).is_some() {
             if self.phase == Phase::Waiting {
                 self.phase = Phase::Publishing;
@@ -330,13 +316,7 @@ impl Machine for CatalogPublisher {
         }
     }
 
-    fn invariants(&self) {
-        let reporters = self.catalog.devices().count() + 3;
-        assert!(
-            self.watched.len() <= reporters,
-            "an actor is resynced that is not watched"
-        );
-    }
+    fn invariants(&self) {}
 }
 
 /// Changes within this time are one publication.

@@ -491,7 +491,7 @@ fn happen(bench: &mut Bench, row: &str) {
             ));
         }
         "Deadline" => {
-            if bench.on.actor.deadline().is_none() {
+            if bench.on.deadline().is_none() {
                 bench.tell(reached(3));
             }
             return bench.wait(PATIENCE);

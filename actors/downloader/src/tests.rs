@@ -173,7 +173,7 @@ impl Fixture {
     fn get(&mut self, asked: &str) -> Result<Downloaded, Failure> {
         self.ask(Request::Start(asked.to_owned())).unwrap();
         self.wait(Micros::from_secs(3_600));
-        assert_eq!(self.bench.actor.deadline(), None);
+        assert_eq!(self.bench.deadline(), None);
         self.status().end.unwrap()
     }
 

@@ -226,7 +226,7 @@ fn a_pause_is_announced_once_and_denies_only_work_that_has_not_begun() {
     assert!(it.disk.rules.is_paused);
     assert_eq!(it.admit(job(3), 10), [(3, Err(Denial::Paused))]);
     assert!(announced(&it.wait(Micros::from_secs(60))).is_empty());
-    assert_eq!(it.bench.actor.deadline(), None, "it polls nothing");
+    assert_eq!(it.bench.deadline(), None, "it polls nothing");
 }
 
 #[test]

@@ -184,7 +184,7 @@ fn loads_that_arrive_together_are_all_stored() {
     }
     assert_eq!(it.release(), vec![Ok(Reply::Done); 32]);
     assert_eq!(it.lines(), paths);
-    assert_eq!(it.bench.actor.deadline(), None);
+    assert_eq!(it.bench.deadline(), None);
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn a_disk_that_hangs_fails_its_load_and_clients_who_have_left_cause_no_scans() {
     it.wait(Micros::from_secs(200));
     assert_eq!(it.store.in_force.failed[0].name, "one");
     assert_eq!(it.store.scans, 2, "those of the start and of the load");
-    assert_eq!(it.bench.actor.deadline(), None);
+    assert_eq!(it.bench.deadline(), None);
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn a_failed_write_is_reported_and_repeated() {
     assert_eq!(it.bench.actor.view().phase, "unsaved");
     it.store.is_full = false;
     it.wait(SAVE_WAIT);
-    assert_eq!(it.bench.actor.deadline(), None);
+    assert_eq!(it.bench.deadline(), None);
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn a_file_that_crashes_the_store_is_given_up() {
         answers.extend(it.wait(REOPEN_WAIT));
     }
     assert!(matches!(&answers[..], [Err(Error::Unreadable(why))] if why.contains("interrupted")));
-    assert_eq!(it.bench.actor.deadline(), None);
+    assert_eq!(it.bench.deadline(), None);
 }
 
 #[test]

@@ -37,7 +37,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-use kernel::{Deadline, Failure, Machine, Outbox, Signal, View, Watched};
+use kernel::{Deadline, Failure, Machine, Outbox, Signal, View};
 use messages::lan::Places;
 use messages::locator::Input;
 use messages::{Address, Follower, Message, Mono, NetworkId, Now, lender, observer};
@@ -50,7 +50,6 @@ use serde::{Deserialize, Serialize};
 pub struct Locator {
     search: Search,
     outside: Outside,
-    watched: Watched,
 }
 
 impl Locator {
@@ -59,23 +58,6 @@ impl Locator {
             .search
             .follow(now, network, places.addrs, &places.members);
         self.outside.follow(now, network, places.stun, has_changed);
-    }
-
-    /// Watches an actor, and tells or asks it what one of the two may have missed.
-    fn resync(&mut self, who: Address, out: &mut Outbox) {
-        out.watch(who);
-        if who == Address::Observer {
-            out.tell(Message::Observer(observer::Input::Follow(
-                Follower::Locator,
-            )));
-            self.outside.tell_observer(out);
-        } else if who == Address::Lender {
-            out.tell(Message::Lender(lender::Input::AttachLocator));
-        } else if who == Address::Transport {
-            self.outside.tell_transport(out);
-        } else {
-            self.search.forget_driver();
-        }
     }
 
     /// Ends each step: sends what is due.
@@ -107,35 +89,39 @@ impl Machine for Locator {
     }
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
-        match signal {
-            Signal::Started(_) => WATCHED.into_iter().for_each(|who| self.resync(who, out)),
-            Signal::Down { who, why, .. } => {
-                if self.watched.on_down(now.mono, who, &why) {
-                    self.resync(who, out);
-                }
-            }
-            Signal::Returned { message, why } => {
-                if WATCHED.contains(&message.to()) {
-                    self.watched.on_returned(now.mono, message.to(), why);
-                }
-            }
+        if let Signal::Started(_) = signal {
+            WATCHED
+                .into_iter()
+                .for_each(|who| self.follow(now, who, out));
         }
         self.settle(now.mono, out);
         Ok(())
     }
 
+    fn follows(&self, who: Address) -> bool {
+        WATCHED.contains(&who)
+    }
+
+    fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
+        if who == Address::Observer {
+            out.tell(Message::Observer(observer::Input::Follow(
+                Follower::Locator,
+            )));
+            self.outside.tell_observer(out);
+        } else if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::AttachLocator));
+        } else if who == Address::Transport {
+            self.outside.tell_transport(out);
+        } else {
+            self.search.forget_driver();
+        }
+    }
+
     fn deadline(&self) -> Option<Deadline> {
-        Deadline::earliest([
-            self.search.deadline(),
-            self.outside.deadline(),
-            self.watched.deadline(),
-        ])
+        Deadline::earliest([self.search.deadline(), self.outside.deadline()])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        for who in self.watched.take_due(now.mono) {
-            self.resync(who, out);
-        }
         self.settle(now.mono, out);
         Ok(())
     }

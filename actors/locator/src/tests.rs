@@ -118,7 +118,7 @@ fn a_flood_of_one_beacon_counts_once_and_loopback_is_no_local_network() {
             .tell(network(places([127, 0, 0, 1], false)))
             .is_empty()
     );
-    assert_eq!(bench.actor.deadline(), None);
+    assert_eq!(bench.deadline(), None);
     bench.tell(network(places(HOME, false)));
     let flood = (0..100).flat_map(|_| bench.tell(heard(false)));
     assert_eq!(words(flood.collect()), ["dial", "answer"]);
@@ -159,5 +159,5 @@ fn the_public_address_is_used_only_behind_a_router_that_keeps_ports() {
         Some(None)
     );
     bench.tell(network(places(HOME, false)));
-    assert_eq!(bench.actor.deadline(), None, "no server, no probe");
+    assert_eq!(bench.deadline(), None, "no server, no probe");
 }

@@ -38,8 +38,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
 });
 
 fn observer() -> Bench<Observer> {
-    let (actor, now) = (Observer::new(Ctx::seeded(1)), NOW);
-    Bench { actor, now }
+    Bench::at(Observer::new(Ctx::seeded(1)), NOW)
 }
 
 fn device(finished: u64) -> Fact {

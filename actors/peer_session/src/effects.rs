@@ -84,8 +84,7 @@ impl PeerSession {
     }
 
     /// Watches an actor again and tells its next incarnation what the last one knew.
-    pub(crate) fn resync(&mut self, now: Mono, who: Address, out: &mut Outbox) {
-        out.watch(who);
+    pub(crate) fn resend(&mut self, now: Mono, who: Address, out: &mut Outbox) {
         let peer = self.seed.peer;
         if who == Address::Router {
             self.report.resync_router(None);

@@ -86,7 +86,7 @@ mod streams;
 use backlog::{Backlog, retry_after};
 use effects::not_opened;
 use handshake::{Admission, HANDSHAKE, Phase};
-use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched};
+use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View};
 use leave::{Leave, Leaver};
 use links::{Action, Links};
 use liveness::{Liveness, Tick};
@@ -125,7 +125,6 @@ pub struct PeerSession {
     peer: Advertised,
     report: Report,
     backlog: Backlog,
-    watched: Watched,
     /// The link on which the exchange was told that actors may reach the peer.
     actor_link: Option<LinkId>,
 }
@@ -166,7 +165,6 @@ impl PeerSession {
             peer: Advertised::default(),
             report: Report::default(),
             backlog: Backlog::default(),
-            watched: Watched::default(),
             actor_link: None,
         }
     }
@@ -409,27 +407,10 @@ impl PeerSession {
         out.tell(Message::Worker(device, input));
     }
 
-    fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
-        if let Address::Stream(stream) = who {
-            self.streams.on_closed(stream);
-        } else if who == Address::Transport {
-            // The transport's connections died with it.
-            self.end(Ended::LinkLost(LinkLoss::Reset), out);
-        } else if watched(self.seed.network).contains(&who) || who == Address::Exchange {
-            kernel::sometimes!(!why.is_crash(), "session: a watched actor is absent");
-            if matches!(who, Address::Roster(_)) && self.admitted_by != AdmittedBy::Nobody {
-                self.admitted_by = AdmittedBy::EarlierRoster;
-            }
-            if self.watched.on_down(now, who, why) {
-                self.resync(now, who, out);
-            }
-        }
-    }
-
     /// The loss of a message that is not named here is made up for by a newer message, or by the
     /// receiver's `Down`.
     fn on_returned(&mut self, now: Mono, message: Message, why: ReturnReason, out: &mut Outbox) {
-        let (who, retry_at) = (message.to(), now + retry_after(why));
+        let retry_at = now + retry_after(why);
         if let Message::Transport(transport::Command::Send { frame, .. }) = message {
             kernel::sometimes!(true, "session: a frame is returned");
             if !may_be_lost(&frame) {
@@ -452,14 +433,6 @@ impl PeerSession {
             self.links.handshake_mut().ask_again_at(retry_at);
         } else if let Message::Roster(_, input) = message {
             self.backlog.on_returned(now, input, why);
-        } else if let Message::GossipStore(_, Records::Active(_) | Records::InTree(_)) = message {
-            let is_full = self.watched.on_returned(now, who, why);
-            kernel::sometimes!(is_full, "session: the gossip store is told again");
-        } else if let Message::Observer(_) = message {
-            let is_full = self.watched.on_returned(now, who, why);
-            kernel::sometimes!(is_full, "session: the observer is told again");
-        } else if let Message::Exchange(_) = message {
-            self.watched.on_returned(now, who, why);
         }
     }
 
@@ -646,11 +619,48 @@ impl Machine for PeerSession {
         match signal {
             Signal::Started(_) => self.on_started(now.mono, out),
             Signal::Down { .. } if self.ended().is_some() => {}
-            Signal::Down { who, why, .. } => self.on_down(now.mono, who, &why, out),
+            Signal::Down {
+                who: Address::Stream(stream),
+                ..
+            } => self.streams.on_closed(stream),
+            // The transport's connections died with it.
+            Signal::Down {
+                who: Address::Transport,
+                ..
+            } => self.end(Ended::LinkLost(LinkLoss::Reset), out),
+            Signal::Down { .. } => {}
             Signal::Returned { message, why } => self.on_returned(now.mono, *message, why, out),
         }
         self.settle(now, out);
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        let is_followed = watched(self.seed.network).contains(&who) || who == Address::Exchange;
+        is_followed && who != Address::Transport && self.ended().is_none()
+    }
+
+    fn resends(&self, message: &Message) -> bool {
+        self.follows(message.to())
+            && matches!(
+                message,
+                Message::GossipStore(_, Records::Active(_) | Records::InTree(_))
+                    | Message::Observer(_)
+                    | Message::Exchange(_)
+            )
+    }
+
+    fn lose(&mut self, _now: Now, who: Address, why: &Exit, _out: &mut Outbox) {
+        kernel::sometimes!(!why.is_crash(), "session: a watched actor is absent");
+        if matches!(who, Address::Roster(_)) && self.admitted_by != AdmittedBy::Nobody {
+            self.admitted_by = AdmittedBy::EarlierRoster;
+        }
+    }
+
+    fn resync(&mut self, now: Now, who: Address, out: &mut Outbox) {
+        if self.ended().is_none() {
+            self.resend(now.mono, who, out);
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -663,7 +673,6 @@ impl Machine for PeerSession {
             next,
             self.links.deadline(),
             self.report.deadline(),
-            self.watched.deadline(),
             self.backlog.deadline(),
             self.leave.deadline(),
         ])
@@ -679,9 +688,6 @@ impl Machine for PeerSession {
         if self.ended().is_none() {
             let actions = self.links.on_deadline(now.mono);
             self.apply(now.mono, actions, out);
-            for who in self.watched.take_due(now.mono) {
-                self.resync(now.mono, who, out);
-            }
             for input in self.backlog.take_due(now.mono) {
                 self.tell_roster(input, out);
             }
@@ -713,8 +719,6 @@ impl Machine for PeerSession {
         let phase = self.phase();
         assert_eq!(self.is_active(), phase == Phase::Active, "{phase:?}");
         assert!(self.streams.peers() <= JOBS_PER_PEER_MAX, "too many jobs");
-        let most = WATCHED_MAX + usize::from(self.seed.has_actors);
-        assert!(self.watched.len() <= most, "too many watched actors");
         self.links.invariants();
         self.backlog.invariants();
     }

@@ -13,7 +13,7 @@ use crate::neighbours::{Closed, Context, Decision, Link, Neighbours};
 use crate::relays::Notify;
 use crate::rows::Row;
 use crate::tickets::Refusal;
-use kernel::{Child, Exit, How, ReturnReason};
+use kernel::{Child, How, ReturnReason};
 use messages::gossip_store::Input as ToGossipStore;
 use messages::observer::{self, DUPLICATE, Fact, FactKey, NetworkFact};
 use messages::peer_session::{Ended, Input as ToSession, Verdict};
@@ -777,10 +777,7 @@ impl Roster {
 /// Other actors.
 impl Roster {
     /// Watches an actor, asks it for what it knows, and tells it what it may have missed.
-    pub(crate) fn resync(&mut self, who: Address, step: &mut Step<'_>) {
-        // The watch comes before any message: an actor that dies between two effects loses what it
-        // was told, and a later watch would see only its next incarnation.
-        step.outbox.watch(who);
+    pub(crate) fn resend(&mut self, who: Address, step: &mut Step<'_>) {
         if who == Address::Store {
             step.store(self.durable.resync(step.now));
         } else if who == Address::Transport {
@@ -799,21 +796,6 @@ impl Roster {
             if self.gate.is_out() {
                 self.offers.tell_by(step.now);
             }
-        }
-    }
-
-    pub(crate) fn on_down(&mut self, who: Address, why: &Exit, step: &mut Step<'_>) {
-        if let Address::Session(network, peer) = who {
-            if network == step.network {
-                self.decide(step, |it, cx| it.down(cx.now, peer, why));
-            }
-            return;
-        }
-        if who == Address::Transport {
-            self.decide(step, Neighbours::transport_down);
-        }
-        if self.watched.on_down(step.now, who, why) {
-            self.resync(who, step);
         }
     }
 
@@ -847,21 +829,13 @@ impl Roster {
                 kernel::sometimes!(true, "roster: a write is returned");
                 self.on_commit_failed(token, step);
             }
-            // An actor that had no room for its resync would never send anything.
-            Message::Transport(
-                transport::Command::Attach(_)
-                | transport::Command::Relays { .. }
-                | transport::Command::Revoked { .. },
-            )
-            | Message::Publisher(..)
-            | Message::Observer(_)
-            | Message::GossipStore(..) => {
-                self.watched.on_returned(step.now, message.to(), why);
-            }
             Message::Router(_) if why.is_full() => self.offers.tell_again(step.now + TELL_AGAIN),
             // For the rest, the receiver's Down or its next resync makes up for the loss.
             Message::Store(store::Command::Load(_))
             | Message::Transport(_)
+            | Message::Publisher(..)
+            | Message::Observer(_)
+            | Message::GossipStore(..)
             | Message::Worker(..)
             | Message::Signaler(..)
             | Message::Nostr(..)

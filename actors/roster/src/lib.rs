@@ -107,11 +107,11 @@ use effects::Step;
 use gate::Gate;
 use identity::Identity;
 use introductions::Introductions;
-use kernel::{Ctx, Deadline, Entropy, Failure, Machine, Outbox, Reasons, Signal, View, Watched};
+use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Reasons, Signal, View};
 use members::Members;
 use messages::observer::NetworkFact;
 use messages::roster::{Input, Seed};
-use messages::{Address, Micros, Mono, NetworkId, Now, TicketKey};
+use messages::{Address, Message, Micros, Mono, NetworkId, Now, TicketKey};
 use naming::Naming;
 use neighbours::{Link, Neighbours};
 use offers::Offers;
@@ -139,7 +139,6 @@ pub struct Roster {
     /// When this node took another credential: peers may refuse the earlier one for a while.
     renewed_at: Option<Mono>,
     rejoining: users::Rejoining,
-    watched: Watched,
     /// When to drop expired members.
     sweep_at: Mono,
     /// Until when users are told that another node has this one's identity.
@@ -163,7 +162,6 @@ impl Roster {
             offers: Offers::new(),
             relays: Relays::new(&seed),
             durable: Durable::new(seed.network, ctx.entropy.number()),
-            watched: Watched::default(),
             sweep_at: Mono::default(),
             duplicate_until: None,
             fact: None,
@@ -283,18 +281,52 @@ impl Machine for Roster {
             Signal::Started(incarnation) => {
                 self.sweep_at = now.mono + SWEEP;
                 for who in watched_actors(step.network) {
-                    self.resync(who, step);
+                    step.outbox.watch(who);
+                    self.resend(who, step);
                 }
                 if incarnation.n > 1 {
                     // The router has what an earlier incarnation told it.
                     self.offers.tell_again(now.mono + SWEEP);
                 }
             }
-            Signal::Down { who, why, .. } => self.on_down(who, &why, step),
+            Signal::Down {
+                who: Address::Session(network, peer),
+                why,
+                ..
+            } if network == step.network => {
+                self.decide(step, |it, cx| it.down(cx.now, peer, &why));
+            }
+            Signal::Down { .. } => {}
             Signal::Returned { message, why } => self.on_returned(&message, why, step),
         }
         self.settle(step);
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        !matches!(who, Address::Session(..))
+    }
+
+    fn resends(&self, message: &Message) -> bool {
+        use messages::ports::transport::Command::{Attach, Relays, Revoked};
+        matches!(
+            message,
+            Message::Transport(Attach(_) | Relays { .. } | Revoked { .. })
+                | Message::Publisher(..)
+                | Message::Observer(_)
+                | Message::GossipStore(..)
+        )
+    }
+
+    fn lose(&mut self, now: Now, who: Address, _why: &Exit, out: &mut Outbox) {
+        if who == Address::Transport {
+            let step = &mut Step::new(now, self.node.seed.network, out);
+            self.decide(step, Neighbours::transport_down);
+        }
+    }
+
+    fn resync(&mut self, now: Now, who: Address, out: &mut Outbox) {
+        self.resend(who, &mut Step::new(now, self.node.seed.network, out));
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -304,7 +336,6 @@ impl Machine for Roster {
             self.offers.deadline(),
             self.durable.deadline(),
             self.naming.deadline(),
-            self.watched.deadline(),
             Deadline::at(
                 self.duplicate_until,
                 "forget the other node of this identity",
@@ -315,10 +346,6 @@ impl Machine for Roster {
 
     fn on_deadline(&mut self, now: Now, outbox: &mut Outbox) -> Result<(), Failure> {
         let step = &mut Step::new(now, self.node.seed.network, outbox);
-        for who in self.watched.take_due(now.mono) {
-            kernel::sometimes!(true, "roster: an absent actor is resynced");
-            self.resync(who, step);
-        }
         step.store(self.durable.take_due(now.mono));
         let own = self.gate.check_own(&self.node.seed, now.wall);
         self.follow_own(own, &[], step);

@@ -105,9 +105,7 @@ mod sleepers;
 mod table;
 
 use choose::{Verdict, choose, meant};
-use kernel::{
-    Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched,
-};
+use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Signal, View};
 use messages::observer::{Fact, FactKey};
 use messages::ports::gateway;
 use messages::router::{Input, NoRoute, Other, Outcome, Query};
@@ -139,7 +137,6 @@ pub struct Router {
     told: Option<List<ModelAdvert, LISTED_MAX>>,
     /// The table's edition of it.
     told_edition: u64,
-    watched: Watched,
 }
 
 impl Router {
@@ -154,7 +151,6 @@ impl Router {
             waiting: VecDeque::new(),
             told: None,
             told_edition: 0,
-            watched: Watched::default(),
         }
     }
 
@@ -284,14 +280,6 @@ impl Router {
     }
 
     fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
-        if READERS.contains(&who) {
-            let is_near = self.watched.on_down(now, who, why);
-            kernel::sometimes!(!is_near, "router: a reader is absent");
-            if is_near {
-                self.resync(who, out);
-            }
-            return;
-        }
         kernel::sometimes!(why.is_crash(), "router: a provider's reporter crashes");
         let changed = match why.is_crash() {
             // Until its next incarnation reports, its models are known, but without a provider.
@@ -300,23 +288,6 @@ impl Router {
         };
         if changed {
             self.on_change(now, out);
-        }
-    }
-
-    /// A list that a reader had no room for is sent again: no other follows while nothing changes.
-    fn on_returned(&mut self, now: Mono, message: &Message, why: ReturnReason) {
-        let reader = message.to();
-        if READERS.contains(&reader) {
-            let is_full = self.watched.on_returned(now, reader, why);
-            kernel::sometimes!(is_full, "router: a reader has no room for the list");
-        }
-    }
-
-    /// Watches a reader and tells it all that it should know.
-    fn resync(&self, reader: Address, out: &mut Outbox) {
-        out.watch(reader);
-        if let Some(models) = &self.told {
-            tell_reader(reader, models, out);
         }
     }
 }
@@ -396,13 +367,25 @@ impl Machine for Router {
             Signal::Started(_) => {
                 self.born = Some(now.mono);
                 for reader in READERS {
-                    self.resync(reader, out);
+                    self.follow(now, reader, out);
                 }
             }
-            Signal::Down { who, why, .. } => self.on_down(now.mono, who, &why, out),
-            Signal::Returned { message, why } => self.on_returned(now.mono, &message, why),
+            Signal::Down { who, why, .. } if !self.follows(who) => {
+                self.on_down(now.mono, who, &why, out)
+            }
+            Signal::Down { .. } | Signal::Returned { .. } => {}
         }
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        READERS.contains(&who)
+    }
+
+    fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
+        if let Some(models) = &self.told {
+            tell_reader(who, models, out);
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -411,14 +394,10 @@ impl Machine for Router {
         Deadline::earliest([
             Deadline::at(gathered, "answer without more reports"),
             Deadline::at(self.table.lately.until(), "forget a model that left"),
-            self.watched.deadline(),
         ])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        for reader in self.watched.take_due(now.mono) {
-            self.resync(reader, out);
-        }
         let Table { lately, names, .. } = &mut self.table;
         let has_forgotten = lately.forget(now.mono, names);
         if has_forgotten || !self.is_gathering(now.mono) {

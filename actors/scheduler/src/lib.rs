@@ -58,7 +58,7 @@ mod watchdog;
 mod tests;
 
 use jobs::Jobs;
-use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Signal, View, Watched};
+use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Signal, View};
 use messages::observer::{self, Fact, FactKey, ModelFact};
 use messages::ports::{engine, processes};
 use messages::scheduler::{Input, Seed};
@@ -85,7 +85,6 @@ pub struct Scheduler {
     unloads: Vec<Option<Wall>>,
     /// Until then, no input of a running answer needs a look at the models.
     reviewed_until: Mono,
-    watched: Watched,
 }
 
 /// The connection to the driver. Events with another token are of an earlier one.
@@ -111,7 +110,6 @@ impl Scheduler {
             reported: (Vec::new(), 0),
             unloads: Vec::new(),
             reviewed_until: Mono::default(),
-            watched: Watched::default(),
         }
     }
 
@@ -139,16 +137,6 @@ impl Scheduler {
             FactKey::Engine(self.device),
             fact,
         )));
-    }
-
-    fn resync(&mut self, who: Address, out: &mut Outbox) {
-        out.watch(who);
-        if who == Address::Observer {
-            return self.tell_observer(out);
-        }
-        let token = Token(self.entropy.number());
-        self.driver = Link::Attaching(token);
-        self.order(processes::Command::Attach(token), out);
     }
 
     fn on_command(&mut self, now: Mono, command: engine::Command, out: &mut Outbox) {
@@ -267,31 +255,8 @@ impl Machine for Scheduler {
         let driver = Address::Engine(self.device);
         match signal {
             Signal::Started(_) => {
-                self.resync(driver, out);
-                self.resync(Address::Observer, out);
-            }
-            Signal::Down { who, why, .. } => {
-                if who == driver && self.driver != Link::Down {
-                    kernel::sometimes!(true, "scheduler: its driver is lost");
-                    self.lose_driver("the engine stopped", out);
-                    let is_parked = matches!(why, Exit::StartFailed(_) | Exit::NoActor);
-                    self.models.plan.obstacle =
-                        is_parked.then(|| "the engine could not start".to_owned());
-                }
-                if who == driver && why.is_crash() {
-                    self.tell_worker(
-                        [engine::Event::Loading {
-                            models: List::new(),
-                        }],
-                        out,
-                    );
-                }
-                if self.watched.on_down(now.mono, who, &why) {
-                    self.resync(who, out);
-                }
-            }
-            Signal::Returned { message, why } if message.to() == Address::Observer => {
-                self.watched.on_returned(now.mono, Address::Observer, why);
+                self.follow(now, driver, out);
+                self.follow(now, Address::Observer, out);
             }
             Signal::Returned { message, why } if why.is_full() && message.to() == driver => {
                 return Err(Failure(format!(
@@ -300,24 +265,51 @@ impl Machine for Scheduler {
                 )));
             }
             // A lost driver is reported as down. A worker that misses an answer attaches again.
-            Signal::Returned { .. } => {}
+            Signal::Down { .. } | Signal::Returned { .. } => {}
         }
         self.settle(now, out);
         Ok(())
     }
 
+    fn follows(&self, who: Address) -> bool {
+        [Address::Observer, Address::Engine(self.device)].contains(&who)
+    }
+
+    fn lose(&mut self, _now: Now, who: Address, why: &Exit, out: &mut Outbox) {
+        let driver = Address::Engine(self.device);
+        if who == driver && self.driver != Link::Down {
+            kernel::sometimes!(true, "scheduler: its driver is lost");
+            self.lose_driver("the engine stopped", out);
+            let is_parked = matches!(why, Exit::StartFailed(_) | Exit::NoActor);
+            self.models.plan.obstacle = is_parked.then(|| "the engine could not start".to_owned());
+        }
+        if who == driver && why.is_crash() {
+            self.tell_worker(
+                [engine::Event::Loading {
+                    models: List::new(),
+                }],
+                out,
+            );
+        }
+    }
+
+    fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
+        if who == Address::Observer {
+            return self.tell_observer(out);
+        }
+        let token = Token(self.entropy.number());
+        self.driver = Link::Attaching(token);
+        self.order(processes::Command::Attach(token), out);
+    }
+
     fn deadline(&self) -> Option<Deadline> {
         Deadline::earliest([
-            self.watched.deadline(),
             self.jobs.deadline(self.models.plan.silence_max),
             self.models_deadline(),
         ])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        for who in self.watched.take_due(now.mono) {
-            self.resync(who, out);
-        }
         self.kill_frozen(now.mono, out);
         self.settle(now, out);
         Ok(())

@@ -57,7 +57,7 @@ mod tests;
 use advisor::Advisor;
 use consent::Consent;
 use kernel::{
-    Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched, sometimes,
+    Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, sometimes,
 };
 use messages::ports::stage_link::{self, End, Event, Link};
 use messages::ports::{control, engine, split_store, transport};
@@ -95,7 +95,6 @@ struct State {
     is_held: bool,
     /// Whether the members are to be looked up again at the end of this step.
     is_outdated: bool,
-    watched: Watched,
 }
 
 const RECONNECTS: &str = "mesh-node is reconnecting";
@@ -232,7 +231,7 @@ impl State {
         }
     }
 
-    /// Watches an actor, and asks it again for what it may have forgotten.
+    /// Requests again what an actor may have forgotten.
     fn resync(&mut self, who: Address, step: &mut Step<'_>) {
         if let Address::Engine(device) = who {
             if let Some(token) = self.broken.remove(&device) {
@@ -242,7 +241,6 @@ impl State {
             }
             return;
         }
-        step.out.watch(who);
         if who == Address::Lender {
             step.out
                 .tell(Message::Lender(lender::Input::AttachSplitter));
@@ -255,10 +253,7 @@ impl State {
         }
     }
 
-    fn on_down(&mut self, who: Address, why: &Exit, step: &mut Step<'_>) {
-        if let Address::Engine(device) = who {
-            return self.end(device, step);
-        }
+    fn lose(&mut self, who: Address, step: &mut Step<'_>) {
         if who == Address::Transport {
             let closed = Event::Closed(RECONNECTS.to_owned());
             self.advisor.on_link(&closed, step);
@@ -267,9 +262,6 @@ impl State {
             }
         } else if who == Address::SplitStore {
             self.on_store_lost(step);
-        }
-        if self.watched.on_down(step.now, who, why) {
-            self.resync(who, step);
         }
     }
 
@@ -285,7 +277,6 @@ impl State {
             if let Some(Link(_, link)) = command.link() {
                 self.on_link(link, Event::Closed(RECONNECTS.to_owned()), step);
             }
-            return;
         } else if let Message::Engine(device, engine::Command::Split(token, _)) = message {
             // An engine that has missed a reply would wait for it for good.
             if self.split_of(Run { device, token }).is_some() {
@@ -296,17 +287,11 @@ impl State {
             }
         } else if who == Address::SplitStore {
             self.on_store_lost(step);
-        } else if who == Address::Control {
-            return;
         }
-        self.watched.on_returned(step.now, who, why);
     }
 
     /// Ends each step.
     fn advance(&mut self, step: &mut Step<'_>) {
-        for who in self.watched.take_due(step.now) {
-            self.resync(who, step);
-        }
         let is_name_due = self.name_due().is_some_and(|at| at <= step.now);
         if std::mem::take(&mut self.is_outdated) || is_name_due {
             self.look_up(step);
@@ -325,6 +310,7 @@ impl State {
     fn follow(&mut self, is_needed: bool, step: &mut Step<'_>) {
         if is_needed && self.networks.is_none() {
             self.networks = Some(Vec::new());
+            step.out.watch(Address::Observer);
             self.resync(Address::Observer, step);
         } else if !is_needed && self.networks.take().is_some() {
             self.names.restart_pending();
@@ -376,14 +362,38 @@ impl Machine for Splitter {
             Signal::Started(incarnation) => {
                 *step.minted = incarnation.n << 32;
                 for who in [Address::Transport, Address::SplitStore, Address::Lender] {
+                    step.out.watch(who);
                     state.resync(who, step);
                 }
                 step.out.tell(stage_link::Command::Reset(End::Owner).into());
             }
-            Signal::Down { who, why, .. } => state.on_down(who, &why, step),
+            Signal::Down {
+                who: Address::Engine(device),
+                ..
+            } => state.end(device, step),
+            Signal::Down { .. } => {}
             Signal::Returned { message, why } => state.on_returned(*message, why, step),
         });
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        !matches!(who, Address::Engine(_))
+    }
+
+    fn resends(&self, message: &Message) -> bool {
+        message.to() != Address::Control
+            && !matches!(message, Message::Transport(transport::Command::Stage(_)))
+    }
+
+    fn lose(&mut self, now: Now, who: Address, _why: &Exit, out: &mut Outbox) {
+        let (now, minted) = (now.mono, &mut self.minted);
+        self.state.lose(who, &mut Step { now, minted, out });
+    }
+
+    fn resync(&mut self, now: Now, who: Address, out: &mut Outbox) {
+        let (now, minted) = (now.mono, &mut self.minted);
+        self.state.resync(who, &mut Step { now, minted, out });
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -395,7 +405,6 @@ impl Machine for Splitter {
             Deadline::at(state.names.due(), "save the names"),
             Deadline::at(state.consent.due(), "save the group"),
             Deadline::at(state.advisor.due(), "ask a member for its memory"),
-            state.watched.deadline(),
         ])
     }
 

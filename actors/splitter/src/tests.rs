@@ -125,7 +125,7 @@ impl Rig {
 #[test]
 fn a_name_is_resolved_once_all_networks_have_reported_and_is_saved_until_that_succeeds() {
     let mut rig = Rig::new(&[FAMILY, CLUB]);
-    assert_eq!(rig.bench.actor.deadline(), None);
+    assert_eq!(rig.bench.deadline(), None);
     rig.resume("ben");
     rig.meet(FAMILY, &[member(3, "ben", "pc")]);
     rig.wait(Micros::from_secs(3));
@@ -141,7 +141,7 @@ fn a_name_is_resolved_once_all_networks_have_reported_and_is_saved_until_that_su
     };
     assert!(names.contains_key("ben"));
     rig.store(Stored::Saved(*token, true));
-    assert_eq!(rig.bench.actor.deadline(), None);
+    assert_eq!(rig.bench.deadline(), None);
 }
 
 #[test]
@@ -417,7 +417,7 @@ fn a_group_is_answered_after_its_write_which_is_repeated_on_a_full_disk() {
         );
         told = rig.wait(Micros::from_secs(5));
     }
-    assert_eq!(rig.bench.actor.deadline(), None);
+    assert_eq!(rig.bench.deadline(), None);
     let nobody = group::Request::Agree(Some(group_of("big", FAMILY, &[])));
     assert!(matches!(
         answer_in(rig.request(nobody)),
@@ -451,6 +451,6 @@ fn a_survey_lists_only_lenders_by_their_networks_and_ends_by_itself() {
     );
     assert!(overview.is_complete);
     rig.wait(Micros::from_secs(30));
-    assert_eq!(rig.bench.actor.deadline(), None);
+    assert_eq!(rig.bench.deadline(), None);
     assert!(!rig.overview().is_complete, "a new survey asks again");
 }

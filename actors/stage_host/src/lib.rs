@@ -47,7 +47,7 @@ mod tests;
 
 use files::Files;
 use kernel::{
-    Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, Watched, sometimes,
+    Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, View, sometimes,
 };
 use loan::{Budget, Loan, Phase};
 use messages::lending::{Account, Used};
@@ -87,7 +87,6 @@ pub struct StageHost {
     speed: Option<Speed>,
     /// When the lender was last told of the work.
     reported: Mono,
-    watched: Watched,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -332,24 +331,6 @@ impl StageHost {
         }
     }
 
-    /// Watches an actor, and asks it again for what it may have forgotten.
-    fn resync(&mut self, who: Address, out: &mut Outbox) {
-        out.watch(who);
-        if who == Address::Lender {
-            out.tell(Message::Lender(lender::Input::AttachStageHost));
-        } else if who == Address::StageRunner {
-            self.lose_runner(out);
-            self.reset = Token(self.reset.0 + 1);
-            out.tell(Message::StageRunner(stage_runner::Command::Reset(
-                self.reset,
-            )));
-        } else if who == Address::Observer && self.networks.is_some() {
-            out.tell(Message::Observer(observer::Input::Follow(
-                Follower::StageHost,
-            )));
-        }
-    }
-
     /// The next `Reset` frees the memory of all loans, and nothing is lent before its answer.
     fn lose_runner(&mut self, out: &mut Outbox) {
         self.is_ready = false;
@@ -358,36 +339,20 @@ impl StageHost {
         }
     }
 
-    fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
-        if who == Address::Transport {
-            self.loans.values_mut().for_each(|it| it.end(None, out));
-        } else if who == Address::StageRunner {
-            self.lose_runner(out);
-        }
-        if self.watched.on_down(now, who, why) {
-            self.resync(who, out);
-        }
-    }
-
-    fn on_returned(&mut self, now: Mono, message: &Message, why: ReturnReason, out: &mut Outbox) {
+    fn on_returned(&mut self, message: &Message, why: ReturnReason, out: &mut Outbox) {
         if let Message::Transport(transport::Command::Stage(command)) = message {
             let link = command.link().map(|Link(_, link)| link);
             if let Some(loan) = link.and_then(|link| self.loans.get_mut(&link)) {
                 loan.end(None, out);
             }
-        } else if message.to() != Address::Control
-            && self.watched.on_returned(now, message.to(), why)
-            && message.to() == Address::StageRunner
-        {
+        } else if why.is_full() && message.to() == Address::StageRunner {
             self.lose_runner(out);
         }
     }
 
     /// Ends each step.
-    fn advance(&mut self, now: Mono, out: &mut Outbox) {
-        for who in self.watched.take_due(now) {
-            self.resync(who, out);
-        }
+    fn advance(&mut self, time: Now, out: &mut Outbox) {
+        let now = time.mono;
         let open = self.loans.iter().filter(|(_, loan)| loan.is_open());
         let verdicts = Vec::from_iter(open.map(|(link, loan)| (*link, self.judge(now, loan))));
         for (link, verdict) in verdicts {
@@ -411,7 +376,7 @@ impl StageHost {
         let is_needed = !self.loans.is_empty() || !self.files.is_empty();
         if is_needed && self.networks.is_none() {
             self.networks = Some(Vec::new());
-            self.resync(Address::Observer, out);
+            self.follow(time, Address::Observer, out);
         } else if !is_needed && self.networks.take().is_some() {
             out.tell(Message::Observer(observer::Input::Unfollow(
                 Follower::StageHost,
@@ -425,7 +390,7 @@ impl Machine for StageHost {
 
     fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), Failure> {
         self.on_input(now.mono, input, out);
-        self.advance(now.mono, out);
+        self.advance(now, out);
         Ok(())
     }
 
@@ -434,15 +399,48 @@ impl Machine for StageHost {
             Signal::Started(incarnation) => {
                 self.reset = Token(incarnation.n << 32);
                 for who in [Address::Transport, Address::StageRunner, Address::Lender] {
-                    self.resync(who, out);
+                    self.follow(now, who, out);
                 }
                 out.tell(stage_link::Command::Reset(End::Helper).into());
             }
-            Signal::Down { who, why, .. } => self.on_down(now.mono, who, &why, out),
-            Signal::Returned { message, why } => self.on_returned(now.mono, &message, why, out),
+            Signal::Down { .. } => {}
+            Signal::Returned { message, why } => self.on_returned(&message, why, out),
         }
-        self.advance(now.mono, out);
+        self.advance(now, out);
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        who != Address::Control
+    }
+
+    fn resends(&self, message: &Message) -> bool {
+        self.follows(message.to())
+            && !matches!(message, Message::Transport(transport::Command::Stage(_)))
+    }
+
+    fn lose(&mut self, _now: Now, who: Address, _why: &Exit, out: &mut Outbox) {
+        if who == Address::Transport {
+            self.loans.values_mut().for_each(|it| it.end(None, out));
+        } else if who == Address::StageRunner {
+            self.lose_runner(out);
+        }
+    }
+
+    fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
+        if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::AttachStageHost));
+        } else if who == Address::StageRunner {
+            self.lose_runner(out);
+            self.reset = Token(self.reset.0 + 1);
+            out.tell(Message::StageRunner(stage_runner::Command::Reset(
+                self.reset,
+            )));
+        } else if who == Address::Observer && self.networks.is_some() {
+            out.tell(Message::Observer(observer::Input::Follow(
+                Follower::StageHost,
+            )));
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -450,12 +448,11 @@ impl Machine for StageHost {
         Deadline::earliest([
             Deadline::at(loans, "an owner needs a sign of life"),
             Deadline::at(self.files.due(), "delete stages"),
-            self.watched.deadline(),
         ])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        self.advance(now.mono, out);
+        self.advance(now, out);
         Ok(())
     }
 

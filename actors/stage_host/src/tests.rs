@@ -319,7 +319,7 @@ fn nobody_is_served_until_the_network_and_the_runner_have_reported() {
         }
         rig.wait(Micros::from_secs(8));
         rig.assert_refused(1, &Refusal::Starting);
-        assert_eq!((rig.inspections(), rig.bench.actor.deadline()), (0, None));
+        assert_eq!((rig.inspections(), rig.bench.deadline()), (0, None));
     }
 }
 
@@ -332,7 +332,7 @@ fn the_stages_of_a_former_member_are_deleted_until_they_are_gone() {
     rig.tell(Input::Runner(Event::Stored([ANNA].into()).into()));
     assert_eq!(rig.next_deadline(), [remove]);
     rig.tell(Input::Runner(Event::Stored(BTreeSet::new()).into()));
-    assert_eq!(rig.bench.actor.deadline(), None);
+    assert_eq!(rig.bench.deadline(), None);
 }
 
 #[test]

@@ -42,7 +42,7 @@ mod readmission;
 mod tests;
 
 use bytes::Bytes;
-use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View, Watched, sometimes};
+use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View, sometimes};
 use messages::ports::control::{self, Answer};
 use messages::ports::store::{self, Asker, Item};
 use messages::steward::{self, Change, Error, Input, RosterAnswer, Seed};
@@ -70,7 +70,6 @@ pub struct Steward {
     prefix: Vec<u8>,
     /// The last number of a query, a write or a row.
     last: Token,
-    watched: Watched,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -162,17 +161,8 @@ impl Steward {
         }
     }
 
-    fn follow(out: &mut Outbox) {
-        out.watch(Address::Observer);
-        let follow = observer::Input::Follow(Follower::Steward);
-        out.tell(Message::Observer(follow));
-    }
-
     /// Ends each step.
     fn advance(&mut self, now: Mono, out: &mut Outbox) {
-        if !self.watched.take_due(now).is_empty() {
-            Self::follow(out);
-        }
         for (id, network) in &mut self.networks {
             if network.load_at.is_some_and(|at| at <= now) {
                 network.load_at = Some(now + LOAD_WAIT);
@@ -206,33 +196,35 @@ impl Machine for Steward {
     }
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
-        let now = now.mono;
         match signal {
             Signal::Started(incarnation) => {
                 self.prefix = [incarnation.boot, incarnation.n]
                     .map(u64::to_be_bytes)
                     .concat();
                 self.last = Token(incarnation.n << 32);
-                Self::follow(out);
+                self.follow(now, Address::Observer, out);
             }
-            Signal::Down { who, why, .. } => {
-                if self.watched.on_down(now, who, &why) {
-                    Self::follow(out);
-                }
-            }
-            Signal::Returned { message, why } => {
+            Signal::Down { .. } => {}
+            Signal::Returned { message, .. } => {
                 if let Message::Roster(_, roster::Input::Admin { query, .. }) = *message {
                     let why = Label::truncated(&Error::NoNetwork.to_string());
-                    self.on_roster(now, query, RosterAnswer::Later(why), out);
+                    self.on_roster(now.mono, query, RosterAnswer::Later(why), out);
                 } else if let Message::Store(store::Command::Commit { token, .. }) = *message {
-                    self.on_written(now, token, false, out);
-                } else if message.to() == Address::Observer {
-                    self.watched.on_returned(now, Address::Observer, why);
+                    self.on_written(now.mono, token, false, out);
                 }
             }
         }
-        self.advance(now, out);
+        self.advance(now.mono, out);
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        who == Address::Observer
+    }
+
+    fn resync(&mut self, _now: Now, _who: Address, out: &mut Outbox) {
+        let follow = observer::Input::Follow(Follower::Steward);
+        out.tell(Message::Observer(follow));
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -244,7 +236,6 @@ impl Machine for Steward {
             Deadline::at(changes.min(), "the next step of a change"),
             Deadline::at(loads.min(), "read unfinished changes"),
             Deadline::at(readmissions.min(), "ask a community again"),
-            self.watched.deadline(),
         ])
     }
 

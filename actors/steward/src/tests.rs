@@ -247,7 +247,7 @@ fn a_removal_is_stored_then_renews_then_revokes_and_is_answered_last() {
     assert_eq!(taken, [Seen::Write(0), Seen::Revoke]);
     assert_eq!(rig.roster(RosterAnswer::Done), [Seen::Delete]);
     assert_eq!(rig.commit(), [report(Renewed::Taken, false)]);
-    assert!(rig.bench.actor.deadline().is_none());
+    assert!(rig.bench.deadline().is_none());
 }
 
 #[test]

@@ -44,7 +44,7 @@ mod sleepers;
 #[cfg(test)]
 mod tests;
 
-use kernel::{Deadline, Failure, Machine, Outbox, Signal, View, Watched};
+use kernel::{Deadline, Failure, Machine, Outbox, Signal, View};
 use messages::lan::{Addrs, Card, Cards, Places};
 use messages::observer::{self, Fact, FactKey};
 use messages::ports::lan;
@@ -72,7 +72,6 @@ pub struct Waker {
     published: BTreeMap<NetworkId, Option<Cards>>,
     offered: Option<Vec<Sleeper>>,
     shown: Option<Vec<SleeperFact>>,
-    watched: Watched,
 }
 
 impl Waker {
@@ -106,23 +105,6 @@ impl Waker {
             ..*card
         });
         self.cards = Some(List::truncated(cards));
-    }
-
-    /// Watches an actor, and tells or asks it what one of the two may have missed.
-    fn resync(&mut self, now: Mono, who: Address, out: &mut Outbox) {
-        out.watch(who);
-        if let Address::Publisher(network) = who {
-            self.published.insert(network, None);
-        } else if who == Address::Observer {
-            out.tell(Message::Observer(observer::Input::Follow(Follower::Waker)));
-            self.shown = None;
-        } else if who == Address::Lender {
-            out.tell(Message::Lender(lender::Input::AttachWaker));
-        } else if who == Address::Router {
-            self.offered = None;
-        } else {
-            self.read_cards(now, out);
-        }
     }
 
     /// Ends each step: takes the rounds that are due, and tells others what has changed.
@@ -180,40 +162,43 @@ impl Machine for Waker {
     }
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
-        let now = now.mono;
-        match signal {
-            Signal::Started(_) => WATCHED
+        if let Signal::Started(_) = signal {
+            WATCHED
                 .into_iter()
-                .for_each(|who| self.resync(now, who, out)),
-            Signal::Down { who, why, .. } => {
-                if self.watched.on_down(now, who, &why) {
-                    self.resync(now, who, out);
-                }
-            }
-            Signal::Returned { message, why } => {
-                let who = message.to();
-                if WATCHED.contains(&who) || matches!(who, Address::Publisher(_)) {
-                    self.watched.on_returned(now, who, why);
-                }
-            }
+                .for_each(|who| self.follow(now, who, out));
         }
-        self.settle(now, out);
+        self.settle(now.mono, out);
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        WATCHED.contains(&who) || matches!(who, Address::Publisher(_))
+    }
+
+    fn resync(&mut self, now: Now, who: Address, out: &mut Outbox) {
+        if let Address::Publisher(network) = who {
+            self.published.insert(network, None);
+        } else if who == Address::Observer {
+            out.tell(Message::Observer(observer::Input::Follow(Follower::Waker)));
+            self.shown = None;
+        } else if who == Address::Lender {
+            out.tell(Message::Lender(lender::Input::AttachWaker));
+        } else if who == Address::Router {
+            self.offered = None;
+        } else {
+            self.read_cards(now.mono, out);
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {
         Deadline::earliest([
             self.sleepers.deadline(),
             Deadline::at(self.read_at, "read the network cards"),
-            self.watched.deadline(),
         ])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
         let now = now.mono;
-        for who in self.watched.take_due(now) {
-            self.resync(now, who, out);
-        }
         if self.read_at.take_if(|at| *at <= now).is_some() {
             self.read_cards(now, out);
         }

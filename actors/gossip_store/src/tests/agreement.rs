@@ -136,7 +136,7 @@ fn a_neighbour_whose_session_is_gone_is_none() {
     world.air.clear();
     world.run_for(Micros::from_secs(200));
     assert_eq!(world.heard, []);
-    assert!(world.nodes[0].on.actor.deadline().is_none());
+    assert!(world.nodes[0].on.deadline().is_none());
 }
 
 #[test]

@@ -156,7 +156,7 @@ fn a_flood_of_questions_is_answered_at_a_bounded_rate() {
     world.air.clear();
     world.loses = |_| true;
     world.run_for(Micros::from_secs(1));
-    let late = world.nodes[0].on.actor.deadline().map(|next| next.why);
+    let late = world.nodes[0].on.deadline().map(|next| next.why);
     assert_ne!(late, Some("a neighbour may be told more, or a sync is due"));
 }
 

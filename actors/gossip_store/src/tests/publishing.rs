@@ -322,8 +322,8 @@ fn a_later_publication_does_not_wake_an_incarnation_that_loads() {
     let update = Message::Session(NETWORK, id(0), update);
     bench.signal(Signal::returned(update, ReturnReason::Busy));
     for _ in 0..20 {
-        let next = bench.actor.deadline().expect("it loads again").at;
-        assert!(next > bench.now.mono, "{:?}", bench.actor.deadline());
+        let next = bench.deadline().expect("it loads again").at;
+        assert!(next > bench.now.mono, "{:?}", bench.deadline());
         bench.go(next);
         bench.wake();
     }

@@ -269,7 +269,7 @@ impl World {
     fn keep_deadlines(&mut self, end: Mono, after: fn(&mut Self)) {
         loop {
             let due = (0..self.nodes.len() as u8).filter_map(|n| {
-                let deadline = self.nodes[usize::from(n)].on.actor.deadline()?;
+                let deadline = self.nodes[usize::from(n)].on.deadline()?;
                 Some((deadline.at, n))
             });
             let Some((at, n)) = due.min().filter(|(at, _)| *at <= end) else {

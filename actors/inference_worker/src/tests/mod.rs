@@ -49,7 +49,7 @@ impl Bench {
         let actor = InferenceWorker::new(seed, Ctx::seeded(1));
         let now = Now::default();
         Self {
-            on: kernel::Bench { actor, now },
+            on: kernel::Bench::at(actor, now),
             effects: Vec::new(),
             rows: &[],
         }

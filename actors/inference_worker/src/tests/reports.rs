@@ -108,13 +108,13 @@ fn only_so_many_networks_are_told() {
 #[test]
 fn deadlines_say_why() {
     let mut bench = Bench::started(1, 4, 9);
-    let due = bench.on.actor.deadline().unwrap();
+    let due = bench.on.deadline().unwrap();
     assert_eq!((due.at, due.why), (at(30_000), "resync an actor"));
     bench.engine(ready());
-    assert_eq!(bench.on.actor.deadline(), None);
+    assert_eq!(bench.on.deadline(), None);
     bench.later(1_000);
     bench.job(id('a', 1, 1), stream(1));
-    let due = bench.on.actor.deadline().unwrap();
+    let due = bench.on.deadline().unwrap();
     assert_eq!((due.at, due.why), (at(1_400), "a beacon is owed"));
 }
 

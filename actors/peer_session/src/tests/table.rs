@@ -488,7 +488,7 @@ fn the_first_deadline_of_each_phase_repeats_what_got_no_answer() {
             "{phase:?}"
         );
     }
-    assert_eq!(Fixture::in_phase(Phase::Closing).on.actor.deadline(), None);
+    assert_eq!(Fixture::in_phase(Phase::Closing).on.deadline(), None);
 }
 
 #[test]

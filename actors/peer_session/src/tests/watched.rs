@@ -141,7 +141,7 @@ fn whatever_a_peer_and_other_actors_do_the_session_stays_whole() {
         let mut bench = Fixture::in_phase(Phase::Greeting);
         for _ in 0..200 {
             match entropy.below(12) {
-                0 if bench.on.actor.deadline().is_none() => {}
+                0 if bench.on.deadline().is_none() => {}
                 0 => drop(bench.next_deadline()),
                 1 => bench.on.pass(Micros(entropy.below(3_000_000))),
                 2 => {

@@ -168,7 +168,7 @@ impl World {
 
     /// Handles the next deadline or event, if it comes before `end`.
     fn step(&mut self, end: Mono) -> bool {
-        let due = |side: &Side| side.session.as_ref()?.actor.deadline().map(|due| due.at);
+        let due = |side: &Side| side.session.as_ref()?.deadline().map(|due| due.at);
         let wake = [0, 1]
             .into_iter()
             .filter_map(|side| Some((due(&self.sides[side])?, side)));

@@ -164,7 +164,7 @@ impl Rig {
         let actor = RequestProxy::new(seed, Ctx::seeded(1));
         let now = Now::default();
         Self {
-            on: kernel::Bench { actor, now },
+            on: kernel::Bench::at(actor, now),
             text: String::new(),
             interims: Vec::new(),
             seen: Vec::new(),

@@ -1,7 +1,7 @@
 //! Every cell of the page's table, for a remote and for a local provider.
 
 use super::{LOCAL, Rig, choice, names, peer, piece, seed};
-use kernel::{Effect, Machine, ReturnReason, Signal};
+use kernel::{Effect, ReturnReason, Signal};
 use messages::ports::{gateway::Command, stream};
 use messages::request_proxy::{Failure, Flow, Input, NotOpened, Seed};
 use messages::router::{Input as ToRouter, Loss, NoRoute, Outcome, Via};
@@ -145,7 +145,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         "Taken" => taken(rig),
         "Narrow" => rig.tell(Input::Narrow(messages::Audience::only([]))),
         "overdue" => {
-            let due = rig.on.actor.deadline();
+            let due = rig.on.deadline();
             rig.on.now.mono = due.map_or(rig.on.now.mono, |due| due.at);
             rig.deadline()
         }

@@ -7,7 +7,7 @@ mod sleepers;
 mod table;
 
 use crate::Router;
-use kernel::{Ctx, Effect, Exit, Incarnation, Machine, ReturnReason, Signal};
+use kernel::{Ctx, Effect, Exit, Incarnation, ReturnReason, Signal};
 use messages::observer::{Fact, FactKey, Input as Observed};
 use messages::ports::gateway::Command;
 use messages::request_proxy::Input as Told;
@@ -142,7 +142,7 @@ impl Rig {
     pub(super) fn seeded(seed: u64) -> Self {
         let (actor, now) = (Router::new(Ctx::seeded(seed)), Now::default());
         let mut rig = Self {
-            on: kernel::Bench { actor, now },
+            on: kernel::Bench::at(actor, now),
             rows: &[],
         };
         rig.on
@@ -365,13 +365,13 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         }
         "Another returned" => {
             let silent = Message::Proxy(RequestId { boot: 1, n: 1 }, Told::Silent { attempt: 1 });
-            let before = rig.on.actor.deadline();
+            let before = rig.on.deadline();
             let effects = rig.signal(Signal::returned(silent, ReturnReason::Busy));
-            assert_eq!(rig.on.actor.deadline(), before, "nothing is planned");
+            assert_eq!(rig.on.deadline(), before, "nothing is planned");
             effects
         }
         "Deadline" => {
-            rig.on.now.mono = rig.on.actor.deadline().unwrap().at;
+            rig.on.now.mono = rig.on.deadline().unwrap().at;
             rig.on.wake()
         }
         _ => panic!("the page names an input without a test: {input}"),

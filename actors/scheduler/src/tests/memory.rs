@@ -57,7 +57,7 @@ fn after_an_idle_time_nothing_runs_and_nothing_is_due_until_a_request_comes() {
     assert_eq!(rig.in_memory(), [0, 1]);
     rig.wait(1);
     assert_eq!((rig.run(), rig.in_memory()), (vec![], vec![]));
-    assert_eq!(rig.on.actor.deadline(), None);
+    assert_eq!(rig.on.deadline(), None);
     assert_eq!(rig.ask(1), [1]);
     assert_eq!(
         rig.model(1).child().unwrap().planned_with,

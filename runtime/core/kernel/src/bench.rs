@@ -1,8 +1,8 @@
 //! An actor alone on a bench, for its tests: they give it one input at a time and move its clocks.
 
 use crate::{
-    Effect, Exit, Failure, Incarnation, Machine, Micros, Mono, Now, Outbox, ReturnReason, Signal,
-    Wall,
+    Deadline, Effect, Exit, Failure, Incarnation, Machine, Micros, Mono, Now, Outbox, ReturnReason,
+    Signal, Wall, Watched,
 };
 use messages::{Address, Message};
 
@@ -13,14 +13,28 @@ pub struct Bench<M> {
     pub actor: M,
     /// The time of its next step.
     pub now: Now,
+    watched: Watched,
 }
 
 impl<M: Machine> Bench<M> {
     /// A machine of a node that started five seconds ago.
     pub const fn new(actor: M, wall: Wall) -> Self {
         let mono = Mono(5_000_000);
-        let now = Now { mono, wall };
-        Self { actor, now }
+        Self::at(actor, Now { mono, wall })
+    }
+
+    /// A machine whose next step is at this time.
+    pub const fn at(actor: M, now: Now) -> Self {
+        Self {
+            actor,
+            now,
+            watched: Watched::new(),
+        }
+    }
+
+    /// The machine's next deadline, or the kernel's next resync if that is earlier.
+    pub fn deadline(&self) -> Option<Deadline> {
+        self.watched.deadline_with(&self.actor)
     }
 
     /// Gives it a message. Returns the effects, as every step does.
@@ -33,7 +47,7 @@ impl<M: Machine> Bench<M> {
 
     /// Gives it a signal.
     pub fn signal(&mut self, signal: Signal) -> Vec<Effect> {
-        self.step(|actor, now, out| actor.signal(now, signal, out))
+        self.run(|it, out| it.watched.signal(&mut it.actor, it.now, signal, out))
     }
 
     /// Takes the step of a deadline, now.
@@ -41,8 +55,8 @@ impl<M: Machine> Bench<M> {
     /// # Panics
     /// The next deadline is not later.
     pub fn wake(&mut self) -> Vec<Effect> {
-        let effects = self.step(M::on_deadline);
-        let next = self.actor.deadline();
+        let effects = self.run(|it, out| it.watched.wake(&mut it.actor, it.now, out));
+        let next = self.deadline();
         assert!(
             next.is_none_or(|next| next.at > self.now.mono),
             "it spins: {next:?} at {:?}",
@@ -54,7 +68,7 @@ impl<M: Machine> Bench<M> {
     /// Goes on to the next deadline, or to `end` if there is none until then. Returns whether a
     /// deadline is due.
     pub fn comes_due(&mut self, end: Mono) -> bool {
-        let due = self.actor.deadline().filter(|due| due.at <= end);
+        let due = self.deadline().filter(|due| due.at <= end);
         self.go(due.map_or(end, |due| due.at));
         due.is_some()
     }
@@ -78,8 +92,15 @@ impl<M: Machine> Bench<M> {
         &mut self,
         step: impl FnOnce(&mut M, Now, &mut Outbox) -> Result<(), Failure>,
     ) -> Vec<Effect> {
+        self.run(|it, out| step(&mut it.actor, it.now, out))
+    }
+
+    fn run(
+        &mut self,
+        step: impl FnOnce(&mut Self, &mut Outbox) -> Result<(), Failure>,
+    ) -> Vec<Effect> {
         let mut out = Outbox::new();
-        assert_eq!(step(&mut self.actor, self.now, &mut out), Ok(()));
+        assert_eq!(step(self, &mut out), Ok(()));
         self.actor.invariants();
         std::mem::take(out.effects_mut())
     }
@@ -133,7 +154,7 @@ pub trait Harness {
     /// The machine has no deadline.
     fn next_deadline(&mut self) -> Vec<Self::Seen> {
         let bench = self.bench();
-        let due = bench.actor.deadline();
+        let due = bench.deadline();
         assert!(due.is_some(), "there is no deadline");
         bench.go(due.map_or(bench.now.mono, |due| due.at));
         let effects = bench.wake();

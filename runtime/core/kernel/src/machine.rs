@@ -1,7 +1,7 @@
 //! The one shape of every actor.
 
-use crate::{Entropy, NewTree, Outbox, Signal};
-use messages::{Message, Mono, NodeId, Now, Signature, WrongActor};
+use crate::{Entropy, Exit, NewTree, Outbox, Signal, Watched};
+use messages::{Address, Message, Mono, NodeId, Now, Signature, WrongActor};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
@@ -159,6 +159,31 @@ pub trait Machine: Serialize + DeserializeOwned + Send + 'static {
     /// A broken invariant: this incarnation ends.
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure>;
 
+    /// Whether the kernel keeps `who` in sync with this machine. When `who` goes down or rejects a
+    /// message, the kernel waits until it can receive again, and then calls [`Machine::follow`].
+    fn follows(&self, _who: Address) -> bool {
+        false
+    }
+
+    /// Whether a resync replaces this message if its receiver's mailbox was full.
+    fn resends(&self, message: &Message) -> bool {
+        self.follows(message.to())
+    }
+
+    /// Drops the state that ended with a followed actor. It runs before the resync and the signal.
+    fn lose(&mut self, _now: Now, _who: Address, _why: &Exit, _out: &mut Outbox) {}
+
+    /// Sends a followed actor everything that it may have missed. The same step then continues in
+    /// [`Machine::signal`] or [`Machine::on_deadline`].
+    fn resync(&mut self, _now: Now, _who: Address, _out: &mut Outbox) {}
+
+    /// Watches an actor and resyncs it. Call this once for each followed actor at the start.
+    fn follow(&mut self, now: Now, who: Address, out: &mut Outbox) {
+        // The watch comes first: a later one would miss a crash that loses these messages.
+        out.watch(who);
+        self.resync(now, who, out);
+    }
+
     /// This state was just read and replaces an earlier one: takes what cannot be saved from that,
     /// such as the node's signer.
     fn keep(&mut self, _earlier: Self)
@@ -215,6 +240,7 @@ pub trait DynMachine: Send {
 #[derive(Debug)]
 pub struct Erased<M> {
     machine: M,
+    watched: Watched,
     /// Deadlines in a row that asked for the next step at once.
     at_once: u32,
 }
@@ -224,6 +250,7 @@ impl<M> Erased<M> {
     pub const fn new(machine: M) -> Self {
         Self {
             machine,
+            watched: Watched::new(),
             at_once: 0,
         }
     }
@@ -232,8 +259,8 @@ impl<M> Erased<M> {
 impl<M: Machine> Erased<M> {
     /// Takes the step of a deadline, and checks whether another is due at once.
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        self.machine.on_deadline(now, out)?;
-        let next = self.machine.deadline();
+        self.watched.wake(&mut self.machine, now, out)?;
+        let next = self.deadline();
         let Some(due) = next.filter(|next| next.at <= now.mono) else {
             self.at_once = 0;
             return Ok(());
@@ -262,14 +289,14 @@ impl<M: Machine> DynMachine for Erased<M> {
             }
             StepInput::Signal(signal) => {
                 self.at_once = 0;
-                self.machine.signal(now, signal, out)
+                self.watched.signal(&mut self.machine, now, signal, out)
             }
             StepInput::Deadline => self.on_deadline(now, out),
         }
     }
 
     fn deadline(&self) -> Option<Deadline> {
-        self.machine.deadline()
+        self.watched.deadline_with(&self.machine)
     }
 
     fn view(&self) -> View {
@@ -285,16 +312,16 @@ impl<M: Machine> DynMachine for Erased<M> {
     }
 
     fn save(&self) -> Vec<u8> {
-        postcard::to_stdvec(&(self.at_once, &self.machine)).unwrap_or_default()
+        postcard::to_stdvec(&(self.at_once, &self.watched, &self.machine)).unwrap_or_default()
     }
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), Failure> {
-        let state: Option<(u32, M)> = messages::read_whole(saved);
-        let (at_once, machine) =
+        let state: Option<(u32, Watched, M)> = messages::read_whole(saved);
+        let (at_once, watched, machine) =
             state.ok_or_else(|| Failure("this is no state of such an actor".to_owned()))?;
         let earlier = std::mem::replace(&mut self.machine, machine);
         self.machine.keep(earlier);
-        self.at_once = at_once;
+        (self.at_once, self.watched) = (at_once, watched);
         Ok(())
     }
 }

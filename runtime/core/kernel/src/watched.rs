@@ -1,9 +1,10 @@
 //! The actors that an actor watches, and when it resyncs each of them.
 //!
-//! To resync an actor is to watch it and to send it all that it may have missed.
+//! To resync an actor is to watch it and to send it all that it may have missed. The kernel does
+//! that for every [`Machine::follows`]. An actor holds a `Watched` only to pace retries of its own.
 
-use crate::{Deadline, Exit, ReturnReason};
-use messages::{Address, Micros, Mono};
+use crate::{Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal};
+use messages::{Address, Micros, Mono, Now};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -12,6 +13,52 @@ use std::collections::BTreeMap;
 pub struct Watched(BTreeMap<Address, Mono>);
 
 impl Watched {
+    pub(crate) const fn new() -> Self {
+        Self(BTreeMap::new())
+    }
+
+    /// Delivers a signal, after resyncing a followed actor or scheduling that.
+    pub(crate) fn signal(
+        &mut self,
+        machine: &mut impl Machine,
+        now: Now,
+        signal: Signal,
+        out: &mut Outbox,
+    ) -> Result<(), Failure> {
+        match &signal {
+            Signal::Down { who, why, .. } if machine.follows(*who) => {
+                machine.lose(now, *who, why, out);
+                if self.on_down(now.mono, *who, why) {
+                    machine.follow(now, *who, out);
+                }
+            }
+            Signal::Returned { message, why } if why.is_full() && machine.resends(message) => {
+                crate::sometimes!(true, "kernel: a followed actor has no room");
+                self.on_returned(now.mono, message.to(), *why);
+            }
+            Signal::Started(_) | Signal::Down { .. } | Signal::Returned { .. } => {}
+        }
+        machine.signal(now, signal, out)
+    }
+
+    /// Runs a deadline step, after the resyncs that are due.
+    pub(crate) fn wake(
+        &mut self,
+        machine: &mut impl Machine,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Failure> {
+        for who in self.take_due(now.mono) {
+            crate::sometimes!(true, "kernel: a followed actor is resynced later");
+            machine.follow(now, who, out);
+        }
+        machine.on_deadline(now, out)
+    }
+
+    pub(crate) fn deadline_with(&self, machine: &impl Machine) -> Option<Deadline> {
+        Deadline::earliest([machine.deadline(), self.deadline()])
+    }
+
     /// An actor is down. Returns whether to resync it now: after a crash it starts again within
     /// moments, and its messages wait for it. Otherwise it is resynced after a while.
     pub fn on_down(&mut self, now: Mono, who: Address, why: &Exit) -> bool {

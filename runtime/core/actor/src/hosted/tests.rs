@@ -77,7 +77,7 @@ fn a_rejection_that_finds_no_room_at_the_exchange_is_sent_again() {
     assert_eq!(bench.signal(returned), []);
     assert!(bench.comes_due(bench.now.mono + ATTACH_AGAIN));
     assert_eq!(bench.wake(), [Effect::Tell(send)]);
-    assert_eq!(bench.actor.deadline(), None);
+    assert_eq!(bench.deadline(), None);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_child_that_finds_the_store_full_asks_again_and_a_root_fails() {
     };
     let returned = Signal::returned(load.clone(), ReturnReason::Busy);
     assert_eq!(bench.signal(returned.clone()), []);
-    assert!(bench.actor.deadline().unwrap().at <= bench.now.mono + Micros::from_secs(1));
+    assert!(bench.deadline().unwrap().at <= bench.now.mono + Micros::from_secs(1));
     bench.now.mono = bench.now.mono + Micros::from_secs(1);
     assert_eq!(bench.wake().last(), asked.last());
 

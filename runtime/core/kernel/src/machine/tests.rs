@@ -79,3 +79,79 @@ fn a_machine_that_takes_messages_in_between_does_not_spin() {
         machine.step(now, input, &mut out).unwrap();
     }
 }
+
+/// Follows the observer, and has no code for restarts.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Subscriber;
+
+const SUBSCRIBE: Message = Message::Observer(messages::observer::Input::Monitor);
+
+impl Machine for Subscriber {
+    type Input = messages::observer::Input;
+
+    fn handle(&mut self, _: Now, _: Self::Input, _: &mut Outbox) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn signal(&mut self, _: Now, _: Signal, _: &mut Outbox) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        who == Address::Observer
+    }
+
+    fn resync(&mut self, _: Now, _: Address, out: &mut Outbox) {
+        out.tell(SUBSCRIBE);
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        None
+    }
+
+    fn on_deadline(&mut self, _: Now, _: &mut Outbox) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn view(&self) -> View {
+        View::default()
+    }
+
+    fn invariants(&self) {}
+}
+
+#[test]
+fn resyncs_followed_actors_even_from_a_restored_state() {
+    use crate::{Effect, ReturnReason};
+    let step = |machine: &mut Erased<Subscriber>, mono, input| {
+        let (now, mut out) = (
+            Now {
+                mono,
+                wall: Wall(0),
+            },
+            Outbox::new(),
+        );
+        machine.step(now, input, &mut out).unwrap();
+        out.effects().to_vec()
+    };
+    let resync = [Effect::Watch(Address::Observer), Effect::Tell(SUBSCRIBE)];
+    let mut machine = Erased::new(Subscriber);
+    let crash = |who| StepInput::Signal(Signal::down(who, Exit::Killed));
+    assert_eq!(step(&mut machine, Mono(1), crash(Address::Store)), []);
+    assert_eq!(
+        step(&mut machine, Mono(1), crash(Address::Observer)),
+        resync
+    );
+    for signal in [
+        Signal::down(Address::Observer, Exit::NoActor),
+        Signal::returned(SUBSCRIBE, ReturnReason::Busy),
+    ] {
+        assert_eq!(step(&mut machine, Mono(1), StepInput::Signal(signal)), []);
+        let mut restored = Erased::new(Subscriber);
+        restored.restore(&machine.save()).unwrap();
+        machine = restored;
+        let due = machine.deadline().unwrap().at;
+        assert_eq!(step(&mut machine, due, StepInput::Deadline), resync);
+        assert_eq!(machine.deadline(), None);
+    }
+}
