@@ -11,6 +11,7 @@ use crate::{
     Basis, Class, Coalesce, Digest, Micros, Name, NetworkId, NetworkView, NodeId, QueryId, Token,
     Wall,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -76,7 +77,7 @@ pub struct Table {
 }
 
 /// A line of the table, as users see it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Row {
     /// What revokes it, such as `key:editor`.
     pub id: String,

@@ -1,6 +1,7 @@
 //! Conversations of the chat page, which a node keeps for its user.
 
 use crate::Wall;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A conversation without what was said.
@@ -15,7 +16,7 @@ pub struct Conversation {
 }
 
 /// What one side said.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Turn {
     /// Who.
     pub role: Speaker,
@@ -27,7 +28,7 @@ pub struct Turn {
 }
 
 /// A side of a conversation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Speaker {
     /// The user.

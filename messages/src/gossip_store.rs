@@ -11,6 +11,7 @@ use crate::{
     Stamp, TicketKey, Token,
 };
 use bytes::Bytes;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What a gossip store is built from.
@@ -90,7 +91,7 @@ pub enum Trusted {
 }
 
 /// Which prompt of one id this node uses.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PromptPolicy {
     /// The newest one of a trusted author.

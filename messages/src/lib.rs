@@ -26,6 +26,7 @@ mod network_view;
 mod pace;
 mod record;
 mod relay;
+mod schema;
 mod seed;
 mod text;
 mod ticket;

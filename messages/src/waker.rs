@@ -2,6 +2,7 @@
 
 use crate::lan::{Cards, Places};
 use crate::{Class, Micros, ModelAdvert, Name, NetworkId, NodeId};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How long a request waits for a computer to wake. One that hibernates takes about a minute.
@@ -65,7 +66,7 @@ pub struct SleeperFact {
 }
 
 /// The state of such a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Sleep {
     /// A request for one of its models wakes it.

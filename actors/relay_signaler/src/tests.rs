@@ -264,14 +264,14 @@ fn a_communitys_relay_learns_what_a_node_serves_soon_and_again_each_minute_or_so
     assert_ne!(hour(&mut other), first, "nodes report at different times");
     // Nobody listens until the client is connected again.
     bench.down(Exit::Killed);
-    assert_eq!(hour(&mut bench), []);
+    assert!(hour(&mut bench).is_empty());
     bench.tell(Input::Connected);
     assert_eq!(bench.reported().len(), 1);
     // Another relay of Nostr wants no reports.
     bench.tell(reached(1));
     bench.tell(Input::Connected);
     bench.sent.clear();
-    assert_eq!(hour(&mut bench), []);
+    assert!(hour(&mut bench).is_empty());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Who has used how much: numbers and names, and no text of a request.
 
 use crate::{ModelId, Name, NodeId, Wall};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -64,7 +65,7 @@ impl Day {
 }
 
 /// An amount of work.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Used {
     /// Requests that a provider took.
     pub requests: u64,

@@ -11,6 +11,7 @@ use crate::preset::Advertised;
 use crate::wire::latest::Load;
 use crate::{Compute, ModelId, Name, NostrKey, Pace, Relay, Wall};
 use bytes::Bytes;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::str::FromStr;
@@ -36,7 +37,18 @@ pub struct ModelAdvert {
 
 /// Whether a node takes jobs of others.
 #[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Accepting {

@@ -1,5 +1,6 @@
 //! What members show their users about a computer. No routing decision depends on it.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A computer's state and size. Releases up to `859949f6` publish none.
@@ -19,7 +20,7 @@ pub struct Condition {
 }
 
 /// Why a computer lends nothing in any network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Hold {
     /// Its user has paused it.

@@ -7,6 +7,7 @@ use crate::bounded::{Label, List};
 use crate::limits::{LINEAGE_BYTES_MAX, REASON_BYTES_MAX};
 use crate::preset::Advertised;
 use crate::splitter::HELPERS_MAX;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Facts about a model at one provider. A zero or an empty text is unknown.
@@ -52,7 +53,7 @@ pub struct ModelDetails {
 }
 
 /// What a model can do besides continuing text.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Abilities {
     /// It reads pictures.

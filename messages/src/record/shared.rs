@@ -9,6 +9,7 @@ use crate::limits::{
     COMMAND_BYTES_MAX, COMMANDS_MAX, NAME_BYTES_MAX, PROMPT_TEXT_BYTES_MAX, RECORD_BYTES_MAX,
 };
 use bytes::Bytes;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The value of a `Prompt` record.
@@ -69,7 +70,9 @@ impl SharedPrompt {
 }
 
 /// What a tool may do. Later variants are stricter.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ToolMode {
     /// Everything, without asking the user.

@@ -1,11 +1,11 @@
-//! What this node does for a computer that manages it.
+//! Adapts a manager's requests to operations, and keeps paths out of the replies.
 
-use commands::Client;
+use commands::{Client, Command, Right};
 use driver_api::Front;
 use driver_page::downloads_json;
 use messages::command::Manage;
 use messages::downloader::Request;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::runtime::Handle;
 
 const NO_PATH: &str = "Choose a model by its name. To add a file, use that computer's own page.";
@@ -40,7 +40,8 @@ fn carry_out(commands: &Client, front: &Front, action: &Manage) -> Result<Value,
         Ok::<_, String>(downloads_json(&all))
     };
     let text = |error: commands::Error| error.to_string();
-    match action {
+    let run = |command| commands.run_as(Right::Manager, &command).map_err(text);
+    match action.clone() {
         Manage::Show => {
             let mut json = downloads(Request::List)?;
             json["models"] = json!(commands.managed_models().map_err(text)?);
@@ -48,13 +49,27 @@ fn carry_out(commands: &Client, front: &Front, action: &Manage) -> Result<Value,
             json["paused"] = commands.rules().map_err(text)?.rules.is_paused.into();
             Ok(json)
         }
-        Manage::Get(model) if is_path(model) => Err(NO_PATH.to_owned()),
-        Manage::Get(model) => downloads(Request::Start(model.clone())),
-        Manage::Dismiss(model) => downloads(Request::Forget(model.clone())),
-        Manage::Load(model) => commands.load_listed(model, true).map_err(text),
-        Manage::Unload(model) => commands.load_listed(model, false).map_err(text),
-        Manage::Delete(model) => commands.delete_listed(model).map_err(text),
-        Manage::Pause(paused) => Ok(commands.pause(*paused).map_err(text)?.json()),
+        Manage::Get(model) if is_path(&model) => Err(NO_PATH.to_owned()),
+        Manage::Get(model) => downloads(Request::Start(model)),
+        Manage::Dismiss(model) => downloads(Request::Forget(model)),
+        Manage::Load(model) => run(Command::LoadListed {
+            model,
+            loaded: true,
+        }),
+        Manage::Unload(model) => run(Command::LoadListed {
+            model,
+            loaded: false,
+        }),
+        Manage::Delete(model) => run(Command::DeleteListed { model }),
+        Manage::Pause(paused) => run(Command::Pause { paused }),
+        Manage::Run { task, input } => {
+            let command = serde_json::from_str(&input).and_then(|mut fields: Map<_, _>| {
+                fields.insert("task".to_owned(), json!(task));
+                serde_json::from_value(fields.into())
+            });
+            run(command
+                .map_err(|why| format!("That computer does not support this task: {why}"))?)
+        }
     }
 }
 

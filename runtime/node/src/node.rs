@@ -281,7 +281,7 @@ impl Node {
             engine_command: config.engine_command.clone(),
         };
         let http = http_config(&config, (me, boot), (&ready, &rules), access)?;
-        let page = driver_page::WebPage::new(&http, options.tools.clone());
+        let page = driver_page::WebPage::new(&http, options.tools.clone(), commands.clone());
         let front = purpose.front(http, embedding.as_ref())?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);

@@ -1,13 +1,12 @@
 //! Connects the management port to the rest of the node.
 
 use commands::Client;
-use driver_api::{CommandError, Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess};
+use driver_api::{Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess};
 use driver_control::{LocalClient, LocalError, Request, Response};
 use host::Clock;
 use management::{Admins, PeerLinks, Presence};
 use messages::access::Grants;
 use messages::catalog_publisher::Machine;
-use messages::command::Command;
 use messages::{NodeId, Wall};
 use std::collections::BTreeMap;
 use std::io;
@@ -30,13 +29,6 @@ pub(crate) struct LocalAccess {
     pub(crate) engine_command: Vec<String>,
 }
 
-fn refusal(error: &commands::Error) -> CommandError {
-    CommandError {
-        code: error.code(),
-        message: error.to_string(),
-    }
-}
-
 fn about_chats(error: commands::Error) -> chats::Error {
     if let commands::Error::Chats(why) = error {
         return why;
@@ -45,21 +37,6 @@ fn about_chats(error: commands::Error) -> chats::Error {
 }
 
 impl NodeAccess for LocalAccess {
-    fn run(&self, command: &Command) -> Result<serde_json::Value, CommandError> {
-        self.commands.run(command).map_err(|error| refusal(&error))
-    }
-
-    fn bench(
-        &self,
-        model: Option<&str>,
-        watch: &mut dyn FnMut(&'static str, u8) -> bool,
-    ) -> Result<serde_json::Value, String> {
-        let report = (self.commands).bench(model, &mut |it| watch(it.step, it.percent));
-        report
-            .map(|it| it.json())
-            .map_err(|error| error.to_string())
-    }
-
     fn chats(&self, request: chats::Request) -> Option<Result<chats::Answer, chats::Error>> {
         (self.has_apps).then(|| self.commands.ask_chats(request).map_err(about_chats))
     }
@@ -71,11 +48,6 @@ impl NodeAccess for LocalAccess {
 
     fn uploads(&self) -> Option<PathBuf> {
         (self.has_apps).then(|| crate::built_in::outgoing(&self.home))
-    }
-
-    fn send_file(&self, file: &Path, to: NodeId) -> Result<serde_json::Value, CommandError> {
-        let sent = self.commands.send_file(file, to);
-        sent.map(|it| it.json()).map_err(|error| refusal(&error))
     }
 
     fn document(&self, file: &[u8], most: usize) -> Result<(String, Vec<String>), String> {

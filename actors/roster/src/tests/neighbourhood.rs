@@ -346,7 +346,7 @@ fn nobody_is_looked_for_before_what_is_durable_is_known() {
         // A bench fails a step that asks for the next one at once.
         bench.next_deadline();
     }
-    assert_eq!(dialled(&mut bench), []);
+    assert!(dialled(&mut bench).is_empty());
 }
 
 #[test]

@@ -10,13 +10,14 @@ use management::Admins;
 use messages::access::{self, Binding, Clients, Grants, Right, Row, Table};
 use messages::{Names, NodeId};
 use platform::home::{RESTORED, VISITORS};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::fs;
 
 const API_KEY: &str = "api-key";
 
 /// Everybody who has access.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct AccessList {
     /// A row for each party and right.
     pub access: Vec<Row>,

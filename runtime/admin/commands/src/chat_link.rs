@@ -5,10 +5,11 @@ use crate::error::Error;
 use crate::outcome::Outcome;
 use driver_control::{Request, Response};
 use driver_iroh::local_addresses;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// The links for guests.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChatLinks {
     /// One for each network of this computer; never none.

@@ -163,6 +163,10 @@ pub enum Error {
     NotConnected(String),
     #[error("{0} runs an older version of mesh-node, which cannot be managed from here.")]
     CannotBeManaged(String),
+    #[error("Turn this on in a browser on the computer itself.")]
+    NotLocal,
+    #[error("This can be done only on that computer, by its own user.")]
+    NotForManagers,
     #[error("{0} has not allowed this computer to manage it.")]
     NotManager(String),
     #[error("mesh-node has not downloaded a model called {0}, so it will not delete one.")]
@@ -302,7 +306,9 @@ impl Error {
             Self::UnknownMember { .. } | Self::NotMember { .. } | Self::UnknownGuest(_) => {
                 "member_not_found"
             }
+            Self::NotLocal => "not_local",
             Self::NotOwner(_)
+            | Self::NotForManagers
             | Self::GuestsAreLocal
             | Self::ThisComputer(_)
             | Self::MayNotInvite { .. }

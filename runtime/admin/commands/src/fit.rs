@@ -10,6 +10,7 @@ use hub::{Found, Hub, LocalModel};
 use messages::Abilities;
 use models::ModelFile;
 use models::plan::{Capacity, LlamaSettings, can_split, memory_limit};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -23,7 +24,7 @@ pub struct Computer {
 }
 
 /// The models that this computer has, and those that it could get.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Fits {
     /// Those on this disk.
     pub models: Vec<ModelFit>,
@@ -39,7 +40,7 @@ pub struct Fits {
 }
 
 /// How a model fits.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ModelFit {
     /// The model.
     #[serde(flatten)]
@@ -55,7 +56,7 @@ pub struct ModelFit {
 }
 
 /// A model to download.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Advised {
     /// Its name for people.
     pub name: &'static str,
@@ -80,7 +81,7 @@ pub struct Advised {
 }
 
 /// What the hub has found.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct SearchResults {
     /// The most downloaded first.
     pub found: Vec<Found>,

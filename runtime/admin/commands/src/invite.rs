@@ -2,15 +2,16 @@
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::inputs::Invite;
 use crate::names::name_of;
 use crate::network::Network;
 use crate::outcome::{Outcome, as_text};
 use driver_control::{Request, Response};
 use driver_iroh::public_relays;
 use driver_store::random_bytes;
-use messages::command::Invite;
 use messages::roster::{AdminRequest, Choice, Offer};
 use messages::{Label, List, Name, NetworkId, Rank, Right, Ticket, Wall};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Digits of a code.
@@ -20,10 +21,11 @@ const UNTIL_STOP: &str = "The public relays will be used only until mesh-node st
                           program does not save relays.";
 
 /// A new invitation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Invitation {
     /// The network.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub network: NetworkId,
     /// The network's name.
     pub name: String,
@@ -40,6 +42,7 @@ pub struct Invitation {
     pub link: String,
     /// The ticket behind the code and the link.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub ticket: Ticket,
     /// When it ends, in seconds since 1970.
     pub expires: Option<u64>,

@@ -11,6 +11,7 @@ use kernel::Signer;
 use management::{JoinError, NotJoined, OwnNetwork, key_file, membership_of, store_membership};
 use messages::observer::Snapshot;
 use messages::{Grant, Mark, NetworkId, NodeId, Ticket, relay_url};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,10 +24,11 @@ const OFFERS: Duration = Duration::from_secs(2);
 const INTRODUCTION: Duration = Duration::from_secs(4);
 
 /// A membership that is stored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Joined {
     /// The network.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub network: NetworkId,
     /// Whether this computer was a member before.
     pub was_member: bool,
@@ -42,7 +44,7 @@ pub struct Joined {
 }
 
 /// What a node has found in a network that it has just joined.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Meeting {
     /// Why the network does not let it in.
     pub refused: Option<String>,

@@ -12,6 +12,7 @@ use messages::NodeId;
 use messages::ports::store::app_key;
 use messages::wire::latest::actors::Payload;
 use platform::home::STATE;
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use std::time::Duration;
 const CONNECT_WAIT: Duration = Duration::from_secs(3);
 
 /// The other computers that have this user's chats.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Linked {
     /// The computers.
     pub computers: Vec<LinkedComputer>,
@@ -33,10 +34,11 @@ pub struct Linked {
 }
 
 /// One of them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct LinkedComputer {
     /// Its id.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub id: NodeId,
     /// Its name.
     pub name: String,
@@ -45,7 +47,7 @@ pub struct LinkedComputer {
 }
 
 /// What is entered on the other computer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct LinkCode {
     /// It works once, for ten minutes.
     pub code: String,

@@ -7,22 +7,23 @@ use driver_control::{Request, Response};
 use hub::{LocalModels, Owner};
 use management::Admins;
 use messages::NodeId;
-use messages::command::Manage;
+use messages::command::{Manage, TASKS_FEATURE};
 use messages::observer::ModelState;
 use messages::ports::management::{MANAGE_FEATURE, Question};
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The computers that may manage this one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Managers {
     /// Their ids.
     pub managers: Vec<String>,
 }
 
 /// A model as a manager sees it: without its path.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ManagedModel {
     /// Its name.
     pub name: String,
@@ -70,7 +71,12 @@ impl Client {
         let Some((_, _, peer)) = peers.find(|(_, peer, it)| *peer == node && it.is_active()) else {
             return Err(Error::NotConnected(name));
         };
-        if !(peer.capabilities.features.iter()).any(|it| &**it == MANAGE_FEATURE) {
+        let feature = if let Manage::Run { .. } = action {
+            TASKS_FEATURE
+        } else {
+            MANAGE_FEATURE
+        };
+        if !(peer.capabilities.features.iter()).any(|it| &**it == feature) {
             return Err(Error::CannotBeManaged(name));
         }
         let question = Question::new(&Request::Manage(action.clone()));

@@ -8,6 +8,7 @@ use hub::{LocalModel, LocalModels, Owner, is_busy};
 use messages::library;
 use messages::model_name::{Quantization, Unresolved};
 use models::{BUILTIN, locate, name_of, real_path};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -18,7 +19,7 @@ const DELETE_TRIES: u32 = 50;
 const DELETE_PAUSE: Duration = Duration::from_millis(100);
 
 /// A model on this disk.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ModelRow {
     /// Its name.
     pub name: String,
@@ -54,7 +55,7 @@ pub struct Served {
 }
 
 /// A model that is being loaded, or is unloaded.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Loaded {
     /// As the user has named it.
     pub model: String,
@@ -63,7 +64,7 @@ pub struct Loaded {
 }
 
 /// A model whose files are gone.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Deleted {
     /// Its name.
     pub removed: String,

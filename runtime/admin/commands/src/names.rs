@@ -9,13 +9,14 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 use management::Called;
 use messages::roster::{AdminRequest, Choice};
 use messages::{Name, NetworkId};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 const UNTIL_STOP: &str =
     "The name will last only until mesh-node stops, because this program does not save names.";
 
 /// One of a node's two names. It is written as its key in `config.toml`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub enum NameKey {
     /// The computer's.
     #[serde(rename = "name")]
@@ -26,7 +27,7 @@ pub enum NameKey {
 }
 
 /// A new name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Named {
     /// Which.
     pub key: NameKey,

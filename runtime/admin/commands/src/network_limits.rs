@@ -2,15 +2,16 @@
 
 use crate::client::{Client, now};
 use crate::error::Error;
+use crate::inputs::SetNetworkLimit;
 use crate::network::Network;
 use crate::outcome::{Outcome, as_text};
 use crate::rules::{account_of, limit_after};
 use driver_control::Request;
-use messages::command::SetNetworkLimit;
 use messages::gossip_store::AdminRequest;
 use messages::lender::NetworkLimits;
 use messages::lending::{Account, Limit, PERSONS_MAX, Used};
 use messages::{Name, NetworkId, SharedLimit, Wall};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,10 +22,11 @@ const APPLY_POLL: Duration = Duration::from_millis(30);
 
 /// The limits of one network, as this computer's user may see them: owners see everybody's, and
 /// others their own.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct NetworkWideLimits {
     /// The network.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub network: NetworkId,
     /// Its name.
     pub name: String,

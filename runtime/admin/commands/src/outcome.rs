@@ -1,5 +1,6 @@
 //! The answer of a command that was carried out.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -19,7 +20,7 @@ pub struct Outcome<T> {
 }
 
 /// The answer of a command that has nothing else to say.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Done {
     done: bool,
 }
@@ -36,6 +37,14 @@ impl<T: Serialize> Outcome<T> {
             value,
             is_unsaved: false,
             warnings: Vec::new(),
+        }
+    }
+
+    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
+        Outcome {
+            value: change(self.value),
+            is_unsaved: self.is_unsaved,
+            warnings: self.warnings,
         }
     }
 

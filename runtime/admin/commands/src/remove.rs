@@ -4,15 +4,16 @@ mod plan;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::inputs::Remove;
 use crate::names::composed;
 use crate::network::Network;
 use crate::outcome::Outcome;
-use messages::command::Remove;
 use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
 use messages::{MemberFact, Name, NodeId, Rank};
 pub use plan::Obstacle;
 use plan::{Plan, Whom};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ pub struct Guest {
 }
 
 /// A removal that is in force. Computers are given by their names.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Removal {
     /// The network's name.
     #[serde(skip)]
@@ -40,7 +41,7 @@ pub struct Removal {
 }
 
 /// How a computer that was away stays a member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Rejoin {
     /// The computer.
     pub name: String,
@@ -49,7 +50,7 @@ pub struct Rejoin {
 }
 
 /// Whom this computer can remove from one network.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Removable {
     /// By their ids.
     pub computers: Vec<String>,

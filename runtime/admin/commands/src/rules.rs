@@ -3,21 +3,22 @@
 use crate::NodeStatus;
 use crate::client::{Client, lock_home};
 use crate::error::Error;
+use crate::inputs::SetLimit;
 use crate::names::name_of;
 use crate::network_limits::NetworkWideLimits;
 use crate::outcome::{Done, Outcome};
 use driver_control::{Request, Response};
 use driver_store::lending::{read_rules, write_rules};
 use messages::Name;
-use messages::command::SetLimit;
 use messages::lender::RulesInForce;
 use messages::lending::{AT_ONCE_MAX, Account, Limit, PERSONS_MAX, Rules};
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 
 /// Whether a node lends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Paused {
     /// Whether it lends nothing.
     pub paused: bool,
@@ -27,14 +28,14 @@ pub struct Paused {
 }
 
 /// The memory that members may borrow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct LentMemory {
     /// In bytes.
     pub memory: Option<u64>,
 }
 
 /// The daily limits, and whether the node lends at all.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Limits {
     /// For each person who has no other limit.
     pub everybody: Limit,

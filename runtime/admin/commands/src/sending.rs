@@ -6,6 +6,7 @@ use crate::linked::patiently;
 use crate::names::composed;
 use crate::outcome::{Outcome, as_text};
 use messages::{Names, NodeId, NotFound};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,7 +24,7 @@ pub struct Receiver {
 }
 
 /// A file that is offered, is on its way, or has arrived.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Transfer {
     /// What `accept` and `decline` take.
     pub id: String,
@@ -31,6 +32,7 @@ pub struct Transfer {
     pub incoming: bool,
     /// The other computer's id.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub node: NodeId,
     /// The other computer's name.
     pub computer: String,
@@ -83,7 +85,7 @@ impl Transfer {
 }
 
 /// All transfers, the newest first.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Transfers {
     /// The transfers.
     pub transfers: Vec<Transfer>,

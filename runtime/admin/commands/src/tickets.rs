@@ -6,21 +6,23 @@ use crate::outcome::{Done, Outcome, as_text};
 use driver_control::{Request, Response};
 use messages::ports::control::TicketRow;
 use messages::{Name, NetworkId, Ticket, TicketKey, Wall};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// The tickets of one network.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Tickets {
     /// The revoked ones too.
     pub tickets: Vec<TicketInfo>,
 }
 
 /// One issued ticket. Times are seconds since 1970.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct TicketInfo {
     /// Its key.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub ticket: TicketKey,
     /// What it was called.
     pub name: String,

@@ -8,6 +8,7 @@ use messages::group::{self, Group, Overview};
 use messages::library::{self, Reply};
 use messages::splitter::HELPERS_MAX;
 use messages::{DeviceId, Name, Names, NetworkId, NodeId};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ const SURVEY_LOOKS: u32 = 120;
 const SURVEY_LOOK: Duration = Duration::from_millis(100);
 
 /// Who runs models together with this computer, and who could.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Together {
     /// Bytes that this computer has for a model.
     pub room: u64,
@@ -34,7 +35,7 @@ pub struct Together {
 }
 
 /// A model with the computers that may compute it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Agreed {
     /// Its name, or its repository until it is downloaded.
     pub model: String,
@@ -45,10 +46,11 @@ pub struct Agreed {
 }
 
 /// The computers that lend memory in one network.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Pool {
     /// The network.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub network: NetworkId,
     /// Its name.
     pub name: String,
@@ -61,10 +63,11 @@ pub struct Pool {
 }
 
 /// A computer that lends memory.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Lender {
     /// Its id.
     #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
     pub node: NodeId,
     /// Its name.
     pub name: String,
@@ -73,7 +76,7 @@ pub struct Lender {
 }
 
 /// A part of a member's model that this computer holds.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Helping {
     /// The name of the member's computer.
     pub owner: String,

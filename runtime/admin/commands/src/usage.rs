@@ -6,11 +6,12 @@ use crate::outcome::Outcome;
 use driver_control::Request;
 use driver_store::lending::{USAGE_DAYS, UsageRow, date_of, read_usage};
 use messages::lending::{Account, Day, Hours, Used};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// What usage can be summed by.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Column {
     /// The day, in UTC.
@@ -49,22 +50,24 @@ impl Column {
 }
 
 /// The usage of some days.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Usage {
     /// In the order of the columns that were asked for.
     pub usage: Vec<UsageSum>,
 }
 
 /// The sum of all usage that has the same cells.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct UsageSum {
     /// A cell for each column; `None` where it does not apply.
     #[serde(flatten)]
+    #[schemars(with = "BTreeMap<String, serde_json::Value>")]
     pub cells: BTreeMap<Column, Option<String>>,
     /// The sum.
     #[serde(flatten)]
     pub used: Used,
     /// The same by the hours of a day.
+    #[schemars(with = "serde_json::Value")]
     pub hours: Hours,
 }
 

@@ -63,4 +63,4 @@ pub use front::{Addresses, Front};
 pub use gateway::HttpGateway;
 pub use local::{ChatStream, Delta, Done};
 pub use messages::access::LocalNetwork;
-pub use node_access::{CommandError, Links, Maintenance, NoAnswer, NodeAccess, links_of};
+pub use node_access::{Links, Maintenance, NoAnswer, NodeAccess, links_of};

@@ -2,7 +2,6 @@
 
 use messages::access::{Grants, LocalNetwork};
 use messages::catalog_publisher::Machine;
-use messages::command::Command;
 use messages::observer::Snapshot;
 use messages::ports::management::{Request, Response as Answer};
 use messages::ports::transport::PathKind;
@@ -25,25 +24,6 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     /// # Errors
     /// There is no answer.
     fn ask(&self, request: &Request) -> Result<Answer, NoAnswer>;
-
-    /// Carries out a user's command, and waits for its answer.
-    ///
-    /// # Errors
-    /// Why it was not carried out.
-    fn run(&self, command: &Command) -> Result<serde_json::Value, CommandError>;
-
-    /// Measures a model, and gives the report. `watch` gets each step with the percentage of all,
-    /// and returns whether to go on.
-    ///
-    /// # Errors
-    /// A sentence.
-    fn bench(
-        &self,
-        _model: Option<&str>,
-        _watch: &mut dyn FnMut(&'static str, u8) -> bool,
-    ) -> Result<serde_json::Value, String> {
-        Err("This computer cannot run models.".to_owned())
-    }
 
     /// The text of a document, of at most `most` bytes, and what it lacks.
     ///
@@ -121,18 +101,6 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Offers such a file to a computer, which is given by its id.
-    ///
-    /// # Errors
-    /// Why it was not offered.
-    fn send_file(&self, _file: &Path, _to: NodeId) -> Result<serde_json::Value, CommandError> {
-        let (code, message) = (
-            "not_supported",
-            "This program does not send files.".to_owned(),
-        );
-        Err(CommandError { code, message })
-    }
-
     /// What this node publishes about its computer.
     fn machine(&self) -> Machine {
         Machine::default()
@@ -165,15 +133,6 @@ pub fn links_of(snapshot: &Snapshot) -> Links {
     active
         .map(|(_, peer, fact)| (peer, fact.path.kind))
         .collect()
-}
-
-/// Why a command was not carried out.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommandError {
-    /// For programs.
-    pub code: &'static str,
-    /// For users.
-    pub message: String,
 }
 
 /// What the program that runs a node does for its page. Leaving and restoring need the node

@@ -7,10 +7,11 @@ use messages::Abilities;
 use messages::model_name::HubName;
 use messages::ports::fetcher::RemoteFile;
 use messages::wire::files::model_name;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A repository with models that a node can serve.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Found {
     /// `ORG/NAME`.
     pub repository: String,
@@ -24,7 +25,7 @@ pub struct Found {
 }
 
 /// One model of a repository.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Download {
     /// What follows the colon in `ORG/NAME:VARIANT`.
     pub name: String,

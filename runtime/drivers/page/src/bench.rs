@@ -1,6 +1,8 @@
 //! `POST /api/bench`: measures a model for as long as the browser listens.
 
+use crate::WebPage;
 use crate::maintenance::Pieces;
+use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
@@ -24,6 +26,7 @@ pub(crate) struct Wanted {
 /// The answer is lines of JSON: `step` and `percent`, and at last `report` or `error`.
 pub(crate) async fn run(
     State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
     Sent(Wanted { model }): Sent<Wanted>,
 ) -> Result<Response, ApiError> {
     let turn = Arc::clone(&at.gate.management).try_acquire_owned();
@@ -33,15 +36,15 @@ pub(crate) async fn run(
     spawn_blocking(move || {
         let send = |json: Value| drop(sender.try_send(Bytes::from(format!("{json}\n"))));
         let config = front.config();
-        let report = config.node.bench(model.as_deref(), &mut |step, percent| {
+        let report = page.commands.bench(model.as_deref(), &mut |progress| {
             if sender.capacity() > 1 {
-                send(json!({ "step": step, "percent": percent }));
+                send(json!(progress));
             }
             !sender.is_closed() && !config.ready.is_stopping()
         });
         send(match report {
-            Ok(report) => json!({ "report": report }),
-            Err(why) => json!({ "error": why }),
+            Ok(report) => json!({ "report": report.json() }),
+            Err(why) => json!({ "error": why.to_string() }),
         });
         drop(turn);
     });

@@ -4,7 +4,6 @@
 
 mod bench;
 mod chat_options;
-mod commands;
 mod computers;
 mod conversations;
 mod documents;
@@ -15,6 +14,7 @@ mod pages;
 mod records;
 mod routes;
 mod status;
+mod tasks;
 mod turns;
 mod uploads;
 
@@ -42,17 +42,23 @@ use std::sync::Arc;
 pub struct WebPage {
     conversations: Option<Arc<Conversations>>,
     turns: Arc<Turns>,
+    commands: Arc<commands::Client>,
 }
 
 impl WebPage {
     /// The page of a server with this configuration, whose chats may use these tools.
     #[must_use]
-    pub fn new(config: &HttpConfig, tools: driver_tools::Settings) -> Self {
+    pub fn new(
+        config: &HttpConfig,
+        tools: driver_tools::Settings,
+        commands: commands::Client,
+    ) -> Self {
         let open = |folder| Arc::new(Conversations::new(folder, Arc::clone(&config.node)));
         let conversations = config.conversations.clone().map(open);
         Self {
             turns: Arc::new(Turns::new(config, conversations.clone(), tools)),
             conversations,
+            commands: Arc::new(commands),
         }
     }
 

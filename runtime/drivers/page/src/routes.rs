@@ -1,8 +1,8 @@
 //! Which of the page's routes each listener has, and who may use them.
 
 use crate::{
-    bench, chat_options, commands, computers, conversations, documents, downloads, maintenance,
-    management, pages, records, turns, uploads,
+    bench, chat_options, computers, conversations, documents, downloads, maintenance, management,
+    pages, records, tasks, turns, uploads,
 };
 use axum::Router;
 use axum::extract::State;
@@ -63,7 +63,7 @@ fn owners() -> Router<Listener> {
         .route("/api/seen", get(management::seen))
         .route("/api/actions", post(management::act))
         .route("/api/bench", post(bench::run))
-        .route("/api/tasks", post(commands::run))
+        .route("/api/tasks", post(tasks::run))
         .route("/api/files/{computer}/{name}", post(uploads::send))
         .route(
             "/api/downloads",

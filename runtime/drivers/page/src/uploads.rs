@@ -1,6 +1,9 @@
 //! Files that the page sends to members. A browser does not reveal a file's path, so the node keeps
 //! a copy until the transfer has ended.
 
+use crate::WebPage;
+use crate::tasks::refused;
+use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{self, Request, State};
 use axum::response::Response;
@@ -48,6 +51,7 @@ fn modified(query: &str) -> Result<Option<SystemTime>, ApiError> {
 /// is that of `send`.
 pub(crate) async fn send(
     State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
     named: Result<extract::Path<(String, String)>, PathRejection>,
     request: Request,
 ) -> Result<Response, ApiError> {
@@ -92,11 +96,10 @@ pub(crate) async fn send(
         fs::rename(&unfinished, &path)
             .and_then(|()| path.parent().map_or(Ok(()), files::sync))
             .map_err(not_written)?;
-        let sent = node.send_file(&path, to);
-        let sent =
-            sent.map_err(|why| ApiError::new(409, "refused", &why.message).because(why.code))?;
+        let sent = page.commands.send_file(&path, to);
+        let sent = sent.map_err(|why| refused(why.code(), &why.to_string()))?;
         upload.0.take();
-        Ok(ok(&sent))
+        Ok(ok(&sent.json()))
     });
     sent.await.map_err(|_| ApiError::lost())?
 }

@@ -20,6 +20,7 @@ pub use mcp::{Connection, Server};
 
 use child::Output;
 use files::Folder;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -48,7 +49,7 @@ pub struct Settings {
 }
 
 /// The tools that a user has turned on.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Choice {
     /// Those of [`BUILT_IN`], and servers.

@@ -5,10 +5,11 @@ use hub::gigabytes;
 use models::ipc::bench::{DISTANCE_MAX, Speed};
 use models::plan::Capacity;
 use models::{LlamaConfig, ModelFile};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Whether a GPU predicts the same tokens as the processor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Agreement {
@@ -58,7 +59,7 @@ impl Agreement {
 }
 
 /// How a model runs on this computer.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct BenchReport {
     /// Its speeds, the shorter context first.

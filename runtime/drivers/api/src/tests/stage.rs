@@ -283,15 +283,6 @@ impl NodeAccess for Shown {
         Ok(Answer::Refused(format!("{request:?}")))
     }
 
-    /// It repeats the command as its refusal.
-    fn run(
-        &self,
-        command: &messages::command::Command,
-    ) -> Result<serde_json::Value, driver_api::CommandError> {
-        let (code, message) = ("repeated", format!("it was given {command:?}"));
-        Err(driver_api::CommandError { code, message })
-    }
-
     fn local_networks(&self) -> Vec<driver_api::LocalNetwork> {
         vec![driver_api::LocalNetwork {
             address: std::net::Ipv4Addr::LOCALHOST,

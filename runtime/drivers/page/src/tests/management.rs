@@ -657,14 +657,11 @@ async fn a_task_reaches_the_node_as_a_typed_command_and_its_error_keeps_its_code
     let send = |task: serde_json::Value| {
         Client::once(at, "POST", "/api/tasks", &headers, task.to_string())
     };
-    let refused = send(json!({ "task": "remove", "network": "a --b", "name": "--home=x y" })).await;
+    let refused = send(json!({ "task": "delete_listed", "model": "--home=x y" })).await;
     refused.is("409 refused");
-    assert_eq!(refused.json()["error"]["reason"], "repeated");
+    assert_eq!(refused.json()["error"]["reason"], "not_deletable");
     let message = refused.json()["error"]["message"].to_string();
-    assert!(
-        message.contains("Remove") && message.contains("--home=x y"),
-        "{message}"
-    );
+    assert!(message.contains("called --home=x y,"), "{message}");
     let long = send(json!({ "task": "delete", "model": "x".repeat(17_000) })).await;
     long.is("409 refused");
     for unknown in [

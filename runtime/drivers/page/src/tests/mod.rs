@@ -24,5 +24,6 @@ fn page(config: &HttpConfig) -> Arc<dyn Page> {
     Arc::new(crate::WebPage::new(
         config,
         driver_tools::Settings::default(),
+        commands::Client::new("no-such-home".as_ref()),
     ))
 }

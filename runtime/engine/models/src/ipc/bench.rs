@@ -2,6 +2,7 @@
 
 use messages::limits::REASON_BYTES_MAX;
 use messages::{Label, List};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What to measure.
@@ -32,7 +33,7 @@ pub enum Event {
 }
 
 /// How fast a model is at one length of its context.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Speed {
     /// The tokens that it has read.
     pub context: u32,

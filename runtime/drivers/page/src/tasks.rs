@@ -1,9 +1,11 @@
 //! The page's tasks. Each is a command that the command line has too, carried out by the same code.
 
+use crate::WebPage;
+use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use commands::{Command, Right};
 use driver_api::server::{ApiError, Listener, Sent, Side, ok, qr_code};
-use messages::command::Command;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
@@ -14,35 +16,31 @@ const COMMAND_BYTES_MAX: usize = 16 << 10;
 /// it comes with its QR code.
 pub(crate) async fn run(
     State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
     Sent(command): Sent<Command>,
 ) -> Result<Response, ApiError> {
     if serde_json::to_vec(&command).is_ok_and(|it| it.len() > COMMAND_BYTES_MAX) {
         let why = format!("A name or a code can have at most {COMMAND_BYTES_MAX} bytes.");
         return Err(refused("too_long", &why));
     }
-    // A phone's right to manage is short, so it cannot give a lasting one.
-    let is_lasting = matches!(
-        command,
-        Command::AllowManaging { allowed: true, .. } | Command::Link { .. }
-    );
-    if at.side == Side::Phone && is_lasting {
-        let why = "Turn this on in a browser on the computer itself.";
-        return Err(refused("not_local", why));
-    }
+    let right = if at.side == Side::Phone {
+        Right::Owner
+    } else {
+        Right::Local
+    };
     let Ok(turn) = Arc::clone(&at.gate.management).try_acquire_owned() else {
         return Err(ApiError::overloaded(
             "mesh-node is handling too many changes. Try again in a moment.",
         ));
     };
-    let node = Arc::clone(&at.gate.front.config().node);
-    let answer = spawn_blocking(move || (node.run(&command), turn).0).await;
+    let answer = spawn_blocking(move || (page.commands.run_as(right, &command), turn).0).await;
     let answer = answer.map_err(|_| ApiError::lost())?;
     if answer.is_err() && at.gate.front.config().ready.is_stopping() {
         return Err(ApiError::overloaded(
             "mesh-node is stopping. Try again later.",
         ));
     }
-    let mut answer = answer.map_err(|why| refused(why.code, &why.message))?;
+    let mut answer = answer.map_err(|why| refused(why.code(), &why.to_string()))?;
     // Capitals take the least room in a QR code, and an invitation may be written in them.
     let invitation = answer["link"].as_str().map(str::to_uppercase);
     if let Some(link) = invitation.or_else(|| answer["links"][0].as_str().map(str::to_owned)) {
@@ -52,6 +50,6 @@ pub(crate) async fn run(
 }
 
 /// Released clients know every failed task by the code `refused`, so its own code is the reason.
-fn refused(code: &'static str, message: &str) -> ApiError {
+pub(crate) fn refused(code: &'static str, message: &str) -> ApiError {
     ApiError::new(409, "refused", message).because(code)
 }
