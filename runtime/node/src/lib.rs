@@ -41,9 +41,9 @@ pub use driver_engine::remove_stages;
 pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
 pub use driver_lan::{Interface, interfaces};
 pub use driver_page::{
-    activity_json, decision_name, edit_records, meant_network, mode_name, permission_json,
-    permissions_json, policy_name, progress_json, prompt_id, prompt_json, prompts_json,
-    settings_json, status_json,
+    ProgramSettings, SettingsChange, activity_json, decision_name, edit_records, meant_network,
+    mode_name, openapi, permission_json, permissions_json, policy_name, progress_json, prompt_id,
+    prompt_json, prompts_json, settings_json, status_json,
 };
 pub use driver_store as store;
 pub use driver_store::lending::{

@@ -166,7 +166,7 @@ impl node::Maintenance for PageMaintenance {
     }
 
     fn settings(&self, change: Value) -> Result<Value, String> {
-        let change: page_settings::Change = serde_json::from_value(change)
+        let change: node::SettingsChange = serde_json::from_value(change)
             .map_err(|why| format!("These settings are not valid: {why}"))?;
         let said = |error| print::sentence(&error);
         let set_login = || {
@@ -174,7 +174,7 @@ impl node::Maintenance for PageMaintenance {
                 .login
                 .map_or(Ok(()), |it| service::set_at_login(&self.home, it))
         };
-        let edits = change.edits(&self.home).map_err(said)?;
+        let edits = page_settings::edits(&change, &self.home).map_err(said)?;
         if edits.is_empty() {
             set_login().map_err(said)?;
         } else {
@@ -184,10 +184,13 @@ impl node::Maintenance for PageMaintenance {
             })?;
         }
         let mut all = page_settings::read(&self.home).map_err(said)?;
-        all["restarts"] = json!(!edits.is_empty());
+        all.restarts = !edits.is_empty();
         // The page needs it before the switch is on. A node that restarts may not answer.
-        all["wake_warning"] = json!(edits.is_empty().then(|| doctor::wake_warning(&self.home)));
-        Ok(all)
+        all.wake_warning = edits
+            .is_empty()
+            .then(|| doctor::wake_warning(&self.home))
+            .flatten();
+        Ok(json!(all))
     }
 
     fn failure(&self) -> Option<String> {

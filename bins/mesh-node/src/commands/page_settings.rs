@@ -5,92 +5,76 @@ use crate::file::File;
 use crate::flags;
 use anyhow::{Result, ensure};
 use messages::limits::MODELS_MAX;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use node::{ProgramSettings, SettingsChange};
 use std::path::Path;
-
-/// What is absent stays as it is, and 0 removes a setting.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct Change {
-    /// Whether the node starts at login.
-    pub(super) login: Option<bool>,
-    gpu_memory: Option<u64>,
-    main_memory: Option<u64>,
-    /// Tokens, by the name of the model.
-    contexts: BTreeMap<String, u32>,
-}
 
 /// A key of `config.toml`, and its new value.
 type Edit = (String, Option<u64>);
 
-/// `flags` says whether the node was started with any, which a start at login would lack.
-pub(super) fn read(home: &Path) -> Result<Value> {
+pub(super) fn read(home: &Path) -> Result<ProgramSettings> {
     let (llama, flags) = (File::read(home)?.0.llama, flags::of_running(home));
     let by_flag = flags::read(&flags).llama;
     let contexts = llama
         .models
         .iter()
-        .filter_map(|(name, own)| Some((name, own.context?)));
-    Ok(json!({
-        "login": service::starts_at_login(home),
-        "flags": !flags.is_empty(),
-        "gpu_memory": by_flag.gpu_memory.or(llama.gpu_memory),
-        "main_memory": by_flag.main_memory.or(llama.main_memory),
-        "memory": by_flag.memory.or(llama.memory),
-        "contexts": BTreeMap::from_iter(contexts),
-    }))
+        .filter_map(|(name, own)| Some((name.clone(), own.context?)));
+    Ok(ProgramSettings {
+        login: service::starts_at_login(home),
+        flags: !flags.is_empty(),
+        gpu_memory: by_flag.gpu_memory.or(llama.gpu_memory),
+        main_memory: by_flag.main_memory.or(llama.main_memory),
+        memory: by_flag.memory.or(llama.memory),
+        contexts: contexts.collect(),
+        ..ProgramSettings::default()
+    })
 }
 
-impl Change {
-    /// What differs from the file.
-    pub(super) fn edits(&self, home: &Path) -> Result<Vec<Edit>> {
+/// What differs from the file.
+pub(super) fn edits(change: &SettingsChange, home: &Path) -> Result<Vec<Edit>> {
+    ensure!(
+        change.contexts.len() <= MODELS_MAX,
+        "Change at most {MODELS_MAX} models at once."
+    );
+    let llama = File::read(home)?.0.llama;
+    let by_flag = flags::read(&flags::of_running(home)).llama;
+    let mut edits = Vec::new();
+    for (key, new, old, flag) in [
+        (
+            "gpu_memory",
+            change.gpu_memory,
+            llama.gpu_memory,
+            by_flag.gpu_memory,
+        ),
+        (
+            "main_memory",
+            change.main_memory,
+            llama.main_memory,
+            by_flag.main_memory,
+        ),
+    ] {
+        let Some(new) = new.filter(|new| *new != flag.or(old).unwrap_or(0)) else {
+            continue;
+        };
         ensure!(
-            self.contexts.len() <= MODELS_MAX,
-            "Change at most {MODELS_MAX} models at once."
+            flag.is_none(),
+            "This limit was set when mesh-node was started. Start it without that option."
         );
-        let llama = File::read(home)?.0.llama;
-        let by_flag = flags::read(&flags::of_running(home)).llama;
-        let mut edits = Vec::new();
-        for (key, new, old, flag) in [
-            (
-                "gpu_memory",
-                self.gpu_memory,
-                llama.gpu_memory,
-                by_flag.gpu_memory,
-            ),
-            (
-                "main_memory",
-                self.main_memory,
-                llama.main_memory,
-                by_flag.main_memory,
-            ),
-        ] {
-            let Some(new) = new.filter(|new| *new != flag.or(old).unwrap_or(0)) else {
-                continue;
-            };
-            ensure!(
-                flag.is_none(),
-                "This limit was set when mesh-node was started. Start it without that option."
-            );
-            ensure!(
-                new == 0 || new >= 1 << 20,
-                "A memory limit must be at least 1 MB."
-            );
-            edits.push((format!("llama.{key}"), (new > 0).then_some(new)));
-        }
-        for (name, new) in &self.contexts {
-            // The file may spell the name in another way.
-            let known = llama.models.iter().find(|(key, _)| node::means(key, name));
-            let (name, old) = known.map_or((name, None), |(key, own)| (key, own.context));
-            if old.unwrap_or(0) != *new {
-                let key = format!("llama.models.\"{name}\".context");
-                edits.push((key, (*new > 0).then_some(u64::from(*new))));
-            }
-        }
-        Ok(edits)
+        ensure!(
+            new == 0 || new >= 1 << 20,
+            "A memory limit must be at least 1 MB."
+        );
+        edits.push((format!("llama.{key}"), (new > 0).then_some(new)));
     }
+    for (name, new) in &change.contexts {
+        // The file may spell the name in another way.
+        let known = llama.models.iter().find(|(key, _)| node::means(key, name));
+        let (name, old) = known.map_or((name, None), |(key, own)| (key, own.context));
+        if old.unwrap_or(0) != *new {
+            let key = format!("llama.models.\"{name}\".context");
+            edits.push((key, (*new > 0).then_some(u64::from(*new))));
+        }
+    }
+    Ok(edits)
 }
 
 /// Makes all of the edits or none, so that the node can start again.
@@ -115,9 +99,10 @@ pub(super) fn write(home: &Path, edits: &[Edit]) -> Result<()> {
 mod tests {
     use super::*;
     use crate::check::tests::Folder;
+    use serde_json::{Value, json};
 
     fn change(home: &Path, change: Value) -> Result<usize> {
-        let edits = serde_json::from_value::<Change>(change)?.edits(home)?;
+        let edits = edits(&serde_json::from_value(change)?, home)?;
         write(home, &edits).map(|()| edits.len())
     }
 
@@ -138,7 +123,7 @@ mod tests {
             json!({ "main_memory": 4_000_000_000_u64, "gpu_memory": 0, "contexts": contexts });
         assert_eq!(change(home, right.clone()).unwrap(), 3);
         assert_eq!(change(home, right).unwrap(), 0);
-        let all = read(home).unwrap();
+        let all = json!(read(home).unwrap());
         assert_eq!(
             all["contexts"],
             json!({ "Qwen3-4B": 8192, "llama-3.2": 4096 })
@@ -146,7 +131,7 @@ mod tests {
         assert_eq!(all["main_memory"], 4_000_000_000_u64);
 
         assert_eq!(change(home, json!({ "main_memory": 0 })).unwrap(), 1);
-        assert_eq!(read(home).unwrap()["main_memory"], Value::Null);
+        assert_eq!(read(home).unwrap().main_memory, None);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! A message, and what is known of an answer besides its text. Chats' files and the page have it as
 //! JSON, so fields are only ever added.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A message of a chat.
@@ -17,7 +18,7 @@ pub struct Entry {
 }
 
 /// How an answer came about.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Notes {
     /// Its rounds of tool calls.
@@ -59,7 +60,7 @@ pub struct Notes {
 }
 
 /// What the model wrote before it waited for results.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Round {
     /// Its thoughts.
@@ -73,7 +74,7 @@ pub struct Round {
 }
 
 /// A call of a tool.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Call {
     /// The tool.
@@ -87,7 +88,7 @@ pub struct Call {
 }
 
 /// What has become of a call.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CallState {
     /// Nothing yet.
@@ -110,7 +111,7 @@ pub enum CallState {
 }
 
 /// A part of a document.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Passage {
     /// The document's name.

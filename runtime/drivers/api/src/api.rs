@@ -23,7 +23,6 @@ use lending::Account;
 use messages::router::{BadWish, Wish};
 use messages::{Audience, RequestId, TraceContext};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -205,8 +204,13 @@ pub fn reply(status: u16, body: impl Into<Body>) -> Response {
 }
 
 /// The same from a value, where all is well.
-pub fn ok(body: &Value) -> Response {
-    reply(200, body.to_string())
+pub fn ok(body: &impl serde::Serialize) -> Response {
+    reply(200, serde_json::to_string(body).unwrap_or_default())
+}
+
+/// Acknowledges a change.
+pub fn done() -> Response {
+    ok(&crate::openapi::Acknowledgement { done: true })
 }
 
 /// The text in a path's only parameter, unless it is no percent-encoded UTF-8.

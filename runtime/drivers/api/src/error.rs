@@ -1,11 +1,13 @@
 //! Errors as clients see them: a status and the usual error object, with all keys present.
 
 use crate::api::reply;
+use crate::front::Side;
 use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use lending::Denial;
 use messages::request_proxy::Failure;
 use prompts::EditError;
+use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 /// The longest wait that a client is asked for: beyond it the common libraries do not retry.
@@ -44,6 +46,50 @@ pub struct ApiError {
     pub(crate) retry_after_ms: Option<u32>,
     /// The context that is too short, and the length of the prompt, both in tokens.
     pub(crate) exceeded: Option<(u32, u32)>,
+}
+
+crate::replies! {
+    pub(crate) struct ErrorBody(error: &ApiError) {
+        error: ErrorObject = ErrorObject::new(error),
+    }
+
+    /// An error in the format of OpenAI's API.
+    #[derive(Debug)]
+    pub struct ErrorObject(error: &ApiError) {
+        message: String = error.message.clone(),
+        r#type: &'static str = error.kind,
+        param: Option<String> = error.param.clone(),
+        code: &'static str = error.code,
+        /// Tells apart errors that share a code.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        reason: Option<&'static str> = error.reason,
+    }
+
+    struct AnthropicError(kind: &str, message: &str) {
+        r#type: &'static str = "error",
+        error: Value = json!({ "type": kind, "message": message }),
+    }
+
+    struct OllamaError(message: &str) {
+        error: String = message.to_owned(),
+    }
+}
+
+const ANTHROPIC: [&str; 2] = ["/v1/messages", "/v1/messages/count_tokens"];
+
+impl ErrorBody {
+    /// The schema of what [`ApiError::render`] writes.
+    pub(crate) fn schema_at(side: Side, path: &str) -> fn(&mut SchemaGenerator) -> Schema {
+        match side {
+            Side::Api if ANTHROPIC.contains(&path) => {
+                SchemaGenerator::subschema_for::<AnthropicError>
+            }
+            Side::Api if path.starts_with("/api/") => SchemaGenerator::subschema_for::<OllamaError>,
+            Side::Api | Side::Guests | Side::Console | Side::Phone => {
+                SchemaGenerator::subschema_for::<Self>
+            }
+        }
+    }
 }
 
 impl From<EditError> for ApiError {
@@ -279,16 +325,7 @@ impl ApiError {
     /// The error object, as it stands in a body or in an event.
     #[must_use]
     pub fn object(&self) -> Value {
-        let mut object = json!({ "error": {
-            "message": self.message,
-            "type": self.kind,
-            "param": self.param,
-            "code": self.code,
-        }});
-        if let Some(reason) = self.reason {
-            object["error"]["reason"] = reason.into();
-        }
-        object
+        json!(ErrorBody::new(self))
     }
 
     /// The error object in the format of Anthropic's API.
@@ -303,18 +340,18 @@ impl ApiError {
             500.. => "api_error",
             _ => "invalid_request_error",
         };
-        json!({ "type": "error", "error": { "type": kind, "message": self.message } })
+        json!(AnthropicError::new(kind, &self.message))
     }
 
     /// The same in the format of Ollama's API.
     pub(crate) fn of_ollama(&self) -> Value {
-        json!({ "error": self.message })
+        json!(OllamaError::new(&self.message))
     }
 
     /// The answer to a request at this path.
     pub(crate) fn render(self, path: &str) -> Response {
         let body = match path {
-            "/v1/messages" | "/v1/messages/count_tokens" => self.of_anthropic(),
+            path if ANTHROPIC.contains(&path) => self.of_anthropic(),
             path if path.starts_with("/api/") => self.of_ollama(),
             _ => self.object(),
         };

@@ -38,6 +38,7 @@ mod metrics;
 mod models;
 mod node_access;
 mod ollama;
+mod openapi;
 mod parts;
 mod phones;
 mod prepared;

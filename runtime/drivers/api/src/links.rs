@@ -14,8 +14,9 @@ use data_encoding::HEXLOWER;
 use messages::access::{Answer, Request};
 use messages::{Digest, Name};
 use qrcode::{Color, EcLevel, QrCode};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 impl Front {
@@ -55,7 +56,7 @@ impl Front {
 
 const NO_PAGE: &str = "This program has no page. Use `mesh-node console` in a terminal.";
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 pub(crate) struct Opened {
     link: Option<String>,
     /// What a phone is called in the list.
@@ -63,7 +64,16 @@ pub(crate) struct Opened {
     name: String,
 }
 
-/// `POST /api/login`: gives a page a key of its own, if a link has opened it, or if the node's own
+crate::replies! {
+    pub(crate) struct Login(key: String, phone: bool) {
+        /// Send it as `Authorization: Bearer KEY`.
+        key: String = key,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        phone: bool = phone,
+    }
+}
+
+/// Gives a page a key of its own, if a link has opened it, or if the node's own
 /// user runs its browser on this computer.
 pub(crate) async fn log_in(
     State(at): State<Listener>,
@@ -95,10 +105,10 @@ pub(crate) async fn log_in(
                     key,
                     name: Name::new(&name),
                 },
-                json!({ "key": secret, "phone": true }),
+                Login::new(secret, true),
             )
         }
-        None => (Request::LogIn { link, key }, json!({ "key": secret })),
+        None => (Request::LogIn { link, key }, Login::new(secret, false)),
     };
     if front.ask_access(request).await? == Answer::Refused {
         let message = "This link has expired or was already used. Get a new one on the computer.";

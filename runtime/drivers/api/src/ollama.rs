@@ -4,30 +4,43 @@ use crate::api::{Listener, Whole, ok};
 use crate::error::ApiError;
 use crate::health::snapshot;
 use crate::models::meant;
+use crate::openapi::Api;
 use crate::render::date;
-use axum::Router;
+use crate::routes::Object;
 use axum::extract::State;
 use axum::response::Response;
-use axum::routing::{any, delete, get, post};
+use axum::routing::any;
 use messages::limits::NAME_BYTES_MAX;
 use messages::observer::{ModelState, Snapshot};
 use messages::{Label, Micros, ModelAdvert, Wall};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-pub(crate) fn routes() -> Router<Listener> {
+pub(crate) fn routes() -> Api {
     let refuse = |message: &'static str| any(async move || not_allowed(message));
-    Router::new()
-        .route("/api/tags", get(tags))
-        .route("/api/ps", get(running))
-        .route("/api/pull", post(pull))
-        .route("/api/show", post(show))
-        .route("/api/version", get(version))
-        .route("/api/delete", delete(remove))
-        .route("/api/create", refuse(NO_CREATE))
-        .route("/api/blobs/{digest}", refuse(NO_CREATE))
-        .route("/api/copy", refuse(NO_COPY))
-        .route("/api/push", refuse(NO_PUSH))
+    Api::default()
+        .route("GET /api/tags", "List the models, as in Ollama.", tags)
+        .reply::<Object>()
+        .route("GET /api/ps", "List the loaded models.", running)
+        .reply::<Object>()
+        .route("POST /api/pull", "Download a model.", pull)
+        .body::<Object>()
+        .reply::<Object>()
+        .download("application/x-ndjson")
+        .route("POST /api/show", "Describe a model.", show)
+        .body::<Object>()
+        .reply::<Object>()
+        .route("GET /api/version", "Read the version.", version)
+        .reply::<Object>()
+        .route("DELETE /api/delete", "Delete a model.", remove)
+        .body::<Object>()
+        .reply::<Object>()
+        .map(|it| {
+            it.route("/api/create", refuse(NO_CREATE))
+                .route("/api/blobs/{digest}", refuse(NO_CREATE))
+                .route("/api/copy", refuse(NO_COPY))
+                .route("/api/push", refuse(NO_PUSH))
+        })
 }
 
 /// What programs for Ollama ask to see whether anybody is there, and whether it is new enough.

@@ -1,25 +1,44 @@
 //! The routes by which a phone is logged in, listed and removed.
 
-use crate::api::{Listener, Sent, ok};
+use crate::api::{Listener, Sent, done, ok};
 use crate::config::ApiKey;
 use crate::error::ApiError;
 use crate::front::Side;
 use crate::links::qr_code;
+use crate::openapi::{Acknowledgement, Api};
+use crate::routes::Object;
 use axum::extract::State;
 use axum::response::Response;
-use messages::Micros;
-use messages::access::{LINK_TIME, MANAGES_MAX, PHONES_MAX, Phone, Request};
+use messages::access::{LINK_TIME, MANAGES_MAX, PHONES_MAX, Phone, Request, Visitors};
+use messages::{Micros, Name, Wall};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
-#[derive(Deserialize)]
+pub(crate) fn routes() -> Api {
+    Api::default()
+        .route("POST /api/phone", "Create a phone's login link.", new_code)
+        .body::<NewCode>()
+        .reply::<Object>()
+        .route("GET /api/phones", "List the phones.", list)
+        .reply::<Phones>()
+        .route(
+            "POST /api/phones",
+            "Remove a phone, or let it manage.",
+            change,
+        )
+        .body::<Change>()
+        .reply::<Acknowledgement>()
+}
+
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewCode {
     /// How long the phone may manage. Without it the phone only chats.
     minutes: Option<u32>,
 }
 
-/// `POST /api/phone`: answers with the `links` that log one phone in, and the `qr` code of the
+/// Answers with the `links` that log one phone in, and the `qr` code of the
 /// first. Zero minutes log all phones out.
 pub(crate) async fn new_code(
     State(at): State<Listener>,
@@ -60,33 +79,38 @@ pub(crate) async fn new_code(
     Ok(ok(&json!({ "qr": qr_code(&links[0]), "links": links })))
 }
 
-/// `GET /api/phones`: `phones[]` (id, name, `used_ms`, `manages_until_ms`), and when the link for
-/// guests ends (`guests_until_ms`). Times are milliseconds since 1970, or null.
-pub(crate) async fn list(State(at): State<Listener>) -> Response {
-    let table = at.gate.front.last_table();
-    let (visitors, now) = (&table.clients.visitors, at.gate.port.now().wall);
-    let row = |it: &Phone| {
-        json!({
-            "id": it.id,
-            "name": it.name,
-            "used_ms": it.used.0 / 1_000,
-            "manages_until_ms": it.manages(now).then_some(it.manages_until.0 / 1_000),
-        })
-    };
-    ok(&json!({
-        "phones": Vec::from_iter(visitors.phones.iter().map(row)),
-        "guests_until_ms": visitors.guests.as_ref().map(|it| it.until.0 / 1_000),
-    }))
+crate::replies! {
+    /// Times are milliseconds since 1970.
+    pub(crate) struct Phones(visitors: &Visitors, now: Wall) {
+        phones: Vec<PhoneRow> = visitors.phones.iter().map(|it| PhoneRow::new(it, now)).collect(),
+        /// When the link for guests ends.
+        guests_until_ms: Option<u64> = visitors.guests.as_ref().map(|it| it.until.0 / 1_000),
+    }
+
+    struct PhoneRow(phone: &Phone, now: Wall) {
+        id: u64 = phone.id,
+        name: Name = phone.name.clone(),
+        used_ms: u64 = phone.used.0 / 1_000,
+        manages_until_ms: Option<u64> = phone.manages(now).then_some(phone.manages_until.0 / 1_000),
+    }
 }
 
-#[derive(Deserialize)]
+pub(crate) async fn list(State(at): State<Listener>) -> Response {
+    let table = at.gate.front.last_table();
+    ok(&Phones::new(
+        &table.clients.visitors,
+        at.gate.port.now().wall,
+    ))
+}
+
+#[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Change {
     Remove { id: u64 },
     Manage { id: u64, minutes: u32 },
 }
 
-/// `POST /api/phones`: removes a phone, or sets how long it may manage from now on.
+/// Removes a phone, or sets how long it may manage from now on.
 pub(crate) async fn change(
     State(at): State<Listener>,
     Sent(change): Sent<Change>,
@@ -104,7 +128,7 @@ pub(crate) async fn change(
     if !is_known && matches!(change, Change::Manage { .. }) {
         return Err(refused("That phone is not logged in any more."));
     }
-    Ok(ok(&json!({ "done": true })))
+    Ok(done())
 }
 
 fn time_of(minutes: u32) -> Result<Micros, ApiError> {

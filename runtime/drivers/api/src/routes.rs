@@ -1,23 +1,25 @@
 //! Which request goes where, on each of the listeners.
 
-use crate::api::Listener;
+use crate::api::{Listener, ok};
 use crate::ask::{Ask, Shape};
 use crate::body::Holds;
 use crate::caller::Caller;
 use crate::completion::{self, Arrival};
 use crate::error::ApiError;
 use crate::front::Side;
-use crate::links::log_in;
+use crate::links::{Login, Opened, log_in};
 use crate::models::{model, models};
+use crate::openapi::Api;
 use crate::{body, forwarded, guard, health, ollama, phones};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::get;
 use axum::{Extension, Router};
 use messages::limits::MEDIA_BYTES_MAX;
+use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 
 /// What is served beside the model APIs: the pages for browsers, and the management API.
@@ -33,52 +35,108 @@ pub trait Page: std::fmt::Debug + Send + Sync {
 #[derive(Debug, Default)]
 pub struct Routes {
     /// Anybody who reaches the port.
-    pub open: Router<Listener>,
+    pub open: Api,
     /// Clients that the port admits, by its key if it has one.
-    pub clients: Router<Listener>,
+    pub clients: Api,
     /// The node's own user, or a phone while it may manage. Only their two ports have these.
-    pub owner: Router<Listener>,
+    pub owner: Api,
 }
 
 pub(crate) fn of(listener: &Listener) -> Router {
-    let only = |check: Check| from_fn_with_state((listener.clone(), check), passed);
+    let guarded = |routes: Router<Listener>, check: Check| {
+        routes.layer(from_fn_with_state((listener.clone(), check), passed))
+    };
+    let page = listener.gate.page.routes(listener.side);
+    all(listener.side, page, guarded)
+        .router
+        .with_state(listener.clone())
+}
+
+/// The OpenAPI document of a listener that serves these routes of a page.
+#[must_use]
+pub fn document(side: Side, page: Routes) -> Value {
+    all(side, page, |routes, _| routes).document(side)
+}
+
+async fn openapi(State(at): State<Listener>) -> Response {
+    ok(&document(at.side, at.gate.page.routes(at.side)))
+}
+
+fn all(
+    side: Side,
+    page: Routes,
+    guarded: impl Fn(Router<Listener>, Check) -> Router<Listener>,
+) -> Api {
     let Routes {
         open,
         clients,
         owner,
-    } = listener.gate.page.routes(listener.side);
-    let open = open.route("/health", get(health::health));
-    let (ready, metrics) = (get(health::ready), get(health::metrics));
-    let (open, closed) = match listener.side {
+    } = page;
+    let for_owner = |api: Api| api.restricted("owner").map(|it| guarded(it, guard::login));
+    let open = open
+        .route(
+            "GET /health",
+            "Check that the process runs.",
+            health::health,
+        )
+        .reply::<Object>();
+    let ready = Api::default()
+        .route(
+            "GET /readyz",
+            "Check that the node can serve.",
+            health::ready,
+        )
+        .reply::<Object>()
+        .reply_as::<Object>(503, "application/json");
+    let metrics = Api::default()
+        .route(
+            "GET /metrics",
+            "Read metrics for Prometheus.",
+            health::metrics,
+        )
+        .download("application/openmetrics-text");
+    let login = Api::default()
+        .route(
+            "POST /api/login",
+            "Log a browser in, and get its key.",
+            log_in,
+        )
+        .body::<Opened>()
+        .reply::<Login>();
+    let described = Api::default()
+        .route(
+            "GET /openapi.json",
+            "Read this port's OpenAPI document.",
+            openapi,
+        )
+        .reply::<Object>();
+    let (open, closed) = match side {
         Side::Api => {
-            // Programs for Ollama ask the root whether anybody is there.
-            let root = open.route("/", get(health::health));
-            (root.route("/readyz", ready), clients.merge(api()))
+            // Ollama's clients probe the root.
+            let root = open.map(|it| it.route("/", get(health::health)));
+            (root.merge(ready), clients.merge(api()).merge(described))
         }
         Side::Console => {
-            let login = open.route("/api/login", post(log_in));
             // A phone cannot give itself more time.
-            let owner = (owner.nest("/console", own_chat()))
-                .route("/api/phone", post(phones::new_code))
-                .route("/api/phones", get(phones::list).post(phones::change));
-            let known = login.merge(owner.layer(only(guard::login)));
-            (
-                known.route("/readyz", ready),
-                clients.route("/metrics", metrics),
-            )
+            let owner = owner.nest("/console", own_chat()).merge(phones::routes());
+            let open = open.merge(login).merge(ready).merge(for_owner(owner));
+            (open, clients.merge(metrics).merge(described))
         }
         Side::Phone => {
-            let owner = owner.route("/metrics", metrics).layer(only(guard::login));
+            let owner = for_owner(owner.merge(metrics));
             (
-                open.route("/api/login", post(log_in)),
+                open.merge(login),
                 clients.nest("/console", own_chat()).merge(owner),
             )
         }
         Side::Guests => (open, clients.merge(chat())),
     };
-    let closed = closed.fallback(no_route).layer(only(guard::key));
-    open.merge(closed).with_state(listener.clone())
+    let closed = closed.restricted("client");
+    open.merge(closed.map(|it| guarded(it.fallback(no_route), guard::key)))
 }
+
+/// A JSON object that another API defines, or whose fields are not described.
+pub(crate) type Object = Map<String, Value>;
 
 /// Decides by the headers whether a request goes on.
 type Check = fn(&Listener, &Request) -> Result<(), ApiError>;
@@ -100,51 +158,58 @@ async fn passed(
 }
 
 /// Routes that have a model do something.
-pub(crate) const COMPLETIONS: [(&str, Shape); 14] = [
-    ("/v1/chat/completions", Shape::Chat),
-    ("/v1/completions", Shape::Text),
-    ("/v1/responses", Shape::Responses),
-    ("/v1/messages", Shape::Messages),
-    ("/v1/messages/count_tokens", Shape::Count),
-    ("/v1/embeddings", Shape::Vectors),
-    ("/v1/rerank", Shape::Rerank),
-    ("/rerank", Shape::Rerank),
-    ("/infill", Shape::Infill),
-    ("/tokenize", Shape::Tokens),
-    ("/api/chat", Shape::OllamaChat),
-    ("/api/generate", Shape::OllamaText),
-    ("/api/embed", Shape::OllamaVectors),
-    ("/api/embeddings", Shape::OllamaVector),
+pub(crate) const COMPLETIONS: [(&str, Shape, &str); 14] = [
+    (
+        "/v1/chat/completions",
+        Shape::Chat,
+        "Chat, as in OpenAI's API.",
+    ),
+    ("/tokenize", Shape::Tokens, "Tokenise, as in llama.cpp."),
+    ("/v1/completions", Shape::Text, "Complete a text."),
+    ("/v1/responses", Shape::Responses, "OpenAI's Responses API."),
+    ("/v1/messages", Shape::Messages, "Anthropic's Messages API."),
+    ("/v1/messages/count_tokens", Shape::Count, "Count tokens."),
+    ("/v1/embeddings", Shape::Vectors, "Embed texts."),
+    ("/v1/rerank", Shape::Rerank, "Rank documents for a query."),
+    ("/rerank", Shape::Rerank, "Rank documents for a query."),
+    ("/infill", Shape::Infill, "Fill in code, as in llama.cpp."),
+    ("/api/chat", Shape::OllamaChat, "Chat, as in Ollama."),
+    (
+        "/api/generate",
+        Shape::OllamaText,
+        "Complete, as in Ollama.",
+    ),
+    ("/api/embed", Shape::OllamaVectors, "Embed, as in Ollama."),
+    ("/api/embeddings", Shape::OllamaVector, "Embed one text."),
 ];
 const OTHERS: &str = "/v1/models /api/tags /api/ps /api/pull /api/show /api/version /chat /health \
     /readyz /v1/audio/transcriptions /v1/audio/translations";
 
-fn api() -> Router<Listener> {
-    let routes = Router::new()
-        .route("/v1/models", get(models))
-        .route("/v1/models/{*id}", get(model))
-        .route("/v1/audio/translations", transcribe(true))
-        .route("/v1/audio/transcriptions", transcribe(false))
+fn api() -> Api {
+    let routes = own_chat()
+        .route("GET /v1/models/{*id}", "Read one model.", model)
+        .reply::<Object>()
+        .merge(transcribe(true))
         .merge(ollama::routes());
-    let completions = COMPLETIONS.into_iter();
-    completions.fold(routes, |routes, (path, shape)| {
-        routes.route(path, complete(shape))
-    })
+    COMPLETIONS[2..]
+        .iter()
+        .map(complete)
+        .fold(routes, Api::merge)
 }
 
 /// What a chat page asks of models. Guests get nothing else.
-fn chat() -> Router<Listener> {
-    Router::new()
-        .route("/v1/models", get(models))
-        .route(COMPLETIONS[0].0, complete(Shape::Chat))
-        .route("/v1/audio/transcriptions", transcribe(false))
+fn chat() -> Api {
+    complete(&COMPLETIONS[0])
+        .merge(transcribe(false))
+        .route("GET /v1/models", "List the models.", models)
+        .reply::<Object>()
 }
 
-fn own_chat() -> Router<Listener> {
-    chat().route("/tokenize", complete(Shape::Tokens))
+fn own_chat() -> Api {
+    chat().merge(complete(&COMPLETIONS[1]))
 }
 
-fn complete(shape: Shape) -> MethodRouter<Listener> {
+fn complete(&(path, shape, summary): &(&str, Shape, &'static str)) -> Api {
     let run = async move |State(at): State<Listener>,
                           Extension(mut arrival): Extension<Arrival>,
                           request: Request| {
@@ -167,11 +232,20 @@ fn complete(shape: Shape) -> MethodRouter<Listener> {
         };
         completion::run(&at.gate, arrival, ask.into(), &|_| ()).await
     };
-    post(run)
+    let stream = if path.starts_with("/api/") {
+        "application/x-ndjson"
+    } else {
+        "text/event-stream"
+    };
+    Api::default()
+        .route(&format!("POST {path}"), summary, run)
+        .body::<Object>()
+        .reply::<Object>()
+        .download(stream)
 }
 
 /// `translates`: the words are wanted in English.
-fn transcribe(translates: bool) -> MethodRouter<Listener> {
+fn transcribe(translates: bool) -> Api {
     let run = async move |State(at): State<Listener>,
                           Extension(mut arrival): Extension<Arrival>,
                           request: Request| {
@@ -191,13 +265,24 @@ fn transcribe(translates: bool) -> MethodRouter<Listener> {
         )?;
         completion::run(&at.gate, arrival, ask.into(), &|_| ()).await
     };
-    post(run)
+    let (line, summary) = match translates {
+        true => (
+            "POST /v1/audio/translations",
+            "Translate speech into English text.",
+        ),
+        false => ("POST /v1/audio/transcriptions", "Transcribe speech."),
+    };
+    Api::default()
+        .route(line, summary, run)
+        .upload("multipart/form-data")
+        .reply::<Object>()
+        .download("text/*")
 }
 
 /// The route that somebody means whose base URL has a `/v1` too many or too few.
 fn meant(path: &str) -> Option<&'static str> {
     let inner = path.strip_prefix("/v1").unwrap_or(path);
-    let known = COMPLETIONS.iter().map(|(path, _)| *path);
+    let known = COMPLETIONS.iter().map(|(path, ..)| *path);
     let mut known = known.chain(OTHERS.split(' '));
     known.find(|known| *known == inner || known.strip_prefix("/v1") == Some(path))
 }

@@ -1,4 +1,4 @@
-//! `POST /api/bench`: measures a model for as long as the browser listens.
+//! Measures a model for as long as the browser listens.
 
 use crate::WebPage;
 use crate::maintenance::Pieces;
@@ -8,7 +8,8 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use driver_api::server::{ApiError, Listener, Sent};
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -17,13 +18,29 @@ use tokio::task::spawn_blocking;
 /// Lines that wait for a slow browser. Further progress is dropped, and the last line has a place.
 const LINES_MAX: usize = 8;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Wanted {
     model: Option<String>,
 }
 
-/// The answer is lines of JSON: `step` and `percent`, and at last `report` or `error`.
+/// Lines with progress, and then one with the result.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+pub(crate) enum BenchLine {
+    Progress {
+        step: &'static str,
+        percent: u8,
+    },
+    Report {
+        #[schemars(with = "commands::BenchReport")]
+        report: Value,
+    },
+    Error {
+        error: String,
+    },
+}
+
 pub(crate) async fn run(
     State(at): State<Listener>,
     Extension(page): Extension<WebPage>,
@@ -34,17 +51,23 @@ pub(crate) async fn run(
         turn.map_err(|_| ApiError::overloaded("mesh-node is busy. Try again in a moment."))?;
     let (front, (sender, lines)) = (at.gate.front.clone(), mpsc::channel(LINES_MAX));
     spawn_blocking(move || {
-        let send = |json: Value| drop(sender.try_send(Bytes::from(format!("{json}\n"))));
+        let send =
+            |line: BenchLine| drop(sender.try_send(Bytes::from(format!("{}\n", json!(line)))));
         let config = front.config();
         let report = page.commands.bench(model.as_deref(), &mut |progress| {
             if sender.capacity() > 1 {
-                send(json!(progress));
+                let (step, percent) = (progress.step, progress.percent);
+                send(BenchLine::Progress { step, percent });
             }
             !sender.is_closed() && !config.ready.is_stopping()
         });
         send(match report {
-            Ok(report) => json!({ "report": report.json() }),
-            Err(why) => json!({ "error": why.to_string() }),
+            Ok(report) => BenchLine::Report {
+                report: report.json(),
+            },
+            Err(why) => BenchLine::Error {
+                error: why.to_string(),
+            },
         });
         drop(turn);
     });

@@ -1,28 +1,82 @@
 //! What the chat page can offer this browser: computers, tools, and the standing instructions.
 
 use crate::{WebPage, maintenance};
+use axum::Extension;
 use axum::extract::State;
 use axum::http::request::Parts;
 use axum::response::Response;
-use axum::routing::{delete, post, put};
-use axum::{Extension, Router};
-use driver_api::server::{ApiError, Caller, Listener, Sent, Side, ok};
+use driver_api::server::{Acknowledgement, Api, ApiError, Caller, Listener, Sent, Side, done, ok};
 use messages::Digest;
 use platform::{durable, home};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::{fs, io};
 use tokio::task::spawn_blocking;
 
 /// Standing instructions are part of every prompt.
 const STANDING_BYTES_MAX: usize = 32 << 10;
 
-pub(crate) fn routes() -> Router<Listener> {
-    Router::new()
-        .route("/chat/options", post(options))
-        .route("/chat/instructions", put(set_standing))
-        .route("/chat/folder", post(check_folder))
-        .route("/chat/approved", delete(forget_approved))
+pub(crate) fn routes() -> Api {
+    Api::default()
+        .route("POST /chat/options", "Read what a chat can use.", options)
+        .reply::<ChatOptions>()
+        .route(
+            "PUT /chat/instructions",
+            "Set standing instructions.",
+            set_standing,
+        )
+        .body::<Text>()
+        .reply::<Acknowledgement>()
+        .route(
+            "POST /chat/folder",
+            "Check a folder for tools.",
+            check_folder,
+        )
+        .body::<Text>()
+        .reply::<FolderCheck>()
+        .route(
+            "DELETE /chat/approved",
+            "Forget approved calls.",
+            forget_approved,
+        )
+        .reply::<Acknowledgement>()
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+struct ChatOptions {
+    /// The computers that "only mine" allows.
+    mine: Vec<String>,
+    /// Ids and names, for the node's own user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    computers: Option<Vec<(String, String)>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standing: Option<String>,
+    /// Only in a browser on this computer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tools: Option<OfferedTools>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct OfferedTools {
+    servers: Vec<ToolServer>,
+    folders: Vec<&'static str>,
+    approved: usize,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ToolServer {
+    name: String,
+    /// Changes with the server's settings.
+    digest: String,
+}
+
+/// The folder that a text means, or why tools cannot use it.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum FolderCheck {
+    Folder(String),
+    Why(String),
 }
 
 const fn is_owner(at: &Listener) -> bool {
@@ -37,8 +91,6 @@ fn not_saved(error: &io::Error) -> ApiError {
     )
 }
 
-/// `mine` has the ids for "only mine". The node's own user also gets `computers` and `standing`,
-/// and `tools` in a browser on this computer. A server's `digest` changes with its settings.
 async fn options(
     State(at): State<Listener>,
     Extension(page): Extension<WebPage>,
@@ -48,35 +100,41 @@ async fn options(
     let read = spawn_blocking(move || {
         let (turns, names) = (page.turns(), at.gate.port.directory().names());
         let mine = Vec::from_iter(turns.mine(is_owner(&at)).iter().map(ToString::to_string));
-        let mut all = json!({ "mine": mine });
+        let mut all = ChatOptions {
+            mine,
+            ..ChatOptions::default()
+        };
         if is_owner(&at) {
-            let computer = |(id, name): (messages::NodeId, _)| json!([id.to_string(), name]);
-            all["computers"] = names.nodes().map(computer).collect();
-            all["standing"] = match fs::read(turns.home.join(home::INSTRUCTIONS)) {
+            let computer = |(id, name): (messages::NodeId, &str)| (id.to_string(), name.to_owned());
+            all.computers = Some(names.nodes().map(computer).collect());
+            all.standing = Some(match fs::read(turns.home.join(home::INSTRUCTIONS)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => "".into(),
                 read => String::from_utf8_lossy(&read.map_err(|it| not_saved(&it))?).into(),
-            };
+            });
         }
         if has_tools {
             let servers = turns.tools.servers.iter().map(|(name, server)| {
                 let settings = json!(server).to_string();
                 let digest = Digest::of("mesh-node MCP server", &[settings.as_bytes()]).short();
-                json!({ "name": name, "digest": format!("{digest:x}") })
+                ToolServer {
+                    name: name.clone(),
+                    digest: format!("{digest:x}"),
+                }
             });
             let folders = ["~/Documents", "~/Downloads", "~/Desktop"].into_iter();
             let folders = folders.filter(|it| turns.tools.folder(it, &turns.home).is_ok());
-            all["tools"] = json!({
-                "servers": Vec::from_iter(servers),
-                "folders": Vec::from_iter(folders),
-                "approved": turns.approved.count(),
+            all.tools = Some(OfferedTools {
+                servers: servers.collect(),
+                folders: folders.collect(),
+                approved: turns.approved.count(),
             });
         }
-        Ok::<Value, ApiError>(all)
+        Ok::<_, ApiError>(all)
     });
     Ok(ok(&read.await.map_err(|_| ApiError::lost())??))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Text {
     text: String,
@@ -109,10 +167,9 @@ async fn set_standing(
     let file = page.turns().home.join(home::INSTRUCTIONS);
     let written = spawn_blocking(move || durable::replace(&file, text.as_bytes())).await;
     (written.map_err(|_| ApiError::lost())?).map_err(|it| not_saved(&it))?;
-    Ok(ok(&json!({ "done": true })))
+    Ok(done())
 }
 
-/// Answers with the `folder` that a text means, or with `why` tools cannot use it.
 async fn check_folder(
     State(at): State<Listener>,
     Extension(page): Extension<WebPage>,
@@ -122,8 +179,8 @@ async fn check_folder(
     maintenance::check(&at, &parts).await?;
     let found = spawn_blocking(move || page.turns().tools.folder(&text, &page.turns().home));
     Ok(ok(&match found.await.map_err(|_| ApiError::lost())? {
-        Ok(folder) => json!({ "folder": folder.display().to_string() }),
-        Err(why) => json!({ "why": why.to_string() }),
+        Ok(folder) => FolderCheck::Folder(folder.display().to_string()),
+        Err(why) => FolderCheck::Why(why.to_string()),
     }))
 }
 
@@ -135,5 +192,5 @@ async fn forget_approved(
     maintenance::check(&at, &parts).await?;
     let cleared = spawn_blocking(move || page.turns().approved.clear()).await;
     (cleared.map_err(|_| ApiError::lost())?).map_err(|it| not_saved(&it))?;
-    Ok(ok(&json!({ "done": true })))
+    Ok(done())
 }

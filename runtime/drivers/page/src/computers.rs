@@ -1,16 +1,12 @@
-//! `GET /api/computers`: what this computer and each connected one has, also while it is paused.
+//! What this computer and each connected one has, also while it is paused.
 
 use axum::extract::State;
 use axum::response::Response;
 use driver_api::server::{ApiError, Listener, ok, snapshot};
 use messages::observer::{Inventory, ModelUse};
-use messages::{Condition, Label};
-use serde_json::{Map, Value, json};
+use messages::{Abilities, Condition, Hold, Label};
+use std::collections::BTreeMap;
 
-/// `computers` has, by id: version, hardware[], hold (`paused`, `in_use`, `no_rules`; for other
-/// computers only), `at_once` (their cap on members' requests), `memory_bytes`, `gpu_bytes`,
-/// `holds_bytes` (about the largest model file that it has room for), and
-/// models[] (name, loaded, `memory_bytes`, bytes, abilities).
 pub(crate) async fn list(State(at): State<Listener>) -> Result<Response, ApiError> {
     let (snapshot, config) = (snapshot(&at.gate).await?, at.gate.front.config());
     let machine = config.node.machine();
@@ -25,7 +21,7 @@ pub(crate) async fn list(State(at): State<Listener>) -> Result<Response, ApiErro
         },
         models: models.map(ModelUse::from).collect(),
     };
-    let mut all = Map::new();
+    let mut all = BTreeMap::new();
     all.insert(
         config.me.to_string(),
         computer(&config.version, &machine.hardware, &own),
@@ -35,10 +31,14 @@ pub(crate) async fn list(State(at): State<Listener>) -> Result<Response, ApiErro
         let json = computer(&about.app_version, &about.hardware, &peer.inventory);
         all.insert(node.to_string(), json);
     }
-    Ok(ok(&json!({ "computers": all })))
+    Ok(ok(&Computers::new(all)))
 }
 
-fn computer<const N: usize>(version: &str, hardware: &[Label<N>], has: &Inventory) -> Value {
+fn computer<const N: usize>(
+    version: &str,
+    hardware: &[Label<N>],
+    has: &Inventory,
+) -> ComputerDetails {
     let bytes = |megabytes: Option<u32>| megabytes.map(|it| u64::from(it) << 20);
     // Earlier releases name their memory only in words.
     let named = |line: &Label<N>| line.strip_suffix(" GiB memory")?.parse::<u32>().ok();
@@ -54,25 +54,39 @@ fn computer<const N: usize>(version: &str, hardware: &[Label<N>], has: &Inventor
     );
     let is_shared = hardware.iter().any(|line| line.starts_with("macos "));
     let own_gpu = gpu.filter(|_| !is_shared).unwrap_or(0);
-    let model = |it: &ModelUse| {
-        json!({
-            "name": it.name,
-            "loaded": it.is_loaded,
-            "memory_bytes": it.memory_bytes,
-            "bytes": it.file_bytes,
-            "abilities": it.abilities,
-        })
-    };
-    json!({
-        "version": version,
-        "hardware": hardware,
-        "hold": has.condition.hold,
-        "at_once": has.condition.at_once,
-        "memory_bytes": memory,
-        "gpu_bytes": Some(own_gpu).filter(|it| *it > 0),
-        "holds_bytes": memory.map(|memory| holds(memory, own_gpu)),
-        "models": Vec::from_iter(has.models.iter().map(model)),
-    })
+    let hardware = hardware.iter().map(ToString::to_string).collect();
+    ComputerDetails::new(version, hardware, has, (memory, own_gpu))
+}
+
+driver_api::replies! {
+    pub(crate) struct Computers(all: BTreeMap<String, ComputerDetails>) {
+        /// This computer and the connected ones, by id.
+        computers: BTreeMap<String, ComputerDetails> = all,
+    }
+
+    pub(crate) struct ComputerDetails(
+        version: &str, hardware: Vec<String>, has: &Inventory, (memory, gpu): (Option<u64>, u64)
+    ) {
+        version: String = version.to_owned(),
+        hardware: Vec<String> = hardware,
+        /// Why another computer lends nothing.
+        hold: Option<Hold> = has.condition.hold,
+        /// Its limit on members' concurrent requests.
+        at_once: Option<u32> = has.condition.at_once,
+        memory_bytes: Option<u64> = memory,
+        gpu_bytes: Option<u64> = Some(gpu).filter(|it| *it > 0),
+        /// About the largest model file that fits.
+        holds_bytes: Option<u64> = memory.map(|memory| holds(memory, gpu)),
+        models: Vec<ComputerModel> = has.models.iter().map(ComputerModel::new).collect(),
+    }
+
+    struct ComputerModel(model: &ModelUse) {
+        name: String = model.name.to_string(),
+        loaded: bool = model.is_loaded,
+        memory_bytes: u64 = model.memory_bytes,
+        bytes: u64 = model.file_bytes,
+        abilities: Abilities = model.abilities,
+    }
 }
 
 /// An estimate without a model's header. The system keeps a quarter of the main memory, up to 4
@@ -89,11 +103,11 @@ mod tests {
     fn an_earlier_release_has_the_memory_that_it_names_and_a_macs_gpu_adds_none() {
         let lines = ["M2, 8 threads", "16 GiB memory", "macos aarch64"].map(Label::<64>::truncated);
         let released = computer("0.1.0", &lines, &Inventory::default());
-        assert_eq!(released["memory_bytes"], 16_u64 << 30);
+        assert_eq!(released.memory_bytes, Some(16 << 30));
         let mut has = Inventory::default();
         (has.condition.ram_mb, has.condition.vram_mb) = (Some(16 << 10), Some(10 << 10));
-        let holds = |lines: &[_]| computer("", lines, &has)["holds_bytes"].as_u64().unwrap();
-        assert_eq!(holds(&lines), released["holds_bytes"]);
+        let holds = |lines: &[_]| computer("", lines, &has).holds_bytes.unwrap();
+        assert_eq!(holds(&lines), released.holds_bytes.unwrap());
         assert!(holds(&lines) < 12 << 30 && holds(&lines[..2]) > 19 << 30);
     }
 }

@@ -20,6 +20,7 @@ use disk::Disk;
 use driver_api::NodeAccess;
 use messages::{Conversation, Wall};
 use platform::Locked;
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -65,7 +66,8 @@ impl ChatError {
 type Result<T> = std::result::Result<T, ChatError>;
 
 /// A line of the list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "ChatEntry")]
 pub struct Entry {
     id: String,
     title: String,

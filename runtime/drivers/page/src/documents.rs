@@ -8,12 +8,19 @@ use axum::response::{IntoResponse, Response};
 use driver_api::NodeAccess;
 use driver_api::body::{self, Holds};
 use driver_api::server::{ApiError, Arrival, Listener, ok};
-use serde_json::json;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
 /// Some 1,500 pages, which a chat searches. It fits one frame from the process that reads them.
 pub(crate) const TEXT_BYTES_MAX: usize = 3 << 20;
+
+driver_api::replies! {
+    pub(crate) struct Extracted(text: String, left_out: Vec<String>) {
+        text: String = text,
+        /// Warnings about parts that could not be read.
+        left_out: Vec<String> = left_out,
+    }
+}
 
 pub(crate) async fn read(
     State(at): State<Listener>,
@@ -25,7 +32,7 @@ pub(crate) async fn read(
     });
     let read = read.await?;
     let (text, left_out) = read.map_err(|why| ApiError::new(400, "unreadable_document", &why))?;
-    Ok(ok(&json!({ "text": text, "left_out": left_out })))
+    Ok(ok(&Extracted::new(text, left_out)))
 }
 
 /// Only Safari decodes HEIC.

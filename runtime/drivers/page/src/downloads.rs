@@ -3,11 +3,12 @@
 use axum::extract::State;
 use axum::response::Response;
 use driver_api::server::{ApiError, Gate, Listener, Sent, ask_downloader, ok};
-use messages::downloader::{Downloads, Progress, Request, Status};
+use messages::downloader::{Downloads, Failure, Progress, Request, Status};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Wanted {
     model: String,
@@ -16,12 +17,10 @@ pub(crate) struct Wanted {
     forget: bool,
 }
 
-/// `GET /api/downloads`.
 pub(crate) async fn list(State(at): State<Listener>) -> Result<Response, ApiError> {
     ask(&at.gate, Request::List).await
 }
 
-/// `POST /api/downloads`.
 pub(crate) async fn change(
     State(at): State<Listener>,
     Sent(Wanted { model, forget }): Sent<Wanted>,
@@ -41,37 +40,57 @@ async fn ask(gate: &Gate, asked: Request) -> Result<Response, ApiError> {
 /// The downloads, as the page has them.
 #[must_use]
 pub fn downloads_json(downloads: &Downloads) -> Value {
-    let all: Vec<Value> = downloads.all.iter().map(status_json).collect();
-    json!({ "downloads": all, "stored": !downloads.is_unsaved })
-}
-
-fn status_json(status: &Status) -> Value {
-    let asked = &status.asked;
-    match &status.end {
-        None => {
-            let progress = status.progress.as_ref().map(progress_json);
-            json!({ "asked": asked, "state": "running", "progress": progress })
-        }
-        Some(Ok(model)) => json!({ "asked": asked, "state": "done", "model": model.name }),
-        Some(Err(why)) => {
-            let mut json = json!({ "asked": asked, "state": "failed", "why": why.to_string() });
-            if let messages::downloader::Failure::TooLarge { repo, bytes, .. } = why {
-                json["too_large"] = json!({ "repository": repo, "bytes": bytes });
-            }
-            json
-        }
-    }
+    json!(DownloadList::new(downloads))
 }
 
 /// The progress of a download, as the page and `pull --json` have it.
 #[must_use]
 pub fn progress_json(progress: &Progress) -> Value {
-    json!({
-        "model": progress.title,
-        "done": progress.done,
-        "bytes": progress.bytes,
-        "bytes_per_second": progress.bytes_per_second,
-        "seconds_left": progress.seconds_left(),
-        "warning": progress.warning,
-    })
+    json!(DownloadProgress::new(progress))
+}
+
+driver_api::replies! {
+    pub(crate) struct DownloadList(downloads: &Downloads) {
+        downloads: Vec<DownloadRow> = downloads.all.iter().map(DownloadRow::new).collect(),
+        stored: bool = !downloads.is_unsaved,
+    }
+
+    struct DownloadRow(status: &Status) {
+        asked: String = status.asked.clone(),
+        state: &'static str = match status.end {
+            None => "running",
+            Some(Ok(_)) => "done",
+            Some(Err(_)) => "failed",
+        },
+        #[serde(skip_serializing_if = "Option::is_none")]
+        progress: Option<Option<DownloadProgress>> =
+            status.end.is_none().then(|| status.progress.as_ref().map(DownloadProgress::new)),
+        #[serde(skip_serializing_if = "Option::is_none")]
+        model: Option<String> = status.end.iter().flatten().next().map(|it| it.name.clone()),
+        #[serde(skip_serializing_if = "Option::is_none")]
+        why: Option<String> = failure(status).map(ToString::to_string),
+        #[serde(skip_serializing_if = "Option::is_none")]
+        too_large: Option<TooLarge> = match failure(status) {
+            Some(Failure::TooLarge { repo, bytes, .. }) => Some(TooLarge::new(repo, *bytes)),
+            _ => None,
+        },
+    }
+
+    struct TooLarge(repository: &str, bytes: u64) {
+        repository: String = repository.to_owned(),
+        bytes: u64 = bytes,
+    }
+
+    struct DownloadProgress(progress: &Progress) {
+        model: String = progress.title.clone(),
+        done: u64 = progress.done,
+        bytes: u64 = progress.bytes,
+        bytes_per_second: u64 = progress.bytes_per_second,
+        seconds_left: Option<u64> = progress.seconds_left(),
+        warning: Option<String> = progress.warning.clone(),
+    }
+}
+
+fn failure(status: &Status) -> Option<&Failure> {
+    status.end.as_ref()?.as_ref().err()
 }

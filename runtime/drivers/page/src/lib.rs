@@ -23,10 +23,12 @@ mod tests;
 
 pub use conversations::{ChatError, Conversations, Entry, Whose};
 pub use downloads::{downloads_json, progress_json};
+pub use maintenance::{ProgramSettings, SettingsChange};
 pub use records::{
     decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,
     policy_name, prompt_id, prompt_json, prompts_json, settings_json,
 };
+pub use routes::openapi;
 pub use status::{activity_json, status_json};
 pub use turns::Turns;
 pub use uploads::UNFINISHED_UPLOAD;
@@ -82,7 +84,8 @@ impl Page for WebPage {
             clients,
             owner,
         } = routes::of(side);
-        let [clients, owner] = [clients, owner].map(|it| it.layer(Extension(self.clone())));
+        let [clients, owner] =
+            [clients, owner].map(|it| it.map(|it| it.layer(Extension(self.clone()))));
         Routes {
             open,
             clients,

@@ -1,21 +1,20 @@
 //! Leaving a network, backups, restores, and the program's settings. A backup holds the node's
 //! keys, so these routes are only for a browser of the node's own user on the same computer.
 
-use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
 use driver_api::Maintenance;
 use driver_api::body;
 use driver_api::guard;
-use driver_api::server::{ApiError, Caller, Listener, Sent, Side, ok};
+use driver_api::server::{Acknowledgement, Api, ApiError, Caller, Listener, Sent, Side, done, ok};
 use hyper::body::Frame;
 use platform::files;
-use serde::Deserialize;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -28,25 +27,84 @@ use tokio::task::spawn_blocking;
 /// A backup is sent in pieces of this size, two at a time, whatever its length.
 const PIECE_BYTES: u64 = 256 << 10;
 
-pub(crate) fn routes() -> Router<Listener> {
-    Router::new()
-        .route("/api/leave", post(leave))
-        .route("/api/backup", post(backup))
-        .route("/api/restore", post(restore))
-        .route("/api/settings", post(settings))
+pub(crate) fn routes() -> Api {
+    Api::default()
+        .route("POST /api/leave", "Leave a network.", leave)
+        .body::<Leave>()
+        .reply::<serde_json::Value>()
+        .route("POST /api/backup", "Download a backup.", backup)
+        .download("application/octet-stream")
+        .route(
+            "POST /api/restore",
+            "Restore a backup, and restart.",
+            restore,
+        )
+        .upload("application/octet-stream")
+        .reply::<Acknowledgement>()
+        .route(
+            "POST /api/settings",
+            "Read or change the limits of memory and context.",
+            settings,
+        )
+        .body::<SettingsChange>()
+        .reply::<ProgramSettings>()
 }
 
-/// `POST /api/session`: whether the browser is a `phone`, whether it `manages`, whether it
-/// `maintains` (may use the routes here), and the last `failure` of those.
+/// An absent field stays as it is, and 0 removes a limit. All but `login` restart the node.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SettingsChange {
+    /// Whether the node starts at login.
+    pub login: Option<bool>,
+    /// Bytes on each GPU.
+    pub gpu_memory: Option<u64>,
+    /// Bytes of main memory.
+    pub main_memory: Option<u64>,
+    /// Tokens, by the name of the model.
+    pub contexts: BTreeMap<String, u32>,
+}
+
+/// The settings that the page can change.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub struct ProgramSettings {
+    /// Whether the node starts at login.
+    pub login: bool,
+    /// Whether it was started with flags, which a start at login would lack.
+    pub flags: bool,
+    /// Bytes on each GPU.
+    pub gpu_memory: Option<u64>,
+    /// Bytes of main memory.
+    pub main_memory: Option<u64>,
+    /// Bytes on each device. The lower limit applies.
+    pub memory: Option<u64>,
+    /// Tokens, by the name of the model.
+    pub contexts: BTreeMap<String, u32>,
+    /// Whether this change restarts the node.
+    pub restarts: bool,
+    /// Why members could not wake this computer.
+    pub wake_warning: Option<String>,
+}
+
+driver_api::replies! {
+    pub(crate) struct Session(side: Side, caller: &Caller, program: Option<&dyn Maintenance>) {
+        phone: bool = side == Side::Phone,
+        manages: bool = caller.is_owner(),
+        /// Whether it may leave networks, back up, restore and change the program's settings.
+        maintains: bool = program.is_some(),
+        /// Why the last leaving or restore has failed.
+        failure: Option<String> = program.and_then(Maintenance::failure),
+    }
+}
+
 pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Response {
     let maintenance = at.gate.front.config().node.maintenance();
     let maintains = maintenance.is_some() && check(&at, &parts).await.is_ok();
-    ok(&json!({
-        "phone": at.side == Side::Phone,
-        "manages": Caller::of(&parts.extensions).is_owner(),
-        "maintains": maintains,
-        "failure": maintenance.filter(|_| maintains).and_then(|(it, _)| it.failure()),
-    }))
+    let program = maintenance.filter(|_| maintains).map(|(it, _)| it);
+    ok(&Session::new(
+        at.side,
+        Caller::of(&parts.extensions),
+        program,
+    ))
 }
 
 pub(crate) async fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
@@ -86,7 +144,7 @@ fn not_written(error: io::Error) -> String {
     format!("The backup could not be written to this computer's disk: {error}")
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Leave {
     network: String,
@@ -103,7 +161,7 @@ async fn leave(
     Ok(ok(&run(&at, move |it, _| it.leave(network)).await?))
 }
 
-/// `POST /api/settings`: see [`Maintenance::settings`].
+/// See [`Maintenance::settings`].
 async fn settings(
     State(at): State<Listener>,
     parts: Parts,
@@ -133,7 +191,7 @@ impl Drop for Temporary {
     }
 }
 
-/// `POST /api/backup`: the file. The header `x-mesh-left-out` counts the files that it lacks.
+/// The file. The header `x-mesh-left-out` counts the files that it lacks.
 async fn backup(State(at): State<Listener>, parts: Parts) -> Result<Response, ApiError> {
     check(&at, &parts).await?;
     let (mut file, length, left_out, temporary) = run(&at, |program, path| {
@@ -182,7 +240,7 @@ impl HttpBody for Pieces {
     }
 }
 
-/// `POST /api/restore`: the body is a backup. It goes to the disk as it arrives.
+/// The body is a backup. It goes to the disk as it arrives.
 async fn restore(State(at): State<Listener>, request: Request) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     check(&at, &parts).await?;
@@ -201,7 +259,7 @@ async fn restore(State(at): State<Listener>, request: Request) -> Result<Respons
     drop(body::write_to(file, (parts, body), &at, not_kept).await?);
     run(&at, move |program, _| {
         temporary.hand_over(|path| program.restore(path))?;
-        Ok(ok(&json!({ "done": true })))
+        Ok(done())
     })
     .await
 }

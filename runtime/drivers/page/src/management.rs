@@ -5,12 +5,13 @@ use crate::status::{activity_json, status_json};
 use axum::extract::{RawQuery, State};
 use axum::response::Response;
 use driver_api::server::{ApiError, Gate, Listener, Sent, ok, path_name, snapshot};
-use driver_api::{NoAnswer, links_of};
+use driver_api::{Links, NoAnswer, links_of};
 use messages::NodeId;
 use messages::gossip_store::CHANGED;
 use messages::ports::management::{Request, Response as Answer};
+use messages::ports::transport::PathKind;
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -24,12 +25,32 @@ pub(crate) async fn status(State(at): State<Listener>) -> Result<Response, ApiEr
     Ok(ok(&body))
 }
 
-/// `GET /api/seen`: `seen` has the milliseconds since 1970 at which each member last had a session
-/// with this node, by its id.
+driver_api::replies! {
+    pub(crate) struct Seen(seen: BTreeMap<String, u64>) {
+        /// Each member's last session with this node, in milliseconds since 1970.
+        seen: BTreeMap<String, u64> = seen,
+    }
+
+    /// Only peers that let this node look in. A reply has what earlier requests have fetched.
+    pub(crate) struct Mesh(known: &[(NodeId, Links)]) {
+        nodes: Vec<MeshNode> = known.iter().map(MeshNode::new).collect(),
+    }
+
+    struct MeshNode((node, links): &(NodeId, Links)) {
+        node: String = node.to_string(),
+        peers: Vec<MeshLink> = links.iter().map(MeshLink::new).collect(),
+    }
+
+    struct MeshLink((node, path): (&NodeId, &PathKind)) {
+        node: String = node.to_string(),
+        path: &'static str = path_name(*path),
+    }
+}
+
 pub(crate) async fn seen(State(at): State<Listener>) -> Response {
     let seen = at.gate.front.config().node.last_seen().into_iter();
     let seen = seen.map(|(node, at)| (node.to_string(), at.0 / 1_000));
-    ok(&json!({ "seen": seen.collect::<BTreeMap<_, _>>() }))
+    ok(&Seen::new(seen.collect()))
 }
 
 /// The work of the actors, and the steps of requests after a cursor.
@@ -82,7 +103,7 @@ pub(crate) async fn ask(gate: &Gate, request: Request) -> Result<Answer, ApiErro
 /// The response where a request is to be done or refused.
 pub(crate) fn done(answer: &Answer) -> Result<Response, ApiError> {
     if *answer == Answer::Done {
-        Ok(ok(&json!({ "done": true })))
+        Ok(driver_api::server::done())
     } else {
         Err(unexpected(answer))
     }
@@ -101,24 +122,16 @@ pub(crate) fn unexpected(answer: &Answer) -> ApiError {
     }
 }
 
-/// `GET /api/mesh`: `nodes[]` (node, `peers[]` (node, path)) of the peers that let this node look
-/// in. An answer has what earlier ones have asked for.
 pub(crate) async fn mesh(State(at): State<Listener>) -> Result<Response, ApiError> {
     let snapshot = snapshot(&at.gate).await?;
     let peers = links_of(&snapshot).into_keys();
     let peers: Vec<NodeId> = peers.take(PEERS_MAX).collect();
     let known = at.gate.front.config().node.connections(&peers);
-    let nodes = known.iter().map(|(node, links)| {
-        let peers = links.iter();
-        let peers =
-            peers.map(|(peer, path)| json!({ "node": peer.to_string(), "path": path_name(*path) }));
-        json!({ "node": node.to_string(), "peers": peers.collect::<Vec<_>>() })
-    });
-    Ok(ok(&json!({ "nodes": nodes.collect::<Vec<_>>() })))
+    Ok(ok(&Mesh::new(&known)))
 }
 
 /// What the page may ask, as it sends it.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Asked {
     Restart { actor: String },
@@ -126,7 +139,7 @@ pub(crate) enum Asked {
     Load { model: String, loaded: bool },
 }
 
-/// `POST /api/actions`: does one thing, and answers when it is done.
+/// Does one thing, and answers when it is done.
 pub(crate) async fn act(
     State(at): State<Listener>,
     Sent(asked): Sent<Asked>,

@@ -2,13 +2,13 @@
 //! that commands print too.
 
 use crate::management::{ask, done, unexpected};
-use axum::Router;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::response::Response;
-use axum::routing::{get, post};
 use driver_api::guard::{self, check_json};
-use driver_api::server::{ApiError, Caller, Gate, Listener, Named, Sent, ok, reply, snapshot};
+use driver_api::server::{
+    Acknowledgement, Api, ApiError, Caller, Gate, Listener, Named, Sent, ok, reply, snapshot,
+};
 use messages::gossip_store::{AdminRequest, Fact, PromptPolicy, Setting, Shared, Trusted};
 use messages::observer::Snapshot;
 use messages::ports::management::{Request, Response as Answer};
@@ -18,7 +18,8 @@ use prompts::{
     edit_prompt_and_tools, permission, permissions, prompt, prompts, remove_prompt,
     unset_permission,
 };
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,19 +36,76 @@ const TRIES: u32 = 8;
 /// one before.
 const WRITE_WAIT: Duration = Duration::from_millis(50);
 
-pub(crate) fn routes() -> Router<Listener> {
-    let one_prompt = get(show_prompt).patch(change_prompt).delete(delete_prompt);
-    let one_permission = get(show_permission).put(set).delete(unset);
-    Router::new()
-        .route("/api/prompts", get(list_prompts).post(add_prompt))
-        .route("/api/prompts/{id}", one_prompt)
-        .route("/api/permissions", get(list_permissions))
-        .route("/api/permissions/{tool}", one_permission)
-        .route("/api/permissions/{tool}/check", post(check))
-        .route("/api/network", get(show_settings).patch(change_settings))
+pub(crate) fn routes() -> Api {
+    Api::default()
+        .route("GET /api/prompts", "List the shared prompts.", list_prompts)
+        .query("network")
+        .reply::<Prompts>()
+        .route("POST /api/prompts", "Add a prompt.", add_prompt)
+        .query("network")
+        .body::<PromptBody>()
+        .reply_as::<Created>(201, "application/json")
+        .route("GET /api/prompts/{id}", "Read a prompt.", show_prompt)
+        .query("network")
+        .reply::<Prompt>()
+        .route("PATCH /api/prompts/{id}", "Change a prompt.", change_prompt)
+        .query("network")
+        .body::<PromptBody>()
+        .reply::<Acknowledgement>()
+        .route(
+            "DELETE /api/prompts/{id}",
+            "Remove a prompt.",
+            delete_prompt,
+        )
+        .query("network")
+        .reply::<Acknowledgement>()
+        .route(
+            "GET /api/permissions",
+            "List tool permissions.",
+            list_permissions,
+        )
+        .query("network")
+        .reply::<Permissions>()
+        .route(
+            "GET /api/permissions/{tool}",
+            "Read a permission.",
+            show_permission,
+        )
+        .query("network")
+        .reply::<Permission>()
+        .route("PUT /api/permissions/{tool}", "Set a permission.", set)
+        .query("network")
+        .body::<PermissionBody>()
+        .reply::<Acknowledgement>()
+        .route("DELETE /api/permissions/{tool}", "Unset one.", unset)
+        .query("network")
+        .reply::<Acknowledgement>()
+        .route(
+            "POST /api/permissions/{tool}/check",
+            "Check a command.",
+            check,
+        )
+        .query("network")
+        .body::<CheckBody>()
+        .reply::<Verdict>()
+        .route(
+            "GET /api/network",
+            "Read a network's settings.",
+            show_settings,
+        )
+        .query("network")
+        .reply::<NetworkSettings>()
+        .route(
+            "PATCH /api/network",
+            "Change its settings.",
+            change_settings,
+        )
+        .query("network")
+        .body::<NetworkBody>()
+        .reply::<NetworkSettings>()
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct PromptBody {
     id: Option<String>,
@@ -57,20 +115,20 @@ struct PromptBody {
     tools: Option<Vec<String>>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct PermissionBody {
     mode: Option<ToolMode>,
     always_accept: Option<Vec<String>>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct CheckBody {
     command: String,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct NetworkBody {
     auto_gossip: Option<bool>,
@@ -82,7 +140,7 @@ struct NetworkBody {
     standby: Option<bool>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 enum TrustedBody {
     Word(String),
@@ -93,20 +151,20 @@ async fn list_prompts(records: Records) -> Result<Response, ApiError> {
     Ok(ok(&prompts_json(&records.read(Kind::PROMPT).await?)))
 }
 
-/// `GET /chat/prompts`: those that are in force in any network, for a chat page.
+/// Those that are in force in any network, for a chat page.
 pub(crate) async fn prompts_of_all_networks(
     axum::extract::State(at): axum::extract::State<Listener>,
     axum::Extension(caller): axum::Extension<Caller>,
 ) -> Result<Response, ApiError> {
     // A named key is for answers: its holder need not be a member.
     if matches!(caller, Caller::Key(_)) {
-        return Ok(ok(&json!({ "prompts": [] })));
+        return Ok(ok(&AllPrompts::new(Vec::new())));
     }
     let mut all = Vec::new();
     for shared in of_all_networks(&at.gate, Kind::PROMPT).await? {
-        all.extend(prompts(&shared).iter().map(|row| prompt_json(&shared, row)));
+        all.extend(prompts(&shared).iter().map(|row| Prompt::new(&shared, row)));
     }
-    Ok(ok(&json!({ "prompts": all })))
+    Ok(ok(&AllPrompts::new(all)))
 }
 
 /// The records of a kind in each of the node's networks.
@@ -133,7 +191,7 @@ async fn add_prompt(
     let edit = (&edit, body.tools.as_deref());
     let added = |shared: &Shared| edit_prompt_and_tools(shared, &id, edit, true).map(Some);
     records.publish(Kind::PROMPT, added).await?;
-    let body = json!({ "id": id });
+    let body = json!(Created::new(id));
     Ok(reply(201, body.to_string()))
 }
 
@@ -211,8 +269,7 @@ async fn check(
 ) -> Result<Response, ApiError> {
     let tool = decoded(name)?;
     let shared = records.read(Kind::TOOL_PERMISSION).await?;
-    let decision = decision_name(decide(&shared, &tool, &command));
-    Ok(ok(&json!({ "decision": decision })))
+    Ok(ok(&Verdict::new(decide(&shared, &tool, &command))))
 }
 
 async fn show_settings(records: Records) -> Result<Response, ApiError> {
@@ -224,13 +281,13 @@ async fn show_settings(records: Records) -> Result<Response, ApiError> {
     if let Answer::SharesFiles(is_on) = answer {
         shares_files = Some(is_on);
     }
-    let mut settings = settings_json(&shared, shares_files);
-    for (name, asked) in [
-        ("auto", Request::AutoNetworks),
-        ("standby", Request::StandbyNetworks),
+    let mut settings = NetworkSettings::new(&shared, shares_files);
+    for (is_on, asked) in [
+        (&mut settings.auto, Request::AutoNetworks),
+        (&mut settings.standby, Request::StandbyNetworks),
     ] {
         if let Ok(Answer::Networks(chosen)) = crate::management::ask(&records.gate, asked).await {
-            settings[name] = chosen.contains(&records.network).into();
+            *is_on = Some(chosen.contains(&records.network));
         }
     }
     Ok(ok(&settings))
@@ -410,94 +467,104 @@ pub fn meant_network(me: NodeId, snapshot: &Snapshot) -> Option<NetworkId> {
     }
 }
 
-/// The prompts that are in force. Keys are only ever added.
-///
-/// ```text
-/// prompts[]  id, name, system, user, author, mine, stamp_us
-/// left_out   records that were too many for one answer: the oldest of the author with most
-/// ```
+/// The prompts that are in force.
 #[must_use]
 pub fn prompts_json(shared: &Shared) -> Value {
-    let rows = prompts(shared);
-    json!({
-        "prompts": rows.iter().map(|row| prompt_json(shared, row)).collect::<Vec<_>>(),
-        "left_out": shared.left_out,
-    })
+    json!(Prompts::new(shared))
 }
 
 /// One prompt.
 #[must_use]
 pub fn prompt_json(shared: &Shared, row: &PromptRow) -> Value {
-    json!({
-        "id": row.id,
-        "name": &*row.prompt.name,
-        "system": &*row.prompt.system,
-        "user": &*row.prompt.user,
-        "tools": row.prompt.tools.clone().unwrap_or_default(),
-        "author": row.author.to_string(),
-        "mine": row.author == shared.me,
-        "stamp_us": row.stamp.0,
-    })
+    json!(Prompt::new(shared, row))
 }
 
-/// What tools may do here. Keys are only ever added.
-///
-/// ```text
-/// permissions[]  tool, mode (ask|accept_all|denied), always_accept[]: what is in force,
-///                own (mode, always_accept[]): this node's setting, or null,
-///                tightened_by[]: members whose mode is stricter than it
-/// left_out       records that were too many for one answer: the oldest of the author with most
-/// ```
+/// What tools may do here.
 #[must_use]
 pub fn permissions_json(shared: &Shared) -> Value {
-    let all = permissions(shared);
-    json!({
-        "permissions": all.iter().map(permission_json).collect::<Vec<_>>(),
-        "left_out": shared.left_out,
-    })
+    json!(Permissions::new(shared))
 }
 
 /// The permission of one tool.
 #[must_use]
 pub fn permission_json(effective: &Effective) -> Value {
-    let own = |own: &ToolPermission| {
-        let commands: Vec<&str> = own.always_accept.iter().map(|text| &**text).collect();
-        json!({ "mode": mode_name(own.mode), "always_accept": commands })
-    };
-    json!({
-        "tool": effective.tool,
-        "mode": mode_name(effective.mode),
-        "always_accept": effective.always_accept,
-        "own": effective.own.as_ref().map(own),
-        "tightened_by": effective.tightened_by.iter().map(NodeId::to_string).collect::<Vec<_>>(),
-    })
+    json!(Permission::new(effective))
 }
 
-/// A network's settings on this node. Keys are only ever added.
-///
-/// ```text
-/// network, auto_gossip, trusted ("all", or node ids), prompts (newest|own),
-/// accepting (available|limited|busy)
-/// ```
+/// A network's settings on this node.
 #[must_use]
 pub fn settings_json(shared: &Shared, shares_files: Option<bool>) -> Value {
-    let trusted = match &shared.settings.trusted {
-        Trusted::All => json!("all"),
-        Trusted::Only(nodes) => {
-            json!(nodes.iter().map(NodeId::to_string).collect::<Vec<_>>())
-        }
-    };
-    let mut settings = json!({
-        "network": shared.network.to_string(),
-        "auto_gossip": shared.settings.auto_gossip,
-        "trusted": trusted,
-        "prompts": policy_name(shared.settings.prompts),
-        "accepting": shared.settings.accepting.name(),
-    });
-    if let Some(is_on) = shares_files {
-        settings["share_files"] = json!(is_on);
+    json!(NetworkSettings::new(shared, shares_files))
+}
+
+driver_api::replies! {
+    struct Prompts(shared: &Shared) {
+        prompts: Vec<Prompt> = prompts(shared).iter().map(|it| Prompt::new(shared, it)).collect(),
+        /// Records that did not fit into the reply: the oldest of the author who has most.
+        left_out: u64 = shared.left_out,
     }
-    settings
+
+    pub(crate) struct AllPrompts(prompts: Vec<Prompt>) {
+        prompts: Vec<Prompt> = prompts,
+    }
+
+    pub(crate) struct Prompt(shared: &Shared, row: &PromptRow) {
+        id: String = row.id.clone(),
+        name: String = row.prompt.name.to_string(),
+        system: String = row.prompt.system.to_string(),
+        user: String = row.prompt.user.to_string(),
+        tools: Vec<String> = row.prompt.tools.iter().flatten().map(ToString::to_string).collect(),
+        author: String = row.author.to_string(),
+        mine: bool = row.author == shared.me,
+        stamp_us: u64 = row.stamp.0,
+    }
+
+    struct Created(id: String) {
+        id: String = id,
+    }
+
+    struct Permissions(shared: &Shared) {
+        permissions: Vec<Permission> = permissions(shared).iter().map(Permission::new).collect(),
+        left_out: u64 = shared.left_out,
+    }
+
+    struct Permission(effective: &Effective) {
+        tool: String = effective.tool.clone(),
+        mode: ToolMode = effective.mode,
+        always_accept: Vec<String> = effective.always_accept.clone(),
+        /// This node's own setting.
+        own: Option<OwnPermission> = effective.own.as_ref().map(OwnPermission::new),
+        /// The members whose mode is stricter than that.
+        tightened_by: Vec<String> = effective.tightened_by.iter().map(NodeId::to_string).collect(),
+    }
+
+    struct OwnPermission(own: &ToolPermission) {
+        mode: ToolMode = own.mode,
+        always_accept: Vec<String> = own.always_accept.iter().map(ToString::to_string).collect(),
+    }
+
+    struct Verdict(decision: Decision) {
+        /// `run`, `ask` or `refuse`.
+        decision: &'static str = decision_name(decision),
+    }
+
+    struct NetworkSettings(shared: &Shared, share_files: Option<bool>) {
+        network: String = shared.network.to_string(),
+        auto_gossip: bool = shared.settings.auto_gossip,
+        /// `all`, or the ids of computers.
+        trusted: TrustedBody = match &shared.settings.trusted {
+            Trusted::All => TrustedBody::Word("all".to_owned()),
+            Trusted::Only(all) => TrustedBody::Nodes(all.iter().map(NodeId::to_string).collect()),
+        },
+        prompts: PromptPolicy = shared.settings.prompts,
+        accepting: Accepting = shared.settings.accepting,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        share_files: Option<bool> = share_files,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        auto: Option<bool> = None,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        standby: Option<bool> = None,
+    }
 }
 
 /// `ask`, `accept_all`, `denied`.

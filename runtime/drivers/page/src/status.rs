@@ -1,4 +1,7 @@
-//! The status of a node as JSON: the body of `GET /api/status` and the output of `status --json`.
+//! The replies of `/api/status` and `/api/activity`; `status --json` prints the first one too.
+//!
+//! Fields are only ever added. Ids are printed in full, a time's name ends with its unit, and what
+//! is unknown is null.
 
 use driver_api::server::path_name;
 use messages::activity::{ActorWork, Page, RequestStep};
@@ -6,40 +9,12 @@ use messages::observer::{
     ChildState, DeviceFact, ModelFact, ModelState, NetworkFact, PeerFact, RelayFact, Snapshot,
 };
 use messages::ports::transport::PathKind;
+use messages::waker::{Sleep, SleeperFact};
 use messages::{Accepting, Address, DeviceId, MemberFact, ModelAdvert, Names, NetworkId, NodeId};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
-/// A node's status. Keys are only ever added; ids are printed in full, times are in the unit that
-/// ends their name, what is unknown is `null`.
-///
-/// ```text
-/// node, name, boot, version, uptime_ms
-/// names        the name of each node that has one, by its id
-/// ready        whether it can serve: what `/readyz` answers
-/// why_not      why it cannot, in words
-/// networks[]   id, name, computers[] (node, name, person, computer, role
-///              (owner|co-owner|controller|member|guest), connected), label, owner,
-///              members, active, addrs[], refused, accepting
-///              (available|limited|busy: whether members may use this node),
-///              unreached[] (node, why): members whose last dial came to nothing
-/// peers[]      node, name, network, phase, fresh, path (direct|relayed|none), why_relayed (as far
-///              as this node knows), addr, rtt_us, models[],
-///              streams, dropped, accepting (as its owner chose, and as busy as it is), version,
-///              hardware[], features[], inputs[], outputs[], asr[], diarize
-/// devices[]    device, ready, why_not, note, models[], active, queued, slots, queue_max, finished,
-///              files[] (model, state (loading|loaded|failed|unloaded), text): each model that it
-///              was given, and how much of it is read, where it runs, or why it is not served
-/// relay        url, connected, refused, outside (this node's address as it sees it), symmetric
-///              (whether the router gives each connection another one), ahead (seconds of this
-///              node's clock before the relay's); null where there is none
-/// models[]     id, digest, context, family, mode, inputs[] (text|image|audio),
-///              loaded (whether it is in memory somewhere: if not, its first request loads it)
-///              asleep (whether only a sleeping computer has it)
-/// sleepers[]   node, models[], state (asleep|waking|out_of_reach|did_not_wake|woken_too_often):
-///              absent members whose owners let others wake them
-/// actors[]     address, type (as in the sources: `Roster`, `InferenceWorker`, …), branch (of the
-///              supervision tree), state (running|restarting|failed|gone), starts, why
-/// ```
+/// A node's status, as the OpenAPI document describes `GET /api/status`.
 #[must_use]
 pub fn status_json(
     me: NodeId,
@@ -48,241 +23,244 @@ pub fn status_json(
     why_not: Option<&str>,
     snapshot: &Snapshot,
 ) -> Value {
-    let relay = snapshot.relay();
-    let networks = snapshot.networks();
-    let names = snapshot.names();
-    let network = |(id, fact)| {
-        let mut network = network_json(id, fact);
-        let members = snapshot.members().filter(|(of, _)| *of == id);
-        let members = members.flat_map(|(_, fact)| &fact.members);
-        network["name"] = names.network(id).into();
-        network["computers"] = members.map(|it| member_json(it, &names)).collect();
-        network
-    };
-    let networks: Vec<_> = networks.map(network).collect();
-    let peers = snapshot.peers();
-    let peers: Vec<_> = peers
-        .map(|(network, node, fact)| peer_json((network, node, &names), fact, relay))
-        .collect();
-    let devices = snapshot.devices();
-    let devices: Vec<_> = devices
-        .map(|(id, fact)| device_json(id, fact, snapshot.files(id)))
-        .collect();
-    json!({
-        "node": me.to_string(),
-        "name": names.node(me),
-        "names": names.nodes().map(|(node, name)| (node.to_string(), name)).collect::<Value>(),
-        "boot": boot,
-        "version": version,
-        "uptime_ms": snapshot.uptime.0 / 1_000,
-        "ready": why_not.is_none(),
-        "why_not": why_not,
-        "networks": networks,
-        "peers": peers,
-        "devices": devices,
-        "relay": relay.map(relay_json),
-        "models": snapshot.models().map(model_json).collect::<Vec<_>>(),
-        "sleepers": Vec::from_iter(snapshot.sleepers().map(|it| {
-            json!({ "node": it.node.to_string(), "state": it.state, "models": it.models })
-        })),
-        "actors": snapshot.children.iter().map(actor_json).collect::<Vec<_>>(),
-    })
+    json!(Status::new(
+        (me, boot),
+        version,
+        why_not,
+        snapshot,
+        &snapshot.names()
+    ))
 }
 
-/// What actors do and how requests go through the node, for consoles: the body of
-/// `GET /api/activity?after=N`. Keys are only ever added.
-///
-/// ```text
-/// actors[]     address, type, waiting (messages in its mailbox), handled (messages since it
-///              started), slowest_us (its longest step while a console looks), failed_at_ms,
-///              failure (when an earlier incarnation last failed, and why), restart_costs (what
-///              is lost if it is restarted; may be empty)
-/// requests[]   at_ms (since 1970), request (its id on all nodes), origin (the node whose client
-///              asked; null where it is this one), step (received|routed|not routed|sent|resumed|
-///              computed here|received from a peer|lost|first text|finished|failed|refused|
-///              abandoned), is_last (whether nothing follows here),
-///              node (the other one that has a part in it), text (why, or how much),
-///              others[] (node, why): providers that the router did not choose
-/// next         where the next page begins: `after`
-/// missed       steps after `after` that the node does not keep any more
-/// ```
+/// The work of actors and the steps of requests, as it describes `GET /api/activity`.
 #[must_use]
 pub fn activity_json(actors: &[ActorWork], steps: &Page<RequestStep>) -> Value {
-    json!({
-        "actors": actors.iter().map(work_json).collect::<Vec<_>>(),
-        "requests": steps.events.iter().map(step_json).collect::<Vec<_>>(),
-        "next": steps.next,
-        "missed": steps.missed,
-    })
+    json!(Activity::new(actors, steps))
 }
 
-fn work_json(work: &ActorWork) -> Value {
-    json!({
-        "address": work.address.to_string(),
-        "type": work.address.profile().kind,
-        "waiting": work.waiting,
-        "handled": work.handled,
-        "slowest_us": work.slowest.0,
-        "failed_at_ms": work.failure.as_ref().map(|(at, _)| at.0 / 1_000),
-        "failure": work.failure.as_ref().map(|(_, why)| &**why),
-        "restart_costs": work.address.profile().restart_costs,
-        "phase": work.inside.as_ref().map(|inside| &*inside.phase),
-        "facts": work.inside.as_ref().map(|inside| {
-            let facts = inside.facts.iter();
-            let facts = facts.map(|(name, value)| (name.to_string(), json!(&**value)));
-            facts.collect::<serde_json::Map<_, _>>()
+fn texts(all: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
+    all.into_iter().map(|it| it.to_string()).collect()
+}
+
+fn text(some: Option<impl ToString>) -> Option<String> {
+    some.map(|it| it.to_string())
+}
+
+fn unless_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+driver_api::replies! {
+    pub(crate) struct Status(
+        (me, boot): (NodeId, u64), version: &str, why: Option<&str>, all: &Snapshot, names: &Names
+    ) {
+        node: String = me.to_string(),
+        name: String = names.node(me),
+        /// The name of each node that has one, by id.
+        names: BTreeMap<String, String> =
+            names.nodes().map(|(node, name)| (node.to_string(), name.to_string())).collect(),
+        boot: u64 = boot,
+        version: String = version.to_owned(),
+        uptime_ms: u64 = all.uptime.0 / 1_000,
+        /// Whether it can serve, as in `/readyz`.
+        ready: bool = why.is_none(),
+        why_not: Option<String> = text(why),
+        networks: Vec<Network> = all.networks().map(|it| Network::new(it, all, names)).collect(),
+        peers: Vec<Peer> = all.peers().map(|it| Peer::new(it, names, all.relay())).collect(),
+        devices: Vec<Device> = all.devices().map(|it| Device::new(it, all)).collect(),
+        relay: Option<Relay> = all.relay().map(Relay::new),
+        models: Vec<Model> = all.models().map(Model::new).collect(),
+        /// Absent members that may be woken.
+        sleepers: Vec<Sleeper> = all.sleepers().map(Sleeper::new).collect(),
+        actors: Vec<Actor> = all.children.iter().map(Actor::new).collect(),
+    }
+
+    struct Network((id, fact): (NetworkId, &NetworkFact), all: &Snapshot, names: &Names) {
+        id: String = id.to_string(),
+        name: String = names.network(id),
+        computers: Vec<Member> = (all.members().filter(|(of, _)| *of == id))
+            .flat_map(|(_, fact)| fact.members.iter().map(|it| Member::new(it, names)))
+            .collect(),
+        label: String = fact.label.to_string(),
+        owner: String = fact.owner.to_string(),
+        members: u32 = fact.members,
+        active: u32 = fact.active,
+        addrs: Vec<String> = texts(fact.addrs.iter()),
+        refused: Option<String> = text(fact.refused.as_deref()),
+        /// Whether members may use this node.
+        accepting: Option<Accepting> = fact.accepting,
+        /// The members whose last dial failed.
+        unreached: Vec<NodeReason> =
+            fact.unreached.iter().map(|it| NodeReason::new(&it.peer, &it.why)).collect(),
+    }
+
+    struct NodeReason(node: &impl ToString, why: &impl ToString) {
+        node: String = node.to_string(),
+        why: String = why.to_string(),
+    }
+
+    struct Member(member: &MemberFact, names: &Names) {
+        node: String = member.node.to_string(),
+        name: String = names.node(member.node),
+        person: Option<String> = unless_empty(&member.person),
+        computer: Option<String> = unless_empty(&member.computer),
+        /// `owner`, `co-owner`, `controller`, `member` or `guest`.
+        role: &'static str = member.rank.name(),
+        connected: bool = member.is_here,
+    }
+
+    struct Peer(
+        (network, node, fact): (NetworkId, NodeId, &PeerFact),
+        names: &Names,
+        relay: Option<&RelayFact>
+    ) {
+        node: String = node.to_string(),
+        name: String = names.node(node),
+        network: String = network.to_string(),
+        phase: String = fact.phase.to_string(),
+        fresh: bool = fact.fresh,
+        /// `direct`, `relayed` or `none`.
+        path: &'static str = path_name(fact.path.kind),
+        why_relayed: Option<String> =
+            text((fact.path.kind == PathKind::Relayed).then(|| RelayFact::why_relayed(relay))),
+        addr: Option<String> = text(fact.path.addr),
+        rtt_us: u64 = fact.path.rtt.0,
+        models: Vec<String> = texts(fact.models.iter()),
+        streams: u32 = fact.streams,
+        dropped: u64 = fact.dropped,
+        /// Combines its owner's choice and its load.
+        accepting: Accepting = fact.accepting,
+        version: Option<String> = unless_empty(&fact.capabilities.app_version),
+        hardware: Vec<String> = texts(fact.capabilities.hardware.iter()),
+        features: Vec<String> = texts(fact.capabilities.features.iter()),
+        inputs: Vec<String> = texts(fact.capabilities.inputs.iter()),
+        outputs: Vec<String> = texts(fact.capabilities.outputs.iter()),
+        asr: Vec<String> = texts(fact.capabilities.asr.iter()),
+        diarize: bool = fact.capabilities.diarize,
+    }
+
+    struct Device((id, fact): (DeviceId, &DeviceFact), all: &Snapshot) {
+        device: u64 = id.0.into(),
+        ready: bool = fact.ready,
+        why_not: Option<String> = text(fact.why_not.as_deref().filter(|_| !fact.ready)),
+        note: Option<String> = text(fact.why_not.as_deref().filter(|_| fact.ready)),
+        models: Vec<String> = texts(fact.models.iter().map(|advert| &advert.name)),
+        active: u32 = fact.load.active,
+        queued: u32 = fact.load.queued,
+        slots: u32 = fact.load.slots,
+        queue_max: u32 = fact.load.queue_max,
+        finished: u64 = fact.finished,
+        files: Vec<ModelFile> = all.files(id).iter().map(ModelFile::new).collect(),
+    }
+
+    struct ModelFile(fact: &ModelFact) {
+        model: String = fact.name.to_string(),
+        /// `loading`, `loaded`, `failed` or `unloaded`.
+        state: &'static str = match fact.state {
+            ModelState::Loading => "loading",
+            ModelState::Loaded => "loaded",
+            ModelState::Failed => "failed",
+            ModelState::Unloaded => "unloaded",
+        },
+        /// How far it has loaded, where it runs, or why it is not served.
+        text: String = fact.text.to_string(),
+    }
+
+    struct Relay(fact: &RelayFact) {
+        url: String = fact.url.to_string(),
+        connected: bool = fact.connected,
+        refused: Option<String> = text(fact.refused.as_deref().filter(|_| !fact.connected)),
+        away: Option<String> = text(fact.refused.as_deref().filter(|_| fact.connected)),
+        /// This node's public address.
+        outside: Option<String> = text(fact.outside),
+        /// Whether the NAT gives each connection another address.
+        symmetric: Option<bool> = fact.symmetric,
+        /// Seconds by which this node's clock is ahead of the relay's.
+        ahead: Option<i64> = fact.ahead,
+    }
+
+    struct Model(advert: &ModelAdvert) {
+        id: String = advert.name.to_string(),
+        digest: String = advert.model.to_string(),
+        context: u32 = advert.context,
+        family: Option<String> = unless_empty(&advert.lineage.family),
+        mode: Option<String> = unless_empty(&advert.lineage.mode),
+        /// `text`, `image` or `audio`.
+        inputs: Vec<String> = texts(advert.lineage.inputs()),
+        /// Whether it is in memory somewhere. Otherwise its first request loads it.
+        loaded: bool = advert.compute.is_loaded(),
+        /// Whether only a sleeping computer has it.
+        asleep: bool = advert.compute.is_asleep(),
+    }
+
+    struct Sleeper(fact: &SleeperFact) {
+        node: String = fact.node.to_string(),
+        state: Sleep = fact.state,
+        models: Vec<String> = fact.models.clone(),
+    }
+
+    struct Actor((address, state): &(Address, ChildState)) {
+        address: String = address.to_string(),
+        r#type: &'static str = address.profile().kind,
+        /// Its supervisor.
+        branch: String = address.profile().supervisor.to_string(),
+        /// `running`, `restarting`, `failed` or `gone`.
+        state: &'static str = match state {
+            ChildState::Running { .. } => "running",
+            ChildState::Restarting { .. } => "restarting",
+            ChildState::Failed { .. } => "failed",
+            ChildState::Gone => "gone",
+        },
+        starts: Option<u64> =
+            if let ChildState::Running { starts } = state { Some(*starts) } else { None },
+        why: Option<String> = match state {
+            ChildState::Restarting { why, .. } | ChildState::Failed { why } => text(Some(why)),
+            ChildState::Running { .. } | ChildState::Gone => None,
+        },
+    }
+
+    pub(crate) struct Activity(actors: &[ActorWork], steps: &Page<RequestStep>) {
+        actors: Vec<Work> = actors.iter().map(Work::new).collect(),
+        requests: Vec<Step> = steps.events.iter().map(Step::new).collect(),
+        /// The value of `after` for the next page.
+        next: u64 = steps.next,
+        /// Steps after `after` that the node has already dropped.
+        missed: u64 = steps.missed,
+    }
+
+    struct Work(work: &ActorWork) {
+        address: String = work.address.to_string(),
+        r#type: &'static str = work.address.profile().kind,
+        /// Messages in its mailbox.
+        waiting: u64 = work.waiting,
+        handled: u64 = work.handled,
+        /// Its longest step while a console is attached.
+        slowest_us: u64 = work.slowest.0,
+        failed_at_ms: Option<u64> = work.failure.as_ref().map(|(at, _)| at.0 / 1_000),
+        failure: Option<String> = text(work.failure.as_ref().map(|(_, why)| why)),
+        /// What is lost if it is restarted.
+        restart_costs: &'static str = work.address.profile().restart_costs,
+        phase: Option<String> = text(work.inside.as_ref().map(|it| &it.phase)),
+        facts: Option<BTreeMap<String, String>> = work.inside.as_ref().map(|it| {
+            it.facts.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
         }),
-    })
-}
+    }
 
-fn step_json(event: &RequestStep) -> Value {
-    let RequestStep {
-        at,
-        request,
-        origin,
-        step,
-    } = event;
-    json!({
-        "at_ms": at.0 / 1_000,
-        "request": request.to_string(),
-        "origin": origin.map(|origin| origin.to_string()),
-        "step": step.name(),
-        "is_last": step.is_last(),
-        "node": step.node().map(|node| node.to_string()),
-        "text": step.to_string(),
-        "others": step.others().iter().map(|other| {
-            json!({ "node": other.provider.to_string(), "why": other.why.to_string() })
-        }).collect::<Vec<_>>(),
-    })
-}
-
-fn relay_json(fact: &RelayFact) -> Value {
-    let text = |when: bool| fact.refused.as_deref().filter(|_| when);
-    json!({
-        "url": &*fact.url,
-        "connected": fact.connected,
-        "refused": text(!fact.connected),
-        "away": text(fact.connected),
-        "outside": fact.outside.map(|addr| addr.to_string()),
-        "symmetric": fact.symmetric,
-        "ahead": fact.ahead,
-    })
-}
-
-fn network_json(id: NetworkId, fact: &NetworkFact) -> Value {
-    json!({
-        "id": id.to_string(),
-        "label": &*fact.label,
-        "owner": fact.owner.to_string(),
-        "members": fact.members,
-        "active": fact.active,
-        "addrs": fact.addrs.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "refused": fact.refused.as_deref(),
-        "accepting": fact.accepting.map(Accepting::name),
-        "unreached": fact.unreached.iter().map(|it| {
-            json!({ "node": it.peer.to_string(), "why": it.why.to_string() })
-        }).collect::<Vec<_>>(),
-    })
-}
-
-fn member_json(member: &MemberFact, names: &Names) -> Value {
-    json!({
-        "node": member.node.to_string(),
-        "name": names.node(member.node),
-        "person": unless_empty(&member.person),
-        "computer": unless_empty(&member.computer),
-        "role": member.rank.name(),
-        "connected": member.is_here,
-    })
-}
-
-fn peer_json(
-    (network, node, names): (NetworkId, NodeId, &Names),
-    fact: &PeerFact,
-    relay: Option<&RelayFact>,
-) -> Value {
-    let is_relayed = fact.path.kind == PathKind::Relayed;
-    json!({
-        "node": node.to_string(),
-        "name": names.node(node),
-        "network": network.to_string(),
-        "phase": &*fact.phase,
-        "fresh": fact.fresh,
-        "path": path_name(fact.path.kind),
-        "why_relayed": is_relayed.then(|| RelayFact::why_relayed(relay)),
-        "addr": fact.path.addr.map(|addr| addr.to_string()),
-        "rtt_us": fact.path.rtt.0,
-        "models": fact.models,
-        "streams": fact.streams,
-        "dropped": fact.dropped,
-        "accepting": fact.accepting.name(),
-        "version": unless_empty(&fact.capabilities.app_version),
-        "hardware": fact.capabilities.hardware,
-        "features": fact.capabilities.features,
-        "inputs": fact.capabilities.inputs,
-        "outputs": fact.capabilities.outputs,
-        "asr": fact.capabilities.asr,
-        "diarize": fact.capabilities.diarize,
-    })
-}
-
-fn unless_empty(text: &str) -> Option<&str> {
-    (!text.is_empty()).then_some(text)
-}
-
-fn file_json(fact: &ModelFact) -> Value {
-    let state = match fact.state {
-        ModelState::Loading => "loading",
-        ModelState::Loaded => "loaded",
-        ModelState::Failed => "failed",
-        ModelState::Unloaded => "unloaded",
-    };
-    json!({ "model": &*fact.name, "state": state, "text": &*fact.text })
-}
-
-fn device_json(id: DeviceId, fact: &DeviceFact, files: &[ModelFact]) -> Value {
-    let said = |when: bool| fact.why_not.as_deref().filter(|_| when);
-    json!({
-        "device": id.0,
-        "ready": fact.ready,
-        "why_not": said(!fact.ready),
-        "note": said(fact.ready),
-        "models": fact.models.iter().map(|advert| &*advert.name).collect::<Vec<_>>(),
-        "active": fact.load.active,
-        "queued": fact.load.queued,
-        "slots": fact.load.slots,
-        "queue_max": fact.load.queue_max,
-        "finished": fact.finished,
-        "files": files.iter().map(file_json).collect::<Vec<_>>(),
-    })
-}
-
-fn model_json(advert: &ModelAdvert) -> Value {
-    json!({
-        "id": &*advert.name,
-        "digest": advert.model.to_string(),
-        "context": advert.context,
-        "family": unless_empty(&advert.lineage.family),
-        "mode": unless_empty(&advert.lineage.mode),
-        "inputs": advert.lineage.inputs(),
-        "loaded": advert.compute.is_loaded(),
-        "asleep": advert.compute.is_asleep(),
-    })
-}
-
-fn actor_json((address, state): &(Address, ChildState)) -> Value {
-    let (name, starts, why) = match state {
-        ChildState::Running { starts } => ("running", Some(*starts), None),
-        ChildState::Restarting { why, .. } => ("restarting", None, Some(&**why)),
-        ChildState::Failed { why } => ("failed", None, Some(&**why)),
-        ChildState::Gone => ("gone", None, None),
-    };
-    json!({
-        "address": address.to_string(),
-        "type": address.profile().kind,
-        "branch": address.profile().supervisor.to_string(),
-        "state": name,
-        "starts": starts,
-        "why": why,
-    })
+    struct Step(RequestStep { at, request, origin, step }: &RequestStep) {
+        at_ms: u64 = at.0 / 1_000,
+        /// Its id on all nodes.
+        request: String = request.to_string(),
+        /// The node whose client asked, unless it is this one.
+        origin: Option<String> = text(*origin),
+        /// Such as `received`, `routed`, `sent`, `first text` or `finished`.
+        step: &'static str = step.name(),
+        /// Whether no step follows on this node.
+        is_last: bool = step.is_last(),
+        /// The other node that takes part.
+        node: Option<String> = text(step.node()),
+        text: String = step.to_string(),
+        /// The providers that the router did not choose.
+        others: Vec<NodeReason> =
+            step.others().iter().map(|it| NodeReason::new(&it.provider, &it.why)).collect(),
+    }
 }

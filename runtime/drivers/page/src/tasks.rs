@@ -6,13 +6,15 @@ use axum::extract::State;
 use axum::response::Response;
 use commands::{Command, Right};
 use driver_api::server::{ApiError, Listener, Sent, Side, ok, qr_code};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use std::borrow::Cow;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
 /// The longest link of an invitation has a quarter of this.
 const COMMAND_BYTES_MAX: usize = 16 << 10;
 
-/// `POST /api/tasks`: runs one, and answers with what its command prints with `--json`. A link in
+/// Runs one, and answers with what its command prints with `--json`. A link in
 /// it comes with its QR code.
 pub(crate) async fn run(
     State(at): State<Listener>,
@@ -52,4 +54,23 @@ pub(crate) async fn run(
 /// Released clients know every failed task by the code `refused`, so its own code is the reason.
 pub(crate) fn refused(code: &'static str, message: &str) -> ApiError {
     ApiError::new(409, "refused", message).because(code)
+}
+
+/// Describes the reply: the output of one of the operations.
+pub(crate) struct TaskOutput;
+
+impl JsonSchema for TaskOutput {
+    fn schema_name() -> Cow<'static, str> {
+        "TaskOutput".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let outputs = Command::outputs(generator).into_iter();
+        let outputs =
+            outputs.map(|(name, schema)| json_schema!({ "title": name, "allOf": [schema] }));
+        json_schema!({
+            "description": "It may also have `warning`, `stored` (false until saved) and `qr`.",
+            "anyOf": Vec::from_iter(outputs),
+        })
+    }
 }

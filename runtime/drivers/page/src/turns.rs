@@ -38,6 +38,7 @@ use driver_handle::Messenger;
 use driver_tools::{Choice, Workspace};
 use messages::{Digest, Name, NodeId, Speaker};
 use platform::Locked;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -66,8 +67,9 @@ pub struct Turns {
 }
 
 /// What a chat remembers.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(rename = "ChatSettings")]
 pub(crate) struct Settings {
     model: messages::Label<{ messages::limits::NAME_BYTES_MAX }>,
     temperature: Option<f64>,
@@ -78,12 +80,13 @@ pub(crate) struct Settings {
 }
 
 /// What `POST /chat/turns` takes.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 struct Request {
     /// The stored chat. Without one the turn has `messages`, and ends when its client leaves.
     conversation: Option<String>,
     /// The message of that chat after which it goes on.
+    #[schemars(with = "Option<String>")]
     parent: Option<MessageId>,
     messages: Vec<Said>,
     /// Without one the last message is answered again, or continued if it is an answer.
@@ -99,7 +102,7 @@ struct Request {
     seed: Option<u64>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 struct Said {
     role: Speaker,
     content: String,

@@ -47,7 +47,7 @@ fn modified(query: &str) -> Result<Option<SystemTime>, ApiError> {
     given.map(|text| time(text).ok_or_else(invalid)).transpose()
 }
 
-/// `POST /api/files/{computer}/{name}`: the body is the file, and `?modified=` its date. The answer
+/// The body is the file, and `?modified=` its date. The answer
 /// is that of `send`.
 pub(crate) async fn send(
     State(at): State<Listener>,

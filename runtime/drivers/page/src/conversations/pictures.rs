@@ -7,17 +7,12 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{self, Request, State};
 use axum::http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::IntoResponse;
-use axum::routing::{MethodRouter, get};
 use chat_store::{Area, Change, FileName, Folder, PICTURE_BYTES_MAX, hex_id};
 use chats::Location;
 use driver_api::body::{self, Holds};
 use driver_api::server::{Listener, ok};
 
 type Named = Result<extract::Path<(String, String)>, PathRejection>;
-
-pub(super) fn route() -> MethodRouter<Listener> {
-    get(read).put(keep)
-}
 
 impl Conversations {
     /// Replacing a picture would change what the model sees of an earlier message, unnoticed.
@@ -40,7 +35,7 @@ impl Conversations {
     }
 }
 
-async fn read(own: Own, named: Named) -> Answer {
+pub(super) async fn read(own: Own, named: Named) -> Answer {
     let (id, key) = named.map_err(|_| absent())?.0;
     let key = hex_id(&key).ok_or_else(absent)?;
     let read = own.wait_for(move |kept, client| {
@@ -58,7 +53,12 @@ async fn read(own: Own, named: Named) -> Answer {
     Ok((headers, read.await?).into_response())
 }
 
-async fn keep(own: Own, named: Named, State(at): State<Listener>, request: Request) -> Answer {
+pub(super) async fn keep(
+    own: Own,
+    named: Named,
+    State(at): State<Listener>,
+    request: Request,
+) -> Answer {
     let (id, key) = named.map_err(|_| absent())?.0;
     let key = hex_id(&key).ok_or_else(absent)?;
     let (bytes, _room) = body::read(request, &at, Holds::File(PICTURE_BYTES_MAX)).await?;

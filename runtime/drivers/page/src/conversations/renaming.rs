@@ -4,7 +4,8 @@ use super::routes::{Answer, Own, known};
 use super::{ChatError, Conversations, Result, Whose};
 use chat_store::{Change, FileName};
 use chats::Request;
-use driver_api::server::{ApiError, Named, Sent, ok};
+use driver_api::server::{ApiError, Named, Sent, done, ok};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -13,13 +14,13 @@ const RENAMED_CHARS_MAX: usize = 120;
 /// One line of it.
 const FOLDER_CHARS_MAX: usize = 40;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Renamed {
     title: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Filed {
     folder: String,
@@ -72,7 +73,6 @@ fn one_line(text: &str) -> String {
     Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ")
 }
 
-/// `POST /chat/conversations/{id}/title`.
 pub(super) async fn rename(own: Own, id: Named, Sent(Renamed { title }): Sent<Renamed>) -> Answer {
     let (id, title) = (known(id)?, one_line(&title));
     if !(1..=RENAMED_CHARS_MAX).contains(&title.chars().count()) {
@@ -84,14 +84,13 @@ pub(super) async fn rename(own: Own, id: Named, Sent(Renamed { title }): Sent<Re
     renamed.await.map(|()| ok(&answer))
 }
 
-/// `POST /chat/conversations/{id}/folder`.
 pub(super) async fn set_folder(own: Own, id: Named, Sent(Filed { folder }): Sent<Filed>) -> Answer {
-    let (id, answer) = (known(id)?, json!({ "done": true }));
+    let id = known(id)?;
     if one_line(&folder).chars().count() > FOLDER_CHARS_MAX {
         let message = format!("Enter a name of up to {FOLDER_CHARS_MAX} characters.");
         return Err(ApiError::value("folder", &message));
     }
     let filed =
         own.wait_for(move |kept, it| kept.set_folder(Whose::Browser(&it.browser), &id, &folder));
-    filed.await.map(|()| ok(&answer))
+    filed.await.map(|()| done())
 }

@@ -1,23 +1,24 @@
 //! The routes below `/chat`.
 
-use super::{ChatError, Conversations, Whose, pictures, renaming};
+use super::{ChatError, Conversations, Entry, Whose, pictures, renaming};
 use crate::turns::{Settings, Turns};
-use axum::Router;
 use axum::extract::{FromRequestParts, Path, Request, State};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
 use chat_store::{Base, CHAT_BYTES_MAX, Chat, FileName, MessageId, Messages, OWNER, Saved, hex_id};
 use chats::{ChatId, Location};
 use driver_api::body::{self, Holds};
-use driver_api::server::{ApiError, Arrival, Listener, Named, Sent, Side, ok};
+use driver_api::server::{
+    Acknowledgement, Api, ApiError, Arrival, Listener, Named, Sent, Side, done, ok,
+};
 use lending::Account;
-use messages::{Name, NodeId, Turn};
+use messages::{Name, Names, NodeId, Speaker, Turn, Wall};
 use platform::Locked;
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
@@ -28,28 +29,99 @@ const BROWSER: &str = "x-mesh-browser";
 /// Fewer characters than this can be guessed.
 const SECRET_BYTES_MIN: usize = 32;
 
-pub(crate) fn routes() -> Router<Listener> {
-    let one = get(read).put(keep).delete(delete);
-    list_route()
-        .route("/chat/conversations/{id}", one)
-        .route("/chat/conversations/{id}/messages", post(add))
-        .route("/chat/conversations/{id}/pictures/{key}", pictures::route())
-        .route("/chat/conversations/{id}/title", post(renaming::rename))
+pub(crate) fn routes() -> Api {
+    type Object = Map<String, Value>;
+    let chat = Api::default()
+        .route("POST /messages", "Add messages, or choose a branch.", add)
+        .body::<Body>()
+        .reply::<Object>()
+        .route("GET /pictures/{key}", "Read a picture.", pictures::read)
+        .download("application/octet-stream")
+        .route("PUT /pictures/{key}", "Store a picture.", pictures::keep)
+        .upload("application/octet-stream")
+        .reply::<Object>()
+        .route("POST /title", "Rename a chat.", renaming::rename)
+        .body::<renaming::Renamed>()
+        .reply::<Object>()
+        .route("POST /folder", "File a chat.", renaming::set_folder)
+        .body::<renaming::Filed>()
+        .reply::<Acknowledgement>()
         .route(
-            "/chat/conversations/{id}/folder",
-            post(renaming::set_folder),
+            "POST /computer",
+            "Move a chat to a linked computer.",
+            move_to,
         )
-        .route("/chat/conversations/{id}/computer", post(move_to))
-        .route("/chat/revision", get(revision))
-        .route("/chat/search/{words}", get(search))
+        .body::<Target>()
+        .reply::<Acknowledgement>();
+    list_route()
+        .route("GET /chat/conversations/{id}", "Read a chat.", read)
+        .reply::<StoredChat>()
+        .route("PUT /chat/conversations/{id}", "Store a whole chat.", keep)
+        .body::<Body>()
+        .reply::<Object>()
+        .route("DELETE /chat/conversations/{id}", "Delete a chat.", delete)
+        .reply::<Object>()
+        .nest("/chat/conversations/{id}", chat)
+        .route("GET /chat/revision", "Poll for changes of chats.", revision)
+        .reply::<Object>()
+        .route("GET /chat/search/{words}", "Search the chats.", search)
+        .query("limit")
+        .reply::<Object>()
 }
 
 /// Guests are told that nothing is kept.
-pub(crate) fn list_route() -> Router<Listener> {
-    Router::new().route("/chat/conversations", get(list))
+pub(crate) fn list_route() -> Api {
+    Api::default()
+        .route("GET /chat/conversations", "List the chats.", list)
+        .query("limit")
+        .reply::<ChatList>()
 }
 
-#[derive(Debug, Default, Deserialize)]
+driver_api::replies! {
+    /// A limit leaves out older chats, except those in folders. If this client cannot store chats,
+    /// the reply is `{"conversations": null}`.
+    struct ChatList(conversations: Vec<Entry>, status: &chats::Status, names: &Names) {
+        conversations: Vec<Entry> = conversations,
+        /// The owner's linked computers.
+        computers: Vec<ChatComputer> =
+            status.computers.iter().map(|it| ChatComputer::new(it, names)).collect(),
+        copies: bool = status.copies,
+    }
+
+    struct ChatComputer((node, state): &(NodeId, chats::Reach), names: &Names) {
+        id: String = node.to_string(),
+        name: String = names.node(*node),
+        #[schemars(with = "String")]
+        state: chats::Reach = *state,
+    }
+
+    struct StoredChat(id: String, turn: Option<String>, chat: &Chat) {
+        id: String = id,
+        /// The turn that is answering it.
+        turn: Option<String> = turn,
+        /// The answers' notes, by their ids.
+        notes: BTreeMap<String, Value> =
+            chat.texts().filter_map(|(id, _)| Some((id.into(), chat.notes(id)?.clone()))).collect(),
+        settings: Value = chat.head.settings.clone(),
+        /// The current branch.
+        messages: Vec<Turn> = chat.turns(),
+        system: String = chat.system().to_owned(),
+        ids: Vec<String> = chat.ids().into_iter().map(String::from).collect(),
+        /// The messages of all other branches.
+        others: Vec<OtherMessage> = chat.others().into_iter().map(OtherMessage::new).collect(),
+        updated: Wall = chat.head.updated,
+    }
+
+    struct OtherMessage((id, parent, turn): (MessageId, Option<MessageId>, Turn)) {
+        id: String = id.into(),
+        parent: Option<String> = parent.map(String::from),
+        role: Speaker = turn.role,
+        content: String = turn.content,
+        by: String = turn.by,
+    }
+}
+
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 struct Body {
     messages: Vec<Turn>,
     system: Option<String>,
@@ -58,6 +130,7 @@ struct Body {
     notes: Vec<Value>,
     settings: Option<Settings>,
     /// For new messages: the one that they follow.
+    #[schemars(with = "Option<String>")]
     parent: Option<MessageId>,
     /// For a whole conversation: the version that its user has edited, or has had answered again.
     replaces: Option<Vec<Turn>>,
@@ -160,8 +233,6 @@ fn limit_of(uri: &Uri) -> Result<usize, ApiError> {
         .map_err(|_| ApiError::value("limit", "The limit must be a whole number."))
 }
 
-/// A limit leaves out older conversations, except those in folders.
-/// `computers` has the owner's linked computers: `id`, `name` and `state`.
 async fn list(own: Own, uri: Uri, State(at): State<Listener>) -> Answer {
     let (mut room, mut running) = (0..limit_of(&uri)?, own.turns.of(&own.client.browser).await);
     let listed = own.wait_for(move |kept, client| {
@@ -173,14 +244,7 @@ async fn list(own: Own, uri: Uri, State(at): State<Listener>) -> Answer {
         Ok((all, kept.status(whose)))
     });
     let ((conversations, status), names) = (listed.await?, at.gate.port.directory().names());
-    let computer = |(node, state): &(NodeId, chats::Reach)| {
-        let (id, name) = (node.to_string(), names.node(*node));
-        json!({ "id": id, "name": name, "state": state })
-    };
-    let computers = Vec::from_iter(status.computers.iter().map(computer));
-    Ok(ok(
-        &json!({ "conversations": conversations, "computers": computers, "copies": status.copies }),
-    ))
+    Ok(ok(&ChatList::new(conversations, &status, &names)))
 }
 
 /// A text that changes whenever one of the browser's conversations does.
@@ -208,30 +272,12 @@ async fn search(own: Own, uri: Uri, words: Named) -> Answer {
     Ok(ok(&json!({ "conversations": found.await? })))
 }
 
-/// `messages` is the current branch, `ids` has their ids, and `others` all other branches.
-/// `notes` has those of the answers, by their ids. `turn` is the one that is running.
 async fn read(own: Own, id: Named) -> Answer {
     let id = known(id)?;
     let turn = own.turns.of(&own.client.browser).await.remove(&id);
     let found = own.wait_for(move |kept, client| {
         let chat = kept.open(Whose::Browser(&client.browser), &id)?;
-        let others = chat.others().into_iter().map(|(id, parent, it)| {
-            let Turn { role, content, by } = it;
-            json!({ "id": id, "parent": parent, "role": role, "content": content, "by": by })
-        });
-        let notes = chat.texts().map(|(id, _)| id);
-        let notes = notes.filter_map(|id| Some((id.into(), chat.notes(id)?.clone())));
-        Ok(ok(&json!({
-            "id": id,
-            "turn": turn,
-            "notes": Value::Object(notes.collect()),
-            "settings": chat.head.settings,
-            "messages": chat.turns(),
-            "system": chat.system(),
-            "ids": chat.ids(),
-            "others": Vec::from_iter(others),
-            "updated": chat.head.updated,
-        })))
+        Ok(ok(&StoredChat::new(id, turn, &chat)))
     });
     found.await
 }
@@ -249,7 +295,7 @@ async fn delete(own: Own, id: Named) -> Answer {
     Ok(ok(&deleted.await?))
 }
 
-/// `PUT /chat/conversations/{id}`: a whole conversation.
+/// A whole conversation.
 async fn keep(own: Own, id: Named, State(at): State<Listener>, request: Request) -> Answer {
     let id = known(id)?;
     let base = |body: &mut Body| {
@@ -260,7 +306,7 @@ async fn keep(own: Own, id: Named, State(at): State<Listener>, request: Request)
     Ok(ok(&json!({ "id": id })))
 }
 
-/// `POST /chat/conversations/{id}/messages`: adds messages after `parent`, or from the beginning.
+/// Adds messages after `parent`, or from the beginning.
 /// Without messages it makes the branch that ends at `parent` the current one.
 async fn add(own: Own, id: Named, State(at): State<Listener>, request: Request) -> Answer {
     driver_api::guard::check_json(request.method(), request.headers())?;
@@ -355,14 +401,14 @@ pub(crate) fn failed(error: ChatError) -> ApiError {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Target {
     /// Without one: this computer.
     computer: Option<String>,
 }
 
-/// `POST /chat/conversations/{id}/computer`: moves one of the owner's conversations.
+/// Moves one of the owner's conversations.
 async fn move_to(
     own: Own,
     id: Named,
@@ -377,7 +423,5 @@ async fn move_to(
         let id = name.is_own().then_some(name.id).ok_or(ChatError::ABSENT)?;
         Ok(kept.node.fetch_chats(chats::Request::Move(vec![id], to))?)
     });
-    moved
-        .await
-        .map(|()| ok(&serde_json::json!({ "done": true })))
+    moved.await.map(|()| done())
 }

@@ -5,21 +5,21 @@ use super::view::{self, View};
 use super::{Input, Request, Turns, place_of};
 use crate::conversations::{Client, failed};
 use crate::{WebPage, Whose, maintenance};
+use axum::Extension;
 use axum::extract::{self, State};
 use axum::http::request::Parts;
 use axum::response::Response;
-use axum::routing::{get, post};
-use axum::{Extension, Router};
 use chat_store::{FileName, hex_id};
 use driver_api::Restarting;
 use driver_api::body::{self, Holds};
 use driver_api::server::{
-    ApiError, Arrival, Listener, Named, Principal, Room, Sent, Side, ok, revocation,
+    Acknowledgement, Api, ApiError, Arrival, Listener, Named, Principal, Room, Sent, Side, ok,
+    revocation,
 };
 use messages::Digest;
 use platform::Locked;
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::json;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -39,13 +39,38 @@ const START_PAUSE: Duration = Duration::from_millis(50);
 /// The names in a choice of tools: more than a chat can have.
 const TOOL_NAMES_BYTES_MAX: usize = 64 << 10;
 
-pub(crate) fn routes() -> Router<Listener> {
-    Router::new()
-        .route("/chat/turns", post(begin))
-        .route("/chat/turns/{id}", get(watch_turn))
-        .route("/chat/turns/{id}/stop", post(stop))
-        .route("/chat/turns/{id}/narrow", post(narrow))
-        .route("/chat/turns/{id}/approval", post(approve))
+pub(crate) fn routes() -> Api {
+    Api::default()
+        .route(
+            "POST /chat/turns",
+            "Ask a question, and stream its answer.",
+            begin,
+        )
+        .body::<Request>()
+        .lines::<View>()
+        .route(
+            "GET /chat/turns/{id}",
+            "Stream a running answer.",
+            watch_turn,
+        )
+        .lines::<View>()
+        .route("POST /chat/turns/{id}/stop", "Stop an answer.", stop)
+        .body::<serde_json::Value>()
+        .reply::<Acknowledgement>()
+        .route(
+            "POST /chat/turns/{id}/narrow",
+            "Restrict an answer.",
+            narrow,
+        )
+        .body::<Narrowed>()
+        .reply::<Acknowledgement>()
+        .route(
+            "POST /chat/turns/{id}/approval",
+            "Decide on a tool call.",
+            approve,
+        )
+        .body::<Decided>()
+        .reply::<Acknowledgement>()
 }
 
 async fn parse(at: &Listener, request: extract::Request) -> Result<(Request, Room), ApiError> {
@@ -241,7 +266,7 @@ async fn tell(
             Err(_) => return Err(restarting()),
         };
     }
-    Ok(ok(&json!({ "done": is_done })))
+    Ok(ok(&Acknowledgement { done: is_done }))
 }
 
 /// The stream of a turn that has just ended is empty.
@@ -249,7 +274,7 @@ async fn watch_turn(Extension(page): Extension<WebPage>, client: Client, id: Nam
     let turn = find(&page, &client, id).await.ok().flatten();
     match turn.and_then(|it| page.turns().input(it)) {
         Some(input) => watch_as(input.gate.front.random().max(1), page.turns(), input),
-        None => Response::default(),
+        None => view::lines_of(axum::body::Body::empty()),
     }
 }
 
@@ -264,7 +289,7 @@ async fn stop(
 }
 
 /// What a running turn may still use.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Narrowed {
     /// As in a chat's settings.
@@ -306,14 +331,14 @@ async fn narrow(
     tell(&page, find(&page, &client, id).await?, requests).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Decided {
     step: u32,
     decision: Decision,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum Decision {
     Once,

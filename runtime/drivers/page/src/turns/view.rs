@@ -1,14 +1,11 @@
 //! What the lines of a journal build, and how watchers get it: as lines of JSON.
-//!
-//! The first line and the last one are the whole [`View`]. So are those between them, except that a
-//! round has its texts only when it is new, and an unchanged call has only its `state`. Or a line
-//! has just the `text` and `thought` that were added since the last one.
 
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use chat_store::MessageId;
 use messages::NodeId;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +20,7 @@ use turns::{Change, Proposal, TurnId};
 /// Proxies close a connection that is silent for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(super) struct Answer {
     pub(super) content: String,
     /// The model, and the computers that have seen the chat.
@@ -31,12 +28,16 @@ pub(super) struct Answer {
     pub(super) notes: Notes,
 }
 
-#[derive(Debug, Default, Serialize)]
+/// The first and the last line of a turn's stream. In the lines between, a round has its texts only
+/// when it is new, and an unchanged call has only its `state`. A line may also have just the `text`
+/// and `thought` that were added.
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub(super) struct View {
     turn: String,
     /// Whether the question is accepted, and stored if its chat is.
     is_open: bool,
     /// The id of that question.
+    #[schemars(with = "Option<String>")]
     question: Option<MessageId>,
     /// Without its rounds, which may be megabytes that a watcher has already.
     answer: Answer,
@@ -49,7 +50,7 @@ pub(super) struct View {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     listed: BTreeMap<String, Vec<String>>,
     approval: Option<Approval>,
-    /// An error object of the API.
+    #[schemars(with = "Option<driver_api::server::ErrorObject>")]
     error: Option<Value>,
     pub(super) is_over: bool,
     /// The id of the stored answer.
@@ -60,10 +61,11 @@ pub(super) struct View {
 }
 
 /// A call that waits for the user. [`Proposal`] explains its fields.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct Approval {
     step: u32,
     tool: String,
+    #[schemars(with = "serde_json::Map<String, Value>")]
     arguments: Value,
     place: String,
     by: String,
@@ -275,16 +277,15 @@ pub(super) fn stream(view: watch::Receiver<View>, guard: impl Send + 'static) ->
             (!is_over).then_some((view, Some(sent), guard)),
         ))
     });
+    lines_of(Body::from_stream(lines))
+}
+
+pub(super) fn lines_of(body: Body) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson"),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    (
-        headers,
-        [("x-accel-buffering", "no")],
-        Body::from_stream(lines),
-    )
-        .into_response()
+    (headers, [("x-accel-buffering", "no")], body).into_response()
 }
 
 #[cfg(test)]
