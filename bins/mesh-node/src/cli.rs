@@ -12,12 +12,11 @@ pub(crate) use household::{By, Invite, Keys, LimitCommand, Remove};
 pub(crate) use launch::{Agent, Launch};
 pub(crate) use sending::{Send, TransfersCommand};
 
-use crate::file::{below_home, read_collector};
-use crate::llama::Llama;
-use crate::units;
+pub(crate) use crate::file::{LogForm, Serve};
+
+use crate::file::below_home;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Run AI models on your computers and share them with friends.
@@ -561,99 +560,6 @@ pub(crate) struct Console {
     pub(crate) open: bool,
 }
 
-fn rate(text: &str) -> Result<u32, String> {
-    let wanted = "enter tokens per second as a whole number, for example 50";
-    text.parse().map_err(|_| wanted.to_owned())
-}
-
-#[derive(Clone, Debug, Default, Args)]
-pub(crate) struct Serve {
-    /// A model to serve: `builtin`, the path of a .gguf file, or a name in the models folder. Can
-    /// be repeated.
-    #[arg(long = "model", value_name = "REF")]
-    pub(crate) models: Vec<String>,
-    /// Also offer the models of another server, such as Ollama, LM Studio, vLLM or llama.cpp.
-    /// Example: http://127.0.0.1:11434. Can be repeated.
-    #[arg(long = "upstream", value_name = "URL")]
-    pub(crate) upstreams: Vec<String>,
-    /// A file containing the upstream server's API key. The key is sent only to that server.
-    #[arg(long, value_name = "FILE", value_parser = path())]
-    pub(crate) upstream_key_file: Option<PathBuf>,
-    /// Whether upstream servers on other computers are yours, so that chats set to "Only mine" may
-    /// use them. The answer is remembered.
-    #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new())]
-    #[arg(hide_possible_values = true)]
-    pub(crate) upstream_is_mine: Option<bool>,
-    /// Join a network with the output of `ticket new` or `ticket new --code`. Outside the local
-    /// network, add the relay to the code: 4821-9037@relay.example.org. Can be repeated.
-    #[arg(long, value_name = "TICKET")]
-    pub(crate) join: Vec<String>,
-    /// The address of the OpenAI-compatible API [default: 127.0.0.1:9337, or the port in
-    /// MESH_API_PORT].
-    #[arg(long, value_name = "ADDR", value_parser = units::http_address)]
-    pub(crate) api: Option<SocketAddr>,
-    /// The address of the management API [default: 127.0.0.1:3131, or the port in
-    /// MESH_CONSOLE_PORT].
-    #[arg(long, value_name = "ADDR", value_parser = units::http_address)]
-    pub(crate) console: Option<SocketAddr>,
-    /// The UDP address that other computers connect to. Can be repeated [default: every interface,
-    /// IPv4 and IPv6].
-    #[arg(long, value_name = "ADDR", value_parser = units::address)]
-    pub(crate) listen: Vec<SocketAddr>,
-    /// A relay for this computer's own network, as printed by mesh-relay. It connects members that
-    /// cannot reach each other directly. Use `public` for the public relays run by the makers of
-    /// iroh. Can be repeated, up to four relays.
-    #[arg(long = "relay", value_name = "URL")]
-    pub(crate) relays: Vec<String>,
-    /// Find members on the local network even after their addresses change. This announces this
-    /// computer's id and addresses to every computer on the local network.
-    #[arg(long)]
-    pub(crate) mdns: bool,
-    /// Ask the router to forward mesh-node's UDP port (PCP, NAT-PMP, UPnP), so that members can
-    /// connect directly from anywhere. `--relay public` also does this.
-    #[arg(long)]
-    pub(crate) port_mapping: bool,
-    /// Send request traces to this collector, using OTLP over HTTP.
-    #[arg(long, value_name = "URL", value_parser = read_collector)]
-    pub(crate) otlp: Option<String>,
-    /// The engine that runs the models [default: llama].
-    #[arg(long, value_enum)]
-    pub(crate) engine: Option<EngineKind>,
-    /// The scripted engine's speed, in tokens per second for each job. 0 means as fast as possible
-    /// [default: 50].
-    #[arg(long, value_name = "N", value_parser = rate)]
-    pub(crate) scripted_rate: Option<u32>,
-    /// A file with one line: the API key that clients must send.
-    #[arg(long, value_name = "FILE", value_parser = path())]
-    pub(crate) api_key_file: Option<PathBuf>,
-    /// The log format [default: pretty]. Logs go to standard error. Set `MESH_LOG` to filter them,
-    /// for example to `warn,job=info`.
-    #[arg(long, value_enum)]
-    pub(crate) log: Option<LogForm>,
-    /// Write logs to this file instead of standard error. It holds up to 8 MiB, and the previous 8
-    /// MiB are kept in FILE.old.
-    #[arg(long, value_name = "FILE", value_parser = path())]
-    pub(crate) log_file: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) llama: Llama,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum EngineKind {
-    /// llama.cpp, in a child process.
-    Llama,
-    /// Deterministic tokens, for tests.
-    Scripted,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum LogForm {
-    /// Readable text.
-    Pretty,
-    /// One JSON object per line.
-    Json,
-}
-
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     /// The folder to import from, usually ~/.myownmesh or ~/.myownllm.
@@ -987,7 +893,7 @@ pub(crate) enum State {
 }
 
 /// A path, also where a shell has left its `~` as it is.
-fn path() -> impl TypedValueParser<Value = PathBuf> {
+pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(below_home)
 }
 

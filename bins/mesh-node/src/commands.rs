@@ -182,7 +182,7 @@ fn init(path: &Path) -> Result<Output> {
     Database::open(&home)?;
     let config = home.path().join(platform::home::CONFIG);
     if !config.exists() {
-        std::fs::write(&config, TEMPLATE).with_context(|| config.display().to_string())?;
+        std::fs::write(&config, &*TEMPLATE).with_context(|| config.display().to_string())?;
     }
     let node = node::id_of(&signer).to_string();
     let lines = [

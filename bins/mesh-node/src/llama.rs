@@ -1,8 +1,12 @@
-//! What the user says of llama.cpp: flags, and the table `llama` of config.toml.
+//! The model settings. Each entry is both a flag and a key in the table `llama` of config.toml.
 
+use crate::file::values::Kind::{
+    Batch, Context, Flag, Limit, Models, Size, Text, Texts, Time, Word,
+};
+use crate::file::values::{Key, U32, find, flag_help};
 use crate::units;
 use clap::Args;
-use clap::builder::PossibleValuesParser;
+use clap::builder::PossibleValuesParser as Words;
 use node::commands::{bytes_of, composed};
 use node::{
     CacheChoice, Helpers, InUse, Kernels, LlamaSettings, ModelSettings, Speculation, Tuning,
@@ -13,141 +17,123 @@ use std::collections::BTreeMap;
 #[cfg(test)]
 mod tests;
 
-/// Keys of the table. All but the last six stand in the table of a single model too.
-pub(crate) const KEYS: [&str; 18] = [
-    "threads",
-    "context",
-    "parallel",
-    "gpu_layers",
-    "devices",
-    "memory",
-    "exact",
-    "batch",
-    "cache_type",
-    "speculation",
-    "draft",
-    "with",
-    "idle_unload",
-    "disk_cache",
-    "kernels",
-    "gpu_memory",
-    "main_memory",
-    "models",
-];
-const OF_MODELS: usize = KEYS.len() - 6;
+macro_rules! keys {
+    ($($name:ident: $type:ty = $kind:expr, $example:literal, $help:literal, flag($($flag:tt)*)
+        $(, per_model($own:ty))?;)*) => {
+        pub(crate) const KEYS: &[Key] = &[
+            $(Key { name: stringify!($name), kind: $kind, example: $example, help: $help },)*
+            Key {
+                name: "models",
+                kind: Models,
+                example: "{ NAME = { context = 8192 } }",
+                help: "Settings for single models, by their names.",
+            },
+        ];
 
-/// What is said; all else follows the machine.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
-#[command(next_help_heading = "Models and hardware")]
-#[serde(default)]
-pub(crate) struct Llama {
-    /// The number of threads to use [default: this computer's number of performance cores].
-    #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
-    pub(crate) threads: Option<u32>,
-    /// The maximum number of tokens in a request and its answer combined [default: as many as the
-    /// model and the memory allow].
-    #[arg(long, value_name = "TOKENS", value_parser = units::context)]
-    pub(crate) context: Option<u32>,
-    /// How many requests each model answers at once. Further requests wait [default: 32; 4 with
-    /// --exact, and for models with recurrent layers or a sliding window].
-    #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
-    pub(crate) parallel: Option<u32>,
-    /// How many layers of each model to put on the GPU, if this build supports GPUs. 0 uses only
-    /// the processor [default: as many as fit].
-    #[arg(long, value_name = "N", value_parser = units::count::<u32>)]
-    pub(crate) gpu_layers: Option<u32>,
-    /// A GPU to use, as named by `mesh-node devices`. Can be repeated [default: all].
-    #[arg(long = "device", value_name = "NAME")]
-    pub(crate) devices: Vec<String>,
-    /// The memory limit on each device for models and running requests combined, such as 6GiB
-    /// [default: all free memory on a graphics card; in main memory, requests get half of what the
-    /// models leave free].
-    #[arg(long, value_name = "SIZE", value_parser = bytes)]
-    pub(crate) memory: Option<u64>,
-    /// Keep an answer byte-identical when another computer takes it over. Both computers need the
-    /// same build, processor and settings. This is much slower when several requests run at once.
-    #[arg(long)]
-    pub(crate) exact: bool,
-    /// How many tokens of a prompt are computed at once. More can be faster, and take more memory
-    /// [default: 512; 2048 for a mixture of experts that is larger than the graphics card].
-    #[arg(long, value_name = "TOKENS", value_parser = units::batch)]
-    pub(crate) batch: Option<u32>,
-    /// How a model stores its context. q8_0 needs about half the memory of f16, and q4_0 a quarter
-    /// [default: auto, which uses q8_0 if there is too little memory for a long context].
-    #[arg(long, value_name = "TYPE", ignore_case = true)]
-    #[arg(value_parser = PossibleValuesParser::new(CacheChoice::WORDS))]
-    pub(crate) cache_type: Option<String>,
-    /// When to draft tokens ahead (speculative decoding), which can speed up answers
-    /// [default: auto, which drafts as long as that is measurably faster].
-    #[arg(long, value_name = "WHEN", ignore_case = true)]
-    #[arg(value_parser = PossibleValuesParser::new(Speculation::WORDS))]
-    pub(crate) speculation: Option<String>,
-    /// The path or name of a small model that drafts tokens for the largest one. Both must be of
-    /// the same family.
-    #[arg(long, value_name = "MODEL")]
-    pub(crate) draft: Option<String>,
-    /// Split the largest model between this computer and a member's. Name a person or a computer,
-    /// as shown by `members`. They must allow it with `lend-memory`. Can be repeated.
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    pub(crate) with: Vec<String>,
-    /// Unload a model after this long without a request, such as 10min. The next request loads it
-    /// again [default: models stay in memory].
-    #[arg(long, value_name = "TIME", value_parser = units::seconds)]
-    pub(crate) idle_unload: Option<u64>,
-    /// Disk space for caching conversations while their model is unloaded. 0 turns the cache off
-    /// [default: 4GiB].
-    #[arg(long, value_name = "SIZE", value_parser = bytes)]
-    pub(crate) disk_cache: Option<u64>,
-    /// Whose code computes on the processor [default: auto, which times both and takes the
-    /// faster].
-    #[arg(long, value_name = "WHOSE", ignore_case = true)]
-    #[arg(value_parser = PossibleValuesParser::new(Kernels::WORDS))]
-    pub(crate) kernels: Option<String>,
-    /// The memory limit on each GPU, such as 6GiB. --memory applies as well.
-    #[arg(long, value_name = "SIZE", value_parser = limit)]
-    pub(crate) gpu_memory: Option<u64>,
-    /// The limit for main memory, such as 8GiB. --memory applies as well.
-    #[arg(long, value_name = "SIZE", value_parser = limit)]
-    pub(crate) main_memory: Option<u64>,
-    /// What holds for single models instead, by their names.
-    #[arg(skip)]
-    pub(crate) models: BTreeMap<String, OfModel>,
+        /// The keys that the table of a single model can have too.
+        pub(crate) const PER_MODEL: &[&str] =
+            &[$($({ let _: Option<$own>; stringify!($name) },)?)*];
+
+        // What is not set follows the machine.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
+        #[command(next_help_heading = "Models and hardware")]
+        #[serde(default)]
+        pub(crate) struct Llama {
+            $(#[arg($($flag)*, help = flag_help($help, $kind))] pub(crate) $name: $type,)*
+            #[arg(skip)]
+            pub(crate) models: BTreeMap<String, OfModel>,
+        }
+
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+        #[serde(default)]
+        pub(crate) struct OfModel {
+            $($(#[serde(skip_serializing_if = "is_unset")] pub(crate) $name: $own,)?)*
+        }
+    };
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default)]
-pub(crate) struct OfModel {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    threads: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) context: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    parallel: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    gpu_layers: Option<u32>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    devices: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    memory: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    exact: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    batch: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cache_type: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    speculation: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    draft: Option<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    with: Vec<String>,
+keys! {
+    threads: Option<u32> = U32, "6",
+        "The number of threads to use [default: this computer's number of performance cores, \
+         within any CPU quota].", flag(long, value_name = "N", value_parser = units::count::<u32>),
+        per_model(Option<u32>);
+    context: Option<u32> = Context, "32768",
+        "The maximum number of tokens in a request and its answer combined [default: as many as \
+         the model and the memory allow, up to 131072].",
+        flag(long, value_name = "TOKENS", value_parser = units::context), per_model(Option<u32>);
+    parallel: Option<u32> = U32, "4",
+        "How many requests each model answers at once. Further requests wait [default: 32; 4 with \
+         --exact, and for models with recurrent layers or a sliding window].",
+        flag(long, value_name = "N", value_parser = units::count::<u32>), per_model(Option<u32>);
+    gpu_layers: Option<u32> = U32, "20",
+        "How many layers of each model to put on the GPU, if this build supports GPUs. 0 uses \
+         only the processor [default: as many as fit].",
+        flag(long, value_name = "N", value_parser = units::count::<u32>), per_model(Option<u32>);
+    devices: Vec<String> = Texts, r#"["CUDA0"]"#,
+        "A GPU to use, as named by `mesh-node devices` [default: all].",
+        flag(long = "device", value_name = "NAME"), per_model(Vec<String>);
+    memory: Option<u64> = Size, r#""6GiB""#,
+        "The memory limit on each device for models and running requests combined, such as 6GiB \
+         [default: all free memory on a graphics card; in main memory, requests get half of what \
+         the models leave free].", flag(long, value_name = "SIZE", value_parser = bytes),
+        per_model(Option<u64>);
+    exact: bool = Flag, "true",
+        "Keep an answer byte-identical when another computer takes it over. Both computers need \
+         the same build, processor and settings. This is much slower when several requests run at \
+         once.", flag(long), per_model(Option<bool>);
+    batch: Option<u32> = Batch, "2048",
+        "How many tokens of a prompt are computed at once, from 32 to 8192. More can be faster, \
+         and take more memory [default: 512; 2048 for a mixture of experts that is larger than \
+         the graphics card].", flag(long, value_name = "TOKENS", value_parser = units::batch),
+        per_model(Option<u32>);
+    cache_type: Option<String> = Word(&CacheChoice::WORDS), r#""q8_0""#,
+        "How a model stores its context. q8_0 needs about half the memory of f16, and q4_0 a \
+         quarter [default: auto, which uses q8_0 if there is too little memory for a long \
+         context].",
+        flag(long, value_name = "TYPE", ignore_case = true,
+            value_parser = Words::new(CacheChoice::WORDS)), per_model(Option<String>);
+    speculation: Option<String> = Word(&Speculation::WORDS), r#""off""#,
+        "When to draft tokens ahead (speculative decoding), which can speed up answers [default: \
+         auto, which drafts as long as that is measurably faster].",
+        flag(long, value_name = "WHEN", ignore_case = true,
+            value_parser = Words::new(Speculation::WORDS)), per_model(Option<String>);
+    draft: Option<String> = Text, r#""smollm2-135m""#,
+        "The path or name of a small model that drafts tokens for the largest one. Both must be \
+         of the same family [default: the model's own MTP head, if any].",
+        flag(long, value_name = "MODEL"), per_model(Option<String>);
+    with: Vec<String> = Texts, r#"["anna"]"#,
+        "Split the largest model between this computer and a member's. Name a person or a \
+         computer, as shown by `members`. They must allow it with `lend-memory`.",
+        flag(long, value_name = "NAME", value_delimiter = ','), per_model(Vec<String>);
+    idle_unload: Option<u64> = Time, r#""10min""#,
+        "Unload a model after this long without a request, such as 10min. The next request loads \
+         it again [default: models stay in memory].",
+        flag(long, value_name = "TIME", value_parser = units::seconds);
+    disk_cache: Option<u64> = Size, r#""4GiB""#,
+        "Disk space for caching conversations while their model is unloaded. 0 turns the cache \
+         off [default: 4GiB].", flag(long, value_name = "SIZE", value_parser = bytes);
+    kernels: Option<String> = Word(&Kernels::WORDS), r#""llama.cpp""#,
+        "Whose code computes on the processor [default: auto, which times both and takes the \
+         faster].",
+        flag(long, value_name = "WHOSE", ignore_case = true,
+            value_parser = Words::new(Kernels::WORDS));
+    gpu_memory: Option<u64> = Limit, r#""6GiB""#,
+        "The memory limit on each GPU, such as 6GiB. --memory applies as well.",
+        flag(long, value_name = "SIZE", value_parser = limit);
+    main_memory: Option<u64> = Limit, r#""8GiB""#,
+        "The limit for main memory, including an integrated GPU's, such as 8GiB. --memory applies \
+         as well.", flag(long, value_name = "SIZE", value_parser = limit);
+}
+
+fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Whether this way through the table leads to a key of it.
 pub(crate) fn is_key(way: &[&str]) -> bool {
     match way {
-        [key] => KEYS.contains(key),
-        ["models", _, key] => KEYS[..OF_MODELS].contains(key),
+        [key] => find(KEYS, key).is_some(),
+        ["models", _, key] => PER_MODEL.contains(key),
         _ => false,
     }
 }
@@ -158,10 +144,10 @@ pub(crate) fn unknown_keys(table: &toml::Table) -> Vec<String> {
     let models = models.into_iter().flatten();
     let of_models = models.flat_map(|(name, table)| {
         let keys = table.as_table().into_iter().flat_map(toml::Table::keys);
-        let unknown = keys.filter(|key| !KEYS[..OF_MODELS].contains(&key.as_str()));
+        let unknown = keys.filter(|key| !PER_MODEL.contains(&key.as_str()));
         unknown.map(move |key| format!("llama.models.{name}.{key}"))
     });
-    let unknown = table.keys().filter(|key| !KEYS.contains(&key.as_str()));
+    let unknown = table.keys().filter(|key| find(KEYS, key).is_none());
     let unknown = unknown.map(|key| format!("llama.{key}"));
     unknown.chain(of_models).collect()
 }

@@ -4,11 +4,9 @@
 mod manual;
 
 use super::Cli;
-use crate::file::{self, File};
-use crate::llama;
-use clap::{Arg, Command, CommandFactory, Parser};
+use crate::file::File;
+use clap::{Command, CommandFactory, Parser};
 use manual::{commands_of, words_of};
-use std::collections::BTreeSet;
 
 /// The name of a command, with those of its own commands in brackets.
 fn names(command: &Command) -> String {
@@ -53,35 +51,12 @@ fn every_command_in_the_manual_is_one() {
 }
 
 #[test]
-fn the_manual_has_each_key_of_the_configuration_with_its_flag() {
-    let settings = include_str!("../../../../docs/reference/environment.md");
+fn the_manuals_model_settings_parse() {
     let models = include_str!("../../../../docs/guides/models.md");
     let (_, example) = models.split_once("```toml\n").unwrap();
     let (parsed, unknown) = File::parse(example.split("```").next().unwrap()).unwrap();
     assert_eq!(unknown, Vec::<String>::new());
     assert_eq!(parsed.llama.models.len(), 1);
-
-    let command = Cli::command();
-    let serve = command.find_subcommand("serve").unwrap();
-    let flags: BTreeSet<&str> = serve.get_arguments().filter_map(Arg::get_long).collect();
-    // The last one holds the keys of single models.
-    let (_, of_llama) = llama::KEYS.split_last().unwrap();
-    for (page, head, keys) in [
-        (settings, "\n| key | flag", &file::KEYS[..]),
-        (models, "\n| setting | flag", of_llama),
-    ] {
-        let (_, table) = page.split_once(head).unwrap();
-        let rows = table.lines().skip(2).take_while(|row| row.starts_with('|'));
-        let mut listed = BTreeSet::new();
-        for row in rows {
-            let cells: Vec<&str> = row.split('|').collect();
-            listed.extend(cells[1].split('`').nth(1));
-            let mut named = cells[2].split('`').filter_map(|it| it.strip_prefix("--"));
-            assert!(named.all(|flag| flags.contains(flag)), "{row}");
-        }
-        let keys: BTreeSet<&str> = keys.iter().copied().collect();
-        assert_eq!(listed, keys);
-    }
 }
 
 #[test]

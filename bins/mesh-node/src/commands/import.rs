@@ -25,7 +25,7 @@ pub(super) fn run(home: &Path, arguments: &Import) -> Result<Output> {
         let terms = Terms {
             from: &from,
             now: node::commands::now(),
-            template: TEMPLATE,
+            template: &TEMPLATE,
         };
         let home = Home::open(home)?;
         for outcome in import::import(&home, &plan, &terms)? {

@@ -1,8 +1,8 @@
 //! How a config.toml is read, and which value is in force.
 
+use super::{EngineKind, Serve};
 use super::{File, KEYS, TEMPLATE, below_home, config};
 use crate::check::tests::Folder;
-use crate::cli::{EngineKind, Serve};
 use node::Engine;
 use std::path::{Path, PathBuf};
 
@@ -131,8 +131,8 @@ fn unknown_keys_are_named_and_the_template_has_none() {
     let text: Vec<&str> = lines.map(|line| line.trim_start_matches("# ")).collect();
     let (file, unknown) = File::parse(&text.join("\n")).unwrap();
     assert_eq!(unknown, Vec::<String>::new());
-    assert_eq!((file.listen.len(), KEYS.len()), (2, 23), "{KEYS:?}");
-    assert_eq!(file.engine().unwrap(), Some(EngineKind::Llama));
+    assert_eq!((file.listen.len(), file.set.len()), (2, KEYS.len()));
+    assert_eq!(file.engine, Some(EngineKind::Llama));
 }
 
 #[test]

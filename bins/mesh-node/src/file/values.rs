@@ -1,8 +1,8 @@
 //! Gives each value of `config.toml` the type of its key, or says what to write instead.
 
-use super::read_collector;
+use super::{KEYS, read_collector};
 use crate::{llama, units};
-use node::{BATCH_MAX, BATCH_MIN, CacheChoice, Kernels, Speculation};
+use node::{BATCH_MAX, BATCH_MIN};
 use std::ops::Range;
 use toml::{Table, Value};
 use toml_edit::{Item, TableLike};
@@ -15,7 +15,7 @@ pub(super) struct Fault {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Kind {
+pub(crate) enum Kind {
     Text,
     /// One of these words, in any case.
     Word(&'static [&'static str]),
@@ -42,80 +42,56 @@ enum Kind {
     Pairs,
 }
 
-const U16: Kind = Kind::Count(u16::MAX as u64);
-const U32: Kind = Kind::Count(u32::MAX as u64);
+pub(crate) const U16: Kind = Kind::Count(u16::MAX as u64);
+pub(crate) const U32: Kind = Kind::Count(u32::MAX as u64);
 
-/// A key, what it takes, and an example.
-type Key = (&'static str, Kind, &'static str);
+/// A row of a table of settings.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Key {
+    pub(crate) name: &'static str,
+    pub(crate) kind: Kind,
+    pub(crate) example: &'static str,
+    pub(crate) help: &'static str,
+}
 
-const KEYS: [Key; 23] = [
-    ("name", Kind::Text, r#""desktop""#),
-    ("person", Kind::Text, r#""anna""#),
-    (
-        "models",
-        Kind::Texts,
-        r#"["builtin", 'C:\models\qwen.gguf']"#,
-    ),
-    ("engine", Kind::Word(&["llama", "scripted"]), r#""llama""#),
-    ("scripted_rate", U32, "50"),
-    ("upstreams", Kind::Texts, r#"["http://127.0.0.1:11434"]"#),
-    ("upstream_key_file", Kind::Text, "'upstream.key'"),
-    ("api", Kind::HttpAddress, r#""127.0.0.1:9337""#),
-    ("console", Kind::HttpAddress, r#""127.0.0.1:3131""#),
-    ("listen", Kind::Addresses, r#"["0.0.0.0:7337"]"#),
-    ("relays", Kind::Texts, r#"["public"]"#),
-    ("mdns", Kind::Flag, "true"),
-    ("port_mapping", Kind::Flag, "true"),
-    ("neighbours_sought", U16, "64"),
-    ("neighbours_kept", U16, "256"),
-    ("api_key_file", Kind::Text, "'api.key'"),
-    ("hosts", Kind::Texts, r#"["node.lan"]"#),
-    ("origins", Kind::Texts, r#"["http://localhost:3000"]"#),
-    ("log", Kind::Word(&["pretty", "json"]), r#""pretty""#),
-    ("otlp", Kind::Collector, r#""http://127.0.0.1:4318""#),
-    ("sandbox", Kind::Flag, "true"),
-    (
-        "mcp",
-        Kind::Servers,
-        r#"{ NAME = { command = "uvx", args = ["PACKAGE"] } }"#,
-    ),
-    ("llama", Kind::Llama, "{ threads = 6 }"),
-];
+pub(crate) fn find(keys: &'static [Key], name: &str) -> Option<&'static Key> {
+    keys.iter().find(|key| key.name == name)
+}
+
+/// A key at the top level or in the table `llama`.
+pub(crate) fn find_any(name: &str) -> Option<&'static Key> {
+    find(KEYS, name).or_else(|| find(llama::KEYS, name))
+}
+
+pub(crate) fn flag_help(help: &str, kind: Kind) -> String {
+    match kind.is_list() {
+        true => format!("{help} Can be repeated"),
+        false => help.trim_end_matches('.').to_owned(),
+    }
+}
+
+const fn server_key(name: &'static str, kind: Kind, example: &'static str) -> Key {
+    Key {
+        name,
+        kind,
+        example,
+        help: "",
+    }
+}
 
 const SERVER_KEYS: [Key; 7] = [
-    ("cwd", Kind::Text, "'~/Notes'"),
-    ("inherit_env", Kind::Flag, "false"),
-    ("command", Kind::Text, r#""uvx""#),
-    ("args", Kind::Texts, r#"["PACKAGE"]"#),
-    ("env", Kind::Pairs, r#"{ API_KEY = "…" }"#),
-    ("url", Kind::Text, r#""http://127.0.0.1:8000/mcp""#),
-    ("headers", Kind::Pairs, r#"{ Authorization = "Bearer …" }"#),
-];
-
-const LLAMA_KEYS: [Key; 18] = [
-    ("threads", U32, "6"),
-    ("context", Kind::Context, "32768"),
-    ("parallel", U32, "4"),
-    ("gpu_layers", U32, "20"),
-    ("devices", Kind::Texts, r#"["CUDA0"]"#),
-    ("memory", Kind::Size, r#""6GiB""#),
-    ("exact", Kind::Flag, "true"),
-    ("batch", Kind::Batch, "2048"),
-    ("cache_type", Kind::Word(&CacheChoice::WORDS), r#""q8_0""#),
-    ("speculation", Kind::Word(&Speculation::WORDS), r#""off""#),
-    ("draft", Kind::Text, r#""smollm2-135m""#),
-    ("with", Kind::Texts, r#"["anna"]"#),
-    ("idle_unload", Kind::Time, r#""10min""#),
-    ("disk_cache", Kind::Size, r#""4GiB""#),
-    ("kernels", Kind::Word(&Kernels::WORDS), r#""llama.cpp""#),
-    ("gpu_memory", Kind::Limit, r#""6GiB""#),
-    ("main_memory", Kind::Limit, r#""8GiB""#),
-    ("models", Kind::Models, "{ NAME = { context = 8192 } }"),
+    server_key("cwd", Kind::Text, "'~/Notes'"),
+    server_key("inherit_env", Kind::Flag, "false"),
+    server_key("command", Kind::Text, r#""uvx""#),
+    server_key("args", Kind::Texts, r#"["PACKAGE"]"#),
+    server_key("env", Kind::Pairs, r#"{ API_KEY = "…" }"#),
+    server_key("url", Kind::Text, r#""http://127.0.0.1:8000/mcp""#),
+    server_key("headers", Kind::Pairs, r#"{ Authorization = "Bearer …" }"#),
 ];
 
 /// The known keys of a file, with values that its types deserialize.
 pub(super) fn typed(file: &dyn TableLike) -> Result<Table, Fault> {
-    table(file, &KEYS)
+    table(file, KEYS)
 }
 
 /// The keys of MCP servers that mean nothing.
@@ -127,7 +103,7 @@ pub(super) fn unknown_of_servers(file: &Table) -> Vec<String> {
         .flatten();
     let keys = servers.flat_map(|(name, it)| {
         let keys = it.as_table().into_iter().flat_map(Table::keys);
-        let unknown = keys.filter(|key| SERVER_KEYS.iter().all(|it| it.0 != *key));
+        let unknown = keys.filter(|key| SERVER_KEYS.iter().all(|it| it.name != *key));
         unknown.map(move |key| format!("mcp.{name}.{key}"))
     });
     keys.collect()
@@ -135,13 +111,18 @@ pub(super) fn unknown_of_servers(file: &Table) -> Vec<String> {
 
 /// A right line for a key.
 pub(super) fn example(key: &str) -> Option<String> {
-    let (key, _, example) = KEYS.iter().chain(&LLAMA_KEYS).find(|it| it.0 == key)?;
-    Some(format!("{key} = {example}"))
+    Some(format!("{key} = {}", find_any(key)?.example))
 }
 
 fn table(given: &dyn TableLike, keys: &[Key]) -> Result<Table, Fault> {
     let mut typed = Table::new();
-    for (key, kind, example) in keys {
+    for Key {
+        name: key,
+        kind,
+        example,
+        ..
+    } in keys
+    {
         let Some((name, item)) = given.get_key_value(key) else {
             continue;
         };
@@ -158,6 +139,10 @@ fn table(given: &dyn TableLike, keys: &[Key]) -> Result<Table, Fault> {
 }
 
 impl Kind {
+    pub(crate) const fn is_list(self) -> bool {
+        matches!(self, Self::Texts | Self::Addresses)
+    }
+
     /// Nothing if the item is of no use. An error is that of a key within it.
     fn read(self, item: &Item) -> Result<Option<Value>, Fault> {
         let scalar = item.as_value().and_then(text_of);
@@ -165,7 +150,7 @@ impl Kind {
         let address =
             |read: Result<std::net::SocketAddr, String>| Some(read.ok()?.to_string().into());
         Ok(match (self, scalar.as_deref(), item.as_table_like()) {
-            (Self::Llama, _, Some(given)) => Some(table(given, &LLAMA_KEYS)?.into()),
+            (Self::Llama, _, Some(given)) => Some(table(given, llama::KEYS)?.into()),
             (Self::Models, _, Some(all)) => each(all, |it| Self::Llama.read(it))?,
             (Self::Pairs, _, Some(all)) => each(all, |it| Self::Text.read(it))?,
             (Self::Servers, _, Some(all)) => each(all, |it| {
@@ -266,11 +251,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_key_has_a_kind_and_an_example_that_is_right() {
-        assert_eq!(KEYS.map(|it| it.0)[..], crate::file::KEYS[..]);
-        assert_eq!(LLAMA_KEYS.map(|it| it.0), llama::KEYS);
-        for (prefix, keys) in [("", &KEYS[..]), ("llama.", &LLAMA_KEYS)] {
-            for (key, _, example) in keys {
+    fn every_example_parses() {
+        for (prefix, keys) in [("", KEYS), ("llama.", llama::KEYS)] {
+            for Key {
+                name: key, example, ..
+            } in keys
+            {
                 let (_, unknown) =
                     crate::file::File::parse(&format!("{prefix}{key} = {example}")).unwrap();
                 assert_eq!(unknown, Vec::<String>::new());

@@ -23,7 +23,7 @@ pub(in crate::commands) fn import(home: &Path, source: &Path, replace: bool) -> 
     let path = home.join(platform::home::CONFIG);
     let at = || path.display().to_string();
     let mut text = match read_text(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => TEMPLATE.to_owned(),
+        Err(error) if error.kind() == ErrorKind::NotFound => TEMPLATE.clone(),
         read => file::repaired(&read.with_context(at)?),
     };
     let known = File::parse(&text).with_context(at)?.0.mcp;

@@ -67,7 +67,7 @@ fn what_is_shown_is_a_file_that_says_the_same_and_never_the_key() {
         let answer = format!("{printed}{json}");
         assert!(!answer.contains("a-secret"), "{answer}");
         // All keys of the file are shown, except those without a meaning for this engine.
-        for key in file::KEYS.iter().copied() {
+        for key in super::names(file::KEYS) {
             let left_out = match key {
                 "api_key_file" => !is_set,
                 "scripted_rate" => !text.contains("scripted"),
@@ -147,11 +147,11 @@ fn comments_order_unknown_keys_and_line_ends_stay() {
 
 #[test]
 fn a_key_of_the_template_is_set_below_its_line_and_goes_without_a_trace() {
-    let set = after(TEMPLATE, "api", Some("127.0.0.1:1"));
+    let set = after(&TEMPLATE, "api", Some("127.0.0.1:1"));
     let mut lines = set.lines();
     assert!(lines.any(|line| line.starts_with("# api = ")));
     assert_eq!(lines.next(), Some("api = \"127.0.0.1:1\""));
-    assert_eq!(after(&set, "api", None), TEMPLATE);
+    assert_eq!(after(&set, "api", None), *TEMPLATE);
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn a_key_that_is_set_below_a_table_is_a_key_of_the_file() {
     // A template of the first release does not name `llama`, and a file may end in the key's line.
     let of_old = TEMPLATE.replace("# llama = ", "# ");
     for text in [
-        &*format!("{TEMPLATE}{models}"),
+        &*format!("{}{models}", *TEMPLATE),
         &of_old,
         TEMPLATE.trim_end(),
     ] {
@@ -281,9 +281,9 @@ fn what_would_not_be_valid_is_refused_with_the_sentence_of_the_check_and_not_wri
         assert!(read().is_err(), "{key} {value} is written");
     }
     set("log", "json").unwrap();
-    assert_eq!(read().unwrap(), after(TEMPLATE, "log", Some("json")));
+    assert_eq!(read().unwrap(), after(&TEMPLATE, "log", Some("json")));
     change_quietly(&home, "log", None).unwrap();
-    assert_eq!(read().unwrap(), TEMPLATE);
+    assert_eq!(read().unwrap(), *TEMPLATE);
     // Two faults are fixed one after the other; a third is not let in.
     fs::write(&path, "log = 'loud'\napi = 'localhost:x'\ncolour = 'red'\n").unwrap();
     assert!(set("scripted_rate", "fast").is_err());

@@ -341,8 +341,8 @@ fn values_of_any_type_in_any_place_are_taken_or_refused() {
     ]);
     let mut count = 0;
     for (path, body) in questions("say x").into_iter().chain(histories()) {
-        let route = COMPLETIONS.iter().find(|(known, _)| *known == path);
-        let (_, shape) = route.expect("a route");
+        let route = COMPLETIONS.iter().find(|(known, ..)| *known == path);
+        let (_, shape, _) = route.expect("a route");
         for place in places(&body) {
             for value in odd.as_array().expect("values") {
                 let mut body = body.clone();
