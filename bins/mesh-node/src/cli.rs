@@ -743,32 +743,7 @@ pub(crate) enum NetworkCommand {
     #[command(after_help = "Example: mesh-node network show --json")]
     Show,
     /// Change a network setting.
-    ///
-    /// `accepting available|limited|busy|when-idle`: whether members may use this computer.
-    /// `limited` allows one job at a time on each device. `when-idle` applies to all networks.
-    ///
-    /// `when-idle on|off`: share this computer only while you are not using it.
-    ///
-    /// `at-once N|off`: how many requests of members this computer takes at once, in all networks.
-    ///
-    /// `wake on|off`: whether members may wake this computer when they need one of its models.
-    ///
-    /// `local-search on|off`: whether this computer searches the local network for lost members.
-    ///
-    /// `proxy-keys on|off`: whether requests that a proxy forwards need an API key.
-    ///
-    /// `auto on|off`: whether your requests for the model `auto` may go to its members.
-    ///
-    /// `standby on|off`: whether an idle member keeps up with your long conversations, so that it
-    /// can take over at once if the computer that answers fails. It can read them too.
-    ///
-    /// `share-files on|off`: whether members may copy this computer's models.
-    ///
-    /// For shared prompts and permissions: `auto-gossip on|off`, `trusted all|none|NODE,…` and
-    /// `prompts newest|own`.
-    ///
-    /// For owners only: `name NAME`, `members-invite on|off` and `relays none|public|URL,…` (the
-    /// relays that this computer adds).
+    #[command(long_about = settings_help())]
     #[command(after_help = "Example: mesh-node network set accepting limited")]
     Set {
         /// The setting to change.
@@ -890,6 +865,13 @@ pub(crate) enum State {
         #[arg(value_parser = path())]
         file: PathBuf,
     },
+}
+
+fn settings_help() -> String {
+    let all = node::commands::SETTINGS.iter();
+    all.fold("Change a network setting.".to_owned(), |text, it| {
+        format!("{text}\n\n`{} {}`: {}", it.name, it.values, it.help)
+    })
 }
 
 /// A path, also where a shell has left its `~` as it is.

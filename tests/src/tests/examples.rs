@@ -183,8 +183,8 @@ fn every_command_in_the_manual_works() {
 
 /// A command for each row of the table of a network's settings, with the first value.
 fn changes_of_settings() -> Vec<Vec<String>> {
-    let page = include_str!("../../../docs/guides/shared-prompts.md");
-    let (_, table) = page.split_once("| setting | value |").expect("a table");
+    let page = include_str!("../../../docs/reference/settings.md");
+    let (_, table) = page.split_once("| setting | values |").expect("a table");
     let rows = table.lines().skip(2).take_while(|row| row.starts_with('|'));
     let changes = rows.map(|row| {
         let cells: Vec<&str> = row.split('`').collect();

@@ -5,20 +5,19 @@ use super::{answer_of, other_answer};
 use crate::cli::{Mode, NetworkCommand, OfNetwork, Permissions, Prompts};
 use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
-use messages::gossip_store::{AdminRequest, CHANGED, Fact, PromptPolicy, Setting, Shared, Trusted};
-use messages::roster::{self, Choice};
-use messages::{Accepting, Kind, List, NetworkId, NodeId, RelayAccess, ToolMode};
+use messages::gossip_store::{AdminRequest, CHANGED, Fact, Shared};
+use messages::{Kind, NetworkId, ToolMode};
 use node::catalog::{
     EditError, Effective, PermissionEdit, PromptEdit, decide, edit_permission,
     edit_prompt_and_tools, permission, permissions, prompt, prompts, remove_prompt,
     unset_permission,
 };
-use node::commands::{Client, composed};
+use node::commands::Client;
 use node::control::{Request, Response};
 use node::store::random_bytes;
 use node::{
     decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,
-    policy_name, prompt_id, prompt_json, prompts_json, settings_json,
+    prompt_id, prompt_json, prompts_json, settings_json,
 };
 use serde_json::json;
 use std::fmt::Write as _;
@@ -54,15 +53,6 @@ impl RecordsClient {
             return Ok(*shared);
         }
         Err(other_answer())
-    }
-
-    fn shares_files(&self) -> Result<bool> {
-        let network = self.network;
-        let answer = answer_of(&self.home, None, &Request::SharesFiles { network })?;
-        let Response::SharesFiles(is_on) = answer else {
-            return Err(other_answer());
-        };
-        Ok(is_on)
     }
 
     fn publish(
@@ -221,223 +211,34 @@ fn in_words(one: &Effective) -> String {
     line
 }
 
-pub(super) fn of_network(client: &RecordsClient, command: NetworkCommand) -> Result<Output> {
+pub(super) fn of_network(records: &RecordsClient, command: NetworkCommand) -> Result<Output> {
+    let client = Client::new(&records.home);
     Ok(match command {
         NetworkCommand::Show => {
-            let shared = client.read(Kind::PROMPT)?;
-            let settings = &shared.settings;
-            let trusted = match &settings.trusted {
-                Trusted::All => "all".to_owned(),
-                Trusted::Only(nodes) if nodes.is_empty() => "none".to_owned(),
-                Trusted::Only(nodes) => {
-                    let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
-                    nodes.join(",")
-                }
-            };
-            let shares_files = client.shares_files()?;
-            let word = |is_on| if is_on { "on" } else { "off" };
-            let on = word(settings.auto_gossip);
-            let rules = Client::new(&client.home).rules()?.rules;
-            let idle = if rules.when_idle { ", when-idle" } else { "" };
-            let mut lines = vec![
-                format!("network     {}", shared.network),
-                format!("auto-gossip {on}"),
-                format!("trusted     {trusted}"),
-                format!("prompts     {}", policy_name(settings.prompts)),
-                format!("accepting   {}{idle}", settings.accepting.name()),
-                format!("share-files {}", word(shares_files)),
-            ];
-            let mut json = settings_json(&shared, Some(shares_files));
-            for (name, asked) in [
-                ("auto", Request::AutoNetworks),
-                ("standby", Request::StandbyNetworks),
-            ] {
-                // A running node of an earlier release does not know the question.
-                if let Ok(Response::Networks(all)) = answer_of(&client.home, None, &asked) {
-                    json[name] = all.contains(&shared.network).into();
-                    lines.push(format!("{name:<11} {}", word(json[name] == true)));
-                }
+            let shared = records.read(Kind::PROMPT)?;
+            let all = client.settings(Some(shared.network))?;
+            let mut json = settings_json(&shared, None);
+            for (name, value) in all
+                .iter()
+                .filter(|it| ["share-files", "auto", "standby"].contains(&it.0))
+            {
+                json[name.replace('-', "_")] = (value == "on").into();
             }
-            let most = rules
-                .at_once
-                .map_or_else(|| "off".to_owned(), |it| it.to_string());
-            lines.extend([
-                format!("at-once     {most}"),
-                format!("wake        {}", word(rules.wake)),
-                format!("proxy-keys  {}", word(rules.proxy_keys == Some(true))),
-                format!(
-                    "local-search {}",
-                    rules.local_search.map_or("only listens", word)
-                ),
-            ]);
-            if let Ok(network) = Client::new(&client.home).network(shared.network) {
-                let invite = network
-                    .me
-                    .rank
-                    .is_owner()
-                    .then_some(network.fact.members_invite);
-                lines.push(format!("name        {}", network.name()));
-                lines.extend(invite.map(|is_on| format!("members-invite {}", word(is_on))));
-            }
-            Output::new(json, lines)
+            let rows = [("network", shared.network.to_string())]
+                .into_iter()
+                .chain(all);
+            Output::new(
+                json,
+                rows.map(|(name, value)| format!("{name:<11} {value}")),
+            )
         }
-        NetworkCommand::Set { setting, value } => set(client, &setting, &value)?,
+        NetworkCommand::Set { setting, value } => {
+            let outcome = client.set(records.network, &setting, &value)?;
+            (outcome.value.notes.iter()).fold(Output::of(&outcome, ["set"]), Output::note)
+        }
         // This command concerns no network that the node is in.
         NetworkCommand::Add { .. } => Output::default(),
     })
-}
-
-const WAKE_NOTE: &str = "Members can now wake this computer for its models. Run `mesh-node doctor` \
-                         to check that its network card is set up for that.";
-
-fn set(client: &RecordsClient, setting: &str, value: &str) -> Result<Output> {
-    let home = &client.home;
-    if let Some(network) = client.network.filter(|_| setting == "name") {
-        return Ok(Output::of(
-            &Client::new(home).rename_network(network, value)?,
-            ["set"],
-        ));
-    }
-    if let Some((network, choice)) = client.network.zip(choice_of(setting, value)?) {
-        let request = roster::AdminRequest::Choose(choice);
-        answer_of(home, None, &Request::Roster { network, request })?;
-        return Ok(done("set"));
-    }
-    match (setting, value) {
-        ("accepting", "when-idle") | ("when-idle", "on") => return set_when_idle(client, true),
-        ("when-idle", "off") => return set_when_idle(client, false),
-        ("at-once", most) => return Ok(Output::of(&Client::new(home).set_at_once(most)?, ["set"])),
-        ("local-search", "on" | "off") => {
-            let outcome = Client::new(home).set_local_search(value == "on")?;
-            return Ok(Output::of(&outcome, ["set"]));
-        }
-        ("proxy-keys", "on" | "off") => {
-            let outcome = Client::new(home).set_proxy_keys(value == "on")?;
-            return Ok(Output::of(&outcome, ["set"]));
-        }
-        ("wake", "on" | "off") => {
-            let mut output = Output::of(&Client::new(home).set_wake(value == "on")?, ["set"]);
-            output
-                .notes
-                .extend((value == "on").then(|| WAKE_NOTE.to_owned()));
-            return Ok(output);
-        }
-        _ => {}
-    }
-    let chosen = setting_of(client, setting, value)?;
-    let mut output = done("set");
-    if let Setting::Trusted(Trusted::Only(nodes)) = &chosen
-        && let Ok((_, snapshot)) = snapshot_of(home)
-    {
-        let names = snapshot.names();
-        let line = |node: &NodeId| format!("Trusted: {} ({node})", names.node(*node));
-        output.notes.extend(nodes.iter().map(line));
-    }
-    if chosen == Setting::Standby(true) {
-        output = output.note(
-            "An idle computer in this network now keeps up with your long conversations, so it \
-             can read them too.",
-        );
-    }
-    let is_opened = chosen == Setting::Accepting(Accepting::Available);
-    client.ask(AdminRequest::Set(vec![chosen]))?;
-    let has_more = || snapshot_of(home).is_ok_and(|(_, it)| it.networks().count() > 1);
-    // `limited` and `busy` are restrictions, and lift no other.
-    if is_opened && Client::new(home).rules()?.rules.when_idle {
-        let ended = set_when_idle(client, false)?;
-        output = ended.note("This turns off when-idle in all networks.");
-    } else if (setting, value) == ("accepting", "busy") && has_more() {
-        output = output
-            .note("This applies to one network. To pause all of them, run `mesh-node pause`.");
-    }
-    Ok(output)
-}
-
-/// The rule holds for all networks, and leaves what each of them accepts as it is.
-fn set_when_idle(client: &RecordsClient, is_on: bool) -> Result<Output> {
-    let mut output = Output::of(&Client::new(&client.home).set_when_idle(is_on)?, ["set"]);
-    if is_on {
-        output = output.note(
-            "In all networks, members can use this computer only while you are not using it.",
-        );
-    }
-    let shared = client.read(Kind::PROMPT);
-    if shared.is_ok_and(|it| it.settings.accepting == Accepting::Busy) {
-        output = output.note(
-            "Members of this network still cannot use it, because the network is set to `accepting \
-             busy`.",
-        );
-    }
-    Ok(output)
-}
-
-/// A setting that concerns all members, if it is one.
-fn choice_of(setting: &str, value: &str) -> Result<Option<Choice>> {
-    Ok(Some(match (setting, value) {
-        ("members-invite", "on") => Choice::MembersInvite(true),
-        ("members-invite", "off") => Choice::MembersInvite(false),
-        ("relays", "none") => Choice::Relays(List::new()),
-        ("relays", "public") => Choice::Relays(List::truncated(node::public_relays())),
-        ("relays", all) => {
-            let relays = all
-                .split(',')
-                .map(|it| Ok(it.parse::<RelayAccess>()?.relay));
-            let relays = List::try_from(relays.collect::<Result<Vec<_>>>()?);
-            Choice::Relays(relays.context("A network can have at most four relays")?)
-        }
-        _ => return Ok(None),
-    }))
-}
-
-fn setting_of(client: &RecordsClient, setting: &str, value: &str) -> Result<Setting> {
-    Ok(match (setting, value) {
-        ("auto-gossip", "on") => Setting::AutoGossip(true),
-        ("auto-gossip", "off") => Setting::AutoGossip(false),
-        ("share-files", "on") => Setting::ShareFiles(true),
-        ("share-files", "off") => Setting::ShareFiles(false),
-        ("auto", "on") => Setting::Auto(true),
-        ("auto", "off") => Setting::Auto(false),
-        ("standby", "on") => Setting::Standby(true),
-        ("standby", "off") => Setting::Standby(false),
-        ("prompts", "newest") => Setting::Prompts(PromptPolicy::Newest),
-        ("prompts", "own") => Setting::Prompts(PromptPolicy::Own),
-        ("trusted", "all") => Setting::Trusted(Trusted::All),
-        ("trusted", "none") => Setting::Trusted(Trusted::Only(Vec::new().try_into()?)),
-        ("trusted", nodes) => {
-            let wrong = || {
-                format!(
-                    "trusted {nodes}: use all, none, or computer names or ids separated by commas"
-                )
-            };
-            let nodes = nodes.split(',').map(|it| trusted_node(client, it));
-            let nodes: Vec<NodeId> = nodes.collect::<Result<_>>().with_context(wrong)?;
-            Setting::Trusted(Trusted::Only(nodes.try_into().ok().with_context(wrong)?))
-        }
-        ("accepting", accepting) => {
-            let wrong = || format!("accepting {accepting}");
-            Setting::Accepting(accepting.parse().with_context(wrong)?)
-        }
-        _ => bail!(
-            "{setting} {value}: use auto-gossip on|off, prompts newest|own, trusted \
-             all|none|NODE,…, accepting available|limited|busy|when-idle, when-idle on|off, \
-             share-files on|off, auto on|off, standby on|off, at-once N|off, wake on|off, \
-             local-search on|off, proxy-keys on|off, name NAME, members-invite on|off, or \
-             relays none|public|URL,…"
-        ),
-    })
-}
-
-/// The member of this network that a text means. Members choose their names, so a text that fits
-/// a second one in any way is refused.
-fn trusted_node(client: &RecordsClient, text: &str) -> Result<NodeId> {
-    if let Ok(node) = text.trim().to_lowercase().parse() {
-        return Ok(node);
-    }
-    let network = Client::new(&client.home).network(client.read(Kind::PROMPT)?.network)?;
-    let members = network.fact.members.iter().map(|member| member.node);
-    // A member may have another name in another network.
-    let names = messages::Names::of([(network.id, &network.fact)]);
-    Ok(names.find_only_node(&composed(text), members)?)
 }
 
 /// An id that no prompt has yet.

@@ -49,6 +49,8 @@ pub enum Error {
     InvalidName(String),
     #[error("Enter a number with its unit, such as 20GiB or 500MiB, or \"off\".")]
     InvalidSize,
+    #[error("{0}")]
+    InvalidSetting(String),
     #[error(
         "Enter a number from 1 to {}, or \"off\".",
         messages::lending::AT_ONCE_MAX
@@ -283,6 +285,7 @@ impl Error {
             Self::NoNetworkId { why, .. } | Self::NoTicketKey(why) => why.code(),
             Self::InvalidName(_) => "invalid_name",
             Self::InvalidSize => "invalid_size",
+            Self::InvalidSetting(_) => "invalid_value",
             Self::InvalidCap => "invalid_number",
             Self::NoLender(_) => "no_lender",
             Self::SeveralNetworks(_)

@@ -6,10 +6,10 @@
 //! [`Right::Manager`], to other computers. A network is given by its id or its name.
 
 use crate::{
-    AccessList, Agreed, ChatLinks, Client, Column, Deleted, Done, Error, Fits, Invitation, Invite,
-    Joined, LentMemory, Limits, LinkCode, Linked, Loaded, Manage, Managers, NameKey, Named,
+    AccessList, Agreed, Applied, ChatLinks, Client, Column, Deleted, Done, Error, Fits, Invitation,
+    Invite, Joined, LentMemory, Limits, LinkCode, Linked, Loaded, Manage, Managers, NameKey, Named,
     NetworkWideLimits, Outcome, Paused, Removable, Removal, Remove, SearchResults, SetLimit,
-    SetNetworkLimit, Tickets, Together, Transfer, Transfers, Usage,
+    SetNetworkLimit, Switches, Tickets, Together, Transfer, Transfers, Usage,
 };
 use Right::{Local, Manager, Owner};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -178,6 +178,13 @@ operations! { client;
     Wake { on: bool } -> Done, Owner => client.set_wake(*on);
     /// Limit members' concurrent requests to a number, or lift the limit with `off`.
     AtOnce { most: String } -> Done, Owner => client.set_at_once(most);
+    /// Change a setting of `network set`. Without a network, it applies to this computer's own.
+    Set { network: Option<String>, setting: String, value: String } -> Applied, Owner => {
+        let network = network.as_deref().map(|it| client.network_id(it)).transpose()?;
+        client.set(network, setting, value)
+    };
+    /// Read the settings that the page shows as switches.
+    Switches -> Switches, Owner => client.switches();
     /// Like `load`, but only by a listed name, never by a path.
     LoadListed { model: String, loaded: bool } -> Value, Manager
         => client.load_listed(model, *loaded).map(Outcome::new);

@@ -4,18 +4,9 @@ import { ask } from "./api.js";
 import { button, dialog, field, head, make, note, size, toggle } from "./dom.js";
 import { all, status } from "./inventory.js";
 import { withRestart } from "./maintenance.js";
-import { change, rules, session, slow, task } from "./node.js";
+import { change, question, rules, session, slow, task } from "./node.js";
 
-/**
- * @typedef {object} Settings As `/api/settings` has them.
- * @property {boolean} login
- * @property {boolean} flags
- * @property {number | null} gpu_memory
- * @property {number | null} main_memory
- * @property {number | null} memory
- * @property {Record<string, number>} contexts
- * @property {string | null} wake_warning
- */
+/** @typedef {import("./schema.js").ProgramSettings} Settings */
 
 const GB = 1e9;
 /** @type {["gpu_memory" | "main_memory", string][]} */
@@ -26,10 +17,13 @@ const MEMORIES = [
 
 const settings = slow(30_000, () => ask("api/settings", { body: {} }));
 
-/** @returns {Promise<unknown> | false} */
-export const load = () => session.maintains && settings.load(status().boot);
+const switches = slow(2_000, () => question("switches"));
 
-/** @returns {{ at_once?: number, wake?: boolean, local_search?: boolean }} */
+/** @returns {Promise<unknown>} */
+export const load = () =>
+  Promise.all([switches.load(null), session.maintains && settings.load(status().boot)]);
+
+/** @returns {Partial<import("./schema.js").Limits>} */
 const ownRules = () => rules.value ?? {};
 
 /** @returns {string[]} */
@@ -133,28 +127,31 @@ export function limits() {
   ];
 }
 
-/** @type {(on: boolean) => Promise<unknown>} */
-const setSearch = (on) => task("local_search", { on });
+/** @type {(setting: string, on: boolean) => Promise<unknown>} */
+const set = (setting, on) => task("set", { setting, value: on ? "on" : "off" });
 
 /** @returns {Element} */
 export function availability() {
   const now = /** @type {Settings | null} */ (settings.value);
-  const { wake = false, local_search: searches } = ownRules();
+  const listed = /** @type {import("./schema.js").Switches | null} */ (switches.value);
   const atLogin = `mesh-node then runs in the background${now?.flags ? ", without the options that it was started with this time" : ""}.`;
   const login = () => change("settings", { login: !now?.login });
-  const waking =
-    "While it sleeps, a request for one of its models wakes it. This needs Wake-on-LAN, and usually a network cable.";
-  const search =
-    "Finds members on the local network when addresses change, such as with a new router. Strangers cannot recognise this computer by it.";
+  const { wake, local_search: searches } = ownRules();
+  /** @type {Record<string, unknown>} What follows a switch. */
+  const below = {
+    wake: wake && now?.wake_warning && note(now.wake_warning, "hint"),
+    "local-search":
+      searches === undefined &&
+      make("p", { class: "quiet", text: "It still listens for members that look for it. " }, [
+        button("Stop listening", () => set("local-search", false), { class: "small" }),
+      ]),
+  };
   return make("section", {}, [
     make("h2", { text: "Availability" }),
     now && toggle("Start when I log in", now.login, login, atLogin),
-    toggle("Let members wake this computer", wake, () => task("wake", { on: !wake }), waking),
-    wake && now?.wake_warning && note(now.wake_warning, "hint"),
-    toggle("Look for my computers", searches ?? false, () => setSearch(!searches), search),
-    searches === undefined &&
-      make("p", { class: "quiet", text: "It still listens for members that look for it. " }, [
-        button("Stop listening", () => setSearch(false), { class: "small" }),
-      ]),
+    ...(listed?.switches ?? []).flatMap(({ name, label, hint, on }) => [
+      toggle(label, on, () => set(name, !on), hint),
+      below[name],
+    ]),
   ]);
 }
