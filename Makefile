@@ -63,6 +63,11 @@ setup: ## Install what a fresh Debian machine lacks
 fmt: ## Format the sources
 	cargo fmt --all
 
+reference: bins ## Generate the manual's reference of commands, settings, routes and scenarios
+	"$(TARGET)/debug/mesh-node" reference "$(TARGET)/reference"
+	cp "$(TARGET)"/reference/*.md docs/reference
+	"$(TARGET)/debug/xtask" scenarios --write
+
 real: ## Fetch and make model files as people have them, and run the tests that take them
 	$(MODELS)
 	cargo build --locked $(ALL) --bins && .ci/tests $(ALL) real

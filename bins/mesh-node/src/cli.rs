@@ -419,6 +419,13 @@ pub(crate) enum Command {
         #[arg(value_parser = path())]
         folder: PathBuf,
     },
+    /// Generate the manual's reference, for developers.
+    #[command(hide = true, after_help = "Example: mesh-node reference ./reference")]
+    Reference {
+        /// The folder to write it to.
+        #[arg(value_parser = path())]
+        folder: PathBuf,
+    },
     /// Show the version.
     #[command(after_help = "Example: mesh-node version --json")]
     Version,

@@ -25,6 +25,7 @@ mod owners;
 mod page_settings;
 mod pull;
 mod records;
+mod reference;
 mod remove;
 mod rewind;
 mod rules;
@@ -70,6 +71,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         Command::Devices => devices::show()?,
         Command::Completions { shell } => manual::completions(shell)?,
         Command::ManPages { folder } => manual::pages(&folder)?,
+        Command::Reference { folder } => reference::write(&folder)?,
         Command::Launch(arguments) => launch::run(&home?, &arguments, cli.json)?,
         Command::Open => console::start_and_open(&home?, cli.json)?,
         Command::Serve(arguments) => return serve::run(&home?, &arguments, cli.json),

@@ -32,7 +32,8 @@ fn the_commands_are_those() {
                     network (add show set) stop service (install status uninstall) uninstall \
                     config (check show set import-mcp unset) \
                     identity (show nostr export import) backup \
-                    restore state (check export import) completions man-pages version)";
+                    restore state (check export import) completions man-pages \
+                    reference version)";
     assert_eq!(names(&Cli::command()), expected);
 }
 
