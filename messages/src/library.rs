@@ -68,6 +68,8 @@ pub enum Request {
     },
     /// List the known models.
     List,
+    /// Measure this computer's speed in the background. The reply does not wait for the result.
+    Measure,
 }
 
 /// What the library has done.

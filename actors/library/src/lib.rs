@@ -13,6 +13,8 @@
 //! One answer to each request, within twelve seconds. To the store: one operation at a time, and
 //! beside it one digest of a large file, so that such a file delays no other request.
 //!
+//! To the control socket: `Measure`, at most once a minute.
+//!
 //! Requests wait while it is *opening*. It opens again whenever it is unsure which version of the
 //! inventory is in force.
 //!
@@ -49,6 +51,7 @@ use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View, sometimes};
 use messages::library::{Answer, Error, Input, Inventory, Reply, Request, Seed};
 use messages::model_name::Quantization;
 use messages::observer::Asker;
+use messages::ports::control;
 use messages::ports::model_store::{Command, Event, Operation, Outcome};
 use messages::{Address, Message, Micros, Mono, Now, QueryId, Token};
 use serde::{Deserialize, Serialize};
@@ -71,6 +74,8 @@ pub struct Library {
     waiters: Waiters,
     /// The last token. No two incarnations use the same ones.
     token: u64,
+    /// No speed measurement starts before this time.
+    measure_after: Mono,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +100,8 @@ const OPERATION_WAIT: Micros = Micros::from_secs(60);
 const REOPEN_WAIT: Micros = Micros::from_millis(250);
 /// A full disk stays full until somebody acts.
 const SAVE_WAIT: Micros = Micros::from_secs(5);
+/// A manager's page asks every second, and a measurement takes a few.
+const MEASURE_EVERY: Micros = Micros::from_secs(60);
 /// A file that crashes the store must not do so for good.
 const ATTEMPTS_MAX: u8 = 3;
 /// Tasks that may wait. The control socket has 32 commands, and the start queues its downloads.
@@ -116,6 +123,7 @@ impl Library {
             digests: Digests::default(),
             waiters: Waiters::default(),
             token: 0,
+            measure_after: Mono(0),
         }
     }
 
@@ -137,6 +145,13 @@ impl Library {
             return waiters::send(query, asker, Err(Error::Busy), out);
         }
         let goal = match ask {
+            Request::Measure => {
+                if self.measure_after <= now {
+                    self.measure_after = now + MEASURE_EVERY;
+                    out.tell(Message::Control(control::Command::Measure));
+                }
+                return self.answer(Some(waiter), Ok(Reply::Done), out);
+            }
             Request::Load(model) => Goal::Load(model),
             Request::Unload(model) => Goal::Unload(model),
             Request::Offer(model) => Goal::Offer(model),
@@ -172,7 +187,7 @@ impl Library {
                 Err(error) => Err(error),
             },
             Request::List => Ok(Reply::Models(self.inventory.files().cloned().collect())),
-            Request::Load(_) | Request::Unload(_) | Request::Offer(_) => return,
+            Request::Load(_) | Request::Unload(_) | Request::Offer(_) | Request::Measure => return,
         };
         self.answer(Some(waiter), answer, out);
     }

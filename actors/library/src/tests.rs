@@ -390,3 +390,22 @@ fn the_table_of_the_page_is_what_the_library_does() {
         it.bench.actor.view().phase
     });
 }
+
+#[test]
+fn starts_at_most_one_measurement_a_minute() {
+    let mut bench = Fixture::with(&[]).bench;
+    let (query, asker) = (QueryId(1), Asker::Control);
+    let measure = Effect::Tell(Message::Control(control::Command::Measure));
+    for (secs, starts) in [(0, true), (59, false), (1, true)] {
+        bench.pass(Micros::from_secs(secs));
+        let effects = bench.tell(Input::Request {
+            query,
+            asker,
+            request: Request::Measure,
+        });
+        assert_eq!(
+            (effects.contains(&measure), effects.len()),
+            (starts, 1 + usize::from(starts))
+        );
+    }
+}

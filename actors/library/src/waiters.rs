@@ -38,7 +38,9 @@ impl Waiters {
             Request::Load(model) | Request::Unload(model) | Request::Offer(model) => {
                 Error::Pending(model.clone())
             }
-            Request::Find(_) | Request::KeepLoaded { .. } | Request::List => Error::Busy,
+            Request::Find(_) | Request::KeepLoaded { .. } | Request::List | Request::Measure => {
+                Error::Busy
+            }
         };
         let waiter = Waiter { query, asker, late };
         self.0.ask(key, now + ANSWER_WAIT, waiter);

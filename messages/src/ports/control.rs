@@ -46,6 +46,8 @@ pub enum Command {
         /// Why a ticket was not revoked.
         error: Option<steward::Error>,
     },
+    /// From the library: measure this computer's speed, unless it is known.
+    Measure,
 }
 
 /// An answer for a user.

@@ -209,6 +209,10 @@ impl Duties for NodeServices {
         exported.map_err(|error| error.to_string())
     }
 
+    fn measure(&self) {
+        drop(self.commands.measure());
+    }
+
     fn stop(&self) {
         self.stop.notify_one();
     }

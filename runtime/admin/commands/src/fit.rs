@@ -12,7 +12,6 @@ use models::ModelFile;
 use models::plan::{Capacity, LlamaSettings, can_split, memory_limit};
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// What models are planned for.
 #[derive(Clone, Debug)]
@@ -169,12 +168,10 @@ impl Client {
     /// The models to download, for a manager; nothing until this computer is measured. A manager's
     /// question has no time for that, so it starts in the background.
     pub fn advice_for_manager(&self) -> Option<Vec<Advised>> {
-        static LAST_MINUTE: AtomicU64 = AtomicU64::new(0);
-        let (known, minute) = (self.known_speeds(), crate::now().0 / 60_000_000);
-        // A manager's page asks every second.
-        if known.is_none() && LAST_MINUTE.swap(minute, Ordering::Relaxed) != minute {
-            let client = self.clone();
-            std::thread::spawn(move || client.speeds());
+        let known = self.known_speeds();
+        if known.is_none() {
+            // The manager's page asks again in a second.
+            let _ = self.ask_library(messages::library::Request::Measure);
         }
         known.map(|speeds| self.advice(speeds).1)
     }

@@ -141,6 +141,10 @@ impl Driver for ControlSocket {
             StepInput::Message(Message::Control(Command::Readmit(network))) => {
                 self.readmit(network);
             }
+            StepInput::Message(Message::Control(Command::Measure)) => {
+                let duties = Arc::clone(&self.handler.config.duties);
+                self.spawn(async { drop(spawn_blocking(move || duties.measure()).await) });
+            }
             StepInput::Message(Message::Control(Command::Changed {
                 network,
                 is_resumed,

@@ -42,6 +42,8 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn export_state(&self, _number: u64) -> Result<(), String> {
         Err("this program does not support exporting its state".to_owned())
     }
+    /// Measures this computer's speed, unless it is known. It blocks.
+    fn measure(&self) {}
     /// Stops the node, after the answer.
     fn stop(&self);
     /// Lets guests on the local network chat; for no time: ends that.
