@@ -11,6 +11,10 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
+/// The text of [`Failure::Unsupported`] when the request's audience excludes every provider.
+pub const NONE_ALLOWED: &str = "The chosen computers cannot run this model by themselves right \
+                                now. Choose another model, or allow more computers.";
+
 /// Jobs that only follow an answer are numbered from here on, apart from the request's attempts.
 pub const FOLLOWERS_FROM: u32 = 1 << 31;
 

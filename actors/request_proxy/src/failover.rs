@@ -420,7 +420,7 @@ impl RequestProxy {
     pub(crate) fn unwanted(&self) -> Failure {
         Failure::Unsupported(Label::truncated(match self.seed.wish {
             Some(_) => UNWANTED,
-            None => NONE_ALLOWED,
+            None => messages::request_proxy::NONE_ALLOWED,
         }))
     }
 
@@ -703,9 +703,6 @@ const SEVERED_WAIT: Micros = Micros::from_millis(500);
 const UNWANTED: &str = "The chosen computer does not offer this model right now. Check the \
                         `x-mesh-node` header: `mesh-node status --json` shows which computers \
                         offer it.";
-/// The same where the client has named all computers that may see its request.
-const NONE_ALLOWED: &str = "The chosen computers cannot run this model by themselves right now. \
-                            Choose another model, or allow more computers.";
 /// What a client is told where no provider takes jobs with options.
 const OUTDATED: &str = "The computers that have this model run an older version of mesh-node, \
                         which cannot do this. Update them.";

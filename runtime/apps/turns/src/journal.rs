@@ -51,6 +51,8 @@ pub enum Change {
     End(Ending, Option<Value>),
     /// The last line: the id of the stored answer, or the error object if that was not stored.
     Over(Option<String>, Option<Value>),
+    /// A status that every answer goes through. A terminal skips it.
+    Routine(String),
 }
 
 /// How a chat fits into a model's context.

@@ -182,9 +182,13 @@ impl Turn {
     }
 
     fn set_status(&mut self, status: &str) {
+        self.report(Change::Status, status);
+    }
+
+    fn report(&mut self, line: fn(String) -> Change, status: &str) {
         if self.status != status {
             status.clone_into(&mut self.status);
-            self.journal.add(&Change::Status(status.to_owned()));
+            self.journal.add(&line(status.to_owned()));
         }
     }
 

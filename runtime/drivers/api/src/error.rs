@@ -5,7 +5,7 @@ use crate::front::Side;
 use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use lending::Denial;
-use messages::request_proxy::Failure;
+use messages::request_proxy::{Failure, NONE_ALLOWED};
 use prompts::EditError;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
@@ -43,6 +43,8 @@ pub struct ApiError {
     pub(crate) reason: Option<&'static str>,
     pub(crate) param: Option<String>,
     pub(crate) message: String,
+    /// The length of the advice at the message's end, which a waiting client is not shown.
+    pub(crate) advice_bytes: u8,
     pub(crate) retry_after_ms: Option<u32>,
     /// The context that is too short, and the length of the prompt, both in tokens.
     pub(crate) exceeded: Option<(u32, u32)>,
@@ -122,6 +124,7 @@ impl ApiError {
             reason: None,
             param: None,
             message: message.to_owned(),
+            advice_bytes: 0,
             retry_after_ms: None,
             exceeded: None,
         }
@@ -198,7 +201,10 @@ impl ApiError {
                     .because("busy")
                     .again_in(*retry_after_ms)
             }
-            Failure::Unsupported(why) => Self::new(400, "unsupported_parameter", why),
+            Failure::Unsupported(why) => Self {
+                reason: (&**why == NONE_ALLOWED).then_some("outside_audience"),
+                ..Self::new(400, "unsupported_parameter", why)
+            },
             Failure::ProvidersLost { attempts: 0, .. } => {
                 Self::overloaded("No computer that has this model is online. Try again later.")
                     .because("no_provider")
@@ -270,10 +276,20 @@ impl ApiError {
 
     /// A node reads the model.
     pub(crate) fn loading(model: &str, how_far: &str) -> Self {
-        let message = format!("The model {model} is loading ({how_far}). Try again in a moment.");
-        Self::overloaded(&message)
-            .because("loading")
-            .again_in(LOADING_MS)
+        const ADVICE: &str = " Try again in a moment.";
+        Self {
+            advice_bytes: ADVICE.len() as u8,
+            ..Self::overloaded(&format!(
+                "The model {model} is loading ({how_far}).{ADVICE}"
+            ))
+        }
+        .because("loading")
+        .again_in(LOADING_MS)
+    }
+
+    /// What a client that keeps waiting is shown.
+    pub(crate) fn status_text(&self) -> &str {
+        &self.message[..self.message.len() - usize::from(self.advice_bytes)]
     }
 
     /// A split model lacks a helper.

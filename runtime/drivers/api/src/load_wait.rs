@@ -51,7 +51,7 @@ impl LoadWait {
             {
                 return Err(error);
             }
-            on_wait(&error.message);
+            on_wait(error.status_text());
             let has_changed = timeout(POLL, changes.changed()).await.is_ok();
             let (own, models) = (loading(gate).await, gate.front.models());
             let percent = models.percent_read(model);

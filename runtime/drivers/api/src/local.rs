@@ -262,8 +262,7 @@ impl Front {
         audience: watch::Receiver<Audience>,
     ) -> Result<(), ModelError> {
         // The next report replaces one that finds no room.
-        let on_wait = |why: &str| {
-            let status = why.split(" Try again").next().unwrap_or(why);
+        let on_wait = |status: &str| {
             drop(events.try_send(ChatEvent::Status(status.to_owned())));
         };
         let asked = async {

@@ -34,7 +34,7 @@ test("tools that take most of the context are named as the cause", () => {
 });
 
 test("a refusal under “Only mine” says that a computer needs a link", () => {
-  const refusal = { code: "x", message: "Choose another model, or allow more computers." };
+  const refusal = { code: "x", reason: "outside_audience", message: "Choose another model." };
   assert.match(explanation(refusal, true).text, /linked/);
   assert.deepEqual(explanation(refusal, false), { text: refusal.message, needsLink: false });
   assert.ok(!explanation({ code: "busy", message: "" }, true).needsLink);

@@ -241,6 +241,7 @@ fn an_unlinked_computer_gets_no_result_and_its_next_command_needs_an_approval() 
     assert!(!folder.path().join("next").exists());
     let message = view["error"]["message"].as_str().unwrap();
     assert!(message.contains("allow more computers"), "{view}");
+    assert_eq!(view["error"]["reason"], "outside_audience");
     assert_eq!(requests(&anna, "model", "scripted"), 1);
 }
 

@@ -82,8 +82,7 @@ impl Screen {
         } else {
             let status = view["status"].as_str().unwrap_or_default();
             // A short answer would only make the line flicker.
-            let is_routine = status.starts_with("Finding") || status.ends_with("is answering…");
-            if !is_routine {
+            if view["is_routine"] != true {
                 self.status(&visible(status));
             }
         }

@@ -133,7 +133,7 @@ impl Turn {
         (self.fit.context, self.fit.left_out) = (prepared.context, prepared.left_out);
         self.fit.tool_tokens = prepared.tool_tokens;
         self.journal.add(&Change::Fit(self.fit));
-        self.set_status("Finding a computer…");
+        self.report(Change::Routine, "Finding a computer…");
         self.asking = Asking {
             audience: self.trust.audience(),
             has_asked: true,
@@ -198,12 +198,14 @@ impl Turn {
         self.writers.note(event, false);
         if let ChatEvent::ServedBy(node) = *event {
             let name = self.writers.name_of(node);
-            let status = match before.filter(|it| *it != node) {
-                Some(it) => format!("{name} took over from {}.", self.writers.name_of(it)),
-                None => format!("{name} is answering…"),
-            };
+            match before
+                .filter(|it| *it != node)
+                .map(|it| self.writers.name_of(it))
+            {
+                Some(before) => self.set_status(&format!("{name} took over from {before}.")),
+                None => self.report(Change::Routine, &format!("{name} is answering…")),
+            }
             self.asking.is_waiting = false;
-            self.set_status(&status);
         }
         self.note_writers(ctx)
     }
@@ -214,7 +216,8 @@ impl Turn {
         if let Some(node) = self.writers.provider()
             && std::mem::take(&mut self.asking.is_waiting)
         {
-            self.set_status(&format!("{} is answering…", self.writers.name_of(node)));
+            let status = format!("{} is answering…", self.writers.name_of(node));
+            self.report(Change::Routine, &status);
         }
     }
 

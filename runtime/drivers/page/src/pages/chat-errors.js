@@ -23,6 +23,6 @@ const NOT_LINKED =
  * @returns {{ text: string, needsLink: boolean }}
  */
 export function explanation({ code = "", reason, message }, isOnlyMine) {
-  const needsLink = isOnlyMine && message.includes("allow more computers");
+  const needsLink = isOnlyMine && reason === "outside_audience";
   return { text: needsLink ? NOT_LINKED : (KNOWN[reason ?? code] ?? sentence(message)), needsLink };
 }

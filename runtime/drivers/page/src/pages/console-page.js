@@ -104,7 +104,7 @@ async function update() {
     if (view.show) fill(main, view.show(view.rest));
     const { ready = true, why_not, name } = session.manages ? node.status : {};
     if (ready) say(session.phone ? "Not encrypted" : name.replace("/", "’s "));
-    else if (why_not.startsWith("not running")) say("A part of mesh-node is restarting.", "fault");
+    else if (node.status.actors.some((it) => it.state !== "running")) say("A part of mesh-node is restarting.", "fault");
     else say(`Not ready. ${sentence(why_not)}`, "fault");
     if (!session.manages) wait = SILENT_MS;
   } catch (error) {

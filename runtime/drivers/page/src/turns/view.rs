@@ -45,6 +45,8 @@ pub(super) struct View {
     rounds: Vec<Round>,
     /// What is happening, as a sentence.
     status: String,
+    /// Whether every answer has this status.
+    is_routine: bool,
     is_thinking: bool,
     /// The names of each server's tools.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -120,7 +122,10 @@ impl View {
         let notes = &mut answer.notes;
         match change {
             Change::Open => {}
-            Change::Status(status) => (self.status, self.is_thinking) = (status, false),
+            Change::Status(ref status) | Change::Routine(ref status) => {
+                self.is_routine = matches!(change, Change::Routine(_));
+                (self.status, self.is_thinking) = (status.clone(), false);
+            }
             Change::By(by) => answer.by = by,
             Change::Fit(it) => {
                 (notes.context, notes.scale) = (it.context, it.scale);
