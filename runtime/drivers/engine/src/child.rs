@@ -4,7 +4,7 @@
 //! when the *thread* that started it ends, so that thread must live as long as the driver does.
 
 use models::ipc::process::{Ending, Lines, leave, spawn};
-use models::ipc::protocol::{FRAME_BYTES_MAX, FromChild, body_length, decode};
+use models::ipc::protocol::{FRAME_BYTES_MAX, FrameError, FromChild, body_length, decode};
 use std::io::{self, PipeReader, PipeWriter};
 use std::sync::mpsc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
@@ -71,7 +71,7 @@ pub(crate) fn memory_of(id: u32) -> Option<u64> {
 /// The next frame of a child; nothing if it has ended.
 pub(crate) async fn read_frame(
     pipe: &mut (impl AsyncRead + Unpin),
-) -> Result<Option<FromChild>, &'static str> {
+) -> Result<Option<FromChild>, FrameError> {
     let Ok(length) = pipe.read_u32_le().await else {
         return Ok(None);
     };

@@ -212,7 +212,7 @@ impl Session {
         let (mut export, mut has_last_export) = (None, false);
         let call = async |call| Ok::<_, Failed>(helpers.as_ref().ok_or(UNASKED)?.send(call).await?);
         let mut count = 0;
-        while let Some(frame) = read_frame(&mut socket).await? {
+        while let Some(frame) = read_frame(&mut socket).await.map_err(String::from)? {
             count = (count + 1) % WINDOW;
             if count == 0 && !self.is_exporting.load(Ordering::Relaxed) {
                 self.report(Report::Paused);

@@ -312,8 +312,9 @@ pub enum FromChild {
 }
 
 /// A frame with its length before it.
-pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, &'static str> {
-    let mut frame = postcard::to_extend(message, vec![0; LENGTH_BYTES]).map_err(|_| MALFORMED)?;
+pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, FrameError> {
+    let mut frame =
+        postcard::to_extend(message, vec![0; LENGTH_BYTES]).map_err(|_| FrameError::Malformed)?;
     let length = u32::try_from(frame.len() - LENGTH_BYTES).unwrap_or(u32::MAX);
     body_length(length, FRAME_BYTES_MAX)?;
     frame[..LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
@@ -321,34 +322,54 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, &'static str> {
 }
 
 /// The length of a frame's body, from the number before it.
-pub fn body_length(length: u32, max: usize) -> Result<usize, &'static str> {
+pub fn body_length(length: u32, max: usize) -> Result<usize, FrameError> {
     let length = usize::try_from(length).ok();
-    length.filter(|length| *length <= max).ok_or(TOO_LONG)
+    length
+        .filter(|length| *length <= max)
+        .ok_or(FrameError::TooLong)
 }
 
 /// The body of the next frame; nothing if the other end is closed.
-pub fn receive(mut socket: impl Read, max: usize) -> Result<Option<Vec<u8>>, String> {
+pub fn receive(mut socket: impl Read, max: usize) -> Result<Option<Vec<u8>>, FrameError> {
     let mut length = [0; LENGTH_BYTES];
     match socket.read_exact(&mut length) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
-        Err(error) => return Err(error.to_string()),
+        Err(error) => return Err(FrameError::Pipe(error.to_string())),
     }
     let mut body = vec![0; body_length(u32::from_le_bytes(length), max)?];
     let read = socket.read_exact(&mut body);
-    read.map(|()| Some(body)).map_err(|error| error.to_string())
+    read.map(|()| Some(body))
+        .map_err(|error| FrameError::Pipe(error.to_string()))
 }
 
 /// Decodes a frame's body, which must be one whole message.
-pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, &'static str> {
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, FrameError> {
     match postcard::take_from_bytes(body) {
         Ok((message, [])) => Ok(message),
-        Ok(_) | Err(_) => Err(MALFORMED),
+        Ok(_) | Err(_) => Err(FrameError::Malformed),
     }
 }
 
-const TOO_LONG: &str = "a frame of the engine's process is too long";
-const MALFORMED: &str = "a frame of the engine's process is malformed";
+/// Why a frame cannot be written or read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "each variant's message describes it")]
+pub enum FrameError {
+    #[error("a frame of the engine's process is too long")]
+    TooLong,
+    #[error("a frame of the engine's process is malformed")]
+    Malformed,
+    #[error("{0}")]
+    Pipe(String),
+}
+
+/// A process reports its failure to the node as text.
+impl From<FrameError> for String {
+    fn from(error: FrameError) -> Self {
+        error.to_string()
+    }
+}
+
 /// The number of bytes of the length before each frame.
 const LENGTH_BYTES: usize = 4;
 /// A job with the longest prompt (960 KiB) and the longest resume log (131,072 ids of up to five
@@ -371,12 +392,15 @@ mod tests {
 
     #[test]
     fn what_is_no_frame_is_refused() {
-        assert_eq!(body_length(u32::MAX, FRAME_BYTES_MAX), Err(TOO_LONG));
-        assert_eq!(decode::<FromChild>(&[9, 9, 9]), Err(MALFORMED));
+        assert_eq!(
+            body_length(u32::MAX, FRAME_BYTES_MAX),
+            Err(FrameError::TooLong)
+        );
+        assert_eq!(decode::<FromChild>(&[9, 9, 9]), Err(FrameError::Malformed));
         let too_many = decode::<FromChild>(&[0, 7, 7, 7]);
-        assert_eq!(too_many, Err(MALFORMED));
-        assert_eq!(decode::<FromChild>(&[]), Err(MALFORMED));
+        assert_eq!(too_many, Err(FrameError::Malformed));
+        assert_eq!(decode::<FromChild>(&[]), Err(FrameError::Malformed));
         let long = vec![0_u8; FRAME_BYTES_MAX + 1];
-        assert_eq!(encode(&long), Err(TOO_LONG));
+        assert_eq!(encode(&long), Err(FrameError::TooLong));
     }
 }
