@@ -40,6 +40,29 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
+/// Each visible command is in one group of the help.
+const GROUPS: [(&str, &str); 7] = [
+    ("Start here", "open run pull list invite join status stop"),
+    ("Models", "models ps show rm devices bench together"),
+    (
+        "People and networks",
+        "members remove co-owner leave network ticket chat-link admin access",
+    ),
+    (
+        "Sharing this computer",
+        "pause resume limit usage keys lend-memory",
+    ),
+    (
+        "Agents, chats, files and prompts",
+        "launch conversations send transfers prompts permissions",
+    ),
+    (
+        "Setup and backups",
+        "serve service config init import backup restore identity state uninstall completions",
+    ),
+    ("Troubleshooting", "doctor console rewind version"),
+];
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Start mesh-node if necessary, and open its page.

@@ -1,34 +1,11 @@
 //! The top-level help, which lists the commands in groups. clap has one list for all.
 
-use super::Cli;
+use super::{Cli, GROUPS};
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::io::{IsTerminal, stdin, stdout};
-
-/// Each visible command is in one group.
-const GROUPS: [(&str, &str); 7] = [
-    ("Start here", "open run pull list invite join status stop"),
-    ("Models", "models ps show rm devices bench together"),
-    (
-        "People and networks",
-        "members remove co-owner leave network ticket chat-link admin access",
-    ),
-    (
-        "Sharing this computer",
-        "pause resume limit usage keys lend-memory",
-    ),
-    (
-        "Agents, chats, files and prompts",
-        "launch conversations send transfers prompts permissions",
-    ),
-    (
-        "Setup and backups",
-        "serve service config init import backup restore identity state uninstall completions",
-    ),
-    ("Troubleshooting", "doctor console rewind version"),
-];
 
 /// Parses the command line, or ends the process with its help or an error. Without a command, a
 /// user at a terminal gets the page.
