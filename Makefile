@@ -68,6 +68,9 @@ reference: bins ## Generate the manual's reference of commands, settings, routes
 	cp "$(TARGET)"/reference/*.md docs/reference
 	"$(TARGET)/debug/xtask" scenarios --write
 
+manual: ## Build the manual as a searchable book; it needs mdbook 0.5
+	mdbook build docs --dest-dir "$(TARGET)/manual"
+
 real: ## Fetch and make model files as people have them, and run the tests that take them
 	$(MODELS)
 	cargo build --locked $(ALL) --bins && .ci/tests $(ALL) real
@@ -114,9 +117,9 @@ rust-lint:
 	cargo build --locked -q $(ALL) --bin xtask && "$(TARGET)/debug/xtask" all
 	MAY_SKIP=1 $(DENY) --hide-inclusion-graph --allow duplicate licenses bans sources
 
-scripts:
+scripts: bins
 	@.ci/setup lint
-	tools/lint/check.sh "$(TARGET)/lint"
+	tools/lint/check.sh "$(TARGET)/lint" "$(TARGET)/debug/mesh-node"
 
 # The code that all back ends for GPUs share, and the tests behind features.
 gpu-lint:
@@ -230,6 +233,12 @@ clients: bins ## Client libraries, coding agents and MCP servers [linux micromam
 	tools/npm/install.sh tools/clients/mcp "$(TARGET)/clients/mcp"
 	unshare --map-root-user --net python3 -B tools/clients/mcp_servers.py \
 	  "$(TARGET)/debug/mesh-node" "$(TARGET)/clients/mcp/node_modules"
+
+openapi: bins ## Schemathesis finds no crash, and no reply that the document lacks [linux]
+	python3 -m venv "$(TARGET)/openapi"
+	"$(TARGET)/openapi/bin/python" -m pip install --quiet schemathesis==4.32.5
+	unshare --map-root-user --net python3 -B tools/clients/openapi.py \
+	  "$(TARGET)/debug/mesh-node" "$(TARGET)/openapi/bin/schemathesis"
 
 documents: bins ## Random documents from Chromium and LibreOffice keep every number [linux]
 	@.ci/setup browser && .ci/setup documents

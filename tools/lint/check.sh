@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# check.sh FOLDER: installs the linters there, tests them, and lints the scripts of this project.
+# check.sh FOLDER PROGRAM: installs the linters there, tests them, and lints the scripts of this
+# project. The page's types come from the OpenAPI document of PROGRAM, a build of mesh-node.
 set -euo pipefail
 folder=$1
 cd "$(dirname "$0")/../.."
@@ -10,5 +11,8 @@ if ! cmp -s tools/lint/requirements.txt "$folder/requirements.txt"; then
   cp tools/lint/requirements.txt "$folder"
 fi
 tools/npm/vendor.sh "$folder/vendor" --check
+"$2" reference "$folder/reference"
+"$folder/node_modules/.bin/openapi-typescript" "$folder/reference/openapi.json" --root-types \
+  --root-types-no-schema-prefix --output runtime/drivers/page/src/pages/schema.d.ts >/dev/null
 LINTERS=$folder python3 -B tools/lint/test_scripts.py
 python3 -B tools/lint/scripts.py "$folder"

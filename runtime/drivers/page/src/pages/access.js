@@ -3,8 +3,8 @@
 import { actions, askFirst, button, head, make, moment, note, table } from "./dom.js";
 import { question, slow, task } from "./node.js";
 
-/** @typedef {{ id: string, who: string, rights: string, until: number | null, basis: string, suspended: boolean }} Row */
-/** @typedef {{ access: Row[], restored: boolean }} List */
+/** @typedef {import("./schema.js").Row} Row */
+/** @typedef {import("./schema.js").AccessList} List */
 
 const state = slow(2_000, () => question("access"));
 

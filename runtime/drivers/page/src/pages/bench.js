@@ -3,14 +3,7 @@
 import { call, silence } from "./api.js";
 import { actions, button, copyButton, dialog, make, note, sentence } from "./dom.js";
 
-/**
- * @typedef {object} Report
- * @property {{ context: number, reading: number, writing: number }[]} speeds
- * @property {{ verdict: string }} agreement
- * @property {string | null} failure
- * @property {string[]} lines
- * @property {string} [warning]
- */
+/** @typedef {import("./schema.js").BenchReport & { warning?: string }} Report */
 /**
  * @typedef {object} Line
  * @property {string} [step]

@@ -15,15 +15,7 @@ import * as together from "./together.js";
  * @property {(model: string) => Promise<unknown>} dismiss
  * @property {Suggestion[] | null} [advised] Its own advice, once it has measured its speed.
  */
-/**
- * @typedef {object} Download
- * @property {string} asked
- * @property {"running" | "done" | "failed"} state
- * @property {{ done: number, bytes: number, seconds_left?: number, warning?: string }} [progress]
- * @property {string} [model]
- * @property {string} [why]
- * @property {{ repository: string, bytes: number }} [too_large]
- */
+/** @typedef {import("./schema.js").DownloadRow} Download */
 /**
  * @typedef {object} Suggestion
  * @property {string} name
@@ -33,13 +25,7 @@ import * as together from "./together.js";
  * @property {boolean} [best]
  * @property {string | null} [expect] How fast it should be.
  */
-/**
- * @typedef {object} Found
- * @property {string} repository
- * @property {number} downloads
- * @property {Abilities} abilities
- * @property {{ name: string, bytes: number }[]} variants
- */
+/** @typedef {import("./schema.js").Found} Found */
 
 /** @type {Suggestion} */
 export const SPEECH = {

@@ -4,21 +4,9 @@ import { coverage, crowding } from "./chat-notes.js";
 import { actions, button, fill, make, sentence } from "./dom.js";
 import { Growing, markdown } from "./markdown.js";
 
-/** @typedef {{ name: string, arguments: string, state: string, result: string }} Call */
+/** @typedef {import("./schema.js").Call} Call */
 /** @typedef {{ thought?: string, thought_ms?: number }} Thought */
-/**
- * @typedef {object} Details
- * @property {(Thought & { text: string, calls: Call[] })[]} [rounds]
- * @property {import("./chat-notes.js").Passage[]} [passages]
- * @property {string} [ranked_by]
- * @property {number} [left_out]
- * @property {number} [tokens]
- * @property {number} [tool_tokens]
- * @property {number} [context]
- * @property {string} [ending]
- * @property {string} [error]
- */
-/** @typedef {Thought & Details} Notes */
+/** @typedef {Partial<import("./schema.js").Notes>} Notes */
 /** @typedef {{ content: string, by: string, notes: Notes }} Answer */
 
 /** @type {Record<string, string>} */

@@ -2,7 +2,7 @@
 
 import { sentence } from "./dom.js";
 
-/** @typedef {{ code?: string, reason?: string, message: string }} Failure */
+/** @typedef {Partial<import("./schema.js").ErrorObject> & { message: string }} Failure */
 
 const OFFLINE = "No computer that has this model is online.";
 /** @type {Record<string, string>} */

@@ -2,18 +2,9 @@
 
 import { button, choice, dialog, field, make, note } from "./dom.js";
 
-/**
- * @typedef {object} Chat
- * @property {string} id
- * @property {string} title
- * @property {number} updated In microseconds.
- * @property {string} [folder]
- * @property {string} [branch_of] The chat of which it is another version.
- * @property {string} [turn] What is answering it.
- * @property {string} [computer] Where it is kept, unless it is on this computer.
- */
-/** @typedef {{ id: string, name: string, state: string }} Computer */
-/** @typedef {{ conversations: Chat[], computers: Computer[], copies: boolean }} Listing */
+/** @typedef {import("./schema.js").ChatEntry} Chat */
+/** @typedef {import("./schema.js").ChatComputer} Computer */
+/** @typedef {import("./schema.js").ChatList} Listing */
 /**
  * @typedef {object} Handlers
  * @property {(chat: Chat) => unknown} open

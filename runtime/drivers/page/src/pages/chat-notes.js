@@ -2,15 +2,7 @@
 
 import { count } from "./dom.js";
 
-/**
- * @typedef {object} Passage
- * @property {string} document
- * @property {number} percent
- * @property {string} text
- * @property {string} [headings]
- * @property {number} [page]
- * @property {number} [document_bytes] Answers of version 0.5 lack it.
- */
+/** @typedef {import("./schema.js").Passage} Passage */
 
 /**
  * How much of each long document the model has read.

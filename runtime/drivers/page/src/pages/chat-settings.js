@@ -15,13 +15,7 @@ import { actions, button, choice, dialog, field, make } from "./dom.js";
 /**
  * @typedef {import("./chat-tree.js").Tree & { id: string, system: string, settings: Settings }} Chat
  */
-/**
- * @typedef {object} Options What the node offers this browser.
- * @property {string[]} mine
- * @property {[string, string][]} [computers]
- * @property {string} [standing]
- * @property {import("./chat-tools.js").Offered} [tools]
- */
+/** @typedef {import("./schema.js").ChatOptions} Options */
 /**
  * @typedef {object} Page
  * @property {() => Chat} chat

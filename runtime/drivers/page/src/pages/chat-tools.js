@@ -4,8 +4,8 @@
 import { ask } from "./api.js";
 import { button, count, dialog, field, make, note } from "./dom.js";
 
-/** @typedef {{ name: string, digest: string }} Server */
-/** @typedef {{ servers: Server[], folders: string[], approved: number }} Offered */
+/** @typedef {import("./schema.js").ToolServer} Server */
+/** @typedef {import("./schema.js").OfferedTools} Offered */
 /**
  * @typedef {object} Grant
  * @property {string[]} names Built-in tools, and servers with the digest of their settings.

@@ -2,29 +2,8 @@
 
 import { lines } from "./api.js";
 
-/**
- * @typedef {object} Approval
- * @property {number} step
- * @property {string} tool
- * @property {Record<string, unknown>} arguments
- * @property {string} place
- * @property {string} by
- * @property {boolean} is_own
- */
-/**
- * @typedef {object} View
- * @property {string} turn
- * @property {boolean} is_open Whether the question is accepted.
- * @property {string | null} question Its id.
- * @property {import("./chat-answer.js").Answer} answer
- * @property {string} status
- * @property {boolean} is_thinking
- * @property {Record<string, string[]>} [listed] The names of each server's tools.
- * @property {Approval | null} approval
- * @property {{ code: string, reason?: string, message: string } | null} error
- * @property {boolean} is_over
- * @property {string | null} id That of the stored answer.
- */
+/** @typedef {import("./schema.js").Approval} Approval */
+/** @typedef {import("./schema.js").View} View */
 
 /**
  * A line leaves out what earlier ones have said of rounds and calls.

@@ -17,18 +17,7 @@ import {
 } from "./dom.js";
 import { nameOf, node, slow, task } from "./node.js";
 
-/**
- * @typedef {object} Transfer
- * @property {string} id
- * @property {boolean} incoming
- * @property {string} computer
- * @property {string} name
- * @property {number} bytes
- * @property {number} done
- * @property {string} state
- * @property {string | null} reason
- * @property {string | null} path
- */
+/** @typedef {import("./schema.js").Transfer} Transfer */
 /** @typedef {{ node: string, connected: boolean }} Member */
 
 /** @type {Record<string, string>} */

@@ -3,55 +3,12 @@
 import { button, make, moment } from "./dom.js";
 import { node, read, rules, slow, task, wasRemovedFrom } from "./node.js";
 
-/** @typedef {{ pictures: boolean, tools: boolean, speech: boolean, vectors: boolean }} Abilities */
-/**
- * @typedef {object} Model
- * @property {string} name
- * @property {boolean} loaded
- * @property {number} memory_bytes
- * @property {number} bytes
- * @property {Abilities} abilities
- */
-/**
- * @typedef {object} Details A connected computer, as `/api/computers` has it.
- * @property {string} version
- * @property {string[]} hardware
- * @property {"paused" | "in_use" | "no_rules" | null} hold
- * @property {number | null} at_once
- * @property {number | null} memory_bytes
- * @property {number | null} gpu_bytes
- * @property {number | null} holds_bytes
- * @property {Model[]} models
- */
-/**
- * @typedef {object} Member
- * @property {string} node
- * @property {string} name
- * @property {string | null} person
- * @property {string | null} computer
- * @property {string} role
- * @property {boolean} connected
- */
-/**
- * @typedef {object} Network
- * @property {string} id
- * @property {string} name
- * @property {string} label
- * @property {string} owner
- * @property {number} members
- * @property {string | null} refused
- * @property {Member[]} computers
- */
-/**
- * @typedef {object} Status The parts of `/api/status` that views read.
- * @property {string} node
- * @property {number} boot
- * @property {Network[]} networks
- * @property {{ node: string, state: string, models: string[] }[]} sleepers
- * @property {{ files: { model: string, state: string }[] }[]} devices
- * @property {{ id: string, mode: string | null, inputs: string[] }[]} models
- * @property {{ node: string, phase: string, fresh: boolean, accepting: string, models: string[] }[]} peers
- */
+/** @typedef {import("./schema.js").Abilities} Abilities */
+/** @typedef {import("./schema.js").ComputerModel} Model */
+/** @typedef {import("./schema.js").ComputerDetails} Details */
+/** @typedef {import("./schema.js").Member} Member */
+/** @typedef {import("./schema.js").Network} Network */
+/** @typedef {import("./schema.js").Status} Status */
 
 const details = slow(1_000, async () => (await read("computers")).computers);
 const seen = slow(5_000, async () => (await read("seen")).seen);

@@ -5,7 +5,7 @@ import { meIn, networks, question, rules, task, titleOf } from "./node.js";
 
 /** @typedef {import("./inventory.js").Network} Network */
 /** @typedef {{ requests_per_day?: number | null, tokens_per_day?: number | null }} Limit */
-/** @typedef {{ requests: number, prompt_tokens: number, answer_tokens: number }} Used */
+/** @typedef {import("./schema.js").Used} Used */
 /**
  * @typedef {object} Scope The limits of this computer, or those of a network.
  * @property {string} [network]

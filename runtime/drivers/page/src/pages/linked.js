@@ -16,8 +16,8 @@ import {
 } from "./dom.js";
 import { networks, question, session, slow, task } from "./node.js";
 
-/** @typedef {{ id: string, name: string, state: keyof typeof STATES }} Computer */
-/** @typedef {{ computers: Computer[], copies: boolean, missing: number, fault: string | null }} Linked */
+/** @typedef {import("./schema.js").LinkedComputer} Computer */
+/** @typedef {import("./schema.js").Linked} Linked */
 
 const STATES = {
   online: "Online",

@@ -15,7 +15,7 @@ import {
 } from "./dom.js";
 import { change, read, session, slow, task } from "./node.js";
 
-/** @typedef {{ id: number, name: string, used_ms: number, manages_until_ms: number | null }} Phone */
+/** @typedef {import("./schema.js").PhoneRow} Phone */
 
 const UNENCRYPTED =
   "It works only on this local network. The connection is not encrypted, so others on the same Wi-Fi could read it.";

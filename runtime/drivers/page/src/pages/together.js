@@ -3,22 +3,9 @@
 import { actions, askFirst, button, dialog, field, make, note, size, toggle } from "./dom.js";
 import { question, slow, task } from "./node.js";
 
-/** @typedef {{ node: string, name: string, room: number }} Lender */
-/**
- * @typedef {object} Pool The computers that lend memory in one network.
- * @property {string} network
- * @property {string} name
- * @property {Lender[]} computers
- * @property {number} holds The largest file that they have room for.
- * @property {string[]} models
- */
-/**
- * @typedef {object} Together
- * @property {number} room
- * @property {{ model: string, computers: string[], network: string } | null} group
- * @property {Pool[]} pools
- * @property {{ owner: string, model: string, layers: string, bytes: number }[]} helping
- */
+/** @typedef {import("./schema.js").Lender} Lender */
+/** @typedef {import("./schema.js").Pool} Pool */
+/** @typedef {import("./schema.js").Together} Together */
 
 const state = slow(1_500, (/** @type {boolean} */ survey) => question("together", { survey }));
 const lent = slow(10_000, () => question("lend_memory"));
