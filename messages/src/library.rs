@@ -6,7 +6,7 @@ pub use inventory::{Entry, FailedModel, Inventory, ModelInfo};
 
 use crate::observer::Asker;
 use crate::ports::model_store::Event;
-use crate::{Class, Micros, ModelId, QueryId};
+use crate::{Class, DeviceId, Micros, ModelId, QueryId};
 use serde::{Deserialize, Serialize};
 
 /// What a library is built from.
@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 pub struct Seed {
     /// The address of the user's hub, with which a model's name may begin.
     pub hub: String,
+    /// The devices that have a scheduler.
+    pub devices: Vec<DeviceId>,
 }
 
 /// A message to the library.

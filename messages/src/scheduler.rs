@@ -1,7 +1,7 @@
 //! Messages to the scheduler of a device.
 
 use crate::ports::{engine, processes};
-use crate::{DeviceId, Token};
+use crate::{DeviceId, Micros, ModelId, Token};
 use serde::{Deserialize, Serialize};
 
 /// What a scheduler is built from.
@@ -18,4 +18,17 @@ pub enum Input {
     Worker(engine::Command),
     /// From the engine's driver, with the token of the last `Attach` that it got.
     Driver(Token, processes::Event),
+    /// From the library, or from whatever else has changed the device's assignment.
+    Order(Order),
+}
+
+/// A request for a new plan, which reflects the device's current assignment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Order {
+    /// The assignment may have changed.
+    Replan,
+    /// The user also wants this model in memory now, even if it has failed.
+    Load(ModelId),
+    /// Keep this model in memory for this time after its last request. Zero applies once.
+    KeepAlive(ModelId, Micros),
 }

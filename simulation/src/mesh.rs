@@ -377,9 +377,8 @@ impl Mesh {
             steward: self.world.plan.steward,
             lan: self.world.plan.lan,
             access: self.world.plan.apps.disks.contains_key(&node),
-            library: (!place.engines.is_empty()).then(|| messages::library::Seed {
-                hub: messages::model_name::DEFAULT_HUB.to_owned(),
-            }),
+            library_hub: (!place.engines.is_empty())
+                .then(|| messages::model_name::DEFAULT_HUB.to_owned()),
         }
     }
 }

@@ -13,7 +13,8 @@
 //! One answer to each request, within twelve seconds. To the store: one operation at a time, and
 //! beside it one digest of a large file, so that such a file delays no other request.
 //!
-//! To the control socket: `Measure`, at most once a minute.
+//! To each scheduler: an `Order` after each change, before the request is answered. To the control
+//! socket: `Measure`, at most once a minute.
 //!
 //! Requests wait while it is *opening*. It opens again whenever it is unsure which version of the
 //! inventory is in force.
@@ -53,7 +54,8 @@ use messages::model_name::Quantization;
 use messages::observer::Asker;
 use messages::ports::control;
 use messages::ports::model_store::{Command, Event, Operation, Outcome};
-use messages::{Address, Message, Micros, Mono, Now, QueryId, Token};
+use messages::scheduler::{self, Order};
+use messages::{Address, DeviceId, Message, Micros, Mono, Now, QueryId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use tasks::{Goal, Intent, Task};
@@ -63,6 +65,7 @@ use waiters::Waiters;
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Library {
     hub: String,
+    devices: Vec<DeviceId>,
     phase: Phase,
     inventory: Inventory,
     /// When the inventory's lines are written again, if their write has failed.
@@ -92,6 +95,8 @@ struct Running {
     until: Mono,
     /// The inventory that the operation puts into force.
     next: Option<Inventory>,
+    /// What the schedulers are told once it is.
+    order: Order,
 }
 
 /// An operation reads 256 MiB at most, which takes a slow network disk half of this.
@@ -115,6 +120,7 @@ impl Library {
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         Self {
             hub: seed.hub,
+            devices: seed.devices,
             phase: Phase::Opening(None, Mono(0)),
             inventory: Inventory::default(),
             save_at: None,
@@ -136,6 +142,12 @@ impl Library {
         let token = self.mint();
         out.tell(Message::ModelStore(Command { token, operation }));
         token
+    }
+
+    fn order(&self, order: Order, out: &mut Outbox) {
+        for device in &self.devices {
+            out.tell(Message::Scheduler(*device, scheduler::Input::Order(order)));
+        }
     }
 
     fn on_request(&mut self, now: Mono, from: (QueryId, Asker), ask: Request, out: &mut Outbox) {
@@ -181,8 +193,8 @@ impl Library {
             Request::Find(model) => self.find(&model),
             Request::KeepLoaded { model, time } => match self.resolve(&model, Quantization::Any) {
                 Ok(file) => {
-                    let (token, operation) = (waiter, Operation::KeepLoaded(file.id, time));
-                    return out.tell(Message::ModelStore(Command { token, operation }));
+                    self.order(Order::KeepAlive(file.id, time), out);
+                    Ok(Reply::Kept)
                 }
                 Err(error) => Err(error),
             },
@@ -207,13 +219,14 @@ impl Library {
                 inventory,
                 is_saved,
             } if matches!(self.phase, Phase::Opening(Some(asked), _) if asked == token) => {
+                // A change whose outcome was lost may be in force.
+                self.order(Order::Replan, out);
                 self.on_opened(now, inventory, is_saved);
             }
             Outcome::Read(file) => {
                 let tasks = self.digests.finish(token, &file);
                 self.do_next(tasks);
             }
-            Outcome::Kept => self.answer(Some(token), Ok(Reply::Kept), out),
             // Answers to operations that were given up.
             Outcome::Opened { .. }
             | Outcome::Scanned { .. }
@@ -314,13 +327,11 @@ impl Machine for Library {
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
         match signal {
             Signal::Started(incarnation) => self.token = incarnation.n << 32,
+            Signal::Down { who, .. } if self.follows(who) => {}
             Signal::Down { .. } => self.on_store_down(now.mono, out),
             Signal::Returned { message, .. } => {
                 if let Message::ModelStore(command) = *message {
                     match command.operation {
-                        Operation::KeepLoaded(..) => {
-                            self.answer(Some(command.token), Err(Error::Busy), out);
-                        }
                         Operation::Digest(_) => self.on_store_down(now.mono, out),
                         Operation::Open
                         | Operation::Scan
@@ -332,6 +343,14 @@ impl Machine for Library {
         }
         self.advance(now.mono, out);
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        matches!(who, Address::Scheduler(_))
+    }
+
+    fn resync(&mut self, _now: Now, _who: Address, out: &mut Outbox) {
+        self.order(Order::Replan, out);
     }
 
     fn deadline(&self) -> Option<Deadline> {

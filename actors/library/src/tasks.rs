@@ -7,6 +7,7 @@ use messages::library::{Error, Inventory, ModelInfo, Reply, Request};
 use messages::limits::MODELS_MAX;
 use messages::model_name::matching;
 use messages::ports::model_store::{HomeFile, Operation, Outcome, Purpose, Rejection};
+use messages::scheduler::Order;
 use messages::{Mono, Token};
 use serde::{Deserialize, Serialize};
 
@@ -106,10 +107,14 @@ impl Library {
         if task.is_clients && !self.waiters.is_waiting(task.waiter) {
             return;
         }
+        let mut order = Order::Replan;
         let (operation, next) = match self.first_step(&task, out) {
             Ok(Step::Run(operation)) => (operation, None),
             Ok(Step::Apply(mut next, purpose)) => {
                 next.version += 1;
+                if let Purpose::Load(model) = purpose {
+                    order = Order::Load(model);
+                }
                 let inventory = Box::new(next.clone());
                 (Operation::Apply { inventory, purpose }, Some(next))
             }
@@ -122,6 +127,7 @@ impl Library {
             task,
             token: self.send(operation, out),
             until: now + OPERATION_WAIT,
+            order,
             next,
         });
     }
@@ -258,7 +264,13 @@ impl Library {
 
     /// Continues with the result of a task's operation.
     pub(crate) fn finish(&mut self, now: Mono, it: Running, outcome: Outcome, out: &mut Outbox) {
-        let Running { task, next, .. } = it;
+        let Running {
+            task, next, order, ..
+        } = it;
+        // A scan may have found another speaker model.
+        if let Outcome::Applied { .. } | Outcome::Scanned { .. } = outcome {
+            self.order(order, out);
+        }
         match outcome {
             Outcome::Scanned { files, changed } => self.on_scanned(task, &files, changed, out),
             Outcome::Read(Ok(file)) if !file.is_checked => self.digests.add(&file, task),
@@ -278,7 +290,7 @@ impl Library {
                 self.fail(task, Error::Unservable(why), out);
             }
             Outcome::Rejected(Rejection::NeedsRestart) => self.fail(task, Error::NeedsRestart, out),
-            Outcome::Rejected(Rejection::Stale) | Outcome::Opened { .. } | Outcome::Kept => {
+            Outcome::Rejected(Rejection::Stale) | Outcome::Opened { .. } => {
                 self.reopen(now, out);
                 self.retry(task, out);
             }

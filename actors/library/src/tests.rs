@@ -60,7 +60,6 @@ impl Store {
                     Outcome::Applied { is_saved }
                 }
             },
-            Operation::KeepLoaded(..) => Outcome::Kept,
         };
         Input::Store(Box::new(Event { token, outcome }))
     }
@@ -89,6 +88,7 @@ fn name_of(path: &str) -> String {
 struct Fixture {
     bench: Bench<Library>,
     store: Store,
+    orders: Vec<Order>,
 }
 
 impl Harness for Fixture {
@@ -114,6 +114,8 @@ impl Harness for Fixture {
                 } else {
                     left.extend(self.bench.tell(self.store.answer(command)));
                 }
+            } else if let Message::Scheduler(_, scheduler::Input::Order(order)) = message {
+                self.orders.push(order);
             } else if let Message::Control(control::Command::Answer { answer, .. })
             | Message::Gateway(gateway::Command::Answer { answer, .. }) = message
                 && let control::Answer::Library(answer) = *answer
@@ -136,8 +138,21 @@ impl Fixture {
 
     fn on(store: Store) -> Self {
         let hub = DEFAULT_HUB.to_owned();
-        let bench = Bench::new(Library::new(Seed { hub }, Ctx::seeded(1)), Wall(0));
-        let mut fixture = Self { bench, store };
+        let bench = Bench::new(
+            Library::new(
+                Seed {
+                    hub,
+                    devices: vec![DeviceId(0)],
+                },
+                Ctx::seeded(1),
+            ),
+            Wall(0),
+        );
+        let mut fixture = Self {
+            bench,
+            store,
+            orders: Vec::new(),
+        };
         fixture.start();
         fixture
     }
@@ -408,4 +423,27 @@ fn starts_at_most_one_measurement_a_minute() {
             (starts, 1 + usize::from(starts))
         );
     }
+}
+
+#[test]
+fn orders_reach_the_scheduler_and_a_rejected_one_causes_a_replan() {
+    let mut it = Fixture::with(&[("/models/one", 1)]);
+    let model = ModelId([1; 32]);
+    assert_eq!(it.ask(Request::Load, "one"), DONE);
+    assert_eq!(it.orders.last(), Some(&Order::Load(model)));
+    let time = Micros::from_secs(9);
+    it.ask_as(
+        Asker::Gateway,
+        Request::KeepLoaded {
+            model: "one".to_owned(),
+            time,
+        },
+    );
+    let order = it.orders.pop().unwrap();
+    assert_eq!(order, Order::KeepAlive(model, time));
+    it.orders.clear();
+    let rejected = Message::Scheduler(DeviceId(0), scheduler::Input::Order(order));
+    it.returned(rejected, kernel::ReturnReason::Busy);
+    it.wait(Micros::from_secs(2));
+    assert_eq!(it.orders, [Order::Replan]);
 }

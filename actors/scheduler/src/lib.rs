@@ -6,8 +6,9 @@
 //! To the worker it is the engine. The engine's driver only starts, feeds and ends processes.
 //!
 //! # Inputs
-//! `scheduler::Input`: the worker's commands, and from the driver the plan and the reports of
-//! processes. Signals: Down of the driver and of the observer; messages that came back.
+//! `scheduler::Input`: the worker's commands, the library's orders, and from the driver the plan
+//! and the reports of processes. Signals: Down of the driver and of the observer; messages that
+//! came back.
 //!
 //! # Output
 //! To the driver `processes::Command`, to the worker `engine::Event`, and to the observer the state
@@ -234,6 +235,7 @@ impl Machine for Scheduler {
         let is_quick = is_routine(&input) && now.mono < self.reviewed_until;
         match input {
             Input::Worker(command) => self.on_command(now.mono, command, out),
+            Input::Order(order) => self.order(processes::Command::Plan(order), out),
             Input::Driver(token, _)
                 if ![Link::Attaching(token), Link::Up(token)].contains(&self.driver) => {}
             Input::Driver(token, processes::Event::Plan(plan)) => {

@@ -2,7 +2,7 @@
 
 use crate::library::{Inventory, ModelInfo};
 use crate::model_name::Named;
-use crate::{Micros, ModelId, Token};
+use crate::{ModelId, Token};
 use serde::{Deserialize, Serialize};
 
 /// A command of the library. It is answered by one [`Event`] with its token.
@@ -33,8 +33,6 @@ pub enum Operation {
         /// What it is for.
         purpose: Purpose,
     },
-    /// Keep a model in memory for this long after its last request.
-    KeepLoaded(ModelId, Micros),
 }
 
 /// Why the inventory changes.
@@ -83,8 +81,6 @@ pub enum Outcome {
     },
     /// The inventory is not in force.
     Rejected(Rejection),
-    /// The answer to `KeepLoaded`.
-    Kept,
 }
 
 /// Why an inventory was not put into force.

@@ -25,6 +25,8 @@ pub enum Command {
     Restart(String),
     /// The device has so many jobs. The idle probe must not mistake them for the owner's work.
     Jobs(usize),
+    /// Send a plan whose [`Changes`] include this order.
+    Plan(crate::scheduler::Order),
 }
 
 /// How a process is started.

@@ -3,7 +3,6 @@
 use crate::config::{Config, LlamaSettings, Options};
 use driver_engine::{Engines, EnginesConfig, SaveLines};
 use driver_store::served;
-use messages::library;
 use models::plan::Capacity;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,7 +12,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct Models {
     pub(crate) engines: Arc<Engines>,
-    pub(crate) library: library::Seed,
+    pub(crate) hub: String,
     /// Bytes that models may use on GPUs.
     pub(crate) vram: u64,
 }
@@ -46,11 +45,7 @@ impl Models {
             save: Arc::new(ServedFile(home.to_owned())),
         })?;
         let hub = options.hub.endpoint().to_owned();
-        Ok(Self {
-            engines,
-            library: library::Seed { hub },
-            vram,
-        })
+        Ok(Self { engines, hub, vram })
     }
 }
 

@@ -398,6 +398,8 @@ impl Node {
     pub fn unload_idle_after(&self, time: Option<Duration>) {
         if let Some(models) = &self.services.models {
             models.engines.unload_idle_after(time);
+            let mut orders = models.engines.replan().map(kernel::Effect::Tell).collect();
+            (self.system.directory()).apply(kernel::Source::World, &mut orders);
         }
     }
 
@@ -548,7 +550,7 @@ async fn start_actors(
         access: true,
         lan: true,
         apps: services.app_seeds().to_vec(),
-        library: services.models.as_ref().map(|it| it.library.clone()),
+        library_hub: services.models.as_ref().map(|it| it.hub.clone()),
     };
     let children = plan.children();
     let expected = children.iter().map(|child| child.at).collect();

@@ -165,6 +165,7 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::Scheduler(device, messages::scheduler::Input::Driver(..)) => {
             who == Address::Engine(*device)
         }
+        Message::Scheduler(_, messages::scheduler::Input::Order(_)) => who == Address::Library,
         Message::Engine(device, _) | Message::Scheduler(device, _) => {
             who == Address::Worker(*device)
         }

@@ -133,7 +133,7 @@ impl ModelStore {
         let (is_full, files) = (disk.fault == DiskFault::Full, &mut disk.library);
         let in_force = (self.inventory).get_or_insert_with(|| {
             let first = files.first_inventory();
-            engine.follow(&first, None, out);
+            engine.follow(&first);
             first
         });
         let outcome = match command.operation {
@@ -155,23 +155,14 @@ impl ModelStore {
             Operation::Apply { inventory, purpose } if is_too_large(&inventory, purpose) => {
                 Outcome::Rejected(Rejection::Unservable("it is too large".to_owned()))
             }
-            Operation::Apply { inventory, purpose } => {
-                let loaded = if let Purpose::Load(id) = purpose {
-                    Some(id)
-                } else {
-                    None
-                };
-                engine.follow(&inventory, loaded, out);
+            Operation::Apply { inventory, .. } => {
+                engine.follow(&inventory);
                 *in_force = *inventory;
                 if !is_full {
                     files.served = in_force.lines();
                 }
                 let is_saved = in_force.lines() == files.served;
                 Outcome::Applied { is_saved }
-            }
-            Operation::KeepLoaded(model, time) => {
-                engine.keep_loaded(model, time, out);
-                Outcome::Kept
             }
         };
         let token = command.token;

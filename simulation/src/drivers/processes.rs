@@ -10,6 +10,7 @@ use messages::ports::engine::{self, Drawn, Stepped};
 use messages::ports::processes::{
     Cause, Changes, Command, Event, Exit, Feed, Loaded, ModelSpec, Plan, Policy, Report,
 };
+use messages::scheduler::Order;
 use messages::{
     Address, DeviceId, EndReason, JobId, Label, Lineage, Message, Micros, ModelAdvert, ModelId,
     Token, scheduler,
@@ -91,20 +92,8 @@ impl Processes {
     }
 
     /// The library has put an inventory into force.
-    pub(crate) fn follow(
-        &mut self,
-        inventory: &Inventory,
-        loaded: Option<ModelId>,
-        out: &mut DriverOut,
-    ) {
+    pub(crate) fn follow(&mut self, inventory: &Inventory) {
         self.plan = plan_of(inventory);
-        self.send_plan(|it| it.changes.load = Some(it.id) == loaded, out);
-    }
-
-    pub(crate) fn keep_loaded(&mut self, model: ModelId, time: Micros, out: &mut DriverOut) {
-        self.keep_alive.insert(model, time);
-        let note = |it: &mut ModelSpec| it.changes.keep_alive = (it.id == model).then_some(time);
-        self.send_plan(note, out);
     }
 
     pub(crate) fn unload_idle_after(&mut self, time: Micros, out: &mut DriverOut) {
@@ -136,6 +125,17 @@ impl Processes {
                 self.all.clear();
                 self.token = Some(token);
                 self.send_plan(|_| (), out);
+            }
+            Command::Plan(Order::Replan) => self.send_plan(|_| (), out),
+            Command::Plan(Order::Load(model)) => {
+                self.send_plan(|it| it.changes.load = it.id == model, out)
+            }
+            Command::Plan(Order::KeepAlive(model, time)) => {
+                self.keep_alive.insert(model, time);
+                self.send_plan(
+                    |it| it.changes.keep_alive = (it.id == model).then_some(time),
+                    out,
+                );
             }
             Command::Start(start) => {
                 let spec = self.plan.models.iter().find(|it| it.id == start.model);

@@ -75,8 +75,8 @@ pub struct Plan {
     pub machine: Machine,
     /// Whether it has a control socket and a monitor.
     pub control: bool,
-    /// Its library, if it has an engine for model files.
-    pub library: Option<messages::library::Seed>,
+    /// The address of the hub, if the node has a library of model files.
+    pub library_hub: Option<String>,
     /// Whether it can download models.
     pub downloads: bool,
     /// Whether it can split its models over two computers.
@@ -112,9 +112,12 @@ impl Plan {
             children.push(Child::driver(Address::AccessStore));
             children.push(Child::new(Address::Access, Seed::Access));
         }
-        if let Some(seed) = &self.library {
+        if let Some(hub) = self.library_hub.clone() {
             children.push(Child::driver(Address::ModelStore));
-            children.push(Child::new(Address::Library, Seed::Library(seed.clone())));
+            let scheduled = self.workers.iter().filter(|it| it.has_scheduler);
+            let devices = scheduled.map(|it| it.device).collect();
+            let seed = messages::library::Seed { hub, devices };
+            children.push(Child::new(Address::Library, Seed::Library(seed)));
         }
         if self.downloads {
             children.push(Child::driver(Address::Fetcher));

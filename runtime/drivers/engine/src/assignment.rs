@@ -2,55 +2,52 @@
 //! scheduler's plan.
 
 use crate::DiskCache;
+use host::Locked;
 use messages::ports::processes::{Changes, ModelSpec, Plan, Policy};
+use messages::scheduler::Order;
 use messages::{Compute, Micros, ModelId};
 use models::{Checked, LlamaConfig, ModelFile};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
 
 /// How often the progress of a digest is shown. Its end is a change like any other.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
-/// The models and settings of one device. It outlives the driver, and is cheap to clone.
+/// The models and settings of one device. It outlives the driver, and is cheap to clone. A change
+/// takes effect with the scheduler's next [`Order`].
 #[derive(Clone, Debug)]
 pub struct Assignment {
-    latest: watch::Sender<Version>,
-    /// The version of the last plan, so that a request during a restart is not lost.
-    sent: watch::Sender<Version>,
+    state: Arc<Mutex<State>>,
     jobs: Arc<AtomicUsize>,
     pub(crate) disk_cache: DiskCache,
 }
 
-#[derive(Clone, Debug)]
-struct Version {
+#[derive(Debug)]
+struct State {
     config: Arc<LlamaConfig>,
+    /// The configuration of the last plan.
+    planned: Arc<LlamaConfig>,
     idle_max: Option<Micros>,
-    requests: BTreeMap<ModelId, Requests>,
-}
-
-/// What was asked for a model. Counters show a request even if versions are skipped.
-#[derive(Clone, Copy, Debug, Default)]
-struct Requests {
-    loads: u64,
-    keep_alives: u64,
-    keep_alive: Option<Micros>,
+    keep_alive: BTreeMap<ModelId, Micros>,
 }
 
 impl Assignment {
     /// Its models stay in memory for good.
     #[must_use]
     pub fn new(config: LlamaConfig, disk_cache: DiskCache) -> Self {
-        let first = Version {
-            config: Arc::new(config),
+        let config = Arc::new(config);
+        let state = State {
+            planned: Arc::clone(&config),
+            config,
             idle_max: None,
-            requests: BTreeMap::new(),
+            keep_alive: BTreeMap::new(),
         };
         Self {
-            sent: watch::Sender::new(first.clone()),
-            latest: watch::Sender::new(first),
+            state: Arc::new(Mutex::new(state)),
             jobs: Arc::default(),
             disk_cache,
         }
@@ -59,32 +56,17 @@ impl Assignment {
     /// The configuration in force.
     #[must_use]
     pub fn config(&self) -> Arc<LlamaConfig> {
-        Arc::clone(&self.latest.borrow().config)
+        Arc::clone(&self.state.locked().config)
     }
 
-    /// Puts a configuration into force. `loaded` is a model that the user wants in memory now, even
-    /// if it has failed.
-    pub fn replace(&self, config: LlamaConfig, loaded: Option<ModelId>) {
-        self.latest.send_modify(|it| {
-            it.config = Arc::new(config);
-            if let Some(model) = loaded {
-                it.requests.entry(model).or_default().loads += 1;
-            }
-        });
+    /// Puts a configuration into force.
+    pub fn replace(&self, config: LlamaConfig) {
+        self.state.locked().config = Arc::new(config);
     }
 
-    /// A model stays in memory for this time after its last request. Zero applies once.
-    pub fn keep_loaded(&self, model: ModelId, time: Micros) {
-        self.latest.send_modify(|it| {
-            let requests = it.requests.entry(model).or_default();
-            requests.keep_alives += 1;
-            requests.keep_alive = Some(time);
-        });
-    }
-
-    /// The same for all models without a time of their own.
+    /// Sets the idle time of the models that have no `keep_alive`.
     pub fn unload_idle_after(&self, time: Option<Micros>) {
-        self.latest.send_modify(|it| it.idle_max = time);
+        self.state.locked().idle_max = time;
     }
 
     pub(crate) fn jobs(&self) -> usize {
@@ -95,37 +77,47 @@ impl Assignment {
         self.jobs.store(count, Ordering::Relaxed);
     }
 
-    /// Sends the plan now and at each change. It never returns.
-    pub(crate) async fn follow(&self, send: impl Fn(Plan)) {
-        let mut versions = self.latest.subscribe();
-        let mut is_first = true;
-        loop {
-            let new = versions.borrow_and_update().clone();
-            self.disk_cache
-                .retain(new.config.device, |id| new.config.model(id).is_some());
-            let old = self.sent.send_replace(new.clone());
-            let mut plan = new.plan(&old);
+    /// Sends a plan now, and one for each order.
+    pub(crate) async fn serve(&self, mut orders: mpsc::Receiver<Order>, send: impl Fn(Plan)) {
+        let (mut next, mut is_first) = (Some(Order::Replan), true);
+        while let Some(order) = next {
+            let (mut plan, config) = self.plan(order);
+            (self.disk_cache).retain(config.device, |id| config.model(id).is_some());
             // Other files are not touched: one may be on a disk that hangs.
-            for (spec, file) in plan.models.iter_mut().zip(&new.config.models) {
+            for (spec, file) in plan.models.iter_mut().zip(&config.models) {
                 if is_first || spec.changes.files || spec.changes.load {
                     spec.file_error = file.unchanged().err();
                 }
             }
             is_first = false;
             send(plan);
-            tokio::select! {
-                _ = versions.changed() => {}
-                () = tokio::time::sleep(PROGRESS_EVERY), if new.config.checked.is_some() => {}
-            }
+            next = tokio::select! {
+                order = orders.recv() => order,
+                () = sleep(PROGRESS_EVERY), if config.checked.is_some() => Some(Order::Replan),
+            };
         }
+    }
+
+    fn plan(&self, order: Order) -> (Plan, Arc<LlamaConfig>) {
+        let mut state = self.state.locked();
+        if let Order::KeepAlive(model, time) = order {
+            state.keep_alive.insert(model, time);
+        }
+        let plan = state.plan(order);
+        state.planned = Arc::clone(&state.config);
+        (plan, Arc::clone(&state.config))
     }
 }
 
-impl Version {
-    fn plan(&self, old: &Self) -> Plan {
+impl State {
+    fn plan(&self, order: Order) -> Plan {
         let config = &self.config;
         Plan {
-            models: config.models.iter().map(|it| self.spec(it, old)).collect(),
+            models: config
+                .models
+                .iter()
+                .map(|it| self.spec(it, order))
+                .collect(),
             unserved: Vec::from_iter(config.unserved.iter().map(|it| {
                 let advice = config
                     .advice
@@ -139,17 +131,16 @@ impl Version {
             budget: config.memory(),
             checking: config.checked.as_ref().map(Checked::percent),
             is_split: config.split.is_some(),
-            has_new_gpus: config.gpus != old.config.gpus,
+            has_new_gpus: config.gpus != self.planned.gpus,
             silence_max: config.silence_max,
             obstacle: config.complaint().map(str::to_owned),
         }
     }
 
-    fn spec(&self, model: &ModelFile, old: &Self) -> ModelSpec {
+    fn spec(&self, model: &ModelFile, order: Order) -> ModelSpec {
         let (config, id) = (&self.config, model.id());
-        let [asked, before] =
-            [self, old].map(|it| it.requests.get(&id).copied().unwrap_or_default());
-        let known = old.config.model(id).unwrap_or(model);
+        let keep_alive = self.keep_alive.get(&id).copied();
+        let known = self.planned.model(id).unwrap_or(model);
         ModelSpec {
             id,
             name: model.name.clone(),
@@ -169,14 +160,12 @@ impl Version {
                 true => Policy::OnDemand,
                 false => Policy::Eager,
             },
-            keep_loaded: asked.keep_alive.filter(|it| it.0 > 0).or(self.idle_max),
+            keep_loaded: keep_alive.filter(|it| it.0 > 0).or(self.idle_max),
             changes: Changes {
                 files: !known.has_files_of(model),
                 projector: known.projector != model.projector,
-                load: asked.loads != before.loads,
-                keep_alive: asked
-                    .keep_alive
-                    .filter(|_| asked.keep_alives != before.keep_alives),
+                load: order == Order::Load(id),
+                keep_alive: keep_alive.filter(|time| order == Order::KeepAlive(id, *time)),
             },
         }
     }
@@ -221,19 +210,18 @@ pub(crate) mod tests {
             config.models[0].id(),
             Assignment::new(config.clone(), DiskCache::default()),
         );
-        let old = assignment.latest.borrow().clone();
         config.models.push(config.models[0].clone());
         config.models[1].digest = Digest([1; 32]);
-        assignment.replace(config, Some(id));
-        assignment.keep_loaded(id, Micros::ZERO);
-        let new = assignment.latest.borrow().clone();
-        let models = new.plan(&old).models;
+        assignment.replace(config);
+        let plan = |order| assignment.plan(order).0.models;
+        let models = plan(Order::Load(id));
         assert!(models[0].changes.load && !models[1].changes.load);
+        let models = plan(Order::KeepAlive(id, Micros::ZERO));
         assert_eq!(
             (models[0].changes.keep_alive, models[0].keep_loaded),
             (Some(Micros::ZERO), None)
         );
         assert!(models.iter().all(|it| it.remarks[0].ends_with("tiny.gguf")));
-        assert_eq!(new.plan(&new).models[0].changes, Changes::default());
+        assert_eq!(plan(Order::Replan)[0].changes, Changes::default());
     }
 }

@@ -26,6 +26,7 @@ use host::{Driver, Port};
 use kernel::{Failure, Signal, StepInput, View};
 use messages::ports::engine;
 use messages::ports::processes::{Command, Event, Feed, Start};
+use messages::scheduler::Order;
 use messages::splitter::{self, Run};
 use messages::{Address, DeviceId, Message, ModelId, Token, scheduler};
 use models::ipc::protocol::ToChild;
@@ -41,6 +42,8 @@ use tokio::task::JoinSet;
 
 /// Commands that may wait while a process's pipe is full: each job has one or two at a time.
 const COMMANDS_MAX: usize = 1_024;
+/// Orders that may wait while a disk hangs: as many as the library queues tasks.
+const ORDERS_MAX: usize = 256;
 /// Updates of the splitter that may wait. Each is the end of a round trip or of a wait.
 const UPDATES_MAX: usize = 1_024;
 
@@ -51,8 +54,9 @@ pub struct LlamaEngine {
     link: Link,
     children: BTreeMap<ModelId, Handle>,
     sessions: JoinSet<()>,
-    /// Sends the plans.
-    follower: JoinSet<()>,
+    /// The task that sends the plans, and its orders.
+    planner: JoinSet<()>,
+    orders: Option<mpsc::Sender<Order>>,
     /// The states on the disk that other computers copy, the newest first, and the reads of them.
     snapshots: VecDeque<(Token, Snapshot)>,
     reads: JoinSet<()>,
@@ -97,7 +101,8 @@ impl LlamaEngine {
             },
             children: BTreeMap::new(),
             sessions: JoinSet::new(),
-            follower: JoinSet::new(),
+            planner: JoinSet::new(),
+            orders: None,
             snapshots: VecDeque::new(),
             reads: JoinSet::new(),
         }
@@ -117,6 +122,8 @@ impl LlamaEngine {
             Command::Kill(model, why) => self.kill(model, why.into()),
             Command::Restart(why) => return Err(Failure(why)),
             Command::Jobs(count) => self.assignment.set_jobs(count),
+            // If the queue is full, the plans of the waiting orders show the latest assignment.
+            Command::Plan(order) => drop(self.orders.as_ref().map(|it| it.try_send(order))),
         }
         Ok(())
     }
@@ -132,11 +139,12 @@ impl LlamaEngine {
         self.assignment.set_jobs(0);
         let (link, assignment) = (self.link.clone(), self.assignment.clone());
         let mut ending = std::mem::take(&mut self.sessions);
-        self.follower = JoinSet::new();
-        self.follower.spawn(self.link.port.supervise(async move {
+        let (sender, orders) = mpsc::channel(ORDERS_MAX);
+        (self.planner, self.orders) = (JoinSet::new(), Some(sender));
+        self.planner.spawn(self.link.port.supervise(async move {
             while ending.join_next().await.is_some() {}
             assignment
-                .follow(|plan| link.tell(Event::Plan(Box::new(plan))))
+                .serve(orders, |plan| link.tell(Event::Plan(Box::new(plan))))
                 .await;
         }));
     }

@@ -152,10 +152,6 @@ impl Driver for ModelStore {
                     outcome
                 })
             }
-            Operation::KeepLoaded(model, time) => {
-                answer(&self.port, token, self.engines.keep_loaded(model, time));
-                Ok(())
-            }
         }
     }
 }

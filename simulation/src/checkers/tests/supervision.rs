@@ -30,7 +30,7 @@ fn start(mesh: &mut Mesh) {
         machine: messages::catalog_publisher::Machine::default(),
         control: false,
         lan: false,
-        library: None,
+        library_hub: None,
         downloads: false,
         splits: false,
         stages: false,

@@ -160,6 +160,7 @@ impl Shared {
     fn save_group(&self, group: Option<Group>) -> io::Result<()> {
         let bytes = serde_json::to_vec(&group)?;
         self.engines.set_group(group);
+        self.engines.replan().for_each(|it| self.port.tell(it));
         platform::durable::replace(&self.engines.home().join(platform::home::GROUP), &bytes)
     }
 
@@ -203,6 +204,7 @@ impl Shared {
         if let Some((model, here)) = all.find(|(model, _)| model.name == name) {
             let (needed, room) = (size(least(&model)), size(here.room));
             if self.engines.advise(name, advice.clone()) {
+                self.engines.replan().for_each(|it| self.port.tell(it));
                 tracing::warn!("{name} needs {needed}, but this computer has {room}: {advice}");
             }
         }

@@ -9,7 +9,8 @@ use host::Locked;
 use messages::group::Group;
 use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
-use messages::{DeviceId, Micros, ModelId};
+use messages::scheduler::{Input, Order};
+use messages::{DeviceId, Message, Micros, ModelId};
 use models::files::SpeakerModel;
 use models::kernels::KernelConfig;
 use models::plan::{Capacity, Found, LlamaSettings, Tuner, engines, helpers_of};
@@ -91,10 +92,10 @@ struct Planned {
 }
 
 impl Planned {
-    /// Gives each engine its next configuration. `loaded` is the model that the user asks for.
-    fn hand_over(&self, configs: Vec<LlamaConfig>, loaded: Option<ModelId>) {
+    /// Gives each engine its next configuration.
+    fn hand_over(&self, configs: Vec<LlamaConfig>) {
         for (engine, config) in self.engines.iter().zip(configs) {
-            engine.replace(config, loaded);
+            engine.replace(config);
         }
     }
 
@@ -287,21 +288,9 @@ impl Engines {
             tracing::warn!("{} is not served: {}", new.name, new.why);
         }
         (planned.inventory, planned.files) = (next.inventory, next.files);
-        let loaded = if let Purpose::Load(id) = purpose {
-            Some(id)
-        } else {
-            None
-        };
-        planned.hand_over(engines, loaded);
+        planned.hand_over(engines);
         self.changes.send_replace(());
         Ok(())
-    }
-
-    pub(super) fn keep_loaded(&self, model: ModelId, time: Micros) -> Outcome {
-        for engine in &self.planned.locked().engines {
-            engine.keep_loaded(model, time);
-        }
-        Outcome::Kept
     }
 
     pub(crate) fn home(&self) -> &Path {
@@ -320,6 +309,12 @@ impl Engines {
         engines
             .map(|config| (config.device, config.slots_max()))
             .collect()
+    }
+
+    /// The messages that put a change into force which has not come from the library.
+    pub fn replan(&self) -> impl Iterator<Item = Message> {
+        let order = |(device, _)| Message::Scheduler(device, Input::Order(Order::Replan));
+        self.devices().into_iter().map(order)
     }
 
     /// What the engine of a device is to serve.

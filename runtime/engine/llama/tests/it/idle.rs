@@ -6,6 +6,7 @@ use crate::home::{config, put};
 use crate::world::{Seen, World, says};
 use driver_engine::DiskCache;
 use messages::ports::engine::{Command, Drawn, Event};
+use messages::scheduler::Order;
 use messages::{Digest, Micros, ModelAdvert, Refusal};
 use std::fs;
 
@@ -35,14 +36,16 @@ async fn each_idle_model_gives_its_memory_back_and_a_request_loads_its_model_alo
     let [first, second] = children(&world)[..] else {
         panic!("not one process for each model")
     };
-    engine.keep_loaded(loaded[0].model, Micros(0));
+    world.order(Order::KeepAlive(loaded[0].model, Micros(0)));
     until_loaded(&mut world, &["other"]).await;
     gone(first).await;
     assert_eq!(children(&world), [second]);
     engine.unload_idle_after(Some(Micros(0)));
+    world.order(Order::Replan);
     until_loaded(&mut world, &[]).await;
     gone(second).await;
     engine.unload_idle_after(None);
+    world.order(Order::Replan);
     // A worker asks for this after it has given a job up.
     world.tell(Command::Step(Vec::new()));
     assert_eq!(world.event().await, Event::Stepped(Vec::new()));
@@ -64,8 +67,9 @@ async fn a_request_whose_model_does_not_load_costs_no_later_one() {
     let (mut world, engine) = World::assigned(home, config, DiskCache::default()).await;
     world.attach().await;
     // A wish for what is there already wakes nobody later.
-    engine.replace((*engine.config()).clone(), Some(world.advert.model));
+    world.order(Order::Load(world.advert.model));
     engine.unload_idle_after(Some(Micros(0)));
+    world.order(Order::Replan);
     until_loaded(&mut world, &[]).await;
     let (content, modified) = (fs::read(&file).unwrap(), fs::metadata(&file).unwrap());
     fs::write(&file, "no model").unwrap();
@@ -131,7 +135,8 @@ async fn a_download_is_offered_without_another_process() {
     let (mut world, engine) = World::assigned(home, config, DiskCache::default()).await;
     world.attach().await;
     let process = child(&world);
-    engine.replace(next, None);
+    engine.replace(next);
+    world.order(Order::Replan);
     let models = offered(&mut world).await;
     assert_eq!((models.len(), loaded(&models)), (2, vec!["tiny"]));
     world.ask(says("hello"), 8).await;
@@ -193,7 +198,12 @@ async fn an_answer_goes_on_while_another_model_answers_dies_is_unloaded_and_is_l
     for (is_unloaded, names) in [(false, &["tiny", "other"][..]), (true, &["tiny"])] {
         let mut next = (*engine.config()).clone();
         next.unloaded.extend(is_unloaded.then_some(other));
-        engine.replace(next, (!is_unloaded).then_some(other));
+        engine.replace(next);
+        world.order(if is_unloaded {
+            Order::Replan
+        } else {
+            Order::Load(other)
+        });
         until_loaded(&mut world, names).await;
     }
     ids.extend(world.finish(running.id, 30).await.ids);
@@ -207,13 +217,13 @@ async fn a_conversation_is_not_read_again_after_its_model_was_unloaded_but_only_
         let (home, mut config) = config("tiny", |config| config.all.exact = false);
         config.models = vec![put(&home, "kept", kind)];
         let disk = DiskCache::new(home.0.join("cache"), (!is_kept).then_some(0));
-        let (mut world, engine) = World::assigned(home, config, disk).await;
+        let (mut world, _) = World::assigned(home, config, disk).await;
         world.attach().await;
         let job = world.job(says(&"a long question ".repeat(10)));
         let fresh = world.answer(&job, 8).await;
         // What a process has not needed stays on the disk for the next one.
         for tenant in [Digest([7; 32]), job.tenant, job.tenant] {
-            engine.keep_loaded(job.model, Micros(0));
+            world.order(Order::KeepAlive(job.model, Micros(0)));
             until_loaded(&mut world, &[]).await;
             let again = messages::Job {
                 tenant,

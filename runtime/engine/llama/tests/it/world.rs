@@ -113,6 +113,11 @@ impl World {
         });
     }
 
+    pub(crate) fn order(&self, order: messages::scheduler::Order) {
+        let order = messages::scheduler::Input::Order(order);
+        self.system.tell(Message::Scheduler(DEVICE, order));
+    }
+
     /// The next event at the probe.
     pub(crate) async fn any(&mut self) -> Seen {
         let seen = tokio::time::timeout(PATIENCE, self.seen.recv()).await;

@@ -124,7 +124,7 @@ impl Engines {
     pub(super) fn plan_again(&self, planned: &Planned) {
         // The same models were planned before.
         if let Ok(engines) = self.engines_for(planned, planned.engines.len()) {
-            planned.hand_over(engines, None);
+            planned.hand_over(engines);
         }
     }
 }
