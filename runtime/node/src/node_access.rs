@@ -1,7 +1,7 @@
 //! Connects the management port to the rest of the node.
 
 use commands::Client;
-use driver_api::{Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess};
+use driver_api::{Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess, NodeError};
 use driver_control::{LocalClient, LocalError, Request, Response};
 use host::Clock;
 use management::{Admins, PeerLinks, Presence};
@@ -50,19 +50,19 @@ impl NodeAccess for LocalAccess {
         (self.has_apps).then(|| crate::built_in::outgoing(&self.home))
     }
 
-    fn document(&self, file: &[u8], most: usize) -> Result<(String, Vec<String>), String> {
-        models::read_document(&self.engine_command, file, most)
+    fn document(&self, file: &[u8], most: usize) -> Result<(String, Vec<String>), NodeError> {
+        Ok(models::read_document(&self.engine_command, file, most)?)
     }
 
-    fn picture(&self, file: &[u8]) -> Result<Vec<u8>, String> {
-        models::convert_picture(&self.engine_command, file)
+    fn picture(&self, file: &[u8]) -> Result<Vec<u8>, NodeError> {
+        Ok(models::convert_picture(&self.engine_command, file)?)
     }
 
-    fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, String> {
+    fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, NodeError> {
         match self.ask(&Request::AutoNetworks) {
             Ok(Response::Networks(all)) => Ok(all),
-            Ok(Response::Refused(why)) => Err(why),
-            Ok(_) | Err(_) => Err("A part of mesh-node is restarting. Try again.".to_owned()),
+            Ok(Response::Refused(why)) => Err(why.into()),
+            Ok(_) | Err(_) => Err("A part of mesh-node is restarting. Try again.".into()),
         }
     }
 
@@ -89,10 +89,8 @@ impl NodeAccess for LocalAccess {
         driver_store::replace(&self.home.join(platform::home::VISITORS), bytes)
     }
 
-    fn read_grants(&self) -> Result<Grants, String> {
-        Admins::read(&self.home)
-            .map(Admins::into_grants)
-            .map_err(|error| error.to_string())
+    fn read_grants(&self) -> Result<Grants, NodeError> {
+        Ok(Admins::read(&self.home)?.into_grants())
     }
 
     fn update_grants(&self, before: &Grants, after: Grants) -> bool {

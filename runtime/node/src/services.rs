@@ -228,7 +228,7 @@ impl Duties for NodeServices {
     }
 
     fn login_link(&self) -> Result<String, String> {
-        wait(self.front.login_link(&secret()?))
+        Ok(wait(self.front.login_link(&secret()?))?)
     }
 
     fn role_of(&self, peer: NodeId) -> Option<Role> {

@@ -179,7 +179,9 @@ impl Client {
     /// Reads the header of a model on the hub, and fails if the model cannot be split.
     pub fn can_split(&self, repository: &str) -> Result<Outcome<Done>, Error> {
         let checked = Hub::new(self.hub.clone())?.check_splittable(repository);
-        checked.map(|()| Outcome::done()).map_err(Error::Refused)
+        checked
+            .map(|()| Outcome::done())
+            .map_err(|why| Error::Refused(why.to_string()))
     }
 
     /// Searches the hub. Nothing is asked of it unless a user searches or downloads.

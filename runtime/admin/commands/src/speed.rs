@@ -143,7 +143,7 @@ impl Client {
         let measure = |settings: &LlamaSettings| {
             let mut computer = computer("", command, (settings, &capacity), home).ok()?;
             computer.kernels = KernelConfig::new(self.engine.tuning.kernels, home);
-            driver_engine::measure_speed(&computer, SAMPLE).ok()
+            driver_engine::measure_speed(&computer, SAMPLE)
         };
         let gpus = capacity.gpus().filter(|_| settings.gpu_layers != Some(0));
         let gpu_room = gpus.map(|gpu| models::gpu_room(gpu.total, most)).sum();

@@ -14,6 +14,12 @@ use std::sync::Arc;
 #[error("{0}")]
 pub struct Failure(pub String);
 
+impl From<Failure> for String {
+    fn from(failure: Failure) -> Self {
+        failure.0
+    }
+}
+
 impl From<WrongActor> for Failure {
     fn from(error: WrongActor) -> Self {
         Self(error.to_string())

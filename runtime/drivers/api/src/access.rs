@@ -28,7 +28,8 @@ const POLL: Duration = Duration::from_secs(4);
 const RESTARTING: &str = "A part of mesh-node is restarting. Try again in a moment.";
 
 /// The actor for access does not answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{RESTARTING}")]
 pub struct Restarting;
 
 impl From<Restarting> for String {
@@ -154,7 +155,11 @@ impl Front {
     /// A file that cannot be read lets nobody in. It blocks.
     fn send_grants(&self, port: &Port) -> Result<(), String> {
         let _in_order = self.access().files.locked();
-        let read = self.config().node.read_grants();
+        let read = self
+            .config()
+            .node
+            .read_grants()
+            .map_err(|why| why.to_string());
         port.tell(Message::Access(Input::Grants(
             read.clone().unwrap_or_default(),
         )));

@@ -60,7 +60,7 @@ pub(crate) async fn prepare(gate: &Gate, ask: &mut Ask) -> Result<(), ApiError> 
 async fn networks(gate: &Gate) -> Result<Vec<NetworkId>, ApiError> {
     let node = Arc::clone(&gate.front.config().node);
     let read = spawn_blocking(move || node.auto_networks()).await;
-    (read.map_err(|_| ApiError::lost())?).map_err(|why| ApiError::overloaded(&why))
+    (read.map_err(|_| ApiError::lost())?).map_err(|why| ApiError::overloaded(&why.to_string()))
 }
 
 async fn allowed_models(

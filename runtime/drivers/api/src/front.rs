@@ -74,26 +74,51 @@ struct Shared {
     prepared: crate::prepared::Shelf,
 }
 
+/// Why a port, or a link to one, could not be opened or closed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PortError {
+    /// The address is not available, or needs an API key.
+    #[error("{0}")]
+    Bind(String),
+    /// The node has no management port.
+    #[error("This program has no page. Use `mesh-node console` in a terminal.")]
+    NoPage,
+    /// This computer is on no local network.
+    #[error("{}", crate::visitor_ports::OFFLINE)]
+    Offline,
+    /// The change is in force, but not durable.
+    #[error("The change could not be saved, so a restart would undo it: {0}")]
+    Unsaved(String),
+    /// The actor for access does not answer.
+    #[error(transparent)]
+    Restarting(#[from] crate::Restarting),
+}
+
+impl From<String> for PortError {
+    fn from(why: String) -> Self {
+        Self::Bind(why)
+    }
+}
+
+impl From<PortError> for String {
+    fn from(error: PortError) -> Self {
+        error.to_string()
+    }
+}
+
 impl Front {
     /// Binds both listeners.
-    ///
-    /// # Errors
-    /// One sentence that says what to do: a port is taken or may not be used, or a listener would
-    /// be reachable from other machines without a key.
-    pub fn bind(config: HttpConfig) -> Result<Self, String> {
+    pub fn bind(config: HttpConfig) -> Result<Self, PortError> {
         let (api, console) = (config.api, config.console);
         Self::bind_only(config, Some(api), Some(console))
     }
 
     /// Binds the listeners that have an address here, whatever the configuration has.
-    ///
-    /// # Errors
-    /// Those of [`Self::bind`].
     pub fn bind_only(
         config: HttpConfig,
         api: Option<SocketAddr>,
         console: Option<SocketAddr>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, PortError> {
         let (mut listeners, mut addresses) = (Vec::new(), Addresses::NONE);
         for (side, wanted, flag, bound) in [
             (Side::Api, api, API_FLAG, &mut addresses.api),

@@ -60,8 +60,8 @@ mod tests;
 
 pub use access::{AccessStore, Restarting};
 pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, Readiness};
-pub use front::{Addresses, Front};
+pub use front::{Addresses, Front, PortError};
 pub use gateway::HttpGateway;
 pub use local::{ChatStream, Delta, Done};
 pub use messages::access::LocalNetwork;
-pub use node_access::{Links, Maintenance, NoAnswer, NodeAccess, links_of};
+pub use node_access::{Links, Maintenance, NoAnswer, NodeAccess, NodeError, links_of};

@@ -36,11 +36,8 @@ impl Front {
     }
 
     /// A link to the console page that logs one browser in. `secret` is random, and new.
-    ///
-    /// # Errors
-    /// The node has no such page, or is restarting.
-    pub async fn login_link(&self, secret: &str) -> Result<String, String> {
-        let addresses = self.addresses().ok_or(NO_PAGE)?;
+    pub async fn login_link(&self, secret: &str) -> Result<String, crate::PortError> {
+        let addresses = self.addresses().ok_or(crate::PortError::NoPage)?;
         self.ask_access(Request::NewLink(ApiKey::digest_of(secret)))
             .await?;
         let at = addresses.console;
@@ -53,8 +50,6 @@ impl Front {
         Ok(format!("http://{at}/#{secret}"))
     }
 }
-
-const NO_PAGE: &str = "This program has no page. Use `mesh-node console` in a terminal.";
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Opened {

@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fmt, io};
 
+/// An error of a crate that the server does not know.
+pub type NodeError = Box<dyn std::error::Error + Send + Sync>;
+
 /// The peers of a node, and how each is reached.
 pub type Links = BTreeMap<NodeId, PathKind>;
 
@@ -26,19 +29,13 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     fn ask(&self, request: &Request) -> Result<Answer, NoAnswer>;
 
     /// The text of a document, of at most `most` bytes, and what it lacks.
-    ///
-    /// # Errors
-    /// A sentence for its sender.
-    fn document(&self, _file: &[u8], _most: usize) -> Result<(String, Vec<String>), String> {
-        Err("This computer cannot read documents.".to_owned())
+    fn document(&self, _file: &[u8], _most: usize) -> Result<(String, Vec<String>), NodeError> {
+        Err("This computer cannot read documents.".into())
     }
 
     /// A picture as a JPEG.
-    ///
-    /// # Errors
-    /// A sentence for its sender.
-    fn picture(&self, _file: &[u8]) -> Result<Vec<u8>, String> {
-        Err("This computer cannot convert pictures.".to_owned())
+    fn picture(&self, _file: &[u8]) -> Result<Vec<u8>, NodeError> {
+        Err("This computer cannot convert pictures.".into())
     }
 
     /// The networks to which this computer is attached now.
@@ -63,10 +60,7 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     }
 
     /// The file of grants.
-    ///
-    /// # Errors
-    /// A sentence.
-    fn read_grants(&self) -> Result<Grants, String> {
+    fn read_grants(&self) -> Result<Grants, NodeError> {
         Ok(Grants::new())
     }
 
@@ -76,10 +70,7 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     }
 
     /// The networks to which requests for the model `auto` may go. It reads the database.
-    ///
-    /// # Errors
-    /// A sentence.
-    fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, String> {
+    fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, NodeError> {
         Ok(Vec::new())
     }
 

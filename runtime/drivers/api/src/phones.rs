@@ -136,6 +136,6 @@ fn time_of(minutes: u32) -> Result<Micros, ApiError> {
     time.ok_or_else(|| ApiError::value("minutes", "A phone can manage for a day at most."))
 }
 
-fn refused(why: impl AsRef<str>) -> ApiError {
-    ApiError::new(409, "refused", why.as_ref())
+fn refused(why: impl std::fmt::Display) -> ApiError {
+    ApiError::new(409, "refused", &why.to_string())
 }

@@ -84,10 +84,7 @@ fn bind(at: SocketAddrV4) -> io::Result<TcpListener> {
 impl Front {
     /// Opens a port for guests in this computer's local networks, and gives its number. An earlier
     /// link ends.
-    ///
-    /// # Errors
-    /// One sentence: there is no network, no port, or no room on the disk.
-    pub async fn invite(&self, key: ApiKey, valid: Duration) -> Result<u16, String> {
+    pub async fn invite(&self, key: ApiKey, valid: Duration) -> Result<u16, crate::PortError> {
         let valid = Micros(u64::try_from(valid.as_micros()).unwrap_or(u64::MAX));
         let (link, port) = self
             .new_link(Side::Guests, Digest(*key.salt()), valid)
@@ -102,10 +99,7 @@ impl Front {
     }
 
     /// Ends the link for guests. Says whether there was one.
-    ///
-    /// # Errors
-    /// One sentence: the link has ended, but that is not stored yet.
-    pub async fn dismiss(&self) -> Result<bool, String> {
+    pub async fn dismiss(&self) -> Result<bool, crate::PortError> {
         self.change_visitors(Request::Guests(None)).await
     }
 
@@ -115,7 +109,7 @@ impl Front {
         side: Side,
         digest: Digest,
         valid: Micros,
-    ) -> Result<(Link, u16), String> {
+    ) -> Result<(Link, u16), crate::PortError> {
         let (front, until) = (
             self.clone(),
             after(self.table(|_| true).await?.1.now().wall, valid),
@@ -123,7 +117,7 @@ impl Front {
         let made = spawn_blocking(move || {
             let networks = front.config().node.local_networks();
             if networks.is_empty() {
-                return Err(OFFLINE.to_owned());
+                return Err(crate::PortError::Offline);
             }
             let port = if side == Side::Phone {
                 front.phone_port(&networks)
@@ -165,13 +159,11 @@ impl Front {
 
     /// Makes a change, which is in force even if it cannot be stored yet. Returns whether the actor
     /// has accepted it.
-    pub(crate) async fn change_visitors(&self, request: Request) -> Result<bool, String> {
+    pub(crate) async fn change_visitors(&self, request: Request) -> Result<bool, crate::PortError> {
         let answer = self.ask_access(request).await?;
         self.follow_table().await;
         if let Answer::Unsaved(why) = answer {
-            return Err(format!(
-                "The change could not be saved, so a restart would undo it: {why}"
-            ));
+            return Err(crate::PortError::Unsaved(why));
         }
         Ok(answer == Answer::Done)
     }

@@ -35,7 +35,7 @@ pub(crate) fn start(
     std::thread::Builder::new()
         .name(name)
         .spawn(move || {
-            let (mut child, lines) = match spawn(&command, &environment) {
+            let (mut child, lines) = match spawn(&command, &environment).map_err(String::from) {
                 Ok(found) => found,
                 Err(why) => {
                     // If the driver is gone, the reason is not needed.

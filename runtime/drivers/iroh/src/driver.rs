@@ -27,12 +27,11 @@ pub struct IrohTransport {
 
 impl IrohTransport {
     /// A transport that binds its endpoint when it is started.
-    ///
-    /// # Errors
-    /// An error message, if the configuration cannot work.
-    pub fn new(config: IrohConfig, port: Port) -> Result<Self, String> {
+    pub fn new(config: IrohConfig, port: Port) -> Result<Self, Failure> {
         if config.keep_alive >= config.idle_timeout {
-            return Err("the transport's keep-alive must be shorter than its idle time".to_owned());
+            return Err(Failure(
+                "the transport's keep-alive must be shorter than its idle time".to_owned(),
+            ));
         }
         let shared = Shared::new(config, port);
         Ok(Self { shared })

@@ -31,7 +31,8 @@ pub(crate) async fn read(
         node.document(file, TEXT_BYTES_MAX)
     });
     let read = read.await?;
-    let (text, left_out) = read.map_err(|why| ApiError::new(400, "unreadable_document", &why))?;
+    let (text, left_out) =
+        read.map_err(|why| ApiError::new(400, "unreadable_document", &why.to_string()))?;
     Ok(ok(&Extracted::new(text, left_out)))
 }
 
@@ -42,7 +43,7 @@ pub(crate) async fn convert_picture(
     request: Request,
 ) -> Result<Response, ApiError> {
     let jpeg = convert(&at, &arrival, request, |node, file| node.picture(file)).await?;
-    let jpeg = jpeg.map_err(|why| ApiError::new(400, "unreadable_picture", &why))?;
+    let jpeg = jpeg.map_err(|why| ApiError::new(400, "unreadable_picture", &why.to_string()))?;
     Ok(([(CONTENT_TYPE, "image/jpeg")], jpeg).into_response())
 }
 

@@ -61,12 +61,11 @@ struct Script {
 
 impl ScriptedEngine {
     /// Creates an engine that answers through `port`.
-    ///
-    /// # Errors
-    /// Fails if there are no slots: such an engine could never serve.
-    pub fn new(config: ScriptedConfig, port: Port) -> Result<Self, String> {
+    pub fn new(config: ScriptedConfig, port: Port) -> Result<Self, Failure> {
         if config.slots == 0 {
-            return Err("the scripted engine needs at least one slot".to_owned());
+            return Err(Failure(
+                "the scripted engine needs at least one slot".to_owned(),
+            ));
         }
         let pace = Pace::new(config.rate, port.now().mono);
         Ok(Self {

@@ -10,7 +10,7 @@ use models::ipc::protocol::{FromChild, Setup};
 pub(super) fn read(pipes: &Pipes, length: usize, most: usize) -> Result<FromChild, String> {
     sandbox::enter(&Setup::default());
     sandbox::limit_memory(MEMORY_MAX)?;
-    let read = media::read_document(&read_pieces(pipes, length)?, most);
+    let read = media::read_document(&read_pieces(pipes, length)?, most).map_err(String::from);
     Ok(FromChild::Document(read.map(|it| (it.text, it.left_out))))
 }
 
@@ -18,7 +18,7 @@ pub(super) fn read(pipes: &Pipes, length: usize, most: usize) -> Result<FromChil
 pub(super) fn convert_picture(pipes: &Pipes, length: usize) -> Result<FromChild, String> {
     sandbox::enter(&Setup::default());
     sandbox::limit_memory(MEMORY_MAX)?;
-    let jpeg = media::to_jpeg(&read_pieces(pipes, length)?, SIDE_MAX);
+    let jpeg = media::to_jpeg(&read_pieces(pipes, length)?, SIDE_MAX).map_err(String::from);
     Ok(FromChild::Picture(jpeg.map(Into::into)))
 }
 

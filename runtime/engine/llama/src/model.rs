@@ -767,8 +767,8 @@ pub(super) fn failed(why: impl AsRef<str>) -> Refusal {
     Refusal::EngineFailed(Label::truncated(why.as_ref()))
 }
 
-pub(super) fn unsupported(why: impl AsRef<str>) -> Refusal {
-    Refusal::Unsupported(Label::truncated(why.as_ref()))
+pub(super) fn unsupported(why: impl std::fmt::Display) -> Refusal {
+    Refusal::Unsupported(Label::truncated(&why.to_string()))
 }
 
 const NO_TEXT: &str =

@@ -17,7 +17,8 @@ const AFTER_CLAUSE: i64 = 30;
 /// A model without it still transcribes.
 pub(super) fn read_encoder(path: &str) -> Option<Encoder> {
     let file = File::open(path).map_err(|error| error.to_string());
-    let read = file.and_then(|file| Encoder::read(BufReader::new(file)));
+    let read =
+        file.and_then(|file| Encoder::read(BufReader::new(file)).map_err(|why| why.to_string()));
     let advice = "Delete it, and run `mesh-node pull speakers`";
     read.inspect_err(|why| super::sandbox::log(&format!("cannot use {path}: {why}. {advice}")))
         .ok()

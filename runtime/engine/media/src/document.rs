@@ -23,10 +23,7 @@ pub struct Document {
 }
 
 /// Reads a PDF, an office file, an e-mail or a text, and keeps at most `most` bytes of its text.
-///
-/// # Errors
-/// A sentence for the sender.
-pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, String> {
+pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, crate::Error> {
     let mut document = guarded("document", || match Format::from_bytes(bytes) {
         Some(Format::Pdf) => pdf::read(bytes),
         Some(format) if bytes.starts_with(b"PK") => office::read(bytes, format),
@@ -34,10 +31,10 @@ pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, String> {
         None => mail::read(bytes).map_or_else(|| text::read(bytes), Ok),
     })?;
     if document.text.trim().is_empty() {
-        return Err(match &document.left_out[..] {
+        return Err(crate::Error::Rejected(match &document.left_out[..] {
             [] => "the document has no text".to_owned(),
             lost => format!("{NO_TEXT} {}. Send its pages as pictures", lost.join("; ")),
-        });
+        }));
     }
     let all = document.text.len();
     if all > most {

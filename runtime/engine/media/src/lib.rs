@@ -13,9 +13,28 @@ pub use sound::{RATE, Recording};
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+/// Why a file cannot be decoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The decoder of this kind of file has panicked.
+    #[error("the {0} is damaged")]
+    Panicked(&'static str),
+    /// The file is invalid, unsupported, empty or too large.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+impl From<Error> for String {
+    fn from(error: Error) -> Self {
+        error.to_string()
+    }
+}
+
 /// Runs a decoder. Its panic costs this file, and not the other jobs of the process.
-fn guarded<T>(what: &str, decode: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(decode)).unwrap_or_else(|_| Err(format!("the {what} is damaged")))
+fn guarded<T>(what: &'static str, decode: impl FnOnce() -> Result<T, String>) -> Result<T, Error> {
+    catch_unwind(AssertUnwindSafe(decode))
+        .map_err(|_| Error::Panicked(what))?
+        .map_err(Error::Rejected)
 }
 
 #[cfg(test)]

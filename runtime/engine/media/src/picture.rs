@@ -37,10 +37,7 @@ impl Picture {
 }
 
 /// Decodes PNG, JPEG, WebP, HEIC, BMP or the first frame of a GIF, whatever its sender calls it.
-///
-/// # Errors
-/// A sentence for the sender.
-pub fn read_picture(bytes: &[u8]) -> Result<Picture, String> {
+pub fn read_picture(bytes: &[u8]) -> Result<Picture, crate::Error> {
     guarded("picture", || {
         let mut image = match bytes.get(4..12).and_then(|it| it.strip_prefix(b"ftyp")) {
             Some(b"avif" | b"avis") => return Err(UNKNOWN.to_owned()),
@@ -60,22 +57,21 @@ pub fn read_picture(bytes: &[u8]) -> Result<Picture, String> {
 }
 
 /// Converts a picture to a JPEG that every browser shows, with sides of at most `side_max` pixels.
-///
-/// # Errors
-/// A sentence for the sender.
-pub fn to_jpeg(bytes: &[u8], side_max: u32) -> Result<Vec<u8>, String> {
+pub fn to_jpeg(bytes: &[u8], side_max: u32) -> Result<Vec<u8>, crate::Error> {
     let Picture {
         width,
         height,
         pixels,
     } = read_picture(bytes)?;
-    let mut image = DynamicImage::from(RgbImage::from_raw(width, height, pixels).ok_or(DAMAGED)?);
+    let damaged = || crate::Error::Rejected(DAMAGED.to_owned());
+    let mut image =
+        DynamicImage::from(RgbImage::from_raw(width, height, pixels).ok_or_else(damaged)?);
     if width.max(height) > side_max {
         image = image.thumbnail(side_max, side_max);
     }
     let mut jpeg = Vec::new();
     let written = image.write_with_encoder(JpegEncoder::new_with_quality(&mut jpeg, JPEG_QUALITY));
-    written.map_err(|_| DAMAGED)?;
+    written.map_err(|_| damaged())?;
     Ok(jpeg)
 }
 

@@ -47,10 +47,7 @@ struct Stream {
 impl Recording {
     /// Opens WAV, MP3, M4A, MP4, AAC, WebM, Ogg, FLAC, AIFF or CAF, whatever its sender calls it,
     /// or several such files in a row.
-    ///
-    /// # Errors
-    /// A sentence for the sender.
-    pub fn open(bytes: &Bytes) -> Result<Self, String> {
+    pub fn open(bytes: &Bytes) -> Result<Self, crate::Error> {
         guarded("recording", || {
             let files = chain::split(bytes)?;
             let mut seconds = 0.0;
@@ -80,10 +77,7 @@ impl Recording {
     }
 
     /// Appends samples until there are at least so many. Returns false once there are no more.
-    ///
-    /// # Errors
-    /// A sentence for the sender.
-    pub fn read(&mut self, samples: &mut Vec<f32>, wanted: usize) -> Result<bool, String> {
+    pub fn read(&mut self, samples: &mut Vec<f32>, wanted: usize) -> Result<bool, crate::Error> {
         guarded("recording", || {
             while samples.len() < wanted {
                 if let Some(stream) = &mut self.stream {

@@ -75,8 +75,18 @@ fn shapes_on_a_transparent_background_stay_visible() {
 fn a_picture_of_too_many_pixels_is_refused_by_its_header() {
     let mut gif = sample("upright.gif");
     gif[6..10].copy_from_slice(&[0x10, 0x27, 0x10, 0x27]);
-    assert!(read_picture(&gif).unwrap_err().contains("64 megapixels"));
-    assert!(read_picture(b"<svg/>").unwrap_err().contains("not PNG"));
+    assert!(
+        read_picture(&gif)
+            .unwrap_err()
+            .to_string()
+            .contains("64 megapixels")
+    );
+    assert!(
+        read_picture(b"<svg/>")
+            .unwrap_err()
+            .to_string()
+            .contains("not PNG")
+    );
 }
 
 #[test]
@@ -112,7 +122,9 @@ fn documents_give_their_text_and_say_what_it_lacks() {
     let cut = read_document("äöüß".as_bytes(), 3).unwrap();
     assert_eq!(cut.text, "ä");
     assert_eq!(cut.left_out, ["the last 63 % of its text"]);
-    let refused = read_document(&sample("upright.png"), 9).unwrap_err();
+    let refused = read_document(&sample("upright.png"), 9)
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("not a PDF"), "{refused}");
 }
 

@@ -26,9 +26,7 @@ pub use files::{
     name_of, real_path, remember_digest, repo_of, resolve, speaker_model, survey,
 };
 pub use ipc::confinement::Confinement;
-pub use ipc::process::{
-    Device, DeviceKind, confinement, convert_picture, devices, named_devices, read_document,
-};
+pub use ipc::process::{Device, DeviceKind, confinement, convert_picture, devices, read_document};
 pub use messages::memory::COMPUTING;
 pub use plan::{Computer, read_group};
 

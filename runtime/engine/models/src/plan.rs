@@ -211,6 +211,29 @@ fn for_names(settings: &LlamaSettings, models: &[ModelFile]) -> LlamaSettings {
     settings
 }
 
+/// Why no engines can be planned.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// A helper's name is empty.
+    #[error("`with` needs the name of a person or a computer, as in `--with ben`")]
+    UnnamedHelper,
+    /// A setting is invalid, or does not suit this computer.
+    #[error("{0}")]
+    Setting(String),
+}
+
+impl From<String> for PlanError {
+    fn from(why: String) -> Self {
+        Self::Setting(why)
+    }
+}
+
+impl From<PlanError> for String {
+    fn from(error: PlanError) -> Self {
+        error.to_string()
+    }
+}
+
 /// One engine for each GPU that holds a model, or for those that hold one together, and one for the
 /// models that the processor computes. An error where a model's settings name a GPU that is not
 /// there.
@@ -219,7 +242,7 @@ pub fn engines(
     command: &[String],
     (settings, machine): (&LlamaSettings, &Capacity),
     home: &Path,
-) -> Result<Vec<LlamaConfig>, String> {
+) -> Result<Vec<LlamaConfig>, PlanError> {
     check(settings)?;
     let settings = &for_names(settings, &found.models);
     for name in settings.models.keys() {
@@ -281,7 +304,7 @@ pub fn split_engine(
     command: &[String],
     (settings, machine): (&LlamaSettings, &Capacity),
     home: &Path,
-) -> Result<LlamaConfig, String> {
+) -> Result<LlamaConfig, PlanError> {
     let models: Vec<ModelFile> = found
         .models
         .extract_if(.., |it| it.name == name)
@@ -303,15 +326,12 @@ pub fn split_engine(
 }
 
 /// What a machine has for a stage of the model of this name.
-///
-/// # Errors
-/// The model's settings name a GPU that is not there.
 pub fn computer(
     name: &str,
     command: &[String],
     (settings, machine): (&LlamaSettings, &Capacity),
     home: &Path,
-) -> Result<Computer, String> {
+) -> Result<Computer, PlanError> {
     let own = settings.models.iter().find(|(key, _)| means(key, name));
     let own = own.map(|(_, own)| own);
     let gpus = gpus_of(own, settings, machine)?.into_iter();

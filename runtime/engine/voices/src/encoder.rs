@@ -50,19 +50,31 @@ struct State {
     cell: Array2<f32>,
 }
 
+/// Why a file is not the speaker model's package.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LoadError {
+    /// It is no archive with a checkpoint.
+    #[error("{0}")]
+    Unreadable(String),
+    /// The checkpoint has another digest.
+    #[error("it holds a different model")]
+    OtherModel,
+}
+
+fn unreadable(why: impl std::fmt::Display) -> LoadError {
+    LoadError::Unreadable(why.to_string())
+}
+
 impl Encoder {
     /// Reads the model from Resemblyzer's package, a wheel.
-    ///
-    /// # Errors
-    /// Why the file is not that package.
-    pub fn read(wheel: impl Read + Seek) -> Result<Self, String> {
-        let mut archive = zip::ZipArchive::new(wheel).map_err(|why| why.to_string())?;
-        let entry = archive.by_name(CHECKPOINT).map_err(|why| why.to_string())?;
+    pub fn read(wheel: impl Read + Seek) -> Result<Self, LoadError> {
+        let mut archive = zip::ZipArchive::new(wheel).map_err(unreadable)?;
+        let entry = archive.by_name(CHECKPOINT).map_err(unreadable)?;
         let mut bytes = Vec::new();
         let read = entry.take(CHECKPOINT_BYTES).read_to_end(&mut bytes);
-        read.map_err(|why| why.to_string())?;
+        read.map_err(unreadable)?;
         if HEXLOWER.encode(&Sha256::digest(&bytes)) != CHECKPOINT_SHA256 {
-            return Err("it holds a different model".to_owned());
+            return Err(LoadError::OtherModel);
         }
         let number = |at: usize| f32::from_le_bytes([0, 1, 2, 3].map(|byte| bytes[at + byte]));
         let vector =
@@ -157,6 +169,6 @@ mod tests {
         archive.start_file(CHECKPOINT, options).unwrap();
         archive.write_all(b"other weights").unwrap();
         let why = Encoder::read(archive.finish().unwrap()).unwrap_err();
-        assert_eq!(why, "it holds a different model");
+        assert_eq!(why, LoadError::OtherModel);
     }
 }

@@ -14,7 +14,7 @@ mod encoder;
 mod spectrum;
 mod windows;
 
-pub use encoder::Encoder;
+pub use encoder::{Encoder, LoadError};
 
 use ndarray::{Array2, ArrayView2};
 use windows::{Cut, LONG, SHORT, Window};

@@ -261,7 +261,7 @@ pub(super) async fn speed(
 ///
 /// # Errors
 /// Why the process has failed.
-pub fn measure_speed(computer: &Computer, sample: Sample) -> Result<u64, String> {
+pub fn measure_speed(computer: &Computer, sample: Sample) -> Option<u64> {
     let measure = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -276,7 +276,9 @@ pub fn measure_speed(computer: &Computer, sample: Sample) -> Result<u64, String>
     // The caller's thread may belong to a runtime.
     let speed = std::thread::scope(|scope| scope.spawn(measure).join());
     let _ = std::fs::remove_file(super::files::path(&computer.home, &name_of(sample)));
-    speed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    speed
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        .ok()
 }
 
 /// The name of a sample's file, on systems that need one.

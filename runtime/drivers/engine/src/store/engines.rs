@@ -13,7 +13,7 @@ use messages::scheduler::{Input, Order};
 use messages::{DeviceId, Message, Micros, ModelId};
 use models::files::SpeakerModel;
 use models::kernels::KernelConfig;
-use models::plan::{Capacity, Found, LlamaSettings, Tuner, engines, helpers_of};
+use models::plan::{Capacity, Found, LlamaSettings, PlanError, Tuner, engines, helpers_of};
 use models::{Checked, LlamaConfig, ModelFile, read_group};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -107,10 +107,7 @@ impl Planned {
 impl Engines {
     /// Plans the engines for the configured models and for the home's downloads. There is one in
     /// any case, so that models can be added. Large files that are new keep provisional ids.
-    ///
-    /// # Errors
-    /// A sentence about a wrong setting.
-    pub fn start(config: EnginesConfig) -> Result<Arc<Self>, String> {
+    pub fn start(config: EnginesConfig) -> Result<Arc<Self>, PlanError> {
         let reader = Files::new(&config.home);
         let first = reader.first_inventory(&config.references, &config.served);
         let (inventory, files) = (first.inventory, first.files);

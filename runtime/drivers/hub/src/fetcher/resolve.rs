@@ -152,19 +152,17 @@ impl Hub {
     }
 
     /// Reads the header of a repository's smallest model.
-    ///
-    /// # Errors
-    /// A sentence, if its models cannot be split or the hub does not answer.
-    pub fn check_splittable(&self, repo: &str) -> Result<(), String> {
+    pub fn check_splittable(&self, repo: &str) -> Result<(), crate::HubError> {
         let name = HubName::parse(repo, self.endpoint());
+        let unknown = |why: &str| crate::HubError::Unknown(format!("{repo} {why}"));
         let repo = &name
-            .ok_or_else(|| format!("{repo} is not the name of a repository"))?
+            .ok_or_else(|| unknown("is not the name of a repository"))?
             .repo;
-        let all = variants(&self.files(repo).map_err(|error| error.to_string())?);
+        let all = variants(&self.files(repo)?);
         let first = all.last().and_then(|it| it.files.first());
-        let header = self.header(repo, first.ok_or_else(|| format!("{repo} has no model"))?);
-        match why_unsplittable(&header.map_err(|why| why.to_string())?) {
-            Some(why) => Err(format!("{repo} cannot run together with others: {why}")),
+        let header = self.header(repo, first.ok_or_else(|| unknown("has no model"))?);
+        match why_unsplittable(&header.map_err(|why| crate::HubError::Odd(why.to_string()))?) {
+            Some(why) => Err(unknown(&format!("cannot run together with others: {why}"))),
             None => Ok(()),
         }
     }

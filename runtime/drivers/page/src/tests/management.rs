@@ -67,7 +67,10 @@ fn a_taken_port_is_one_sentence_that_says_what_to_do() {
     for (flag, config) in listening(at) {
         let error = Front::bind(config).expect_err("it is taken");
         for part in [&*at.port().to_string(), flag, "taken"] {
-            assert!(error.contains(part) && !error.contains('\n'), "{error}");
+            assert!(
+                error.to_string().contains(part) && !error.to_string().contains('\n'),
+                "{error}"
+            );
         }
     }
 }
@@ -76,7 +79,10 @@ fn a_taken_port_is_one_sentence_that_says_what_to_do() {
 fn a_listener_beyond_this_machine_wants_a_key() {
     for (flag, mut config) in listening("0.0.0.0:0".parse().expect("an address")) {
         let error = Front::bind(config.clone()).expect_err("no key");
-        assert!(error.contains(flag) && error.contains("key"), "{error}");
+        assert!(
+            error.to_string().contains(flag) && error.to_string().contains("key"),
+            "{error}"
+        );
         config.api_key = Some(ApiKey::new("k").expect("a key"));
         assert!(Front::bind(config).is_ok());
     }

@@ -80,7 +80,9 @@ pub(super) async fn run((turns, input): Of<'_>, run: &Run) -> Result<Done, Fault
     let workspace = workspace.ok_or_else(Fault::interrupted)?;
     let node = Arc::clone(&input.gate.front.config().node);
     let decode = Arc::new(move |file: &[u8]| {
-        let (text, left_out) = node.document(file, TEXT_BYTES_MAX)?;
+        let (text, left_out) = node
+            .document(file, TEXT_BYTES_MAX)
+            .map_err(|why| why.to_string())?;
         Ok(left_out
             .iter()
             .map(|it| format!("[Left out: {it}]\n"))

@@ -65,12 +65,41 @@ pub struct Lines {
     pub log: PipeReader,
 }
 
+/// Why an engine's process gave no result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProcessError {
+    /// It could not be started.
+    #[error("{0}")]
+    Start(String),
+    /// This build has no engine.
+    #[error("{0}")]
+    Unsupported(&'static str),
+    /// It exceeded its time or its memory.
+    #[error("{0}")]
+    TooCostly(&'static str),
+    /// It cannot decode the file.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+impl From<String> for ProcessError {
+    fn from(why: String) -> Self {
+        Self::Start(why)
+    }
+}
+
+impl From<ProcessError> for String {
+    fn from(error: ProcessError) -> Self {
+        error.to_string()
+    }
+}
+
 /// Starts the engine's process at once, for as long as this thread lives. `environment` are its
 /// variables besides the allowlist.
 pub fn spawn(
     command: &[String],
     environment: &[(String, String)],
-) -> Result<(Child, Lines), String> {
+) -> Result<(Child, Lines), ProcessError> {
     let mut words = command.iter().map(String::as_str).chain([ENGINE_MARKER]);
     let program = words.next().unwrap_or_default();
     let complaint = |error: std::io::Error| format!("the engine could not start: {error}");
@@ -168,7 +197,7 @@ pub fn devices(
 ///
 /// # Errors
 /// Returns a sentence if that process does not start, or ends without an answer.
-pub fn named_devices(
+pub(crate) fn named_devices(
     command: &[String],
     environment: &[(String, String)],
 ) -> Result<Vec<(Device, bool)>, String> {
@@ -224,44 +253,44 @@ pub fn confinement(
 
 /// The text of a document, of at most `most` bytes, and what it lacks. A confined process that
 /// `command` starts reads it.
-///
-/// # Errors
-/// Returns a sentence for the document's sender.
 pub fn read_document(
     command: &[String],
     file: &[u8],
     most: usize,
-) -> Result<(String, Vec<String>), String> {
+) -> Result<(String, Vec<String>), ProcessError> {
     if !crate::HAS_LLAMA || command.is_empty() {
-        return Err("mesh-node was built without support for documents".to_owned());
+        return Err(ProcessError::Unsupported(
+            "mesh-node was built without support for documents",
+        ));
     }
     let length = file.len();
     let frames = std::iter::once(ToChild::Document { length, most }).chain(pieces(file));
     let answer = ask(command, &[], &frames.collect::<Vec<_>>());
     let answer = answer.inspect_err(|why| tracing::warn!("a document could not be read: {why}"));
     let Ok(FromChild::Document(read)) = answer else {
-        return Err(
-            "reading the document takes too much time or memory. Send only part of it".to_owned(),
-        );
+        return Err(ProcessError::TooCostly(
+            "reading the document takes too much time or memory. Send only part of it",
+        ));
     };
-    read
+    read.map_err(ProcessError::Rejected)
 }
 
 /// A picture as a JPEG. A confined process that `command` starts decodes it.
-///
-/// # Errors
-/// Returns a sentence for the picture's sender.
-pub fn convert_picture(command: &[String], file: &[u8]) -> Result<Vec<u8>, String> {
+pub fn convert_picture(command: &[String], file: &[u8]) -> Result<Vec<u8>, ProcessError> {
     if !crate::HAS_LLAMA || command.is_empty() {
-        return Err("This build of mesh-node cannot convert pictures.".to_owned());
+        return Err(ProcessError::Unsupported(
+            "This build of mesh-node cannot convert pictures.",
+        ));
     }
     let frames = std::iter::once(ToChild::Picture(file.len())).chain(pieces(file));
     let answer = ask(command, &[], &frames.collect::<Vec<_>>());
     let answer = answer.inspect_err(|why| tracing::warn!("a picture was not converted: {why}"));
     let Ok(FromChild::Picture(jpeg)) = answer else {
-        return Err("The picture takes too much time or memory. Send a smaller one.".to_owned());
+        return Err(ProcessError::TooCostly(
+            "The picture takes too much time or memory. Send a smaller one.",
+        ));
     };
-    jpeg.map(Into::into)
+    jpeg.map(Into::into).map_err(ProcessError::Rejected)
 }
 
 /// Starts an engine's process for one question.

@@ -34,7 +34,7 @@ pub(super) fn list(command: &[String], settings: &LlamaSettings) -> Result<Liste
     if is_turned_off(settings) && names_none {
         return Ok(Listed::default());
     }
-    let found = crate::named_devices(command, &settings.environment);
+    let found = crate::ipc::process::named_devices(command, &settings.environment);
     let found = found.inspect_err(|why| tracing::warn!("{why}"));
     let (has_failed, mut gpus) = (found.is_err(), found.unwrap_or_default());
     gpus.retain(|(device, _)| device.kind != DeviceKind::Processor);

@@ -60,12 +60,10 @@ pub fn read_group(home: &Path) -> Option<Group> {
 pub fn helpers_of(
     helpers: &Helpers,
     found: &Found,
-) -> Result<BTreeMap<String, Vec<String>>, String> {
+) -> Result<BTreeMap<String, Vec<String>>, super::PlanError> {
     let mut all = helpers.models.values().flatten().chain(&helpers.largest);
     if all.any(|name| name.trim().is_empty()) {
-        return Err(
-            "`with` needs the name of a person or a computer, as in `--with ben`".to_owned(),
-        );
+        return Err(super::PlanError::UnnamedHelper);
     }
     let own = |model: &ModelFile| {
         let mut keys = helpers.models.iter().filter(|(_, with)| !with.is_empty());

@@ -60,7 +60,7 @@ fn for_builtin(change: impl FnOnce(&mut ModelSettings)) -> LlamaSettings {
 fn fitted(settings: &LlamaSettings, machine: &Capacity) -> Result<Vec<LlamaConfig>, String> {
     let home = std::env::temp_dir().join(format!("fit-{}", std::process::id()));
     let found = found(&["builtin".to_owned()], &home);
-    engines(found, &[], (settings, machine), &home)
+    Ok(engines(found, &[], (settings, machine), &home)?)
 }
 
 #[test]

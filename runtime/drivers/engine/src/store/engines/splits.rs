@@ -35,7 +35,7 @@ impl Engines {
             )
         };
         let all = named.chain([(DeviceId::GROUP, (grouped, Vec::new()))]);
-        all.map(engine).collect()
+        Ok(all.map(engine).collect::<Result<_, _>>()?)
     }
 
     /// The name of the group's model. Of a repository's models it takes only one that needs it.
