@@ -3,12 +3,12 @@
 use messages::access::{Clients, LINK_TIME, PHONES_MAX, Phone, Request, after};
 use messages::{Now, Wall};
 
-/// Links that nobody has opened yet. Beyond that, the oldest is forgotten.
+/// Maximum unused login links. The oldest is evicted first.
 pub(crate) const LINKS_MAX: usize = 8;
-/// Browsers that are logged in until the node stops. Beyond that, the oldest is logged out.
+/// Maximum browser sessions, which last until the node stops. The oldest is logged out first.
 pub(crate) const BROWSERS_MAX: usize = 64;
 
-/// Forgets what has ended.
+/// Removes expired links, codes and phones.
 pub(crate) fn expire(clients: &mut Clients, now: Now) {
     let has_ended = |until: Wall| until <= now.wall;
     clients.links.retain(|(_, until)| now.mono < *until);
@@ -17,7 +17,7 @@ pub(crate) fn expire(clients: &mut Clients, now: Now) {
     clients.visitors.phones.retain(|it| !has_ended(it.ends()));
 }
 
-/// Nothing if the request is refused.
+/// Applies a request. Returns `None` if it is rejected.
 pub(crate) fn apply(clients: &mut Clients, now: Now, request: Request) -> Option<()> {
     expire(clients, now);
     let Clients {

@@ -1,11 +1,11 @@
-//! Ends a grant with the membership that it was given to.
+//! Ties each grant to a membership, so that both end together.
 //!
-//! A computer can return from a revocation with a renewal, which keeps its grants, or with a new
-//! invitation, which does not. A renewal names its predecessor in its signed name, so a computer
-//! that was off can tell the two apart.
+//! A revoked computer can return with a renewal, which keeps its grants, or with a new invitation,
+//! which does not. A renewal's signed name identifies its predecessor, so a computer that was
+//! offline can tell the two apart.
 //!
-//! A community's tickets and successors are shared by several computers, and so cannot name one.
-//! They count as renewals if they were issued just before the revocation.
+//! Community tickets and successors are shared by several computers, so they cannot name a
+//! predecessor. They count as renewals if issued just before the revocation.
 
 use messages::access::{Binding, Grants, Membership};
 use messages::{
@@ -14,12 +14,12 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The longest time from such a shared renewal to the revocation.
+/// Maximum time between issuing a shared renewal and the revocation.
 const RENEWAL: Micros = Micros::from_secs(60);
-/// The most memberships of one grant. A member that may invite can give itself any number.
+/// Maximum memberships per grant. A member with invite rights could create any number.
 const MEMBERSHIPS_MAX: usize = 256;
 
-/// What a network's roster has last reported.
+/// The latest report from a network's roster.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
     members: Vec<MemberFact>,
@@ -41,8 +41,8 @@ impl Report {
 
 pub(crate) type Reports = BTreeMap<NetworkId, Report>;
 
-/// Splits grants into those in force and those that are suspended. The others have ended.
-/// `is_settled` says that the reports have all members that this node knows.
+/// Splits grants into valid and suspended, dropping ended ones. `is_settled` means that the reports
+/// include every known member.
 pub(crate) fn sort(grants: Grants, reports: &Reports, is_settled: bool) -> (Grants, Grants) {
     let (mut valid, mut suspended) = (Grants::new(), Grants::new());
     let has_removals = reports.values().any(|it| !it.revoked.is_empty());
@@ -57,7 +57,7 @@ pub(crate) fn sort(grants: Grants, reports: &Reports, is_settled: bool) -> (Gran
             (Binding::Unknown, _) if held.is_empty() && !is_settled => {
                 suspended.insert(key, Binding::Unknown)
             }
-            // Earlier releases keep the grant of a removed computer.
+            // Files from earlier releases may still hold a removed computer's grant.
             (Binding::Unknown, _) if held.is_empty() && has_removals => {
                 suspended.insert(key, Binding::Suspended)
             }
@@ -76,20 +76,20 @@ pub(crate) fn sort(grants: Grants, reports: &Reports, is_settled: bool) -> (Gran
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Valid,
-    /// The computer lacks its membership now, but may prove to have a renewed ticket.
+    /// The computer is not a member now, but may still present a renewed ticket.
     Suspended,
-    /// It has returned with an earlier ticket of the same person, which may be a renewal.
+    /// The computer returned with the same person's older ticket, which may be a renewal.
     Unproven,
-    /// The computer has returned with another invitation after its removal.
+    /// The computer returned with a different invitation after its removal.
     Ended,
 }
 
-/// Decides the state of a grant, and updates its memberships. A grant without any is bound to the
-/// first ones that are reported.
+/// Determines a grant's state and updates its memberships. An unbound grant is bound to the first
+/// memberships reported.
 fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State {
     let is_unbound = held.is_empty();
     let (mut is_valid, mut is_unproven, mut current) = (is_unbound, false, Vec::new());
-    // The record of an absent computer may be stale, so it extends the grant to no other network.
+    // An offline computer's record may be stale, so it cannot extend the grant to another network.
     let mut is_confirmed = is_unbound;
     for (network, fact) in reports {
         let Some(member) = fact.members.iter().find(|it| it.node == node) else {
@@ -101,7 +101,7 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
         let ends = Vec::from_iter(ends);
         let mut is_kept = false;
         if ends.is_empty() {
-            // Another ticket proves to be a renewal only when the old one is revoked.
+            // A different ticket counts as a renewal only once the old one is revoked.
             is_kept = earlier().any(|(.., basis)| *basis == member.basis);
         } else if let Some(&(_, issued, named)) = fact.issued.iter().find(|(of, ..)| *of == node) {
             let may_be_renewal = ends
@@ -116,7 +116,7 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
         }
         is_valid |= is_kept;
         is_confirmed |= is_kept && member.is_here;
-        // Anybody with a ticket can present a credential for an absent computer.
+        // Any ticket holder can present a credential for an offline computer.
         if member.is_here || is_unbound {
             current.push(now);
         }
@@ -133,8 +133,8 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
     }
 }
 
-/// Whether a member's ticket names this membership as its predecessor. That counts only from an
-/// issuer who could end the membership: an owner, or the controller who invited the member.
+/// Whether a member's ticket names this membership as its predecessor. The issuer must be able to
+/// revoke the membership: an owner, or the controller who invited the member.
 fn replaces(
     member: &MemberFact,
     named: Option<Predecessor>,
@@ -148,7 +148,7 @@ fn replaces(
     is_named && may_replace && *person == member.person
 }
 
-/// When a membership was revoked, if it was.
+/// The revocation time of a membership, if any.
 fn end_of(basis: &Basis, fact: &Report) -> Option<Wall> {
     let ends = fact.revoked.iter().filter(|(it, _)| basis.depends_on(*it));
     ends.map(|(_, at)| *at).min()
@@ -161,8 +161,8 @@ mod tests {
 
     const NODE: NodeId = NodeId([1; 32]);
 
-    /// A ticket's number is the second in which it was issued. Ticket 1 may be revoked at 100.
-    /// Tickets 3 and 99 name it as their predecessor.
+    /// A ticket's number is its issue time in seconds. Ticket 1 is optionally revoked at 100, and
+    /// tickets 3 and 99 name it as their predecessor.
     fn reports(person: &str, ticket: u8, is_revoked: bool) -> Reports {
         let at = |secs: u8| Wall(u64::from(secs) * 1_000_000);
         let member = MemberFact {
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_renewal_keeps_a_grant_after_a_revocation() {
+    fn only_renewal_keeps_grant_after_revocation() {
         for (person, ticket, expected) in [
             ("ben", 99, State::Valid),
             ("ben", 3, State::Valid),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_predecessor_counts_only_for_its_computer_and_from_its_issuer() {
+    fn predecessor_must_match_computer_and_issuer() {
         let after = |ticket, change: fn(&mut Report)| {
             let (mut held, mut now) = (Vec::new(), reports("ben", ticket, true));
             review(NODE, &mut held, &reports("ben", 1, false));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_released_grant_is_bound_at_the_upgrade_or_suspended_if_its_computer_may_be_removed() {
+    fn upgrade_suspends_grants_of_possibly_removed_nodes() {
         let grant =
             |node, binding| Grants::from([((node, messages::access::Right::Operator), binding)]);
         let (absent, waiting) = (NodeId([9; 32]), Binding::Memberships(Vec::new()));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn another_person_inherits_no_grant_after_an_expiry_or_through_another_network() {
+    fn grant_does_not_transfer_to_another_person() {
         let (mut held, mut both) = (Vec::new(), reports("ben", 1, false));
         review(NODE, &mut held, &both);
         assert_eq!(
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_that_arrives_before_its_revocation_is_suspended_until_then() {
+    fn early_renewal_is_suspended_until_revocation() {
         let mut held = Vec::new();
         let states = [(1, false), (99, false), (99, true)]
             .map(|(it, is_revoked)| review(NODE, &mut held, &reports("ben", it, is_revoked)));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revocation_that_arrives_after_the_new_ticket_ends_the_grant() {
+    fn late_revocation_ends_grant_despite_new_ticket() {
         let mut held = Vec::new();
         let steps = [(1, false), (101, false), (101, true)];
         let states =

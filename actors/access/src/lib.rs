@@ -1,16 +1,16 @@
-//! Access: who may use and manage this computer, and until when.
+//! Access control for using and managing this computer.
 //!
 //! # Role
-//! Keeps one table of API keys, browsers, phones, guests and grants. It logs clients in and out,
-//! ends their access in time, and ends a grant with its membership. Its driver checks each request
-//! against the last table, and cuts off the answers of those who leave it.
+//! Maintains one table of API keys, browsers, phones, guests and grants. Logs clients in and out,
+//! expires their access, and ends a grant when its membership ends. The driver checks each request
+//! against the latest table and aborts responses to clients removed from it.
 //!
 //! # Inputs
-//! `access::Input`: requests and files from the driver, named keys from the lender, networks from
-//! the observer. `Down` of those three.
+//! `access::Input`: requests and files from the driver, named keys from the lender, and networks
+//! from the observer. `Down` for all three.
 //!
 //! # Output
-//! To the driver: the table after each change, then the writes, then one answer for each request.
+//! To the driver, in order: the table after each change, the writes, and one reply per request.
 //!
 //! | input          | in phase | next phase |
 //! |----------------|----------|------------|
@@ -19,15 +19,15 @@
 //! | write succeeds | unsaved  | open       |
 //!
 //! # Invariants
-//! A change is in force before it is written, so a full disk delays no revocation. A grant is in
-//! force only while its computer has the membership that it was given to, or a renewal of it.
+//! A change takes effect before it is persisted, so a full disk cannot delay a revocation. A grant
+//! is valid only while its computer holds the original membership or a renewal of it.
 //!
 //! # Failure
-//! None of its own. A failed write is repeated.
+//! Never fails. Failed writes are retried.
 //!
 //! # After restart
-//! The driver admits no key meanwhile. It hands back the clients of the last table, so nobody is
-//! logged out and no unsaved revocation is undone.
+//! The driver rejects all keys during the restart. It then returns the clients from the last table,
+//! so no client is logged out and no unsaved revocation is undone.
 
 mod clients;
 mod grants;
@@ -41,29 +41,29 @@ use messages::ports::access_store::Command;
 use messages::{Address, Follower, Message, Micros, Mono, Now, QueryId, Token, lender, observer};
 use serde::{Deserialize, Serialize};
 
-/// The pause before a write that has failed, or has no answer, is repeated.
+/// Delay before retrying a failed or unacknowledged write.
 const RETRY: Micros = Micros::from_secs(5);
-/// The time of day can jump, as after a sleep. So ends are checked at least this often.
+/// Maximum interval between expiry checks, since the wall clock can jump, as after sleep.
 const EXPIRY_CHECK: Micros = Micros::from_secs(5);
-/// A roster reports the members that are offline within this time after its first report.
+/// A roster reports offline members within this time of its first report.
 const SETTLE: Micros = Micros::from_secs(3);
-/// Requests that wait for the disk: far more than one household makes.
+/// Maximum requests waiting for a write, far more than a household makes.
 const WAITING_MAX: usize = 256;
 
 const PARTNERS: [Address; 3] = [Address::AccessStore, Address::Lender, Address::Observer];
 
-/// The actor.
+/// The access control actor.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Access {
     table: Table,
     is_loaded: bool,
     published: Option<Table>,
-    /// The file of grants, as it was last read.
+    /// The grants file as last read.
     file: Grants,
     reports: Reports,
     settles_at: Option<Mono>,
     is_settled: bool,
-    /// The last write, and when it is repeated unless it succeeds.
+    /// The last write, and its retry time if it does not succeed.
     written: Option<Visitors>,
     token: u64,
     retry_at: Option<Mono>,
@@ -81,7 +81,7 @@ impl Access {
         if !self.is_loaded || self.waiting.len() >= WAITING_MAX {
             return tell(out, Command::Answer(query, Answer::Busy));
         }
-        // A repeated revocation must not pass for a stored one.
+        // Do not acknowledge a repeated revocation until it is persisted.
         let is_repeated = self.retry_at.is_some()
             && matches!(request, Request::RemovePhone(_) | Request::Guests(None));
         self.written.take_if(|_| is_repeated);
@@ -106,8 +106,8 @@ impl Access {
             .collect()
     }
 
-    /// What the actor has found out about a grant holds until somebody changes that grant's line,
-    /// even if the file cannot be updated.
+    /// Merges the grants file. A grant's known state is kept until its line is edited, even if the
+    /// file cannot be updated.
     fn on_file(&mut self, file: Grants, out: &mut Outbox) {
         let mut grants = self.known_grants();
         grants.retain(|key, _| file.contains_key(key));
@@ -129,7 +129,7 @@ impl Access {
         }
     }
 
-    /// Ends each step.
+    /// Runs after every step: expires clients, then publishes and saves any changes.
     fn settle(&mut self, now: Now, out: &mut Outbox) {
         if !self.is_loaded {
             return;
@@ -201,7 +201,7 @@ impl Machine for Access {
 
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
         if let Signal::Started(incarnation) = signal {
-            // No answer to an earlier incarnation matches.
+            // Ensures that replies to an earlier incarnation never match.
             self.token = incarnation.n << 32;
             PARTNERS
                 .into_iter()

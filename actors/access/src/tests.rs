@@ -55,7 +55,7 @@ fn with_phone() -> Clients {
 }
 
 #[test]
-fn a_phone_manages_briefly_and_chats_until_it_is_unused_for_thirty_days() {
+fn phone_manages_briefly_and_expires_after_30_idle_days() {
     let mut clients = with_phone();
     assert!(!log_in(&mut clients, "second", None), "a code works once");
     let manages = |now| Some(clients.phone(now, digest("the-secret"))?.manages(now));
@@ -70,7 +70,7 @@ fn a_phone_manages_briefly_and_chats_until_it_is_unused_for_thirty_days() {
 }
 
 #[test]
-fn a_port_is_open_only_in_the_network_where_its_link_was_made() {
+fn opens_port_only_on_network_where_link_was_created() {
     let clients = with_phone();
     let new_lease = Ipv4Addr::new(192, 168, 1, 77);
     let open = |address, router| {
@@ -91,7 +91,7 @@ fn a_port_is_open_only_in_the_network_where_its_link_was_made() {
 }
 
 #[test]
-fn a_phone_that_scans_again_is_listed_once_and_the_list_is_bounded() {
+fn rescan_replaces_phone_and_list_is_bounded() {
     let mut clients = with_phone();
     show_code(&mut clients);
     assert!(log_in(&mut clients, "new", Some("the-secret")));
@@ -103,7 +103,7 @@ fn a_phone_that_scans_again_is_listed_once_and_the_list_is_bounded() {
 }
 
 #[test]
-fn a_bridge_keeps_no_port_open_elsewhere_and_the_internet_cannot_connect() {
+fn ignores_bridge_when_roaming_and_rejects_internet() {
     let network = |address: [u8; 4], router| LocalNetwork {
         address: address.into(),
         prefix: 24,
@@ -122,7 +122,7 @@ fn a_bridge_keeps_no_port_open_elsewhere_and_the_internet_cannot_connect() {
 }
 
 #[test]
-fn a_link_works_once_and_not_for_long_and_the_newest_browsers_stay() {
+fn links_are_single_use_and_oldest_browser_is_evicted() {
     let mut clients = Clients::default();
     let key = |n: usize| digest(&n.to_string());
     for n in 0..=LINKS_MAX {
@@ -151,7 +151,7 @@ fn a_link_works_once_and_not_for_long_and_the_newest_browsers_stay() {
 }
 
 #[test]
-fn each_use_gives_a_phone_thirty_more_days() {
+fn each_use_extends_phone_expiry_to_thirty_days() {
     let mut access = crate::Access::default();
     let mut end_after = |day, input| {
         access
