@@ -1,4 +1,4 @@
-//! What this node offers, and how it is encoded. Pure.
+//! This node's catalogue and its encoding as records.
 
 use bytes::Bytes;
 use messages::catalog_publisher::{Machine, Seed};
@@ -18,18 +18,18 @@ use std::net::SocketAddr;
 
 /// The models of one device.
 type Models = List<ModelAdvert, MODELS_MAX>;
-/// Where this node listens, the relays that it names, and its key for those of Nostr.
+/// This node's listen addresses, relays and Nostr key.
 type Reached = (
     List<SocketAddr, ADDRS_MAX>,
     List<Relay, RELAYS_MAX>,
     Option<NostrKey>,
 );
 
-/// What other actors have reported in this incarnation.
+/// State reported by other actors during this incarnation.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Catalog {
     machine: Machine,
-    /// Nothing for a device that has not reported.
+    /// `None` until the device has reported.
     devices: BTreeMap<DeviceId, Option<Models>>,
     loads: BTreeMap<DeviceId, Load>,
     paces: BTreeMap<DeviceId, Paces>,
@@ -38,10 +38,10 @@ pub(crate) struct Catalog {
     names: (Name, Title),
     /// Whether the lender has reported `hold`.
     knows_hold: bool,
-    /// Why the owner lends nothing now, whatever is set for this network.
+    /// The reason lending is suspended, which overrides this network's setting.
     hold: Option<Hold>,
     has_left: bool,
-    /// The most requests of members at once.
+    /// Maximum concurrent requests from members.
     at_once: Option<u32>,
     cards: Cards,
 }
@@ -74,7 +74,7 @@ impl Catalog {
         self.devices.keys().copied()
     }
 
-    /// Sets the models that a device serves. Returns whether the list has changed.
+    /// Sets a device's models. Returns whether they changed.
     pub(crate) fn set_models(&mut self, device: DeviceId, models: Models) -> bool {
         let Some(known) = self.devices.get_mut(&device) else {
             return false;
@@ -82,18 +82,18 @@ impl Catalog {
         known.replace(models.clone()) != Some(models)
     }
 
-    /// Sets how busy a device is. Returns whether that has changed.
+    /// Sets a device's load. Returns whether it changed.
     pub(crate) fn set_load(&mut self, device: DeviceId, load: Load) -> bool {
         self.devices.contains_key(&device) && self.loads.insert(device, load) != Some(load)
     }
 
-    /// Sets how fast a device computes. Returns whether that has changed.
+    /// Sets a device's measured speeds. Returns whether they changed.
     pub(crate) fn set_paces(&mut self, device: DeviceId, paces: Paces) -> bool {
         let is_known = self.devices.contains_key(&device);
         is_known && self.paces.insert(device, paces.clone()) != Some(paces)
     }
 
-    /// The pace of the slowest device that computes a model: a peer's job may come to any.
+    /// A model's speed on its slowest device, since a peer's job may run on any of them.
     fn pace_of(&self, model: ModelId) -> Pace {
         let all = self.paces.values().flat_map(|paces| paces.iter());
         let its = all.filter(|(of, _)| *of == model).map(|(_, pace)| *pace);
@@ -114,7 +114,8 @@ impl Catalog {
         std::mem::replace(&mut self.cards, cards) != self.cards
     }
 
-    /// Nobody is to wake this computer. Returns whether members could before.
+    /// Withdraws the MAC addresses so members cannot wake this computer. Returns whether any were
+    /// set.
     pub(crate) fn withdraw_macs(&mut self) -> bool {
         self.set_cards(Card::without_macs(&self.cards))
     }
@@ -127,7 +128,7 @@ impl Catalog {
         std::mem::replace(&mut self.names, names) != self.names
     }
 
-    /// Whether members may use this node now, once the owner's choice is known.
+    /// Whether members may use this node now, or `None` until the owner's setting is known.
     fn accepting(&self) -> Option<Accepting> {
         let held = self.hold.map(|_| Accepting::Busy);
         held.or(self.accepting)
@@ -137,8 +138,8 @@ impl Catalog {
         self.reached.replace(reached.clone()) != Some(reached)
     }
 
-    /// Which device serves which model, and whom the owner lets use them. Nothing before the
-    /// owner's choice is known: it may be no.
+    /// The model-to-device mapping and the owner's sharing setting. `None` until the setting is
+    /// known, since it may forbid sharing.
     pub(crate) fn serves(&self) -> Option<(Vec<(ModelId, DeviceId)>, Accepting)> {
         let served = self.devices.iter().flat_map(|(device, models)| {
             let models = models.iter().flatten();
@@ -150,7 +151,7 @@ impl Catalog {
         Some((served, self.accepting()?))
     }
 
-    /// The group's device has room for jobs only while it has a model.
+    /// Per-device loads. The group's device counts only while it has a model.
     fn loads(&self) -> impl Iterator<Item = &Load> {
         let models = self.devices.get(&DeviceId::GROUP).and_then(Option::as_ref);
         let has_group = models.is_some_and(|models| !models.is_empty());
@@ -158,7 +159,7 @@ impl Catalog {
         loads.map(|(_, load)| load)
     }
 
-    /// How busy the devices are together.
+    /// The total load of all devices.
     pub(crate) fn load(&self) -> Load {
         self.loads().fold(Load::default(), |sum, load| Load {
             active: sum.active.saturating_add(load.active),
@@ -174,7 +175,7 @@ impl Catalog {
             let is_known =
                 |known: &&mut ModelAdvert| (known.model, &known.name) == (model.model, &model.name);
             match llms.iter_mut().find(is_known) {
-                // A peer's job may come to any device that serves the model.
+                // A peer's job may run on any device that serves the model.
                 Some(known) => known.context = known.context.min(model.context),
                 None => llms.push(model.clone()),
             }
@@ -218,7 +219,7 @@ impl Catalog {
         }
     }
 
-    /// What programs of Nostr read about this node; nothing where the network has no such relay.
+    /// The listing for Nostr clients, or `None` if the network has no Nostr relay.
     pub(crate) fn for_programs(&self) -> Option<(ServedModels, Lent)> {
         let (_, _, key) = self.reached.as_ref()?;
         let all = key.map(|_| self.capabilities())?;
@@ -242,7 +243,7 @@ impl Catalog {
         Some((List::truncated(names), lent))
     }
 
-    /// The records for all members, one for each model, so that any number of models has room.
+    /// The records gossiped to all members. Each model gets its own, so any number of models fits.
     pub(crate) fn offer(&self) -> Vec<Fact> {
         let all = self.capabilities();
         if all.llms.is_empty() || all.accepting == Accepting::Busy {
@@ -257,9 +258,9 @@ impl Catalog {
         }
         let models = names.into_iter().filter_map(|(model, names)| {
             let id = Label::truncated(&model.to_string());
-            // If a record cannot hold all names of a model, others know the first ones.
+            // If a model's names do not all fit in one record, publish the first ones.
             (1..=names.len()).rev().find_map(|count| {
-                // The details are the same under all names.
+                // All names share the same details.
                 let named = names.iter().take(count).enumerate();
                 let named = named.map(|(index, model)| ModelAdvert {
                     details: if index == 0 {
@@ -284,10 +285,10 @@ impl Catalog {
         presets.chain(models).chain(reached).collect()
     }
 
-    /// The value of this node's own record, which introduces it to its neighbours. What has no room
-    /// in it is left out: first the details of models, then their presets but for the keys, how
-    /// fast it computes, hardware, from the last entry on, features, the names of speech models,
-    /// families and modes, and at last models, which have records of their own as well.
+    /// Encodes this node's own record, which introduces it to its neighbours. Drops fields until it
+    /// fits, in this order: model details, presets (keeping their keys), speeds, hardware entries
+    /// from the last, features, speech model names, families and modes, and finally models, which
+    /// also have their own records.
     pub(crate) fn own(&self) -> Bytes {
         let mut all = self.capabilities();
         all.llms = with_short_presets(all.llms, INLINE_PRESET_BYTES_MAX);
@@ -342,7 +343,7 @@ impl Catalog {
     }
 }
 
-/// The models with only the keys of presets that have more than so many bytes.
+/// Replaces presets larger than `bytes_max` with their keys.
 fn with_short_presets(models: Models, bytes_max: usize) -> Models {
     let mut models = models.into_vec();
     (models.iter_mut()).for_each(|it| it.details.preset.shorten(bytes_max));
@@ -364,5 +365,5 @@ const fn public(kind: Kind, id: Label<NAME_BYTES_MAX>, value: Bytes) -> Fact {
     }
 }
 
-/// Sampling values and a few stop strings fit, so neighbours need not wait for other records.
+/// Fits sampling values and a few stop strings, so neighbours need not wait for other records.
 const INLINE_PRESET_BYTES_MAX: usize = 128;

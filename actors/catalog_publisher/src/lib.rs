@@ -1,26 +1,26 @@
-//! CatalogPublisher: what this node offers to a network.
+//! CatalogPublisher: advertises this node's models to a network.
 //!
 //! # Role
-//! Gathers what this node offers: the models of each device, how busy they are, whom the owner lets
-//! use them, and where the node is reached. Publishes it at once to the sessions with peers, by the
-//! roster, and as records for all members. There is one publisher per network.
+//! Collects each device's models and load, the owner's sharing setting and the node's addresses.
+//! Publishes them immediately to peer sessions via the roster, and as records for all members.
+//! There is one publisher per network.
 //!
 //! # Inputs
-//! `catalog_publisher::Input`: models and load from workers, the owner's choice from the gossip
-//! store, addresses and names from the roster, whether the owner lends nothing now from the lender
-//! (peers read that as `busy`), network cards from the waker, the start of the relay signaler, an
-//! owner's departure from the control socket. `Down` of all but the last three.
+//! `catalog_publisher::Input`: models and load from workers, the owner's setting from the gossip
+//! store, addresses and names from the roster, holds from the lender (which peers see as `busy`),
+//! network cards from the waker, the relay signaler's startup, and an owner's departure from the
+//! control socket. `Down` for all but the last three.
 //!
 //! # Output
-//! To the roster: which device serves which model ("serves"), the load of all devices ("load"), and
-//! the value of this node's own record ("own"). To the gossip store: everything that it offers
-//! ("offer"), and that it offers nothing any more ("withdraw"). To the relay signaler, if the
-//! network has relays of Nostr: the names of the models ("names"). "ask" is `Attach` to a worker,
-//! the lender or the gossip store; "resync" asks and watches all of them, and the roster.
+//! To the roster: the model-to-device mapping ("serves"), the total load ("load") and this node's
+//! own record ("own"). To the gossip store: the full offer ("offer") or its withdrawal
+//! ("withdraw"). To the relay signaler, if the network has Nostr relays: the model names ("names").
+//! "ask" sends `Attach` to a worker, the lender or the gossip store; "resync" asks and watches all
+//! of them and the roster.
 //!
-//! The publisher is *waiting* until each of them has reported or two seconds are over, then
-//! *publishing*, and *leaving* once the node leaves. What stands behind "later" follows
-//! in a moment, with other changes; "·" is nothing. The rows are of a publisher with one device.
+//! The publisher is *waiting* until all of them have reported or two seconds have passed, then
+//! *publishing*, and *leaving* once the node leaves. Outputs after "later" are batched and sent
+//! shortly afterwards; "·" means no output. The table assumes one device.
 //!
 //! | input         | waiting                | publishing               | leaving                  |
 //! |---------------|------------------------|--------------------------|--------------------------|
@@ -45,15 +45,14 @@
 //! | Deadline      | own, offer             | own, offer               | own                      |
 //!
 //! # Invariants
-//! Changes within a quarter of a second are published together. Nothing is published before the
-//! owner's choice is known, or the wait for it is over. A value that was published is not published
-//! again.
+//! Changes within 250 ms are published together. Nothing is published until the owner's setting is
+//! known or the wait times out. Unchanged values are not republished.
 //!
 //! # Failure
-//! None of its own. A worker that is gone for good serves nothing.
+//! Never fails. The models of a permanently stopped worker are withdrawn.
 //!
 //! # After restart
-//! Resyncs all actors that it watches. What an earlier incarnation published holds until then.
+//! Resyncs all watched actors. The previous incarnation's records stay valid until then.
 
 mod catalog;
 #[cfg(test)]
@@ -69,32 +68,32 @@ use messages::{Address, List, Message, Micros, Mono, Now};
 use messages::{gossip_store, inference_worker, lender, relay_signaler, roster};
 use serde::{Deserialize, Serialize};
 
-/// What this node offers to a network.
+/// Advertises this node's models to one network.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CatalogPublisher {
     seed: Seed,
     catalog: Catalog,
     phase: Phase,
-    /// When what has changed is published.
+    /// When to publish pending changes.
     publish_at: Option<Mono>,
-    /// The offer that the gossip store has; nothing if that is not known.
+    /// The last offer sent to the gossip store, or `None` if it may not have one.
     offered: Option<Vec<Fact>>,
-    /// What the roster has as this node's own record.
+    /// The last version of this node's own record sent to the roster.
     own: Option<Bytes>,
-    /// What the relay signaler reports.
+    /// The last listing sent to the relay signaler.
     names: Option<(ServedModels, Lent)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
-    /// Some actors have not reported: the first publication waits for them.
+    /// The first publication is waiting for some actors to report.
     Waiting,
     Publishing,
     Leaving,
 }
 
 impl CatalogPublisher {
-    /// A publisher that knows nothing yet.
+    /// Creates a publisher with an empty catalogue.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         Self {
@@ -120,7 +119,7 @@ impl CatalogPublisher {
         }
     }
 
-    /// Plans the next publication, which covers all changes that come together.
+    /// Schedules a publication, batching changes that arrive close together.
     fn change(&mut self, now: Mono) {
         if self.phase == Phase::Waiting {
             if !self.catalog.is_complete() {
@@ -157,7 +156,7 @@ impl CatalogPublisher {
         }
     }
 
-    /// Sessions enforce what the owner allows, so they are told at once.
+    /// Sent immediately, because sessions enforce the owner's setting.
     fn tell_serves(&self, out: &mut Outbox) {
         if let Some((serves, accepting)) = self.catalog.serves() {
             self.tell_roster(roster::Input::Serves(serves, accepting), out);
@@ -232,7 +231,7 @@ impl Machine for CatalogPublisher {
             }
             Input::Leave => {
                 self.phase = Phase::Leaving;
-                // A node that was stopped is not asleep, and its sessions end in a moment.
+                // A stopped node cannot be woken. Publish now, before its sessions end.
                 if self.catalog.withdraw_macs() {
                     self.publish(out);
                 }
@@ -319,7 +318,7 @@ impl Machine for CatalogPublisher {
     fn invariants(&self) {}
 }
 
-/// Changes within this time are one publication.
+/// Debounce window for changes.
 const PAUSE: Micros = Micros::from_millis(250);
-/// How long the first publication waits for actors that have not reported.
+/// How long the first publication waits for missing reports.
 const PATIENCE: Micros = Micros::from_secs(2);

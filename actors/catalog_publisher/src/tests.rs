@@ -1,4 +1,4 @@
-//! One publisher on a bench: messages in, effects out.
+//! Unit tests that send messages to one publisher and check its effects.
 
 use super::*;
 use kernel::{Effect, Incarnation, Wall};
@@ -42,7 +42,7 @@ fn serves(models: impl IntoIterator<Item = ModelAdvert>) -> Input {
     }
 }
 
-/// The device takes this long for a token of model 1.
+/// Reports a device's decode time per token for model 1.
 fn paces(device: u16, answer: u32) -> Input {
     let (device, prompt, other) = (DeviceId(device), 2, 3);
     let pace = Pace {
@@ -76,7 +76,7 @@ fn reached(port: u16) -> Input {
     }
 }
 
-/// The same in a network that has relays of Nostr.
+/// Like `reached`, for a network with Nostr relays.
 fn reached_by_key() -> Input {
     Input::Reached {
         addrs: List::new(),
@@ -91,7 +91,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// A publisher to which only the lender has reported.
+    /// A publisher that has only the lender's report.
     fn new(seed: Seed) -> Self {
         let mut bench = Self::started(seed);
         bench.tell(Input::Held(None, None));
@@ -108,7 +108,7 @@ impl Bench {
         bench
     }
 
-    /// A publisher to which all have reported, and whose first publication is out.
+    /// A publisher that has all reports and has published once.
     fn published() -> Self {
         let mut bench = Self::new(seed(1));
         bench.tell(models([1]));
@@ -138,13 +138,13 @@ impl Bench {
         }
     }
 
-    /// What the roster was told since the last look.
+    /// Drains the effects and returns the messages sent to the roster.
     fn told(&mut self) -> Vec<roster::Input> {
         let sent = std::mem::take(&mut self.sent);
         kernel::told!(sent, Message::Roster(_, input) => input).collect()
     }
 
-    /// The values of this node's own record that the roster was told since the last look.
+    /// Drains the effects and returns the versions of this node's record sent to the roster.
     fn own(&mut self) -> Vec<Capabilities> {
         let sent = std::mem::take(&mut self.sent);
         let own = kernel::told!(sent, Message::Roster(_, roster::Input::Own(value)) => value);
@@ -152,7 +152,7 @@ impl Bench {
             .collect()
     }
 
-    /// What the gossip store was offered since the last look at what others were told.
+    /// The offers sent to the gossip store since the effects were last drained.
     fn offers(&self) -> Vec<Vec<Fact>> {
         let sent = self.sent.clone();
         kernel::told!(sent, Message::GossipStore(_, gossip_store::Input::Offer(it)) => it).collect()
@@ -160,7 +160,7 @@ impl Bench {
 }
 
 #[test]
-fn the_own_record_holds_what_is_served_where_and_by_which_machine() {
+fn own_record_lists_models_addresses_and_hardware() {
     let mut bench = Bench::new(seed(1));
     bench.tell(models([1]));
     bench.tell(reached(1));
@@ -176,7 +176,7 @@ fn the_own_record_holds_what_is_served_where_and_by_which_machine() {
 }
 
 #[test]
-fn changes_that_come_together_are_one_publication_and_the_last_one_counts() {
+fn debounces_changes_and_publishes_latest() {
     let mut bench = Bench::published();
     for number in 2..20 {
         bench.tell(models([number]));
@@ -191,7 +191,7 @@ fn changes_that_come_together_are_one_publication_and_the_last_one_counts() {
 }
 
 #[test]
-fn what_is_published_already_is_not_published_again() {
+fn does_not_republish_unchanged_state() {
     let mut bench = Bench::published();
     bench.tell(models([2]));
     bench.tell(models([1]));
@@ -202,7 +202,7 @@ fn what_is_published_already_is_not_published_again() {
 }
 
 #[test]
-fn what_the_owner_chooses_is_told_at_once() {
+fn forwards_sharing_setting_immediately() {
     let mut bench = Bench::published();
     bench.tell(Input::Accepting(Accepting::Limited));
     let served = vec![(ModelId([1; 32]), DEVICE)];
@@ -215,7 +215,7 @@ fn what_the_owner_chooses_is_told_at_once() {
 }
 
 #[test]
-fn an_owner_who_has_not_chosen_yet_may_have_said_no_and_is_waited_for_two_seconds() {
+fn publishes_busy_after_two_seconds_without_setting() {
     let mut bench = Bench::new(seed(1));
     bench.tell(models([1]));
     bench.tell(reached(1));
@@ -230,7 +230,7 @@ fn an_owner_who_has_not_chosen_yet_may_have_said_no_and_is_waited_for_two_second
 }
 
 #[test]
-fn hardware_that_has_no_room_in_a_record_makes_room_for_models() {
+fn trims_hardware_to_fit_models() {
     let mut wordy = seed(1);
     let line = "x".repeat(100);
     wordy.machine.hardware = List::truncated([&*line; 16].map(Label::truncated));
@@ -243,7 +243,7 @@ fn hardware_that_has_no_room_in_a_record_makes_room_for_models() {
 }
 
 #[test]
-fn families_and_modes_make_room_for_models() {
+fn drops_lineage_to_fit_models() {
     let mut bench = Bench::published();
     let models = (1..13).map(|n| ModelAdvert {
         lineage: Lineage::new("a-family-of-models", "instruct"),
@@ -261,7 +261,7 @@ fn families_and_modes_make_room_for_models() {
 }
 
 #[test]
-fn each_model_has_a_record_of_its_own_under_all_its_names() {
+fn publishes_one_record_per_model_with_all_names() {
     let mut bench = Bench::published();
     let mut all: Vec<ModelAdvert> = (1..60).map(model).collect();
     let name = Label::truncated("another name");
@@ -282,7 +282,7 @@ fn each_model_has_a_record_of_its_own_under_all_its_names() {
 }
 
 #[test]
-fn members_know_how_fast_the_slowest_device_computes_each_model() {
+fn advertises_slowest_device_speed_per_model() {
     let mut bench = Bench::new(seed(2));
     for device in [0, 1].map(DeviceId) {
         let models = List::truncated([model(2), model(1)]);
@@ -298,7 +298,7 @@ fn members_know_how_fast_the_slowest_device_computes_each_model() {
 }
 
 #[test]
-fn the_roster_hears_how_busy_the_devices_are_together() {
+fn reports_total_load_to_roster() {
     let mut bench = Bench::new(seed(2));
     bench.tell(load(0, 1));
     bench.sent.clear();
@@ -316,7 +316,7 @@ fn the_roster_hears_how_busy_the_devices_are_together() {
 }
 
 #[test]
-fn a_roster_that_begins_again_is_told_how_busy_the_devices_are() {
+fn resends_load_after_roster_restart() {
     let mut bench = Bench::published();
     bench.tell(load(0, 1));
     let busy = bench.told();
@@ -325,15 +325,15 @@ fn a_roster_that_begins_again_is_told_how_busy_the_devices_are() {
 }
 
 #[test]
-fn programs_of_nostr_read_the_names_of_what_members_may_use() {
+fn publishes_shared_model_names_to_nostr() {
     let mut bench = Bench::published();
     let all = [("m", 1_024); 2].map(|(name, context)| (Label::truncated(name), context));
     let all = List::truncated(all);
     for (input, names) in [
-        // There is no relay for them yet.
+        // There is no Nostr relay yet.
         (models([1, 2]), None),
         (reached_by_key(), Some(&all)),
-        // It is not new.
+        // The names are unchanged.
         (Input::Accepting(Accepting::Limited), None),
         (Input::Accepting(Accepting::Busy), Some(&List::new())),
         (Input::Accepting(Accepting::Available), Some(&all)),
@@ -349,7 +349,7 @@ fn programs_of_nostr_read_the_names_of_what_members_may_use() {
 }
 
 #[test]
-fn programs_of_nostr_read_what_the_computer_lends_now() {
+fn publishes_current_capacity_to_nostr() {
     let mut bench = Bench::published();
     bench.tell(load(0, 0));
     bench.tell(Input::Names("laptop".into(), messages::Title::default()));
@@ -377,7 +377,7 @@ fn programs_of_nostr_read_what_the_computer_lends_now() {
 }
 
 #[test]
-fn the_first_offer_waits_for_the_lender() {
+fn first_offer_waits_for_lender() {
     let mut bench = Bench::started(seed(1));
     bench.tell(models([1]));
     bench.tell(reached(1));
@@ -403,7 +403,7 @@ fn cards() -> messages::lan::Cards {
 }
 
 #[test]
-fn a_node_that_stops_takes_its_hardware_address_back_at_once() {
+fn withdraws_mac_address_immediately_on_shutdown() {
     let mut bench = Bench::published();
     let mut macs_after = |input, wait| {
         bench.tell(input);
@@ -502,7 +502,7 @@ fn happen(bench: &mut Bench, row: &str) {
     bench.tell(input);
 }
 
-/// What the publisher did at once, and what it does later.
+/// Formats the publisher's immediate and delayed effects as a table cell.
 fn names(bench: &mut Bench, row: &str) -> String {
     let now = std::mem::take(&mut bench.sent);
     if row != "Deadline" {
@@ -511,11 +511,11 @@ fn names(bench: &mut Bench, row: &str) -> String {
     let now = now.iter().map(|effect| name(effect).to_owned());
     let later = |effect: &Effect| format!("later {}", name(effect));
     let later = bench.sent.iter().map(later);
-    // Cells are narrow.
+    // Abbreviate to fit the table.
     shortened(&kernel::cell(&now.chain(later).collect::<Vec<_>>()))
 }
 
-/// What comes later stands last, behind one "later".
+/// Abbreviates a cell and groups delayed effects after a single "later".
 fn shortened(all: &str) -> String {
     let all = all
         .replace("watch, ask, watch, ask, watch, ask, watch", "resync")
@@ -546,7 +546,7 @@ fn name(effect: &Effect) -> &'static str {
 }
 
 #[test]
-fn every_cell_of_the_page_is_what_the_publisher_does() {
+fn documented_table_matches_behaviour() {
     let (page, all) = (include_str!("lib.rs"), [TOLD, SIGNALS].concat());
     kernel::check_page(page, &PHASES, &all, |phase, row| {
         let mut bench = in_phase(PHASES[phase]);
