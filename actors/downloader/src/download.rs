@@ -1,4 +1,4 @@
-//! One download, from its user's text to its model.
+//! A single download, from the requested name to the finished model.
 
 mod sources;
 mod transfer;
@@ -16,28 +16,28 @@ use serde::{Deserialize, Serialize};
 use sources::Search;
 use transfer::Transfer;
 
-/// The hub has 30 s for each of the dozen requests that finding a model may take.
+/// Timeout for resolving a model: up to a dozen hub requests of 30 s each.
 const RESOLVE_WAIT: Micros = Micros::from_secs(600);
-/// A resumed download looks for its sources for twenty minutes, at pauses that double.
+/// A resumed download searches for sources for 20 minutes, with exponential backoff.
 const RETRY_MIN: Micros = Micros::from_secs(5);
 const RETRY_MAX: Micros = Micros::from_secs(640);
-/// A file that crashes the fetcher must not do so for good.
+/// Limits retries of a file that keeps crashing the fetcher.
 const ATTEMPTS_MAX: u8 = 3;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Download {
-    /// What its user has written, and its first file once that is begun.
+    /// The requested name, and the first file once it has been started.
     entry: Unfinished,
-    /// Names all messages of this attempt.
+    /// Tags all messages of this attempt.
     job: Token,
     step: Step,
-    /// When the step ends if nothing comes.
+    /// The current step's deadline.
     until: Mono,
-    /// Nothing until its files are known.
+    /// `None` until the files are known.
     transfer: Option<Transfer>,
     notes: Vec<String>,
     interruptions: u8,
-    /// The pause after which it looks for its sources again, if it finds none.
+    /// Backoff before searching again if no source is found.
     retry_after: Option<Micros>,
 }
 
@@ -45,15 +45,15 @@ pub(crate) struct Download {
 enum Step {
     Starting,
     Resolving,
-    /// The observer is asked who serves the model, or is asked again soon.
+    /// Waiting for the observer to list providers, or to query it again.
     Searching(Search),
-    /// Those are asked for its files.
+    /// Asking the providers for their file lists.
     Surveying(Search, Survey),
     Transferring,
     Ended(Result<Downloaded, Failure>),
 }
 
-/// What the parts of a download need to send messages.
+/// The context for sending a download's messages.
 pub(crate) struct Job<'a> {
     token: Token,
     out: &'a mut Outbox,
@@ -86,7 +86,7 @@ impl Download {
         }
     }
 
-    /// One that a restart has cut. The network and the members may come up after the node.
+    /// Resumes a download after a restart. The network and members may come up after the node.
     pub(crate) fn resumed(now: Mono, entry: Unfinished) -> Self {
         Self {
             retry_after: entry.file.is_some().then_some(RETRY_MIN),
@@ -94,7 +94,7 @@ impl Download {
         }
     }
 
-    /// It has found no source.
+    /// Retries or fails a download that found no source.
     fn fail_or_retry(&mut self, now: Mono, failure: Failure, out: &mut Outbox) {
         let Some(pause) = self.retry_after.filter(|pause| *pause <= RETRY_MAX) else {
             return self.end(Err(failure), out);
@@ -112,7 +112,7 @@ impl Download {
         self.job == job && !matches!(self.step, Step::Starting | Step::Ended(_))
     }
 
-    /// Its entry in the stored list. A mistyped name is not sent to the hub at each start.
+    /// The entry to persist. A mistyped name is omitted, so it is not retried on every start.
     pub(crate) fn unfinished(&self) -> Option<Unfinished> {
         let is_cut = matches!(self.step, Step::Ended(Err(_))) && self.entry.file.is_some();
         (self.is_running() || is_cut).then(|| self.entry.clone())
@@ -146,7 +146,7 @@ impl Download {
         }
     }
 
-    /// Its user asks for it once more.
+    /// Handles a repeated request for the same download.
     pub(crate) fn try_again(&mut self, now: Mono) {
         if let Step::Ended(end) = &self.step {
             let mut entry = self.entry.clone();
@@ -157,14 +157,14 @@ impl Download {
         }
     }
 
-    /// Has the fetcher end its job, if it has one.
+    /// Ends this download's job in the fetcher, if any.
     pub(crate) fn release(&self, out: &mut Outbox) {
         if self.has_job(self.job) {
             out.tell(Message::Fetcher(Command::End(self.job)));
         }
     }
 
-    /// Its job is lost. What is on the disk stays for the next one.
+    /// Handles a lost fetcher job. Data on disk is kept for the next attempt.
     pub(crate) fn interrupt(&mut self, now: Mono, out: &mut Outbox) {
         if !self.has_job(self.job) {
             return;
@@ -224,7 +224,7 @@ impl Download {
         }
     }
 
-    /// Runs what is due.
+    /// Runs any work that is due.
     pub(crate) fn advance(&mut self, now: Mono, tokens: &mut Tokens, out: &mut Outbox) {
         match self.step {
             Step::Ended(_) => {}
@@ -258,7 +258,7 @@ impl Download {
         }
         match result {
             Ok(()) => {}
-            // The fetcher is late, perhaps only because the process was suspended.
+            // The fetcher timed out, possibly only because the process was suspended.
             Err(Failure::Interrupted) => self.interrupt(now, out),
             Err(failure) => self.end(Err(failure), out),
         }

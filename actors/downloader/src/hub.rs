@@ -1,4 +1,4 @@
-//! When the hub is asked again for a file.
+//! The retry policy for hub downloads.
 
 use kernel::sometimes;
 use messages::Micros;
@@ -6,16 +6,15 @@ use messages::downloader::Failure;
 use messages::ports::fetcher::Disconnect;
 use serde::{Deserialize, Serialize};
 
-/// Connections in a row that bring nothing: a minute and a half.
+/// Maximum consecutive connections without progress, about 90 s in total.
 const FAILURES_MAX: u32 = 8;
-/// The longest time for which a busy hub is waited for: Hugging Face resets its quotas every five
-/// minutes.
+/// Maximum wait for a rate-limited hub. Hugging Face resets quotas every five minutes.
 const BUSY_MAX: Micros = Micros::from_secs(301);
-/// How often a file is begun anew: a hub that sends no parts, over a connection that is cut again
-/// and again, never sends it whole.
+/// Maximum restarts from byte zero. Without range requests, a flaky connection would never deliver
+/// the whole file.
 const STARTS_MAX: u32 = 4;
 
-/// The connections for one file.
+/// Retry counters for one file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Retries {
     failures: u32,
@@ -23,7 +22,7 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// The pause before the next connection for this file.
+    /// Returns the delay before reconnecting, or the failure if retries are exhausted.
     pub(crate) fn after(
         &mut self,
         end: Disconnect,

@@ -1,33 +1,34 @@
-//! Downloader: which models are being fetched, and which piece comes from whom.
+//! Downloader: tracks model downloads and chooses a source for each piece.
 //!
 //! # Role
-//! The only writer of the list of downloads. Each download takes what members have of its files,
-//! several members at once, and the rest from the hub. Its fetcher does the I/O. `mesh-node pull`
-//! runs the same machine in its own process, without a list.
+//! The sole writer of the download list. Each download fetches what it can from several members in
+//! parallel, and the rest from the hub. The fetcher does the I/O. `mesh-node pull` runs the same
+//! machine in its own process, without a list.
 //!
 //! # Inputs
-//! `downloader::Input`: requests from the gateway, the fetcher's events, the observer's providers,
-//! and members' answers from the transport. `Down` of the fetcher.
+//! `downloader::Input`: requests from the gateway, events from the fetcher, providers from the
+//! observer, and member responses from the transport. `Down` for the fetcher.
 //!
 //! # Output
-//! One answer to each request, within five seconds. To the library: each model that has arrived.
+//! One reply per request, within five seconds. To the library: each completed model.
 //!
 //! | input        | in phase | next phase |
 //! |--------------|----------|------------|
 //! | list loaded  | loading  | open       |
 //!
 //! # Invariants
-//! A start or a removal is confirmed only once the list is written, or as unsaved. Pieces are
-//! written in order, each after its digest is checked. A download holds 24 pieces at most, and has
-//! 12 questions open. Without a running download or a failed write there is no deadline.
+//! A start or removal is confirmed only after the list is written, or else flagged as unsaved.
+//! Pieces are verified against their digests and written in order. A download buffers at most 24
+//! pieces and has at most 12 requests in flight. There is no deadline unless a download is running
+//! or a write has failed.
 //!
 //! # Failure
-//! None of its own. A download that loses the fetcher begins again, three times at most, and keeps
-//! what is on the disk.
+//! Never fails. A download that loses the fetcher is attempted up to three times, keeping the data
+//! on disk.
 //!
 //! # After restart
-//! It continues the downloads of the list, and looks for their sources for twenty minutes. It
-//! forgets those that are done, and those that failed before their first byte.
+//! Resumes the listed downloads and searches for their sources for 20 minutes. Completed downloads
+//! and those that failed before the first byte are forgotten.
 
 mod download;
 mod hub;
@@ -49,18 +50,18 @@ use messages::{Address, Label, Message, Mono, Now, QueryId, Token, observer};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The downloads of a node.
+/// Manages a node's downloads.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Downloader {
-    /// By what their users have written.
+    /// Keyed by the requested name.
     downloads: BTreeMap<String, Download>,
     list: List,
-    /// The changes that wait for the list to be written.
+    /// Requests waiting for the list to be written.
     waiters: Awaited<QueryId, ()>,
     tokens: Tokens,
 }
 
-/// No two incarnations use the same tokens.
+/// Generates tokens that are unique across incarnations.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Tokens(u64);
 
@@ -71,11 +72,11 @@ impl Tokens {
     }
 }
 
-/// Changes come from a person at the page.
+/// Ample, since changes come from a user on the web page.
 const WAITERS_MAX: usize = 64;
 
 impl Downloader {
-    /// A downloader that has yet to read its list.
+    /// Creates a downloader that has not loaded its list yet.
     #[must_use]
     pub fn new(_ctx: Ctx) -> Self {
         Self::default()
@@ -86,7 +87,7 @@ impl Downloader {
             Request::List => return answer(query, Ok(self.listed()), out),
             _ if self.waiters.len() >= WAITERS_MAX => Err(Error::Busy),
             Request::Start(asked) => self.start(now, asked.trim()),
-            // The list may have it.
+            // The download may be in the list that is still loading.
             Request::Forget(_) if !self.list.is_loaded() => Err(Error::Busy),
             Request::Forget(asked) => {
                 if let Some(download) = self.downloads.remove(asked.trim()) {
@@ -110,7 +111,7 @@ impl Downloader {
             return Ok(());
         }
         if self.downloads.len() >= DOWNLOADS_MAX {
-            // One that a restart would continue gives way last.
+            // Evict resumable downloads last.
             let ended = self.downloads.iter().filter(|(_, it)| !it.is_running());
             let spare = ended.min_by_key(|(_, it)| it.unfinished().is_some());
             let spare = spare.ok_or(Error::TooMany)?.0.clone();
@@ -128,7 +129,7 @@ impl Downloader {
         match event {
             Event::Loaded(all) if !self.list.is_loaded() => {
                 self.list.on_loaded(&all);
-                // A user may have edited the file.
+                // The file may have been edited by hand.
                 let valid = all.into_iter().filter(|it| is_name(&it.asked));
                 for unfinished in valid.take(DOWNLOADS_MAX) {
                     sometimes!(true, "downloader: a download continues after a restart");
@@ -140,7 +141,7 @@ impl Downloader {
             Event::Saved(token, is_written) => self.list.on_saved(now, token, is_written),
             Event::Worked(job, outcome) => match self.of(job) {
                 Some(download) => download.on_outcome(now, outcome, out),
-                // Its `End` may have been lost.
+                // The job's `End` may have been lost.
                 None => out.tell(Message::Fetcher(Command::End(job))),
             },
         }
@@ -192,7 +193,7 @@ impl Downloader {
         all.filter_map(Download::unfinished).collect()
     }
 
-    /// Ends each step: runs what is due, writes the list, and answers those who waited for that.
+    /// Runs after every step: advances downloads, saves the list and replies to waiting requests.
     fn advance(&mut self, now: Mono, out: &mut Outbox) {
         for download in self.downloads.values_mut() {
             download.advance(now, &mut self.tokens, out);

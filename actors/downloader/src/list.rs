@@ -1,4 +1,4 @@
-//! Keeps the stored list of downloads up to date.
+//! Persists the download list.
 
 use crate::Tokens;
 use kernel::{Deadline, Outbox};
@@ -6,19 +6,19 @@ use messages::ports::fetcher::{Command, Unfinished};
 use messages::{Address, Message, Micros, Mono, Token};
 use serde::{Deserialize, Serialize};
 
-/// A full disk stays full until somebody acts. An operation that takes longer is given up.
+/// Retry delay and timeout for list I/O. A full disk stays full until the user intervenes.
 const RETRY_WAIT: Micros = Micros::from_secs(5);
-/// The pause after losing the fetcher, which restarts within milliseconds.
+/// Delay after losing the fetcher, which restarts within milliseconds.
 pub(crate) const RESTART_WAIT: Micros = Micros::from_millis(250);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct List {
     is_loaded: bool,
-    /// What the disk holds; nothing while that is not known.
+    /// The list on disk, or `None` if unknown.
     stored: Option<Vec<Unfinished>>,
     writing: Option<(Token, Vec<Unfinished>)>,
     is_failing: bool,
-    /// No operation begins before this time, unless the running one succeeds.
+    /// The earliest time for the next operation. Cleared when the current one succeeds.
     not_before: Option<Mono>,
 }
 
@@ -27,7 +27,7 @@ impl List {
         self.is_loaded
     }
 
-    /// Whether the last write has failed, and the next one has not begun.
+    /// Whether the last write failed and no retry has started.
     pub(crate) const fn is_failing(&self) -> bool {
         self.is_failing
     }
@@ -67,7 +67,8 @@ impl List {
         (self.stored, self.is_failing) = (None, false);
         self.not_before = Some(now + RETRY_WAIT);
         let command = if self.is_loaded {
-            // On a slow disk the same list is sent again, and its first write still counts.
+            // Reuse the token when resending the same list, so that a slow first write still
+            // counts.
             let same = self.writing.take().filter(|(_, list)| list == wanted);
             let token = same.map_or_else(|| tokens.mint(), |(token, _)| token);
             self.writing = Some((token, wanted.to_vec()));

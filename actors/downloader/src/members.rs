@@ -1,4 +1,4 @@
-//! Which members have the same files of a model.
+//! Groups members by the files they have for a model.
 
 use messages::downloader::{MemberAnswer, Served};
 use messages::ports::fetcher::{MEMBERS_FOLDER, Plan, RemoteFile};
@@ -6,7 +6,7 @@ use messages::wire::files::{FileRow, NOT_IN_FILE_NAMES};
 use messages::{ModelId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Members who have the same files.
+/// Members with the same files.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Group {
     pub(crate) model: ModelId,
@@ -15,14 +15,14 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// The same members, if they have the weights of this plan. Their projector may be another one.
+    /// Returns the group if it has the plan's weights. Its projector may differ.
     pub(crate) fn for_plan(mut self, plan: &Plan) -> Option<Self> {
         self.files.truncate(plan.weights);
         let wanted = plan.files.iter().take(plan.weights).map(|file| file.bytes);
         lengths(&self.files).eq(wanted).then_some(self)
     }
 
-    /// The plan for a model that only these members have.
+    /// The plan for a model available only from these members.
     pub(crate) fn plan(&self, name: &str) -> Plan {
         let file = |row: &FileRow| RemoteFile {
             path: row.name.to_string(),
@@ -40,10 +40,10 @@ impl Group {
     }
 }
 
-/// The providers of a model, while they are asked for its files.
+/// Collects file lists from a model's providers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Survey {
-    /// With the members who have not answered yet.
+    /// The model and the members that have not responded yet.
     pub(crate) served: Served,
     groups: Vec<Group>,
     why: String,
@@ -58,7 +58,7 @@ impl Survey {
         }
     }
 
-    /// Returns whether all have answered.
+    /// Records a response. Returns whether all members have responded.
     pub(crate) fn on_answer(&mut self, peer: NodeId, answer: MemberAnswer) -> bool {
         if self.served.nodes.contains(&peer) {
             self.served.nodes.retain(|node| *node != peer);
@@ -87,7 +87,7 @@ impl Survey {
         }
     }
 
-    /// The largest group, or else the last member's reason.
+    /// The largest group, or the last member's rejection reason if there is none.
     pub(crate) fn result(&self) -> Result<Group, String> {
         let largest = self.groups.iter().max_by_key(|group| group.nodes.len());
         largest.cloned().ok_or_else(|| self.why.clone())
@@ -98,7 +98,7 @@ fn lengths(files: &[FileRow]) -> impl Iterator<Item = u64> {
     files.iter().map(|file| file.bytes)
 }
 
-/// Whether a member's name of a file can be one in this home's folder.
+/// Whether a file name supplied by a member is safe to use locally.
 fn is_safe(row: &FileRow) -> bool {
     let is_plain = |c: char| !c.is_control() && !NOT_IN_FILE_NAMES.contains(c);
     let name = &*row.name;

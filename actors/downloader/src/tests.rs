@@ -1,4 +1,4 @@
-//! One downloader on a bench, with a fetcher and members that the test controls.
+//! Unit tests for the downloader, with a fake fetcher and fake members.
 
 use super::*;
 use bytes::Bytes;
@@ -12,17 +12,17 @@ use std::collections::VecDeque;
 const PIECE: u64 = PIECE_BYTES as u64;
 const BYTES: u64 = 40 * PIECE + 9;
 
-/// May spoil a member's answer. Without an answer the question is lost.
+/// A hook that can corrupt a member's response, or drop it by returning `None`.
 type Members = fn(u8, FileQuestion, FileAnswer) -> Option<FileAnswer>;
 
 struct Fixture {
     bench: Bench<Downloader>,
     nodes: Vec<u8>,
     members: Members,
-    /// Where each connection to the hub leaves the file, and why it ends. Then the hub works.
+    /// Scripted hub connections: final file length and disconnect reason. Later ones succeed.
     hub: VecDeque<(u64, Disconnect)>,
     connections: usize,
-    /// The file, and the members whose pieces it has.
+    /// The file length, and the member that supplied each piece.
     done: u64,
     written: Vec<(u8, u8)>,
     list: Vec<Unfinished>,
@@ -169,7 +169,7 @@ impl Fixture {
         self.ask(Request::List).unwrap().all.remove(0)
     }
 
-    /// Runs a download to its end.
+    /// Runs a download until it ends.
     fn get(&mut self, asked: &str) -> Result<Downloaded, Failure> {
         self.ask(Request::Start(asked.to_owned())).unwrap();
         self.wait(Micros::from_secs(3_600));
@@ -215,7 +215,7 @@ impl Harness for Fixture {
 }
 
 #[test]
-fn members_share_the_rest_of_a_file_and_no_piece_comes_twice() {
+fn resumes_from_several_members_without_duplicates() {
     let mut it = Fixture::new(&[1, 2], |_, _, answer| Some(answer));
     it.done = 3 * PIECE + 5;
     assert!(it.get("model").is_ok());
@@ -229,7 +229,7 @@ fn members_share_the_rest_of_a_file_and_no_piece_comes_twice() {
 }
 
 #[test]
-fn others_go_on_for_a_member_that_leaves_hangs_or_gives_wrong_pieces() {
+fn survives_member_that_leaves_hangs_or_corrupts() {
     fn is_late(node: u8, question: FileQuestion) -> bool {
         node == 2 && matches!(question, FileQuestion::Piece(id) if id.piece > 5)
     }
@@ -259,7 +259,7 @@ fn others_go_on_for_a_member_that_leaves_hangs_or_gives_wrong_pieces() {
 }
 
 #[test]
-fn a_member_that_names_wrong_digests_does_not_shut_out_the_others() {
+fn wrong_digests_do_not_exclude_honest_members() {
     let mut it = Fixture::new(&[1, 2], |node, question, answer| {
         let wrong = FileAnswer::Digests(messages::List::truncated([digest_of(b"wrong"); 16]));
         let lies = node == 1 && matches!(question, FileQuestion::Digests(_));
@@ -269,7 +269,7 @@ fn a_member_that_names_wrong_digests_does_not_shut_out_the_others() {
 }
 
 #[test]
-fn what_no_member_gives_is_left_to_the_hub_or_to_a_later_try() {
+fn missing_pieces_fall_back_to_hub_or_later_retry() {
     let half: Members = |_, question, answer| {
         let is_late = matches!(question, FileQuestion::Piece(id) if id.piece >= 20);
         Some(if is_late { refused() } else { answer })
@@ -286,7 +286,7 @@ fn what_no_member_gives_is_left_to_the_hub_or_to_a_later_try() {
 }
 
 #[test]
-fn a_members_name_of_a_file_stays_in_its_folder() {
+fn rejects_unsafe_file_names_from_members() {
     let answer = |name: &str| {
         let mut survey = members::Survey::new(Served {
             name: String::new(),
@@ -311,7 +311,7 @@ fn a_members_name_of_a_file_stays_in_its_folder() {
 }
 
 #[test]
-fn a_member_that_gives_nothing_says_why() {
+fn reports_reason_when_member_refuses() {
     let mut it = Fixture::new(&[1], |_, _, _| Some(refused()));
     let why = it.get("model").unwrap_err().to_string();
     assert_eq!(why, "model cannot be copied: its user keeps its files");
@@ -319,7 +319,7 @@ fn a_member_that_gives_nothing_says_why() {
 }
 
 #[test]
-fn the_hub_is_asked_again_as_long_as_it_brings_something() {
+fn retries_hub_while_making_progress() {
     let cut = || Disconnect::Cut("cut".to_owned());
     let busy = |secs| Disconnect::Busy(Micros::from_secs(secs), "busy".to_owned());
     let of_hub = |why: &str| Some(Failure::Hub(why.to_owned()));
@@ -349,7 +349,7 @@ fn the_hub_is_asked_again_as_long_as_it_brings_something() {
 }
 
 #[test]
-fn a_fetcher_that_crashes_again_and_again_or_hangs_fails_the_download() {
+fn fails_when_fetcher_hangs_or_keeps_crashing() {
     let mut it = Fixture::alone();
     it.hangs = true;
     assert_eq!(it.get("org/repo"), Err(Failure::Interrupted));
@@ -364,7 +364,7 @@ fn a_fetcher_that_crashes_again_and_again_or_hangs_fails_the_download() {
 }
 
 #[test]
-fn a_change_is_confirmed_as_stored_only_once_it_is() {
+fn reports_change_as_unsaved_until_written() {
     let mut it = Fixture::alone();
     (it.hangs, it.is_full) = (true, true);
     assert!(
@@ -383,7 +383,7 @@ fn a_change_is_confirmed_as_stored_only_once_it_is() {
 }
 
 #[test]
-fn a_slow_write_of_the_list_counts_although_it_was_repeated() {
+fn accepts_slow_list_write_after_retry() {
     let mut it = Fixture::alone();
     let mut effects = it.bench.tell(Input::Request(
         QueryId(1),
@@ -399,7 +399,7 @@ fn a_slow_write_of_the_list_counts_although_it_was_repeated() {
 }
 
 #[test]
-fn a_resumed_copy_waits_for_its_member_but_not_for_good() {
+fn resumed_copy_waits_for_member_until_timeout() {
     for comes in [true, false] {
         let mut it = Fixture::new(&[], |_, _, answer| Some(answer));
         let (asked, file) = (
@@ -417,7 +417,7 @@ fn a_resumed_copy_waits_for_its_member_but_not_for_good() {
 }
 
 #[test]
-fn a_resumed_download_still_waits_for_the_hub_after_its_fetcher_crashes() {
+fn resumed_download_retries_hub_after_fetcher_crash() {
     let mut it = Fixture::alone();
     let (asked, file) = (
         "org/repo".to_owned(),
@@ -436,7 +436,7 @@ fn a_resumed_download_still_waits_for_the_hub_after_its_fetcher_crashes() {
 }
 
 #[test]
-fn a_member_stands_in_for_the_hub_only_before_the_hubs_first_byte() {
+fn falls_back_to_member_only_before_first_hub_byte() {
     let mut it = Fixture::new(&[1], |_, _, answer| Some(answer));
     it.is_offline = true;
     assert!(it.get("org/repo").is_ok());
@@ -450,7 +450,7 @@ fn a_member_stands_in_for_the_hub_only_before_the_hubs_first_byte() {
 }
 
 #[test]
-fn a_connection_that_stays_silent_is_replaced_and_its_progress_is_shown_meanwhile() {
+fn reports_progress_and_reconnects_when_stalled() {
     let mut it = Fixture::alone();
     it.stalls_once = true;
     it.ask(Request::Start("org/repo".to_owned())).unwrap();
@@ -459,7 +459,7 @@ fn a_connection_that_stays_silent_is_replaced_and_its_progress_is_shown_meanwhil
 }
 
 #[test]
-fn names_and_the_number_of_downloads_have_limits() {
+fn validates_names_and_limits_download_count() {
     let mut it = Fixture::alone();
     assert!(it.get("typo").is_err());
     it.hangs = true;
@@ -474,7 +474,7 @@ fn names_and_the_number_of_downloads_have_limits() {
 }
 
 #[test]
-fn the_table_of_the_page_is_what_the_downloader_does() {
+fn documented_transitions_match_behaviour() {
     let inputs = [("list loaded", ())];
     kernel::check_transitions(
         include_str!("lib.rs"),

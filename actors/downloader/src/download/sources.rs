@@ -1,4 +1,4 @@
-//! Finds out where the files of a download come from.
+//! Finds the sources of a download's files.
 
 use super::transfer::Transfer;
 use super::{Download, Job, Step};
@@ -11,17 +11,17 @@ use messages::wire::files::{FileQuestion, model_name};
 use messages::{Message, Micros, Mono, observer};
 use serde::{Deserialize, Serialize};
 
-/// The observer answers within microseconds, unless it crashes. `pull` may wait five seconds for a
-/// node that has just started.
+/// The observer replies within microseconds unless it crashes, but `pull` may wait five seconds for
+/// a node that has just started.
 const SEARCH_WAIT: Micros = Micros::from_secs(30);
 
-/// A search among the members.
+/// A search for members that have the model.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Search {
     wanted: Wanted,
-    /// What happens without members: the hub's files are fetched, or the download fails.
+    /// The fallback if no member has the model: fetch from the hub, or fail.
     otherwise: Result<Plan, Failure>,
-    /// Whether the observer is asked again at the step's end.
+    /// Whether to query the observer again at the deadline.
     is_early: bool,
 }
 
@@ -33,16 +33,16 @@ impl Download {
         let (name, of_hub, otherwise) = match resolved {
             Resolved::OnDisk(model) => return self.end(Ok(model), out),
             Resolved::Name => (asked.clone(), None, Err(Failure::Unknown(asked))),
-            // A member's model of a similar name would leave the hub's half behind.
+            // Switching to a member's similarly named model would orphan the partial hub download.
             Resolved::Unlisted(_, why) if is_from_hub => {
                 return self.fail_or_retry(now, Failure::Hub(why), out);
             }
-            // A home without the internet may have the model all the same.
+            // A member may have the model even without internet access.
             Resolved::Unlisted(of_hub, why) => (asked, Some(of_hub), Err(Failure::Hub(why))),
             Resolved::Hub(plan, note) => {
                 self.notes.extend(note);
                 let mut weights = plan.files.iter().take(plan.weights);
-                // Without the hub's digests anybody's files would do.
+                // Without the hub's digests, members' files cannot be verified.
                 let first = plan
                     .files
                     .first()

@@ -1,4 +1,4 @@
-//! Fetches the files of a plan one after the other: from members, and the rest from the hub.
+//! Fetches a plan's files in order, from members where possible and otherwise from the hub.
 
 use super::Job;
 use crate::hub::Retries;
@@ -10,55 +10,55 @@ use messages::ports::fetcher::{Disconnect, Operation, Outcome, Plan};
 use messages::{Micros, Mono, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// How long the fetcher may be silent: the hub has 30 s for each of a few redirects.
+/// Fetcher inactivity timeout. Allows for a few hub redirects of 30 s each.
 const SILENCE_MAX: Micros = Micros::from_secs(300);
-/// A disk that reads fewer bytes in a second hangs.
+/// A disk slower than this is considered hung.
 const DISK_BYTES_PER_SEC_MIN: u64 = 1 << 20;
-/// How often a file is looked at that another program writes.
+/// Poll interval for a file that another program is writing.
 const LOOK: Micros = Micros::from_millis(500);
-/// Members who send fewer bytes in this time are slower than the hub on nearly every line.
+/// Members that send less than `PATIENCE_BYTES` in this time are almost always slower than the hub.
 const PATIENCE: Micros = Micros::from_secs(10);
 const PATIENCE_BYTES: u64 = 10_000_000;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Transfer {
     plan: Plan,
-    /// Members who have the first files of the plan.
+    /// The members that have the plan's first files.
     group: Option<Group>,
-    /// Those who are tried alone if the group's files are wrong; nothing before that happens.
+    /// Members left to try individually, or `None` until the group's files prove wrong.
     alone: Option<Vec<NodeId>>,
-    /// Whether the member who is tried alone has continued the bytes of others.
+    /// Whether the member being tried individually resumed from other members' data.
     has_inherited: bool,
-    /// The current file, and its bytes that are on the disk.
+    /// The index of the current file and its length on disk.
     file: usize,
     done: u64,
-    /// Whether the current file may have bytes of members.
+    /// Whether the current file may contain data from members.
     is_from_members: bool,
     retries: Retries,
     state: State,
-    /// When the state ends if nothing comes.
+    /// The current state's deadline.
     until: Mono,
     speed: Speed,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 enum State {
-    /// The fetcher opens, finishes or identifies.
+    /// Waiting for the fetcher to open, finish or identify a file.
     Waiting,
-    /// Another program writes the file.
+    /// Another program is writing the file.
     Locked,
-    /// With the file's length when the members' current period began.
+    /// Fetching from members. Holds the file length at the start of the current period.
     Members(Box<Pieces>, u64),
-    /// With the file's length when the connection began.
+    /// Fetching from the hub. Holds the file length when the connection opened.
     Hub(u64),
-    /// Between two connections to the hub.
+    /// Backing off between hub connections.
     Paused,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Speed {
     since: Mono,
-    /// The bytes that have arrived since, and when the last did.
+    /// Bytes received after `since`, and the time of the latest.
     bytes: u64,
     last: Mono,
 }
@@ -107,7 +107,7 @@ impl Transfer {
         file.map(|file| file.path.clone()).unwrap_or_default()
     }
 
-    /// Its first file below the folder of downloads, once that has some bytes.
+    /// The first file's path relative to the download folder, once it has any data.
     pub(super) fn first_file(&self) -> Option<String> {
         let first = self
             .plan
@@ -143,12 +143,12 @@ impl Transfer {
         self.until
     }
 
-    /// Drops the pieces that it holds.
+    /// Drops any buffered pieces.
     pub(super) fn stop(&mut self) {
         self.state = State::Waiting;
     }
 
-    /// Sends an operation that may read all files.
+    /// Sends an operation, with a timeout long enough to read all files.
     fn wait_for(&mut self, now: Mono, operation: Operation, job: &mut Job<'_>) {
         let reading =
             Micros::from_secs(self.bytes_of(usize::MAX).min(1 << 50) / DISK_BYTES_PER_SEC_MIN);
@@ -162,14 +162,15 @@ impl Transfer {
         let operation = if file < self.plan.files.len() {
             Operation::Open(file)
         } else {
-            // The hub's files have their own digests. The members' signed records name the model.
+            // Hub files have their own digests. Members' files must match the model id in signed
+            // records.
             let only_members = self.group.as_ref().filter(|_| self.plan.repo.is_none());
             Operation::Complete(only_members.map(|group| group.model))
         };
         self.wait_for(now, operation, job);
     }
 
-    /// The file has this length. What was there when it was opened says nothing of the speed.
+    /// Updates the file length. Data already on disk does not count towards the speed.
     fn set_done(&mut self, now: Mono, done: u64, has_arrived: bool) {
         let speed = &mut self.speed;
         if has_arrived {
@@ -239,7 +240,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// The time in which members have to send something, or enough to beat the hub.
+    /// The window in which members must make progress, or enough progress to beat the hub.
     const fn period(&self) -> Micros {
         if self.plan.repo.is_some() {
             PATIENCE
@@ -279,7 +280,7 @@ impl Transfer {
 
     fn on_damaged(&mut self, now: Mono, job: &mut Job<'_>) -> Result<(), Failure> {
         if self.plan.repo.is_some() {
-            // The hub knows what the file is, and may have another one than the members.
+            // The hub is authoritative, and the members' file may differ from it.
             if !self.is_from_members {
                 return Err(Failure::Damaged(self.name()));
             }
@@ -297,7 +298,7 @@ impl Transfer {
         Err(Failure::WrongModel(self.plan.title.clone()))
     }
 
-    /// One member with other bytes spoils what several send together, not what others send alone.
+    /// Tries the next member on its own, since one bad member corrupts a combined download.
     fn try_next_alone(&mut self, now: Mono, job: &mut Job<'_>) -> bool {
         let Some(group) = &mut self.group else {
             return false;
@@ -316,7 +317,7 @@ impl Transfer {
         true
     }
 
-    /// Runs what is due, writes the pieces that have arrived, and asks for more.
+    /// Handles timeouts, writes received pieces and requests more.
     pub(super) fn advance(&mut self, now: Mono, job: &mut Job<'_>) -> Result<(), Failure> {
         match self.state {
             State::Members(..) => return self.advance_members(now, job),
@@ -340,7 +341,7 @@ impl Transfer {
         };
         let (mut is_slow, do_differ) = (false, pieces.do_differ());
         if self.until <= now {
-            // Members who answer requests meanwhile send little.
+            // Members that are busy serving requests send slowly.
             is_slow = self.done.saturating_sub(*before) < enough;
             (*before, self.until) = (self.done, now + period);
         }
