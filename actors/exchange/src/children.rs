@@ -1,7 +1,7 @@
-//! Reports the ends of actors to and about children.
+//! Exit notifications to and about child actors.
 //!
-//! There may be too many children to list them, or to tell each of every node. So the first message
-//! or watch between a child and another actor sets up a monitor, which ends with one `Down`.
+//! Children may be too numerous to list, or to notify about every node. Instead, the first message
+//! or watch between a child and another actor creates a monitor, which ends with one `Down`.
 
 use crate::monitors::Route;
 use crate::{Exchange, Session};
@@ -11,8 +11,8 @@ use messages::wire::latest::actors::{ActorFrame, Body, Envelope, Rejection};
 use messages::{ActorName, Address, NodeId};
 
 impl Exchange {
-    /// Whether the sender needs a monitor to learn that this message may be lost. A parent and its
-    /// child learn of each other's end from their supervisor.
+    /// Whether the sender needs a monitor to detect the loss of this message. A parent and child
+    /// need none, because their supervisor reports exits.
     pub(crate) fn needs_monitor(&self, node: NodeId, message: &Envelope) -> bool {
         let Envelope { from, to, body } = message;
         let is_family = || to.parent() == Some(*from) || from.parent() == Some(*to);
@@ -21,7 +21,7 @@ impl Exchange {
             && !(node == self.me && is_family())
     }
 
-    /// Sets up a monitor. If that fails, the watcher gets its `Down` in this step.
+    /// Creates a monitor. On failure, the watcher receives its `Down` in this step.
     pub(crate) fn monitor(
         &mut self,
         watcher: ActorName,
@@ -71,7 +71,7 @@ impl Exchange {
         Ok(())
     }
 
-    /// Ends the monitors of a target.
+    /// Ends all monitors of a target and queues a `Down` for each watcher.
     pub(crate) fn report_down(&mut self, route: Route, target: ActorName, loss: Loss) {
         for watcher in self.monitors.remove_target(route, target) {
             let downs = self.downs.entry(watcher).or_default();
@@ -90,13 +90,13 @@ impl Exchange {
         }
         let targets = self.monitors.remove_watcher(name);
         if !has_run && !targets.is_empty() {
-            // Another child may have taken the key since, and set some of these up.
+            // A new child may have reused the key and created some of these monitors.
             let lost = |((node, _), target)| (node, target, Loss::NodeLost);
             (self.downs.entry(name).or_default()).extend(targets.into_iter().map(lost));
         }
     }
 
-    /// A peer watches one of this node's children.
+    /// Handles a peer's watch on a local child.
     pub(crate) fn on_watch_frame(&mut self, session: Session, name: ActorName, out: &mut Outbox) {
         let is_shared = name.is_child() && self.local.is_shared_with(name, session.0);
         let Some(peer) = self.peers.get_mut(&session) else {

@@ -1,4 +1,4 @@
-//! What arrives on a peer's stream, and which of it may reach an actor.
+//! Handles frames from peers and decides which may reach an actor.
 
 use crate::children::loss;
 use crate::peer::Peer;
@@ -14,7 +14,8 @@ impl Exchange {
         let session = (stream.network, stream.peer);
         match event {
             Event::Accepted(link) => {
-                // The peer's session may be active before this side's. It opens another stream.
+                // The peer's session may become active before ours. The peer will open another
+                // stream.
                 if self
                     .peers
                     .get(&session)
@@ -45,7 +46,7 @@ impl Exchange {
         }
     }
 
-    /// Returns false if the peer has broken the protocol.
+    /// Returns false if the peer violated the protocol.
     fn on_frame(&mut self, session: Session, frame: ActorFrame, out: &mut Outbox) -> bool {
         let Some(peer) = self.peers.get_mut(&session) else {
             return false;
@@ -73,10 +74,10 @@ impl Exchange {
             ActorFrame::Envelope(envelope) => envelope,
         };
         let person = peer.admitted.person.clone();
-        // The two sides may send through different networks.
+        // The two sides may send over different networks.
         let is_expected = || {
             let Envelope { from, to, body } = &envelope;
-            // Such notices are kept by their sender, whose key a peer can make up.
+            // These notices are stored per sender, and a peer can invent child keys.
             let needs_monitor = from.is_child() && matches!(body, Body::Rejected(None, _));
             self.streams(*to, session.1).any(|((network, node), peer)| {
                 let is_monitored = || self.monitors.contains(*to, (node, Some(network)), *from);
@@ -90,7 +91,7 @@ impl Exchange {
             {
                 true
             }
-            // It answers nothing, or comes from an actor whose end was reported.
+            // Drop a reply that is unsolicited or from an actor already reported down.
             Body::Reply(..) | Body::Rejected(..) => return true,
         };
         if reaches {

@@ -1,21 +1,22 @@
-//! Exchange: carries the messages of application actors.
+//! Exchange: routes messages between application actors.
 //!
 //! # Role
-//! Knows which application actors run on this node and on each peer, and has one stream with each
-//! admitted peer that has any. It passes each message to a mailbox or a stream, or tells its sender
-//! why not. It reads no payload, sends nothing twice and judges no peer: sessions report who is
-//! admitted. A node without application actors has no exchange.
+//! Tracks the application actors on this node and on each peer, and keeps one stream to each
+//! admitted peer that has any. Forwards each message to a mailbox or stream, or returns a rejection
+//! to its sender. It never inspects payloads or retransmits, and leaves admission to the sessions.
+//! A node without application actors has no exchange.
 //!
 //! # Inputs
-//! `exchange::Input`: messages and watches of application actors, admissions from sessions, and the
-//! events of streams. `Down` of those actors and sessions.
+//! `exchange::Input`: messages and watches from application actors, admissions from sessions, and
+//! stream events. `Down` for those actors and sessions.
 //!
 //! # Output
-//! Of two nodes, the one with the smaller id opens the stream. Each side sends its directory first.
-//! A peer is up from the arrival of its directory until the stream ends. The actors of that network
-//! are told of each change. An actor that is in all networks reaches a node through the first
-//! network in which that node is up. Children are in no directory and get no reports: an actor is
-//! told of the end of each child that it has watched or sent to, and a child of any such actor's.
+//! The node with the smaller id opens the stream, and each side sends its directory first. A peer
+//! is up from the arrival of its directory until the stream ends. Actors in that network are
+//! notified of each change. An actor in all networks reaches a node through the first network in
+//! which it is up. Children are not listed in directories and receive no reports. Instead, an actor
+//! is notified when a child that it watched or messaged exits, and a child when any such actor
+//! exits.
 //!
 //! | input              | no stream   | stream open | peer up            |
 //! |--------------------|-------------|-------------|--------------------|
@@ -27,18 +28,18 @@
 //! | session not active | forgotten   | forgotten   | forgotten          |
 //!
 //! # Invariants
-//! A tell or an ask from a peer reaches only an actor that is shared with the session's network.
-//! A peer that has not announced children is sent no child's name.
-//! A reply or a notice reaches only an actor that has sent to its sender, or one of its family.
-//! Messages leave in the order in which they came, and none of an old stream follows one of a new
-//! stream. At most `WINDOW` batches of a stream are at the transport.
+//! A peer's tell or ask reaches only actors shared with the session's network. Child names are
+//! never sent to a peer that has not announced support for children. A reply or notice reaches only
+//! an actor that messaged its sender, or one in the same family. Messages are forwarded in order,
+//! and none from an old stream follows one from a new stream. At most `WINDOW` batches per stream
+//! are in flight to the transport.
 //!
 //! # Failure
-//! None of its own. A stream that would have a gap is closed, and opened again after a back-off.
+//! Never fails. A stream that would lose a message is closed and reopened after a backoff.
 //!
 //! # After restart
-//! Queued messages are lost, and actors treat every node as lost. They attach again, sessions
-//! report again, and the old streams are reset, so that peers learn of the loss too.
+//! Queued messages are lost, and actors treat every node as lost. Actors reattach, sessions report
+//! again, and old streams are reset so that peers also detect the loss.
 
 mod children;
 mod incoming;
@@ -62,46 +63,46 @@ use peer::Peer;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The wait before an actor or the transport is told again, if its mailbox was full.
+/// Retry delay when the mailbox of an actor or the transport is full.
 const TELL_AGAIN: Micros = Micros::from_millis(100);
 
-/// Messages of one step that go to mailboxes: twice what one holds. Each that finds no room comes
-/// back as a signal, and more of those would fill the exchange's own mailbox.
+/// Maximum local deliveries per step: twice a mailbox's capacity. Each overflow is returned as a
+/// signal, and more would fill the exchange's own mailbox.
 const LOCAL_BURST_MAX: usize = 8_192;
 
 type Session = (NetworkId, NodeId);
-/// For each watcher, the actors that it has lost.
+/// The lost targets of each watcher.
 type Downs = BTreeMap<ActorName, BTreeSet<(NodeId, ActorName, Loss)>>;
 
-/// Carries the messages of application actors.
+/// Routes messages between application actors.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Exchange {
     me: NodeId,
-    /// The first id of this incarnation, and the last one that it has given a stream.
+    /// This incarnation's first id and the last stream id it allocated.
     ids: (Token, Token),
     local: Local,
     peers: BTreeMap<Session, Peer>,
     /// The networks that have had a session.
     networks: BTreeSet<NetworkId>,
-    /// When to open a stream again. An entry is void if the peer has one by then.
+    /// When to reopen each stream. Ignored if the peer has a stream by then.
     reopen: BTreeMap<Session, Mono>,
-    /// Actors that have missed a report on a node, and when they get it.
+    /// Node reports that an actor missed, and when to resend them.
     untold: (BTreeSet<(ActorName, NodeId)>, Option<Mono>),
     monitors: Monitors,
-    /// What watchers are told at the end of this step.
+    /// Notifications to send to watchers at the end of this step.
     downs: Downs,
-    /// Ends, flushes and steps that found no room. They are repeated together with the reports.
+    /// Downs, flushes and steps rejected by a full mailbox. Resent along with the reports.
     unsent: (Downs, Vec<Message>),
-    /// When to reset all streams: the transport had no room for the end of one.
+    /// When to reset all streams, after the transport's full mailbox rejected a close.
     reset_at: Option<Mono>,
-    /// Peers whose queues have changed in this step.
+    /// Peers whose queues changed in this step.
     touched: Vec<Session>,
     passed: u64,
     rejected: u64,
 }
 
 impl Exchange {
-    /// An exchange for these actors.
+    /// Creates an exchange for the actors in `seed`.
     #[must_use]
     pub fn new(seed: Seed) -> Self {
         Self {
@@ -122,7 +123,7 @@ impl Exchange {
         }
     }
 
-    /// The streams that are up between an actor's networks and a node. It sends on the first.
+    /// The live streams to `node` in the actor's networks. The actor sends on the first.
     fn streams(&self, name: ActorName, node: NodeId) -> impl Iterator<Item = (Session, &Peer)> {
         let networks = self.networks.iter().copied();
         let its = networks.filter(move |network| self.local.is_in(name, *network));
@@ -150,7 +151,7 @@ impl Exchange {
         out.tell(Message::App(name, app::Input::Attached(incarnation)));
     }
 
-    /// Tells this node's actors, and the peers that may know, that an actor has come or gone.
+    /// Notifies local actors and eligible peers that an actor has started or exited.
     fn announce(&mut self, name: ActorName, out: &mut Outbox) {
         self.report_down((self.me, None), name, Loss::Ended);
         self.monitors.remove_watcher(name);
@@ -165,7 +166,7 @@ impl Exchange {
         }
     }
 
-    /// Tells an actor what it can reach on a node.
+    /// Sends an actor the directory of a node.
     fn report(&self, name: ActorName, node: NodeId, out: &mut Outbox) {
         let actors = if node == self.me {
             let (epoch, actors) = (self.ids.0, self.local.directory(None));
@@ -184,7 +185,7 @@ impl Exchange {
         }
     }
 
-    /// Passes on a message of one of this node's actors.
+    /// Routes a message from a local actor.
     fn send(&mut self, node: NodeId, envelope: Envelope, out: &mut Outbox) {
         if !self.local.has(envelope.from) {
             return;
@@ -192,7 +193,7 @@ impl Exchange {
         if self.needs_monitor(node, &envelope)
             && let Err(why) = self.monitor(envelope.from, node, envelope.to, out)
         {
-            // The `Down` stands for tells.
+            // A tell needs no rejection, because the `Down` covers it.
             if let Body::Ask(..) = envelope.body {
                 self.reject_own(node, &envelope, why, out);
             }
@@ -228,7 +229,7 @@ impl Exchange {
         if let Body::Rejected(None, why) = envelope.body
             && envelope.from.is_child()
         {
-            // A notice for each of many children would not fit the sender's mailbox.
+            // Batch these: one notice per child could overflow the sender's mailbox.
             let downs = self.downs.entry(envelope.to).or_default();
             downs.insert((node, envelope.from, Loss::TellRejected(why)));
             return;
@@ -242,7 +243,7 @@ impl Exchange {
         out.tell(Message::App(to, input));
     }
 
-    /// Tells one of this node's actors that its message for `node` goes no further.
+    /// Notifies a local actor that its message to `node` was rejected.
     fn reject_own(&mut self, node: NodeId, message: &Envelope, why: Rejection, out: &mut Outbox) {
         self.rejected += 1;
         if let Some(notice) = message.rejected(why) {
@@ -250,11 +251,11 @@ impl Exchange {
         }
     }
 
-    /// Tells a peer's actor that its message is not handled.
+    /// Notifies a remote actor that its message was rejected.
     fn reject_peers(&mut self, session: Session, message: &Envelope, why: Rejection) {
         self.rejected += 1;
         if let Some((peer, notice)) = self.peers.get_mut(&session).zip(message.rejected(why)) {
-            // Without a stream the sender learns that this node is lost.
+            // Without a stream, the sender sees this node as lost anyway.
             let _ = peer.push(notice);
             self.touch(session);
         }
@@ -298,7 +299,7 @@ impl Exchange {
         }
     }
 
-    /// Ends the stream with a peer, if there is one.
+    /// Closes the stream to a peer, if any.
     fn close(&mut self, session @ (network, peer): Session, out: &mut Outbox) {
         let Some(found) = self.peers.get_mut(&session) else {
             return;
@@ -315,7 +316,7 @@ impl Exchange {
         }
     }
 
-    /// Ends a stream that has failed, and plans the next one.
+    /// Closes a failed stream and schedules a reconnect.
     fn lose(&mut self, now: Mono, session: Session, out: &mut Outbox) {
         self.close(session, out);
         if let Some(peer) = self.peers.get_mut(&session) {
@@ -381,7 +382,7 @@ impl Exchange {
         }
     }
 
-    /// Gives the transport what the windows of the changed streams allow, and watchers their news.
+    /// Writes queued batches as far as each stream's window allows, then notifies watchers.
     fn flush(&mut self, now: Mono, out: &mut Outbox) {
         while let Some(session @ (network, peer)) = self.touched.pop() {
             let Some(found) = self.peers.get_mut(&session) else {
@@ -440,7 +441,8 @@ impl Machine for Exchange {
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure> {
         match signal {
             Signal::Started(incarnation) => {
-                // The transport numbers its ids in the same way, by an incarnation of its own.
+                // The transport also prefixes its ids with its own incarnation, so they cannot
+                // collide.
                 let first = Token(incarnation.n << 32);
                 self.ids = (first, first);
                 out.tell(Message::Transport(transport::Command::ResetActors));

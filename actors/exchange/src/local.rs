@@ -1,4 +1,4 @@
-//! The registered application actors of this node. A child has the networks of its root.
+//! This node's registered application actors. A child inherits its root's networks.
 
 use kernel::Exit;
 use messages::wire::latest::actors::Directory;
@@ -12,9 +12,9 @@ pub(crate) struct Local(BTreeMap<ActorName, Entry>);
 #[derive(Debug, Serialize, Deserialize)]
 struct Entry {
     seed: app::Seed,
-    /// True before its first start too: messages wait for that, so actors may start in any order.
+    /// Also true before the first start, when messages are parked, so start order is irrelevant.
     is_up: bool,
-    /// How many of its incarnations have ended.
+    /// The number of its incarnations that have exited.
     ends: u64,
     attached: Option<u64>,
 }
@@ -51,7 +51,7 @@ impl Local {
         person.unwrap_or_default()
     }
 
-    /// Whether the members of a network may send to an actor.
+    /// Whether members of `network` may send to the actor.
     pub(crate) fn is_shared_with(&self, name: ActorName, network: NetworkId) -> bool {
         self.root_of(name).is_some_and(|Entry { seed, .. }| {
             let is_shared_child = || seed.shares_children && name.parent() == Some(seed.name);
@@ -63,7 +63,7 @@ impl Local {
         self.root_of(name).is_some_and(|it| it.is_up)
     }
 
-    /// The running actors that a network may know of, or else all of them.
+    /// The running actors visible to `network`, or all of them if it is `None`.
     pub(crate) fn directory(&self, network: Option<NetworkId>) -> Directory {
         let is_shown = |name| network.is_none_or(|it| self.is_shared_with(name, it));
         let shown = self
@@ -73,19 +73,19 @@ impl Local {
         Directory::truncated(shown.map(|(name, it)| (*name, it.ends)))
     }
 
-    /// Returns whether the directory has changed.
+    /// Registers an incarnation. Returns whether the directory changed.
     pub(crate) fn attach(&mut self, name: ActorName, incarnation: u64) -> bool {
         let Some(entry) = self.0.get_mut(&name) else {
             return false;
         };
-        // An incarnation that ends before it is watched has no `Down`.
+        // An incarnation that exits before it is watched produces no `Down`.
         let has_replaced =
             (entry.attached.replace(incarnation)).is_some_and(|it| it != incarnation);
         entry.ends += u64::from(has_replaced);
         !std::mem::replace(&mut entry.is_up, true) || has_replaced
     }
 
-    /// Returns whether the directory has changed.
+    /// Marks an actor as down. Returns whether the directory changed.
     pub(crate) fn on_down(&mut self, name: ActorName, why: &Exit) -> bool {
         let has_started = |it: &&mut Entry| *why != Exit::NoActor || it.attached.is_some();
         let Some(entry) = self.0.get_mut(&name).filter(has_started) else {

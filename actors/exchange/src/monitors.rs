@@ -1,20 +1,20 @@
-//! Who is told of whose end, where directories do not say it: one of the two actors is a child.
+//! Monitors that involve a child actor, whose exits directories do not cover.
 
 use messages::limits::CHILDREN_OF_NODE_MAX;
 use messages::{ActorName, NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Two for each child that a node may have.
+/// Two monitors per child at the node's child limit.
 const MONITORS_MAX: usize = 2 * CHILDREN_OF_NODE_MAX;
 
-/// A node, and the network of the stream to it. This node has none.
+/// A node and the network of the stream to it, or `None` for the local node.
 pub(crate) type Route = (NodeId, Option<NetworkId>);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Monitors {
     watchers: BTreeMap<Route, BTreeMap<ActorName, BTreeSet<ActorName>>>,
-    /// The reverse, so that a watcher's end leaves nothing behind.
+    /// Reverse index, for cleaning up when a watcher exits.
     targets: BTreeMap<ActorName, BTreeSet<(Route, ActorName)>>,
     count: usize,
 }
@@ -24,7 +24,7 @@ impl Monitors {
         self.count
     }
 
-    /// A peer that never reports an end cannot take all places.
+    /// Also limits each route, so a peer that never reports exits cannot use every slot.
     pub(crate) fn is_full(&self, route: Route) -> bool {
         let targets = self.watchers.get(&route).map_or(0, BTreeMap::len);
         self.count >= MONITORS_MAX || targets >= CHILDREN_OF_NODE_MAX
@@ -40,13 +40,13 @@ impl Monitors {
         (self.targets.entry(watcher).or_default()).insert((route, target));
     }
 
-    /// The actors that are watched over a route.
+    /// The targets watched over a route.
     pub(crate) fn targets_on(&self, route: Route) -> Vec<ActorName> {
         let targets = self.watchers.get(&route).into_iter().flatten();
         targets.map(|(target, _)| *target).collect()
     }
 
-    /// Ends the monitors of a target, and returns their watchers.
+    /// Removes a target's monitors and returns their watchers.
     pub(crate) fn remove_target(&mut self, route: Route, target: ActorName) -> Vec<ActorName> {
         let watchers = self.watchers.get(&route).and_then(|it| it.get(&target));
         let watchers = Vec::from_iter(watchers.into_iter().flatten().copied());
@@ -56,7 +56,7 @@ impl Monitors {
         watchers
     }
 
-    /// Ends the monitors of a watcher, and returns their targets.
+    /// Removes a watcher's monitors and returns their targets.
     pub(crate) fn remove_watcher(&mut self, watcher: ActorName) -> Vec<(Route, ActorName)> {
         let targets = Vec::from_iter(self.targets.get(&watcher).into_iter().flatten().copied());
         for (route, target) in &targets {

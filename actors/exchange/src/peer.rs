@@ -1,4 +1,4 @@
-//! One admitted peer: its stream, its actors, and what waits to be sent to it.
+//! Per-peer state: stream, directory and send queue.
 
 use messages::app::NodeActors;
 use messages::exchange::Admitted;
@@ -8,12 +8,13 @@ use messages::{ActorName, Micros, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Bytes of one actor that may wait for one peer: eight of the largest messages. Each actor has its
-/// own limit, which its children share, so that a flood gets no other actor's messages rejected.
+/// Maximum queued bytes per actor and peer: eight maximum-size messages. An actor shares its limit
+/// only with its children, so a flood cannot cause rejections for other actors.
 pub(crate) const QUEUED_BYTES_MAX: usize = 2 << 20;
-/// Notices and directories that may wait. A peer that causes more and reads none loses its stream.
+/// Maximum queued notices and directories. The stream is closed if a peer triggers more without
+/// reading them.
 pub(crate) const NOTICES_MAX: usize = 32_768;
-/// The first stream may come before the peer's session is active, which takes a round trip at most.
+/// The first stream may arrive up to one round trip before the peer's session is active.
 const FIRST_RETRY: Micros = Micros::from_millis(10);
 const LAST_RETRY: Micros = Micros::from_secs(2);
 
@@ -21,7 +22,7 @@ const LAST_RETRY: Micros = Micros::from_secs(2);
 pub(crate) struct Peer {
     pub(crate) admitted: Admitted,
     open: Option<Open>,
-    /// Streams in a row that have ended before the peer was up.
+    /// Consecutive streams that closed before the peer was up.
     failures: u32,
 }
 
@@ -32,20 +33,19 @@ struct Open {
     queue: VecDeque<ActorFrame>,
     bytes: BTreeMap<ActorName, usize>,
     notices: usize,
-    /// The peer's actors that were sent a tell or an ask, each with the actor that sent it. Roots
-    /// stand for their children.
+    /// (recipient, sender) pairs of the tells and asks sent. Children are recorded as their root.
     addressed: BTreeSet<(ActorName, ActorName)>,
-    /// The children of this node that the peer watches.
+    /// Local children that the peer watches.
     watched: BTreeSet<ActorName>,
-    /// The most that it has watched at once. All of them may end together.
+    /// The peak size of `watched`, since all of them may exit together.
     watched_max: usize,
-    /// Batches that the transport has not confirmed.
+    /// Outgoing batches not yet acknowledged by the transport.
     unwritten: usize,
-    /// Batches of the peer that this side has not confirmed.
+    /// Incoming batches not yet acknowledged.
     unread: usize,
 }
 
-/// The actor whose limit a frame counts against, and its bytes. Other frames are notices.
+/// The actor charged for a frame and the cost in bytes, or `None` for a notice.
 fn charge(frame: &ActorFrame) -> Option<(ActorName, usize)> {
     match frame {
         ActorFrame::Envelope(it) if !matches!(it.body, Body::Rejected(..)) => {
@@ -71,7 +71,7 @@ impl Peer {
         self.open.as_ref().map(|it| it.id)
     }
 
-    /// Nothing unless the peer is up.
+    /// The peer's directory, or `None` if the peer is not up.
     pub(crate) fn actors(&self) -> Option<&NodeActors> {
         self.open.as_ref()?.actors.as_ref()
     }
@@ -91,18 +91,18 @@ impl Peer {
         });
     }
 
-    /// Forgets the stream and its queue.
+    /// Drops the stream and its queue.
     pub(crate) fn end(&mut self) -> Option<Token> {
         self.open.take().map(|it| it.id)
     }
 
-    /// Counts a failure, and returns the wait before the next stream.
+    /// Records a failure and returns the backoff before reconnecting.
     pub(crate) fn back_off(&mut self) -> Micros {
         self.failures = self.failures.saturating_add(1);
         FIRST_RETRY.doubled(self.failures, LAST_RETRY)
     }
 
-    /// Returns the actors that have ended since the last one, or nothing if it is the same.
+    /// Stores a directory. Returns the actors that have exited, or `None` if it is unchanged.
     pub(crate) fn on_directory(&mut self, actors: Directory) -> Option<Vec<ActorName>> {
         let open = self.open.as_mut()?;
         self.failures = 0;
@@ -126,7 +126,7 @@ impl Peer {
         }
     }
 
-    /// Makes sure that the end of this actor will be reported: by a directory, or else by `Down`.
+    /// Ensures that the target's exit will be reported, by a directory or by `Down`.
     pub(crate) fn watch(&mut self, target: ActorName) -> Result<(), Rejection> {
         let open = self.open.as_ref().ok_or(Rejection::Unreachable)?;
         let mut actors = open.actors.iter().flat_map(|it| &it.actors);
@@ -135,7 +135,7 @@ impl Peer {
             return Err(Rejection::NoActor);
         }
         if target.is_child() {
-            // This node's own actors must not overrun the stream.
+            // Local actors must not be able to overrun the stream.
             if open.notices >= NOTICES_MAX / 2 {
                 return Err(Rejection::Busy);
             }
@@ -155,7 +155,7 @@ impl Peer {
         (self.open.as_mut()).is_some_and(|it| it.watched.remove(&child))
     }
 
-    /// Queues a message, or gives it back with the reason.
+    /// Queues a message, or returns it with the rejection reason.
     pub(crate) fn push(&mut self, envelope: Envelope) -> Result<(), Box<(Envelope, Rejection)>> {
         let Some(open) = self.open.as_mut().filter(|it| it.actors.is_some()) else {
             return Err(Box::new((envelope, Rejection::Unreachable)));
@@ -164,7 +164,7 @@ impl Peer {
             return Err(Box::new((envelope, Rejection::Incompatible)));
         }
         if let Body::Rejected(..) = envelope.body {
-            // One notice stands for a run of tells that were rejected alike.
+            // Coalesce consecutive identical rejections.
             if matches!(open.queue.back(), Some(ActorFrame::Envelope(last)) if *last == envelope) {
                 return Ok(());
             }
@@ -183,13 +183,13 @@ impl Peer {
         Ok(())
     }
 
-    /// Whether a reply or a notice of the peer can be about something that was sent to it.
+    /// Whether the peer's reply or notice could refer to a message sent to it.
     pub(crate) fn expects(&self, answer: &Envelope) -> bool {
         let pair = (answer.from.root(), answer.to.root());
         (self.open.as_ref()).is_some_and(|it| it.addressed.contains(&pair))
     }
 
-    /// The next batch for the transport, if the window has room.
+    /// The next batch for the transport, if the window allows.
     pub(crate) fn next_batch(&mut self) -> Option<(Token, Vec<ActorFrame>)> {
         let open = self.open.as_mut();
         let open = open.filter(|it| it.unwritten < WINDOW && !it.queue.is_empty())?;
@@ -214,7 +214,7 @@ impl Peer {
         }
     }
 
-    /// Counts a batch of the peer. Returns whether a confirmation is due.
+    /// Counts an incoming batch. Returns whether an acknowledgement is due.
     pub(crate) fn on_batch(&mut self) -> bool {
         self.open.as_mut().is_some_and(|open| {
             open.unread = (open.unread + 1) % CONFIRMED;

@@ -1,4 +1,4 @@
-//! Hostile peers and full mailboxes. `simulation/src/tests/actors.rs` has the rest.
+//! Tests for hostile peers and full mailboxes. See also `simulation/src/tests/actors.rs`.
 
 use super::*;
 use kernel::{Bench, Effect, Incarnation};
@@ -95,7 +95,7 @@ fn closed() -> Effect {
 }
 
 #[test]
-fn a_peer_reaches_only_actors_that_are_shared_with_its_network() {
+fn peer_reaches_only_actors_shared_with_its_network() {
     for to in ["private", "other", "absent"] {
         let notice = tell("theirs", to, 1).rejected(Rejection::NoActor).unwrap();
         let effects = up().tell(frames(tell("theirs", to, 1)));
@@ -115,7 +115,7 @@ fn a_peer_reaches_only_actors_that_are_shared_with_its_network() {
 }
 
 #[test]
-fn nothing_is_read_from_a_peer_that_is_not_admitted() {
+fn closes_stream_from_unadmitted_peer() {
     let accept = |link| Input::Stream(STREAM, Event::Accepted(link));
     assert_eq!(started().tell(accept(LINK)), [closed()]);
     assert_eq!(up().tell(accept(LinkId(4))), [closed()]);
@@ -125,7 +125,7 @@ fn nothing_is_read_from_a_peer_that_is_not_admitted() {
 }
 
 #[test]
-fn a_message_before_the_directory_ends_the_stream() {
+fn message_before_directory_closes_stream() {
     let mut bench = started();
     bench.tell(session(true));
     bench.tell(Input::Stream(STREAM, Event::Accepted(LINK)));
@@ -133,7 +133,7 @@ fn a_message_before_the_directory_ends_the_stream() {
 }
 
 #[test]
-fn an_actor_that_fills_its_queue_takes_no_room_from_another() {
+fn full_queue_does_not_block_other_actors() {
     let mut bench = up();
     let mut send = |from| bench.tell(Input::Send(vec![(PEER, tell(from, "theirs", 200_000))]));
     let is_rejected =
@@ -146,7 +146,7 @@ fn an_actor_that_fills_its_queue_takes_no_room_from_another() {
 }
 
 #[test]
-fn a_peer_that_causes_notices_and_reads_none_loses_its_stream() {
+fn closes_stream_when_unread_notices_overflow() {
     let mut bench = up();
     let absent = |n: usize| frames(tell("theirs", &format!("absent-{n}"), 1));
     let last = (0..2 * peer::NOTICES_MAX).find(|n| bench.tell(absent(*n)).contains(&closed()));
@@ -154,7 +154,7 @@ fn a_peer_that_causes_notices_and_reads_none_loses_its_stream() {
 }
 
 #[test]
-fn an_actor_whose_mailbox_was_full_gets_the_newest_report_later() {
+fn resends_latest_report_after_full_mailbox() {
     let mut bench = up();
     bench.tell(session(false));
     let gone = Message::App(name("shared"), app::Input::Node(PEER, None));
@@ -167,7 +167,7 @@ fn an_actor_whose_mailbox_was_full_gets_the_newest_report_later() {
 }
 
 #[test]
-fn a_reply_or_a_notice_reaches_only_an_actor_that_has_sent_to_its_sender() {
+fn drops_unsolicited_rejection_notices() {
     let (mut bench, sent) = (up(), tell("private", "theirs", 1));
     let notice = || frames(sent.rejected(Rejection::MailboxFull).unwrap());
     assert_eq!(bench.tell(notice()), []);
@@ -183,7 +183,7 @@ fn child(parent: ActorName, key: &str) -> ActorName {
 }
 
 #[test]
-fn a_peer_reaches_and_watches_only_the_direct_children_of_an_actor_that_shares_them() {
+fn exposes_only_shared_direct_children_to_peers() {
     let hear = |frame| up().tell(Input::Stream(STREAM, Event::Frames(vec![frame])));
     let shared = child(name("shared"), "a");
     let watch = Effect::Watch(Address::App(shared));
@@ -205,7 +205,7 @@ fn a_peer_reaches_and_watches_only_the_direct_children_of_an_actor_that_shares_t
 }
 
 #[test]
-fn an_end_that_finds_no_room_is_reported_again() {
+fn resends_down_after_full_mailbox() {
     let mut bench = started();
     let down = vec![(PEER, child(name("theirs"), "a"), Loss::NodeLost)];
     let down = Message::App(name("private"), app::Input::Down(down));
