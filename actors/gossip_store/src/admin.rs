@@ -1,4 +1,4 @@
-//! What users ask of the records of a network, and choose for it.
+//! Handles user requests to read and publish records and to change network settings.
 
 use crate::own::Own;
 use crate::registers::{AUTHOR_RECORDS_MAX, Registers, class_of, horizon, is_ahead};
@@ -19,11 +19,11 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Requests of users that wait for the disk: more than people and scripts make at once.
+/// Maximum requests waiting for a write, more than users and scripts issue at once.
 const WAITING_MAX: usize = 64;
-/// Bytes of what is read at once: half of what an answer to a user may have.
+/// Maximum bytes per read: half the response size limit.
 const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// A record without its value, in a user's answer.
+/// Response bytes per record, excluding its value.
 const RECORD_REST_BYTES: usize = 512;
 
 pub(crate) const CROWDED: &str =
@@ -37,20 +37,19 @@ pub(crate) const OVERRULED: &str = "This computer last changed the prompt while 
 pub(crate) const NOT_WRITTEN: &str =
     "Writing to the disk failed, so nothing was changed. Check whether the disk is full.";
 
-/// Names an answer, and where it goes.
+/// A request's id and reply destination.
 pub(crate) type Reply = (QueryId, Asker);
 
-/// The settings, and the requests that wait for the disk.
+/// The settings and the requests waiting for a write.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Admin {
     settings: Settings,
     shares_files: bool,
     /// `None` until the user has set it.
     pub(crate) standby: Option<bool>,
-    /// Requests whose values are not durable yet, each with the registers and stamps that it waits
-    /// for.
+    /// Publish requests that are not yet durable, with the registers and stamps each waits for.
     publishing: Vec<(Reply, BTreeMap<RecordKey, Stamp>)>,
-    /// Settings that no commit holds yet.
+    /// Settings waiting for a commit.
     waiting: VecDeque<(Reply, Vec<Setting>)>,
     writing: BTreeMap<Token, (Reply, Vec<Setting>)>,
 }
@@ -89,7 +88,7 @@ impl Admin {
         }
     }
 
-    /// Takes a user's request. Returns the answer, unless the request waits for the disk.
+    /// Handles a user request. Returns the response, or `None` if it must wait for a write.
     pub(crate) fn request(
         &mut self,
         now: Wall,
@@ -123,9 +122,9 @@ impl Admin {
         None
     }
 
-    /// The records of a kind that count on this node: none of authors that are not trusted. If
-    /// there are too many, this node's own come first, then the newest of each author, so that an
-    /// author with many records does not crowd out others.
+    /// Returns the records of a kind from trusted authors. If they exceed the size limit, this
+    /// node's own come first, then each author's newest in turn, so that one prolific author cannot
+    /// crowd out the rest.
     fn shared(&self, now: Wall, kind: Kind, registers: &Registers) -> Shared {
         let me = registers.me();
         let counts = |signed: &&SignedRecord| {
@@ -160,7 +159,7 @@ impl Admin {
         }
     }
 
-    /// A record is durable. Returns the requests that wait for nothing else.
+    /// Marks a record as durable. Returns the requests that this completes.
     pub(crate) fn on_durable(&mut self, key: RecordKey, stamp: Stamp) -> Vec<Reply> {
         let done = self.publishing.extract_if(.., |(_, waits_for)| {
             if waits_for.get(&key).is_some_and(|awaited| *awaited <= stamp) {
@@ -171,7 +170,7 @@ impl Admin {
         done.map(|(reply, _)| reply).collect()
     }
 
-    /// A record will never be kept. Returns the requests that fail with it.
+    /// Marks a record as permanently lost. Returns the requests that fail as a result.
     pub(crate) fn on_lost(&mut self, key: RecordKey, stamp: Stamp) -> Vec<Reply> {
         let failed = self.publishing.extract_if(.., |(_, waits_for)| {
             waits_for.get(&key).is_some_and(|awaited| *awaited <= stamp)
@@ -179,7 +178,7 @@ impl Admin {
         failed.map(|(reply, _)| reply).collect()
     }
 
-    /// Returns the rows of the next request for settings, for the commit with this token.
+    /// Assigns the next settings request to this commit and returns its rows.
     pub(crate) fn begin_commit(&mut self, token: Token, network: NetworkId) -> Option<Vec<Write>> {
         let (reply, settings) = self.waiting.pop_front()?;
         let rows = settings.iter().map(|it| setting_row(network, it)).collect();
@@ -187,19 +186,19 @@ impl Admin {
         Some(rows)
     }
 
-    /// Returns the request of a commit that the database has answered.
+    /// Removes and returns the request of a finished commit.
     pub(crate) fn end_commit(&mut self, token: Token) -> Option<(Reply, Vec<Setting>)> {
         self.writing.remove(&token)
     }
 
-    /// Queues the settings of all unanswered commits again, ahead of later ones.
+    /// Requeues the settings of all in-flight commits, ahead of later ones.
     pub(crate) fn store_down(&mut self) {
         for lost in std::mem::take(&mut self.writing).into_values().rev() {
             self.waiting.push_front(lost);
         }
     }
 
-    /// Applies durable settings. Returns whether this node begins to share opt-in records.
+    /// Applies durable settings. Returns whether this enables sharing of opt-in records.
     pub(crate) fn apply(&mut self, settings: Vec<Setting>) -> bool {
         let mut begins_to_share = false;
         for setting in settings {
@@ -213,7 +212,7 @@ impl Admin {
                 Setting::Accepting(accepting) => self.settings.accepting = accepting,
                 Setting::ShareFiles(is_on) => self.shares_files = is_on,
                 Setting::Standby(is_on) => self.standby = Some(is_on),
-                // The gateway reads its row.
+                // The gateway reads this setting from the database.
                 Setting::Auto(_) => {}
             }
         }
@@ -221,9 +220,9 @@ impl Admin {
     }
 }
 
-/// Makes each edited prompt newer than the records of all other authors, trusted here or not.
-/// Returns a refusal if an edit would have no effect: this node's earlier record is from the
-/// future, the edit must be newer still, and another author's record counts until then.
+/// Stamps each edited prompt after the records of all other authors, trusted or not. Refuses an
+/// edit that would have no effect: if this node's previous record is future-dated, the edit must be
+/// later still, and another author's record wins until then.
 fn outdo_prompts(now: Wall, facts: &mut [Fact], own: &Own, all: &Registers) -> Option<Answer> {
     for fact in facts.iter_mut().filter(|fact| fact.kind == Kind::PROMPT) {
         let of_others = all.newest_of_others(now, fact.kind, &fact.id);
@@ -273,7 +272,7 @@ fn refuse_invalid(facts: &[Fact], own: &Own, registers: &Registers) -> Option<An
     None
 }
 
-/// Returns a refusal if no more requests may wait.
+/// Returns a refusal if too many requests are waiting.
 pub(crate) fn refuse_crowd(waiting: usize) -> Option<Answer> {
     kernel::sometimes!(waiting >= WAITING_MAX, "gossip store: too many users wait");
     (waiting >= WAITING_MAX).then(|| refused(CROWDED))

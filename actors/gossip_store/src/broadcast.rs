@@ -1,39 +1,39 @@
-//! Broadcast trees: how a small change reaches all nodes of a network at once.
+//! Broadcast trees, which spread small changes quickly to every node in a network.
 //!
-//! Each class has a tree, because opt-in records travel over nodes that share them. A node takes
-//! part in a tree while it has neighbours to choose from and finds a place. Otherwise it tells its
-//! neighbours that it takes no part. They send it updates and root digests, as they do to nodes of
-//! the first release, and broadcast its changes.
+//! Each class has its own tree, because opt-in records travel only through nodes that share them. A
+//! node participates while it has enough neighbours and can attach to the tree. Otherwise it
+//! notifies its neighbours, which then send it updates and root digests, as they do for
+//! first-release nodes, and broadcast its changes.
 
 use crate::neighbours::{Frame, Neighbours};
 use kernel::{BroadcastTree, Ctx, NewTree};
 use messages::wire::latest::{Gossip, TreeMessage, payload, payload_bytes};
 use messages::{Micros, Mono, NodeId, RecordClass, SignedRecord};
 
-/// With more neighbours than this a node takes part. With fewer, a tree saves no traffic.
+/// A node joins with more than this many neighbours. With fewer, a tree saves no traffic.
 const FEW: usize = 5;
-/// With this many neighbours or fewer a node stops taking part.
+/// A node leaves the tree with this many neighbours or fewer.
 const TOO_FEW: usize = 3;
-/// A node without a neighbour in a tree for this long stops taking part: where many nodes can only
-/// reach the same few, these have no room for all.
+/// A node leaves after this long without a tree neighbour. This happens when many nodes can reach
+/// only the same few, which cannot accept them all.
 const ALONE_FOR: Micros = Micros::from_secs(5);
-/// Such a node tries again after a random wait: at least this long, and at most twice as long.
+/// Delay before such a node rejoins, plus up to 100% jitter.
 const TRY_AGAIN: Micros = Micros::from_secs(600);
-/// How long after a broadcast a node tells some neighbours its root digests: a node that missed the
-/// payload learns of it so, and tells all of its own. Where many nodes reach only the same few, the
-/// tree may be in parts. The wait is random: at least this long, and at most twice as long.
+/// Delay after a broadcast before sending root digests to a few neighbours, plus up to 100% jitter.
+/// A node that missed the payload detects this and notifies all its own neighbours. The tree may be
+/// partitioned when many nodes can reach only the same few.
 const CHECK_AFTER: Micros = Micros::from_millis(300);
-/// How many neighbours get those root digests. The periodic sync finds what is missing at a node
-/// that no neighbour happens to tell.
+/// The number of neighbours sent those root digests. The periodic sync repairs any node that they
+/// miss.
 const CHECKED: usize = 3;
 const CLASSES: [RecordClass; 2] = [RecordClass::Public, RecordClass::OptIn];
 
-/// Whether this node takes part in a tree.
+/// This node's participation in a tree.
 #[derive(Debug)]
 enum Part {
-    /// The node takes part. If it has no neighbour in the tree: since when.
+    /// Participating. Holds the time it became isolated, if it has no tree neighbour.
     Taken(Option<Mono>),
-    /// The node takes no part, and does not try before this time.
+    /// Not participating, and not retrying before this time.
     Not(Mono),
 }
 
@@ -45,7 +45,7 @@ struct ClassTree {
 
 #[derive(Debug, Default)]
 pub(crate) struct Trees {
-    /// By class; empty where this node can take no part.
+    /// One tree per class, or empty if this node cannot participate.
     of: Vec<ClassTree>,
     check_at: Option<Mono>,
 }
@@ -55,8 +55,8 @@ impl ClassTree {
         matches!(self.part, Part::Taken(_))
     }
 
-    /// Begins or stops to take part, by the number of able neighbours. Returns whether this node
-    /// has just found a place in the tree.
+    /// Joins or leaves depending on the number of tree-capable neighbours. Returns whether this
+    /// node has just attached to the tree.
     fn review(&mut self, now: Mono, is_shared: bool, all: &mut Neighbours) -> bool {
         let (is_alone, able) = (self.tree.neighbours() == 0, all.able().count());
         match self.part {
@@ -94,13 +94,13 @@ impl Trees {
         Self { of, check_at: None }
     }
 
-    /// The tree of a class, if this node takes part in it.
+    /// The tree for a class, if this node participates in it.
     pub(crate) fn taken(&mut self, class: RecordClass) -> Option<&mut Box<dyn BroadcastTree>> {
         let of = self.of.get_mut(class as usize)?;
         of.takes_part().then_some(&mut of.tree)
     }
 
-    /// Neighbours in the tree of public records.
+    /// The number of neighbours in the public tree.
     pub(crate) fn neighbours(&self) -> usize {
         self.of.first().map_or(0, |of| of.tree.neighbours())
     }
@@ -123,8 +123,7 @@ impl Trees {
         }
     }
 
-    /// A neighbour can take part in broadcasts. Returns a notice for each tree in which this node
-    /// takes no part.
+    /// Registers a tree-capable neighbour. Returns a notice for each tree that this node is not in.
     pub(crate) fn add(&mut self, now: Mono, peer: NodeId, all: &mut Neighbours) -> Vec<Frame> {
         let mut frames = Vec::new();
         if let Some(neighbour) = all.get_mut(peer).filter(|_| !self.of.is_empty()) {
@@ -139,18 +138,18 @@ impl Trees {
         frames
     }
 
-    /// Tells all able neighbours that this node takes no part yet. A loading node joins no tree.
+    /// Notifies tree-capable neighbours that this node is in no tree, as is the case while loading.
     pub(crate) fn announce(all: &Neighbours) -> Vec<Frame> {
         let notices = |(peer, _): (&NodeId, _)| CLASSES.map(|class| notice(*peer, class, false));
         all.able().flat_map(notices).collect()
     }
 
-    /// Begins or stops to take part in each tree, and returns the notices of that.
+    /// Joins or leaves each tree as needed and returns the resulting notices.
     pub(crate) fn review(&mut self, now: Mono, shares: bool, all: &mut Neighbours) -> Vec<Frame> {
         let mut frames = Vec::new();
         for (of, class) in self.of.iter_mut().zip(CLASSES) {
             let took_part = of.takes_part();
-            // This node may have missed a payload while it had no place.
+            // This node may have missed a payload while detached.
             if of.review(now, shares || class == RecordClass::Public, all)
                 && let Some(neighbour) = all.random()
             {
@@ -169,8 +168,8 @@ impl Trees {
         frames
     }
 
-    /// Takes a neighbour's message; with `is_change`, the neighbour begins or stops to take part.
-    /// Returns a notice if the neighbour does not know yet that this node takes no part.
+    /// Handles a neighbour's tree message. `is_change` means that the neighbour is joining or
+    /// leaving. Returns a notice if it wrongly assumes that this node participates.
     pub(crate) fn receive(
         &mut self,
         now: Mono,
@@ -192,15 +191,15 @@ impl Trees {
         None
     }
 
-    /// This node has taken a record from a sync.
+    /// Marks a record received through sync as seen.
     pub(crate) fn know(&mut self, signed: &SignedRecord) {
         if let Some(tree) = self.taken(signed.record.class) {
             tree.know(signed);
         }
     }
 
-    /// Broadcasts new records, and returns their classes. Broadcasts nothing and returns no class
-    /// if the records are too many, or if no neighbour would pass some of them on.
+    /// Broadcasts new records and returns their classes. Sends nothing and returns no classes if
+    /// there are too many records, or if any class has no tree neighbour.
     pub(crate) fn broadcast(
         &mut self,
         now: Mono,
@@ -226,13 +225,13 @@ impl Trees {
         payloads.into_iter().map(|(class, _)| class).collect()
     }
 
-    /// Plans the check after a broadcast, unless one is planned.
+    /// Schedules the post-broadcast check unless one is pending.
     pub(crate) fn check_later(&mut self, now: Mono, all: &mut Neighbours) {
         let later = || now + CHECK_AFTER + all.jitter(CHECK_AFTER);
         self.check_at.get_or_insert_with(later);
     }
 
-    /// Runs the timers of the trees, and the check after a broadcast.
+    /// Runs the tree timers and the post-broadcast check.
     pub(crate) fn on_deadline(&mut self, now: Mono, all: &mut Neighbours) {
         for of in &mut self.of {
             if of.tree.deadline().is_some_and(|at| at <= now) {
@@ -248,8 +247,8 @@ impl Trees {
         }
     }
 
-    /// Returns what the trees have for neighbours. A neighbour without room for a payload is told
-    /// later that there is more.
+    /// Drains the trees' outgoing frames. A neighbour whose allowance cannot cover a payload is
+    /// notified of the change later.
     pub(crate) fn take_frames(&mut self, now: Mono, neighbours: &mut Neighbours) -> Vec<Frame> {
         let mut frames = Vec::new();
         for (of, class) in self.of.iter_mut().zip(CLASSES) {
@@ -264,12 +263,12 @@ impl Trees {
     }
 }
 
-/// Tells a neighbour whether this node takes part in a tree.
+/// Builds a notice of whether this node participates in a tree.
 const fn notice(peer: NodeId, class: RecordClass, stays: bool) -> Frame {
     (peer, Gossip::Tree(class, TreeMessage::Disconnect { stays }))
 }
 
-/// What a message costs of a neighbour's allowance; all but payloads are short.
+/// A message's cost against a neighbour's allowance, in KiB. Only payloads count.
 pub(crate) fn kib_of(message: &TreeMessage) -> u64 {
     let TreeMessage::Payload { records, .. } = message else {
         return 0;

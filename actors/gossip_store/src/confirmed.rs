@@ -1,10 +1,9 @@
-//! Authors whom the roster does not keep, each with the proof that it belongs.
+//! Authors outside the roster, each with its proof of membership.
 //!
-//! A network may have more members than a node ever meets. When there are more than are kept, an
-//! author of the ticket with the most authors is evicted. Anyone with a ticket can sign any number
-//! of ids into the network, but takes no place from authors whose ticket has fewer. It does take
-//! places from authors of the same ticket, because it can make ids that are smaller than theirs:
-//! the ticket's owner has to revoke it.
+//! A network may have more members than a node ever meets. At capacity, an author is evicted from
+//! the ticket with the most authors. A ticket holder can sign any number of ids into the network,
+//! but cannot displace authors whose ticket has fewer. It can displace authors of the same ticket
+//! by generating smaller ids, in which case the ticket's owner must revoke it.
 
 use crate::neighbours::Resync;
 use crate::registers::{Ground, Registers};
@@ -14,11 +13,11 @@ use messages::{Credential, NodeId, TicketKey, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Authors besides those that the roster keeps: as many again.
+/// Maximum authors outside the roster: the same as the roster's own limit.
 pub(crate) const CONFIRMED_MAX: usize = MEMBERS_MAX;
 
-/// An author is rejected: its ticket is revoked, or there are too many authors, and its ticket has
-/// more of them than others.
+/// An author was rejected because its ticket is revoked, or because the table is full and its
+/// ticket has more authors than others.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct NoPlace;
 
@@ -26,12 +25,12 @@ pub(crate) struct NoPlace;
 pub(crate) struct Confirmed {
     most: usize,
     authors: BTreeMap<NodeId, Credential>,
-    /// Each author takes one unit.
+    /// Per-ticket accounting, at one unit per author.
     shares: Shares,
     by_end: BTreeSet<(Wall, NodeId)>,
-    /// Revoked tickets: as many as the roster keeps.
+    /// Revoked tickets, bounded by the roster's own list.
     revoked: BTreeSet<TicketKey>,
-    /// Authors whose row is out of date.
+    /// Authors whose database row is stale.
     changed: BTreeSet<NodeId>,
 }
 
@@ -51,8 +50,8 @@ impl Confirmed {
         self.authors.get(&author)
     }
 
-    /// Loads the authors of an earlier incarnation. The row of an author that is rejected, or
-    /// evicted for another one, is deleted.
+    /// Loads the authors saved by an earlier incarnation. Rows of rejected or evicted authors are
+    /// deleted.
     pub(crate) fn load(&mut self, rows: Vec<(NodeId, Credential)>, registers: &mut Registers) {
         let written: Vec<NodeId> = rows.iter().map(|(author, _)| *author).collect();
         for (author, credential) in rows {
@@ -67,7 +66,7 @@ impl Confirmed {
         }
     }
 
-    /// The roster has no room for a member any more. The member's records still count.
+    /// Takes over a member evicted from the roster, so that its records stay valid.
     pub(crate) fn evict(&mut self, member: NodeId, proof: Credential, from: &mut Registers) {
         if from.count_of(member) > 0 {
             self.confirm(member, proof, from);
@@ -75,7 +74,7 @@ impl Confirmed {
         from.withdraw(member, Ground::Member);
     }
 
-    /// Admits an author to the registers if there is room. Returns whether the author is admitted.
+    /// Admits an author to the registers if capacity allows. Returns whether it was admitted.
     pub(crate) fn confirm(&mut self, id: NodeId, proof: Credential, to: &mut Registers) -> bool {
         let ticket = proof.ticket();
         let Ok(evicted) = self.add(id, proof) else {
@@ -89,10 +88,10 @@ impl Confirmed {
         true
     }
 
-    /// Adds an author; returns the one that is evicted for it.
+    /// Adds an author and returns the author evicted for it, if any.
     ///
     /// # Errors
-    /// There is no place for it.
+    /// The author's ticket is revoked, or the table is full and no author can be evicted.
     pub(crate) fn add(
         &mut self,
         author: NodeId,
@@ -125,9 +124,9 @@ impl Confirmed {
         Ok(evicted)
     }
 
-    /// Chooses the author to evict: the greatest id of the ticket with the most authors, or of its
-    /// own ticket if that has as many. So nodes that learn of the same authors in another order
-    /// keep the same ones of a ticket.
+    /// Picks the author to evict: the greatest id of the ticket with the most authors, or of the
+    /// newcomer's ticket on a tie. Nodes therefore keep the same authors of a ticket regardless of
+    /// arrival order.
     fn whom_to_evict(&self, author: NodeId, ticket: Option<TicketKey>) -> Option<NodeId> {
         let (largest, own) = (self.shares.largest()?, self.shares.of(ticket));
         if own.map_or(0, |own| own.units) + 1 < largest.units {
@@ -151,8 +150,8 @@ impl Confirmed {
         }
     }
 
-    /// Notes revoked tickets, and withdraws the authors that joined by them. Each incarnation of
-    /// the roster sends the tickets again: only new ones cost a look at all authors.
+    /// Records revoked tickets and withdraws the authors that joined with them. The roster resends
+    /// the tickets after each restart, so only new ones trigger a full scan.
     pub(crate) fn revoke(&mut self, tickets: Vec<TicketKey>, from: &mut Registers) -> Resync {
         let known = self.revoked.len();
         self.revoked.extend(tickets);
@@ -166,11 +165,11 @@ impl Confirmed {
             self.remove(*author);
             from.withdraw(*author, Ground::Confirmed);
         }
-        // An author may belong by another ticket.
+        // An author may still be a member through another ticket.
         Resync::all_if(!gone.is_empty())
     }
 
-    /// Withdraws the authors whose membership has expired. They may belong by newer tickets.
+    /// Withdraws authors whose membership has expired. They may hold newer tickets.
     pub(crate) fn expire(&mut self, now: Wall, from: &mut Registers) -> Resync {
         let mut resync = Resync::NONE;
         while let Some(&(_, author)) = self.by_end.first().filter(|(end, _)| *end <= now) {

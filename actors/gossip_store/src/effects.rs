@@ -1,4 +1,4 @@
-//! Translates the decisions of the parts into effects.
+//! Turns the components' decisions into effects.
 
 use crate::GossipStore;
 use crate::admin::Reply;
@@ -14,7 +14,7 @@ use messages::{
 };
 
 impl GossipStore {
-    /// Does the work that is due after every step.
+    /// Runs after every step to do any pending work.
     pub(crate) fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.neighbours.end_waits(now.mono);
         if self.loading.is_some() {
@@ -59,7 +59,7 @@ impl GossipStore {
         self.due_at = due.into_iter().flatten().min().map(until);
     }
 
-    /// Broadcasts this node's new records, and pushes them to the neighbours that no tree serves.
+    /// Broadcasts this node's new records and pushes them to neighbours outside the trees.
     fn publish_changes(&mut self, now: Mono, out: &mut Outbox) {
         let Some((keys, durable_at)) = self.own.take_due(now) else {
             return;
@@ -74,7 +74,7 @@ impl GossipStore {
         self.send(frames, out);
     }
 
-    /// Answers questions and sends pending root digests, within each neighbour's limits.
+    /// Answers queries and sends pending root digests, within each neighbour's limits.
     fn serve_neighbours(&mut self, now: Mono, out: &mut Outbox) {
         let shares = self.admin.shares();
         for (peer, due) in self.neighbours.take_due(now) {
@@ -92,7 +92,7 @@ impl GossipStore {
         }
     }
 
-    /// Shows a neighbour the credentials of confirmed authors. The roster shows those of members.
+    /// Sends a neighbour the credentials of confirmed authors. The roster sends those of members.
     fn prove(&self, peer: NodeId, authors: &[NodeId], out: &mut Outbox) {
         let is_member = |author: &&NodeId| self.registers.has_ground(**author, Ground::Member);
         let (members, others): (Vec<NodeId>, Vec<NodeId>) = authors.iter().partition(is_member);
@@ -131,7 +131,7 @@ impl GossipStore {
         out.tell(Message::Store(store::Command::Load(asker)));
     }
 
-    /// Tells the catalog publisher whether members may use this node, once the rows are loaded.
+    /// Sends the sharing setting to the catalog publisher, once the rows are loaded.
     pub(crate) fn tell_accepting(&mut self, out: &mut Outbox) {
         let accepting = catalog_publisher::Input::Accepting(self.admin.accepting());
         let message = Message::Publisher(self.registers.network(), accepting);
@@ -142,7 +142,7 @@ impl GossipStore {
         self.tell_sharing(out);
     }
 
-    /// Tells the observer what members are allowed, if it has asked and the rows are loaded.
+    /// Sends the sharing settings to the observer, if it is subscribed and the rows are loaded.
     pub(crate) fn tell_sharing(&self, out: &mut Outbox) {
         if self.is_observed && self.loading.is_none() {
             let (network, sharing) = (self.registers.network(), self.admin.sharing());
@@ -155,7 +155,7 @@ impl GossipStore {
         out.tell(Message::Roster(self.registers.network(), input));
     }
 
-    /// Sends frames to neighbours, through their sessions.
+    /// Sends frames to neighbours through their sessions.
     pub(crate) fn send(&self, frames: impl IntoIterator<Item = Frame>, out: &mut Outbox) {
         for (peer, gossip) in frames {
             let input = peer_session::Input::Gossip(Box::new(gossip));
@@ -164,7 +164,7 @@ impl GossipStore {
     }
 }
 
-/// Answers requests of users.
+/// Replies to user requests.
 pub(crate) fn answer(to: Vec<Reply>, with: &control::Answer, out: &mut Outbox) {
     for (query, asker) in to {
         let answer = Box::new(with.clone());

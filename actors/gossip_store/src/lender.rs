@@ -1,4 +1,4 @@
-//! Passes the records behind network-wide limits on to the lender.
+//! Forwards the records that define network-wide limits to the lender.
 
 use crate::registers::Registers;
 use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
@@ -6,12 +6,12 @@ use messages::lender::{Input, Records, Register};
 use messages::{Address, Message, Mono, RecordKey};
 use serde::{Deserialize, Serialize};
 
-/// A store that has no such record sends nothing, and does not watch the lender.
+/// Sends nothing and does not watch the lender until there is such a record.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LenderFeed {
-    /// Whether the lender has all records but the changed ones.
+    /// Whether the lender has every record except the pending changes.
     is_in_sync: bool,
-    /// When a lender that was absent or full is tried again.
+    /// When to retry a lender that was absent or had a full mailbox.
     watched: Watched,
     is_due: bool,
 }

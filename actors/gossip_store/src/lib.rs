@@ -1,31 +1,31 @@
-//! GossipStore: the records of a network.
+//! GossipStore: replicates a network's records.
 //!
 //! # Role
-//! Keeps one signed register per (kind, author, id) for everything that members share. It pushes
-//! this node's new records to all neighbours at once. A push may be lost: an anti-entropy sync
-//! finds by digests what differs from a neighbour, and fetches it. The store interprets no record,
-//! and writes only this node's own, as users, the catalog publisher and the lender ask.
+//! Keeps one signed register per (kind, author, id) for all data that members share. New local
+//! records are pushed to all neighbours immediately. If a push is lost, an anti-entropy sync
+//! compares digests with a neighbour and fetches the difference. The store does not interpret
+//! records, and authors them only on behalf of users, the catalog publisher and the lender.
 //!
 //! # Inputs
-//! `gossip_store::Input`: members and revoked tickets from the roster, neighbours and their
-//! frames from sessions, this node's offer from the catalog publisher, rows and commits from the
-//! store.
+//! `gossip_store::Input`: members and revoked tickets from the roster, neighbours and their frames
+//! from sessions, this node's offer from the catalog publisher, and rows and commit results from
+//! the store.
 //!
 //! # Output
-//! `Session::Gossip` to neighbours, and commits to the store. To the roster, the credentials that a
-//! neighbour shows for an unknown author, and the authors that a neighbour does not know. To the
-//! catalog publisher, whether the owner lets members use this node. To the observer, once it has
-//! asked, that and whether they may copy files. To the lender, the records behind network-wide
-//! limits. To the router, the setting `standby`, once it is set.
+//! `Session::Gossip` to neighbours, and commits to the store. To the roster: credentials that a
+//! neighbour presents for an unknown author, and a neighbour's queries about authors. To the
+//! catalog publisher: whether members may use this node. To the observer, once subscribed: the
+//! same, and whether members may copy files. To the lender: the records that define network-wide
+//! limits. To the router: the `standby` setting, once set.
 //!
-//! The store drops frames of a neighbour whose session is not active: the session is the gate.
-//! Until the durable rows are loaded the store is *loading*: it notes its neighbours and sends them
-//! nothing; then it is *open*. A store that has had neighbours for a while waits a second or two
-//! before it syncs with a new one: by then the two mostly agree.
+//! Sessions control admission: frames from a neighbour without an active session are dropped. The
+//! store is *loading* until it has read its durable rows, and *open* afterwards. While loading, it
+//! tracks neighbours but sends them nothing. An established store waits one to two seconds before
+//! syncing with a new neighbour, by which time they usually agree.
 //!
-//! A network may have more members than its nodes ever meet. The store *holds* a record of an
-//! author whom the roster does not keep, and asks the neighbour that sent it why the author is a
-//! member. It takes the record once the roster confirms the credential that the neighbour shows.
+//! A network may have more members than any node meets. If a record's author is not in the roster,
+//! the store *holds* the record and asks the sender for the author's credential. It accepts the
+//! record once the roster confirms that credential.
 //!
 //! | input             | in phase | next phase |
 //! |-------------------|----------|------------|
@@ -33,22 +33,21 @@
 //! | Loaded, neighbour | loading  | open       |
 //!
 //! # Invariants
-//! The store keeps a record if and only if its author signed it for this network, and is a member
-//! whom the roster keeps or has confirmed, by a ticket that is neither expired nor withdrawn. Each
-//! register keeps the record with the greatest (stamp, digest). This node's own records are durable
-//! before the store publishes them. The store syncs with at most one neighbour at a time, and asks
-//! it one question at a time. It sends and takes opt-in records only while this node shares them.
+//! A record is kept if and only if its author signed it for this network and is a member that the
+//! roster lists or has confirmed, with a ticket that is neither expired nor revoked. Each register
+//! keeps the record with the greatest (stamp, digest). Local records are durable before they are
+//! published. The store syncs with one neighbour at a time, with one query in flight. It sends and
+//! accepts opt-in records only while this node shares them.
 //!
 //! # Failure
-//! The store fails only if a row of the database cannot be read, because that row may forbid
-//! something. It counts a record that it does not keep, and gives up an answer that does not come.
-//! The next sync finds what broadcasts lose: soon after a session begins, when a neighbour
-//! announces that it has more, and once a minute.
+//! Fails only if a database row is unreadable, because that row might deny access. Rejected records
+//! are counted, and unanswered queries time out. Lost broadcasts are repaired by the next sync,
+//! which runs soon after a session starts, when a neighbour announces changes, and once a minute.
 //!
 //! # After restart
-//! Reloads what is durable. Sessions and the roster see the store go down and send it neighbours
-//! and members again; the catalog publisher publishes its values again. Records that were not yet
-//! written come back by sync with neighbours.
+//! Reloads its durable state. Sessions and the roster see the `Down` and resend neighbours and
+//! members, and the catalog publisher republishes its values. Unwritten records are recovered by
+//! syncing with neighbours.
 
 mod admin;
 mod broadcast;
@@ -99,18 +98,18 @@ use taking::{Counts, Dropped};
 use unknown::UnknownAuthors;
 use writing::Writing;
 
-/// The records of a network. See the crate's page.
+/// Replicates a network's records. See the crate documentation.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct GossipStore {
     #[serde(skip, default = "kernel::no_signer")]
     signer: Arc<dyn Signer>,
-    /// Absent once the durable rows are loaded.
+    /// `None` once the durable rows are loaded.
     loading: Option<Loading>,
     registers: Registers,
     confirmed: Confirmed,
     unknown: UnknownAuthors,
     neighbours: Neighbours,
-    /// A library's state, which cannot be saved.
+    /// Skipped because the library's state is not serialisable.
     #[serde(skip)]
     trees: Trees,
     sync: Syncs,
@@ -120,19 +119,19 @@ pub struct GossipStore {
     lender: LenderFeed,
     router: RouterFeed,
     writing: Writing,
-    /// The database, and the catalog publisher or the observer if it had no room.
+    /// Retry state for the database, and for a catalog publisher or observer with a full mailbox.
     watched: Watched,
-    /// Whether the observer has asked what members are allowed.
+    /// Whether the observer has subscribed to the sharing settings.
     is_observed: bool,
-    /// When a record or a membership may next expire or need renewal.
+    /// The next time a record or membership may expire or need renewal.
     due_at: Option<Mono>,
-    /// The root digests after the last step, shown to users.
+    /// The root digests after the last step, for display.
     digests: Option<RootDigests>,
     counts: Counts,
 }
 
 impl GossipStore {
-    /// A store that has loaded nothing yet.
+    /// Creates a store in the loading phase.
     #[must_use]
     pub fn new(seed: Seed, mut ctx: Ctx) -> Self {
         let trees = Trees::new(seed.me, &mut ctx);
@@ -267,14 +266,14 @@ impl GossipStore {
                 answer(self.admin.on_durable(key, stamp), &Answer::Done, out);
             } else {
                 kernel::sometimes!(true, "gossip store: an own record is rejected");
-                // The record's row is deleted.
+                // Marking the register as changed deletes the rejected record's row.
                 self.registers.mark_changed([key]);
                 answer(self.admin.on_lost(key, stamp), &refused(NO_ROOM), out);
             }
         }
     }
 
-    /// Refuses what a user waits for, and queues the rest to be written again.
+    /// Fails the user requests waiting on this commit and requeues the other writes.
     fn on_commit_failed(&mut self, now: Mono, token: Token, out: &mut Outbox) {
         if let Some((reply, _)) = self.admin.end_commit(token) {
             return answer(vec![reply], &refused(NOT_WRITTEN), out);
@@ -283,7 +282,7 @@ impl GossipStore {
             let stamp = signed.record.stamp;
             let newest = self.own.newest_pending(&key);
             if newest.is_some_and(|newest| newest.record.stamp > stamp) {
-                // Users that wait for this record wait for the newer one now.
+                // Requests waiting for this record now wait for the newer one.
                 continue;
             }
             let waiting = self.admin.on_lost(key, stamp);
@@ -297,7 +296,7 @@ impl GossipStore {
         }
     }
 
-    /// The database lost the requests that it had not answered: they are sent again after a while.
+    /// Schedules a retry of the in-flight requests that the database lost.
     fn on_store_down(&mut self, now: Mono, why: &Exit, out: &mut Outbox) {
         let is_near = self.watched.on_down(now, Address::Store, why);
         kernel::sometimes!(!is_near, "gossip store: the store is away");
@@ -313,14 +312,14 @@ impl GossipStore {
         }
     }
 
-    /// A `Down` or the next try makes up for the messages that are not handled here.
+    /// Handles a returned message. Any not matched here is recovered by a `Down` or a retry.
     fn on_returned(&mut self, now: Mono, message: &Message, why: ReturnReason, out: &mut Outbox) {
         if let Message::Store(Command::Commit { token, .. }) = message {
             kernel::sometimes!(true, "gossip store: the store has no room for a write");
             self.on_commit_failed(now, *token, out);
         } else if let Message::Session(_, peer, input) = message {
             if why == ReturnReason::NoActor {
-                // The session died, and cannot report that the neighbour is gone.
+                // The session crashed, so it cannot report the neighbour as gone.
                 self.on_gone(now, *peer);
             } else if let peer_session::Input::Gossip(gossip) = input
                 && matches!(**gossip, Gossip::Update(_) | Gossip::Tree(..))
@@ -331,7 +330,7 @@ impl GossipStore {
                 }
             }
         } else if let Message::Publisher(_, catalog_publisher::Input::Accepting(_)) = message {
-            // An absent publisher asks when it is back.
+            // An absent publisher requests the setting when it restarts.
             let is_full = self.watched.on_returned(now, message.to(), why);
             kernel::sometimes!(
                 is_full,
@@ -351,7 +350,7 @@ impl GossipStore {
     }
 }
 
-/// The beginnings of both digests.
+/// Formats a short prefix of both digests.
 fn short(digests: &RootDigests) -> String {
     let opt_in = digests.opt_in.unwrap_or_default();
     format!("{:016x} {:016x}", digests.public.short(), opt_in.short())
@@ -386,7 +385,7 @@ impl Machine for GossipStore {
             }
             Input::Active(peer) => {
                 if self.neighbours.add(now.mono, peer) {
-                    // The peer's session may have begun again, and its store with it.
+                    // The peer's session may have restarted, and its store with it.
                     self.trees.gone(now.mono, peer);
                 }
             }
@@ -397,7 +396,7 @@ impl Machine for GossipStore {
                 }
             }
             Input::Gone(peer) => self.on_gone(now.mono, peer),
-            // A neighbour that asked asks again, and the first sync finds lost updates.
+            // Safe to drop: neighbours retry queries, and the first sync recovers lost updates.
             Input::Heard(..) if self.loading.is_some() => {
                 self.counts.dropped.add(Dropped::NotLoaded);
             }
@@ -453,7 +452,7 @@ impl Machine for GossipStore {
 
     fn deadline(&self) -> Option<Deadline> {
         let load = self.loading.as_ref().map(Loading::ask_at);
-        // Before the rows are loaded, the store sends neighbours nothing.
+        // Nothing is sent to neighbours until the rows are loaded.
         let neighbours = self.neighbours.deadline().filter(|_| load.is_none());
         let refresh = (self.neighbours.len() > 0).then_some(self.sync.refresh_at());
         let offers = "withdraw an offer, or tell the roster of others";

@@ -1,5 +1,4 @@
-//! The phase before the durable rows are loaded: the inputs that wait for the rows, and how the
-//! rows are decoded.
+//! The loading phase: buffers inputs until the durable rows arrive, and decodes the rows.
 
 use crate::admin::{self, Reply};
 use crate::own::OWN_WAITING_MAX;
@@ -11,11 +10,11 @@ use messages::{Credential, Micros, Mono, NodeId, SignedRecord};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The wait before the database is asked again for the rows.
+/// Retry delay for loading the rows.
 pub(crate) const LOAD_AGAIN: Micros = Micros::from_secs(2);
 
-/// Values to publish, the latest offer, and requests of users. Their stamps and answers depend on
-/// the rows.
+/// Deferred values, the latest offer and user requests. Their stamps and replies depend on the
+/// rows.
 pub(crate) type Early = (Vec<Fact>, Option<Vec<Fact>>, Vec<(Reply, AdminRequest)>);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -27,7 +26,7 @@ pub(crate) struct Loading {
 }
 
 impl Loading {
-    /// When the database is asked again for the rows.
+    /// When to retry loading the rows.
     pub(crate) const fn ask_at(&self) -> Mono {
         self.ask_at
     }
@@ -47,7 +46,7 @@ impl Loading {
         self.offer = Some(facts);
     }
 
-    /// Returns a refusal if too many requests wait already.
+    /// Defers a request, or returns a refusal if too many are waiting.
     pub(crate) fn defer_request(&mut self, reply: Reply, request: AdminRequest) -> Option<Answer> {
         let refusal = admin::refuse_crowd(self.requests.len());
         if refusal.is_none() {
@@ -62,7 +61,7 @@ impl Loading {
     }
 }
 
-/// What an earlier incarnation wrote.
+/// The state persisted by an earlier incarnation.
 #[derive(Debug, Default)]
 pub(crate) struct Rows {
     pub(crate) settings: Vec<Setting>,
@@ -72,8 +71,8 @@ pub(crate) struct Rows {
 
 impl Rows {
     /// # Errors
-    /// A row cannot be read. The row may be a setting or a permission that forbids something, so
-    /// the store does not run without it. `mesh-node state check` names the row.
+    /// Fails if a row is unreadable. It might be a setting or permission that denies access, so the
+    /// store cannot run without it. `mesh-node state check` identifies the row.
     pub(crate) fn decode(mut items: Vec<Item>) -> Result<Self, Failure> {
         let mut rows = Self::default();
         for item in items.extract_if(.., |(key, _)| key.table == Table::Settings) {

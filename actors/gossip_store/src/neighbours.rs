@@ -1,5 +1,5 @@
-//! Neighbours: the members that a session admits, with the limits on what each is sent and on how
-//! many of its questions are answered.
+//! Per-neighbour state and rate limits for updates and query responses. A neighbour is a member
+//! with an active session.
 
 use crate::sync::Pace;
 use kernel::Entropy;
@@ -9,48 +9,43 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
-/// Neighbours at once: more than a bounded neighbourhood keeps, and more than a full mesh of this
-/// version has.
+/// Maximum neighbours, above both the high watermark and this version's largest full mesh.
 pub(crate) const NEIGHBOURS_MAX: usize = 1_024;
-/// Questions of one neighbour that wait to be answered. An honest neighbour asks for records with
-/// one question at a time, of two classes, and sends eight more about all authors of its part of
-/// the held records. A newer question replaces the oldest one.
+/// Maximum pending queries per neighbour; the oldest is dropped first. An honest neighbour has one
+/// record query in flight for each of two classes, plus eight about the authors of its held
+/// records.
 const QUESTIONS_MAX: usize = 12;
-/// KiB of updates that are pushed to a neighbour: at once, and each second. This is an eighth of
-/// what may wait on a control stream, so that a slow path is not given up for it. A sync finds what
-/// is left out.
+/// Rate limit for updates pushed to a neighbour, in KiB. It is an eighth of a control stream's
+/// queue limit, so updates cannot get a slow path dropped. Sync recovers anything skipped.
 const UPDATES: Rate = Rate {
     burst: 128,
     each_second: 32,
 };
-/// Answers to a neighbour: at once, and each second, which is 11 MiB of the largest. A neighbour
-/// asks for one at a time, so they do not pile up.
+/// Rate limit for responses to a neighbour: 11 MiB/s at maximum size. A neighbour requests one at a
+/// time, so they do not pile up.
 const ANSWERS: Rate = Rate {
     burst: 64,
     each_second: 256,
 };
-/// KiB that a neighbour may broadcast, and one more for each message of a tree. An honest one sends
-/// half as much, but messages that were sent apart may arrive together.
+/// Rate limit for a neighbour's broadcasts, in KiB plus one per tree message. An honest neighbour
+/// sends half as much, but its messages may arrive in bursts.
 const BROADCASTS: Rate = Rate {
     burst: 4 * UPDATES.burst,
     each_second: 4 * UPDATES.each_second,
 };
-/// The wait between two messages that tell a neighbour that there is more: the next one covers all
-/// that comes meanwhile.
+/// Minimum interval between change announcements to a neighbour. Changes in between are coalesced.
 const DIGESTS_WAIT: Micros = Micros::from_millis(200);
 
-/// How long a store that has had neighbours for a while waits before it syncs with a new one. The
-/// new one syncs meanwhile, and where little differed, nothing does any more. The wait is random:
-/// at least this long, and at most twice as long.
+/// Delay before an established store syncs with a new neighbour, plus up to 100% jitter. The
+/// newcomer syncs in the meantime, which usually resolves small differences.
 const NEWCOMER_WAIT: Micros = Micros::from_secs(1);
-/// How long a store counts as new after its first neighbour came, and syncs with each neighbour at
-/// once.
+/// For this long after gaining its first neighbour, a store syncs with each new one immediately.
 pub(crate) const NEW_FOR: Micros = Micros::from_secs(5);
 
 /// A message for a neighbour.
 pub(crate) type Frame = (NodeId, Gossip);
 
-/// The neighbours with which a sync in both classes becomes due.
+/// Selects the neighbours to resync with, in both classes.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Resync {
@@ -67,21 +62,21 @@ impl Resync {
     }
 }
 
-/// What a neighbour is owed.
+/// A message due to a neighbour.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// The answer to this question.
+    /// The response to this query.
     Answer(Gossip),
-    /// The root digests, which show the neighbour that this node has more.
+    /// The root digests, which announce that this node has changes.
     RootDigests,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Neighbours {
     all: BTreeMap<NodeId, Neighbour>,
-    /// Until when this store counts as new among its neighbours.
+    /// The time until which this store counts as new.
     new_until: Mono,
-    /// The store draws only which neighbour to address, and when.
+    /// Used only for choosing neighbours and for jitter.
     entropy: Entropy,
 }
 
@@ -94,7 +89,7 @@ impl Neighbours {
         }
     }
 
-    /// A random span below `most`, which keeps nodes from acting at the same time.
+    /// A random delay below `most`, to keep nodes from acting in lockstep.
     pub(crate) fn jitter(&mut self, most: Micros) -> Micros {
         Micros(self.entropy.below(most.0))
     }
@@ -107,9 +102,9 @@ impl Neighbours {
         self.all.get_mut(&peer)
     }
 
-    /// Adds a neighbour, and returns whether there is room for it. A new store syncs with each
-    /// neighbour at once. An older store lets the newcomer sync first: otherwise all neighbours of
-    /// the newcomer find the same difference, each for itself.
+    /// Adds a neighbour, or returns false at capacity. A new store syncs immediately. An
+    /// established store lets the newcomer sync first, since otherwise all the newcomer's
+    /// neighbours would each find the same difference.
     pub(crate) fn add(&mut self, now: Mono, peer: NodeId) -> bool {
         let room = self.all.len() < NEIGHBOURS_MAX;
         kernel::sometimes!(!room, "gossip store: too many neighbours");
@@ -129,8 +124,8 @@ impl Neighbours {
         self.all.remove(&peer);
     }
 
-    /// All neighbours, those after `last` first. They take turns, so that a neighbour that does not
-    /// answer does not block the others for ever.
+    /// All neighbours in round-robin order after `last`, so that an unresponsive one cannot starve
+    /// the others.
     pub(crate) fn in_turn(
         &self,
         last: Option<NodeId>,
@@ -139,7 +134,7 @@ impl Neighbours {
         self.all.range((after, Bound::Unbounded)).chain(&self.all)
     }
 
-    /// The neighbours that can take part in broadcasts.
+    /// The neighbours that support broadcast trees.
     pub(crate) fn able(&self) -> impl Iterator<Item = (&NodeId, &Neighbour)> {
         self.all.iter().filter(|(_, neighbour)| neighbour.able)
     }
@@ -165,7 +160,7 @@ impl Neighbours {
         }
     }
 
-    /// Syncs opt-in records both ways, because they were not exchanged until now.
+    /// Syncs opt-in records in both directions after sharing is enabled.
     pub(crate) fn exchange_opt_in(&mut self) {
         for neighbour in self.all.values_mut() {
             neighbour.set_sync_due(RecordClass::OptIn, true);
@@ -173,24 +168,24 @@ impl Neighbours {
         }
     }
 
-    /// Ends the waits before first syncs, where their time has come.
+    /// Clears the initial sync delays that have elapsed.
     pub(crate) fn end_waits(&mut self, now: Mono) {
         for neighbour in self.all.values_mut() {
             neighbour.sync_from.take_if(|from| *from <= now);
         }
     }
 
-    /// A neighbour sent a new record. The others are told that there is more, unless the trees of
-    /// these classes bring them the record.
+    /// Announces a record from `from` to the other neighbours, unless the trees for `classes`
+    /// deliver it to them.
     pub(crate) fn pass_on(&mut self, from: NodeId, classes: &[RecordClass]) {
         for (peer, neighbour) in &mut self.all {
             neighbour.behind |= *peer != from && !neighbour.is_served(classes);
         }
     }
 
-    /// Returns updates with this node's new records, for the neighbours that the trees of these
-    /// classes do not serve. A neighbour that came after `durable_at` fetches the records in its
-    /// first sync, and is only told that there is more.
+    /// Builds updates of this node's new records for neighbours outside the trees for `classes`. A
+    /// neighbour that connected after `durable_at` gets only an announcement, since its first sync
+    /// fetches the records.
     pub(crate) fn push(
         &mut self,
         now: Mono,
@@ -219,7 +214,7 @@ impl Neighbours {
         frames
     }
 
-    /// Returns what neighbours are owed now, within the limits of each.
+    /// Returns the messages now due to neighbours, within their rate limits.
     pub(crate) fn take_due(&mut self, now: Mono) -> Vec<(NodeId, Due)> {
         let mut due = Vec::new();
         for (peer, neighbour) in &mut self.all {
@@ -242,9 +237,9 @@ impl Neighbours {
         self.all.values().filter_map(Neighbour::deadline).min()
     }
 
-    /// The neighbours with which a sync is due, for consoles.
+    /// Lists the neighbours due for a sync, for display.
     pub(crate) fn to_compare(&self) -> String {
-        /// As many as fit a line.
+        /// As many as fit on one line.
         const SHOWN: usize = 8;
         let due = self.all.iter().filter(|(_, of)| of.sync_due != [false; 2]);
         let names: Vec<String> = due.take(SHOWN).map(|(peer, _)| peer.short()).collect();
@@ -254,28 +249,28 @@ impl Neighbours {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Neighbour {
-    /// When the peer became a neighbour: its first sync fetches what this node had by then.
+    /// When the peer became a neighbour. Its first sync covers all earlier records.
     since: Mono,
     update: Allowance,
     broadcasts: Allowance,
-    /// Whether the neighbour can take part in broadcast trees, and whether it does, by class.
+    /// Whether the neighbour supports broadcast trees, and whether it is in each class's tree.
     able: bool,
     in_tree: [bool; 2],
     answers: Allowance,
     questions: VecDeque<Gossip>,
-    /// Whether something new was not sent to the neighbour.
+    /// Whether there are changes that the neighbour has not been sent.
     behind: bool,
-    /// The neighbour is sent no root digests before this.
+    /// The earliest time to send root digests again.
     digests_from: Mono,
-    /// Whether a sync is due, by class.
+    /// Whether a sync is due, per class.
     sync_due: [bool; 2],
-    /// No sync starts before this.
+    /// The earliest time to start a sync.
     sync_from: Option<Mono>,
     pace: Pace,
 }
 
 impl Neighbour {
-    /// A new neighbour: a sync in both classes is due, from the given time on.
+    /// Creates a neighbour with both classes due for a sync from `sync_from`.
     pub(crate) fn new(now: Mono, sync_from: Option<Mono>) -> Self {
         Self {
             since: now,
@@ -293,8 +288,7 @@ impl Neighbour {
         }
     }
 
-    /// Whether an update of so many KiB may be sent now. If not, the neighbour is told later that
-    /// there is more.
+    /// Whether an update of `kib` KiB may be sent now. If not, the change is announced later.
     pub(crate) fn may_hear(&mut self, now: Mono, kib: u64) -> bool {
         let may = self.update.take(now, kib);
         kernel::sometimes!(!may, "gossip store: a neighbour gets an update later");
@@ -302,30 +296,30 @@ impl Neighbour {
         may
     }
 
-    /// Whether this node takes the neighbour's message of a broadcast tree now.
+    /// Whether the rate limit admits a tree message from this neighbour.
     pub(crate) fn may_broadcast(&mut self, now: Mono, cost: u64) -> bool {
         self.broadcasts.take(now, cost)
     }
 
-    /// The neighbour may lack records: it is told that there is more.
+    /// Schedules a change announcement, because the neighbour may be missing records.
     pub(crate) const fn set_behind(&mut self) {
         self.behind = true;
     }
 
-    /// The neighbour can take part in broadcasts, and does until it reports otherwise.
+    /// Marks the neighbour as tree-capable and, until it reports otherwise, participating.
     pub(crate) const fn set_able(&mut self) {
         (self.able, self.in_tree) = (true, [true; 2]);
     }
 
-    /// Notes whether the neighbour takes part in a tree, and returns whether that is a change.
+    /// Records whether the neighbour is in a tree. Returns whether that changed.
     pub(crate) fn set_in_tree(&mut self, now: Mono, class: RecordClass, is_in: bool) -> bool {
         let is_change = std::mem::replace(&mut self.in_tree[class as usize], is_in) != is_in;
-        // The neighbour may lack what was broadcast meanwhile, unless its first sync still goes on.
+        // The neighbour may have missed broadcasts, unless its first sync is still running.
         self.behind |= is_change && now >= self.since + NEW_FOR;
         is_change
     }
 
-    /// Whether trees bring the neighbour records of these classes; false for no class.
+    /// Whether trees deliver all these classes to the neighbour. False if `classes` is empty.
     pub(crate) fn is_served(&self, classes: &[RecordClass]) -> bool {
         !classes.is_empty() && classes.iter().all(|class| self.in_tree[*class as usize])
     }
@@ -345,7 +339,7 @@ impl Neighbour {
         [answer, digests, sync].into_iter().flatten().min()
     }
 
-    /// Compares the root digests of both nodes, and notes in which classes a sync is due.
+    /// Compares root digests and marks the classes that differ as due for a sync.
     pub(crate) fn differs(&mut self, theirs: &RootDigests, mine: &RootDigests) {
         let was = self.sync_due;
         self.sync_due[0] = theirs.public != mine.public;
@@ -364,7 +358,7 @@ impl Neighbour {
         self.sync_due[class as usize] = is_due;
     }
 
-    /// The next class in which a sync may begin.
+    /// The next class that is ready to sync.
     pub(crate) const fn class_to_sync(&self, shares_opt_in: bool) -> Option<RecordClass> {
         match self.sync_due {
             _ if self.sync_from.is_some() => None,
@@ -374,7 +368,7 @@ impl Neighbour {
         }
     }
 
-    /// How much one question asks the neighbour for.
+    /// The adaptive batch size for queries to this neighbour.
     pub(crate) const fn pace(&mut self) -> &mut Pace {
         &mut self.pace
     }
@@ -387,7 +381,7 @@ struct Rate {
 }
 
 impl Rate {
-    /// The time in which one unit becomes available.
+    /// The time to refill one token.
     const fn each(self) -> Micros {
         Micros(1_000_000 / self.each_second)
     }
@@ -424,7 +418,7 @@ impl Allowance {
         may
     }
 
-    /// When a unit is available.
+    /// When the next token is available.
     fn next(&self) -> Mono {
         match self.left {
             0 => self.since + self.rate.each(),

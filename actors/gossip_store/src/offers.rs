@@ -1,4 +1,4 @@
-//! What nodes offer to members: this node's own offer, and those of others for the roster, which
+//! Model offers. Maintains this node's offer and forwards other nodes' offers to the roster, which
 //! connects to the nodes that a request needs.
 
 use crate::own::Own;
@@ -9,25 +9,25 @@ use messages::{Kind, Micros, Mono, NodeId, Now, RecordKey, SignedRecord, Stamp, 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Members in one message: with 64 models each it takes some 2 MiB.
+/// Members per message: about 2 MiB at 64 models each.
 const PAGE: usize = 64;
-/// How long the withdrawal of an offer is delayed. A node that starts again has its models loaded
-/// by then, and publishes nothing.
+/// Delay before withdrawing an offer. A restarted node reloads its models within this time, so it
+/// need not publish anything.
 pub(crate) const GRACE: Micros = Micros::from_secs(60);
-/// The wait before a roster without room is told again.
+/// Retry delay when the roster's mailbox is full.
 const TELL_AGAIN: Micros = Micros::from_secs(1);
 
-/// Members with their offers, for one message to the roster.
+/// One roster message's worth of members and their offers.
 pub(crate) type Page = Vec<(NodeId, Vec<SignedRecord>)>;
 
-/// This node's offer, and what the roster is to be told of others.
+/// This node's offer, and the changes in other offers pending for the roster.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Offers {
-    /// What is offered, and when the rest is withdrawn.
+    /// When to withdraw stale records, and the keys that are still offered.
     withdraws: Option<(Mono, BTreeSet<RecordKey>)>,
-    /// The roster had no room, and is told nothing before this.
+    /// The earliest time to retry after the roster's mailbox was full.
     held: Option<Mono>,
-    /// Nodes whose offers the roster has yet to be told.
+    /// Nodes whose offers have not been sent to the roster yet.
     untold: BTreeSet<NodeId>,
 }
 
@@ -37,14 +37,14 @@ impl Offers {
         withdraws.into_iter().chain(self.held).min()
     }
 
-    /// Takes all that this node offers, and makes the values renew records that are old. What the
-    /// node offered before and does not any more is withdrawn after [`GRACE`].
+    /// Replaces this node's offer and marks old records for renewal. Records missing from the new
+    /// offer are withdrawn after [`GRACE`].
     pub(crate) fn replace(&mut self, now: Now, offer: &mut [Fact], own: &Own, all: &Registers) {
         let mut stays = BTreeSet::new();
         for fact in offer {
             let key = all.own_key(fact);
             stays.insert(key);
-            // Others may take an older record for that of a node that is gone.
+            // Renew it, or peers may assume from the old stamp that this node is gone.
             if let Some(known) = all.get(&key)
                 && is_due(now.wall, known.record.stamp)
             {
@@ -55,7 +55,7 @@ impl Offers {
         self.withdraws = has_more.then_some((now.mono + GRACE, stays));
     }
 
-    /// The node is leaving: its whole offer is due to be withdrawn.
+    /// Schedules immediate withdrawal of the whole offer, because the node is leaving.
     pub(crate) fn leave(&mut self, now: Mono) {
         self.withdraws = Some((now, BTreeSet::new()));
     }
@@ -70,7 +70,7 @@ impl Offers {
         facts
     }
 
-    /// Returns the offers that changed since the roster was told, in pages.
+    /// Returns the offers changed since the last report to the roster, in pages.
     pub(crate) fn take_changed(&mut self, now: Now, registers: &mut Registers) -> Vec<Page> {
         self.held.take_if(|until| *until <= now.mono);
         if self.held.is_some() {
@@ -83,7 +83,7 @@ impl Offers {
         changed.chunks(PAGE).map(page).collect()
     }
 
-    /// The roster had no room for a page.
+    /// Requeues a page rejected by the roster's full mailbox.
     pub(crate) fn returned(&mut self, now: Mono, page: &[(NodeId, Vec<SignedRecord>)]) {
         kernel::sometimes!(true, "gossip store: a roster has no room for offers");
         self.untold.extend(page.iter().map(|(author, _)| *author));
@@ -91,7 +91,7 @@ impl Offers {
     }
 }
 
-/// Withdraws the records of this node's earlier offers, except those that stay.
+/// Builds withdrawals for this node's offer records that are not in `stays`.
 fn withdrawals(stays: &BTreeSet<RecordKey>, own: &Own, registers: &Registers) -> Vec<Fact> {
     registers
         .offers_of(registers.me())
@@ -104,7 +104,7 @@ fn withdrawals(stays: &BTreeSet<RecordKey>, own: &Own, registers: &Registers) ->
         .collect()
 }
 
-/// The newest records of an author's offer, as many as a node may have.
+/// An author's newest valid offer records, up to the per-node limits.
 fn valid_offer(now: Wall, author: NodeId, registers: &Registers) -> Vec<SignedRecord> {
     let of = |kind: Kind, most: usize| {
         let is_valid = move |signed: &&SignedRecord| {
@@ -118,7 +118,7 @@ fn valid_offer(now: Wall, author: NodeId, registers: &Registers) -> Vec<SignedRe
     models.chain(of(Kind::ADDRESSES, 1)).cloned().collect()
 }
 
-/// Withdraws a record of this node.
+/// Builds the withdrawal of a local record.
 pub(crate) fn withdrawal(signed: &SignedRecord) -> Fact {
     let record = &signed.record;
     Fact {

@@ -1,4 +1,4 @@
-//! This node's own records: they are durable before they are published, and are published together.
+//! This node's own records, which are made durable first and then published in batches.
 
 use crate::offers::withdrawal;
 use crate::registers::Registers;
@@ -11,26 +11,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
-/// Own records on their way to the disk: as many as one publication may hold, and some more.
+/// Maximum own records waiting to be written: a full publication plus headroom.
 pub(crate) const OWN_WAITING_MAX: usize = 8_192;
-/// Changes within this time are published together.
+/// Batching window for publishing changes.
 const PUBLISH_WAIT: Micros = Micros::from_millis(500);
 
-/// Records of this node, the newest of each register.
+/// This node's newest record for each register.
 pub(crate) type OwnRecords = BTreeMap<RecordKey, SignedRecord>;
 
-/// Own records from their signing to their publication.
+/// Tracks own records from signing to publication.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Own {
-    /// Records that no commit holds yet.
+    /// Records waiting for a commit.
     waiting: OwnRecords,
     writing: BTreeMap<Token, OwnRecords>,
-    /// Registers that are durable and not yet published to neighbours.
+    /// Registers that are durable but not yet sent to neighbours.
     unpublished: BTreeSet<RecordKey>,
     publish_at: Option<Mono>,
     /// When the last record became durable.
     durable_at: Mono,
-    /// A node that is leaving publishes at once, and does not wait for more changes.
+    /// A leaving node publishes immediately instead of batching.
     is_leaving: bool,
 }
 
@@ -44,13 +44,13 @@ impl Own {
         self.batches().flatten()
     }
 
-    /// The newest record of a register that is not durable yet.
+    /// The newest pending record of a register.
     pub(crate) fn newest_pending(&self, key: &RecordKey) -> Option<&SignedRecord> {
         let found = self.batches().filter_map(|batch| batch.get(key));
         found.max_by_key(|signed| signed.record.stamp)
     }
 
-    /// The newest record of a register of this node, whether it is durable or not.
+    /// This node's newest record for a register, durable or not.
     pub(crate) fn newest<'a>(
         &'a self,
         key: &RecordKey,
@@ -63,8 +63,8 @@ impl Own {
         self.writing.values().any(|batch| batch.contains_key(key))
     }
 
-    /// Signs a value, unless the value is current, and queues the record to be written. Returns the
-    /// register and the stamp that must become durable; nothing if the value is durable already.
+    /// Signs a changed value and queues it for writing. Returns the register and stamp to wait for,
+    /// or `None` if the value is already durable.
     pub(crate) fn publish(
         &mut self,
         now: Wall,
@@ -103,7 +103,7 @@ impl Own {
         Some((key, stamp))
     }
 
-    /// The value that renews a record before others forget it, unless a newer record is pending.
+    /// Builds the renewal of a record before its lease ends, unless a newer record is pending.
     pub(crate) fn renewal(&self, signed: &SignedRecord) -> Option<Fact> {
         let is_newest = self.newest_pending(&signed.record.key()).is_none();
         is_newest.then(|| Fact {
@@ -113,7 +113,7 @@ impl Own {
         })
     }
 
-    /// Returns the rows of all waiting records, for the commit with this token.
+    /// Assigns all waiting records to this commit and returns their rows.
     pub(crate) fn begin_commit(&mut self, token: Token, network: NetworkId) -> Option<Vec<Write>> {
         if self.waiting.is_empty() {
             return None;
@@ -125,12 +125,12 @@ impl Own {
         Some(rows)
     }
 
-    /// Returns the records of a commit that the database has answered.
+    /// Removes and returns the records of a finished commit.
     pub(crate) fn end_commit(&mut self, token: Token) -> OwnRecords {
         self.writing.remove(&token).unwrap_or_default()
     }
 
-    /// Queues a record to be written again, unless a newer one of its register waits already.
+    /// Requeues a record for writing, unless a newer one is queued for its register.
     pub(crate) fn retry(&mut self, key: RecordKey, signed: SignedRecord) {
         let waits = self.waiting.get(&key);
         if waits.is_none_or(|other| other.record.stamp < signed.record.stamp) {
@@ -138,14 +138,14 @@ impl Own {
         }
     }
 
-    /// Queues the records of all unanswered commits to be written again.
+    /// Requeues the records of all in-flight commits.
     pub(crate) fn store_down(&mut self) {
         for (key, signed) in std::mem::take(&mut self.writing).into_values().flatten() {
             self.retry(key, signed);
         }
     }
 
-    /// Plans the publication of a record that has become durable.
+    /// Schedules publication of a record that has become durable.
     pub(crate) fn on_durable(&mut self, now: Mono, key: RecordKey) {
         self.unpublished.insert(key);
         self.durable_at = now;

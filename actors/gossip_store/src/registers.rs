@@ -1,8 +1,8 @@
-//! The registers of a network: one for each (kind, author, id), each with its newest record.
+//! A network's registers: one per (kind, author, id), each holding its newest record.
 //!
-//! A register keeps the record with the greatest (stamp, digest), whichever neighbour sent it and
-//! in whatever order records came; an author keeps its newest [`AUTHOR_RECORDS_MAX`] registers.
-//! Both are maxima of sets, so nodes that saw the same records keep the same ones.
+//! A register keeps the record with the greatest (stamp, digest), regardless of sender or arrival
+//! order. An author keeps its newest [`AUTHOR_RECORDS_MAX`] registers. Both rules take the maximum
+//! of a set, so nodes that have seen the same records converge.
 //!
 //! A deletion is remembered for [`TOMBSTONE_AGE_MAX`], and a record that can be deleted is held for
 //! a [`LEASE`], unless its author publishes it again. So when a deletion is forgotten, no node
@@ -20,42 +20,39 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Registers of one author: if fifty nodes share 100,000 records, each has 2,000.
+/// Maximum registers per author. 100,000 records across 50 nodes is 2,000 each.
 pub(crate) const AUTHOR_RECORDS_MAX: usize = 4_096;
-/// The greatest stamp, in microseconds: a later one is no valid time, and leaves no room for a
-/// newer record.
+/// The maximum stamp in microseconds. Larger values are invalid and could not be superseded.
 const STAMP_MAX: u64 = u64::MAX / 2;
-/// Bytes of a value that count as much as the rest of a register does.
+/// Value bytes per unit of capacity, equal to a register's fixed overhead.
 const UNIT_BYTES: usize = 512;
-/// Units of all authors together: 100,000 short records and as much room again, or 29,000 of the
-/// longest; some 250 MiB.
+/// Total capacity in units, about 250 MiB: twice 100,000 short records, or 29,000 of maximum size.
 pub(crate) const ROOM: usize = 262_144;
-/// Units of each author that are not counted: room for any one record. So the author whose records
-/// are evicted has more than one register.
+/// Free units per author, enough for any one record. Eviction thus never takes an author's only
+/// register.
 pub(crate) const FREE: usize = 1 + RECORD_BYTES_MAX / UNIT_BYTES;
 
 const HOUR: u64 = 60 * 60 * 1_000_000;
 const DAY: u64 = 24 * HOUR;
-/// How long a deletion is remembered, in microseconds.
+/// Tombstone lifetime in microseconds.
 pub(crate) const TOMBSTONE_AGE_MAX: u64 = 30 * DAY;
-/// How long a record of another author is held if a deletion may end it, in microseconds: five days
-/// less than the deletion is remembered, to allow for clocks that are off.
+/// Lifetime of another author's deletable record, in microseconds. Five days shorter than a
+/// tombstone's, to allow for clock skew.
 pub(crate) const LEASE: u64 = 25 * DAY;
-/// After how long this node publishes its own records again, in microseconds: twice in a lease, so
-/// that a node that is online once in a fortnight misses none.
+/// Renewal interval for own records, in microseconds. Twice per lease, so a node that is online
+/// once a fortnight never lets one lapse.
 pub(crate) const RENEWED_AFTER: u64 = 12 * DAY;
-/// The same for what this node offers to members, in microseconds.
+/// Renewal interval for this node's offer, in microseconds.
 const OFFER_RENEWED_AFTER: u64 = 12 * HOUR;
-/// After how long an offer that was not renewed is ignored, in microseconds: its node is gone. The
-/// record is held as long as others, so that all nodes hold the same ones.
+/// Age in microseconds at which an unrenewed offer is ignored and its node presumed gone. The
+/// record keeps its normal lease so that all nodes hold the same set.
 const OFFER_VALID: u64 = 30 * HOUR;
-/// How often all registers are checked for expired records, in microseconds: at full hours, when
-/// other nodes check theirs.
+/// Expiry sweep interval in microseconds. All nodes sweep on the hour.
 const SWEEP_EVERY: u64 = HOUR;
-/// The most refusals that are remembered: beyond this, some records are asked for once more.
+/// Maximum remembered rejections. Beyond this, some records are fetched again.
 const REFUSALS_MAX: usize = 1_024;
 
-/// Why a record is not kept.
+/// The reason a record is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
     #[error("the record belongs to another network")]
@@ -72,8 +69,7 @@ pub(crate) enum Refused {
     Expired,
     #[error("the record's timestamp is invalid")]
     NoTime,
-    /// The author's registers are full of newer records, or the network's are full of those of
-    /// others.
+    /// The author's limit is filled by newer records, or the network's by other authors.
     #[error("the limit of records is reached")]
     NoRoom,
 }
@@ -81,14 +77,14 @@ pub(crate) enum Refused {
 #[derive(Debug, Serialize, Deserialize)]
 struct Register {
     newest: SignedRecord,
-    /// Until when a deletion is remembered, if its stamp would end it earlier.
+    /// Overrides the expiry of a tombstone whose stamp would expire it too early.
     until: Option<Wall>,
 }
 
-/// Why an author's records are kept.
+/// The reason an author's records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ground {
-    /// The roster keeps the author as a member.
+    /// The roster lists the author as a member.
     Member,
     /// The roster confirmed the author's credential.
     Confirmed,
@@ -97,7 +93,7 @@ pub(crate) enum Ground {
 /// An author whose records are kept.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Author {
-    /// Whether its records are kept, by ground.
+    /// Which grounds apply, indexed by `Ground`.
     grounds: [bool; 2],
     ticket: Option<TicketKey>,
     registers: usize,
@@ -107,25 +103,25 @@ struct Author {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Registers {
     network: NetworkId,
-    /// This node: it keeps its own records, whatever others have.
+    /// This node's id. Its own records are never evicted for other authors'.
     me: NodeId,
     registers: BTreeMap<RecordKey, Register>,
     authors: BTreeMap<NodeId, Author>,
-    /// The registers of each author, the oldest first.
+    /// Each author's registers, oldest first.
     by_age: BTreeSet<(NodeId, Stamp, RecordKey)>,
     shares: Shares,
     trees: [Tree; 2],
-    /// When all registers are next checked for expired records.
+    /// The time of the next expiry sweep.
     sweep_at: Wall,
     /// Registers that changed since they were last written to the database.
     changed: BTreeSet<RecordKey>,
-    /// Other nodes whose offers changed since the roster was told.
+    /// Nodes whose offers changed since the last report to the roster.
     offers: BTreeSet<NodeId>,
-    /// Registers that changed since the lender was told.
+    /// Registers changed since the last report to the lender.
     for_lender: BTreeSet<lender::Register>,
-    /// Versions that were refused, so that syncs do not ask for them again and again.
+    /// Rejected versions, so that syncs do not keep refetching them.
     refusals: BTreeSet<(RecordKey, Version)>,
-    /// Whether the roster has sent the list of members.
+    /// Whether the roster has sent its member list.
     knows_members: bool,
 }
 
@@ -156,7 +152,7 @@ impl Registers {
         self.me
     }
 
-    /// The register in which this node publishes a value.
+    /// The key of the register in which this node publishes `fact`.
     pub(crate) fn own_key(&self, fact: &Fact) -> RecordKey {
         RecordKey::of(fact.kind, self.me, &fact.id)
     }
@@ -182,24 +178,24 @@ impl Registers {
         self.registers.get(key).map(|register| &register.newest)
     }
 
-    /// The newest record of each register, deletions included.
+    /// The newest record of each register, including tombstones.
     pub(crate) fn all(&self) -> impl Iterator<Item = &SignedRecord> {
         self.registers.values().map(|register| &register.newest)
     }
 
-    /// Whether a version of a register is newer than what is known of it.
+    /// Whether `version` is newer than the stored version of the register.
     fn is_new(&self, key: &RecordKey, version: Version) -> bool {
         let known = self.trees.iter().find_map(|tree| tree.versions.get(key));
         known.is_none_or(|known| *known < version)
     }
 
-    /// Whether a sync should fetch the record of this entry: it is new, and was not refused.
+    /// Whether a sync should fetch this entry: it is new and has not been rejected.
     pub(crate) fn wants(&self, entry: &Entry) -> bool {
         let version = (entry.stamp, entry.digest);
         self.is_new(&entry.key, version) && !self.refusals.contains(&(entry.key, version))
     }
 
-    /// Remembers a refusal until records are removed or the clock is set back.
+    /// Remembers a rejection until records are removed or the clock is set back.
     pub(crate) fn note_refusal(&mut self, signed: &SignedRecord) {
         if self.refusals.len() >= REFUSALS_MAX {
             kernel::sometimes!(true, "gossip store: too many refusals");
@@ -209,7 +205,7 @@ impl Registers {
             .insert((signed.record.key(), version_of(signed)));
     }
 
-    /// Takes the verified records of the database, and deletes the rows of those that are rejected.
+    /// Loads already verified records from the database and deletes the rows of rejected ones.
     /// Their authors count as members until the roster sends its list.
     pub(crate) fn load(&mut self, now: Wall, records: Vec<SignedRecord>) {
         let mut gone = BTreeSet::new();
@@ -226,7 +222,7 @@ impl Registers {
         self.changed = gone;
     }
 
-    /// Takes registers whose rows are out of date, of those that `is_free` accepts.
+    /// Drains up to `most` dirty registers that match `is_free`.
     pub(crate) fn take_changed(
         &mut self,
         most: usize,
@@ -243,11 +239,11 @@ impl Registers {
         self.changed.remove(key);
     }
 
-    /// Takes a record. `is_signed` returns whether its author signed it, and is called last,
-    /// because it costs most. Returns whether the record is newer than what was known.
+    /// Merges a record and returns whether it is newer than the stored one. The signature check
+    /// `is_signed` runs last because it is the most expensive.
     ///
     /// # Errors
-    /// Why it is not kept.
+    /// Returns the reason the record is rejected.
     pub(crate) fn merge(
         &mut self,
         now: Wall,
@@ -273,8 +269,7 @@ impl Registers {
         if !self.is_new(&key, version) {
             return Ok(false);
         }
-        // A deletion of a record that this node has counts, however far behind the author's clock
-        // is.
+        // Accept the deletion of a stored record, however far behind the author's clock is.
         let deletes = record.value.is_none() && self.registers.contains_key(&key);
         if self.is_over(now, &signed) && !deletes {
             return Err(Refused::Expired);
@@ -321,7 +316,7 @@ impl Registers {
             self.by_age.insert((record.author, record.stamp, key));
         }
         self.weigh(record.author, |units| units + units_of(&signed));
-        // A deletion by a clock that is far behind is remembered as long as any other.
+        // A tombstone from a lagging clock still gets the full lifetime.
         let forgotten_at = Wall(now.0.saturating_add(TOMBSTONE_AGE_MAX));
         let until = self.is_over(now, &signed).then_some(forgotten_at);
         self.tree(record.class).set(key, version);
@@ -333,8 +328,8 @@ impl Registers {
         self.changed.insert(key);
     }
 
-    /// Changes the units that an author's registers take. This node's own are not counted: it drops
-    /// no record that it has reported as kept.
+    /// Updates an author's capacity usage. This node is exempt, because it must not evict a record
+    /// that it has acknowledged.
     fn weigh(&mut self, of: NodeId, change: impl FnOnce(usize) -> usize) {
         if let Some(author) = self.authors.get_mut(&of).filter(|_| of != self.me) {
             let before = author.units;
@@ -344,7 +339,7 @@ impl Registers {
         }
     }
 
-    /// Takes a register out of every index.
+    /// Removes a register from every index.
     fn take(&mut self, key: &RecordKey) -> Option<Register> {
         let register = self.registers.remove(key)?;
         let record = &register.newest.record;
@@ -360,8 +355,8 @@ impl Registers {
         Some(register)
     }
 
-    /// Evicts the oldest registers of an author that has too many. Then, while the network has more
-    /// than there is room for, evicts the oldest ones of the author that has the most.
+    /// Evicts an author's oldest registers beyond its limit. Then, while the network is over
+    /// capacity, evicts the oldest registers of the heaviest author.
     fn crowd_out(&mut self, author: NodeId) {
         while self.count_of(author) > AUTHOR_RECORDS_MAX
             && let Some((_, oldest)) = self.oldest_of(author)
@@ -393,19 +388,19 @@ impl Registers {
         std::mem::take(&mut self.for_lender)
     }
 
-    /// Takes the nodes whose offers changed.
+    /// Drains the set of nodes whose offers changed.
     pub(crate) fn take_offers(&mut self) -> BTreeSet<NodeId> {
         std::mem::take(&mut self.offers)
     }
 
-    /// The registers of an author, the oldest first.
+    /// An author's registers, oldest first.
     fn of_author(&self, author: NodeId) -> impl DoubleEndedIterator<Item = (Stamp, RecordKey)> {
         let first = (author, Stamp::default(), RecordKey([0; 32]));
         let last = (author, Stamp(u64::MAX), RecordKey([u8::MAX; 32]));
         self.by_age.range(first..=last).map(|it| (it.1, it.2))
     }
 
-    /// The records of a node's offer, the newest first, withdrawals included.
+    /// A node's offer records, newest first, including withdrawals.
     pub(crate) fn offers_of(&self, author: NodeId) -> impl Iterator<Item = &SignedRecord> {
         let records = self.of_author(author).filter_map(|(_, key)| self.get(&key));
         records.rev().filter(|signed| signed.record.kind.is_offer())
@@ -415,7 +410,7 @@ impl Registers {
         self.of_author(author).next()
     }
 
-    /// Admits an author by a ticket: its records are taken.
+    /// Admits an author under a ticket, so that its records are accepted.
     pub(crate) fn admit(&mut self, author: NodeId, ground: Ground, ticket: Option<TicketKey>) {
         let of = self.authors.entry(author).or_default();
         of.grounds[ground as usize] = true;
@@ -429,7 +424,7 @@ impl Registers {
         }
     }
 
-    /// The stamp that an edit of this id of a kind has to exceed, of the records of other authors.
+    /// The stamp that an edit must exceed to supersede other authors' records for this kind and id.
     pub(crate) fn newest_of_others(&self, now: Wall, kind: Kind, id: &str) -> Stamp {
         let of_it = |signed: &&SignedRecord| {
             let record = &signed.record;
@@ -448,9 +443,9 @@ impl Registers {
         of.is_some_and(|of| of.grounds[ground as usize])
     }
 
-    /// Removes a ground. An author without any ground is removed, with all its records.
+    /// Removes a ground. An author with none left is removed along with all its records.
     pub(crate) fn withdraw(&mut self, author: NodeId, ground: Ground) {
-        // Records that were refused for lack of room may fit now.
+        // Records rejected for lack of capacity may fit now.
         self.refusals.clear();
         let Some(of) = self.authors.get_mut(&author) else {
             return;
@@ -464,8 +459,8 @@ impl Registers {
         }
     }
 
-    /// Withdraws the members that the roster's list does not have. A roster that sends its list
-    /// knows no offer, so all offers are sent again.
+    /// Withdraws members missing from the roster's list. A roster that sends its list has no offers
+    /// yet, so all offers are resent.
     pub(crate) fn retain_members(&mut self, members: &BTreeSet<NodeId>) {
         self.knows_members = true;
         for author in self.authors.keys().copied().collect::<Vec<_>>() {
@@ -479,21 +474,21 @@ impl Registers {
         self.offers.extend(offers.map(|record| record.author));
     }
 
-    /// Whether a record has expired, so that no node holds it any more.
+    /// Whether a record has expired on all nodes.
     fn is_over(&self, now: Wall, signed: &SignedRecord) -> bool {
         let is_own = signed.record.author == self.me && signed.record.value.is_some();
         !is_own && end_of(signed, self.me).is_some_and(|end| end <= now)
     }
 
-    /// Removes expired records. Returns whether there was any, or whether the clock was set back,
-    /// and this node's own records that it has to publish again.
+    /// Removes expired records. Returns whether any had expired or the clock was set back, along
+    /// with the own records due for renewal.
     pub(crate) fn advance(&mut self, now: Wall) -> (bool, Vec<SignedRecord>) {
-        // Records that looked expired by a clock that was ahead may be taken again.
+        // Records that looked expired while the clock was ahead are acceptable again.
         let is_set_back = now.0 + SWEEP_EVERY < self.sweep_at.0;
         if now < self.sweep_at && !is_set_back {
             return (false, Vec::new());
         }
-        // A clock that jumps for a moment must not set the stamps of this node's records.
+        // A transient clock jump must not affect the stamps of own records.
         let is_on_time = !is_set_back && now.0 < self.sweep_at.0 + SWEEP_EVERY;
         let before = self.registers.len();
         self.sweep_at = Wall((now.0 / SWEEP_EVERY + 1) * SWEEP_EVERY);
@@ -505,7 +500,7 @@ impl Registers {
         (may_have_room, own)
     }
 
-    /// Removes expired records, and returns those that this node has to publish again.
+    /// Removes expired records and returns the own records due for renewal.
     fn sweep(&mut self, now: Wall, is_on_time: bool) -> Vec<SignedRecord> {
         let (mut over, mut own) = (Vec::new(), Vec::new());
         for (key, register) in &self.registers {
@@ -536,7 +531,7 @@ impl Registers {
         own
     }
 
-    /// The wall time at which [`Registers::advance`] has something to do.
+    /// The next wall time at which [`Registers::advance`] has work to do.
     pub(crate) fn next_change(&self) -> Option<Wall> {
         (!self.registers.is_empty()).then_some(self.sweep_at)
     }
@@ -553,7 +548,7 @@ fn units_of(signed: &SignedRecord) -> usize {
     1 + bytes / UNIT_BYTES
 }
 
-/// The class that a known kind always has.
+/// The fixed class of a known kind.
 pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
     match kind {
         Kind::CAPABILITIES
@@ -569,8 +564,8 @@ pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
     }
 }
 
-/// Whether a kind never ends by a deletion: prompts, permissions and revoked tickets end by a
-/// record whose value states it, which is never forgotten.
+/// Whether records of this kind never expire. Prompts, permissions and revocations are ended by a
+/// permanent record instead of a tombstone.
 const fn is_lasting(kind: Kind) -> bool {
     matches!(
         kind,
@@ -578,7 +573,7 @@ const fn is_lasting(kind: Kind) -> bool {
     )
 }
 
-/// The greatest stamp that is not from the future.
+/// The greatest stamp that does not count as future-dated.
 pub(crate) fn horizon(now: Wall) -> Stamp {
     Stamp(now.0.saturating_add(AHEAD_MAX))
 }
@@ -587,25 +582,24 @@ pub(crate) fn is_ahead(now: Wall, signed: &SignedRecord) -> bool {
     signed.record.stamp > horizon(now)
 }
 
-/// Whether the lease of a record is over: its author has not published it for so long that no node
-/// holds it.
+/// Whether a record's lease has lapsed without renewal, so that no node keeps it.
 pub(crate) fn has_lapsed(now: Wall, signed: &SignedRecord) -> bool {
     let record = &signed.record;
     let is_leased = record.value.is_some() && !is_lasting(record.kind);
     is_leased && record.stamp.0.saturating_add(LEASE) <= now.0
 }
 
-/// Whether an offer is so old that its node is gone.
+/// Whether an offer is old enough for its node to be presumed gone.
 pub(crate) const fn is_outdated(now: Wall, signed_at: Stamp) -> bool {
     signed_at.0.saturating_add(OFFER_VALID) <= now.0
 }
 
-/// Whether this node has to publish its offer again.
+/// Whether this node's offer is due for renewal.
 pub(crate) const fn is_due(now: Wall, signed_at: Stamp) -> bool {
     signed_at.0.saturating_add(OFFER_RENEWED_AFTER) <= now.0
 }
 
-/// When a record expires, or when this node has to publish it again; never for what lasts.
+/// When a record expires or, for an own record, is due for renewal. `None` if it is permanent.
 fn end_of(signed: &SignedRecord, me: NodeId) -> Option<Wall> {
     let record = &signed.record;
     let age = match &record.value {

@@ -1,16 +1,16 @@
-//! Tells the router whether this node's requests may have a standby in the network.
+//! Forwards the network's standby setting to the router.
 
 use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
 use messages::router::Input;
 use messages::{Address, Message, Mono, NetworkId};
 use serde::{Deserialize, Serialize};
 
-/// Without the setting, a store sends nothing and does not watch the router.
+/// Sends nothing and does not watch the router until the setting is set.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RouterFeed {
-    /// What the router was told last. It is `None` after a restart or a returned message.
+    /// The last value sent to the router. `None` after a restart or a returned message.
     told: Option<bool>,
-    /// When a router that was absent or full is tried again.
+    /// When to retry a router that was absent or had a full mailbox.
     watched: Watched,
 }
 

@@ -1,22 +1,21 @@
-//! How much of a limited room the authors of each ticket take.
+//! Accounts for capacity usage per ticket and author.
 //!
-//! Anyone with a ticket can sign any number of ids into the network, and write as much in the name
-//! of each as an author may. So when there is no more room, it is taken from the ticket whose
-//! authors have the most, and there from the author that has the most: no author takes room from
-//! one that has less.
+//! A ticket holder can sign any number of ids into the network and fill the quota of each. At
+//! capacity, eviction therefore targets the heaviest author of the heaviest ticket, so that no
+//! author displaces one that uses less.
 
 use messages::{NodeId, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The units that the authors of one ticket take.
+/// The units used by one ticket's authors.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Share {
     pub(crate) units: usize,
     authors: BTreeSet<(usize, NodeId)>,
 }
 
-/// The units that all authors take.
+/// The units used by all authors.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Shares {
     by_ticket: BTreeMap<Option<TicketKey>, Share>,
@@ -25,14 +24,14 @@ pub(crate) struct Shares {
 }
 
 impl Share {
-    /// The author that has the most; of equal ones, that with the greatest id.
+    /// The author using the most units. Ties go to the greatest id.
     pub(crate) fn heaviest(&self) -> Option<NodeId> {
         self.authors.last().map(|(_, author)| *author)
     }
 }
 
 impl Shares {
-    /// Changes the number of units of an author that joined by a ticket.
+    /// Updates the units used by an author under a ticket.
     pub(crate) fn change(
         &mut self,
         (author, ticket): (NodeId, Option<TicketKey>),
@@ -56,12 +55,12 @@ impl Shares {
         }
     }
 
-    /// The share of a ticket, if its authors take any units.
+    /// A ticket's share, if its authors use any units.
     pub(crate) fn of(&self, ticket: Option<TicketKey>) -> Option<&Share> {
         self.by_ticket.get(&ticket)
     }
 
-    /// The share of the ticket whose authors take the most.
+    /// The share of the ticket using the most units.
     pub(crate) fn largest(&self) -> Option<&Share> {
         let (_, ticket) = self.weights.last()?;
         self.of(*ticket)

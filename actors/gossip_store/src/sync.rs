@@ -1,6 +1,6 @@
-//! Anti-entropy: with which neighbour the store syncs, and when. A sync fetches the records that
-//! the neighbour has and this node lacks. It asks one question at a time, down the digest tree
-//! where the two differ, and then record by record.
+//! Anti-entropy: schedules and runs syncs with neighbours. A sync pulls the records that this node
+//! lacks, one query at a time. It descends the digest tree where the two nodes differ, then fetches
+//! the records.
 
 use crate::neighbours::{Frame, Neighbours, Resync};
 use crate::registers::Registers;
@@ -12,22 +12,20 @@ use messages::{Digest, List, Micros, Mono, NodeId, Prefix, RecordClass, RecordKe
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The period in which the store syncs with its neighbours although none announces that it has
-/// more.
+/// The period of background syncs, which run even when no change is announced.
 const REFRESH: Micros = Micros::from_secs(60);
-/// The store syncs with at most this many neighbours in that period. It misses a record only if all
-/// of them lack the record.
+/// Maximum neighbours synced per period. A record is missed only if all of them lack it.
 const REFRESHED_MAX: u64 = 5;
 
-/// Syncs with neighbours, one at a time.
+/// Runs syncs with neighbours, one at a time.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Syncs {
     /// The sync in progress.
     pull: Option<Pull>,
     asks: u32,
-    /// The neighbour of the last sync.
+    /// The neighbour synced most recently.
     synced_last: Option<NodeId>,
-    /// When the next periodic sync is due, and the neighbour of the last one.
+    /// The time of the next periodic sync, and the neighbour used for the last.
     refresh_at: Mono,
     refreshed: Option<NodeId>,
 }
@@ -38,7 +36,7 @@ impl Syncs {
         self.pull.as_mut().filter(awaits).ok_or_else(unasked)
     }
 
-    /// Takes an answer about places that were compared. Returns when they were asked about.
+    /// Handles the response to a digest comparison. Returns when the query was sent.
     pub(crate) fn on_differ(
         &mut self,
         peer: NodeId,
@@ -67,8 +65,8 @@ impl Syncs {
         Ok(pull.asked_at)
     }
 
-    /// Takes an answer with records, all of which must have been asked for, and returns when they
-    /// were. Records that the answer leaves out are asked for again, unless it has none at all.
+    /// Handles a response with records, all of which must have been requested. Returns when the
+    /// query was sent. Omitted records are requested again unless the response is empty.
     pub(crate) fn on_have(
         &mut self,
         peer: NodeId,
@@ -88,7 +86,7 @@ impl Syncs {
         Ok(pull.asked_at)
     }
 
-    /// A neighbour sent a new record, so a sync with it is worth another turn.
+    /// Notes that a neighbour sent a new record, which earns its sync another turn.
     pub(crate) fn brought_new(&mut self, peer: NodeId) {
         if let Some(pull) = self.pull.as_mut().filter(|pull| pull.peer == peer) {
             pull.has_new = true;
@@ -101,7 +99,7 @@ impl Syncs {
         }
     }
 
-    /// Returns the next question: of the sync in progress, or of one with the next neighbour.
+    /// Returns the next query, continuing the current sync or starting one with the next neighbour.
     pub(crate) fn next(
         &mut self,
         now: Mono,
@@ -115,7 +113,7 @@ impl Syncs {
             let (peer, class) = (pull.peer, pull.class);
             let neighbour = neighbours.get_mut(peer)?;
             if pull.wanted.is_empty() && pull.places.is_empty() {
-                // A new store syncs all classes with one neighbour before it asks the others.
+                // A new store syncs all classes with one neighbour before moving on.
                 let goes_on = class == RecordClass::Public
                     && shares_opt_in
                     && neighbour.is_sync_due(RecordClass::OptIn);
@@ -126,7 +124,7 @@ impl Syncs {
                 return Some((peer, question));
             } else {
                 kernel::sometimes!(true, "gossip store: another neighbour has its turn");
-                // A sync that brought nothing new ends: the neighbour may only claim to have more.
+                // Do not resume a fruitless sync, since the neighbour's claims may be false.
                 if pull.has_new {
                     neighbour.set_sync_due(class, true);
                 }
@@ -161,7 +159,7 @@ impl Syncs {
         AskId(self.asks)
     }
 
-    /// When the open question is given up.
+    /// The timeout of the query in flight.
     pub(crate) fn answer_until(&self) -> Option<Mono> {
         self.pull.as_ref().map(|pull| pull.asked_at + ANSWER_WAIT)
     }
@@ -170,8 +168,8 @@ impl Syncs {
         self.refresh_at
     }
 
-    /// Gives up a late answer, and makes the periodic sync due. A neighbour whose answer is late is
-    /// asked again when its turn comes.
+    /// Handles query timeouts and triggers the periodic sync. A neighbour that timed out is retried
+    /// on its next turn.
     pub(crate) fn on_deadline(&mut self, now: Mono, with: &mut Neighbours) {
         if let Some(late) = self.pull.take_if(|pull| pull.asked_at + ANSWER_WAIT <= now)
             && let Some(neighbour) = with.get_mut(late.peer)
@@ -188,8 +186,8 @@ impl Syncs {
         }
     }
 
-    /// Plans the next periodic sync. The wait is random, so that nodes that started together do not
-    /// keep asking at the same time.
+    /// Schedules the next periodic sync, with jitter so that nodes started together do not stay in
+    /// lockstep.
     pub(crate) fn plan_refresh(&mut self, now: Mono, with: &mut Neighbours) {
         let wait = REFRESH.0 / (with.len() as u64).clamp(1, REFRESHED_MAX);
         self.refresh_at = now + Micros(wait - with.jitter(Micros(wait / 4)).0);
@@ -201,39 +199,38 @@ fn unasked() -> Dropped {
     Dropped::NoQuestion
 }
 
-/// How long an answer may take: some round trips, and the time in which the neighbour answers what
-/// came before.
+/// Query timeout: a few round trips plus the neighbour's time to answer earlier queries.
 pub(crate) const ANSWER_WAIT: Micros = Micros::from_secs(2);
-/// An answer that takes this much longer than the quickest one was too long for its path: the
-/// frames behind it on the control stream wait as well, pings among them.
+/// A response this much slower than the fastest was too large for its path. It delays later frames
+/// on the control stream, including pings.
 const HEAVY: Micros = Micros::from_secs(1);
-/// If an answer takes less than this longer, the next question may ask for twice as much.
+/// If a response is within this of the fastest, the batch size may double.
 const LIGHT: Micros = Micros::from_millis(400);
-/// How long a sync with one neighbour may take before it is another's turn.
+/// Time slice for a sync with one neighbour.
 const TURN: Micros = Micros::from_secs(5);
-/// Places that wait to be compared: a neighbour that finds a difference everywhere is followed down
-/// to the lowest level, and no wider.
+/// Maximum prefixes queued for comparison: enough to descend to the lowest level if a neighbour
+/// differs everywhere, but no more.
 const WAITING_MAX: usize = Prefix::DEPTH_MAX as usize * BRANCHES * PLACES_MAX;
 
-/// How much is asked for at once: 2 to this power records, and as many places as there may be. So a
-/// sync over a slow path goes piece by piece, and is not given up.
+/// Adaptive batch size: 2^`power` records, or as many prefixes up to their limit. This lets a sync
+/// over a slow path proceed in small steps without timing out.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Pace {
     power: u32,
-    /// The quickest answer: about the round trip.
+    /// The fastest response time, which approximates the RTT.
     least: Micros,
 }
 
 impl Pace {
-    /// A first answer of 18 KiB at most.
+    /// Limits the first response to 18 KiB.
     pub(crate) const FIRST: Self = Self {
         power: 2,
         least: ANSWER_WAIT,
     };
     const GREATEST: u32 = BATCH_RECORDS_MAX.ilog2();
 
-    /// Adapts to an answer of so many records that took so long. An answer with few records, or
-    /// with none, does not show that more would come as fast.
+    /// Adapts to a response's latency and size. Only a full batch shows that a larger one could be
+    /// as fast.
     pub(crate) fn answered(&mut self, after: Micros, records: usize) {
         self.least = self.least.min(after);
         if after < self.least + LIGHT {
@@ -264,7 +261,7 @@ struct Pull {
     class: RecordClass,
     asked: Asked,
     ask: AskId,
-    /// Places that differ, the next one last.
+    /// A stack of differing prefixes to compare.
     places: Vec<Prefix>,
     wanted: BTreeSet<RecordKey>,
     asked_at: Mono,
@@ -273,7 +270,7 @@ struct Pull {
     is_answered: bool,
 }
 
-/// What was asked last.
+/// The last query sent.
 #[derive(Debug, Serialize, Deserialize)]
 enum Asked {
     Compare(Vec<Prefix>),
@@ -295,7 +292,7 @@ impl Pull {
         }
     }
 
-    /// Asks for records if enough are wanted, and compares further places otherwise.
+    /// Requests records if enough are wanted, and otherwise compares more prefixes.
     fn ask(&mut self, now: Mono, ask: AskId, pace: Pace, mine: &mut Registers) -> Gossip {
         (self.ask, self.asked_at, self.is_answered) = (ask, now, false);
         if self.wanted.len() < pace.records() && !self.places.is_empty() {
@@ -331,7 +328,7 @@ impl Pull {
     }
 }
 
-/// Answers a neighbour's question. Opt-in records are shown only with `opt_in`.
+/// Answers a neighbour's query. Opt-in records are included only if `opt_in` is set.
 pub(crate) fn answer(question: &Gossip, mine: &mut Registers, opt_in: bool) -> Option<Gossip> {
     let shares = |class| class == RecordClass::Public || opt_in;
     match question {

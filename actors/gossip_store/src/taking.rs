@@ -1,4 +1,4 @@
-//! Passes the frames of neighbours to the parts that they concern, and counts what becomes of them.
+//! Dispatches incoming gossip frames and counts the outcomes.
 
 use crate::GossipStore;
 use crate::broadcast::kib_of;
@@ -9,7 +9,7 @@ use messages::wire::latest::{Gossip, PAYLOAD_BYTES_MAX, TreeMessage, payload_byt
 use messages::{Mono, NodeId, Now, RecordClass, SignedRecord, Wall, roster};
 use serde::{Deserialize, Serialize};
 
-/// Counts of what became of records, shown to users.
+/// Record outcome counters, for display.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counts {
     pub(crate) taken: u64,
@@ -18,7 +18,7 @@ pub(crate) struct Counts {
     pub(crate) dropped: Reasons,
 }
 
-/// Why a message of a neighbour is ignored, or a part of it.
+/// The reason a neighbour's message was dropped, wholly or in part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Dropped {
     #[error("the sender is not a neighbour")]
@@ -47,7 +47,7 @@ impl GossipStore {
             return dropped.add(Dropped::NoNeighbour);
         };
         match gossip {
-            // The sender takes no part in broadcasts, so this node broadcasts for it.
+            // The sender is not in a tree, so broadcast on its behalf.
             Gossip::Update(records) => {
                 let new: Vec<_> = records
                     .iter()
@@ -108,8 +108,8 @@ impl GossipStore {
         }
     }
 
-    /// Takes the records of a payload. Returns whether all of them are kept here: only then may the
-    /// payload be passed on.
+    /// Merges a payload's records. Returns whether all are stored, which is required for
+    /// forwarding.
     fn take_payload(
         &mut self,
         now: Now,
@@ -123,7 +123,7 @@ impl GossipStore {
             has_new |= self.take(now, from, signed);
         }
         for signed in records {
-            // A record that is older than the known one was not verified.
+            // A record older than the stored one was never verified.
             let known = self.registers.get(&signed.record.key());
             is_kept &= signed.record.class == class && known == Some(signed);
         }
@@ -136,8 +136,7 @@ impl GossipStore {
         is_kept
     }
 
-    /// Takes records that a sync fetched or that were held. If a record is new, the other
-    /// neighbours are told that there is more.
+    /// Merges synced or held records. If any is new, announces the change to the other neighbours.
     pub(crate) fn take_all(&mut self, now: Now, from: NodeId, records: &[SignedRecord]) {
         let mut has_new = false;
         for signed in records {
@@ -152,7 +151,7 @@ impl GossipStore {
         }
     }
 
-    /// Takes one record of a neighbour. Returns whether the record is kept and was not known.
+    /// Merges one record from a neighbour. Returns whether it is new and was stored.
     fn take(&mut self, now: Now, from: NodeId, signed: &SignedRecord) -> bool {
         if !self.admin.shares() && signed.record.class == RecordClass::OptIn {
             kernel::sometimes!(true, "gossip store: a record is not shared");
@@ -160,7 +159,7 @@ impl GossipStore {
             return false;
         }
         let why = if signed.record.author == self.registers.me() && has_lapsed(now.wall, signed) {
-            // This node may have deleted the record, and forgotten the deletion.
+            // This node may have deleted the record and since expired the tombstone.
             kernel::sometimes!(true, "gossip store: an own record of long ago comes back");
             Refused::Expired
         } else {
@@ -176,7 +175,7 @@ impl GossipStore {
         kernel::sometimes!(true, "gossip store: a record is refused");
         self.counts.refused.add(why);
         if why == Refused::Forged {
-            // Another neighbour may have the record as its author signed it.
+            // Another neighbour may have a validly signed copy.
             self.unknown
                 .set_useless(now.mono, from, signed.record.key());
         } else if why != Refused::OtherNetwork {
@@ -185,7 +184,7 @@ impl GossipStore {
         false
     }
 
-    /// Merges one record, and returns whether it is new.
+    /// Merges one record and returns whether it is new.
     pub(crate) fn merge(&mut self, now: Wall, signed: &SignedRecord) -> Result<bool, Refused> {
         let is_signed = |signed: &SignedRecord| is_signed(&*self.signer, signed);
         let is_new = self.registers.merge(now, signed.clone(), is_signed)?;
@@ -194,7 +193,7 @@ impl GossipStore {
         Ok(is_new)
     }
 
-    /// Holds a record of an unknown author, if that author signed it.
+    /// Holds a record from an unknown author if its signature is valid.
     fn hold(&mut self, now: Mono, from: NodeId, signed: &SignedRecord) {
         if self.unknown.is_useless(now, from, signed.record.key()) {
             self.counts.dropped.add(Dropped::Unproved);

@@ -1,4 +1,4 @@
-//! What users ask, and what they are answered.
+//! User requests and their responses.
 
 use super::*;
 use crate::admin::{CROWDED, NOT_WRITTEN, OVERRULED};
@@ -19,7 +19,7 @@ pub(super) fn publish(world: &mut World, query: u64, id: &str, value: Option<&st
     world.edit(0, query, vec![prompt(id, value)]);
 }
 
-/// Checks that the nth answer of node 0 refuses this request for such a reason.
+/// Asserts that node 0's nth response refuses `query` with the given reason.
 #[track_caller]
 fn check_refused(world: &World, nth: usize, query: u64, why: &str) {
     let answer = &world.nodes[0].answers[nth];
@@ -36,14 +36,14 @@ fn read(world: &mut World, n: u8) -> Shared {
 }
 
 #[test]
-fn a_record_of_a_clock_that_was_ahead_cannot_be_changed_once_others_overrule_it() {
+fn refuses_edit_of_overruled_future_dated_record() {
     let mut world = World::new(2);
     let year = 365 * 24 * 60 * 60 * 1_000_000;
     world.now.wall = Wall(WALL + year);
     publish(&mut world, 1, "a", Some("of the future"));
     publish(&mut world, 2, "b", Some("of the future"));
     world.now.wall = Wall(WALL);
-    // Nobody else has published this prompt: the newer record counts.
+    // No other node has published this prompt, so the newer record applies.
     publish(&mut world, 3, "a", Some("later"));
     assert_eq!(world.nodes[0].answers[2], (3, Answer::Done));
     world.edit(1, 4, vec![prompt("b", Some("of today"))]);
@@ -51,7 +51,7 @@ fn a_record_of_a_clock_that_was_ahead_cannot_be_changed_once_others_overrule_it(
     world.run_for(SECOND);
     publish(&mut world, 5, "b", Some("later"));
     check_refused(&world, 3, 5, OVERRULED);
-    // A change by another node to a record from the future counts at once.
+    // Another node's edit of a future-dated record applies immediately.
     world.edit(1, 6, vec![prompt("a", Some("changed"))]);
     world.run_for(SECOND);
     let shared = read(&mut world, 0);
@@ -61,7 +61,7 @@ fn a_record_of_a_clock_that_was_ahead_cannot_be_changed_once_others_overrule_it(
 }
 
 #[test]
-fn a_record_from_the_future_locks_nobody_out() {
+fn future_dated_record_does_not_block_edits() {
     let mut world = World::new(2);
     let year = 365 * 24 * 60 * 60 * 1_000_000;
     for stamp in [WALL + year, u64::MAX / 2] {
@@ -75,11 +75,11 @@ fn a_record_from_the_future_locks_nobody_out() {
 }
 
 #[test]
-fn what_the_disk_does_not_take_is_refused_and_does_not_come_later() {
+fn failed_user_write_is_refused_and_not_retried() {
     let mut world = World::new(1);
     world.nodes[0].disk = Some(false);
     publish(&mut world, 1, "a", Some("x"));
-    // No user waits for this write: it is tried again.
+    // No user is waiting for this write, so it is retried.
     world.publish(0, "b", Some("y"));
     check_refused(&world, 0, 1, NOT_WRITTEN);
     world.nodes[0].disk = Some(true);
@@ -89,7 +89,7 @@ fn what_the_disk_does_not_take_is_refused_and_does_not_come_later() {
 }
 
 #[test]
-fn a_database_that_restarts_is_given_it_again_and_then_it_is_answered() {
+fn resends_writes_after_database_restart() {
     let mut world = World::new(1);
     world.nodes[0].disk = None;
     publish(&mut world, 1, "a", Some("x"));
@@ -105,7 +105,7 @@ fn a_database_that_restarts_is_given_it_again_and_then_it_is_answered() {
 }
 
 #[test]
-fn settings_are_durable_before_they_hold_and_known_to_the_next_incarnation() {
+fn settings_apply_once_durable_and_survive_restart() {
     let mut world = World::new(2);
     world.nodes[0].disk = Some(false);
     world.share(0, false);
@@ -121,7 +121,7 @@ fn settings_are_durable_before_they_hold_and_known_to_the_next_incarnation() {
     let told = std::mem::take(&mut world.nodes[0].accepting);
     assert_eq!(told.last(), Some(&Accepting::Limited), "the publisher");
     assert!(!world.nodes[0].on.actor.admin.shares());
-    // A new incarnation is built as one that shares.
+    // The new incarnation's seed enables sharing.
     world.nodes[0].on = store(0, true);
     world.start(0);
     assert!(!world.nodes[0].on.actor.admin.shares());
@@ -137,7 +137,7 @@ fn settings_are_durable_before_they_hold_and_known_to_the_next_incarnation() {
 }
 
 #[test]
-fn what_members_share_is_read_with_its_deletions_and_without_the_rest() {
+fn read_includes_tombstones_and_filters_by_kind() {
     let mut world = World::pair();
     publish(&mut world, 1, "a", Some("x"));
     publish(&mut world, 2, "b", Some("y"));
@@ -150,12 +150,12 @@ fn what_members_share_is_read_with_its_deletions_and_without_the_rest() {
     assert_eq!(shared.left_out, 0);
     let shown = shared.records.iter().map(|signed| &signed.record);
     let shown: Vec<_> = shown.map(|of| (&*of.id, of.value.is_some())).collect();
-    // The newest first.
+    // Newest first.
     assert_eq!(shown, [("a", false), ("b", true)]);
 }
 
 #[test]
-fn a_request_with_an_invalid_value_is_refused_whole() {
+fn invalid_value_fails_entire_request() {
     let mut world = World::new(1);
     let too_long = "x".repeat(RECORD_BYTES_MAX + 1);
     let facts = vec![prompt("a", Some("x")), prompt("b", Some(&too_long))];
@@ -175,7 +175,7 @@ fn a_request_with_an_invalid_value_is_refused_whole() {
 }
 
 #[test]
-fn a_question_before_the_rows_are_here_is_answered_then_and_a_crowd_is_refused() {
+fn defers_requests_while_loading_and_limits_backlog() {
     let mut world = World::new(1);
     publish(&mut world, 0, "before", Some("x"));
     world.nodes[0].answers.clear();
@@ -199,7 +199,7 @@ fn a_question_before_the_rows_are_here_is_answered_then_and_a_crowd_is_refused()
 }
 
 #[test]
-fn of_two_changes_on_their_way_each_is_answered_by_its_own_write() {
+fn concurrent_edits_each_report_their_own_commit() {
     let mut world = World::new(1);
     world.nodes[0].disk = None;
     publish(&mut world, 1, "a", Some("first"));
@@ -215,7 +215,7 @@ fn of_two_changes_on_their_way_each_is_answered_by_its_own_write() {
 }
 
 #[test]
-fn a_value_that_is_published_again_before_it_is_durable_waits_for_it() {
+fn duplicate_publish_waits_for_pending_write() {
     let mut world = World::new(1);
     world.nodes[0].disk = None;
     publish(&mut world, 1, "a", Some("x"));
@@ -228,7 +228,7 @@ fn a_value_that_is_published_again_before_it_is_durable_waits_for_it() {
 }
 
 #[test]
-fn a_write_that_a_database_does_not_take_is_refused_and_holds_up_nothing() {
+fn returned_commit_does_not_block_later_writes() {
     for why in [ReturnReason::Busy, ReturnReason::StartFailed] {
         let mut world = World::new(1);
         world.nodes[0].disk = None;
@@ -244,7 +244,7 @@ fn a_write_that_a_database_does_not_take_is_refused_and_holds_up_nothing() {
 }
 
 #[test]
-fn what_somebody_else_changed_meanwhile_is_not_overwritten() {
+fn rejects_edit_with_stale_expected_stamp() {
     let mut world = World::new(1);
     world.nodes[0].disk = None;
     let from_nothing = |value: &str| Fact {
@@ -252,7 +252,7 @@ fn what_somebody_else_changed_meanwhile_is_not_overwritten() {
         ..prompt("a", Some(value))
     };
     world.edit(0, 1, vec![from_nothing("x")]);
-    // A value that is not durable yet is not overwritten either.
+    // The check also covers values that are not yet durable.
     world.edit(0, 2, vec![from_nothing("y")]);
     assert_eq!(world.nodes[0].answers[0], (2, Answer::Changed));
     world.commit(0, true);
@@ -269,24 +269,23 @@ fn what_somebody_else_changed_meanwhile_is_not_overwritten() {
 }
 
 #[test]
-fn a_prompt_is_changed_for_nodes_that_trust_others_too() {
+fn prompt_edit_supersedes_untrusted_authors() {
     let mut world = World::new(2);
     world.has(0, prompt_of(1, "a", WALL + 90_000_000, Some("theirs")));
     world.set(0, 1, Setting::Trusted(Trusted::Only(List::new())));
     publish(&mut world, 2, "a", Some("mine"));
     let shared = read(&mut world, 0);
-    // The record of an author that is not trusted is not shown, but the new one is newer all the
-    // same.
+    // The untrusted author's record is hidden, but the edit still supersedes it.
     assert_eq!(shared.records.len(), 1);
     assert_eq!(shared.records[0].record.stamp, Stamp(WALL + 90_000_001));
 }
 
 #[test]
-fn what_is_too_much_for_one_answer_is_counted_and_leaves_out_others_first_and_no_other_kind() {
+fn truncates_large_read_fairly_and_counts_omissions() {
     let mut world = World::new(3);
     let long = "x".repeat(RECORD_BYTES_MAX);
     publish(&mut world, 1, "mine", Some("x"));
-    // One author has very many records, another a single old one.
+    // One author has many records, and another has a single old one.
     let much = (0..3_000_u64).map(|n| (1, n.to_string(), WALL + 1_000 + n));
     for (author, id, stamp) in much.chain([(2, "old".to_owned(), WALL)]) {
         world.has(0, prompt_of(author, &id, stamp, Some(&long)));
@@ -303,7 +302,7 @@ fn what_is_too_much_for_one_answer_is_counted_and_leaves_out_others_first_and_no
 }
 
 #[test]
-fn records_that_wait_for_the_disk_count_towards_the_limit() {
+fn pending_records_count_towards_limit() {
     let mut world = World::new(1);
     let most = crate::registers::AUTHOR_RECORDS_MAX as u64;
     let facts = |ids: std::ops::Range<u64>| {
@@ -314,7 +313,7 @@ fn records_that_wait_for_the_disk_count_towards_the_limit() {
     world.ask(0, 2, facts(most..most + 2));
     world.ask(0, 3, facts(most + 5..most + 6));
     check_refused(&world, 1, 3, "at most 4096 records");
-    // There is room for a deletion, and for a change of a record that exists.
+    // Deleting or updating an existing record is still allowed.
     world.edit(0, 4, vec![prompt("0", None), prompt("1", Some("y"))]);
     world.nodes[0].disk = Some(true);
     world.flush(0);

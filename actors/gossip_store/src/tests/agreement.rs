@@ -1,4 +1,4 @@
-//! Stores that converge to the same records, and what it costs.
+//! Convergence between stores, and its cost.
 
 use super::*;
 use crate::neighbours::Neighbour;
@@ -8,7 +8,7 @@ use messages::wire::latest::{AskId, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Part, Tr
 
 const MINUTE: Micros = Micros::from_secs(60);
 
-/// How many records were sent, and how many frames of every kind.
+/// The number of records and the total number of frames sent.
 pub(super) fn cost(world: &World) -> (usize, usize) {
     let records = world.heard.iter().map(|(_, _, gossip)| match gossip {
         Gossip::Update(records)
@@ -26,7 +26,7 @@ pub(super) fn cost(world: &World) -> (usize, usize) {
 }
 
 #[test]
-fn a_late_joiner_syncs_everything_once_although_nothing_is_published_any_more() {
+fn late_joiner_receives_each_record_once() {
     let mut world = World::new(5);
     for n in 1..4 {
         world.connect(0, n);
@@ -48,7 +48,7 @@ fn a_late_joiner_syncs_everything_once_although_nothing_is_published_any_more() 
 }
 
 #[test]
-fn the_cost_of_a_sync_depends_on_what_differs_and_not_on_the_number_of_records() {
+fn sync_cost_scales_with_difference_not_size() {
     let mut world = World::new(2);
     for n in 0..4_000 {
         world.publish(0, &format!("{n}"), Some("value"));
@@ -66,8 +66,7 @@ fn the_cost_of_a_sync_depends_on_what_differs_and_not_on_the_number_of_records()
         world.settle();
         let (records, frames) = cost(&world);
         assert_eq!(records, missing);
-        // At most one way down the tree for each record, in questions of eight places, with their
-        // answers.
+        // At most one tree descent per record, in queries of eight prefixes, plus responses.
         let most = 2 * (3 * missing + missing.div_ceil(BATCH_RECORDS_MAX) + 8);
         assert!(frames <= most, "{frames} frames for {missing} records");
         assert!(world.agree());
@@ -75,7 +74,7 @@ fn the_cost_of_a_sync_depends_on_what_differs_and_not_on_the_number_of_records()
 }
 
 #[test]
-fn two_stores_that_agree_send_a_question_and_an_answer_for_each_class_and_minute() {
+fn converged_stores_compare_each_class_once_a_minute() {
     let mut world = World::new(2);
     world.publish(0, "a", Some("x"));
     world.connect(0, 1);
@@ -86,12 +85,12 @@ fn two_stores_that_agree_send_a_question_and_an_answer_for_each_class_and_minute
     }
     let (records, frames) = cost(&world);
     assert_eq!(records, 0);
-    // Each syncs both classes with the other about every 52 s: the wait is random.
+    // Each node syncs both classes about every 52 s on average, given the jitter.
     assert!((72..=96).contains(&frames), "{frames} in ten minutes");
 }
 
 #[test]
-fn what_exceeds_the_limit_of_updates_is_synced_a_moment_later() {
+fn syncs_updates_that_exceed_rate_limit() {
     let mut world = World::pair();
     world.settle();
     for n in 0..600 {
@@ -101,19 +100,19 @@ fn what_exceeds_the_limit_of_updates_is_synced_a_moment_later() {
     let is_update = |it: &Sent| matches!(it, (.., Gossip::Update(_)));
     world.heard.retain(is_update);
     let (sent, _) = cost(&world);
-    // The rest is synced.
+    // The rest arrive by sync.
     assert!((32..300).contains(&sent), "{sent} are sent");
     assert_eq!(world.registers(1).len(), 600);
 }
 
-/// A message to the session with node 1 comes back to node 0.
+/// Returns a message for node 1's session to node 0.
 fn comes_back(world: &mut World, gossip: Gossip, why: ReturnReason) {
     let input = peer_session::Input::Gossip(Box::new(gossip));
     world.returned(0, Message::Session(NETWORK, id(1), input), why);
 }
 
 #[test]
-fn updates_that_a_session_rejects_are_synced_a_moment_later() {
+fn syncs_updates_rejected_by_session() {
     let mut world = World::pair();
     world.settle();
     world.loses = |gossip| matches!(gossip, Gossip::Update(_));
@@ -128,7 +127,7 @@ fn updates_that_a_session_rejects_are_synced_a_moment_later() {
 }
 
 #[test]
-fn a_neighbour_whose_session_is_gone_is_none() {
+fn removes_neighbour_when_session_is_gone() {
     let mut world = World::new(2);
     world.tell(0, Input::Active(id(1)));
     let question = world.air.pop_front().unwrap().2;
@@ -140,7 +139,7 @@ fn a_neighbour_whose_session_is_gone_is_none() {
 }
 
 #[test]
-fn a_neighbour_that_did_not_answer_is_asked_again_after_the_others() {
+fn retries_unresponsive_neighbour_after_others() {
     let mut world = World::new(3);
     world.publish(1, "a", Some("x"));
     world.loses = |gossip| matches!(gossip, Gossip::Differ { .. });
@@ -164,7 +163,7 @@ fn a_neighbour_that_did_not_answer_is_asked_again_after_the_others() {
     assert_eq!(world.value(0, 1, "a").as_deref(), Some("x"));
 }
 
-/// Three stores that have been neighbours for a while, and a new one that may differ.
+/// Connects a new store, optionally with a record of its own, to three established ones.
 fn a_newcomer_comes(differs: bool) -> World {
     let mut world = World::new(4);
     for (a, b) in [(0, 1), (0, 2), (1, 2)] {
@@ -189,20 +188,20 @@ fn asked_by(world: &World, who: u8) -> usize {
 }
 
 #[test]
-fn a_newcomer_syncs_at_once_and_most_of_its_neighbours_need_no_sync() {
+fn newcomer_syncs_first_and_most_neighbours_skip_sync() {
     let mut world = a_newcomer_comes(false);
     assert_eq!(world.value(3, 0, "a").as_deref(), Some("x"));
     let ask = |world: &World| (0..3).filter(|who| asked_by(world, *who) > 0).count();
     assert_eq!(ask(&world), 0);
-    // The new store tells all neighbours but the one that it synced with that there is more. A
-    // neighbour that finds equal digests is done.
+    // The new store announces changes to every neighbour except the one it synced with. Those with
+    // matching digests skip their sync.
     world.run_for(Micros::from_millis(2_100));
-    // That one asks, which nobody told anything.
+    // Only the neighbour that received no announcement syncs.
     assert_eq!(ask(&world), 1);
 }
 
 #[test]
-fn the_records_of_a_newcomer_are_synced_within_two_seconds() {
+fn syncs_newcomer_records_within_two_seconds() {
     let mut world = a_newcomer_comes(true);
     assert_eq!(world.value(3, 0, "a").as_deref(), Some("x"));
     assert!((0..3).all(|who| world.value(who, 3, "b").is_none()));
@@ -212,7 +211,7 @@ fn the_records_of_a_newcomer_are_synced_within_two_seconds() {
 }
 
 #[test]
-fn root_digests_decide_for_each_class_that_they_name_whether_a_sync_is_due() {
+fn root_digests_schedule_sync_per_class() {
     let digest = |n: u8| messages::Digest([n; 32]);
     let digests = |public, opt_in: Option<u8>| RootDigests {
         public: digest(public),
@@ -247,7 +246,7 @@ fn opt_in(n: u8, world: &mut World, id: &str, value: &str) {
 }
 
 #[test]
-fn a_question_for_opt_in_records_is_answered_by_nothing() {
+fn hides_opt_in_records_when_not_sharing() {
     let mut world = World::new(2);
     opt_in(0, &mut world, "a", "of 0");
     world.share(0, false);
@@ -263,7 +262,7 @@ fn a_question_for_opt_in_records_is_answered_by_nothing() {
 }
 
 #[test]
-fn an_opt_in_record_that_is_asked_for_as_a_public_one_is_not_sent() {
+fn withholds_opt_in_record_requested_as_public() {
     let mut world = World::new(2);
     opt_in(0, &mut world, "a", "of 0");
     world.share(0, false);
@@ -281,7 +280,7 @@ fn an_opt_in_record_that_is_asked_for_as_a_public_one_is_not_sent() {
 }
 
 #[test]
-fn a_received_record_is_synced_by_others_and_never_published_again() {
+fn received_record_spreads_by_sync_not_republishing() {
     let mut world = World::new(3);
     world.connect(0, 1);
     world.connect(1, 2);
@@ -295,11 +294,11 @@ fn a_received_record_is_synced_by_others_and_never_published_again() {
     assert_eq!(own, [0; 2]);
 }
 
-/// Asks again and again over a path. Returns the mean bytes of the last 100 answers, and how many
-/// of them came too late.
+/// Simulates repeated queries over a path. Returns the mean size of the last 100 responses and how
+/// many of them timed out.
 fn sync_over(bytes_per_sec: u64, round_trip: Micros) -> (u64, usize) {
     let (mut pace, mut answers) = (Pace::FIRST, Vec::new());
-    // The answer about the root takes a few bytes.
+    // The root response is only a few bytes.
     pace.answered(round_trip, 0);
     for _ in 0..120 {
         let bytes = (pace.records() * RECORD_BYTES_MAX).min(BATCH_BYTES_MAX) as u64;
@@ -317,12 +316,12 @@ fn sync_over(bytes_per_sec: u64, round_trip: Micros) -> (u64, usize) {
 }
 
 #[test]
-fn what_a_slow_path_does_not_carry_at_once_it_carries_piece_by_piece() {
+fn batch_size_adapts_to_bandwidth_without_timeouts() {
     for kib_per_sec in [3, 7, 20, 125, 10_000] {
         for round_trip in [1, 50, 600] {
             let (bytes, late) = sync_over(kib_per_sec * 1_024, Micros::from_millis(round_trip));
             assert_eq!(late, 0, "{kib_per_sec} KiB a second");
-            // A third of a second of the path at least, or all that an answer may have.
+            // At least a third of a second's worth of bandwidth, or the maximum response size.
             let least = (kib_per_sec * 1_024 / 3).min(BATCH_BYTES_MAX as u64);
             assert!(bytes >= least, "{bytes} at {kib_per_sec} KiB a second");
         }

@@ -1,11 +1,11 @@
-//! Changes that reach all nodes by the broadcast trees.
+//! Propagation of changes through the broadcast trees.
 
 use super::admin::{SECOND, prompt};
 use super::*;
 use crate::neighbours::NEW_FOR;
 use messages::wire::latest::{PAYLOAD_BYTES_MAX, TreeMessage};
 
-/// Stores in a ring with chords, so that each has six neighbours, that have all records.
+/// Converged stores in a ring with chords, each with six neighbours.
 fn network(count: u8) -> World {
     let mut world = World::new(count);
     for n in 0..count {
@@ -18,14 +18,14 @@ fn network(count: u8) -> World {
     world
 }
 
-/// Connects two nodes that take part in broadcasts.
+/// Connects two tree-capable nodes.
 fn join(world: &mut World, a: u8, b: u8) {
     world.connect(a, b);
     world.tell(a, Input::InTree(id(b)));
     world.tell(b, Input::InTree(id(a)));
 }
 
-/// How often a payload was sent to each node.
+/// The number of payloads sent to each node.
 fn payloads(world: &World, count: u8) -> Vec<usize> {
     let is_payload = |it: &&Sent| matches!(it, (.., Gossip::Tree(_, TreeMessage::Payload { .. })));
     let payloads = || world.heard.iter().filter(is_payload);
@@ -39,25 +39,25 @@ fn have(world: &World, count: u8, value: &str) -> usize {
 }
 
 #[test]
-fn a_change_reaches_all_as_soon_as_it_is_published_and_once_the_tree_stands() {
+fn broadcast_reaches_all_nodes_with_few_duplicates() {
     let mut world = network(40);
     for value in ["1", "2", "3", "4"] {
         world.heard.clear();
         world.publish(0, "a", Some(value));
-        // Half a second gathers changes; frames take no time here.
+        // Changes are batched for 500 ms, and frames have no latency here.
         world.run_for(Micros::from_millis(501));
         assert_eq!(have(&world, 40, value), 40, "value {value}");
     }
     let sent: usize = payloads(&world, 40).iter().sum();
     assert!((39..=60).contains(&sent), "{sent} payloads for 39 nodes");
-    // Some compare their digests afterwards, and nothing differs.
+    // Some nodes then compare digests and find no difference.
     let is_other = |gossip: &Gossip| !matches!(gossip, Gossip::Tree(..) | Gossip::RootDigests(_));
     let others = world.heard.iter().filter(|(_, _, gossip)| is_other(gossip));
     assert!(others.count() < 10);
 }
 
 #[test]
-fn a_node_that_misses_a_payload_learns_of_it_within_seconds() {
+fn recovers_lost_payload_within_seconds() {
     let mut world = network(40);
     world.loses = |gossip| matches!(gossip, Gossip::Tree(..));
     world.publish(0, "a", Some("1"));
@@ -69,9 +69,9 @@ fn a_node_that_misses_a_payload_learns_of_it_within_seconds() {
 }
 
 #[test]
-fn a_neighbour_of_the_first_release_is_sent_the_change_itself() {
+fn pushes_updates_directly_to_first_release_neighbour() {
     let mut world = network(13);
-    // The last one takes no part, as if it could not.
+    // The last node acts as if it did not support trees.
     for n in 0..12 {
         world.part(n, 12);
     }
@@ -88,7 +88,7 @@ fn a_neighbour_of_the_first_release_is_sent_the_change_itself() {
     assert!(to(12, |gossip| matches!(gossip, Gossip::Update(_))));
     assert!(!to(12, |gossip| matches!(gossip, Gossip::Tree(..))));
     assert_eq!(have(&world, 13, "1"), 13);
-    // Its own changes are broadcast by its neighbour.
+    // Its neighbour broadcasts its changes for it.
     world.publish(12, "a", Some("2"));
     world.run_for(Micros::from_millis(501));
     let has = |n: &u8| world.value(*n, 12, "a").is_some();
@@ -96,7 +96,7 @@ fn a_neighbour_of_the_first_release_is_sent_the_change_itself() {
 }
 
 #[test]
-fn a_node_with_few_neighbours_sends_them_its_changes_once() {
+fn small_mesh_sends_each_change_once_per_neighbour() {
     let mut world = World::new(4);
     for (a, b) in [(0, 1), (0, 2), (0, 3), (1, 2), (1, 3), (2, 3)] {
         join(&mut world, a, b);
@@ -110,7 +110,7 @@ fn a_node_with_few_neighbours_sends_them_its_changes_once() {
 }
 
 #[test]
-fn a_long_publication_is_sent_to_neighbours_and_synced_by_the_others() {
+fn oversized_publication_spreads_without_tree() {
     let mut world = network(12);
     let long = "x".repeat(PAYLOAD_BYTES_MAX / 4);
     let facts = (0..4).map(|n| fact(&n.to_string(), Some(&long)));
@@ -122,7 +122,7 @@ fn a_long_publication_is_sent_to_neighbours_and_synced_by_the_others() {
 }
 
 #[test]
-fn a_payload_with_a_record_that_nobody_signed_so_is_not_passed_on() {
+fn does_not_forward_payload_with_unverified_record() {
     let mut world = network(12);
     world.publish(3, "c", Some("x"));
     world.run_for(Micros::from_secs(5));
@@ -131,7 +131,7 @@ fn a_payload_with_a_record_that_nobody_signed_so_is_not_passed_on() {
     for records in [
         vec![forged.clone()],
         vec![record(3, "b", WALL, Some("x")), forged],
-        // One that is older than the known one.
+        // A record older than the stored one.
         vec![record(3, "c", 0, Some("junk"))],
     ] {
         let records = List::truncated(records);
@@ -142,13 +142,13 @@ fn a_payload_with_a_record_that_nobody_signed_so_is_not_passed_on() {
         assert_eq!(payloads(&world, 12), [0; 12]);
         assert_eq!(world.value(1, 3, "a"), None);
     }
-    // What was valid in it is announced instead.
+    // The payload's valid record is announced instead.
     world.run_for(SECOND);
     assert_eq!(world.value(7, 3, "b").as_deref(), Some("x"));
 }
 
 #[test]
-fn opt_in_records_travel_only_over_nodes_that_share_them() {
+fn opt_in_records_travel_only_via_sharing_nodes() {
     let mut world = network(12);
     for n in [2, 5, 7] {
         world.share(n, false);
@@ -163,7 +163,7 @@ fn opt_in_records_travel_only_over_nodes_that_share_them() {
 }
 
 #[test]
-fn a_neighbour_that_broadcasts_without_end_is_dropped_after_its_allowance() {
+fn drops_broadcasts_beyond_rate_limit() {
     let mut world = network(4);
     let frame = || Gossip::Tree(RecordClass::Public, TreeMessage::IHave(List::new()));
     let before = world.nodes[0].on.actor.counts.dropped.count();
@@ -175,8 +175,8 @@ fn a_neighbour_that_broadcasts_without_end_is_dropped_after_its_allowance() {
 }
 
 #[test]
-fn nodes_that_reach_only_the_same_few_get_each_change_at_once() {
-    // Six nodes in the open, and thirty that can reach no others.
+fn changes_spread_promptly_in_hub_topology() {
+    // Six publicly reachable nodes, and thirty that can reach only those.
     let mut world = World::new(36);
     for a in 0..6 {
         for b in a + 1..36 {
@@ -198,14 +198,14 @@ fn nodes_that_reach_only_the_same_few_get_each_change_at_once() {
 }
 
 #[test]
-fn a_store_that_restarts_learns_who_takes_no_part() {
+fn relearns_non_participants_after_restart() {
     let mut world = World::new(13);
     for n in 0..12 {
         for step in [1, 5, 4] {
             join(&mut world, n, (n + step) % 12);
         }
     }
-    // It has one neighbour, so it takes no part.
+    // With only one neighbour, node 12 stays out of the tree.
     join(&mut world, 0, 12);
     world.run_for(NEW_FOR + SECOND);
     world.restart(0);

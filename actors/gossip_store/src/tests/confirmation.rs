@@ -1,4 +1,4 @@
-//! Records of authors that a roster does not know.
+//! Records from authors that are not in the roster.
 
 use super::admin::SECOND;
 use super::agreement::cost;
@@ -11,7 +11,7 @@ use messages::wire::latest::BATCH_RECORDS_MAX;
 
 const MINUTE: Micros = Micros::from_secs(60);
 
-/// A row of nodes whose rosters keep only those beside them.
+/// A chain of nodes whose rosters list only adjacent nodes.
 fn row(count: u8) -> World {
     let mut world = World::new(count);
     for n in 0..count {
@@ -31,7 +31,7 @@ fn asked(world: &World) -> usize {
     world.heard.iter().filter(who).count()
 }
 
-/// Signed records of unknown authors.
+/// Signed records from unknown authors.
 fn made_up(world: &mut World, count: u16, ticket: Option<u8>) -> Vec<SignedRecord> {
     let of = |n: u16| {
         let mut secret = [7; 32];
@@ -49,7 +49,7 @@ fn made_up(world: &mut World, count: u16, ticket: Option<u8>) -> Vec<SignedRecor
     (0..count).map(of).collect()
 }
 
-/// The roster of node 1 confirms the authors of these records.
+/// Confirms the authors of these records on node 1.
 fn confirm(world: &mut World, records: &[SignedRecord]) {
     for signed in records {
         let author = signed.record.author;
@@ -58,13 +58,13 @@ fn confirm(world: &mut World, records: &[SignedRecord]) {
     }
 }
 
-/// The credential that a ticket gives the nth node, as a neighbour shows it.
+/// A frame with node `n`'s credential under `ticket`.
 fn shown(ticket: u8, n: u8) -> Gossip {
     let credential = proof_by(ticket, id(n), None);
     Gossip::Credentials(List::truncated([(id(n), credential)]))
 }
 
-/// Updates that node 0 hears from node 1.
+/// Sends these records from node 1 to node 0 as updates.
 fn updates(world: &mut World, records: &[SignedRecord]) {
     for some in records.chunks(BATCH_RECORDS_MAX) {
         let update = Gossip::Update(List::truncated(some.to_vec()));
@@ -73,7 +73,7 @@ fn updates(world: &mut World, records: &[SignedRecord]) {
 }
 
 #[test]
-fn a_record_reaches_nodes_that_do_not_know_its_author() {
+fn record_reaches_nodes_that_do_not_know_author() {
     let mut world = row(6);
     world.publish(0, "a", Some("by 0"));
     world.publish(5, "a", Some("by 5"));
@@ -85,7 +85,7 @@ fn a_record_reaches_nodes_that_do_not_know_its_author() {
     assert!(world.agree());
     // Each record crossed each edge once, and each node asked once about each unknown author.
     assert_eq!((cost(&world).0, asked(&world)), (10, 8));
-    // A later record of the same author is taken at once.
+    // A later record from the same author is accepted immediately.
     world.publish(0, "a", Some("later"));
     world.run_for(Micros::from_secs(3));
     assert_eq!(world.value(5, 0, "a").as_deref(), Some("later"));
@@ -93,9 +93,9 @@ fn a_record_reaches_nodes_that_do_not_know_its_author() {
 }
 
 #[test]
-fn an_author_that_does_not_belong_is_not_kept_and_not_asked_for_again() {
+fn rejects_revoked_author_and_backs_off_queries() {
     let mut world = row(4);
-    // Node 1 keeps a member whose ticket is revoked for the others.
+    // Node 1 still lists a member whose ticket the others know to be revoked.
     world.tickets.insert(id(0), 5);
     world.withdrawn.insert(5);
     world.publish(0, "a", Some("by 0"));
@@ -105,13 +105,13 @@ fn an_author_that_does_not_belong_is_not_kept_and_not_asked_for_again() {
     let (before, once) = (cost(&world).0, asked(&world));
     assert_eq!(once, 1);
     world.run_for(MINUTE);
-    // It is asked again only when its record does not count as useless any more.
+    // The query is repeated only after the negative cache entry expires.
     assert!(asked(&world) <= once + 4 && cost(&world).0 <= before + 4);
     assert_eq!(world.value(2, 0, "a"), None);
 }
 
 #[test]
-fn a_membership_that_is_over_takes_its_records_with_it() {
+fn removes_records_when_membership_expires() {
     let mut world = row(4);
     let end = Wall(world.now.wall.0 + 2 * MINUTE.0);
     let proof = proof_by(1, id(0), Some(end));
@@ -129,7 +129,7 @@ fn a_membership_that_is_over_takes_its_records_with_it() {
 }
 
 #[test]
-fn a_store_that_gets_no_proof_asks_again_and_at_last_syncs_again() {
+fn retries_credential_query_then_falls_back_to_sync() {
     let mut world = row(3);
     world.loses = |gossip| matches!(gossip, Gossip::Credentials(_));
     world.publish(0, "a", Some("by 0"));
@@ -145,12 +145,12 @@ fn a_store_that_gets_no_proof_asks_again_and_at_last_syncs_again() {
 }
 
 #[test]
-fn what_nobody_asked_for_is_no_proof() {
+fn ignores_unsolicited_credentials() {
     let mut world = row(3);
     world.tickets.insert(id(9), 1);
     world.hear(0, 1, shown(1, 9));
     assert_eq!(world.nodes[0].on.actor.confirmed.len(), 0);
-    // Nor is a credential a proof that comes from another neighbour than the record.
+    // A credential is also ignored unless it comes from the record's sender.
     world.loses = |gossip| matches!(gossip, Gossip::Credentials(_));
     world.connect(0, 2);
     let record = record(9, "a", WALL, Some("y"));
@@ -163,7 +163,7 @@ fn what_nobody_asked_for_is_no_proof() {
 }
 
 #[test]
-fn a_forged_record_of_an_unknown_author_is_not_held() {
+fn does_not_hold_forged_record_from_unknown_author() {
     let mut world = row(2);
     let mut forged = record(9, "a", WALL, Some("y"));
     forged.record.stamp = Stamp(WALL + 1);
@@ -174,7 +174,7 @@ fn a_forged_record_of_an_unknown_author_is_not_held() {
 }
 
 #[test]
-fn one_neighbour_fills_a_quarter_and_its_going_leaves_nothing() {
+fn caps_held_records_per_neighbour_and_frees_on_leave() {
     let mut world = row(3);
     world.connect(0, 2);
     let all = made_up(&mut world, 400, None);
@@ -184,8 +184,7 @@ fn one_neighbour_fills_a_quarter_and_its_going_leaves_nothing() {
     let gossip = Gossip::Update(List::truncated([other]));
     world.hear(0, 2, gossip);
     assert_eq!(world.nodes[0].on.actor.unknown.len(), UNKNOWN_MAX / 4 + 1);
-    // Records that are held are not checked again, nor are those that are rejected for lack of
-    // room.
+    // Neither held records nor those rejected for lack of capacity are verified again.
     let before = world.nodes[0].on.actor.counts.dropped.count();
     updates(&mut world, &all);
     assert_eq!(world.nodes[0].on.actor.counts.dropped.count(), before + 400);
@@ -194,10 +193,10 @@ fn one_neighbour_fills_a_quarter_and_its_going_leaves_nothing() {
 }
 
 #[test]
-fn records_that_were_rejected_for_lack_of_room_are_synced_again() {
+fn resyncs_records_dropped_on_overflow() {
     let mut world = row(2);
     let all = made_up(&mut world, 400, Some(1));
-    // The first sync is over before there are records: only the lack of room leads to another one.
+    // Finish the first sync before adding records, so only the overflow can trigger another.
     world.run_for(Micros::from_secs(3));
     confirm(&mut world, &all);
     for some in &all {
@@ -210,7 +209,7 @@ fn records_that_were_rejected_for_lack_of_room_are_synced_again() {
 }
 
 #[test]
-fn a_record_that_is_held_is_not_asked_for_again() {
+fn does_not_refetch_held_records() {
     let mut world = row(3);
     world.loses = |gossip| matches!(gossip, Gossip::Credentials(_));
     world.publish(0, "a", Some("by 0"));
@@ -225,7 +224,8 @@ fn a_record_that_is_held_is_not_asked_for_again() {
     assert_eq!(cost(&world).0, before);
 }
 
-/// Node 0 is a neighbour of 1 and of 2, who both have a record of 3; only 2 can prove it.
+/// Connects node 0 to nodes 1 and 2. Both have a record by node 3, but only node 2 has its
+/// credential.
 fn two_who_sent_it(world: &mut World) {
     for n in [1, 2] {
         world.tell(n, Input::Member(id(3), None));
@@ -249,15 +249,15 @@ fn triangle() -> World {
 }
 
 #[test]
-fn an_invalid_proof_does_not_keep_one_of_another_neighbour_from_counting() {
+fn invalid_credential_does_not_block_valid_one() {
     let mut world = triangle();
     world.loses = |gossip| matches!(gossip, Gossip::Credentials(_));
     two_who_sent_it(&mut world);
     world.run_for(Micros::from_millis(500));
-    // The record is held, so the sync with the other neighbour did not take it.
+    // The record is held, so the sync with the other neighbour skipped it.
     assert_eq!(world.nodes[0].on.actor.unknown.len(), 1);
     world.hear(0, 1, shown(9, 3));
-    // Nor is the record held again at once for that neighbour.
+    // The same neighbour cannot immediately get the record held again.
     let update = Gossip::Update(List::truncated([record(3, "a", WALL, Some("x"))]));
     world.hear(0, 1, update);
     assert_eq!(world.nodes[0].on.actor.unknown.len(), 0);
@@ -267,7 +267,7 @@ fn an_invalid_proof_does_not_keep_one_of_another_neighbour_from_counting() {
 }
 
 #[test]
-fn a_neighbour_that_could_not_prove_an_author_is_asked_again_later_or_when_it_returns() {
+fn retries_failed_proof_after_delay_or_reconnect() {
     for (comes_again, seconds) in [(false, 16), (true, 3)] {
         let mut world = triangle();
         world.loses = |gossip| matches!(gossip, Gossip::Credentials(_));
@@ -276,7 +276,7 @@ fn a_neighbour_that_could_not_prove_an_author_is_asked_again_later_or_when_it_re
         world.connect(0, 1);
         world.run_for(Micros::from_millis(500));
         world.hear(0, 1, shown(9, 3));
-        // From now on node 1 can prove the author.
+        // Node 1 now has the author's credential.
         world.kept[1].insert(3);
         world.loses = |_| false;
         world.run_for(SECOND);
@@ -291,16 +291,16 @@ fn a_neighbour_that_could_not_prove_an_author_is_asked_again_later_or_when_it_re
 }
 
 #[test]
-fn a_silent_neighbour_does_not_keep_others_from_being_asked() {
+fn silent_neighbour_does_not_block_querying_others() {
     let mut world = triangle();
-    // The roster of node 1 has no credential of 3.
+    // Node 1's roster has no credential for node 3.
     two_who_sent_it(&mut world);
     world.run_for(Micros::from_secs(5));
     assert_eq!(world.value(0, 3, "a").as_deref(), Some("x"));
 }
 
 #[test]
-fn a_forged_copy_does_not_keep_the_true_one_from_being_synced() {
+fn forged_copy_does_not_block_genuine_record() {
     let mut world = World::new(3);
     let true_one = record(2, "a", WALL, Some("x"));
     let mut forged = true_one.clone();
@@ -315,7 +315,7 @@ fn a_forged_copy_does_not_keep_the_true_one_from_being_synced() {
 }
 
 #[test]
-fn one_author_of_many_records_leaves_room_for_others() {
+fn caps_held_records_per_author() {
     let mut world = row(2);
     let of_one: Vec<SignedRecord> = (0..100)
         .map(|n| record(9, &n.to_string(), WALL, Some("x")))
@@ -323,7 +323,7 @@ fn one_author_of_many_records_leaves_room_for_others() {
     updates(&mut world, &of_one);
     let dropped = world.nodes[0].on.actor.counts.dropped.count();
     assert_eq!(100 - dropped, crate::unknown::OF_AUTHOR_MAX as u64, "held");
-    // A newer version of a record that is held is held too.
+    // A newer version of a held record is also held.
     let newer = record(9, "0", WALL + 1, Some("newer"));
     updates(&mut world, &[newer]);
     world.tickets.insert(id(9), 1);
@@ -333,7 +333,7 @@ fn one_author_of_many_records_leaves_room_for_others() {
 }
 
 #[test]
-fn a_late_joiner_syncs_the_records_of_many_authors_in_one_go() {
+fn late_joiner_syncs_many_unknown_authors() {
     let mut world = row(3);
     let all = made_up(&mut world, 900, Some(1));
     confirm(&mut world, &all);
@@ -344,7 +344,7 @@ fn a_late_joiner_syncs_the_records_of_many_authors_in_one_go() {
     world.part(0, 1);
     world.part(1, 2);
     world.connect(0, 1);
-    // Each frame takes a while: the time for one sync is over before it has all records.
+    // With latency on each frame, one sync turn ends before all records have arrived.
     while world.registers(0).len() < 900 && world.now.mono < Mono(40_000_000) {
         for _ in 0..world.air.len() {
             world.deliver_one();
@@ -355,7 +355,7 @@ fn a_late_joiner_syncs_the_records_of_many_authors_in_one_go() {
 }
 
 #[test]
-fn a_revoked_ticket_counts_whether_it_is_told_before_the_rows_or_after() {
+fn applies_revocation_before_or_after_loading() {
     let mut world = row(4);
     world.tickets.insert(id(0), 5);
     world.publish(0, "a", Some("by 0"));
@@ -385,7 +385,7 @@ fn a_revoked_ticket_counts_whether_it_is_told_before_the_rows_or_after() {
 }
 
 #[test]
-fn an_author_and_its_records_that_the_disk_did_not_take_are_written_later_and_once() {
+fn retries_failed_author_write_without_rewriting() {
     let mut world = row(4);
     world.nodes[3].disk = Some(false);
     world.publish(0, "a", Some("by 0"));
@@ -405,7 +405,7 @@ fn an_author_and_its_records_that_the_disk_did_not_take_are_written_later_and_on
 }
 
 #[test]
-fn an_author_that_is_evicted_for_another_stays_out_also_after_a_restart() {
+fn evicted_author_stays_out_and_row_is_deleted() {
     let mut world = row(2);
     world.nodes[0].on.actor.confirmed = Confirmed::new(1);
     world.tickets.insert(id(8), 1);
@@ -416,7 +416,7 @@ fn an_author_that_is_evicted_for_another_stays_out_also_after_a_restart() {
         let record = record(n, "a", WALL, Some("x"));
         updates(&mut world, &[record]);
     }
-    // There is no place for it when it is confirmed again.
+    // Confirming the evicted author again does not readmit it.
     world.tell(
         0,
         Input::Confirmed(vec![(id(first), proof_by(1, id(first), None))]),
@@ -429,7 +429,7 @@ fn an_author_that_is_evicted_for_another_stays_out_also_after_a_restart() {
 }
 
 #[test]
-fn the_records_of_a_member_that_the_roster_evicts_still_count() {
+fn keeps_records_of_member_evicted_from_roster() {
     let mut world = World::pair();
     world.publish(1, "a", Some("x"));
     world.run_for(SECOND);
@@ -449,18 +449,17 @@ fn add(to: &mut Confirmed, ticket: u8, n: u8) -> Result<Option<NodeId>, NoPlace>
 }
 
 #[test]
-fn an_author_of_the_heaviest_ticket_is_evicted_for_one_of_a_lighter_ticket() {
+fn evicts_author_from_heaviest_ticket() {
     let mut confirmed = Confirmed::new(4);
     for n in 10..13 {
         assert_eq!(add(&mut confirmed, 1, n), Ok(None));
     }
     assert_eq!(add(&mut confirmed, 2, 200), Ok(None));
-    // The heaviest ticket's own newcomers change nothing, unless their id is smaller.
+    // A newcomer from the heaviest ticket is rejected unless its id is smaller.
     assert_eq!(add(&mut confirmed, 1, 13), Err(NoPlace));
     assert_eq!(add(&mut confirmed, 1, 9), Ok(Some(NodeId([12; 32]))));
     assert_eq!(add(&mut confirmed, 3, 250), Ok(Some(NodeId([11; 32]))));
-    // With one more author the second ticket would have as many as the first: it evicts one of its
-    // own.
+    // Another author would tie the second ticket with the first, so it evicts one of its own.
     assert_eq!(add(&mut confirmed, 2, 201), Err(NoPlace));
     assert_eq!(add(&mut confirmed, 2, 199), Ok(Some(NodeId([200; 32]))));
     assert_eq!(add(&mut confirmed, 1, 8), Ok(Some(NodeId([10; 32]))));
@@ -468,7 +467,7 @@ fn an_author_of_the_heaviest_ticket_is_evicted_for_one_of_a_lighter_ticket() {
 }
 
 #[test]
-fn of_two_proofs_the_one_that_lasts_longer_counts() {
+fn prefers_longer_lived_credential() {
     let mut confirmed = Confirmed::new(8);
     let author = NodeId([1; 32]);
     let by = |ticket, end: Option<u64>| proof_by(ticket, author, end.map(Wall));

@@ -1,4 +1,4 @@
-//! Neighbours that are admitted, and hostile. Records in any order, and arbitrary bytes.
+//! Admitted but hostile neighbours, reordered records and arbitrary bytes.
 
 use super::*;
 use crate::unknown::UnknownAuthors;
@@ -7,13 +7,13 @@ use messages::wire::latest::{
 };
 use messages::{Digest, Prefix, RecordKey};
 
-/// The question that is open at node 0.
+/// Node 0's query in flight.
 fn question(world: &World) -> Gossip {
     let asked = world.air.iter().rev().find(|(from, ..)| *from == 0);
     asked.expect("a question").2.clone()
 }
 
-/// Its number.
+/// The id of node 0's query in flight.
 fn asked(world: &World) -> AskId {
     let (Gossip::Compare { ask, .. } | Gossip::Want { ask, .. }) = question(world) else {
         panic!("another question");
@@ -21,20 +21,20 @@ fn asked(world: &World) -> AskId {
     ask
 }
 
-/// A key that shares all that the tree looks at with others of its kind.
+/// A key that collides with the other crafted keys at every tree level.
 fn crafted(n: u16) -> RecordKey {
     let mut key = [5; 32];
     key[30..].copy_from_slice(&n.to_be_bytes());
     RecordKey(key)
 }
 
-/// The lowest place of such keys.
+/// The deepest prefix of the crafted keys.
 fn lowest() -> Prefix {
     let below = |at: Prefix, depth| at.child(crafted(0).nibble(depth) as u8);
     (0..Prefix::DEPTH_MAX).fold(Prefix::ROOT, below)
 }
 
-/// A store that has asked its first question of a neighbour that the test controls.
+/// A store that has sent its first query to a test-controlled neighbour.
 fn asking() -> World {
     let mut world = World::new(2);
     world.tell(0, Input::Active(id(1)));
@@ -50,7 +50,7 @@ fn entry(n: u8) -> Entry {
 }
 
 #[test]
-fn what_was_not_asked_for_is_no_answer() {
+fn ignores_responses_that_do_not_match_query() {
     let mut world = asking();
     let ask = asked(&world);
     let parts = List::truncated([Part::Entries(List::truncated([entry(1)]))]);
@@ -66,20 +66,20 @@ fn what_was_not_asked_for_is_no_answer() {
         assert_eq!(world.hear(0, 1, gossip), []);
     }
     assert_eq!(world.registers(0).len(), 0);
-    // The right answer is taken all the same.
+    // The matching response is still accepted.
     world.hear(0, 1, Gossip::Differ { ask, parts });
     let Gossip::Want { ask, keys, .. } = question(&world) else {
         panic!("another question");
     };
     assert_eq!(&*keys, [RecordKey([1; 32])]);
-    // A record that was not asked for, in the place of the one that was.
+    // The response substitutes a record that was not requested.
     let records = List::truncated([record(1, "b", WALL, Some("x"))]);
     assert_eq!(world.hear(0, 1, Gossip::Have { ask, records }), []);
     assert_eq!(world.registers(0).len(), 0);
 }
 
 #[test]
-fn a_neighbour_that_finds_differences_everywhere_is_left_for_another() {
+fn abandons_sync_with_endlessly_differing_neighbour() {
     let mut world = World::new(3);
     world.tell(0, Input::Active(id(1)));
     let mut questions = 0;
@@ -96,7 +96,7 @@ fn a_neighbour_that_finds_differences_everywhere_is_left_for_another() {
         }
     }
     assert!(questions > 16, "{questions} questions");
-    // A sync with the other neighbour begins as soon as with any new one.
+    // A sync with the other neighbour starts after the usual newcomer delay.
     world.tell(0, Input::Active(id(2)));
     world.now.mono = world.now.mono + Micros::from_secs(2);
     world.wake(0);
@@ -106,9 +106,9 @@ fn a_neighbour_that_finds_differences_everywhere_is_left_for_another() {
 }
 
 #[test]
-fn records_that_are_refused_are_not_asked_for_again() {
+fn does_not_refetch_rejected_records() {
     let mut world = asking();
-    // Of a kind that is never opt-in.
+    // This kind is never opt-in, so the record is rejected.
     let mut unknown = record(1, "a", WALL, Some("x")).record.clone();
     unknown.class = RecordClass::OptIn;
     let unknown = signed(1, unknown);
@@ -142,7 +142,7 @@ fn records_that_are_refused_are_not_asked_for_again() {
 }
 
 #[test]
-fn a_flood_of_questions_is_answered_at_a_bounded_rate() {
+fn rate_limits_responses_to_query_flood() {
     let mut world = asking();
     let mut answered = 0;
     for n in 0..10_000 {
@@ -152,7 +152,7 @@ fn a_flood_of_questions_is_answered_at_a_bounded_rate() {
         answered += gossip.len();
     }
     assert!(answered <= 256, "{answered} answers at once");
-    // What waits is bounded, and is answered in time.
+    // The backlog is bounded and drains promptly.
     world.air.clear();
     world.loses = |_| true;
     world.run_for(Micros::from_secs(1));
@@ -161,13 +161,13 @@ fn a_flood_of_questions_is_answered_at_a_bounded_rate() {
 }
 
 #[test]
-fn of_keys_that_meet_at_the_lowest_place_all_are_synced_though_no_list_holds_them() {
+fn syncs_all_colliding_keys_despite_list_limit() {
     use crate::tree::Tree;
     let (mut theirs, mut mine) = (Tree::default(), Tree::default());
     for n in 0..300 {
         theirs.set(crafted(n), (Stamp(1), Digest([1; 32])));
     }
-    // Each sync asks the same number of questions on its way there.
+    // Each sync uses the same number of queries to descend that far.
     for ask in (0..40).map(|time| AskId(time * 19)) {
         let have = mine.digest(lowest());
         let Part::Entries(entries) = theirs.part(lowest(), have, ask) else {
@@ -181,18 +181,18 @@ fn of_keys_that_meet_at_the_lowest_place_all_are_synced_though_no_list_holds_the
     assert_eq!(mine.digest(Prefix::ROOT), theirs.digest(Prefix::ROOT));
 }
 
-/// Sets of records, each taken by two stores.
+/// The number of record sets, each delivered to two stores.
 const SETS: u64 = 20;
-/// Frames that are damaged, and as many that are noise.
+/// The number of corrupted frames, and also of random ones.
 const FRAMES: u64 = 5_000;
-/// The kind of frames about records.
+/// The frame kind for gossip.
 const KIND: u16 = 11;
 
 fn encoded(gossip: Gossip) -> Vec<u8> {
     ControlFrame::Gossip(Box::new(gossip)).encode().unwrap()
 }
 
-/// The message in a frame's body, if it is one about records.
+/// Decodes a frame body, if it is valid gossip.
 fn decoded(body: &[u8]) -> Option<Gossip> {
     match ControlFrame::decode_body(KIND, body) {
         Ok(Some(ControlFrame::Gossip(gossip))) => Some(*gossip),
@@ -200,7 +200,7 @@ fn decoded(body: &[u8]) -> Option<Gossip> {
     }
 }
 
-/// Some records of three authors: few registers, and stamps that are often equal.
+/// Random records from three authors, with few registers and frequent stamp ties.
 fn drawn(draw: &mut Entropy) -> Vec<SignedRecord> {
     let mut records = Vec::new();
     for _ in 0..40 {
@@ -210,7 +210,7 @@ fn drawn(draw: &mut Entropy) -> Vec<SignedRecord> {
         let value = (value != "0").then_some(&*value);
         let mut signed = record(author, &which, stamp, value);
         if draw.chance(100_000) {
-            // The signature is not for this stamp.
+            // Invalidate the signature.
             signed.record.stamp = Stamp(WALL + 10);
         }
         records.push(signed);
@@ -218,8 +218,8 @@ fn drawn(draw: &mut Entropy) -> Vec<SignedRecord> {
     records
 }
 
-/// The root digests of a store that gets all these records from a neighbour: in any order, in
-/// frames of any length, and some of them twice.
+/// Delivers the records in random order and batches, with duplicates, and returns the store's root
+/// digests.
 fn root_digests_after(records: &[SignedRecord], draw: &mut Entropy) -> RootDigests {
     let mut world = World::new(4);
     world.tell(3, Input::Active(id(0)));
@@ -241,7 +241,7 @@ fn root_digests_after(records: &[SignedRecord], draw: &mut Entropy) -> RootDiges
 }
 
 #[test]
-fn the_same_records_have_the_same_root_digests_in_whatever_frames_they_come() {
+fn root_digests_are_independent_of_delivery_order() {
     let mut seen = BTreeSet::new();
     for seed in 0..SETS {
         let mut draw = Entropy::from_number(seed);
@@ -256,7 +256,7 @@ fn the_same_records_have_the_same_root_digests_in_whatever_frames_they_come() {
     assert_eq!(seen.len() as u64, SETS, "other records have other digests");
 }
 
-/// One message of each kind, as a neighbour sends it that was asked these questions.
+/// One sample message of each kind, using the given query id.
 fn samples(ask: u32) -> Vec<Gossip> {
     let (ask, class, digest) = (AskId(ask), RecordClass::Public, Digest([1; 32]));
     let (one, key) = (record(1, "a", WALL, Some("x")), RecordKey([1; 32]));
@@ -298,7 +298,7 @@ fn samples(ask: u32) -> Vec<Gossip> {
     ]
 }
 
-/// Changes, removes or inserts some bytes.
+/// Corrupts a body by changing, removing or inserting bytes.
 fn damage(draw: &mut Entropy, body: &mut Vec<u8>) {
     for _ in 0..draw.below(4) {
         let at = draw.below(body.len().max(1) as u64) as usize;
@@ -312,7 +312,7 @@ fn damage(draw: &mut Entropy, body: &mut Vec<u8>) {
 }
 
 #[test]
-fn whatever_bytes_a_neighbour_sends_the_store_survives_and_keeps_its_invariants() {
+fn arbitrary_bytes_preserve_invariants() {
     let mut draw = Entropy::from_number(7);
     let mut world = World::new(3);
     world.tell(0, Input::Active(id(1)));
@@ -326,7 +326,7 @@ fn whatever_bytes_a_neighbour_sends_the_store_survives_and_keeps_its_invariants(
         damage(&mut draw, &mut body);
         let noise = draw.bytes();
         for body in [&body[..], &noise[..draw.below(33) as usize]] {
-            // After each message the world checks the store's invariants.
+            // The harness checks the store's invariants after each message.
             match decoded(body) {
                 Some(gossip) => {
                     world.hear(0, 1, gossip);
@@ -345,7 +345,7 @@ fn whatever_bytes_a_neighbour_sends_the_store_survives_and_keeps_its_invariants(
 }
 
 #[test]
-fn what_is_remembered_of_useless_records_has_a_limit() {
+fn negative_caches_are_bounded() {
     let mut signed = record(0, "", 1, Some("x"));
     let mut registers = Registers::new(NETWORK, id(0));
     let mut unknown = UnknownAuthors::default();
@@ -363,7 +363,7 @@ fn what_is_remembered_of_useless_records_has_a_limit() {
 }
 
 #[test]
-fn a_store_has_so_many_neighbours_and_no_more() {
+fn limits_neighbour_count() {
     let world = World::new(1);
     let mut store = world.nodes.into_iter().next().expect("a node").on;
     for n in 0..=1_024_u64 {

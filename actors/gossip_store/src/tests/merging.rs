@@ -1,4 +1,4 @@
-//! Which record of a register is kept, and which one is refused.
+//! Merge, rejection and eviction rules for registers.
 
 use super::*;
 use crate::registers::{AUTHOR_RECORDS_MAX, LEASE, TOMBSTONE_AGE_MAX};
@@ -7,7 +7,7 @@ use messages::limits::{AHEAD_MAX, RECORD_BYTES_MAX};
 use messages::{Digest, Prefix};
 
 const NOW: Wall = Wall(WALL);
-/// Expired records are removed at the next full hour.
+/// Expired records are swept on the hour.
 const HOUR: u64 = 60 * 60 * 1_000_000;
 
 fn registers(members: u8) -> Registers {
@@ -29,7 +29,7 @@ fn merge(into: &mut Registers, signed: SignedRecord) -> Result<bool, Refused> {
 }
 
 #[test]
-fn what_its_author_did_not_sign_for_this_network_is_refused() {
+fn rejects_forged_and_invalid_records() {
     use Refused::{Expired, Forged, NoTime, NotAMember, OtherClass, OtherNetwork, TooLarge};
     fn altered(change: impl FnOnce(&mut Record)) -> SignedRecord {
         let mut signed = record(0, "a", WALL, Some("x"));
@@ -61,7 +61,7 @@ fn what_its_author_did_not_sign_for_this_network_is_refused() {
 }
 
 #[test]
-fn a_deletion_is_remembered_for_thirty_days() {
+fn keeps_tombstone_for_thirty_days() {
     let mut into = registers(1);
     merge(&mut into, record(0, "a", WALL, None)).unwrap();
     into.advance(Wall(WALL + TOMBSTONE_AGE_MAX - 1));
@@ -72,7 +72,7 @@ fn a_deletion_is_remembered_for_thirty_days() {
 }
 
 #[test]
-fn what_a_deletion_may_end_is_held_for_less_long_than_the_deletion() {
+fn lease_expires_before_tombstone() {
     let mut into = registers(2);
     let session = record(0, "a", WALL, Some("x"));
     for signed in [&session, &prompt_of(0, "a", WALL, Some("x"))] {
@@ -82,14 +82,14 @@ fn what_a_deletion_may_end_is_held_for_less_long_than_the_deletion() {
     assert_eq!(into.len(), 2);
     into.advance(Wall(WALL + LEASE + HOUR));
     assert_eq!(into.len(), 1, "a prompt lasts");
-    // Nor is it taken again from a node that still has it, while others may remember a deletion.
+    // The record is also rejected from peers, since other nodes may hold its tombstone.
     let again = into.merge(Wall(WALL + LEASE), session, is_of);
     assert_eq!(again, Err(Refused::Expired));
     const { assert!(LEASE + HOUR + AHEAD_MAX < TOMBSTONE_AGE_MAX && 2 * RENEWED_AFTER < LEASE) }
 }
 
 #[test]
-fn of_too_many_registers_an_author_keeps_the_newest_whatever_their_order() {
+fn author_keeps_newest_registers_in_any_order() {
     let records: Vec<_> = (0..AUTHOR_RECORDS_MAX as u64 + 10)
         .map(|n| record(0, &n.to_string(), WALL - n, Some("x")))
         .collect();
@@ -102,7 +102,7 @@ fn of_too_many_registers_an_author_keeps_the_newest_whatever_their_order() {
             order.reverse();
         }
         for signed in order {
-            // The invariants are checked only at the end: after each record it would take a while.
+            // Check invariants only at the end, because checking after each record is slow.
             let _ = into.merge(NOW, signed, |_| true);
         }
         into.invariants();
@@ -118,7 +118,7 @@ fn of_too_many_registers_an_author_keeps_the_newest_whatever_their_order() {
 }
 
 #[test]
-fn a_member_that_is_one_no_more_leaves_nothing() {
+fn withdrawing_member_removes_all_its_records() {
     let mut into = registers(2);
     let empty = root(&mut into);
     for n in 0..100 {
@@ -135,7 +135,7 @@ fn a_member_that_is_one_no_more_leaves_nothing() {
     into.invariants();
 }
 
-/// A record of one of many authors, which none of them signed.
+/// An unsigned record from one of many synthetic authors.
 fn of(pattern: &SignedRecord, author: u16, which: u64, bytes: usize) -> SignedRecord {
     let mut signed = pattern.clone();
     signed.record.author = many(author);
@@ -151,7 +151,7 @@ fn many(author: u16) -> NodeId {
     NodeId(id)
 }
 
-/// Adds authors who joined by this ticket, each with as many records as it may have.
+/// Adds authors under this ticket, each with the maximum number of records.
 pub(super) fn crowd(into: &mut Registers, authors: usize, ticket: Option<TicketKey>) {
     let pattern = record(0, "", WALL, Some("x"));
     for author in 0..authors as u16 {
@@ -163,16 +163,16 @@ pub(super) fn crowd(into: &mut Registers, authors: usize, ticket: Option<TicketK
 }
 
 #[test]
-fn a_full_network_evicts_records_of_the_author_that_has_the_most() {
+fn full_network_evicts_from_heaviest_author() {
     let mut into = Registers::new(NETWORK, id(99));
     let pattern = record(0, "", WALL, Some("x"));
     let ticket = |n: u8| Some(TicketKey([n; 32]));
-    // Somebody with a ticket signs ids without end, and fills the network in their names.
+    // A ticket holder creates many ids and fills the network with their records.
     let made_up = ROOM / AUTHOR_RECORDS_MAX + 10;
     crowd(&mut into, made_up, ticket(1));
     into.invariants();
     assert_eq!(into.len(), ROOM + made_up * FREE);
-    // The other authors publish what they like, the longest records too.
+    // Other authors can still publish, even maximum-size records.
     for author in 1_000..1_010 {
         into.admit(many(author), Ground::Member, ticket(2));
         for which in 0..1_000 {
@@ -184,7 +184,7 @@ fn a_full_network_evicts_records_of_the_author_that_has_the_most() {
     for author in 1_000..1_010 {
         assert_eq!(into.count_of(many(author)), 1_000);
     }
-    // The oldest record of the author that has the most is evicted, and is not taken again.
+    // The heaviest author's oldest record was evicted and is not accepted again.
     let (most, count) = (0..made_up as u16)
         .map(|author| (author, into.count_of(many(author))))
         .max_by_key(|(author, count)| (*count, *author))
@@ -192,7 +192,7 @@ fn a_full_network_evicts_records_of_the_author_that_has_the_most() {
     let oldest = AUTHOR_RECORDS_MAX - count;
     let gone = of(&pattern, most, oldest as u64 - 1, 1);
     assert_eq!(into.merge(NOW, gone, |_| true), Err(Refused::NoRoom));
-    // With a ticket go the authors that joined by it, and all their records.
+    // Withdrawing the ticket's authors removes all their records.
     for author in 0..made_up as u16 {
         into.withdraw(many(author), Ground::Member);
     }
@@ -201,7 +201,7 @@ fn a_full_network_evicts_records_of_the_author_that_has_the_most() {
 }
 
 #[test]
-fn an_author_that_joins_by_another_ticket_takes_its_share_along() {
+fn share_follows_author_to_new_ticket() {
     let mut into = Registers::new(NETWORK, id(99));
     let pattern = record(0, "", WALL, Some("x"));
     for ticket in [None, Some(TicketKey([1; 32])), Some(TicketKey([2; 32]))] {
@@ -214,7 +214,7 @@ fn an_author_that_joins_by_another_ticket_takes_its_share_along() {
 }
 
 #[test]
-fn a_deletion_by_a_clock_that_is_far_behind_deletes_what_is_there() {
+fn tombstone_from_lagging_clock_deletes_stored_record() {
     let mut into = registers(1);
     let long_ago = WALL - 2 * TOMBSTONE_AGE_MAX;
     let lasting = |stamp, value| prompt_of(0, "a", stamp, value);
@@ -223,7 +223,7 @@ fn a_deletion_by_a_clock_that_is_far_behind_deletes_what_is_there() {
     assert_eq!(unknown, Err(Refused::Expired), "nobody has it");
     merge(&mut into, lasting(long_ago, Some("x"))).unwrap();
     merge(&mut into, deletion()).unwrap();
-    // The deletion is remembered as long as any other, against nodes that still have the record.
+    // The tombstone gets the full lifetime, since other nodes may still have the record.
     into.advance(Wall(WALL + TOMBSTONE_AGE_MAX - 1));
     let back = merge(&mut into, lasting(long_ago, Some("x")));
     assert_eq!(back, Ok(false));

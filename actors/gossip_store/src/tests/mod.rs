@@ -35,7 +35,7 @@ use std::sync::Arc;
 use world::{Sent, World};
 
 const NETWORK: NetworkId = NetworkId([7; 32]);
-/// A wall clock that is later than every age that matters.
+/// A wall time larger than every relevant age limit.
 const WALL: u64 = 1_800_000_000_000_000;
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ fn id(n: u8) -> NodeId {
     NodeId(key(n).0.verifying_key().to_bytes())
 }
 
-/// The nth node, as the roster names a member.
+/// Node `n` as a roster member entry.
 fn member(n: u8) -> (NodeId, Option<TicketKey>) {
     (id(n), None)
 }
@@ -123,7 +123,7 @@ const fn store_is_down(why: Exit) -> Signal {
     Signal::down(Address::Store, why)
 }
 
-/// A write of node 0 that did not reach the database.
+/// A commit from node 0, for simulating a returned message.
 fn commit_of(token: Token) -> Message {
     let (asker, writes) = (OfStore::GossipStore(NETWORK), Vec::new());
     Message::Store(Command::Commit {
@@ -147,8 +147,7 @@ fn store(n: u8, shares: bool) -> kernel::Bench<GossipStore> {
     kernel::Bench::new(GossipStore::new(seed, ctx), Wall(WALL))
 }
 
-/// The credential that a ticket gives an author, in a world whose rosters know each ticket's
-/// signature.
+/// An author's credential under `ticket`. Test rosters know each ticket's signature.
 fn proof_by(ticket: u8, author: NodeId, expires: Option<Wall>) -> Credential {
     let grant = Grant {
         owner: id(0),

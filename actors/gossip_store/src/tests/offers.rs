@@ -1,12 +1,11 @@
-//! What nodes offer to members: published as a whole, sent to the rosters of others, withdrawn by
-//! leaving it out.
+//! Model offers: published whole, forwarded to other rosters and withdrawn by omission.
 
 use super::admin::SECOND;
 use super::*;
 use crate::offers::GRACE;
 use messages::limits::MODELS_MAX;
 
-/// A model that is served.
+/// A fact that offers a model.
 pub(super) fn model(id: &str, value: &str) -> Fact {
     Fact {
         kind: Kind::MODEL,
@@ -14,7 +13,7 @@ pub(super) fn model(id: &str, value: &str) -> Fact {
     }
 }
 
-/// What these effects tell a node's roster of others' offers: ids of records.
+/// The record ids, per author, of the offers that these effects send to the roster.
 fn told(effects: &[Effect]) -> Vec<(NodeId, Vec<String>)> {
     let offers =
         kernel::told!(effects, Message::Roster(_, roster::Input::Offers(it)) => it.clone());
@@ -31,7 +30,7 @@ fn told(effects: &[Effect]) -> Vec<(NodeId, Vec<String>)> {
 }
 
 #[test]
-fn what_is_not_offered_any_more_is_withdrawn_and_nothing_else() {
+fn withdraws_only_omitted_models_after_grace_period() {
     let mut world = World::pair();
     world.publish(0, "session", Some("x"));
     world.tell(0, Input::Offer(vec![model("a", "1"), model("b", "1")]));
@@ -45,14 +44,14 @@ fn what_is_not_offered_any_more_is_withdrawn_and_nothing_else() {
     assert_eq!(world.value(1, 0, "a"), None);
     assert_eq!(world.value(1, 0, "b").as_deref(), Some("2"));
     assert_eq!(world.value(1, 0, "session").as_deref(), Some("x"));
-    // A roster that starts again is told all current offers.
+    // A restarted roster receives all current offers.
     let members = Input::Members(vec![member(0), member(1)]);
     let expected = (id(0), vec!["b".to_owned()]);
     assert_eq!(told(&world.tell(1, members)), [expected]);
 }
 
 #[test]
-fn an_offer_that_is_on_its_way_to_the_disk_is_withdrawn_too() {
+fn withdraws_offer_with_write_in_flight() {
     let mut world = World::new(1);
     world.nodes[0].disk = None;
     world.tell(0, Input::Offer(vec![model("a", "1")]));
@@ -65,11 +64,11 @@ fn an_offer_that_is_on_its_way_to_the_disk_is_withdrawn_too() {
 }
 
 #[test]
-fn an_offer_before_the_rows_are_here_counts_from_then_on() {
+fn applies_offer_received_while_loading() {
     let mut world = World::new(1);
     world.tell(0, Input::Offer(vec![model("a", "1")]));
     world.run_for(SECOND);
-    // A new incarnation that has loaded nothing yet gets the current offer.
+    // A new incarnation receives the current offer before loading its rows.
     world.nodes[0].on = store(0, true);
     world.tell(0, Input::Offer(vec![model("b", "1")]));
     world.signal(0, Signal::Started(Incarnation { boot: 1, n: 2 }));
@@ -79,7 +78,7 @@ fn an_offer_before_the_rows_are_here_counts_from_then_on() {
 }
 
 #[test]
-fn a_former_member_offers_nothing() {
+fn clears_offer_of_removed_member() {
     let mut world = World::pair();
     world.tell(0, Input::Offer(vec![model("a", "1")]));
     world.run_for(SECOND);
@@ -88,12 +87,12 @@ fn a_former_member_offers_nothing() {
 }
 
 #[test]
-fn a_node_that_starts_again_withdraws_nothing() {
+fn restart_within_grace_period_withdraws_nothing() {
     let mut world = World::pair();
     world.tell(0, Input::Offer(vec![model("a", "1")]));
     world.run_for(SECOND);
     world.heard.clear();
-    // Its models are loading, and then they are there.
+    // The offer is empty while the models load.
     world.tell(0, Input::Offer(Vec::new()));
     world.run_for(Micros::from_secs(30));
     world.tell(0, Input::Offer(vec![model("a", "1")]));
@@ -103,7 +102,7 @@ fn a_node_that_starts_again_withdraws_nothing() {
 }
 
 #[test]
-fn an_offer_that_is_not_renewed_counts_for_nothing_after_a_day_and_a_half() {
+fn ignores_unrenewed_offer_after_thirty_hours() {
     let mut world = World::pair();
     world.tell(0, Input::Offer(vec![model("a", "1")]));
     world.run_for(SECOND);
@@ -111,7 +110,7 @@ fn an_offer_that_is_not_renewed_counts_for_nothing_after_a_day_and_a_half() {
     world.part(0, 1);
     world.now.wall = world.now.wall + Micros::from_secs(31 * 3_600);
     assert_eq!(told(&world.tell(1, members())), [(id(0), Vec::new())]);
-    // Its node publishes it again when it is back.
+    // The node republishes its offer when it returns.
     world.tell(0, Input::Offer(vec![model("a", "1")]));
     world.connect(0, 1);
     world.run_for(SECOND);
@@ -120,7 +119,7 @@ fn an_offer_that_is_not_renewed_counts_for_nothing_after_a_day_and_a_half() {
 }
 
 #[test]
-fn a_roster_hears_of_as_many_models_as_a_node_may_have_and_again_if_it_had_no_room() {
+fn caps_models_sent_to_roster_and_retries_when_busy() {
     let mut world = World::new(2);
     let models = (0..MODELS_MAX + 9).map(|n| model(&n.to_string(), "1"));
     world.tell(0, Input::Offer(models.collect()));

@@ -1,4 +1,4 @@
-//! What the store does with each input in each phase, and the table of the crate's page.
+//! Checks the effects of every input in each phase, and the documented transition table.
 
 use super::offers::model;
 use super::*;
@@ -59,7 +59,7 @@ enum Phase {
     Open,
 }
 
-/// An effect without its contents.
+/// The kind of an effect, without its payload.
 #[derive(Debug, PartialEq)]
 enum Seen {
     Watch,
@@ -82,14 +82,13 @@ enum Seen {
     AnswerDone,
 }
 
-/// A store with one neighbour, which is asked the first question once the store is open. An open
-/// store has a record of its own.
+/// A store with one neighbour. Once open, it has one own record and has sent its first query.
 struct Stage {
     on: Bench<GossipStore>,
-    /// The last question and the last commit.
+    /// The latest query id and commit token.
     ask: AskId,
     token: Token,
-    /// The rows for the last message or signal.
+    /// The table rows for the last message or signal.
     rows: &'static [&'static str],
 }
 
@@ -193,7 +192,7 @@ impl Stage {
         self.give(Input::Heard(id(n), Box::new(gossip)))
     }
 
-    /// The first of two neighbours sends this.
+    /// Adds a second neighbour, then delivers `gossip` from the first.
     fn hear_among_two(&mut self, gossip: Gossip) -> Vec<Seen> {
         self.tell(Input::Active(id(2)));
         self.hear(1, gossip)
@@ -211,7 +210,7 @@ impl Stage {
         self.give(admin(1, AdminRequest::Set(vec![setting])))
     }
 
-    /// The store holds a record of an unknown author.
+    /// Makes the store hold a record from an unknown author.
     fn hold(&mut self) -> Vec<Seen> {
         self.hear_among_two(update(8))
     }
@@ -229,13 +228,13 @@ impl Stage {
         self.give(Input::Revoked(vec![TicketKey([9; 32])]))
     }
 
-    /// The neighbour answers that it has another record.
+    /// The neighbour responds with a record that the store lacks.
     fn differ(&mut self, ask: AskId) -> Vec<Seen> {
         let parts = List::truncated([listing(&theirs(1))]);
         self.hear(1, Gossip::Differ { ask, parts })
     }
 
-    /// The neighbour answers that nothing differs in either class.
+    /// The neighbour responds that both classes match.
     fn finish_sync(&mut self) {
         for _ in 0..2 {
             let (ask, parts) = (self.ask, List::truncated([Part::Same]));
@@ -244,7 +243,7 @@ impl Stage {
     }
 }
 
-/// What happens, and the effects while the store is loading and when it is open.
+/// An action and its expected effects in the loading and open phases.
 struct Case(
     fn(&mut Stage) -> Vec<Seen>,
     &'static [Seen],
@@ -354,7 +353,7 @@ const CASES: &[(&str, Case)] = &[
         &[], &[AskRosterWho])),
     ("Credentials, asked", Case(|it| {
         it.hold();
-        // A credential of another author is no part of the answer.
+        // The unrequested credential is ignored.
         let shown = [7, 8].map(|n| (id(n), proof_by(9, id(n), None)));
         it.hear(1, Gossip::Credentials(List::truncated(shown)))
     }, &[], &[AskRosterToConfirm])),
@@ -394,7 +393,7 @@ const CASES: &[(&str, Case)] = &[
     }, &[Load], &[SendCompare])),
 ];
 
-/// A record of the nth node; the eighth is no known member.
+/// A record by node `n`. Node 8 is not a known member.
 fn theirs(n: u8) -> SignedRecord {
     record(n, "theirs", WALL, Some("y"))
 }
@@ -408,14 +407,14 @@ fn payload(n: u8) -> Gossip {
     Gossip::Tree(RecordClass::Public, TreeMessage::Payload { hops, records })
 }
 
-/// The part of an answer that lists this record.
+/// A response part that lists this record.
 pub(super) fn listing(signed: &SignedRecord) -> Part {
     let (key, (stamp, digest)) = (signed.record.key(), crate::tree::version_of(signed));
     Part::Entries(List::truncated([Entry { key, stamp, digest }]))
 }
 
 #[test]
-fn every_input_has_its_effects_in_each_phase() {
+fn every_input_has_expected_effects_in_each_phase() {
     let rows = BTreeSet::from_iter([TOLD, SIGNALLED, DEADLINES].concat());
     assert_eq!(rows, CASES.iter().map(|(row, _)| *row).collect());
     for (row, Case(act, loading, open)) in CASES {
@@ -428,7 +427,7 @@ fn every_input_has_its_effects_in_each_phase() {
 }
 
 #[test]
-fn the_page_lists_the_inputs_that_change_the_phase() {
+fn documented_transitions_match_behaviour() {
     let (page, phases) = (include_str!("../lib.rs"), [Phase::Loading, Phase::Open]);
     kernel::check_transitions(page, &phases, CASES, |phase, Case(act, ..)| {
         let mut stage = Stage::in_phase(phase);

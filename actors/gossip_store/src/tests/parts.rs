@@ -1,5 +1,5 @@
-//! Each part of the store by itself: calls in, decisions out. `merging.rs` has those of the
-//! registers, and `confirmation.rs` those of confirmed authors.
+//! Unit tests for the store's components. Registers are covered in `merging.rs`, and confirmed
+//! authors in `confirmation.rs`.
 
 use super::admin::SECOND;
 use super::offers::model;
@@ -26,7 +26,7 @@ const NOW: Now = Now {
     wall: Wall(WALL),
 };
 
-/// The registers of node 0, with these records.
+/// Node 0's registers, populated with these records.
 fn registers(records: &[SignedRecord]) -> Registers {
     let mut registers = Registers::new(NETWORK, id(0));
     for signed in records {
@@ -48,7 +48,7 @@ fn reply(query: u64) -> Reply {
 }
 
 #[test]
-fn loading_keeps_all_values_the_last_offer_and_a_limited_number_of_requests() {
+fn loading_buffers_values_last_offer_and_bounded_requests() {
     let mut loading = Loading::default();
     for id in ["a", "b"] {
         loading.defer_facts(vec![fact(id, None)]);
@@ -63,7 +63,7 @@ fn loading_keeps_all_values_the_last_offer_and_a_limited_number_of_requests() {
 }
 
 #[test]
-fn own_signs_a_value_once_and_writes_only_the_newest_record_again() {
+fn own_signs_once_and_retries_only_newest_record() {
     let (mut own, registers) = (Own::default(), registers(&[]));
     let publish =
         |own: &mut Own, value| own.publish(NOW.wall, fact("a", Some(value)), &registers, &key(0));
@@ -84,7 +84,7 @@ fn own_signs_a_value_once_and_writes_only_the_newest_record_again() {
 }
 
 #[test]
-fn own_publishes_changes_together_and_at_once_when_the_node_leaves() {
+fn own_batches_changes_unless_leaving() {
     let mut own = Own::default();
     let [a, b] = ["a", "b"].map(|id| record(0, id, WALL, None).record.key());
     let (later, due) = (MONO + Micros(9), MONO + Micros::from_millis(500));
@@ -98,7 +98,7 @@ fn own_publishes_changes_together_and_at_once_when_the_node_leaves() {
 }
 
 #[test]
-fn admin_answers_an_edit_when_all_its_records_are_durable_or_one_is_lost() {
+fn admin_replies_when_all_durable_or_any_lost() {
     let (mut admin, mut own, registers) = (Admin::new(true), Own::default(), registers(&[]));
     let facts = ["a", "b", "c"].map(|id| fact(id, Some("x")));
     for (query, some) in [(1, &facts[..2]), (2, &facts[1..])] {
@@ -115,7 +115,7 @@ fn admin_answers_an_edit_when_all_its_records_are_durable_or_one_is_lost() {
 }
 
 #[test]
-fn admin_writes_lost_settings_again_in_their_order() {
+fn admin_retries_lost_settings_in_order() {
     let (mut admin, mut own, registers) = (Admin::new(false), Own::default(), registers(&[]));
     let settings = [
         Setting::AutoGossip(false),
@@ -140,7 +140,7 @@ fn admin_writes_lost_settings_again_in_their_order() {
 }
 
 #[test]
-fn writing_has_one_commit_of_changes_under_way_and_pauses_after_a_failure() {
+fn writing_serialises_commits_and_backs_off_on_failure() {
     let signed = record(1, "a", WALL, Some("x"));
     let (name, value) = row(&signed);
     let rows = vec![(name, Some(value))];
@@ -166,7 +166,7 @@ fn writing_has_one_commit_of_changes_under_way_and_pauses_after_a_failure() {
 }
 
 #[test]
-fn offers_withdraws_what_is_left_out_and_repeats_a_returned_page() {
+fn offers_withdraws_omissions_and_resends_returned_page() {
     let offer = |n: u8| {
         let mut record = record(n, "a", WALL, Some("x")).record.clone();
         record.kind = Kind::MODEL;
@@ -196,7 +196,7 @@ fn offers_withdraws_what_is_left_out_and_repeats_a_returned_page() {
 }
 
 #[test]
-fn neighbours_are_pushed_new_records_unless_their_first_sync_fetches_them() {
+fn push_skips_neighbours_covered_by_first_sync() {
     let (mut neighbours, later) = (neighbours(1), MONO + NEW_FOR);
     neighbours.add(later, id(2));
     let new = record(0, "a", WALL, Some("x"));
@@ -206,7 +206,7 @@ fn neighbours_are_pushed_new_records_unless_their_first_sync_fetches_them() {
         [(id(1), update)]
     );
     assert_eq!(neighbours.take_due(later), [(id(2), Due::RootDigests)]);
-    // Node 2 was told a moment ago, and node 1 is the sender.
+    // Node 2 was notified too recently, and node 1 is the sender.
     neighbours.pass_on(id(1), &[]);
     assert_eq!(neighbours.take_due(later), []);
     assert_eq!(
@@ -216,7 +216,7 @@ fn neighbours_are_pushed_new_records_unless_their_first_sync_fetches_them() {
 }
 
 #[test]
-fn syncs_asks_for_what_is_new_then_for_the_other_class_and_gives_up_a_late_answer() {
+fn sync_fetches_each_class_in_turn_and_times_out() {
     let (mut syncs, mut all, mut mine) = (Syncs::default(), neighbours(1), registers(&[]));
     let theirs = record(1, "a", WALL, Some("x"));
     let compares =
@@ -251,7 +251,7 @@ fn syncs_asks_for_what_is_new_then_for_the_other_class_and_gives_up_a_late_answe
 }
 
 #[test]
-fn trees_takes_part_with_six_able_neighbours_and_only_in_shared_classes() {
+fn joins_only_shared_trees_at_six_neighbours() {
     let mut ctx = Ctx::seeded(1);
     ctx.tree = Some(driver_gossip::tree);
     let (mut trees, mut all) = (Trees::new(id(0), &mut ctx), neighbours(6));
@@ -274,7 +274,7 @@ fn trees_takes_part_with_six_able_neighbours_and_only_in_shared_classes() {
 }
 
 #[test]
-fn unknown_authors_asks_each_sender_in_turn_and_then_has_the_others_synced() {
+fn unknown_author_queries_each_sender_then_resyncs() {
     let (mut unknown, held) = (UnknownAuthors::default(), record(9, "a", WALL, Some("x")));
     unknown.hold(MONO, id(1), held.clone());
     assert!(
