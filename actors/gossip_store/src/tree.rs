@@ -1,6 +1,6 @@
-//! The digest tree over the registers of one class: 16 branches a level, by the half bytes of the
-//! keys. The digest of a place depends only on the registers there, so two nodes that hold the same
-//! registers agree, whatever the order in which they came.
+//! The Merkle tree over one class of registers, with 16 branches per level indexed by key nibble. A
+//! prefix's digest depends only on the registers under it, so nodes with the same registers agree
+//! regardless of insertion order.
 
 use messages::wire::latest::{AskId, BRANCHES, ENTRIES_MAX, Entry, Part};
 use messages::{Digest, List, Prefix, RecordKey, SignedRecord, Stamp};
@@ -10,18 +10,18 @@ use std::collections::BTreeMap;
 /// The version of a register's newest record.
 pub(crate) type Version = (Stamp, Digest);
 
-/// The registers of a class, as digests see them.
+/// The versions and digests of one class of registers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tree {
     pub(crate) versions: BTreeMap<RecordKey, Version>,
     root: Place,
 }
 
-/// One place. It has branches while it holds more registers than a list may.
+/// A tree node. It has branches when its registers do not fit in one list.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Place {
     count: usize,
-    /// Nothing if something below it changed since the digest was last computed.
+    /// The cached digest, cleared when anything below changes.
     digest: Option<Digest>,
     branches: Vec<Self>,
 }
@@ -44,7 +44,7 @@ impl Tree {
         let mut place = &mut self.root;
         for depth in 0..at.depth() {
             if place.branches.is_empty() {
-                // The place above is a list, and this place is a part of it.
+                // The prefix lies within a leaf, so hash that part of its list.
                 return digest_of(entries(&self.versions, at));
             }
             place = &mut place.branches[at.nibble(depth)];
@@ -52,8 +52,7 @@ impl Tree {
         place.digest(at, &self.versions)
     }
 
-    /// The answer about a place to a neighbour that has `theirs` there, and whose question has this
-    /// number.
+    /// Answers query `ask` about prefix `at`, for which the neighbour has digest `theirs`.
     pub(crate) fn part(&mut self, at: Prefix, theirs: Digest, ask: AskId) -> Part {
         if self.digest(at) == theirs {
             return Part::Same;
@@ -69,9 +68,8 @@ impl Tree {
         Part::Branches(List::truncated(branches))
     }
 
-    /// The entries of a place that holds more than a list may and has no places below it. Each
-    /// question begins at another entry, so that keys that were made to collide there hide none for
-    /// long.
+    /// The entries of an overfull leaf at maximum depth. The start rotates with each query, so
+    /// crafted key collisions cannot hide an entry for long.
     fn some(&self, at: Prefix, ask: AskId) -> impl Iterator<Item = Entry> {
         let count = entries(&self.versions, at).count().max(1);
         let first = ask.0.wrapping_mul(SCATTER) as usize % count;
@@ -80,7 +78,7 @@ impl Tree {
     }
 }
 
-/// 2^32 by the golden ratio: successive questions begin far from each other.
+/// 2^32 divided by the golden ratio, which spreads successive start positions.
 const SCATTER: u32 = 0x9e37_79b9;
 
 impl Place {
@@ -141,7 +139,7 @@ fn entries(versions: &BTreeMap<RecordKey, Version>, at: Prefix) -> impl Iterator
     })
 }
 
-/// The digest of a list, in the order of its keys.
+/// The digest of a list of entries in key order.
 fn digest_of(entries: impl Iterator<Item = Entry>) -> Digest {
     let mut hasher = messages::Hasher::new("mesh-node records list v1");
     for entry in entries {
@@ -152,13 +150,12 @@ fn digest_of(entries: impl Iterator<Item = Entry>) -> Digest {
     hasher.finish()
 }
 
-/// The digest of a place where there is nothing.
+/// The digest of an empty prefix.
 pub(crate) fn nothing() -> Digest {
     digest_of(std::iter::empty())
 }
 
-/// Where a record stands among those of its register: its stamp, and the digest of what its author
-/// signed.
+/// A record's ordering key within its register: its stamp and the digest of the signed data.
 pub(crate) fn version_of(signed: &SignedRecord) -> Version {
     let mut digest = Digest::default();
     let signing = signed.record.signing_bytes();

@@ -1,5 +1,5 @@
-//! Records of unknown authors. The store holds them while it asks their senders, one after the
-//! other, why the authors belong. The roster checks what they show.
+//! Holds records from unknown authors while asking each sender in turn for the author's credential.
+//! The roster verifies the credentials.
 
 use crate::neighbours::{Frame, Resync};
 use crate::tree::{Version, version_of};
@@ -8,29 +8,28 @@ use messages::{List, Micros, Mono, NodeId, RecordKey, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Unknown authors whose records are held, of all neighbours.
+/// Maximum unknown authors, across all neighbours.
 pub(crate) const UNKNOWN_MAX: usize = 1_024;
-/// Records that are held: some 8 MiB of the largest.
+/// Maximum held records: about 8 MiB at maximum size.
 pub(crate) const HELD_MAX: usize = 2 * UNKNOWN_MAX;
-/// One neighbour may fill one of this many parts of both limits: records that a hostile one makes
-/// up leave room for those of others.
+/// One neighbour may use 1/`PARTS` of each limit, so a hostile one cannot crowd out the others.
 pub(crate) const PARTS: usize = 4;
-/// Held records of one author: the others are synced once the author is known.
+/// Maximum held records per author. The rest are synced once the author is known.
 pub(crate) const OF_AUTHOR_MAX: usize = 32;
-/// Neighbours that are asked about one author.
+/// Maximum neighbours queried about one author.
 const SENDERS_MAX: usize = 4;
-/// The wait for a proof, before the next neighbour is asked.
+/// How long to wait for a credential before asking the next neighbour.
 pub(crate) const ASK_AGAIN: Micros = Micros::from_secs(2);
-/// How long records are held; after that they are synced again.
+/// How long records are held before being dropped and synced again.
 const HELD_FOR: Micros = Micros::from_secs(10);
-/// How long a neighbour is not asked again for a record that was useless.
+/// How long to avoid refetching a forged or unproven record from the same neighbour.
 const USELESS_FOR: Micros = Micros::from_secs(15);
-/// The most useless records that are remembered: beyond this, all are asked for once more.
+/// Maximum size of the negative cache. It is cleared when full.
 const USELESS_MAX: usize = 4 * 1_024;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct UnknownAuthor {
-    /// The neighbours that sent its records; the first one is asked.
+    /// The neighbours that sent this author's records. The first is the one queried.
     senders: Vec<NodeId>,
     keys: BTreeSet<RecordKey>,
     ask_at: Mono,
@@ -46,7 +45,7 @@ impl UnknownAuthor {
     }
 }
 
-/// A held record, and the neighbour in whose part it counts.
+/// A held record and the neighbour whose quota it counts against.
 #[derive(Debug, Serialize, Deserialize)]
 struct Held {
     version: Version,
@@ -58,14 +57,13 @@ struct Held {
 pub(crate) struct UnknownAuthors {
     authors: BTreeMap<NodeId, UnknownAuthor>,
     records: BTreeMap<RecordKey, Held>,
-    /// How many records are held in each neighbour's part.
+    /// The number of held records charged to each neighbour.
     parts: BTreeMap<NodeId, usize>,
-    /// Neighbours whose records were rejected for lack of room: a sync with them follows.
+    /// Neighbours to resync with, because their records were rejected for lack of capacity.
     missed: BTreeSet<NodeId>,
-    /// Records that a neighbour sent without being able to prove them, and until when they are not
-    /// taken from it.
+    /// Negative cache of records that a neighbour failed to prove, with their expiry times.
     useless: BTreeMap<(NodeId, RecordKey), Mono>,
-    /// When the first of these may expire.
+    /// The earliest expiry in `useless`.
     spare_at: Option<Mono>,
 }
 
@@ -74,8 +72,8 @@ impl UnknownAuthors {
         self.authors.len()
     }
 
-    /// Whether the record of this entry of a neighbour need not be fetched: it is held and about to
-    /// be proved, or was useless a moment ago.
+    /// Whether to skip fetching a neighbour's entry, because it is held pending a credential or is
+    /// in the negative cache.
     pub(crate) fn needs_no(&self, now: Mono, peer: NodeId, entry: &Entry) -> bool {
         if self.is_useless(now, peer, entry.key) {
             return true;
@@ -83,7 +81,7 @@ impl UnknownAuthors {
         let is_current = |held: &&Held| held.version >= (entry.stamp, entry.digest);
         let held = self.records.get(&entry.key).filter(is_current);
         let author = held.and_then(|held| self.authors.get(&held.signed.record.author));
-        // If its first sender does not prove it soon, others may.
+        // If the first sender is slow to prove it, let other neighbours try.
         author.is_some_and(|of| of.senders.contains(&peer) || now < of.since + ASK_AGAIN)
     }
 
@@ -92,7 +90,7 @@ impl UnknownAuthors {
         until.is_some_and(|until| now < *until)
     }
 
-    /// Notes that the record that a neighbour sent for a register was useless.
+    /// Adds a neighbour's record to the negative cache.
     pub(crate) fn set_useless(&mut self, now: Mono, peer: NodeId, key: RecordKey) {
         if self.useless.len() >= USELESS_MAX {
             kernel::sometimes!(true, "gossip store: too many useless records");
@@ -102,7 +100,7 @@ impl UnknownAuthors {
         self.spare_at.get_or_insert(now + USELESS_FOR);
     }
 
-    /// Whether a record may be held; if it is already, its sender is remembered.
+    /// Whether a record may be held. If it already is, remembers the additional sender.
     pub(crate) fn has_room(&mut self, peer: NodeId, signed: &SignedRecord) -> bool {
         let mut unknown = self.authors.get_mut(&signed.record.author);
         if let Some(unknown) = &mut unknown
@@ -123,7 +121,7 @@ impl UnknownAuthors {
         has_room
     }
 
-    /// Holds a record that there is room for.
+    /// Holds a record. The caller must check `has_room` first.
     pub(crate) fn hold(&mut self, now: Mono, peer: NodeId, signed: SignedRecord) {
         let (key, author) = (signed.record.key(), signed.record.author);
         let unknown = self.authors.entry(author).or_insert_with(|| UnknownAuthor {
@@ -147,7 +145,7 @@ impl UnknownAuthors {
         }
     }
 
-    /// Removes an author; returns its records, and the neighbour that sent them first.
+    /// Removes an author and returns its first sender and its held records.
     pub(crate) fn take(&mut self, author: NodeId) -> Option<(NodeId, Vec<SignedRecord>)> {
         let unknown = self.authors.remove(&author)?;
         let mut records = Vec::new();
@@ -164,8 +162,8 @@ impl UnknownAuthors {
         Some((unknown.senders.first().copied()?, records))
     }
 
-    /// Returns the questions that are due. If the only sender of a record does not prove its
-    /// author, a sync with the other neighbours is due too.
+    /// Returns the credential queries that are due. If an author's only sender has not responded,
+    /// also requests a sync with the other neighbours.
     pub(crate) fn questions(&mut self, now: Mono) -> (Vec<Frame>, Resync) {
         let (mut due, mut is_alone) = (BTreeMap::<NodeId, Vec<NodeId>>::new(), false);
         for (author, unknown) in &mut self.authors {
@@ -189,13 +187,13 @@ impl UnknownAuthors {
         (questions.collect(), Resync::all_if(is_alone))
     }
 
-    /// Whether a neighbour sent records of an author, and so may show why it belongs.
+    /// Whether `peer` sent this author's records and so may supply its credential.
     pub(crate) fn is_sender(&self, peer: NodeId, author: NodeId) -> bool {
         let unknown = self.authors.get(&author);
         unknown.is_some_and(|of| of.is_asked && of.senders.contains(&peer))
     }
 
-    /// The roster rejects the credentials that a neighbour showed. Others may have valid ones.
+    /// Handles credentials that the roster rejected. Other neighbours may have valid ones.
     pub(crate) fn not_confirmed(&mut self, now: Mono, from: NodeId, authors: &[NodeId]) -> Resync {
         let mut resync = Resync::NONE;
         for author in authors {
@@ -207,8 +205,7 @@ impl UnknownAuthors {
         resync
     }
 
-    /// Notes that a neighbour cannot prove an author. Returns whether nobody else is left to be
-    /// asked.
+    /// Notes that a neighbour cannot prove an author. Returns whether no senders remain.
     fn drop_sender(&mut self, now: Mono, peer: NodeId, author: NodeId) -> bool {
         let Some(unknown) = self.authors.get_mut(&author) else {
             return false;
@@ -225,7 +222,7 @@ impl UnknownAuthors {
         is_last
     }
 
-    /// Removes a neighbour that is gone, and the records that nobody else sent.
+    /// Removes a departed neighbour and the records that only it sent.
     pub(crate) fn gone(&mut self, peer: NodeId) {
         self.missed.remove(&peer);
         self.useless.retain(|(of, _), _| *of != peer);
@@ -244,8 +241,8 @@ impl UnknownAuthors {
         }
     }
 
-    /// Drops the records that were held for too long: other neighbours may prove their authors.
-    /// A sync is also due with neighbours whose useless or rejected records may be taken again.
+    /// Drops records held for too long, since other neighbours may prove their authors. Also
+    /// resyncs with neighbours whose cached or overflowed records are acceptable again.
     pub(crate) fn expire(&mut self, now: Mono) -> Resync {
         let late: Vec<(NodeId, Vec<NodeId>)> = self
             .authors

@@ -11,26 +11,25 @@ use messages::{Micros, Mono, NetworkId, NodeId, RecordKey, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Registers of one commit: some 300 KiB.
+/// Maximum registers per commit, about 300 KiB.
 const WRITES_MAX: usize = 256;
-/// The wait after a write that failed: a full disk is not empty at once.
+/// Backoff after a failed write, since a full disk takes time to clear.
 const WRITE_AGAIN: Micros = Micros::from_secs(5);
 
-/// A row with its new value, or with none if the row is deleted.
+/// A row and its new value, or `None` to delete it.
 pub(crate) type Write = (Key, Option<Bytes>);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Writing {
     next: Token,
-    /// The registers and authors that are being written. One such commit is under way at a time.
+    /// The in-flight commit of registers and authors. There is at most one.
     changes: Option<(Token, BTreeSet<RecordKey>, BTreeSet<NodeId>)>,
-    /// No commit begins before this.
+    /// The earliest time for the next commit.
     paused_until: Option<Mono>,
 }
 
 impl Writing {
-    /// Tokens start at a random number, so that an answer to an earlier incarnation matches no
-    /// commit of this one.
+    /// Tokens start at a random value so that replies to an earlier incarnation never match.
     pub(crate) const fn new(random: u64) -> Self {
         Self {
             next: Token(random.wrapping_add(1)),
@@ -44,7 +43,7 @@ impl Writing {
         self.paused_until.is_none().then_some(self.next)
     }
 
-    /// Uses the next token for these rows. The database writes all of them or none.
+    /// Builds an atomic commit of these rows with the next token.
     pub(crate) const fn commit(&mut self, network: NetworkId, writes: Vec<Write>) -> Command {
         let token = self.next;
         self.next = Token(token.0.wrapping_add(1));
@@ -83,7 +82,7 @@ impl Writing {
         self.changes.take_if(|(of, ..)| *of == token);
     }
 
-    /// Pauses commits. Returns whether the commit that failed is the one of the changes.
+    /// Pauses commits. Returns whether the failed commit was the one in `changes`.
     pub(crate) fn failed(&mut self, now: Mono, token: Token) -> bool {
         self.paused_until = Some(now + WRITE_AGAIN);
         let is_changes = self.changes.as_ref().is_some_and(|(of, ..)| *of == token);
@@ -95,7 +94,7 @@ impl Writing {
         self.paused_until = Some(now + LOAD_AGAIN);
     }
 
-    /// Queues the changes that were being written to be written again.
+    /// Requeues the changes of the in-flight commit.
     pub(crate) fn retry(&mut self, registers: &mut Registers, confirmed: &mut Confirmed) {
         if let Some((_, keys, ids)) = self.changes.take() {
             registers.mark_changed(keys);
@@ -112,7 +111,7 @@ impl Writing {
     }
 }
 
-/// Every value here was encoded once before, so encoding does not fail.
+/// Builds a row write. Every value has been encoded before, so encoding cannot fail.
 pub(crate) fn row<T: Serialize>(
     table: Table,
     network: NetworkId,

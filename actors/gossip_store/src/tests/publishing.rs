@@ -1,5 +1,4 @@
-//! What is durable, and what waits for it. Durable records are published together, and the newest
-//! counts.
+//! Durability and batched publication of own records.
 
 use super::admin::{SECOND, prompt, publish};
 use super::*;
@@ -7,7 +6,7 @@ use crate::registers::{AUTHOR_RECORDS_MAX, LEASE, RENEWED_AFTER, ROOM, TOMBSTONE
 use messages::limits::RECORD_BYTES_MAX;
 
 #[test]
-fn ten_thousand_changes_are_one_publication_each_half_second() {
+fn batches_rapid_changes_every_half_second() {
     let mut world = World::pair();
     world.run_for(SECOND);
     let begun = world.now.mono;
@@ -26,7 +25,7 @@ fn ten_thousand_changes_are_one_publication_each_half_second() {
 }
 
 #[test]
-fn what_answers_to_a_newer_record_is_newer_than_that() {
+fn edit_is_stamped_after_record_it_supersedes() {
     let mut world = World::new(1);
     let after = Stamp(WALL + 60_000_000);
     let fact = Fact {
@@ -36,19 +35,19 @@ fn what_answers_to_a_newer_record_is_newer_than_that() {
     world.edit(0, 1, vec![fact.clone()]);
     let stamp = |world: &World| world.registers(0).all().next().unwrap().record.stamp;
     assert_eq!(stamp(&world), Stamp(after.0 + 1));
-    // The same value again is no change, unless others have published something since.
+    // Republishing the same value is a no-op unless others have published since.
     world.edit(0, 2, vec![fact.clone()]);
     assert_eq!(stamp(&world), Stamp(after.0 + 1));
     let after = Stamp(after.0 + 5);
     world.edit(0, 3, vec![Fact { after, ..fact }]);
     assert_eq!(stamp(&world), Stamp(after.0 + 1));
-    // Nor is it a change to delete what was never there.
+    // Deleting a record that never existed is also a no-op.
     publish(&mut world, 4, "never there", None);
     assert_eq!(world.registers(0).len(), 1);
 }
 
 #[test]
-fn a_change_whose_write_fails_is_answered_by_the_newer_one_that_is_written() {
+fn newer_commit_completes_edit_whose_write_failed() {
     let mut world = World::new(1);
     world.nodes[0].disk = None;
     publish(&mut world, 1, "a", Some("first"));
@@ -61,14 +60,14 @@ fn a_change_whose_write_fails_is_answered_by_the_newer_one_that_is_written() {
 }
 
 #[test]
-fn a_value_that_is_published_again_when_its_deletion_is_forgotten_stays() {
+fn keeps_value_republished_as_tombstone_expires() {
     let mut world = World::new(1);
     publish(&mut world, 1, "a", Some("x"));
     world.run_for(SECOND);
     publish(&mut world, 2, "a", None);
     world.run_for(SECOND);
     world.nodes[0].disk = None;
-    // At the same moment the value is published again, and its deletion expires.
+    // The value is republished just as its tombstone expires.
     world.now.wall = Wall(world.now.wall.0 + TOMBSTONE_AGE_MAX);
     publish(&mut world, 3, "a", Some("again"));
     world.nodes[0].disk = Some(true);
@@ -80,7 +79,7 @@ fn a_value_that_is_published_again_when_its_deletion_is_forgotten_stays() {
 }
 
 #[test]
-fn own_records_are_kept_in_a_network_that_is_full() {
+fn keeps_own_records_when_network_is_full() {
     let mut world = World::new(1);
     let registers = &mut world.nodes[0].on.actor.registers;
     super::merging::crowd(registers, ROOM / AUTHOR_RECORDS_MAX + 1, None);
@@ -95,7 +94,7 @@ fn own_records_are_kept_in_a_network_that_is_full() {
 }
 
 #[test]
-fn a_node_publishes_its_records_again_before_others_forget_them() {
+fn renews_own_records_before_lease_expires() {
     let mut world = World::pair();
     world.publish(0, "a", Some("x"));
     world.edit(0, 1, vec![prompt("p", Some("lasts"))]);
@@ -106,7 +105,7 @@ fn a_node_publishes_its_records_again_before_others_forget_them() {
             .map(|signed| signed.record.stamp)
     };
     let first = stamp(&world, "a");
-    // A year passes, a fortnight at a time.
+    // Advance a year, one renewal interval at a time.
     for _ in 0..30 {
         world.now.wall = Wall(world.now.wall.0 + RENEWED_AFTER);
         world.run_for(Micros::from_secs(7_200));
@@ -114,7 +113,7 @@ fn a_node_publishes_its_records_again_before_others_forget_them() {
     assert!(stamp(&world, "a") > first);
     let lasts = stamp(&world, "p").map(|of| of.0 / 1_000_000);
     assert_eq!(lasts, Some(WALL / 1_000_000));
-    // A node that receives nothing for a month drops the record; the author always has it.
+    // A node partitioned for a whole lease drops the record, but the author keeps it.
     world.part(0, 1);
     world.now.wall = Wall(world.now.wall.0 + LEASE);
     world.run_for(Micros::from_secs(2 * 3_600 + 1));
@@ -128,7 +127,7 @@ fn a_node_publishes_its_records_again_before_others_forget_them() {
 }
 
 #[test]
-fn a_renewed_record_is_never_older_than_one_on_its_way_to_the_disk() {
+fn renewal_does_not_overwrite_pending_write() {
     let mut world = World::new(1);
     world.publish(0, "a", Some("first"));
     world.run_for(SECOND);
@@ -144,7 +143,7 @@ fn a_renewed_record_is_never_older_than_one_on_its_way_to_the_disk() {
 }
 
 #[test]
-fn a_clock_that_jumps_for_a_moment_dates_no_record() {
+fn transient_clock_jump_does_not_restamp_records() {
     let mut world = World::new(1);
     world.publish(0, "a", Some("x"));
     world.run_for(Micros::from_secs(3_700));
@@ -159,7 +158,7 @@ fn a_clock_that_jumps_for_a_moment_dates_no_record() {
 }
 
 #[test]
-fn what_a_node_deleted_long_ago_it_does_not_take_back_from_others() {
+fn rejects_lapsed_own_record_from_peers() {
     let mut world = World::pair();
     let old = record(0, "a", WALL - LEASE, Some("deleted since"));
     let recent = record(0, "b", WALL - 1, Some("lost with the disk"));
@@ -171,7 +170,7 @@ fn what_a_node_deleted_long_ago_it_does_not_take_back_from_others() {
 }
 
 #[test]
-fn a_neighbour_that_comes_before_a_durable_record_is_published_syncs_it_and_is_not_sent_it_too() {
+fn new_neighbour_gets_unpublished_record_only_once() {
     let mut world = World::new(3);
     world.connect(0, 1);
     world.run_for(Micros::from_secs(1));
@@ -187,7 +186,7 @@ fn a_neighbour_that_comes_before_a_durable_record_is_published_syncs_it_and_is_n
 }
 
 #[test]
-fn a_record_of_a_clock_that_was_set_back_is_rejected_behind_as_many_as_a_node_may_publish() {
+fn rejects_backdated_record_at_author_limit() {
     let mut world = World::new(1);
     let facts = (0..AUTHOR_RECORDS_MAX).map(|n| fact(&n.to_string(), Some("x")));
     world.tell(0, Input::Publish(facts.collect()));
@@ -199,7 +198,7 @@ fn a_record_of_a_clock_that_was_set_back_is_rejected_behind_as_many_as_a_node_ma
 }
 
 #[test]
-fn long_records_are_synced_in_as_many_frames_as_they_take() {
+fn syncs_large_records_across_multiple_frames() {
     let mut world = World::new(2);
     let long = "x".repeat(RECORD_BYTES_MAX);
     let facts = (0..100).map(|n| prompt(&n.to_string(), Some(&long)));
@@ -213,7 +212,7 @@ fn long_records_are_synced_in_as_many_frames_as_they_take() {
 }
 
 #[test]
-fn nobody_hears_of_own_records_before_they_are_durable_and_then_of_the_last_edit() {
+fn publishes_latest_edit_only_once_durable() {
     let mut world = World::pair();
     world.settle();
     world.nodes[0].disk = None;
@@ -231,7 +230,7 @@ fn nobody_hears_of_own_records_before_they_are_durable_and_then_of_the_last_edit
 }
 
 #[test]
-fn what_was_written_is_there_in_the_next_incarnation() {
+fn records_survive_restart() {
     let mut world = World::pair();
     for n in 0..300 {
         world.publish(0, &n.to_string(), Some("x"));
@@ -247,7 +246,7 @@ fn what_was_written_is_there_in_the_next_incarnation() {
 }
 
 #[test]
-fn a_row_that_cannot_be_read_is_a_failure() {
+fn fails_on_unreadable_row() {
     let loads = |table: Table| {
         let (key, _) = crate::writing::row::<()>(table, NETWORK, &[7; 32], None);
         let loaded = Input::Loaded(vec![(key, Bytes::new())]);
@@ -261,7 +260,7 @@ fn a_row_that_cannot_be_read_is_a_failure() {
 }
 
 #[test]
-fn rows_of_a_former_member_are_deleted_whatever_comes_first() {
+fn deletes_former_member_rows_in_either_load_order() {
     let [own, item] = [0, 1].map(|author| row(&record(author, "a", WALL, Some("x"))));
     for members_first in [true, false] {
         let mut bench = store(0, true);
@@ -287,7 +286,7 @@ fn rows_of_a_former_member_are_deleted_whatever_comes_first() {
 }
 
 #[test]
-fn a_database_that_is_not_there_is_looked_for_later() {
+fn retries_watch_when_database_is_absent() {
     let mut world = World::new(1);
     assert_eq!(world.signal(0, store_is_down(Exit::NoActor)), []);
     world.now.mono = world.now.mono + Micros::from_secs(10);
@@ -295,7 +294,7 @@ fn a_database_that_is_not_there_is_looked_for_later() {
 }
 
 #[test]
-fn a_value_that_is_published_before_the_rows_are_loaded_is_newer_than_they_are() {
+fn value_published_while_loading_supersedes_stored_row() {
     let mut bench = store(0, true);
     let rows = vec![row(&record(0, "a", WALL + 1_000, Some("before")))];
     let told = [
@@ -312,12 +311,12 @@ fn a_value_that_is_published_before_the_rows_are_loaded_is_newer_than_they_are()
 }
 
 #[test]
-fn a_later_publication_does_not_wake_an_incarnation_that_loads() {
-    // Its database does not answer.
+fn returned_update_does_not_busy_loop_while_loading() {
+    // The database never responds.
     let mut bench = store(1, true);
     bench.signal(Signal::Started(Incarnation { boot: 1, n: 2 }));
     bench.tell(Input::Active(id(0)));
-    // An update of the earlier incarnation comes back for lack of room.
+    // A full mailbox returns an update sent by the previous incarnation.
     let update = peer_session::Input::Gossip(Box::new(Gossip::Update(List::new())));
     let update = Message::Session(NETWORK, id(0), update);
     bench.signal(Signal::returned(update, ReturnReason::Busy));

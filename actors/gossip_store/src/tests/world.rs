@@ -1,28 +1,27 @@
-//! Several stores, each on its bench. They talk to each other in memory, and each to a roster and
-//! to a database that answers when a test tells it to.
+//! An in-memory network of stores, each with a fake roster and a test-controlled database.
 
 use super::*;
 
-/// Rows, each with a value or nothing.
+/// Row writes, where `None` deletes the row.
 pub(super) type Writes = Vec<(Key, Option<Bytes>)>;
-/// A frame, after its sender and its receiver.
+/// A frame as (sender, receiver, message).
 pub(super) type Sent = (u8, u8, Gossip);
 
-/// One store, its database, and what others were told.
+/// One store with its database and captured output.
 pub(super) struct Node {
     pub(super) on: kernel::Bench<GossipStore>,
     pub(super) rows: BTreeMap<Key, Bytes>,
-    /// What users were answered.
+    /// Responses sent to users.
     pub(super) answers: Vec<(u64, Answer)>,
-    /// What the catalog publisher was told of whether members may use the node.
+    /// The sharing settings sent to the catalog publisher.
     pub(super) accepting: Vec<Accepting>,
-    /// Whether commits are answered, and how.
+    /// Whether commits succeed or fail. `None` leaves them pending.
     pub(super) disk: Option<bool>,
     pub(super) commits: VecDeque<(Token, Writes)>,
 }
 
 impl Node {
-    /// Whether the database names this author as confirmed.
+    /// Whether the database has a row confirming this author.
     pub(super) fn has_row(&self, author: NodeId) -> bool {
         self.rows.keys().any(|key| key.row == author.0[..])
     }
@@ -31,18 +30,18 @@ impl Node {
 pub(super) struct World {
     pub(super) now: Now,
     pub(super) nodes: Vec<Node>,
-    /// Each node with each of its neighbours.
+    /// Connections as (node, neighbour) pairs.
     pub(super) edges: BTreeSet<(u8, u8)>,
-    /// Frames on their way.
+    /// Frames in flight.
     pub(super) air: VecDeque<Sent>,
-    /// Frames that arrived.
+    /// Delivered frames.
     pub(super) heard: Vec<Sent>,
-    /// Frames for which this returns true are lost.
+    /// Frames matching this predicate are dropped.
     pub(super) loses: fn(&Gossip) -> bool,
-    /// The members that each node's roster keeps, and the ticket by which each node joined.
+    /// Each node's roster, and the ticket that each node joined with.
     pub(super) kept: Vec<BTreeSet<u8>>,
     pub(super) tickets: BTreeMap<NodeId, u8>,
-    /// Tickets that no roster takes.
+    /// Tickets that every roster rejects.
     pub(super) withdrawn: BTreeSet<u8>,
 }
 
@@ -77,14 +76,14 @@ impl World {
         world
     }
 
-    /// Two neighbours.
+    /// Two connected nodes.
     pub(super) fn pair() -> Self {
         let mut world = Self::new(2);
         world.connect(0, 1);
         world
     }
 
-    /// Starts an incarnation of a store, with what its database holds.
+    /// Starts a store from the contents of its database.
     pub(super) fn start(&mut self, n: u8) {
         self.signal(n, Signal::Started(Incarnation { boot: 1, n: 1 }));
     }
@@ -100,7 +99,7 @@ impl World {
         }
     }
 
-    /// The roster of a node sends the members that it keeps.
+    /// Sends a node its roster's member list.
     pub(super) fn tell_members(&mut self, n: u8) {
         let kept = self.kept[usize::from(n)].iter();
         let members = kept.map(|n| member(*n)).collect();
@@ -134,7 +133,7 @@ impl World {
         self.step(n, |store| store.signal(signal))
     }
 
-    /// A message of a node comes back to it.
+    /// Returns a message to its sender as undeliverable.
     pub(super) fn returned(&mut self, n: u8, message: Message, why: ReturnReason) -> Vec<Effect> {
         self.signal(n, Signal::returned(message, why))
     }
@@ -201,7 +200,7 @@ impl World {
         }
     }
 
-    /// Answers commits as the disk does.
+    /// Completes pending commits according to `disk`.
     pub(super) fn flush(&mut self, n: u8) {
         while let Some(durable) = self.nodes[usize::from(n)].disk
             && !self.nodes[usize::from(n)].commits.is_empty()
@@ -210,7 +209,7 @@ impl World {
         }
     }
 
-    /// Answers the next commit that waits for the disk.
+    /// Completes the next pending commit.
     pub(super) fn commit(&mut self, n: u8, durable: bool) {
         let node = &mut self.nodes[usize::from(n)];
         let (token, writes) = node.commits.pop_front().expect("a commit");
@@ -227,7 +226,7 @@ impl World {
         self.tell(n, Input::Committed(token));
     }
 
-    /// Delivers frames until none is on its way.
+    /// Delivers frames until none is in flight.
     pub(super) fn settle(&mut self) {
         let mut left = 1_000_000;
         while !self.air.is_empty() {
@@ -242,7 +241,7 @@ impl World {
         registers.merge(self.now.wall, signed, is_of).unwrap();
     }
 
-    /// Delivers the first of the frames that are on their way.
+    /// Delivers the oldest frame in flight.
     pub(super) fn deliver_one(&mut self) {
         if let Some((from, to, gossip)) = self.air.pop_front()
             && self.edges.contains(&(from, to))
@@ -253,13 +252,13 @@ impl World {
         }
     }
 
-    /// Lets time pass and runs deadlines; frames do not arrive.
+    /// Advances time and fires deadlines without delivering frames.
     pub(super) fn run_clock(&mut self, span: Micros) {
         let end = self.now.mono + span;
         self.keep_deadlines(end, |_| {});
     }
 
-    /// Lets time pass and runs deadlines; frames arrive at once.
+    /// Advances time and fires deadlines, delivering frames instantly.
     pub(super) fn run_for(&mut self, span: Micros) {
         let end = self.now.mono + span;
         self.settle();
@@ -322,7 +321,7 @@ impl World {
         self.set(n, 0, Setting::AutoGossip(shares));
     }
 
-    /// How many updates arrived.
+    /// The number of delivered updates.
     pub(super) fn updates(&self) -> usize {
         let is_update = |it: &&Sent| matches!(it, (.., Gossip::Update(_)));
         self.heard.iter().filter(is_update).count()
@@ -339,7 +338,7 @@ impl World {
         Some(String::from_utf8(value.to_vec()).unwrap())
     }
 
-    /// Does what a gossip store asks of its roster.
+    /// Handles a store's request to its roster.
     #[expect(clippy::wildcard_enum_match_arm, reason = "what a gossip store asks")]
     fn on_asked(&mut self, n: u8, asked: &roster::Input) {
         match asked {
@@ -366,13 +365,13 @@ impl World {
                     self.tell(n, Input::Confirmed(good));
                 }
             }
-            // Tests check in the effects what the roster was told of offers.
+            // Tests check offers through the returned effects.
             roster::Input::Offers(_) => {}
             other => panic!("unexpected: {other:?}"),
         }
     }
 
-    /// The credential of an author.
+    /// An author's credential.
     pub(super) fn proof(&self, author: NodeId) -> Credential {
         proof_by(self.tickets[&author], author, None)
     }
