@@ -1,4 +1,4 @@
-//! How jobs come and go: admission, limits, cancel, flow, drain.
+//! Job admission, limits, cancellation, flow control and draining.
 
 use crate::InferenceWorker;
 use crate::engine::Phase;
@@ -28,8 +28,8 @@ impl InferenceWorker {
         if let Some(held) = self.job_at(sink.address()) {
             if !supersedes(job.id, held) {
                 kernel::sometimes!(true, "worker: a sink asks for an overtaken job");
-                // This is the same job again, an older attempt that was superseded, or an error of
-                // the sink. The sink's replies belong to the job that it carries.
+                // A duplicate, a superseded attempt or a faulty sink. Do not reply: the sink would
+                // attribute the reply to its current job.
                 return;
             }
             kernel::sometimes!(true, "worker: a newer try takes the older one's place");
@@ -37,7 +37,7 @@ impl InferenceWorker {
         }
         let (id, model) = (job.id, job.model);
         if network.is_some_and(|network| !self.engine.is_open_to(network)) {
-            // Its session has not heard yet that the model is not for it.
+            // The session does not know yet that the model is closed to its network.
             return self.turn_away(sink, (id, model), NotTaken::NoModel, out);
         }
         if let Err(why) = self.may_take(model) {
@@ -48,7 +48,7 @@ impl InferenceWorker {
         }
         let entry = Entry::new(now.mono, sink, &job);
         if entry.position > 0 && entry.position >= entry.end_at {
-            // Nothing is left to draw, so the job needs no slot.
+            // No tokens are left to generate, so the job needs no slot.
             kernel::sometimes!(true, "worker: a resumed job has nothing left to draw");
             self.finished += 1;
             return out.tell(entry.end(id, EndReason::Length));
@@ -71,7 +71,7 @@ impl InferenceWorker {
         self.jobs.insert(id, entry);
     }
 
-    /// Whether this device serves such a job now.
+    /// Checks that this device can serve the model right now.
     fn may_take(&self, model: ModelId) -> Result<(), NotTaken> {
         match &self.engine.phase {
             _ if self.draining => {
@@ -82,7 +82,7 @@ impl InferenceWorker {
                 kernel::sometimes!(true, "worker: a job comes while the engine loads");
                 Err(NotTaken::Loading)
             }
-            // The origin then waits for it, and reads the reason in the advert.
+            // The origin then waits for the model, and finds the reason in the advert.
             Phase::Failed(_) if self.engine.is_coming(model) => Err(NotTaken::Loading),
             Phase::Failed(why) => {
                 kernel::sometimes!(true, "worker: a job comes while the engine is failed");
@@ -100,8 +100,8 @@ impl InferenceWorker {
         }
     }
 
-    /// Whether there is room for the job. If the owner has limited the device, there is room for
-    /// one job of members at a time, and none may wait.
+    /// Checks for capacity. If the owner has limited the device, members may run one job at a time
+    /// and may not queue.
     fn has_room(&self, id: JobId, limited: bool) -> Result<(), NotTaken> {
         let load = self.load();
         let is_full = load.active >= load.slots;
@@ -113,7 +113,7 @@ impl InferenceWorker {
         }
         if self.jobs.contains_key(&id) {
             kernel::sometimes!(true, "worker: the same job comes by another sink");
-            // The engine knows jobs by their id alone.
+            // The engine identifies jobs by id alone.
             return Err(NotTaken::Twice);
         }
         if limited && (is_full || self.jobs.keys().any(|of| of.origin != self.seed.me)) {
@@ -130,7 +130,7 @@ impl InferenceWorker {
         Ok(())
     }
 
-    /// Refuses a job that is not taken.
+    /// Rejects a job on arrival.
     fn turn_away(
         &mut self,
         sink: Sink,
@@ -146,20 +146,20 @@ impl InferenceWorker {
         }
     }
 
-    /// The router tells a member who has room. For this node's own requests it chose itself.
+    /// Asks the router to suggest free providers to a remote origin. Local jobs need no hint.
     fn has_no_room(&self, origin: NodeId, model: ModelId, out: &mut Outbox) {
         if origin != self.seed.me {
             out.tell(Message::Router(router::Input::NoRoom { origin, model }));
         }
     }
 
-    /// What the sender of a job that is not taken is told. Users of this node are shown more.
+    /// Records the detailed reason for local users, and maps it to the refusal for the sender.
     fn refusal(&mut self, why: NotTaken) -> Refusal {
         self.refusals.add(&why);
         match why {
             NotTaken::Draining => Refusal::Draining,
             NotTaken::EngineFailed(why) => Refusal::EngineFailed(why),
-            // Its origin has an outdated advert, and will soon choose by the new one.
+            // The origin's advert is stale; it will soon receive the new one.
             NotTaken::NoModel | NotTaken::OutsideScope => Refusal::NoModel,
             NotTaken::Loading => Refusal::Busy {
                 retry_after_ms: RETRY_AFTER_MS,
@@ -171,7 +171,7 @@ impl InferenceWorker {
         }
     }
 
-    /// The refusal of a job for which there is no room: it says when to ask again.
+    /// A `Busy` refusal with a retry delay that grows with the queue.
     pub(crate) fn busy(&self) -> Refusal {
         let load = self.load();
         let turns = 1 + load.queued / load.slots;
@@ -181,8 +181,8 @@ impl InferenceWorker {
         Refusal::Busy { retry_after_ms }
     }
 
-    /// Whether a job of this origin may wait. An origin without a waiting job may take any free
-    /// place. Any other origin has at most an equal share and leaves the reserve to those without.
+    /// Whether this origin may queue a job. An origin with no queued job may take any free entry.
+    /// Others are limited to an equal share and may not use the reserve.
     fn may_wait(&self, origin: NodeId, load: Load) -> bool {
         let free = load.queue_max.saturating_sub(load.queued);
         let of_origin = self.queue.origins().filter(|of| *of == origin);
@@ -219,7 +219,7 @@ impl InferenceWorker {
             Flow::Full => entry.full.or(Some(now.mono)),
             Flow::Ready => None,
         };
-        // The next token comes after a pause, which is none of the device.
+        // The delay before the next token is not caused by the device.
         entry.drawn = None;
     }
 
@@ -229,7 +229,7 @@ impl InferenceWorker {
         }
     }
 
-    /// A reply came back. Any later reply would leave a gap, so none may follow.
+    /// Ends a job whose reply bounced, because any later reply would leave a gap.
     pub(crate) fn on_reply_lost(
         &mut self,
         sink: Address,
@@ -259,11 +259,11 @@ impl InferenceWorker {
             kernel::sometimes!(true, "worker: waiting jobs are refused as it drains");
             self.refuse_job(id, Refusal::Draining, out);
         }
-        // This node's own requests end with it.
+        // Only remote jobs move: local requests end with this node.
         self.evacuate(|it| matches!(it.sink, Sink::Stream(_)), out);
     }
 
-    /// Ends the jobs whose sinks have taken nothing for too long.
+    /// Ends the jobs whose sinks have been full for too long.
     pub(crate) fn shed_slow(&mut self, now: Now, out: &mut Outbox) {
         let slow = |entry: &Entry| entry.full.is_some_and(|since| since + FULL_MAX <= now.mono);
         for id in self.jobs_that(slow) {
@@ -272,12 +272,12 @@ impl InferenceWorker {
         }
     }
 
-    /// Sends a beacon to each sink that was sent nothing for a while. Of a job that waits it tells
-    /// that too: another provider may have a slot free.
+    /// Sends a beacon to each sink that is due one. A queued job also gets `Waits`, since another
+    /// provider may have a free slot.
     pub(crate) fn beacon(&mut self, now: Now, out: &mut Outbox) {
         for id in self.jobs_that(|entry| entry.sent + BEACON_AFTER <= now.mono) {
             kernel::sometimes!(true, "worker: a beacon is sent");
-            // An engine that waits for a cache has not stalled. The head start bounds that wait.
+            // Waiting for a KV cache is not a stall. The head start bounds the wait.
             self.engine.progress += u64::from(self.imports.get(&id).is_some_and(Import::is_held));
             let (attempt, steps) = (id.attempt, self.engine.progress);
             let beacon = JobReply::Beacon(Beacon { attempt, steps });
@@ -293,7 +293,7 @@ impl InferenceWorker {
         }
     }
 
-    /// Sends a reply that is not the last to a job's sink.
+    /// Sends a non-final reply to a job's sink.
     pub(crate) fn reply(&mut self, now: Now, id: JobId, reply: JobReply, out: &mut Outbox) {
         if let Some(entry) = self.jobs.get_mut(&id) {
             entry.sent = now.mono;
@@ -328,7 +328,7 @@ impl InferenceWorker {
         self.report.urgent = true;
     }
 
-    /// Forgets a job and frees its slot at once.
+    /// Removes a job and frees its slot immediately.
     pub(crate) fn remove_job(&mut self, id: JobId, out: &mut Outbox) {
         let Some(entry) = self.jobs.remove(&id) else {
             return;
@@ -339,7 +339,7 @@ impl InferenceWorker {
         if entry.stage == Stage::Queued {
             self.queue.remove(id);
         } else if self.engine.models().is_some() {
-            // An engine that serves nothing knows no job.
+            // Only a ready engine has jobs to end.
             let is_read = entry.stage == Stage::Beginning;
             kernel::sometimes!(
                 is_read,
@@ -351,7 +351,7 @@ impl InferenceWorker {
     }
 }
 
-/// Whether a job replaces the one that a sink carries.
+/// Whether `job` is a later attempt of the same request as `held`.
 fn supersedes(job: JobId, held: JobId) -> bool {
     (job.origin, job.request) == (held.origin, held.request) && job.attempt > held.attempt
 }
@@ -360,7 +360,7 @@ fn refuse(sink: Sink, attempt: u32, why: Refusal, out: &mut Outbox) {
     out.tell(sink.reply(JobReply::Refused(Refused { attempt, why })));
 }
 
-/// Why a job is not taken.
+/// The reason for rejecting a job on arrival.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum NotTaken {
     #[error("this computer is leaving")]
@@ -387,11 +387,10 @@ pub(crate) fn count(jobs: usize) -> u32 {
     u32::try_from(jobs).unwrap_or(u32::MAX)
 }
 
-/// One in this many places of the queue is reserved for origins without a waiting job. A single
-/// origin can use nearly the whole queue, and as many others as there are reserved places can still
-/// queue a job at any moment.
+/// The fraction of the queue (one in this many) reserved for origins with no queued job. One origin
+/// can fill the rest, and each reserved entry still admits another origin.
 const RESERVE_PART: u32 = 8;
-/// About the time of a short answer: a slot is likely after it.
+/// Roughly the duration of a short answer, after which a slot is likely to be free.
 const RETRY_AFTER_MS: u32 = 1_000;
-/// A longer wait tells the client nothing: the queue may have moved.
+/// Caps the retry delay: the queue is not predictable further ahead.
 const RETRY_AFTER_MAX_MS: u32 = 30_000;

@@ -1,4 +1,4 @@
-//! The engine's side of a job: begin, step, draw, and what happens when the engine does not answer.
+//! Drives jobs on the engine: prefill, decode steps, and handling of an unresponsive engine.
 
 use crate::InferenceWorker;
 use crate::admission::count;
@@ -49,7 +49,7 @@ impl InferenceWorker {
                 self.engine.answered(now.mono);
                 let parts = self.engine.stepped(parts);
                 let others = count(parts.len()).saturating_sub(1);
-                // Beside a prompt that is read, tokens take longer.
+                // Decoding is slower during a concurrent prefill, so do not sample it.
                 let reads = |entry: &Entry| entry.stage == Stage::Running && entry.read > 0;
                 let is_reading = self.jobs.values().any(reads);
                 let others = (!is_reading).then_some(others);
@@ -117,7 +117,7 @@ impl InferenceWorker {
         }
     }
 
-    /// Ends a job that its model's helpers may not see, or names them if its sink lacks that news.
+    /// Ends a job if a helper is outside its scope. Otherwise reports helper changes to its sink.
     fn review_helpers(&mut self, now: Now, id: JobId, out: &mut Outbox) {
         let Some(entry) = self.jobs.get_mut(&id) else {
             return;
@@ -149,7 +149,7 @@ impl InferenceWorker {
             return;
         };
         entry.stage = Stage::Running;
-        // What came before may have been the load of its model.
+        // Start timing here to exclude the model's load time.
         entry.drawn = Some(now.mono);
         entry.read = prompt_tokens.saturating_add(entry.position);
         if entry.expect.is_some_and(|expect| expect != prompt) {
@@ -173,7 +173,7 @@ impl InferenceWorker {
         self.reply(now, id, JobReply::Accepted(accepted), out);
         self.review_helpers(now, id, out);
         if is_whole {
-            // No token was asked for: the client only wants the prompt's length.
+            // No tokens were requested: the client only wants the prompt's length.
             self.end_job(id, EndReason::Length, out);
         }
     }
@@ -181,8 +181,8 @@ impl InferenceWorker {
     fn on_reused(&mut self, now: Now, id: JobId, tokens: u32, out: &mut Outbox) {
         let entry = self.jobs.get_mut(&id);
         if let Some(entry) = entry.filter(|it| it.stage == Stage::Running) {
-            // Another job may have read them meanwhile, or a disk. But nearly every prompt reuses
-            // the first few tokens of its template.
+            // A cache hit skews the prefill timing, so discard the sample. Small hits are
+            // tolerated: nearly every prompt reuses the first few tokens of its template.
             entry.drawn.take_if(|_| tokens > entry.read / 8);
             let attempt = id.attempt;
             self.reply(now, id, JobReply::Reused(Reused { attempt, tokens }), out);
@@ -225,7 +225,7 @@ impl InferenceWorker {
         }
     }
 
-    /// A running job whose sink reads reports of its progress.
+    /// Returns the job if it is running and its sink supports progress reports.
     fn followed(&mut self, id: JobId) -> Option<&mut Entry> {
         let entry = self.jobs.get_mut(&id);
         entry.filter(|entry| entry.stage == Stage::Running && entry.reads_progress)
@@ -237,7 +237,7 @@ impl InferenceWorker {
             return;
         };
         if entry.follow.is_some() {
-            // A follower counts against no limit, so it gets no token from any kind of engine.
+            // Followers bypass the limits, so they must never receive tokens from any engine.
             return self.end_job(id, EndReason::Length, out);
         }
         let first = entry.position;
@@ -256,8 +256,7 @@ impl InferenceWorker {
         }
     }
 
-    /// A job draws a token, in a step with so many others, if that is known: notes how long it
-    /// took.
+    /// Records a token's latency. `others` is the number of other jobs in the step, if known.
     fn measure(&mut self, now: Mono, id: JobId, others: Option<u32>) {
         let Some(entry) = self.jobs.get_mut(&id) else {
             return;
@@ -274,7 +273,7 @@ impl InferenceWorker {
         }
     }
 
-    /// Gives free slots to the next jobs of the queue.
+    /// Assigns free slots to queued jobs.
     pub(crate) fn fill_slots(&mut self, now: Now, out: &mut Outbox) {
         while self.load().active < self.seed.slots {
             let Some(job) = self.queue.pop() else { break };
@@ -286,8 +285,8 @@ impl InferenceWorker {
         }
     }
 
-    /// Asks for the next token of every job that can take one. If a prompt was given up and no
-    /// other command is outstanding, a step of no job checks whether the engine still works.
+    /// Requests the next token for every job whose sink has room. If a prefill was abandoned and no
+    /// other command is in flight, an empty step probes the engine.
     pub(crate) fn step(&mut self, now: Now, out: &mut Outbox) {
         if self.engine.is_stepping() {
             return;
@@ -303,19 +302,19 @@ impl InferenceWorker {
         self.command(Command::Step(ids), out);
     }
 
-    /// The engine's silence counts from the first command that it owes an answer to.
+    /// Starts the silence timeout, unless an earlier command is still unanswered.
     fn expect_answer(&mut self, now: Now) {
         if self.silent_at().is_none() {
             self.engine.heard = now.mono;
         }
     }
 
-    /// When the engine is taken for dead, if it owes an answer.
+    /// The time at which the engine is presumed dead, if a command is unanswered.
     pub(crate) fn silent_at(&self) -> Option<Mono> {
         self.engine.silent_at(self.beginning() > 0)
     }
 
-    /// How many prompts that are still wanted the engine has yet to read.
+    /// The number of live jobs whose `Begin` is unanswered.
     fn beginning(&self) -> usize {
         let jobs = self.jobs.values();
         jobs.filter(|entry| entry.stage == Stage::Beginning).count()
@@ -325,7 +324,7 @@ impl InferenceWorker {
         self.jobs.get(&id).is_some_and(|entry| entry.stage == stage)
     }
 
-    /// Refuses a job whose prompt the engine has answered, or never got.
+    /// Refuses a job whose `Begin` the engine rejected or never received.
     fn reject(&mut self, id: JobId, why: Refusal, out: &mut Outbox) {
         let begun = |entry: &&mut Entry| entry.stage != Stage::Queued;
         if let Some(entry) = self.jobs.get_mut(&id).filter(begun) {
@@ -334,7 +333,7 @@ impl InferenceWorker {
         }
     }
 
-    /// A command came back because the engine's mailbox is full or the engine is gone.
+    /// Handles a command that bounced because the engine's mailbox is full or the engine is gone.
     pub(crate) fn on_command_returned(
         &mut self,
         now: Now,
@@ -355,8 +354,8 @@ impl InferenceWorker {
             Command::Attach if reason.is_full() && self.engine.models().is_none() => {
                 self.watched.set(engine, now.mono + RETURNED_WAIT);
             }
-            // If there is no engine, its Down determines when to ask again. An engine that missed
-            // an End forgets the job at the next Attach.
+            // If the engine is gone, its Down signal schedules the retry. An engine that missed an
+            // End drops the job at the next Attach.
             Command::Begin(_)
             | Command::Step(_)
             | Command::Attach

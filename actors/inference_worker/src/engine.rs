@@ -1,4 +1,4 @@
-//! What the worker knows of the engine, and which answers the engine owes.
+//! Tracks the engine's state and its unanswered commands.
 
 use messages::limits::{MODELS_MAX, REASON_BYTES_MAX};
 use messages::ports::engine::Stepped;
@@ -6,51 +6,50 @@ use messages::{JobId, Label, List, Micros, ModelAdvert, ModelId, Mono, NetworkId
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// An engine that owes an answer and sends nothing for this long is taken for dead. One chunk of a
-/// prompt on a slow processor takes seconds, and the engine beacons between chunks.
+/// An engine that stays silent this long with a command in flight is presumed dead. A prefill chunk
+/// takes seconds on a slow CPU, and the engine sends beacons between chunks.
 pub(crate) const SILENCE_MAX: Micros = Micros::from_secs(30);
 
 /// The models that a device serves.
 pub(crate) type Models = List<ModelAdvert, MODELS_MAX>;
 
-/// Whether the engine serves.
+/// The engine's readiness.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) enum Phase {
-    /// It was asked what it serves, and has not answered yet.
+    /// The engine has not answered `Attach` yet.
     #[default]
     Loading,
-    /// It reported that it cannot serve, or was lost.
+    /// The engine reported a failure or was lost.
     Failed(Label<REASON_BYTES_MAX>),
     Ready(Models),
 }
 
-/// The engine as its worker sees it.
+/// The worker's view of its engine.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Engine {
     pub(crate) phase: Phase,
-    /// Models that it reads, or will.
+    /// Models that are loading or queued for loading.
     pub(crate) coming: Models,
     /// A split model that has lost its helpers.
     pub(crate) waiting: Option<Box<ModelAdvert>>,
-    /// The only network that may use its models. It holds across the engine's restarts.
+    /// The only network allowed to use the models. Survives engine restarts.
     pub(crate) network: Option<NetworkId>,
-    /// The note that users see about an engine that serves.
+    /// A user-visible note about a ready engine.
     pub(crate) note: Option<Label<REASON_BYTES_MAX>>,
-    /// The jobs of the step that it owes, and whether each one's result is still wanted.
+    /// The jobs of the step in flight, and whether each result is still needed.
     step: Option<BTreeMap<JobId, bool>>,
-    /// Whether a job was given up while its prompt was read. The engine may skip it without an
-    /// answer, so only the answer to a later command shows that it is not stuck there.
+    /// Whether a job was cancelled during prefill. The engine may skip it silently, so only a reply
+    /// to a later command proves that the engine is not stuck on it.
     pub(crate) has_abandoned_prompt: bool,
-    /// The time of its last sign of life, or of the first command that it owes an answer to.
+    /// When the engine last responded, or when the first unanswered command was sent.
     pub(crate) heard: Mono,
-    /// The time of the last sign that the step progresses. An answer to a later command is no such
-    /// sign.
+    /// When the current step last made progress. Replies to later commands do not count.
     stepping: Mono,
-    /// Prompts that were sent before the step, and are answered before it.
+    /// The number of prompts queued ahead of the current step.
     ahead: usize,
-    /// The number of signs of progress, which beacons carry.
+    /// A progress counter, sent in beacons.
     pub(crate) progress: u64,
-    /// The last number in the engine's own beacons.
+    /// The step count in the engine's last beacon.
     steps: u64,
 }
 
@@ -66,25 +65,25 @@ impl Engine {
         self.network.is_none_or(|only| only == network)
     }
 
-    /// What it publishes about one model.
+    /// Returns the advert of a served model.
     pub(crate) fn advert(&self, model: ModelId) -> Option<&ModelAdvert> {
         self.models()?.iter().find(|advert| advert.model == model)
     }
 
-    /// Whether it will serve a model that it does not serve yet.
+    /// Whether the model is not served yet, but will be.
     pub(crate) fn is_coming(&self, model: ModelId) -> bool {
         let mut coming = self.coming.iter().chain(self.waiting.as_deref());
         self.advert(model).is_none() && coming.any(|advert| advert.model == model)
     }
 
-    /// The engine answered something.
+    /// Records a reply from the engine.
     pub(crate) const fn answered(&mut self, now: Mono) {
         self.heard = now;
         self.progress += 1;
     }
 
-    /// The engine answered a prompt. Answers come in order: only the answers to prompts that were
-    /// sent before the step show that the step progresses.
+    /// Records a reply to a prompt. Replies arrive in order, so only prompts sent before the step
+    /// count as progress of the step.
     pub(crate) const fn began(&mut self, now: Mono) {
         self.answered(now);
         if self.ahead > 0 {
@@ -93,8 +92,7 @@ impl Engine {
         }
     }
 
-    /// The engine's loop runs. A beacon with an unchanged number is a sign of life, but no
-    /// progress.
+    /// Records a beacon. An unchanged step count shows liveness but not progress.
     pub(crate) const fn beacon(&mut self, now: Mono, steps: u64) {
         self.heard = now;
         self.stepping = now;
@@ -104,13 +102,13 @@ impl Engine {
         }
     }
 
-    /// The engine has done a part of the work that it owes.
+    /// Records partial progress on an unanswered command.
     pub(crate) const fn advanced(&mut self, now: Mono) {
         self.answered(now);
         self.stepping = now;
     }
 
-    /// The engine changed phase: it answers nothing that was asked before.
+    /// Changes phase. An engine that is not ready will not answer earlier commands.
     pub(crate) fn enter(&mut self, phase: Phase) {
         if !matches!(phase, Phase::Ready(_)) {
             self.step = None;
@@ -122,13 +120,12 @@ impl Engine {
         self.phase = phase;
     }
 
-    /// Whether it owes a step.
+    /// Whether a step is in flight.
     pub(crate) const fn is_stepping(&self) -> bool {
         self.step.is_some()
     }
 
-    /// The engine is asked for a step of these jobs. Its answer comes after the prompts that were
-    /// given up, and after those that it still reads.
+    /// Records the start of a step. The engine answers it after all abandoned and pending prompts.
     pub(crate) fn step(&mut self, now: Mono, jobs: &[JobId], ahead: usize) {
         self.has_abandoned_prompt = false;
         self.stepping = now;
@@ -136,15 +133,15 @@ impl Engine {
         self.step = Some(jobs.iter().map(|job| (*job, true)).collect());
     }
 
-    /// Nobody wants this job's part of the step any more.
+    /// Marks the job's result in the current step as unwanted.
     pub(crate) fn discard_result(&mut self, job: JobId) {
         if let Some(wanted) = self.step.as_mut().and_then(|step| step.get_mut(&job)) {
             *wanted = false;
         }
     }
 
-    /// Takes the answer to the outstanding step. Returns the parts that are still wanted, each
-    /// once, or nothing if it answers another step.
+    /// Completes the step in flight and returns the results that are still needed, without
+    /// duplicates. Returns nothing if the reply is for another step.
     pub(crate) fn stepped(&mut self, mut parts: Vec<Stepped>) -> Vec<Stepped> {
         let answers = |step: &mut BTreeMap<JobId, bool>| {
             parts.is_empty() || parts.iter().any(|part| step.contains_key(&part.job))
@@ -154,8 +151,8 @@ impl Engine {
         parts
     }
 
-    /// When the engine is taken for dead, if it owes an answer (`owes`: to something other than a
-    /// step).
+    /// The time at which the engine is presumed dead, if a command is unanswered. `owes` covers
+    /// commands other than a step.
     pub(crate) fn silent_at(&self, owes: bool) -> Option<Mono> {
         let step = self.step.is_some().then_some(self.stepping);
         let other = (self.has_abandoned_prompt || owes).then_some(self.heard);
@@ -163,7 +160,7 @@ impl Engine {
         Some(since + SILENCE_MAX)
     }
 
-    /// The jobs of the outstanding step whose results are wanted.
+    /// The jobs in the current step whose results are still needed.
     pub(crate) fn wanted(&self) -> impl Iterator<Item = JobId> + '_ {
         let step = self.step.iter().flatten();
         step.filter(|(_, wanted)| **wanted).map(|(job, _)| *job)

@@ -1,7 +1,7 @@
-//! The source's side of a copy: permits, and the snapshots that they open.
+//! The source side of a KV cache copy: permits and their snapshots.
 //!
-//! A permit opens one snapshot, for the one node that it names, and gives out no more bytes than
-//! the snapshot has. Any other node gets the same answer as for a permit that does not exist.
+//! A permit grants one named node access to one snapshot, and at most the snapshot's size in bytes.
+//! To any other node, the permit appears not to exist.
 
 use crate::InferenceWorker;
 use kernel::Outbox;
@@ -13,14 +13,14 @@ use messages::{Address, Message, Micros, Mono, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The permits that have neither expired nor been used up.
+/// Active permits, by token.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Exports(BTreeMap<Token, Export>);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Export {
     permit: Permit,
-    /// The session with its asker; `None` for a request of this node.
+    /// The asker's session; `None` for a local request.
     session: Option<Address>,
     until: Mono,
     stage: Stage,
@@ -29,13 +29,13 @@ struct Export {
 #[derive(Debug, Serialize, Deserialize)]
 enum Stage {
     Unused,
-    /// The engine takes the snapshot.
+    /// The engine is taking the snapshot.
     Preparing(Need),
     Open {
         bytes: u64,
-        /// The bytes that the target may still ask for.
+        /// The number of bytes that the target may still request.
         left: u64,
-        /// The pieces that the engine owes.
+        /// Pieces requested from the engine and not received yet.
         owed: BTreeSet<Span>,
     },
 }
@@ -83,7 +83,7 @@ impl InferenceWorker {
             .iter()
             .filter(|(_, it)| it.session == session && !it.is_used());
         let own = Vec::from_iter(own.map(|(token, it)| (it.until, *token)));
-        // Targets that had the conversation already leave their permits unused.
+        // Evict the oldest: a target that already has the conversation never uses its permit.
         if let Some((_, oldest)) = own.iter().min().filter(|_| own.len() >= PER_ASKER_MAX) {
             all.remove(oldest);
         }
@@ -188,7 +188,7 @@ impl InferenceWorker {
         self.end_exports(|it| it.until <= now, out);
     }
 
-    /// Ends the permits of an asker whose session has ended.
+    /// Revokes an asker's permits when its session ends.
     pub(crate) fn end_exports_of(&mut self, session: Address, out: &mut Outbox) {
         self.end_exports(|it| it.session == Some(session), out);
     }
@@ -219,13 +219,13 @@ impl InferenceWorker {
     }
 }
 
-/// How long a permit waits for its target, which may have to load the model first.
+/// The lifetime of an unused permit. The target may have to load the model first.
 const PERMIT_TIME: Micros = Micros::from_secs(60);
-/// How long a snapshot waits for the next question. A target gives up sooner.
+/// The idle timeout of a snapshot. The target times out sooner.
 const IDLE_MAX: Micros = Micros::from_secs(15);
-/// Each snapshot takes memory beyond the model's budget.
+/// Each snapshot uses memory outside the model's budget.
 const SNAPSHOTS_MAX: usize = 2;
-/// As many as a device has slots, usually.
+/// Matches the typical number of slots per device.
 const PER_ASKER_MAX: usize = 16;
-/// Those of 64 askers. A permit beyond this costs its asker a reading.
+/// Enough for 64 askers. Further permits are dropped, which costs the asker a prefill.
 const PERMITS_MAX: usize = 1_024;

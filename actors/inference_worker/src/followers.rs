@@ -1,4 +1,4 @@
-//! Jobs that only follow an answer, and answers that are asked to move to another provider.
+//! Follower jobs, and the migration of answers to another provider.
 
 use crate::InferenceWorker;
 use crate::jobs::Entry;
@@ -9,14 +9,14 @@ use messages::wire::latest::{JobReply, Waits};
 use messages::{Job, JobId, Micros, ModelId, Mono, Now, Refusal};
 use serde::{Deserialize, Serialize};
 
-/// Whether an answer can move with its cache, and whether it should.
+/// Tracks whether an answer can migrate with its KV cache, and whether it should.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Leave {
-    /// Whether its sink knows the reply `Keeps`.
+    /// Whether the sink supports the `Keeps` reply.
     is_understood: bool,
-    /// Whether that reply was sent.
+    /// Whether `Keeps` was sent.
     keeps: bool,
-    /// When the sink is next asked to move the answer.
+    /// When to next ask the sink to migrate the answer.
     due: Option<Mono>,
 }
 
@@ -28,15 +28,15 @@ impl Leave {
         }
     }
 
-    /// The engine has a cache of the job. Returns whether its sink is to be told.
+    /// Records that the engine has a KV cache for the job. Returns whether to notify the sink.
     pub(crate) const fn on_keeps(&mut self) -> bool {
         self.is_understood && !std::mem::replace(&mut self.keeps, true)
     }
 }
 
 impl InferenceWorker {
-    /// Whether a follower can begin now. It never waits in the queue, and a standby needs an idle
-    /// device with the model in memory.
+    /// Whether a follower can start now. Followers never queue, and a standby needs an idle device
+    /// with the model loaded.
     pub(crate) fn can_follow(&self, model: ModelId, follow: Follow) -> bool {
         let advert = self.engine.advert(model);
         match follow {
@@ -47,7 +47,7 @@ impl InferenceWorker {
         }
     }
 
-    /// Ends the standby's job and the request's own follower, whose cancel may be late.
+    /// Evicts any standby, and the request's own follower, whose cancellation may be late.
     pub(crate) fn displace_followers(&mut self, by: JobId, out: &mut Outbox) {
         let is_displaced = |(id, entry): &(&JobId, &Entry)| match entry.follow {
             Some(Follow::Standby) => true,
@@ -59,8 +59,8 @@ impl InferenceWorker {
         }
     }
 
-    /// These jobs will soon lose their engine. Followers end at once, and long answers are asked to
-    /// move. A short one may as well finish here.
+    /// Prepares the matching jobs for losing their engine. Followers end immediately, long answers
+    /// are asked to migrate, and short ones finish here.
     pub(crate) fn evacuate(&mut self, is_meant: impl Fn(&Entry) -> bool, out: &mut Outbox) {
         for id in self.jobs_that(|it| is_meant(it) && it.follow.is_some()) {
             self.refuse_job(id, Refusal::Draining, out);
@@ -70,7 +70,7 @@ impl InferenceWorker {
         }
     }
 
-    /// Needs no deadline: each job has a token or a beacon more often than it is asked.
+    /// Needs no deadline: every job gets a token or a beacon more often than `ASK_EVERY`.
     pub(crate) fn ask_to_move(&mut self, now: Now, out: &mut Outbox) {
         for (id, entry) in self.jobs.iter_mut().filter(|(_, it)| it.leave.keeps) {
             if entry.leave.due.is_some_and(|at| at <= now.mono) {
@@ -82,5 +82,5 @@ impl InferenceWorker {
     }
 }
 
-/// Another provider may become free at any time, and each question costs the asker one routing.
+/// Another provider may become free at any time, but each request makes the asker route again.
 const ASK_EVERY: Micros = Micros::from_secs(1);

@@ -1,6 +1,6 @@
-//! The target's side of a copy: it fetches the pieces, verifies them, and gives them to the engine.
+//! The target side of a KV cache copy: fetches pieces, verifies them and passes them to the engine.
 //!
-//! Whatever goes wrong, the job reads its prompt instead. `race.rs` has the decisions.
+//! On any failure the job falls back to prefill. `race.rs` holds the policy.
 
 use crate::InferenceWorker;
 use crate::race::{Runner, Window, head_start, is_late, reading_wins};
@@ -13,7 +13,7 @@ use messages::{JobId, Message, Micros, ModelId, Mono, NodeId, Now};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The copy for one job.
+/// One job's KV cache copy.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Import {
     source: Source,
@@ -26,22 +26,22 @@ pub(crate) struct Import {
     stage: Stage,
 }
 
-/// What the engine does with the job meanwhile.
+/// The state of the job's prefill during the copy.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Reading {
-    /// It waits until then.
+    /// Prefill is held back until this time.
     Held(Mono),
-    /// It has been reading since then, and had got to this position by that time.
+    /// Prefill is running: its start time, and its last reported time and position.
     Since(Mono, Option<(Mono, u32)>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Stage {
-    /// The source is asked from this time on, once there is room for another copy.
+    /// Request the offer at this time, or as soon after as another copy may run.
     Due(Mono),
     Asked,
     Copying(Copying),
-    /// The engine checks the cache.
+    /// The engine is validating the cache.
     Importing,
 }
 
@@ -50,10 +50,10 @@ struct Copying {
     offer: Offer,
     since: Mono,
     window: Window,
-    /// The bytes that were asked for, and those that the engine has.
+    /// Bytes requested from the source, and bytes written to the engine.
     asked: u64,
     written: u64,
-    /// The pieces that the engine does not have yet, with the time of each unanswered question.
+    /// Pieces not yet written to the engine, with the request time of those still in flight.
     open: BTreeMap<Span, Option<Mono>>,
 }
 
@@ -85,7 +85,7 @@ impl Import {
         matches!(self.reading, Reading::Held(_))
     }
 
-    /// Whether it takes memory, or may do so in a moment.
+    /// Whether the copy uses memory, or is about to.
     pub(crate) const fn is_running(&self) -> bool {
         !matches!(self.stage, Stage::Due(_))
     }
@@ -96,7 +96,7 @@ impl Import {
         }
     }
 
-    /// Whether the job has waited for its cache long enough.
+    /// Whether the job should stop waiting for its cache and start prefill.
     fn should_proceed(&self, now: Mono) -> bool {
         let Reading::Held(until) = self.reading else {
             return false;
@@ -122,7 +122,7 @@ impl Import {
             )
     }
 
-    /// The questions that are due.
+    /// Returns the requests to send to the source now.
     fn take_questions(&mut self, now: Mono, has_room: bool) -> Vec<Part> {
         let mut parts = Vec::new();
         match &mut self.stage {
@@ -273,8 +273,8 @@ impl InferenceWorker {
         }
     }
 
-    /// Lets each job read once its head start is over, gives up hopeless copies, and asks for more
-    /// of the others.
+    /// Starts prefill for jobs whose head start is over, abandons losing copies, and requests more
+    /// pieces for the rest.
     pub(crate) fn advance_imports(&mut self, now: Now, out: &mut Outbox) {
         for job in Vec::from_iter(self.imports.keys().copied()) {
             let has_room = self.imports.values().filter(|it| it.is_running()).count() < IMPORTS_MAX;
@@ -339,11 +339,11 @@ impl InferenceWorker {
     }
 }
 
-/// A source takes its snapshot between two computations, and those can take seconds.
+/// The source takes its snapshot between two computations, each of which can take seconds.
 const SILENCE_MAX: Micros = Micros::from_secs(10);
-/// The permit travels on another path than the job, and may be later.
+/// The permit takes a different path from the job and may arrive later.
 const PERMIT_WAIT: Micros = Micros::from_secs(1);
 /// A copy on a local network takes about a second.
 const RETRY_AFTER: Micros = Micros::from_millis(100);
-/// Each copy takes memory beyond the model's budget.
+/// Each copy uses memory outside the model's budget.
 pub(crate) const IMPORTS_MAX: usize = 2;

@@ -1,5 +1,4 @@
-//! The jobs that a worker has taken: how far each is, when its sink was last sent a reply, and the
-//! order of those that wait.
+//! Per-job state, and the queue of jobs waiting for a slot.
 
 use crate::InferenceWorker;
 use crate::followers::Leave;
@@ -14,69 +13,67 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// A sink gets a beacon this long after the last reply; its consumer expects a sign each 500 ms.
+/// A beacon is sent this long after the last reply. Consumers expect a message every 500 ms.
 pub(crate) const BEACON_AFTER: Micros = Micros::from_millis(400);
-/// A consumer that takes nothing for this long loses its slot to others.
+/// A consumer that stalls for this long loses its slot.
 pub(crate) const FULL_MAX: Micros = Micros::from_secs(30);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) sink: Sink,
     pub(crate) model: ModelId,
-    /// The prompt digest of an earlier provider.
+    /// The prompt digest reported by an earlier provider.
     pub(crate) expect: Option<Digest>,
-    /// The position of the next token, resumed ones included.
+    /// The position of the next token, counting resumed tokens.
     pub(crate) position: u32,
     /// The position at which the answer ends.
     pub(crate) end_at: u32,
     pub(crate) stage: Stage,
-    /// When its sink was last sent a reply.
+    /// When the last reply was sent to the sink.
     pub(crate) sent: Mono,
-    /// Whether its tokens are computed one by one.
+    /// Whether the job's tokens are decoded one at a time.
     pub(crate) is_text: bool,
-    /// Whether its sink knows the reply `Usage`.
+    /// Whether the sink supports the `Usage` reply.
     pub(crate) reads_usage: bool,
-    /// Whether its sink knows the replies `Progress` and `Preview`.
+    /// Whether the sink supports the `Progress` and `Preview` replies.
     pub(crate) reads_progress: bool,
-    /// The prompt tokens read so far, until the next beacon reports them.
+    /// Prefill progress in tokens, to be reported with the next beacon.
     pub(crate) progress: Option<u32>,
-    /// The bytes of a tool call that were sent as a preview.
+    /// The number of tool call bytes sent as previews.
     pub(crate) previewed: u32,
-    /// When its prompt began to be read, and then when it drew its last token; nothing after a
-    /// pause.
+    /// The time of the last token, or of the start of prefill. `None` after a pause.
     pub(crate) drawn: Option<Mono>,
-    /// The tokens that were read for its first one.
+    /// The number of tokens to prefill; zero after the first token.
     pub(crate) read: u32,
-    /// Since when its sink is full.
+    /// When the sink became full.
     pub(crate) full: Option<Mono>,
-    /// The position up to which a request of this node has read its tokens.
+    /// The position up to which a local request has consumed its tokens.
     pub(crate) taken: u32,
-    /// Set if it only fills the cache.
+    /// Set if the job only fills the KV cache.
     pub(crate) follow: Option<Follow>,
-    /// Where its cache can be copied from, until the copy begins.
+    /// The source of the job's KV cache. Cleared when the copy starts.
     pub(crate) source: Option<Source>,
     pub(crate) leave: Leave,
     pub(crate) scope: Scope,
-    /// The helpers that its sink was told of last; `None` if the sink does not know that reply.
+    /// The helpers last reported to the sink; `None` if it does not support that reply.
     pub(crate) helpers: Option<Vec<NodeId>>,
 }
 
-/// How far a job is.
+/// A job's lifecycle stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stage {
-    /// The job waits for a slot, in the queue.
+    /// The job is waiting for a slot.
     Queued,
-    /// The engine reads its prompt.
+    /// The engine has not answered the job's `Begin` yet.
     Beginning,
-    /// The engine decodes it.
+    /// The engine has accepted the job and is stepping it.
     Running,
 }
 
 impl Entry {
-    /// A job that was just taken.
     pub(crate) fn new(now: Mono, sink: Sink, job: &Job) -> Self {
         let count = |tokens: usize| u32::try_from(tokens).unwrap_or(u32::MAX);
-        // No resume log holds more.
+        // Limited by the capacity of the resume log.
         let longest = count(TOKENS_MAX);
         Self {
             sink,
@@ -104,19 +101,18 @@ impl Entry {
         }
     }
 
-    /// Whether its sink has room for another token. A stream reports that it is full. A request
-    /// that gets no time to run cannot, so its unread tokens are counted.
+    /// Whether the sink has room for another token. A stream reports backpressure itself. A starved
+    /// local request cannot, so its unread tokens are counted instead.
     pub(crate) fn has_room(&self) -> bool {
         let unread = self.position.saturating_sub(self.taken);
         self.full.is_none() && (matches!(self.sink, Sink::Stream(_)) || unread < 2 * READ_EVERY)
     }
 
-    /// Whether it has no slot yet.
     pub(crate) fn waits(&self) -> bool {
         self.stage == Stage::Queued
     }
 
-    /// The reply that its answer is complete.
+    /// Builds the final reply for a completed answer.
     pub(crate) fn end(&self, id: JobId, reason: EndReason) -> Message {
         self.sink.reply(JobReply::End(End {
             attempt: id.attempt,
@@ -126,8 +122,8 @@ impl Entry {
     }
 }
 
-/// Jobs that wait for a slot, the oldest first. Slots go round-robin to their origins: one with
-/// many jobs delays the others by one at most. The caller bounds the length.
+/// Jobs waiting for a slot, oldest first. Origins are served round-robin, so a busy origin delays
+/// each of the others by at most one job. The caller bounds the length.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Queue {
     jobs: VecDeque<Box<Job>>,
@@ -140,7 +136,7 @@ impl Queue {
         self.jobs.len()
     }
 
-    /// The origin of each job that waits.
+    /// The origin of each queued job.
     pub(crate) fn origins(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.jobs.iter().map(|job| job.id.origin)
     }
@@ -149,7 +145,7 @@ impl Queue {
         self.jobs.push_back(job);
     }
 
-    /// Takes the oldest job of the next origin.
+    /// Pops the oldest job of the next origin.
     pub(crate) fn pop(&mut self) -> Option<Box<Job>> {
         let after = self.origins().filter(|origin| Some(*origin) > self.last);
         let next = after.min().or_else(|| self.origins().min())?;
@@ -162,7 +158,7 @@ impl Queue {
         self.jobs.retain(|job| job.id != id);
     }
 
-    /// All jobs that wait, by origin, and the oldest first.
+    /// All queued jobs, sorted by origin and then by age.
     pub(crate) fn ids(&self) -> Vec<JobId> {
         let mut ids: Vec<JobId> = self.jobs.iter().map(|job| job.id).collect();
         ids.sort_by_key(|id| id.origin);
@@ -171,19 +167,19 @@ impl Queue {
 }
 
 impl InferenceWorker {
-    /// The job that the sink at this address carries: one at a time.
+    /// The current job of the sink at this address. A sink has at most one.
     pub(crate) fn job_at(&self, who: Address) -> Option<JobId> {
         let mut jobs = self.jobs.iter();
         jobs.find_map(|(id, entry)| (entry.sink.address() == who).then_some(*id))
     }
 
-    /// The jobs that satisfy a condition, in the order of their ids.
+    /// The ids of the jobs that match a predicate, in ascending order.
     pub(crate) fn jobs_that(&self, are_wanted: impl Fn(&Entry) -> bool) -> Vec<JobId> {
         let wanted = self.jobs.iter().filter(|(_, entry)| are_wanted(entry));
         wanted.map(|(id, _)| *id).collect()
     }
 
-    /// The next instant at which one of them is owed a beacon or has waited too long.
+    /// The next beacon or full-sink timeout of any job.
     pub(crate) fn jobs_deadline(&self) -> Option<Deadline> {
         let beacon = self.jobs.values().map(|entry| entry.sent).min();
         let full = self.jobs.values().filter_map(|entry| entry.full).min();

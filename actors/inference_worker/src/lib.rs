@@ -1,39 +1,39 @@
-//! InferenceWorker: the jobs of one device.
+//! InferenceWorker: runs the jobs of one device.
 //!
 //! # Role
-//! Decides which jobs the device's engine works on. It takes or refuses each job at once, lets jobs
-//! wait in a queue that is fair to their origins, steps the running jobs together, and tracks every
-//! token's position. Each device has one; it never asks a session or the engine about a job's past.
-//! On a device with model files, the scheduler plays the part of the engine.
+//! Decides which jobs the device's engine works on. It accepts or refuses each job immediately,
+//! queues jobs fairly by origin, batches the running jobs into steps, and tracks token positions.
+//! Each device has one worker, which never recovers job state from a session or the engine. On a
+//! device with model files, the scheduler stands in for the engine.
 //!
-//! It also moves caches, by messages that the tables leave out. It gives one away by its asker's
-//! permit (`exports.rs`), and copies one for a job that names a source (`imports.rs`, `race.rs`).
-//! A job that follows an answer only fills the cache (`followers.rs`).
+//! It also copies KV caches; the tables omit those messages. It exports a cache with the asker's
+//! permit (`exports.rs`), and imports one for a job that names a source (`imports.rs`, `race.rs`).
+//! A follower job only fills the cache (`followers.rs`).
 //!
 //! # Inputs
-//! `inference_worker::Input`: jobs from sessions and requests, flow and cancel from sinks, `Read`
-//! from requests (which is like "sink ready" in the tables), events of the engine, `Attach` from
-//! publishers, `Drain` from the node. Signals: Down of the engine, of a sink, of the router, of the
-//! observer; messages that came back.
+//! `inference_worker::Input`: jobs from sessions and requests, flow control and cancellation from
+//! sinks, `Read` from requests ("sink ready" in the tables), engine events, `Attach` from
+//! publishers, `Drain` from the node. Signals: Down of the engine, a sink, the router or the
+//! observer; returned messages.
 //!
 //! # Output
-//! The sink gets, in this order: `Accepted`, perhaps `Reused`, `Tokens` without gaps from position
-//! `resume.len()`, `Beacon` at most 400 ms after the last reply, with `Waits` after it while the
-//! job has no slot, then once `End` or `Refused`. An engine's `Usage` and `Preview` are passed on
-//! to a sink that knows them, and so is its latest `Progress`, after the next beacon. A job of no
-//! tokens ends after `Accepted`. The engine gets `Attach`, `Begin`, `Step` (one at a time) and
-//! `End`. Router, publishers and observer get what the device serves and how busy it is. The router
-//! also hears of members whose jobs wait or are refused, which the tables leave out.
+//! The sink receives, in order: `Accepted`, optionally `Reused`, gapless `Tokens` from position
+//! `resume.len()`, and exactly one `End` or `Refused`. A `Beacon` follows at most 400 ms after the
+//! last reply, with `Waits` while the job is queued. Sinks that support them also receive the
+//! engine's `Usage` and `Preview`, and its latest `Progress` after the next beacon. A zero-token
+//! job ends after `Accepted`. The engine receives `Attach`, `Begin`, `Step` (one at a time) and
+//! `End`. The router, publishers and observer receive the device's models and load. The router is
+//! also notified when a member's job is queued or refused; the tables omit this.
 //!
-//! A job waits for its slot (queued), for the engine to read its prompt (beginning), or for its
+//! A job waits for a slot (queued), for the engine to accept its prompt (beginning), or for its
 //! next token (running). In the tables, each output is a message: `begin`, `step`, `end`, `attach`
-//! to the engine; `accepted`, `reused`, `tokens`, `done`, `beacon`, `waits` to the sink, and its
-//! refusals `busy`, `failed`, `draining`, `slow`, `mismatch`, `unsupported`; `local` to the router;
-//! `models`, `load` to a publisher, `fact` to the observer, only in its rows. `later` precedes the
-//! messages of a deadline that the input sets. An actor is absent if it does not exist or cannot
-//! be started; a publisher is lost if it is gone, and busy if its mailbox was full. Each cell holds
-//! for a sink of a peer and for one of this node. An incarnation begins with started, and with it
-//! alone. An input without a row in a phase's tables has no output there.
+//! to the engine; `accepted`, `reused`, `tokens`, `done`, `beacon`, `waits` and the refusals
+//! `busy`, `failed`, `draining`, `slow`, `mismatch`, `unsupported` to the sink; `local` to the
+//! router; `models`, `load` to a publisher; `fact` to the observer (shown only in its rows).
+//! Messages after `later` are sent at a deadline set by the input. An actor is absent if it does
+//! not exist or cannot be started; a publisher is lost if it is gone, and busy if its mailbox was
+//! full. Each cell applies to both remote and local sinks. The first input of an incarnation is
+//! always started. An input with no row in a phase's tables has no output in that phase.
 //!
 //! | input             | any phase         |
 //! |-------------------|-------------------|
@@ -66,8 +66,8 @@
 //! | attach returned   | later attach       | later attach       | -                  |
 //! | 31 s              | attach             | attach             | -                  |
 //!
-//! With a job, on a device with one slot. A queued job waits behind another job that runs; the
-//! running ones have a step outstanding; leaving is running after `Drain`:
+//! With a job, on a device with one slot. A queued job waits behind a running one; running jobs
+//! have a step in flight; leaving means running after `Drain`:
 //!
 //! | input           | queued                               | beginning                 |
 //! |-----------------|--------------------------------------|---------------------------|
@@ -116,23 +116,23 @@
 //! | 31 s             | failed end attach local       | failed end attach local       |
 //!
 //! # Invariants
-//! Jobs that the engine knows <= slots; jobs that wait <= `queue_max`; jobs of one origin <=
-//! `per_origin_max`. The last places of the queue are reserved for origins without a waiting job.
-//! One step is outstanding at most. A sink carries one job, and its tokens never have a gap: a
-//! reply that came back ends the job. There is no job while the engine is not ready. After a prompt
-//! was given up, the engine owes a sign of life: a step of no job asks for it if no other command
-//! does. An engine that names a network gets no job from another one, which is not told of its
-//! models either. A job is refused while its model has a helper or an upstream server outside the
-//! job's scope. Otherwise its sink gets `Helpers` after `Accepted`, and whenever they change.
+//! Jobs on the engine <= slots; queued jobs <= `queue_max`; jobs per origin <= `per_origin_max`.
+//! The last queue entries are reserved for origins with no queued job. At most one step is in
+//! flight. A sink has one job, and its tokens have no gaps: a returned reply ends the job. There
+//! are no jobs unless the engine is ready. After an abandoned prefill the engine must show
+//! liveness; an empty step probes it if no other command does. An engine bound to a network gets no
+//! jobs from other networks, and its models are not advertised to them. A job is refused while its
+//! model has a helper or an upstream server outside the job's scope. Otherwise its sink gets
+//! `Helpers` after `Accepted`, and whenever they change.
 //!
 //! # Failure
-//! The worker has no failure of its own. A broken sink costs its job; a broken engine costs all
-//! jobs. Each is refused with the reason, and the engine is attached again.
+//! The worker itself never fails. A broken sink ends its job; a broken engine ends all jobs. Each
+//! is refused with the reason, and the engine is reattached.
 //!
 //! # After restart
-//! Jobs are lost: streams and requests watch the worker, end them, and try elsewhere. Models come
-//! from the engine's answer to `Attach`, which also makes the engine forget old jobs. Networks come
-//! from publishers, which attach again. Router and observer are told again.
+//! Jobs are lost: streams and requests watch the worker, end their jobs and retry elsewhere. Models
+//! come from the engine's answer to `Attach`, which also drops the engine's old jobs. Publishers
+//! reattach, which restores the networks. Reports are resent to the router and observer.
 
 mod admission;
 mod answers;
@@ -165,12 +165,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use watched::Report;
 
-/// The jobs of one device.
+/// Runs the jobs of one device.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct InferenceWorker {
     seed: Seed,
     engine: Engine,
-    /// Their number is bounded by the slots and the queue.
+    /// Bounded by the slots plus the queue.
     jobs: BTreeMap<JobId, Entry>,
     queue: Queue,
     report: Report,
@@ -179,16 +179,16 @@ pub struct InferenceWorker {
     draining: bool,
     finished: u64,
     exports: Exports,
-    /// At most one for each job that has a slot.
+    /// At most one per active job.
     imports: BTreeMap<JobId, Import>,
-    /// The caches that have come from other computers.
+    /// The number of KV caches imported from other computers.
     copied: u64,
-    /// The jobs that were refused on arrival.
+    /// Counts the jobs rejected on arrival.
     refusals: Reasons,
 }
 
 impl InferenceWorker {
-    /// A worker that has not started. It uses no randomness and signs nothing.
+    /// Creates a worker. It uses no randomness and signs nothing.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         let seed = Seed {
@@ -213,7 +213,7 @@ impl InferenceWorker {
         }
     }
 
-    /// Brings the engine and the readers of reports up to date after every input.
+    /// Runs after every input: sends pending commands to the engine, then reports.
     fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.fill_slots(now, out);
         self.advance_imports(now, out);
@@ -224,7 +224,7 @@ impl InferenceWorker {
 
     fn load(&self) -> Load {
         let queued = self.queue.len();
-        // A standby is always the only job, and gives way to any other.
+        // A standby is always the only job, and any other job evicts it.
         let first = self.jobs.values().next();
         let is_standby = first.is_some_and(|it| it.follow == Some(Follow::Standby));
         Load {
@@ -239,7 +239,7 @@ impl InferenceWorker {
         }
     }
 
-    /// The models that new jobs may ask for: none while the device drains.
+    /// The models available to new jobs; empty while draining.
     fn served(&self) -> Models {
         match self.engine.models() {
             Some(models) if !self.draining => models.clone(),
@@ -247,8 +247,8 @@ impl InferenceWorker {
         }
     }
 
-    /// What members are told. A request for a model that is still being loaded is told when to ask
-    /// again, and not that nobody knows the model.
+    /// The models advertised to a network. Includes models that are still loading, so that requests
+    /// for them get a retry delay instead of an unknown-model error.
     fn offered(&self, network: NetworkId) -> Models {
         if !self.engine.is_open_to(network) {
             return Models::new();
@@ -413,7 +413,7 @@ impl Machine for InferenceWorker {
             assert!(of_one.len() <= most, "too many jobs of one origin");
         }
         for entry in self.jobs.values() {
-            // A job of no tokens is complete as soon as its prompt was read.
+            // A zero-token job is complete as soon as its prompt is accepted.
             let unread = entry.position == 0 && entry.stage != Stage::Running;
             let has_room = entry.position < entry.end_at;
             assert!(unread || has_room, "an answer is too long");
@@ -429,10 +429,10 @@ impl Machine for InferenceWorker {
     }
 }
 
-/// Jobs that one device may decode at once: twice the slots of the widest engine, the scripted one,
-/// so that a thousand streams of each of two nodes run side by side.
+/// The most concurrent jobs per device: twice the slots of the widest engine (the scripted one), so
+/// that two nodes can run a thousand streams each.
 const SLOTS_MAX: u32 = 4_096;
-/// Jobs that may wait at one device: each holds a prompt in memory.
+/// The most queued jobs per device. Each holds a prompt in memory.
 const QUEUE_MAX: u32 = 4_096;
-/// Neighbours that are told again later: engine, router, observer and each network's publisher.
+/// The most pending resyncs: engine, router, observer and one publisher per network.
 const AGAIN_MAX: usize = 3 + 64;

@@ -1,21 +1,21 @@
-//! How fast the device computes each model. The routers of all nodes count with it.
+//! Measures each model's speed on this device, for use by the routers of all nodes.
 
 use messages::{Micros, ModelId, Mono, Pace, Paces};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What was measured, and what was told of it.
+/// The measured and the last reported speed of each model.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Measured {
     models: BTreeMap<ModelId, Model>,
-    /// When it was told last, and how often it was.
+    /// The time of the last report, and the number of reports so far.
     told: Option<(Mono, u32)>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Model {
     tokens: Line,
-    /// Microseconds for a token of a prompt.
+    /// Prefill time per token, in microseconds.
     prompt: u32,
     told: Pace,
     /// When the last token was measured.
@@ -34,14 +34,14 @@ impl Model {
 }
 
 impl Measured {
-    /// A job's next token came this long after the one before, while so many others were computed.
+    /// Records the inter-token latency of a job that was batched with `others` other jobs.
     pub(crate) fn add_token(&mut self, now: Mono, model: ModelId, span: Micros, others: u32) {
         let known = self.models.entry(model).or_default();
         known.last = now;
         known.tokens.add(others, micros(span));
     }
 
-    /// A prompt was read in this time.
+    /// Records the duration of a prefill.
     pub(crate) fn add_prompt(&mut self, model: ModelId, span: Micros, tokens: u32) {
         if tokens >= PROMPT_MIN {
             let known = self.models.entry(model).or_default();
@@ -53,13 +53,13 @@ impl Measured {
         }
     }
 
-    /// Microseconds for a token of a model's prompt; zero if that is not known.
+    /// The model's prefill time per token, in microseconds; zero if unknown.
     pub(crate) fn prompt_pace(&self, model: ModelId) -> u32 {
         self.models.get(&model).map_or(0, |it| it.prompt)
     }
 
-    /// Whether routers count with something else than what was measured. They are to be told then:
-    /// of what was not known at once, and of changes ever less often.
+    /// Returns whether to report new speeds to the routers. First measurements are reported
+    /// immediately, and changes with exponential backoff.
     pub(crate) fn take_news(&mut self, now: Mono) -> bool {
         let (at, times) = self.told.unwrap_or_default();
         let may_change = now >= at + PAUSE.times(1 << times.min(DOUBLINGS_MAX));
@@ -79,24 +79,24 @@ impl Measured {
         is_news
     }
 
-    /// When some of it is forgotten, unless more is measured: a computer that was slow for a while
-    /// would get no request that shows how fast it is again.
+    /// When the next measurement expires. Without expiry, a computer that was briefly slow would
+    /// get no more requests, and so never be measured again.
     pub(crate) fn ends(&self) -> Option<Mono> {
         let told = self.models.values().filter(|it| it.told != Pace::default());
         told.map(|it| it.last + MEMORY).min()
     }
 
-    /// Forgets what is old.
+    /// Drops expired measurements.
     pub(crate) fn forget_old(&mut self, now: Mono) {
         self.models.retain(|_, it| now < it.last + MEMORY);
     }
 
-    /// Forgets the models that are not served any more.
+    /// Drops the measurements of models that are not served.
     pub(crate) fn retain(&mut self, is_served: impl Fn(ModelId) -> bool) {
         self.models.retain(|model, _| is_served(*model));
     }
 
-    /// What was told last.
+    /// The last reported speeds.
     pub(crate) fn told(&self) -> Paces {
         let all = self.models.iter().map(|(model, it)| (*model, it.told));
         Paces::truncated(all.filter(|(_, told)| *told != Pace::default()))
@@ -107,8 +107,8 @@ fn micros(span: Micros) -> u32 {
     u32::try_from(span.0).unwrap_or(u32::MAX)
 }
 
-/// The straight line through what tokens took beside so many other answers: sums over the last
-/// ones, each of which counts a little less than the next.
+/// An exponentially weighted linear regression of token latency on the number of other jobs in the
+/// batch.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Line {
     count: u32,
@@ -134,55 +134,55 @@ impl Line {
         }
     }
 
-    /// What a token takes alone, and what each other answer adds.
+    /// Returns the latency of a token on its own, and the extra latency per concurrent job.
     fn split(&self) -> (u32, u32) {
         if self.count == 0 {
             return (0, 0);
         }
         let (others, span) = (self.others / self.weight, self.spans / self.weight);
         let spread = self.squares / self.weight - others * others;
-        // As many others each time tell nothing of what one adds. With a guess, routers would take
-        // the devices that have not met others yet for slower or faster than the rest.
+        // A constant batch size gives no slope. Guessing one would bias routers for or against
+        // devices that have not run concurrent jobs yet.
         let slope = match spread >= SPREAD_MIN {
             true => (self.products / self.weight - others * span) / spread,
             false => 0.0,
         };
-        // None adds more than it would take alone.
+        // A concurrent job never adds more than it would cost on its own.
         let other = slope.clamp(0.0, span / (others + 1.0));
         let answer = (span - other * others).max(1.0);
         (answer.round() as u32, other.round() as u32)
     }
 }
 
-/// What a token counts beside the next one.
+/// The decay factor per sample.
 const MEMORY_OF_TOKENS: f64 = 63.0 / 64.0;
-/// The variance of the number of others from which they tell something.
+/// The minimum variance in batch size needed to estimate a slope.
 const SPREAD_MIN: f64 = 0.125;
 
-/// Whether something is known now that was not.
+/// Whether `now` has a value that `told` lacks.
 const fn completes(told: Pace, now: Pace) -> bool {
     (told.answer == 0 && now.answer > 0)
         || (told.prompt == 0 && now.prompt > 0)
         || (told.other == 0 && now.other > now.answer / 16)
 }
 
-/// An eighth is more than a device varies by itself, and less than what matters to a router.
+/// A threshold of one eighth is above the device's noise and below what matters to a router.
 fn differs(told: Pace, now: Pace) -> bool {
     let differ = |told: u32, now: u32| told.abs_diff(now) > told / 8;
-    // What others add counts beside the token itself.
+    // The cost of a concurrent job is judged relative to the token's own latency.
     let others = told.other.abs_diff(now.other) > (told.answer / 16).max(told.other / 8);
     differ(told.prompt, now.prompt) || differ(told.answer, now.answer) || others
 }
 
-/// Between two reports about the same model, at first.
+/// The initial interval between reports.
 const PAUSE: Micros = Micros::from_secs(1);
-/// Each pause is twice the one before, up to a minute: members keep the report, and pass it on.
+/// The interval doubles up to a minute, because members store and forward each report.
 const DOUBLINGS_MAX: u32 = 6;
-/// How long what was measured holds: a game is over by then, or a battery is full.
+/// The lifetime of a measurement: long enough for a game to end or a battery to charge.
 const MEMORY: Micros = Micros::from_secs(600);
-/// Tokens before anybody is told: the first ones come with what a prompt has left to do.
+/// The minimum number of samples for a report. The first tokens include leftover prefill work.
 const TOKENS_MIN: u32 = 4;
-/// A shorter prompt takes as long as a token does, whatever its length.
+/// Any shorter prompt costs about one decode step, regardless of its length.
 const PROMPT_MIN: u32 = 32;
 
 #[cfg(test)]
@@ -197,7 +197,7 @@ mod tests {
 
     const MS: Micros = Micros::from_millis(1);
 
-    /// Tokens of so many milliseconds each, beside these others in turn. Returns the new time.
+    /// Adds one sample of `span` ms for each entry of `others`. Returns the new time.
     fn draw(measured: &mut Measured, now: Mono, span: u64, others: &[u32]) -> Mono {
         let mut now = now;
         for others in others {
@@ -208,14 +208,14 @@ mod tests {
     }
 
     #[test]
-    fn routers_are_told_what_a_token_takes_alone_and_what_others_add() {
+    fn reports_base_latency_and_cost_per_concurrent_job() {
         let mut measured = Measured::default();
         let now = draw(&mut measured, Mono(0), 20, &[0; 3]);
         assert!(!measured.take_news(now), "too few");
         let mut now = draw(&mut measured, now, 20, &[0]);
         assert!(measured.take_news(now) && !measured.take_news(now));
         assert!((19_900..=20_100).contains(&told(&measured).answer));
-        // It is never alone, but with more and fewer others.
+        // The job never runs alone, but the batch size varies.
         for others in [3, 5, 4, 6].repeat(80) {
             now = draw(&mut measured, now, 50 + 10 * u64::from(others), &[others]);
         }
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_slows_down_a_little_is_as_it_was_and_news_come_less_and_less_often() {
+    fn ignores_small_changes_and_backs_off_reports() {
         let (mut measured, mut now) = (Measured::default(), Mono(0));
         for (span, is_news) in [(20, true), (21, false), (30, true)] {
             now = draw(&mut measured, now, span, &[0; 300]);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn others_add_nothing_where_each_token_takes_the_same_time() {
+    fn constant_latency_gives_zero_concurrency_cost() {
         let mut measured = Measured::default();
         let now = draw(&mut measured, Mono(0), 20, &[15; 400]);
         let now = draw(&mut measured, now, 20, &[14, 11, 5, 0]);
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn no_other_answer_adds_more_than_it_takes_alone() {
+    fn concurrency_cost_never_exceeds_base_latency() {
         let mut measured = Measured::default();
         let now = draw(&mut measured, Mono(0), 22, &[1; 8]);
         let now = draw(&mut measured, now, 170, &[2; 4]);

@@ -1,21 +1,21 @@
-//! Copy or read? Both run side by side, so a copy that fails costs hardly more than reading.
+//! Races a KV cache copy against prefill, so that a failed copy costs almost no extra time.
 //!
-//! The copy gets a short head start, because it usually wins and reading would slow it down. It is
-//! given up once the measured speeds show that reading will finish first.
+//! The copy gets a short head start, because it usually wins and prefill would slow it down. It is
+//! abandoned once the measured speeds show that prefill will finish first.
 
 use messages::wire::cache::{PIECE_BYTES_MAX, QUESTIONS_MAX};
 use messages::{Micros, Pace};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// How long a job waits for its cache before it begins to read these tokens: a tenth of the time
-/// that they take. `pace` is the device's microseconds for a token, or zero if that is unknown.
+/// How long a job waits for its cache before prefilling `tokens`: a tenth of the expected prefill
+/// time. `pace` is in microseconds per token, or zero if unknown.
 pub(crate) fn head_start(pace: u32, tokens: u32) -> Micros {
     let pace = if pace == 0 { UNMEASURED_PACE } else { pace };
     Micros(u64::from(pace) * u64::from(tokens) / 10).min(HEAD_START_MAX)
 }
 
-/// What one side has done so far, in any unit of work.
+/// The progress of the copy or the prefill, in any unit of work.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Runner {
     pub(crate) took: Micros,
@@ -24,7 +24,7 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
-    /// A reader that has read these positions, and is done at the position `end`.
+    /// A prefill that has processed the positions in `read` and finishes at `end`.
     pub(crate) fn reading(took: Micros, read: Range<u32>, end: u32) -> Self {
         Self {
             took,
@@ -33,33 +33,32 @@ impl Runner {
         }
     }
 
-    /// The microseconds that it still needs; `None` until its speed is known.
+    /// The estimated remaining time in microseconds; `None` until the speed is known.
     fn needs(self) -> Option<u128> {
         let time = u128::from(self.took.0) * u128::from(self.left);
         time.checked_div(self.done.into())
     }
 }
 
-/// Whether a copy will not be done within the rest of its head start, so that waiting gains
-/// nothing.
+/// Whether the copy will overrun its head start, in which case waiting gains nothing.
 pub(crate) fn is_late(copying: Runner, rest: Micros) -> bool {
     copying.took >= LATE_AFTER && copying.needs().is_some_and(|it| it > rest.0.into())
 }
 
-/// Whether reading will clearly finish first. Estimates are rough, and an unneeded copy costs only
-/// bandwidth, so a close race goes on.
+/// Whether prefill will clearly finish first. Estimates are rough and a wasted copy costs only
+/// bandwidth, so a close race continues.
 pub(crate) fn reading_wins(copying: Runner, reading: Runner) -> bool {
     let times = copying.needs().zip(reading.needs());
     let is_faster = times.is_some_and(|(copying, reading)| reading + reading / 2 < copying);
     reading.left == 0 || copying.took >= JUDGED_AFTER && is_faster
 }
 
-/// The bytes that a copy may have on their way. The window shrinks when they queue up, so tokens
-/// and heartbeats on the same path are delayed by little more than [`QUEUE_MAX`].
+/// Limits a copy's bytes in flight. The window shrinks when pieces queue up, so tokens and
+/// heartbeats on the same path are delayed by little more than [`QUEUE_MAX`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Window {
     bytes: u32,
-    /// The shortest time that a piece has taken.
+    /// The shortest round-trip time of any piece.
     fastest: Option<Micros>,
 }
 
@@ -73,13 +72,13 @@ impl Default for Window {
 }
 
 impl Window {
-    /// The length of the next piece, if there is room for it beside so many pieces and bytes.
+    /// The length of the next piece, if it fits alongside the pieces and bytes in flight.
     pub(crate) fn next(&self, pieces: usize, bytes: u32) -> Option<u32> {
         let length = (self.bytes / 4).clamp(WINDOW_MIN / 2, PIECE_BYTES_MAX);
         (pieces < QUESTIONS_MAX && bytes + length <= self.bytes).then_some(length)
     }
 
-    /// A piece of this length has arrived, so long after its question.
+    /// Adjusts the window for a piece that arrived with round-trip time `took`.
     pub(crate) fn on_piece(&mut self, length: u32, took: Micros) {
         let fastest = self.fastest.map_or(took, |it| it.min(took));
         self.fastest = Some(fastest);
@@ -91,19 +90,19 @@ impl Window {
     }
 }
 
-/// Between a GPU and a processor.
+/// Microseconds per token: between a typical GPU and a typical CPU.
 const UNMEASURED_PACE: u32 = 4_000;
-/// The most that a wrong pace can cost.
+/// Bounds the cost of a wrong speed estimate.
 const HEAD_START_MAX: Micros = Micros::from_secs(2);
-/// A local network has shown its speed by then.
+/// Long enough to measure the speed of a local network.
 const LATE_AFTER: Micros = Micros::from_millis(100);
-/// A window needs some round trips to open.
+/// The window needs several round trips to open.
 const JUDGED_AFTER: Micros = Micros::from_secs(1);
-/// The position at which a small model reads half as fast as at the start.
+/// The position at which a small model's prefill speed has halved.
 const READING_DOUBLES: u32 = 4_096;
-/// Less than the gap between two tokens that a user notices.
+/// Below the inter-token delay that a user would notice.
 const QUEUE_MAX: Micros = Micros::from_millis(50);
-/// Two pieces, which an uplink of 5 Mbit carries in 100 ms.
+/// Two pieces, or 100 ms on a 5 Mbit/s uplink.
 const WINDOW_MIN: u32 = 64 * 1024;
 const WINDOW_MAX: u32 = PIECE_BYTES_MAX * QUESTIONS_MAX as u32;
 
@@ -117,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_given_up_only_if_both_speeds_show_that_it_loses() {
+    fn abandons_copy_only_when_prefill_clearly_wins() {
         let reading = runner(2, 10, 90);
         assert!(!reading_wins(runner(2, 50, 50), reading));
         assert!(!reading_wins(runner(2, 8, 92), reading), "a close race");
@@ -128,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_will_miss_its_head_start_loses_it_at_once() {
+    fn slow_copy_forfeits_head_start() {
         let rest = Micros::from_secs(1);
         assert!(is_late(runner(1, 40, 60), rest));
         assert!(!is_late(runner(1, 60, 40), rest));
@@ -136,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn the_head_start_is_a_tenth_of_the_reading_and_at_most_two_seconds() {
+    fn head_start_is_tenth_of_prefill_up_to_two_seconds() {
         assert_eq!(head_start(200, 10_000), Micros::from_millis(200));
         assert_eq!(head_start(0, 1_000), Micros::from_millis(400));
         assert_eq!(head_start(u32::MAX, u32::MAX), HEAD_START_MAX);
     }
 
     #[test]
-    fn the_window_opens_on_a_free_path_and_closes_when_pieces_queue_up() {
+    fn window_grows_until_path_is_congested() {
         let mut window = Window::default();
         let mut run = |millis| {
             for _ in 0..100 {

@@ -1,5 +1,4 @@
-//! The actors that a worker watches and reports to: what each was told of its device, what it is to
-//! be told next, and what happens when it goes down, comes back, or returns a message.
+//! Sends device reports to other actors, and resyncs them after a restart or a returned message.
 
 use crate::InferenceWorker;
 use crate::engine::Phase;
@@ -15,35 +14,34 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Load is sent to peers and users at most this often: a record of each job's start and end would
-/// be traffic without use.
+/// The minimum interval between load reports to peers and users. Publishing every job's start and
+/// end would waste bandwidth.
 const LOAD_EVERY: Micros = Micros::from_millis(250);
-/// Networks that one node is in. A user is in a handful.
+/// The most networks per node. A typical user has only a few.
 const NETWORKS_MAX: usize = 64;
-/// The interval at which a loading engine is asked again. That has no effect on the engine, and
-/// covers a lost question.
+/// How often `Attach` is resent to a loading engine. It is harmless and covers a lost message.
 const ATTACH_EVERY: Micros = Micros::from_secs(30);
-/// The wait before a message that came back from a full mailbox is sent again.
+/// The retry delay for a message that bounced off a full mailbox.
 pub(crate) const RETURNED_WAIT: Micros = Micros::from_secs(1);
 
-/// What was told, and to whom.
+/// The last reports sent, and their recipients.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// The networks that get reports.
+    /// The networks that receive reports.
     pub(crate) networks: BTreeSet<NetworkId>,
-    /// The load that the router was told last; nothing once it lost its state.
+    /// The last load sent to the router; `None` if it needs a resync.
     pub(crate) routed: Option<Load>,
-    /// What publishers and the observer were told last: load, and the number of finished jobs.
-    /// Nothing once the observer lost its state.
+    /// The last load and finished-job count sent to the publishers and the observer; `None` if the
+    /// observer needs a resync.
     pub(crate) told: Option<(Load, u64)>,
-    /// When publishers and the observer were told.
+    /// When the publishers and the observer were last updated.
     told_at: Mono,
-    /// Whether models or readiness changed since then: the next report does not wait.
+    /// Set when models or readiness change, so that the next report skips the throttle.
     pub(crate) urgent: bool,
 }
 
 impl Report {
-    /// Reports to another network from now on. Returns whether there was room for it.
+    /// Subscribes a network to reports. Returns false if there are too many.
     pub(crate) fn attach(&mut self, network: NetworkId) -> bool {
         if self.networks.len() >= NETWORKS_MAX && !self.networks.contains(&network) {
             kernel::sometimes!(true, "worker: too many networks attach");
@@ -57,7 +55,7 @@ impl Report {
         assert!(self.networks.len() <= NETWORKS_MAX, "too many networks");
     }
 
-    /// When a changed load is reported.
+    /// When the next load report is due, if the load has changed.
     pub(crate) fn due(&self, load: Load, finished: u64) -> Option<Mono> {
         (self.told != Some((load, finished))).then(|| self.told_at + LOAD_EVERY)
     }
@@ -71,7 +69,7 @@ impl InferenceWorker {
         self.report.urgent = true;
     }
 
-    /// Asks the engine what it serves, repeatedly until it answers.
+    /// Asks the engine for its models, and retries until it answers.
     pub(crate) fn attach_engine(&mut self, now: Now, out: &mut Outbox) {
         let engine = self.seed.engine();
         out.watch(engine);
@@ -141,7 +139,7 @@ impl InferenceWorker {
                 self.report.networks.remove(&network);
             } else {
                 kernel::sometimes!(true, "worker: a publisher is told again");
-                // This worker does not watch publishers: no Down follows.
+                // Publishers are not watched, so no Down signal will trigger a resync.
                 self.watched.set(who, now.mono + RETURNED_WAIT);
             }
         } else if matches!(who, Address::Router | Address::Observer)
@@ -155,7 +153,7 @@ impl InferenceWorker {
         }
     }
 
-    /// Reports to each actor what it does not know yet.
+    /// Sends pending updates to the router, the publishers and the observer.
     pub(crate) fn send_reports(&mut self, now: Mono, out: &mut Outbox) {
         let (load, finished) = (self.load(), self.finished);
         let urgent = std::mem::take(&mut self.report.urgent);
@@ -190,7 +188,7 @@ impl InferenceWorker {
         out.tell(Message::Observer(Observed::Fact(key, fact)));
     }
 
-    /// Tells one publisher how busy the device is and, if `models`, what it serves.
+    /// Sends the load to one publisher, preceded by the models and speeds if `models` is set.
     pub(crate) fn tell_publisher(&self, network: NetworkId, models: bool, out: &mut Outbox) {
         let device = self.seed.device;
         if models {

@@ -1,4 +1,4 @@
-//! A worker gives a cache away only by its permit, and reads if a copy goes wrong.
+//! KV cache copies: exports need a permit, and failed imports fall back to prefill.
 
 use super::*;
 use messages::ports::cache::{Event as Cache, Wanted};
@@ -61,7 +61,7 @@ impl Bench {
         self.engine(Event::Cache(event))
     }
 
-    /// A source whose target has used the permit 1.
+    /// A source whose target has redeemed permit 1.
     fn exporting() -> Self {
         let mut bench = Self::ready(4, 4, 9);
         bench.permit(1);
@@ -80,7 +80,7 @@ impl Bench {
         self.ask(job, stream(id.request.n))
     }
 
-    /// A target that has asked for the offer.
+    /// A target that has requested the offer.
     fn importing() -> Self {
         let mut bench = Self::ready(4, 4, 9);
         bench.follow(JOB, Follow::Move);
@@ -96,7 +96,7 @@ impl Bench {
 }
 
 #[test]
-fn a_permit_serves_only_its_target_and_only_once() {
+fn permit_is_single_use_and_bound_to_target() {
     let mut bench = Bench::exporting();
     let all = Part::Piece(span(0, 10));
     check(bench.asked('x', 1, all), &["give unknown"]);
@@ -108,7 +108,7 @@ fn a_permit_serves_only_its_target_and_only_once() {
 }
 
 #[test]
-fn a_target_that_asks_for_more_than_the_snapshot_loses_it() {
+fn invalid_request_releases_snapshot() {
     let pieces = [
         span(8, 3),
         span(0, 0),
@@ -128,7 +128,7 @@ fn a_target_that_asks_for_more_than_the_snapshot_loses_it() {
 }
 
 #[test]
-fn permits_end_with_their_asker_and_with_time() {
+fn permits_expire_on_session_end_or_timeout() {
     let mut bench = Bench::exporting();
     bench.permit(2);
     let session = Address::Session(SESSION.0, SESSION.1);
@@ -141,7 +141,7 @@ fn permits_end_with_their_asker_and_with_time() {
 }
 
 #[test]
-fn a_third_copy_waits_and_keeps_its_permit() {
+fn third_export_is_busy_but_keeps_its_permit() {
     let mut bench = Bench::exporting();
     (2..=3).for_each(|token| bench.permit(token));
     check(bench.asked('t', 2, Part::Offer(NEED)), &["export"]);
@@ -151,7 +151,7 @@ fn a_third_copy_waits_and_keeps_its_permit() {
 }
 
 #[test]
-fn verified_pieces_reach_the_engine() {
+fn writes_verified_pieces_to_engine() {
     let (mut bench, all) = (Bench::importing(), span(0, 10));
     check(
         bench.answered(Part::Offer(NEED), Answer::Offer(OFFER)),
@@ -167,7 +167,7 @@ fn verified_pieces_reach_the_engine() {
 }
 
 #[test]
-fn a_wrong_piece_a_large_offer_and_a_silent_source_cost_a_reading() {
+fn failed_copy_falls_back_to_prefill() {
     let reads = ["ask close", "discard", "proceed", "copied s1 0"];
     let mut bench = Bench::importing();
     bench.answered(Part::Offer(NEED), Answer::Offer(OFFER));
@@ -184,7 +184,7 @@ fn a_wrong_piece_a_large_offer_and_a_silent_source_cost_a_reading() {
 }
 
 #[test]
-fn a_standby_needs_an_idle_device_counts_as_no_load_and_gives_way() {
+fn standby_needs_idle_device_and_is_evicted_by_jobs() {
     let mut bench = Bench::ready(1, 4, 9);
     assert_eq!(bench.follow(JOB, Follow::Standby), ["begin a1.1"]);
     check(
@@ -198,7 +198,7 @@ fn a_standby_needs_an_idle_device_counts_as_no_load_and_gives_way() {
 }
 
 #[test]
-fn a_follower_gets_no_token() {
+fn follower_receives_no_tokens() {
     let mut bench = Bench::ready(1, 4, 9);
     bench.follow(JOB, Follow::Move);
     bench.began(JOB);
@@ -206,7 +206,7 @@ fn a_follower_gets_no_token() {
 }
 
 #[test]
-fn a_stop_and_an_unload_ask_long_answers_to_move_if_their_askers_know_caches() {
+fn drain_and_unload_ask_long_answers_to_migrate() {
     for input in [
         Input::Drain,
         Input::Engine(Event::Unloading(scripted::model())),
@@ -227,7 +227,7 @@ fn a_stop_and_an_unload_ask_long_answers_to_move_if_their_askers_know_caches() {
 }
 
 #[test]
-fn an_engine_hears_that_no_copy_will_come() {
+fn notifies_engine_when_copy_is_skipped() {
     let mut bench = Bench::ready(4, 4, 9);
     bench.follow(JOB, Follow::Move);
     bench.began(JOB);

@@ -1,4 +1,4 @@
-//! An engine that fails, hangs, dies or comes back.
+//! Engine failures, hangs, crashes and recovery.
 
 use super::*;
 use messages::NetworkId;
@@ -10,7 +10,7 @@ fn with_jobs() -> Bench {
 }
 
 #[test]
-fn a_step_of_before_a_failure_is_not_waited_for_after_it() {
+fn engine_failure_discards_step_in_flight() {
     let mut bench = with_jobs();
     bench.engine(failed());
     bench.engine(ready());
@@ -21,14 +21,14 @@ fn a_step_of_before_a_failure_is_not_waited_for_after_it() {
 }
 
 #[test]
-fn a_job_that_comes_while_the_engine_restarts_is_told_to_wait() {
+fn replies_busy_while_engine_restarts() {
     let mut bench = with_jobs();
     bench.down(Address::Engine(DEVICE), Exit::Killed);
     check(bench.job(id('c', 1, 1), stream(3)), &["busy s3 1000"]);
 }
 
 #[test]
-fn an_engine_that_spent_its_restarts_is_tried_after_ten_seconds() {
+fn retries_parked_engine_after_ten_seconds() {
     let mut bench = with_jobs();
     let lines = bench.down(
         Address::Engine(DEVICE),
@@ -43,7 +43,7 @@ fn an_engine_that_spent_its_restarts_is_tried_after_ten_seconds() {
 }
 
 #[test]
-fn a_wedged_engine_is_given_up_after_thirty_seconds_of_silence() {
+fn hung_engine_times_out_after_thirty_seconds() {
     let mut bench = with_jobs();
     bench.drew(&[id('a', 1, 1)]);
     bench.wait(29_000);
@@ -57,7 +57,7 @@ fn a_wedged_engine_is_given_up_after_thirty_seconds_of_silence() {
 }
 
 #[test]
-fn new_jobs_do_not_hide_that_the_engine_is_silent() {
+fn new_jobs_do_not_reset_engine_timeout() {
     let mut bench = Bench::ready(2, 4, 9);
     bench.job(id('a', 1, 1), stream(1));
     for n in 2..=30 {
@@ -71,7 +71,7 @@ fn new_jobs_do_not_hide_that_the_engine_is_silent() {
 }
 
 #[test]
-fn answered_prompts_do_not_hide_that_a_step_is_lost() {
+fn later_prompts_do_not_reset_step_timeout() {
     let mut bench = Bench::ready(2, 4, 9);
     bench.job(id('a', 1, 1), stream(1));
     bench.began(id('a', 1, 1));
@@ -86,7 +86,7 @@ fn answered_prompts_do_not_hide_that_a_step_is_lost() {
 }
 
 #[test]
-fn members_hear_of_a_model_that_is_loaded_and_are_told_to_ask_again() {
+fn advertises_loading_model_and_replies_busy() {
     let of_coming = |n| Job {
         model: COMING,
         ..job(id('a', n, 1))
@@ -94,25 +94,25 @@ fn members_hear_of_a_model_that_is_loaded_and_are_told_to_ask_again() {
     let mut bench = Bench::started(1, 4, 9);
     bench.tell(Input::Attach(NetworkId([1; 32])));
     check(bench.ask(of_coming(1), stream(1)), &["busy s1 1000"]);
-    // Members are told of it, and this node's own router is not.
+    // The model is advertised to members, but not to the local router.
     assert_eq!(bench.engine(loading())[..2], ["local 0 0+0", "models 1"]);
     check(bench.ask(of_coming(2), stream(2)), &["busy s2 1000"]);
-    // Another model is there first.
+    // Another model becomes ready first.
     bench.engine(ready());
     assert_eq!(bench.engine(loading())[..2], ["local 1 0+0", "models 2"]);
     check(bench.ask(of_coming(3), stream(3)), &["busy s3 1000"]);
     check(bench.job(id('a', 4, 1), stream(4)), &["begin a4.1"]);
-    // It could not be loaded.
+    // The load fails.
     bench.engine(ready());
     check(bench.ask(of_coming(5), stream(5)), &["nomodel s5"]);
-    // An engine that had failed reads it again.
+    // A failed engine retries the load.
     bench.engine(failed());
     bench.engine(loading());
     check(bench.ask(of_coming(6), stream(6)), &["busy s6 1000"]);
 }
 
 #[test]
-fn a_model_that_waits_for_a_helper_is_busy_and_not_failed() {
+fn replies_busy_while_model_waits_for_helper() {
     let Event::Loading { models } = loading() else {
         unreachable!()
     };
@@ -128,35 +128,35 @@ fn a_model_that_waits_for_a_helper_is_busy_and_not_failed() {
     assert_ne!(bench.ask(of_coming(2), stream(2))[0], "busy s2 1000");
 }
 
-/// Removes the beacons.
+/// Filters out `beacon` and `waits` lines.
 fn silent(lines: Vec<String>) -> Vec<String> {
     let is_sign = |line: &String| line.starts_with("beacon") || line.starts_with("waits");
     lines.into_iter().filter(|line| !is_sign(line)).collect()
 }
 
 #[test]
-fn a_wedged_engine_shows_though_every_job_is_cancelled_in_time() {
+fn detects_hung_engine_when_all_jobs_are_cancelled() {
     let mut bench = Bench::ready(2, 4, 9);
     for n in 1..=3 {
         bench.job(id('a', n, 1), stream(n));
         check(silent(bench.wait(9_999)), &[]);
         bench.cancel(n, 1);
     }
-    // No job waits any more: the timeout runs from the first prompt, which was never answered.
+    // No jobs are left, but the timeout still runs from the first unanswered prompt.
     check(silent(bench.wait(2)), &[]);
     check(bench.wait(1), &["attach"]);
     check(bench.job(id('b', 1, 1), stream(9)), &["failed s9"]);
 }
 
 #[test]
-fn a_prompt_that_was_given_up_is_asked_after_once_and_forgotten_with_the_answer() {
+fn probes_engine_once_after_abandoned_prefill() {
     let mut bench = Bench::ready(1, 4, 9);
     bench.job(id('a', 1, 1), stream(1));
     let cancel = |sink| Input::Cancel { sink, attempt: 1 };
     check(bench.tell(cancel(stream(1))), &["end a1.1", "step"]);
     check(bench.engine(Event::Stepped(Vec::new())), &[]);
     check(bench.wait(600_000), &[]);
-    // The answer to a job that begins after it is the awaited sign.
+    // The reply to a later job also proves liveness.
     bench.job(id('a', 2, 1), stream(2));
     bench.job(id('b', 1, 1), stream(3));
     check(bench.tell(cancel(stream(2))), &["end a2.1", "begin b1.1"]);
@@ -167,7 +167,7 @@ fn a_prompt_that_was_given_up_is_asked_after_once_and_forgotten_with_the_answer(
 }
 
 #[test]
-fn a_prompt_that_was_refused_or_never_arrived_is_not_asked_after() {
+fn does_not_probe_after_rejected_or_returned_prompt() {
     let mut bench = Bench::ready(1, 4, 9);
     let a = id('a', 1, 1);
     bench.job(a, stream(1));
@@ -184,7 +184,7 @@ fn a_prompt_that_was_refused_or_never_arrived_is_not_asked_after() {
 }
 
 #[test]
-fn a_step_is_answered_once_for_each_job_and_by_no_other_answer() {
+fn ignores_unknown_and_duplicate_step_results() {
     let (mut bench, a) = (with_jobs(), id('a', 1, 1));
     check(bench.drew(&[id('z', 1, 1)]), &[]);
     check(bench.drew(&[a, a]), &["tokens s1 0", "step a1.1"]);
@@ -199,7 +199,7 @@ fn split_with(helper: char) -> Event {
 }
 
 #[test]
-fn a_job_learns_its_helpers_and_never_meets_one_outside_its_scope() {
+fn reports_helpers_and_enforces_job_scope() {
     let mut bench = Bench::ready(2, 4, 9);
     bench.engine(split_with('h'));
     let only = |n, nodes: [char; 2]| {
@@ -211,7 +211,7 @@ fn a_job_learns_its_helpers_and_never_meets_one_outside_its_scope() {
     check(bench.ask(only(1, ['m', 'x']), stream(1)), &["nomodel s1"]);
     check(bench.ask(only(2, ['m', 'h']), stream(2)), &["begin a2.1"]);
     assert!(bench.began(id('a', 2, 1)).contains(&"helpers s2 1".into()));
-    // A released asker does not know that reply.
+    // An asker on an older release does not support that reply.
     bench.job(id('b', 1, 1), stream(3));
     let mut lines = bench.drew(&[id('a', 2, 1)]);
     lines.extend(bench.began(id('b', 1, 1)));

@@ -1,10 +1,10 @@
-//! One job from its message to its last reply, also where its sink takes nothing.
+//! A job's lifecycle from arrival to final reply, including stalled sinks.
 
 use super::*;
 use messages::limits::TOKENS_MAX;
 
 #[test]
-fn what_the_engine_says_of_a_prompt_reaches_the_consumer_with_the_models_compute() {
+fn accepted_carries_prompt_and_compute_digests() {
     let mut bench = Bench::ready(1, 4, 4);
     bench.job(id('a', 1, 4), stream(1));
     bench.began(id('a', 1, 4));
@@ -18,7 +18,7 @@ fn what_the_engine_says_of_a_prompt_reaches_the_consumer_with_the_models_compute
 }
 
 #[test]
-fn jobs_that_run_together_share_a_step_and_get_a_reply_each() {
+fn batches_concurrent_jobs_into_one_step() {
     let mut bench = Bench::ready(2, 4, 4);
     let (a, b) = (id('a', 1, 1), id('b', 1, 1));
     bench.job(a, stream(1));
@@ -37,7 +37,7 @@ fn jobs_that_run_together_share_a_step_and_get_a_reply_each() {
 }
 
 #[test]
-fn the_last_token_that_was_asked_for_brings_the_end() {
+fn ends_job_at_max_tokens() {
     let mut bench = Bench::ready(1, 4, 4);
     let a = id('a', 1, 1);
     let job = Job {
@@ -54,7 +54,7 @@ fn the_last_token_that_was_asked_for_brings_the_end() {
 }
 
 #[test]
-fn a_resumed_job_that_is_long_enough_ends_at_once_without_a_slot() {
+fn job_resumed_at_max_tokens_ends_without_slot() {
     let mut bench = Bench::ready(1, 0, 1);
     bench.job(id('b', 1, 1), stream(9));
     for (max, tokens, line) in [(3, 3, "done s1 length 3"), (2, 3, "done s1 length 3")] {
@@ -67,7 +67,7 @@ fn a_resumed_job_that_is_long_enough_ends_at_once_without_a_slot() {
 }
 
 #[test]
-fn a_job_of_no_tokens_ends_once_its_prompt_was_read() {
+fn zero_token_job_ends_once_accepted() {
     let mut bench = Bench::ready(1, 4, 4);
     let a = id('a', 2, 1);
     let nothing = Job {
@@ -80,7 +80,7 @@ fn a_job_of_no_tokens_ends_once_its_prompt_was_read() {
 }
 
 #[test]
-fn an_answer_never_outgrows_the_longest_resume_log() {
+fn caps_answer_at_resume_log_capacity() {
     let mut bench = Bench::ready(1, 4, 4);
     let a = id('a', 1, 2);
     bench.ask(resumed(a, TOKENS_MAX - 1), stream(1));
@@ -93,7 +93,7 @@ fn an_answer_never_outgrows_the_longest_resume_log() {
 }
 
 #[test]
-fn a_model_that_is_not_served_is_refused() {
+fn rejects_job_for_unknown_model() {
     let mut bench = Bench::ready(1, 4, 4);
     let job = Job {
         model: ModelId([9; 32]),
@@ -105,7 +105,7 @@ fn a_model_that_is_not_served_is_refused() {
 }
 
 #[test]
-fn jobs_that_wait_for_a_model_that_went_away_are_refused() {
+fn rejects_waiting_jobs_when_model_is_removed() {
     let mut bench = Bench::ready(1, 4, 4);
     bench.job(id('a', 1, 1), stream(1));
     bench.job(id('a', 2, 1), stream(2));
@@ -114,7 +114,7 @@ fn jobs_that_wait_for_a_model_that_went_away_are_refused() {
 }
 
 #[test]
-fn an_older_try_or_another_request_at_a_sink_that_is_in_use_is_ignored() {
+fn ignores_stale_or_unrelated_job_on_busy_sink() {
     let mut bench = Bench::ready(2, 4, 4);
     bench.job(id('a', 1, 2), stream(1));
     check(bench.job(id('a', 1, 1), stream(1)), &[]);
@@ -123,7 +123,7 @@ fn an_older_try_or_another_request_at_a_sink_that_is_in_use_is_ignored() {
 }
 
 #[test]
-fn a_cancelled_job_that_comes_again_does_not_take_the_token_of_its_former_self() {
+fn resubmitted_job_ignores_token_from_cancelled_run() {
     let mut bench = Bench::ready(1, 4, 4);
     let a = id('a', 1, 1);
     bench.job(a, stream(1));
@@ -136,7 +136,7 @@ fn a_cancelled_job_that_comes_again_does_not_take_the_token_of_its_former_self()
 }
 
 #[test]
-fn a_cancel_holds_for_its_try_and_earlier_ones_at_its_own_sink() {
+fn cancel_covers_earlier_attempts_on_same_sink_only() {
     let mut bench = Bench::ready(1, 4, 4);
     bench.job(id('a', 1, 2), stream(1));
     check(bench.cancel(1, 1), &[]);
@@ -145,7 +145,7 @@ fn a_cancel_holds_for_its_try_and_earlier_ones_at_its_own_sink() {
 }
 
 #[test]
-fn a_sink_is_watched_as_long_as_it_has_a_job() {
+fn watches_sink_until_job_ends() {
     let mut bench = Bench::ready(1, 4, 4);
     let sink = stream(1).address();
     bench.job(id('a', 1, 1), stream(1));
@@ -156,7 +156,7 @@ fn a_sink_is_watched_as_long_as_it_has_a_job() {
 }
 
 #[test]
-fn a_full_sink_is_left_out_of_the_next_step_until_it_has_room() {
+fn skips_job_while_sink_is_full() {
     let (a, b) = (id('a', 1, 1), id('b', 1, 1));
     let mut bench = Bench::running(2, &[a, b]);
     bench.drew(&[a]);
@@ -170,7 +170,7 @@ fn a_full_sink_is_left_out_of_the_next_step_until_it_has_room() {
 }
 
 #[test]
-fn a_sink_that_is_full_for_thirty_seconds_loses_its_job_and_frees_the_slot() {
+fn evicts_job_after_sink_is_full_for_thirty_seconds() {
     let a = id('a', 1, 1);
     let mut bench = Bench::running(1, &[a]);
     bench.job(id('b', 1, 1), stream(2));
@@ -190,7 +190,7 @@ fn a_sink_that_is_full_for_thirty_seconds_loses_its_job_and_frees_the_slot() {
 }
 
 #[test]
-fn a_sink_that_had_room_in_between_keeps_its_job() {
+fn ready_sink_resets_stall_timeout() {
     let a = id('a', 1, 1);
     let mut bench = Bench::running(1, &[a]);
     bench.drew(&[a]);
@@ -205,7 +205,7 @@ fn a_sink_that_had_room_in_between_keeps_its_job() {
 }
 
 #[test]
-fn a_reply_of_a_past_try_that_comes_back_leaves_the_present_one_alone() {
+fn ignores_returned_reply_from_earlier_attempt() {
     let mut bench = Bench::ready(1, 4, 4);
     bench.job(id('a', 1, 2), proxy(1));
     let refused = JobReply::Refused(Refused {
@@ -219,13 +219,13 @@ fn a_reply_of_a_past_try_that_comes_back_leaves_the_present_one_alone() {
 }
 
 #[test]
-fn every_job_gets_a_beacon_400_ms_after_whatever_was_sent_last() {
+fn sends_beacon_400_ms_after_last_reply() {
     let (a, b) = (id('a', 1, 1), id('b', 1, 1));
     let mut bench = Bench::running(1, &[a]);
     bench.job(b, stream(2));
     bench.later(300);
     bench.drew(&[a]);
-    // The second one has no slot.
+    // The second job is queued.
     check(bench.wait(100), &["beacon s2 3", "waits s2"]);
     check(bench.wait(299), &[]);
     check(bench.wait(1), &["beacon s1 3"]);
@@ -233,7 +233,7 @@ fn every_job_gets_a_beacon_400_ms_after_whatever_was_sent_last() {
 }
 
 #[test]
-fn beacons_count_what_the_engine_did_and_stand_still_when_it_does() {
+fn beacon_counter_advances_only_on_engine_progress() {
     let a = id('a', 1, 1);
     let mut bench = Bench::ready(1, 4, 4);
     bench.job(a, stream(1));

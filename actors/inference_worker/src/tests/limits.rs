@@ -1,10 +1,10 @@
-//! Slots, queue, shares, fairness: a job is refused at once or served in order.
+//! Slot, queue and per-origin limits, and fairness between origins.
 
 use super::*;
 use crate::jobs::Stage;
 use std::collections::BTreeMap;
 
-/// What users see of the last refusal.
+/// The user-visible reason for the last refusal.
 fn last_refusal(bench: &Bench) -> String {
     let facts = bench.on.actor.view().facts.into_iter();
     let (_, refused) = facts.last().expect("some figures");
@@ -13,7 +13,7 @@ fn last_refusal(bench: &Bench) -> String {
 }
 
 #[test]
-fn a_job_beyond_slots_and_queue_is_busy_at_once() {
+fn replies_busy_when_slots_and_queue_are_full() {
     let mut bench = Bench::ready(1, 2, 9);
     bench.job(id('a', 1, 1), stream(1));
     bench.job(id('a', 2, 1), stream(2));
@@ -26,7 +26,7 @@ fn a_job_beyond_slots_and_queue_is_busy_at_once() {
 }
 
 #[test]
-fn the_router_hears_of_members_whose_jobs_wait_or_find_no_room_and_of_no_other_refusal() {
+fn notifies_router_only_of_queued_or_busy_remote_jobs() {
     let mut bench = Bench::ready(1, 1, 9);
     let origins = |bench: &mut Bench, job: Job, sink| -> Vec<NodeId> {
         bench.ask(job, sink);
@@ -68,7 +68,7 @@ fn the_router_hears_of_members_whose_jobs_wait_or_find_no_room_and_of_no_other_r
 }
 
 #[test]
-fn the_wait_that_is_advised_is_half_a_minute_at_most() {
+fn caps_retry_delay_at_thirty_seconds() {
     for (queued, advised) in [
         (29, "busy s99 30000"),
         (28, "busy s99 29000"),
@@ -83,7 +83,7 @@ fn the_wait_that_is_advised_is_half_a_minute_at_most() {
 }
 
 #[test]
-fn a_worker_without_a_queue_still_fills_its_slots() {
+fn fills_slots_with_zero_length_queue() {
     let mut bench = Bench::ready(2, 0, 9);
     check(bench.job(id('a', 1, 1), stream(1)), &["begin a1.1"]);
     check(bench.job(id('a', 2, 1), stream(2)), &["begin a2.1"]);
@@ -91,7 +91,7 @@ fn a_worker_without_a_queue_still_fills_its_slots() {
 }
 
 #[test]
-fn one_origin_has_its_share_and_no_more() {
+fn enforces_per_origin_limit() {
     let mut bench = Bench::ready(1, 8, 2);
     bench.job(id('a', 1, 1), stream(1));
     bench.job(id('a', 2, 1), stream(2));
@@ -105,7 +105,7 @@ fn one_origin_has_its_share_and_no_more() {
     check(bench.job(id('a', 3, 1), stream(3)), &[]);
 }
 
-/// Sends as many jobs of an origin as are taken. Returns how many were taken.
+/// Submits jobs from one origin until one is rejected. Returns the number accepted.
 fn fill(bench: &mut Bench, origin: char, sinks: &mut u64) -> usize {
     let mut taken = 0;
     loop {
@@ -119,11 +119,11 @@ fn fill(bench: &mut Bench, origin: char, sinks: &mut u64) -> usize {
 }
 
 #[test]
-fn an_origin_alone_has_nearly_all_of_the_queue_and_others_still_find_room() {
+fn reserves_queue_entries_for_other_origins() {
     let mut bench = Bench::ready(1, 64, 1_000);
     let mut sinks = 0;
     assert_eq!(fill(&mut bench, 'a', &mut sinks), 1 + 56);
-    // Eight places are reserved for origins without a waiting job: one for each of them.
+    // Eight entries are reserved, one each for origins with no queued job.
     for origin in 'b'..='i' {
         assert_eq!(fill(&mut bench, origin, &mut sinks), 1, "{origin}");
     }
@@ -131,14 +131,14 @@ fn an_origin_alone_has_nearly_all_of_the_queue_and_others_still_find_room() {
 }
 
 #[test]
-fn origins_that_come_and_go_end_up_with_equal_shares() {
+fn competing_origins_converge_to_equal_shares() {
     let mut bench = Bench::ready(1, 64, 1_000);
     let mut sinks = 0;
     let mut waiting: BTreeMap<char, usize> = BTreeMap::new();
     assert_eq!(fill(&mut bench, 'a', &mut sinks), 57);
     waiting.insert('a', 56);
     for _ in 0..200 {
-        // The job in the slot ends, and each of the three origins asks for more than it gets.
+        // The running job ends, then all three origins submit jobs until rejected.
         let running = running(&bench);
         let sink = Sink::Stream(StreamId(running.request.n));
         let lines = bench.tell(Input::Cancel { sink, attempt: 1 });
@@ -149,7 +149,7 @@ fn origins_that_come_and_go_end_up_with_equal_shares() {
             *waiting.entry(origin).or_default() += fill(&mut bench, origin, &mut sinks);
         }
     }
-    // A third of what is not kept for others.
+    // Each origin has a third of the unreserved entries.
     assert_eq!(waiting, BTreeMap::from([('a', 18), ('b', 18), ('c', 18)]));
 }
 
@@ -159,7 +159,7 @@ fn running(bench: &Bench) -> JobId {
 }
 
 #[test]
-fn two_nodes_have_a_thousand_streams_each_at_a_wide_engine() {
+fn runs_thousand_streams_from_each_of_two_nodes() {
     let mut bench = Bench::ready(2_048, 64, 2_112);
     for (origin, first) in [('a', 1), ('b', 1_001)] {
         for n in first..first + 1_000 {
@@ -168,12 +168,12 @@ fn two_nodes_have_a_thousand_streams_each_at_a_wide_engine() {
         }
     }
     let mut sinks = 2_000;
-    // The origin gets the remaining slots, and the queue except for the places reserved for others.
+    // The origin gets the remaining slots and the unreserved part of the queue.
     assert_eq!(fill(&mut bench, 'a', &mut sinks), 48 + 56);
 }
 
 #[test]
-fn a_newer_try_at_its_own_sink_is_not_kept_out_by_the_try_that_it_replaces() {
+fn newer_attempt_replaces_older_at_full_capacity() {
     let mut bench = Bench::ready(1, 0, 1);
     bench.job(id('a', 1, 1), proxy(1));
     check(
@@ -183,7 +183,7 @@ fn a_newer_try_at_its_own_sink_is_not_kept_out_by_the_try_that_it_replaces() {
 }
 
 #[test]
-fn origins_take_turns_whatever_each_of_them_queued() {
+fn serves_origins_round_robin() {
     let mut bench = Bench::ready(1, 9, 9);
     bench.job(id('x', 1, 1), stream(100));
     let order = [('a', 1), ('a', 2), ('a', 3), ('b', 4), ('c', 5), ('b', 6)];
@@ -206,13 +206,13 @@ fn origins_take_turns_whatever_each_of_them_queued() {
 }
 
 #[test]
-fn a_worker_without_slots_in_its_seed_has_one() {
+fn clamps_zero_slots_to_one() {
     let mut bench = Bench::ready(0, 0, 1);
     check(bench.job(id('a', 1, 1), stream(1)), &["begin a1.1"]);
 }
 
 #[test]
-fn where_the_owner_limits_it_members_have_one_job_at_a_time_and_none_waits() {
+fn limited_device_runs_one_member_job_without_queueing() {
     let limited = |bench: &mut Bench, origin, n, to| {
         bench.tell(Input::Job {
             network: None,
@@ -230,7 +230,7 @@ fn where_the_owner_limits_it_members_have_one_job_at_a_time_and_none_waits() {
         "its owner allows members only one request at a time"
     );
     bench.cancel(1, 1);
-    // The node's own clients come first: a member's job takes no slot that one of their jobs waits
+    // Local clients have priority: a member's job never takes a slot that a local job is waiting
     // for.
     let mut bench = Bench::ready(1, 8, 9);
     let own = JobId {
@@ -245,7 +245,7 @@ fn where_the_owner_limits_it_members_have_one_job_at_a_time_and_none_waits() {
 }
 
 #[test]
-fn a_request_of_this_node_is_sent_no_more_tokens_than_its_mailbox_holds() {
+fn limits_unread_tokens_for_local_request() {
     let mut bench = Bench::ready(1, 0, 9);
     let (job, sink) = (id('a', 1, 1), proxy(1));
     let is_stepped = |bench: &Bench| {
@@ -265,7 +265,7 @@ fn a_request_of_this_node_is_sent_no_more_tokens_than_its_mailbox_holds() {
 }
 
 #[test]
-fn a_split_model_takes_no_job_of_another_network_and_drops_its_jobs_when_it_moves() {
+fn split_model_serves_only_its_current_network() {
     use messages::NetworkId;
     use messages::ports::engine::Event;
     let [family, club] = [1, 2].map(|it| NetworkId([it; 32]));

@@ -1,5 +1,4 @@
-//! A test bench for a worker: helpers build its inputs, and its effects are read back as short
-//! lines.
+//! A test bench that builds the worker's inputs and renders its effects as short lines.
 
 mod caches;
 mod engine;
@@ -31,12 +30,12 @@ pub(crate) struct Bench {
     pub(crate) on: kernel::Bench<InferenceWorker>,
     /// Every effect of the last input.
     pub(crate) effects: Vec<Effect>,
-    /// The rows of the spec page for the last message or signal.
+    /// The documented table rows that match the last message or signal.
     pub(crate) rows: &'static [&'static str],
 }
 
 impl Bench {
-    /// A worker with these slots, queue and share per origin, before its first signal.
+    /// Creates a worker with these limits, without starting it.
     pub(crate) fn new(slots: u32, queue_max: u32, per_origin_max: u32) -> Self {
         let seed = Seed {
             me: node('m'),
@@ -61,7 +60,7 @@ impl Bench {
         bench
     }
 
-    /// A worker that was started and whose engine is ready.
+    /// A started worker with a ready engine.
     pub(crate) fn ready(slots: u32, queue_max: u32, per_origin_max: u32) -> Self {
         let mut bench = Self::started(slots, queue_max, per_origin_max);
         bench.engine(ready());
@@ -69,7 +68,7 @@ impl Bench {
         bench
     }
 
-    /// A worker whose engine decodes these jobs; their sinks are the streams from 1 on.
+    /// A worker that is decoding these jobs. Their sinks are streams numbered from 1.
     pub(crate) fn running(slots: u32, jobs: &[JobId]) -> Self {
         let mut bench = Self::ready(slots, 4, 9);
         for (n, id) in (1..).zip(jobs) {
@@ -99,7 +98,7 @@ impl Bench {
         self.tell(Input::Engine(event))
     }
 
-    /// Sends another job, with its sink.
+    /// Submits a job whose sink supports usage and progress reports.
     pub(crate) fn job(&mut self, id: JobId, sink: Sink) -> Vec<String> {
         let mut job = job(id);
         job.options.peer_reads_usage = true;
@@ -107,7 +106,7 @@ impl Bench {
         self.ask(job, sink)
     }
 
-    /// The same with options of its own.
+    /// Submits a custom job.
     pub(crate) fn ask(&mut self, job: Job, sink: Sink) -> Vec<String> {
         self.tell(Input::Job {
             network: None,
@@ -117,7 +116,7 @@ impl Bench {
         })
     }
 
-    /// Cancels an attempt at the stream with this number.
+    /// Cancels an attempt on stream `n`.
     pub(crate) fn cancel(&mut self, n: u64, attempt: u32) -> Vec<String> {
         let sink = stream(n);
         self.tell(Input::Cancel { sink, attempt })
@@ -127,7 +126,7 @@ impl Bench {
         self.engine(began(id, Digest([7; 32])))
     }
 
-    /// The engine has drawn the token of its position for each of these.
+    /// Completes a step with one token for each of these jobs.
     pub(crate) fn drew(&mut self, ids: &[JobId]) -> Vec<String> {
         let part = |id: &JobId| Stepped {
             job: *id,
@@ -159,7 +158,7 @@ impl Bench {
         lines
     }
 
-    /// Fires the deadline at this moment.
+    /// Fires the deadline at the current time.
     pub(crate) fn wake(&mut self) -> Vec<String> {
         let effects = self.on.wake();
         self.after(effects)
@@ -171,7 +170,7 @@ impl Bench {
     }
 }
 
-/// Compares the effects of an input with the expected ones, without reports.
+/// Asserts that the effects match `expected`, ignoring reports.
 #[track_caller]
 pub(crate) fn check(lines: Vec<String>, expected: &[&str]) {
     let reports = ["local", "models", "load", "fact"];
@@ -180,7 +179,7 @@ pub(crate) fn check(lines: Vec<String>, expected: &[&str]) {
     assert_eq!(kept, expected);
 }
 
-/// The reply to a stream, if the effect is one.
+/// Extracts the stream reply from an effect, if any.
 pub(crate) fn reply_of(effect: &Effect) -> Option<(StreamId, &JobReply)> {
     if let Effect::Tell(Message::Stream(stream, stream::Command::Reply(reply))) = effect {
         return Some((*stream, reply));
@@ -188,7 +187,7 @@ pub(crate) fn reply_of(effect: &Effect) -> Option<(StreamId, &JobReply)> {
     None
 }
 
-/// One effect as a line; nothing for a watch.
+/// Renders an effect as a line; `None` for a watch.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "a worker sends few sorts of messages"
@@ -224,7 +223,7 @@ pub(crate) fn line(effect: &Effect) -> Option<String> {
         Message::Transport(Transport::AskForCache(.., question)) => {
             format!("ask {}", first_word(&question.part))
         }
-        // It follows a refusal, which has a line.
+        // Omitted: the refusal before it already has a line.
         Message::Router(router::Input::NoRoom { .. }) => return None,
         Message::Publisher(_, catalog_publisher::Input::Models { models, .. }) => {
             format!("models {}", models.len())
@@ -295,12 +294,12 @@ pub(crate) fn name(id: JobId) -> String {
     )
 }
 
-/// The node with this letter.
+/// A node id made from one letter.
 pub(crate) const fn node(letter: char) -> NodeId {
     NodeId([letter as u8; 32])
 }
 
-/// The `attempt`-th attempt of the `n`-th request of a node.
+/// The job id for an attempt of the origin's `n`-th request.
 pub(crate) const fn id(origin: char, n: u64, attempt: u32) -> JobId {
     JobId {
         origin: node(origin),
@@ -332,7 +331,7 @@ pub(crate) fn ready() -> Event {
     }
 }
 
-/// The engine is ready with a model of another id.
+/// A `Ready` event that lists only a different model.
 pub(crate) fn ready_with_another() -> Event {
     let advert = ModelAdvert {
         model: ModelId([9; 32]),
@@ -343,7 +342,7 @@ pub(crate) fn ready_with_another() -> Event {
     }
 }
 
-/// A model of this id that the engine reads.
+/// The id of the model that is loading.
 pub(crate) const COMING: ModelId = ModelId([8; 32]);
 
 pub(crate) fn loading() -> Event {

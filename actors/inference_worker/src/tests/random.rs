@@ -1,11 +1,11 @@
-//! Random inputs in any order: the guarantees to a consumer hold.
+//! Checks the guarantees to consumers under random inputs.
 
 use super::*;
 use kernel::Entropy;
 use messages::NetworkId;
 use std::collections::BTreeMap;
 
-/// What the bench's consumers have seen of each attempt.
+/// A consumer's view of one attempt.
 #[derive(Debug, Default)]
 struct Consumer {
     next: u32,
@@ -14,18 +14,18 @@ struct Consumer {
 }
 
 #[test]
-fn whatever_happens_a_consumer_sees_no_hole_and_one_end() {
+fn random_inputs_cause_no_gaps_or_duplicate_ends() {
     let ends: usize = (1..=20).map(run).sum();
     assert!(ends > 500, "the runs are too idle: {ends} ends");
 }
 
-/// What other actors know of a worker.
+/// The state that other actors have observed from the worker.
 #[derive(Default)]
 struct Seen {
     consumers: BTreeMap<(Sink, u32), Consumer>,
     /// The number of the newest job.
     fresh: u64,
-    /// Jobs that the engine was asked for lately.
+    /// Jobs recently sent to the engine.
     asked: Vec<JobId>,
     stepping: Vec<JobId>,
     sent: Vec<Message>,
@@ -55,7 +55,7 @@ fn run(seed: u64) -> usize {
     ends
 }
 
-/// Checks one reply. Returns whether it is the last.
+/// Checks one reply. Returns whether it is final.
 fn see(consumer: &mut Consumer, reply: &JobReply) -> bool {
     assert!(!consumer.over, "{reply:?} after the last reply");
     match reply {
@@ -116,8 +116,7 @@ fn act(bench: &mut Bench, dice: &mut Entropy, seen: &mut Seen) {
         }
         19 => match seen.sent.pop() {
             Some(message) => {
-                // The reply never arrived: the consumer has not seen it, and only the refusal may
-                // follow.
+                // The reply was never delivered, so only a refusal may follow.
                 if let Message::Stream(to, stream::Command::Reply(JobReply::Tokens(_))) = &message {
                     let consumer = seen.consumers.entry((Sink::Stream(*to), 1));
                     consumer.or_default().next = u32::MAX;

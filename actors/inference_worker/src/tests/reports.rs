@@ -1,4 +1,4 @@
-//! What the worker reports about the device to router, publishers and observer.
+//! The worker's reports to the router, publishers and observer.
 
 use super::*;
 use messages::{NetworkId, Output};
@@ -11,7 +11,7 @@ fn only(lines: Vec<String>, words: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn a_new_incarnation_reports_at_once_that_it_serves_nothing_yet() {
+fn reports_no_models_on_start() {
     let mut bench = Bench::new(2, 4, 4);
     let lines = bench.start();
     assert_eq!(lines, ["attach", "local 0 0+0", "fact false 0 0"]);
@@ -20,7 +20,7 @@ fn a_new_incarnation_reports_at_once_that_it_serves_nothing_yet() {
 }
 
 #[test]
-fn what_the_engine_serves_is_told_to_everyone_at_once() {
+fn reports_model_changes_immediately() {
     let mut bench = Bench::started(2, 4, 4);
     assert_eq!(
         bench.tell(Input::Attach(NETWORK)),
@@ -48,7 +48,7 @@ fn what_the_engine_serves_is_told_to_everyone_at_once() {
 }
 
 #[test]
-fn the_router_hears_of_load_at_once_and_the_others_every_250_ms() {
+fn throttles_load_reports_except_to_router() {
     let mut bench = Bench::ready(4, 4, 9);
     bench.tell(Input::Attach(NETWORK));
     let told = ["local", "load", "fact"];
@@ -64,7 +64,7 @@ fn the_router_hears_of_load_at_once_and_the_others_every_250_ms() {
 }
 
 #[test]
-fn finished_jobs_are_counted_in_the_fact() {
+fn reports_finished_job_count() {
     let mut bench = Bench::ready(1, 4, 9);
     bench.job(id('a', 1, 1), stream(1));
     bench.began(id('a', 1, 1));
@@ -76,7 +76,7 @@ fn finished_jobs_are_counted_in_the_fact() {
 }
 
 #[test]
-fn an_actor_that_restarts_is_watched_and_told_again() {
+fn rewatches_and_resyncs_restarted_actors() {
     let (mut bench, engine) = (Bench::ready(1, 4, 9), Address::Engine(DEVICE));
     bench.down(engine, Exit::Killed);
     assert!(bench.effects.contains(&Effect::Watch(engine)));
@@ -96,7 +96,7 @@ fn an_actor_that_restarts_is_watched_and_told_again() {
 }
 
 #[test]
-fn only_so_many_networks_are_told() {
+fn limits_number_of_attached_networks() {
     let mut bench = Bench::ready(1, 4, 9);
     for n in 0..64 {
         assert_eq!(bench.tell(Input::Attach(NetworkId([n; 32]))).len(), 3);
@@ -106,7 +106,7 @@ fn only_so_many_networks_are_told() {
 }
 
 #[test]
-fn deadlines_say_why() {
+fn deadlines_carry_reasons() {
     let mut bench = Bench::started(1, 4, 9);
     let due = bench.on.deadline().unwrap();
     assert_eq!((due.at, due.why), (at(30_000), "resync an actor"));
@@ -119,14 +119,14 @@ fn deadlines_say_why() {
 }
 
 #[test]
-fn a_devices_pace_is_that_of_the_tokens_that_it_computed_itself() {
+fn pace_excludes_load_time_and_cached_tokens() {
     let one = id('a', 1, 1);
     let measured = |output, tokens| {
         let mut bench = Bench::ready(4, 4, 9);
         let mut job = resumed(one, 100);
         job.options.output = output;
         bench.ask(job, stream(1));
-        // Its model is loaded first.
+        // Simulate the model's load time.
         bench.later(9_000);
         bench.began(one);
         if tokens > 0 {
@@ -139,7 +139,7 @@ fn a_devices_pace_is_that_of_the_tokens_that_it_computed_itself() {
             bench.drew(&[one]);
         }
         let told = bench.on.actor.measured.told();
-        // Sums of whole numbers lose some microseconds.
+        // Round, because integer arithmetic loses a few microseconds.
         let millis = |micros: u32| (micros + 500) / 1_000;
         told.first()
             .map(|(_, pace)| (millis(pace.prompt), millis(pace.answer)))
@@ -151,7 +151,7 @@ fn a_devices_pace_is_that_of_the_tokens_that_it_computed_itself() {
 }
 
 #[test]
-fn what_was_measured_is_forgotten_ten_minutes_later_and_everyone_is_told() {
+fn pace_expires_after_ten_minutes() {
     let (mut bench, one) = (Bench::ready(4, 4, 9), id('a', 1, 1));
     bench.tell(Input::Attach(NETWORK));
     bench.job(one, stream(1));
@@ -168,7 +168,7 @@ fn what_was_measured_is_forgotten_ten_minutes_later_and_everyone_is_told() {
 }
 
 #[test]
-fn a_peer_gets_the_counts_of_a_server_only_if_it_has_announced_that_it_reads_them() {
+fn sends_usage_only_if_peer_supports_it() {
     let one = id('a', 1, 1);
     for reads in [false, true] {
         let (mut bench, mut job) = (Bench::ready(4, 4, 9), resumed(one, 0));
@@ -182,7 +182,7 @@ fn a_peer_gets_the_counts_of_a_server_only_if_it_has_announced_that_it_reads_the
 }
 
 #[test]
-fn previews_and_the_latest_progress_go_only_to_a_peer_that_reads_them() {
+fn sends_previews_and_progress_only_if_supported() {
     let one = id('a', 1, 1);
     for reads in [false, true] {
         let (mut bench, mut job) = (Bench::ready(4, 4, 9), resumed(one, 0));

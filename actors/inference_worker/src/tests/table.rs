@@ -1,4 +1,4 @@
-//! The tables of the spec page, checked cell by cell against the machine.
+//! Checks every cell of the documented transition tables against the machine.
 
 use super::*;
 use messages::NetworkId;
@@ -36,7 +36,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Engine(Event::Loading { .. }) => ["loading"],
     Input::Engine(Event::Network(_)) => ["network"],
     Input::Engine(Event::Waiting(_)) => ["waiting"],
-    // `caches.rs` has those that belong to a copy.
+    // `caches.rs` covers these inputs during a copy.
     Input::Permit { .. } | Input::Asked(..) | Input::Answered(..) => ["stray answer"],
     Input::Engine(Event::Cache(_)) => ["keeps"],
     Input::Engine(Event::Unloading(_)) => ["unloading"],
@@ -53,10 +53,10 @@ kernel::page_rows!(pub(super) rows_of_signal, SIGNALLED, Signal {
         "another returned",
     ],
 });
-/// The rows of elapsed time.
+/// The rows whose input is elapsed time.
 const DEADLINES: &[&str] = &["400 ms", "31 s"];
 
-/// The inputs that set a deadline, the milliseconds until it is due, and what it may send.
+/// Inputs that set a deadline, with its delay in milliseconds and its possible outputs.
 const LATER: [(&str, u64, &[&str]); 10] = [
     ("engine failed", 1_000, &["attach"]),
     ("step returned", 1_000, &["attach"]),
@@ -71,7 +71,7 @@ const LATER: [(&str, u64, &[&str]); 10] = [
 ];
 
 #[test]
-fn every_cell_of_the_spec_page_is_what_the_machine_does() {
+fn documented_transitions_match_behaviour() {
     let page = include_str!("../lib.rs").split("\n//!\n");
     let tables: Vec<&str> = page.filter(|part| part.starts_with("//! | ")).collect();
     let [of_any, of_none, of_new, of_running] = tables[..] else {
@@ -96,7 +96,7 @@ fn every_cell_of_the_spec_page_is_what_the_machine_does() {
     }
 }
 
-/// What an input does in a phase, the same for replies to a peer and to this node.
+/// Computes a table cell, and checks that it is the same for remote and local sinks.
 fn cell(phase: &str, input: &str) -> String {
     let [of_peer, of_own] = [stream(1), proxy(1)].map(|sink| {
         let mut bench = enter(phase, sink);
@@ -109,10 +109,10 @@ fn cell(phase: &str, input: &str) -> String {
     of_peer
 }
 
-/// The job of the tables.
+/// The job under test.
 const SUBJECT: JobId = id('a', 1, 1);
 
-/// A worker in a phase. The expected digest of the subject's prompt is known.
+/// Builds a worker in the given phase. The job under test has an expected prompt digest.
 fn enter(phase: &str, sink: Sink) -> Bench {
     let mut bench = Bench::new(1, 4, 4);
     bench.start();
@@ -158,10 +158,10 @@ fn subject_job(sink: Sink) -> Input {
     }
 }
 
-/// The outputs of an input that belong in its cell, and those of the deadline that it sets.
+/// Returns a cell's outputs: those of the input, then those of any deadline it sets.
 fn outputs(bench: &mut Bench, input: &str, sink: Sink) -> String {
     if input.ends_with("absent") {
-        // This keeps the periodic report of a changed state apart from the awaited one.
+        // Flush the periodic report first, so that it is not mistaken for the expected one.
         bench.wait(300);
     }
     let did = give(bench, input, sink);
@@ -180,7 +180,7 @@ fn outputs(bench: &mut Bench, input: &str, sink: Sink) -> String {
     }
 }
 
-/// The first words of these lines that belong in the cell.
+/// The first word of each line, filtered by `belongs`.
 fn words(lines: &[String], belongs: impl Fn(&str) -> bool) -> Vec<String> {
     let words = lines.iter().filter_map(|line| line.split(' ').next());
     let kept = words.filter(|word| belongs(word));
@@ -246,7 +246,7 @@ fn give(bench: &mut Bench, input: &str, sink: Sink) -> Vec<String> {
     }
 }
 
-/// Inputs about the caches of other jobs and models.
+/// Builds a cache input that concerns an unrelated job or model.
 fn about_caches(input: &str) -> Input {
     use messages::wire::cache::{Answer, Part, Question};
     let (device, token, part) = (DEVICE, messages::Token(1), Part::Close);
@@ -293,7 +293,7 @@ fn give_signal(bench: &mut Bench, input: &str, sink: Sink) -> Vec<String> {
     }
 }
 
-/// A message for which its receiver has no room.
+/// Builds the message that bounces off a full mailbox.
 fn unsent(input: &str, sink: Sink) -> Message {
     let (network, peer) = (NETWORK, node('p'));
     let to_engine = |command| Message::Engine(DEVICE, command);
@@ -315,13 +315,13 @@ fn unsent(input: &str, sink: Sink) -> Message {
     }
 }
 
-/// A reply that is not the last.
+/// A non-final reply.
 fn beacon(sink: Sink) -> Message {
     let (attempt, steps) = (1, 0);
     sink.reply(JobReply::Beacon(Beacon { attempt, steps }))
 }
 
-/// A publisher attaches and returns what it is told. One that is gone is told nothing more.
+/// Attaches a publisher and bounces a report from it. A lost publisher must be removed.
 fn publisher_returns(bench: &mut Bench, why: ReturnReason) -> Vec<String> {
     bench.tell(Input::Attach(NETWORK));
     let (device, load) = (DEVICE, bench.on.actor.load());
