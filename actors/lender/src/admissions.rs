@@ -1,4 +1,4 @@
-//! The work that waits for a verdict, and the work that has been admitted.
+//! Tracks admitted work and work that is awaiting a verdict.
 
 use kernel::Outbox;
 use lending::{Account, Denial, Lending, Tab, Used};
@@ -8,49 +8,49 @@ use messages::{Address, Message, Name, NetworkId, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The search for a question is part of that question. But any job can claim to be a passage, so
-/// they are not free: this many make a book.
+/// Passages count as part of their question's request. But any job can claim to be a passage, so
+/// this many (about a book) count as one request.
 const PASSAGES_PER_REQUEST: u32 = 1_024;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Admissions {
-    /// Whether the rules are known. Until then all work waits.
+    /// Whether the rules are loaded. Until then all work waits.
     has_rules: bool,
     arrivals: u64,
-    /// The passages of each account since the last one that counted as a request.
+    /// Each account's passages since it was last charged a request for them.
     passages: BTreeMap<Account, u32>,
-    /// The gateway and the sessions bound their number.
+    /// Bounded by the limits of the gateway and the sessions.
     admitted: BTreeMap<Work, Admitted>,
-    /// Admitted work that has not begun and has not been denied since.
+    /// Admitted work that has not started and has not been denied since.
     queued: Queues<Work>,
-    /// Work that has no verdict yet.
+    /// Work awaiting a verdict.
     waiting: Queues<Admit>,
     places: BTreeMap<Work, Place>,
-    /// What the owner is called in each network. The cap spares all computers of that person.
+    /// The owner's account in each network. All of the owner's computers are exempt from the cap.
     owner: BTreeMap<NetworkId, Account>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Admitted {
     tab: Tab,
-    /// Its number in `queued`.
+    /// The work's key in `queued`.
     arrival: u64,
-    /// The most tokens that its answer can have.
+    /// The maximum answer length, in tokens.
     answer: u64,
-    /// Whether it counts against the cap on members' requests.
+    /// Whether the work counts towards the cap on members' requests.
     is_capped: bool,
-    /// Set if it continues an answer that another computer has counted.
+    /// Set if the work resumes an answer that another computer has already counted.
     continues: Option<(NetworkId, AnswerId)>,
 }
 
-/// Where some work is in `waiting`.
+/// The key of an entry in `waiting`.
 #[derive(Debug, Serialize, Deserialize)]
 struct Place {
     account: Account,
     arrival: u64,
 }
 
-/// A queue for each account, by the number of arrival.
+/// One queue per account, ordered by arrival.
 #[derive(Debug, Serialize, Deserialize)]
 struct Queues<T>(BTreeMap<Account, BTreeMap<u64, T>>);
 
@@ -98,7 +98,7 @@ impl Admissions {
         }
     }
 
-    /// Keeps work until a review can judge it.
+    /// Queues work until a later review can decide on it.
     pub(crate) fn enqueue(&mut self, admit: Admit, out: &mut Outbox) {
         if self.places.len() >= WAITING_MAX {
             return deny_unavailable(admit.work, out);
@@ -110,7 +110,7 @@ impl Admissions {
         self.places.insert(admit.work, Place { account, arrival });
     }
 
-    /// People without a name all share one account, so that one is nobody's own.
+    /// Unnamed people all share one account, so it never counts as the owner's.
     pub(crate) fn set_owner(&mut self, network: NetworkId, person: Option<&Name>) {
         match person.filter(|it| !it.is_empty()) {
             Some(person) => self.owner.insert(network, Account::Person(person.folded())),
@@ -123,13 +123,13 @@ impl Admissions {
         matches!(admit.work, Work::Job(_)) && owner != Some(&admit.account)
     }
 
-    /// Whether members have as many jobs as the owner takes at once.
+    /// Whether members' concurrent jobs have reached the owner's cap.
     fn is_full(&self, at_once: Option<u32>) -> bool {
         let jobs = self.admitted.values().filter(|it| it.is_capped);
         at_once.is_some_and(|most| jobs.take(most as usize).count() == most as usize)
     }
 
-    /// Sends a verdict, unless the work has to wait. Returns whether it has sent one.
+    /// Sends a verdict and returns true, or returns false if the work has to wait.
     fn judge(&mut self, now: Wall, admit: &Admit, lending: &mut Lending, out: &mut Outbox) -> bool {
         let is_capped = self.is_capped(admit);
         if is_capped && self.is_full(lending.rules.at_once) {
@@ -149,7 +149,7 @@ impl Admissions {
             continues.is_some(),
             "lender: another computer has counted the answer"
         );
-        // The network's limit has allowed it already. This computer's own limits still apply.
+        // A resumed answer has already passed the network-wide limit. Local limits still apply.
         let network = admit.network.filter(|_| continues.is_none());
         let verdict = lending.admit_in(now, &admit.account, network, demand);
         if let Some((id, answer)) = continues.filter(|_| verdict.is_err()) {
@@ -171,7 +171,7 @@ impl Admissions {
                 watch(admit.work, out);
                 tell(admit.work, Ok(()), out);
             }
-            // The usage of a new day is read within moments.
+            // A new day's usage loads quickly, so wait for it.
             Err(Denial::Reserved) if admit.may_wait || !lending.ledger.is_loaded() => return false,
             Err(denial) => tell(admit.work, Err(Box::new(denial)), out),
         }
@@ -226,7 +226,7 @@ impl Admissions {
         }
     }
 
-    /// The gateway is down, and its clients' requests with it.
+    /// Closes all client requests after the gateway has gone down.
     pub(crate) fn close_requests(&mut self, now: Wall, lending: &mut Lending, out: &mut Outbox) {
         let all = self.places.keys().chain(self.admitted.keys()).copied();
         let requests: Vec<Work> = all.filter(|it| matches!(it, Work::Request(_))).collect();
@@ -235,7 +235,7 @@ impl Admissions {
         }
     }
 
-    /// Returns the account, if the work had been admitted.
+    /// Removes the work. Returns its account if it had been admitted.
     fn forget(&mut self, work: Work, lending: &mut Lending) -> Option<Account> {
         self.stop_waiting(work);
         let Admitted {
@@ -260,7 +260,7 @@ impl Admissions {
         }
     }
 
-    /// The rules are known, and may have changed.
+    /// Re-evaluates all pending work after the rules are loaded or changed.
     pub(crate) fn review_all(&mut self, now: Wall, lending: &mut Lending, out: &mut Outbox) {
         self.has_rules = true;
         let accounts = self.queued.0.keys().chain(self.waiting.0.keys());
@@ -269,15 +269,16 @@ impl Admissions {
         }
     }
 
-    /// Judges the work of one account that has not begun, after a change of its usage or the rules.
+    /// Re-evaluates an account's pending work after its usage or the rules change.
     fn review(&mut self, now: Wall, account: &Account, lending: &mut Lending, out: &mut Outbox) {
         while let Some(&work) = self.queued.newest(account)
             && let Some(admitted) = self.admitted.get(&work)
             && let Err(denial) = lending.recheck(now, &admitted.tab)
-            // Reservations may be released before its turn, and its own was counted by later work.
+            // Reservations may be released before this work starts, and later work already allowed
+            // for its own.
             && denial != Denial::Reserved
         {
-            // The tab stays open: the work may begin before the denial reaches it.
+            // Keep the `Tab` open: the work may start before the denial arrives.
             self.queued.remove(account, admitted.arrival);
             tell(work, Err(Box::new(denial)), out);
         }
@@ -289,7 +290,7 @@ impl Admissions {
         }
     }
 
-    /// The rules cannot be read.
+    /// Denies all waiting work because the rules cannot be read.
     pub(crate) fn deny_waiting(&mut self, out: &mut Outbox) {
         self.waiting = Queues::default();
         for work in std::mem::take(&mut self.places).into_keys() {
@@ -302,7 +303,7 @@ pub(crate) fn deny_unavailable(work: Work, out: &mut Outbox) {
     tell(work, Err(Box::new(Denial::Unavailable)), out);
 }
 
-/// A stream can end without a last message. The lender always watches the gateway.
+/// Watches a job's stream, which can end without a final message. The gateway is always watched.
 fn watch(work: Work, out: &mut Outbox) {
     if let Work::Job(stream) = work {
         out.watch(Address::Stream(stream));
@@ -317,5 +318,5 @@ fn tell(work: Work, verdict: Verdict, out: &mut Outbox) {
     });
 }
 
-/// Twice the requests that the gateway takes at once.
+/// Twice the gateway's limit on concurrent requests.
 const WAITING_MAX: usize = 8_192;

@@ -1,24 +1,24 @@
-//! Whether the owner uses the computer, judged from the probe's samples.
+//! Detects from the probe's samples whether the owner is using the computer.
 
 use kernel::Deadline;
 use messages::ports::idle_probe::Sample;
 use messages::{Micros, Mono, Now, Wall};
 use serde::{Deserialize, Serialize};
 
-/// What cannot be measured counts as use.
+/// Tracks idleness. If it cannot be measured, the computer counts as in use.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Idle {
-    /// When the next sample is requested; `None` while `when_idle` is off.
+    /// When to request the next sample; `None` while `when_idle` is off.
     next: Option<Mono>,
     /// Requests since the last sample.
     unanswered: u32,
     state: State,
-    /// Until when the last use of a GPU by another program counts.
+    /// Another program's GPU activity counts as use until this time.
     gpu_until: Option<Mono>,
     was_computing: bool,
-    /// The wall time of the last sample, which goes on while the computer sleeps.
+    /// The time of the last sample on the wall clock, which keeps running during sleep.
     sampled: Option<Wall>,
-    /// When the first sample after the last sleep came.
+    /// The time of the first sample after the last wake-up.
     resumed: Option<Mono>,
 }
 
@@ -69,19 +69,20 @@ impl Idle {
             return;
         }
         let gap = self.sampled.replace(wall).map(|last| wall.since(last));
-        // A probe that has hung leaves a gap too, but with requests in it.
+        // Detect sleep. A hung probe also leaves a gap, but one with unanswered requests.
         if gap >= Some(SAMPLE_EVERY.times(self.unanswered.into()) + SLEEP_MIN) {
             (self.resumed, self.gpu_until) = (Some(now), None);
         }
         self.unanswered = 0;
-        // No driver tells whose work it measures, so a GPU's load counts only between answers.
+        // GPU drivers do not attribute load to a process, so only sample it between answers.
         let was_computing = std::mem::replace(&mut self.was_computing, sample.is_computing);
         let is_busy = sample.gpu_percent.is_some_and(|load| load >= GPU_PERCENT);
         if is_busy && !was_computing && !sample.is_computing {
             self.gpu_until = Some(now + IDLE_AFTER);
         }
         let uses_gpu = self.gpu_until.is_some_and(|until| now < until);
-        // Whoever put the computer to sleep has left it, and GNOME counts the resume as input.
+        // Ignore input up to the wake-up: sleep means the user left, and GNOME counts a resume as
+        // input.
         let counts = |since| self.resumed.is_none_or(|at| since + JITTER < now.since(at));
         self.state = match sample.since_input {
             None => State::Unknown,
@@ -91,18 +92,18 @@ impl Idle {
     }
 }
 
-/// The first sample follows in a step of its own.
+/// Defers the first sample to a separate step.
 const FIRST_SAMPLE: Micros = Micros::from_millis(1);
-/// Each sample may start programs of the system.
+/// Sampling is not free: it may spawn system programs.
 const SAMPLE_EVERY: Micros = Micros::from_secs(3);
-/// A probe that is silent for this many requests hangs or is down.
+/// After this many unanswered requests the probe is presumed hung or down.
 const UNANSWERED_MAX: u32 = 3;
-/// Somebody who reads a page, or pauses a game, is still there.
+/// Long enough that a user who is reading or has paused a game still counts as present.
 const IDLE_AFTER: Micros = Micros::from_secs(300);
-/// A desktop and a video stay below this.
+/// Desktop rendering and video playback stay below this load.
 const GPU_PERCENT: u64 = 30;
-/// A sample that is this late follows a sleep. Members notice none that is shorter, and a stall or
-/// a correction of the clock rarely takes as long.
+/// A sample this late indicates sleep. Members do not notice shorter sleeps, and stalls or clock
+/// corrections are rarely this long.
 const SLEEP_MIN: Micros = Micros::from_secs(10);
 /// Some systems report the idle time in whole seconds.
 const JITTER: Micros = Micros::from_secs(2);

@@ -1,9 +1,9 @@
-//! Lender: who may use this computer, and what each account has used.
+//! Lender: access control and per-account usage for this computer.
 //!
 //! # Role
 //! The only writer of the owner's rules, the named keys and the ledger. It admits members' jobs and
-//! the requests of keys and guests, counts what they use, and judges whether the computer is idle.
-//! The owner's own requests are counted but never wait for it.
+//! requests from keys and guests, meters their usage, and decides whether the computer is idle. The
+//! owner's own requests are metered but never wait for admission.
 //!
 //! # Inputs
 //! `lender::Input`: admissions and reports from the gateway and from streams, reports from the
@@ -12,14 +12,15 @@
 //! gateway, the transport, the observer, its store, and each stream that has a tab.
 //!
 //! # Output
-//! A verdict for each admission, and a denial for admitted work that has not begun when the rules
-//! turn against it. At each change: whether the owner lends, to the publishers, the transport, the
-//! splitter, the stage host, the router and the store; the keys, to access; their switches, to the
-//! waker and the locator. To the store: one load or save at a time. To a network's gossip store, at
-//! most every two seconds: what this computer has served the people who have a network-wide limit.
+//! A verdict for each admission, and a denial for admitted work that a rule change forbids before
+//! it starts. On each change: the lending state to the publishers, the transport, the splitter, the
+//! stage host, the router and the store; the keys to access; their settings to the waker and the
+//! locator. To the store: one load or save at a time. To a network's gossip store, at most every
+//! two seconds: the local usage of each person with a network-wide limit.
 //!
-//! Admissions wait while it is *loading*, are denied while it is *closed*, and are judged once it
-//! is *open*. It stays open with the rules that it has, whatever happens to their file.
+//! Admissions wait while the lender is *loading*, are denied while it is *closed*, and are
+//! evaluated once it is *open*. It then stays open with its current rules, even if their file
+//! becomes unreadable.
 //!
 //! | input            | in phase        | next phase |
 //! |------------------|-----------------|------------|
@@ -28,18 +29,18 @@
 //! | store down       | loading         | closed     |
 //!
 //! # Invariants
-//! Nothing is admitted before the rules and the day's usage are known. A change is in force before
-//! it is answered, and is answered as stored only after its write. Work that has begun is never
-//! cut. An idle lender has no deadline, unless `when_idle` needs the probe.
+//! Nothing is admitted before the rules and the day's usage are loaded. A change takes effect
+//! before it is acknowledged, and is reported as stored only once written. Running work is never
+//! interrupted. An idle lender has no deadline, unless `when_idle` needs the probe.
 //!
 //! # Failure
-//! None of its own. Without its store it keeps the rules that it has, and retries each second.
-//! Without a measurement the computer counts as in use.
+//! The lender itself never fails. If its store is down, it keeps its current rules and retries
+//! every second. Without an idle measurement the computer counts as in use.
 //!
 //! # After restart
-//! It loads the rules and the usage, so up to five seconds of usage are lost. Running work is still
-//! counted, because each report names its account, but it holds no reservation. Network-wide
-//! counts continue from what it has last published, or else from the stored usage.
+//! It reloads the rules and the usage, losing up to five seconds of usage. Running work is still
+//! metered, because each report names its account, but holds no reservation. Network-wide counts
+//! resume from the last published values, or else from the stored usage.
 
 mod admissions;
 mod idle;
@@ -62,7 +63,7 @@ use serde::{Deserialize, Serialize};
 use storage::{Lost, Query, Storage};
 use subscribers::Subscribers;
 
-/// Who may use this computer.
+/// Decides who may use this computer.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Lender {
     lending: Lending,
@@ -76,7 +77,7 @@ pub struct Lender {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
-    /// The first load runs. Admissions wait for it.
+    /// The first load is in progress. Admissions wait for it.
     Loading,
     /// The rules could not be read yet, so admissions are denied.
     Closed,
@@ -84,13 +85,13 @@ enum Phase {
 }
 
 impl Lender {
-    /// A lender that knows no rules yet.
+    /// Creates a lender with no rules loaded.
     #[must_use]
     pub fn new(_ctx: Ctx) -> Self {
         Self {
             lending: Lending {
                 ledger: Ledger::with_storage(),
-                // Until it is known to be idle.
+                // Assume the computer is in use until measured.
                 is_in_use: true,
                 ..Lending::default()
             },
@@ -130,7 +131,7 @@ impl Lender {
         }
     }
 
-    /// A change would overwrite a file that its user may want to repair, so it is refused.
+    /// Rejects all changes, which would overwrite a file that the user may want to repair.
     fn on_unreadable(&mut self, now: Now, all: &[Query], error: &StoreError, out: &mut Outbox) {
         if self.phase != Phase::Open {
             self.phase = Phase::Closed;
@@ -142,7 +143,7 @@ impl Lender {
         self.enforce(now, out);
     }
 
-    /// Puts changes into force. They are answered when their write has ended.
+    /// Applies changes immediately, and acknowledges them once the write finishes.
     fn apply(&mut self, now: Now, queries: Vec<Query>, out: &mut Outbox) {
         let changes = queries.iter().flat_map(|query| &query.changes);
         changes.for_each(|change| self.lending.rules.apply(change.clone()));
@@ -175,7 +176,8 @@ impl Lender {
         }
     }
 
-    /// The store is down or late. A pause must work without it, so changes are still applied.
+    /// Handles a store crash or timeout. Changes are still applied, because pausing must always
+    /// work.
     fn on_store_lost(&mut self, now: Now, out: &mut Outbox) {
         let error = StoreError::Unreachable;
         let Lost { unapplied, applied } = self.storage.lost(now.mono, &mut self.lending.ledger);
@@ -187,7 +189,7 @@ impl Lender {
         }
     }
 
-    /// Tells everybody what has changed, and judges all work that has not begun again.
+    /// Notifies subscribers of changes and re-evaluates all pending work.
     fn enforce(&mut self, now: Now, out: &mut Outbox) {
         self.lending.is_in_use = self.idle.is_in_use();
         if self.phase == Phase::Open {
@@ -199,7 +201,8 @@ impl Lender {
                 true => Hold::Paused,
                 false => Hold::InUse,
             };
-            // It would refuse whoever woke it.
+            // Disable wake-up if idleness is unknown: the computer would wake only to refuse the
+            // request.
             let can_lend = !self.idle.is_unknown();
             (self.subscribers).set_switches(&self.lending.rules, can_lend, out);
             self.subscribers.set_terms(terms, hold, out);
@@ -229,7 +232,7 @@ impl Lender {
         }
     }
 
-    /// Ends each step: begins the next load or save, if one is due.
+    /// Runs after every step: starts the next load or save, if one is due.
     fn advance(&mut self, now: Now, out: &mut Outbox) {
         self.lending.ledger.turn_to(now.wall);
         let is_open = self.phase == Phase::Open;
@@ -237,7 +240,7 @@ impl Lender {
         self.networks.advance(now.mono, &mut self.lending, out);
     }
 
-    /// A network-wide limit or count has changed.
+    /// Re-evaluates pending work after a network-wide limit or count changes.
     fn review(&mut self, now: Now, out: &mut Outbox) {
         if self.phase == Phase::Open {
             self.admissions.review_all(now.wall, &mut self.lending, out);
@@ -297,7 +300,7 @@ impl Machine for Lender {
             }
             Input::Network(view) => {
                 let owners = view.members.members.iter().filter(|it| it.rank.is_owner());
-                // Otherwise an older limit of another owner would come back.
+                // Include departed owners, or another owner's older limit would take effect again.
                 let departed = view.members.departed.iter().copied();
                 let owners = owners.map(|it| it.node).chain(departed).collect();
                 lending.network_wide.set_owners(view.id, owners);

@@ -1,4 +1,4 @@
-//! The exchange behind network-wide limits: owners from the observer, counts to the gossip stores.
+//! Supports network-wide limits: gets owners from the observer and publishes usage counts.
 
 use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
 use lending::Lending;
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Networks {
     is_following: bool,
-    /// Nothing is published before this.
+    /// The earliest time for the next publication.
     quiet_until: Mono,
     publish_at: Option<Mono>,
     watched: Watched,
 }
 
 impl Networks {
-    /// Ends each step. A node without a cap or network-wide limits sends nothing here.
+    /// Runs after every step. Sends nothing unless the node has a cap or network-wide limits.
     pub(crate) fn advance(&mut self, now: Mono, lending: &mut Lending, out: &mut Outbox) {
         let is_due = !self.watched.take_due(now).is_empty();
         let needs_members = lending.network_wide.has_limits() || lending.rules.at_once.is_some();
@@ -40,7 +40,8 @@ impl Networks {
         }
     }
 
-    /// An absent gossip store sends all its records when it is back, and that repeats the counts.
+    /// An absent gossip store needs no retry: on restart it resends its records, which republishes
+    /// the counts.
     pub(crate) fn on_returned(
         &mut self,
         now: Mono,
@@ -67,5 +68,5 @@ fn follow(out: &mut Outbox) {
     out.tell(Message::Observer(observer::Input::Follow(Follower::Lender)));
 }
 
-/// Each publication costs every member a write. Other computers are behind by about this much.
+/// Each publication costs every member a write. Other computers lag by about this much.
 const PUBLISH_PAUSE: Micros = Micros::from_secs(2);

@@ -1,4 +1,4 @@
-//! When the lender loads and saves, and the commands that wait for either.
+//! Schedules the lender's loads and saves, and holds the commands that wait for them.
 //!
 //! One operation runs at a time. A command is applied after a load, because a user may have edited
 //! the file, and answered after the save that follows.
@@ -11,7 +11,7 @@ use messages::{Message, Micros, ModelId, Mono, Now, QueryId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A command of the owner.
+/// A command from the owner.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Query {
     pub(crate) id: QueryId,
@@ -23,14 +23,14 @@ pub(crate) struct Query {
 pub(crate) struct Storage {
     tokens: u64,
     running: Option<Operation>,
-    /// Commands that wait for the next load.
+    /// Commands waiting for the next load.
     queries: Vec<Query>,
     has_unsaved_rules: bool,
-    /// When the changed usage is saved.
+    /// When to save changed usage.
     save_at: Option<Mono>,
-    /// After a failure, only a command begins an operation before this time.
+    /// The end of the backoff after a failure. Only a command starts an operation earlier.
     retry_at: Option<Mono>,
-    /// The names of models, which may be gone when their usage is saved.
+    /// Model names, cached because a model may be removed before its usage is saved.
     models: BTreeMap<ModelId, String>,
 }
 
@@ -55,7 +55,7 @@ impl Storage {
         self.running.as_ref().is_some_and(|it| it.until <= now)
     }
 
-    /// Whether this message began the running operation.
+    /// Whether this message started the running operation.
     pub(crate) fn is_current(&self, message: &Message) -> bool {
         let Message::LendingStore(command) = message else {
             return false;
@@ -76,8 +76,8 @@ impl Storage {
         }
     }
 
-    /// Tokens begin at the incarnation's number, so that a late answer to an earlier incarnation
-    /// matches none.
+    /// Seeds the tokens with the incarnation number, so that late replies to an earlier incarnation
+    /// never match.
     pub(crate) const fn start(&mut self, incarnation: u64) {
         self.tokens = incarnation << 32;
     }
@@ -89,7 +89,7 @@ impl Storage {
         (self.models).extend(models.into_iter().map(|it| (it.id, it.name)));
     }
 
-    /// Returns whether there was room.
+    /// Returns false if the queue is full.
     pub(crate) fn enqueue(&mut self, now: Mono, query: Query) -> bool {
         if let Some(running) = &mut self.running {
             running.until = running.until.min(now + COMMAND_WAIT);
@@ -105,7 +105,7 @@ impl Storage {
         self.retry_at = Some(now + RETRY);
     }
 
-    /// Begins the operation that is due, if none runs.
+    /// Starts the next due operation, unless one is running.
     pub(crate) fn advance(
         &mut self,
         now: Now,
@@ -168,20 +168,20 @@ impl Storage {
         out.tell(Message::LendingStore(Command::Save(Box::new(save))));
     }
 
-    /// Ends a load. Returns the commands that waited for it; `None` if the answer is stale.
+    /// Completes a load and returns its waiting commands; `None` if the reply is stale.
     pub(crate) fn loaded(&mut self, token: Token) -> Option<Vec<Query>> {
         let running = self.running.take_if(|it| it.token == token)?;
         Some(running.queries)
     }
 
-    /// Returns whether loaded rules replace those in force. They do unless those are newer.
+    /// Returns whether to adopt the loaded rules. Unsaved rules in memory take precedence.
     pub(crate) const fn adopts(&mut self, is_unsaved: bool) -> bool {
         let is_current = !self.has_unsaved_rules;
         self.has_unsaved_rules |= is_unsaved;
         is_current
     }
 
-    /// Saves what these applied commands need saved. Returns them if there is nothing to wait for.
+    /// Starts a save for these applied commands, or returns them if no save is needed.
     pub(crate) fn save(
         &mut self,
         now: Mono,
@@ -199,10 +199,10 @@ impl Storage {
         Vec::new()
     }
 
-    /// Ends a save. Returns the commands that waited for it.
+    /// Completes a save and returns its waiting commands.
     pub(crate) fn saved(&mut self, now: Mono, saved: &Saved, ledger: &mut Ledger) -> Vec<Query> {
         let Some(running) = self.running.take_if(|it| it.token == saved.token) else {
-            // The answer to a flush.
+            // The reply to a flush.
             if saved.usage.is_err() {
                 ledger.touch();
             }
@@ -211,7 +211,7 @@ impl Storage {
         if saved.usage.is_err() {
             ledger.touch();
         }
-        // The rules do not change while a save runs.
+        // The rules cannot change while a save is running.
         self.has_unsaved_rules &= saved.rules.is_err();
         if self.has_unsaved_rules {
             self.back_off(now);
@@ -219,7 +219,7 @@ impl Storage {
         running.queries
     }
 
-    /// Gives the running operation up.
+    /// Abandons the running operation.
     pub(crate) fn lost(&mut self, now: Mono, ledger: &mut Ledger) -> Lost {
         self.back_off(now);
         let mut lost = Lost::default();
@@ -234,7 +234,8 @@ impl Storage {
         lost
     }
 
-    /// Saves everything without waiting for the running operation, whose answer may never be seen.
+    /// Saves everything without waiting for the running operation, whose reply may never be
+    /// handled.
     pub(crate) fn flush(&mut self, lending: &mut Lending, out: &mut Outbox) {
         if self.running.as_ref().is_some_and(|it| !it.is_load) {
             lending.ledger.touch();
@@ -244,22 +245,22 @@ impl Storage {
     }
 }
 
-/// The commands of an operation that was given up.
+/// The commands of an abandoned operation.
 #[derive(Debug, Default)]
 pub(crate) struct Lost {
     pub(crate) unapplied: Vec<Query>,
     pub(crate) applied: Vec<Query>,
 }
 
-/// A crash loses this much usage.
+/// A crash loses at most this much usage.
 const SAVE_USAGE_AFTER: Micros = Micros::from_secs(5);
-/// A command may wait for three operations, and the control socket waits 15 s for its answer.
+/// A command may wait for three operations, and the control socket times out after 15 s.
 const COMMAND_WAIT: Micros = Micros::from_secs(4);
-/// The wait for an operation that holds no command up: a disk may have to spin up.
+/// The timeout when no command is waiting. Allows for a disk to spin up.
 const STORE_WAIT: Micros = Micros::from_secs(30);
-/// A disk that is full stays so for a while.
+/// A full disk is unlikely to recover sooner.
 const RETRY: Micros = Micros::from_secs(1);
-/// Twice the commands that the control socket serves at once.
+/// Twice the control socket's limit on concurrent commands.
 const QUERIES_MAX: usize = 64;
-/// Several times the models that clients can name at once.
+/// Several times the number of models that clients can address at once.
 const MODELS_MAX: usize = 1_024;

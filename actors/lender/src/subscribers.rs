@@ -1,4 +1,4 @@
-//! The actors that are told what the owner lends, at each change and after their restarts.
+//! Sends the lending terms to subscribers on each change and after they restart.
 
 use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
 use messages::access::{self, NamedKeys};
@@ -14,15 +14,15 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Subscribers {
-    /// `None` until the first load has ended.
+    /// `None` until the first load finishes.
     terms: Option<Terms>,
     hold: Option<Hold>,
-    /// Until the rules are known, everything is off.
+    /// All off until the rules are loaded.
     switches: Switches,
-    /// `None` until the rules are known. Access keeps the keys that it has meanwhile.
+    /// `None` until the rules are loaded. Access keeps its current keys meanwhile.
     keys: Option<(NamedKeys, Option<bool>)>,
     /// The publishers, the splitter, the stage host, access, the waker and the locator. Each
-    /// attaches at its start. The router is added at the first hold.
+    /// attaches when it starts. The router is added when lending is first suspended.
     attached: BTreeSet<Address>,
     watched: Watched,
 }
@@ -58,7 +58,7 @@ impl Subscribers {
         self.tell(who, out);
     }
 
-    /// Comes before the first terms, which make the lender tell everybody.
+    /// Call before the first `set_terms`, which notifies all subscribers.
     pub(crate) fn set_switches(&mut self, rules: &Rules, can_lend: bool, out: &mut Outbox) {
         let Rules {
             at_once,
@@ -84,7 +84,7 @@ impl Subscribers {
             .for_each(|who| self.tell(*who, out));
     }
 
-    /// `why` is the reason if the terms lend nothing.
+    /// `why` is the reason to report if lending is suspended.
     pub(crate) fn set_terms(&mut self, terms: Terms, why: Hold, out: &mut Outbox) {
         let hold = terms.is_held.then_some(why);
         let before = (

@@ -1,4 +1,4 @@
-//! One lender on a bench, with a store that the test controls.
+//! Tests one lender against a fake store.
 
 mod continuations;
 mod meter;
@@ -195,7 +195,7 @@ fn verdicts(effects: &[Effect]) -> Verdicts {
         .collect()
 }
 
-/// For each answer to a command: whether the rules are unsaved.
+/// For each command reply, whether the rules are unsaved.
 fn answers(effects: &[Effect]) -> Vec<Result<bool, StoreError>> {
     let all = told!(effects, Message::Control(control::Command::Answer { answer, .. }) => answer);
     all.map(|answer| {
@@ -213,7 +213,7 @@ fn announced(effects: &[Effect]) -> Vec<bool> {
 }
 
 #[test]
-fn a_pause_is_announced_once_and_denies_only_work_that_has_not_begun() {
+fn pause_is_announced_once_and_spares_running_work() {
     let mut it = Fixture::on(Disk::default());
     assert_eq!(announced(&it.tell(Input::Attach(NETWORK))), [false]);
     assert_eq!(it.admit(job(1), 10), [(1, Ok(()))]);
@@ -230,7 +230,7 @@ fn a_pause_is_announced_once_and_denies_only_work_that_has_not_begun() {
 }
 
 #[test]
-fn a_request_waits_for_a_reservation_however_the_other_work_ends() {
+fn admits_waiting_request_when_reservation_is_released() {
     for end in 0..3 {
         let mut it = Fixture::limited(None, Some(100));
         assert_eq!(it.admit(job(1), 100), [(1, Ok(()))]);
@@ -250,7 +250,7 @@ fn a_request_waits_for_a_reservation_however_the_other_work_ends() {
 }
 
 #[test]
-fn the_passages_of_a_whole_book_count_as_one_request() {
+fn counts_1024_passages_as_one_request() {
     let mut it = Fixture::limited(Some(1), None);
     for n in 0..1_024 {
         assert_eq!(it.admit(job(n), 10), [(n, Ok(()))]);
@@ -264,7 +264,7 @@ fn the_passages_of_a_whole_book_count_as_one_request() {
 }
 
 #[test]
-fn queued_work_is_denied_for_what_was_used_and_not_for_what_is_reserved() {
+fn denies_queued_work_on_usage_not_reservations() {
     let mut it = Fixture::limited(None, Some(1_000));
     for (n, tokens) in [(1, 600), (2, 100), (3, 500)] {
         assert_eq!(it.admit(job(n), tokens), [(n, Ok(()))]);
@@ -276,7 +276,7 @@ fn queued_work_is_denied_for_what_was_used_and_not_for_what_is_reserved() {
 }
 
 #[test]
-fn a_job_reserves_no_more_than_its_models_context() {
+fn caps_reservation_at_model_context() {
     let mut it = Fixture::limited(None, Some(100));
     it.tell(Input::Models(vec![Model {
         id: MODEL,
@@ -289,7 +289,7 @@ fn a_job_reserves_no_more_than_its_models_context() {
 }
 
 #[test]
-fn usage_is_saved_within_five_seconds_and_running_work_is_counted_after_a_restart() {
+fn saves_usage_and_keeps_metering_after_restart() {
     let mut it = Fixture::limited(None, Some(100));
     it.admit(job(1), 100);
     it.report(job(1), answer_of(40), false);
@@ -311,7 +311,7 @@ fn usage_is_saved_within_five_seconds_and_running_work_is_counted_after_a_restar
 }
 
 #[test]
-fn work_on_a_day_that_is_not_loaded_waits_for_its_stored_usage() {
+fn loads_stored_usage_before_admitting_on_another_day() {
     let mut it = Fixture::limited(Some(1), None);
     it.admit(job(1), 1);
     it.report(job(1), Used::REQUEST, true);
@@ -332,7 +332,7 @@ fn work_on_a_day_that_is_not_loaded_waits_for_its_stored_usage() {
 }
 
 #[test]
-fn a_change_holds_on_a_full_disk_and_is_stored_when_there_is_room() {
+fn applies_change_on_full_disk_and_saves_it_later() {
     let mut it = Fixture::on(Disk::default());
     it.report(job(1), answer_of(3), true);
     it.disk.is_full = true;
@@ -350,7 +350,7 @@ fn a_change_holds_on_a_full_disk_and_is_stored_when_there_is_room() {
 }
 
 #[test]
-fn a_change_applies_to_a_file_that_was_edited_and_not_to_one_that_is_damaged() {
+fn change_keeps_manual_edits_and_fails_on_corrupt_file() {
     let mut it = Fixture::on(Disk::default());
     it.disk.rules.memory = Some(9);
     it.change(Change::Paused(true));
@@ -364,7 +364,7 @@ fn a_change_applies_to_a_file_that_was_edited_and_not_to_one_that_is_damaged() {
 }
 
 #[test]
-fn without_readable_rules_nothing_is_lent_until_they_are_repaired() {
+fn denies_all_work_until_rules_are_readable() {
     let mut it = Fixture::on(Disk {
         is_damaged: true,
         ..Disk::default()
@@ -377,7 +377,7 @@ fn without_readable_rules_nothing_is_lent_until_they_are_repaired() {
 }
 
 #[test]
-fn a_store_that_hangs_or_is_gone_delays_a_pause_and_does_not_prevent_it() {
+fn pause_takes_effect_despite_hung_or_missing_store() {
     let mut it = Fixture::on(Disk::default());
     it.disk.hangs = true;
     assert_eq!(answers(&it.change(Change::Paused(true))), []);
@@ -395,7 +395,7 @@ fn a_store_that_hangs_or_is_gone_delays_a_pause_and_does_not_prevent_it() {
 }
 
 #[test]
-fn work_that_arrives_before_the_rules_is_judged_by_them() {
+fn defers_admission_until_rules_are_loaded() {
     let mut disk = Disk {
         hangs: true,
         ..Disk::default()
@@ -412,7 +412,7 @@ fn work_that_arrives_before_the_rules_is_judged_by_them() {
 }
 
 #[test]
-fn access_gets_the_keys_at_each_change_and_after_its_restart() {
+fn sends_keys_to_access_on_change_and_restart() {
     let mut it = Fixture::on(Disk::default());
     it.tell(Input::AttachAccess);
     let (digest, limit) = (Digest([7; 32]), Limit::default());
@@ -425,7 +425,7 @@ fn access_gets_the_keys_at_each_change_and_after_its_restart() {
 }
 
 #[test]
-fn the_owner_is_there_for_five_minutes_after_any_input_or_a_game_but_not_for_own_answers() {
+fn stays_in_use_five_minutes_after_input_or_other_gpu_load() {
     let mut it = Fixture::on(Disk::default());
     it.change(Change::WhenIdle(true));
     assert_eq!(it.phase(), "in use");
@@ -454,7 +454,7 @@ fn the_owner_is_there_for_five_minutes_after_any_input_or_a_game_but_not_for_own
 }
 
 #[test]
-fn the_table_of_the_page_is_what_the_lender_does() {
+fn documented_transitions_match_behaviour() {
     let phases = [Phase::Loading, Phase::Closed, Phase::Open];
     let inputs = [
         ("rules loaded", Some(false)),
@@ -487,7 +487,7 @@ fn the_table_of_the_page_is_what_the_lender_does() {
 }
 
 #[test]
-fn the_cap_neither_counts_nor_refuses_the_owners_other_computers() {
+fn exempts_owners_other_computers_from_cap() {
     let (mut fixture, network) = (Fixture::on(Disk::default()), messages::NetworkId([7; 32]));
     fixture.change(Change::AtOnce(Some(1)));
     let anna = messages::Name::new("Anna");
@@ -524,7 +524,7 @@ fn the_cap_neither_counts_nor_refuses_the_owners_other_computers() {
 }
 
 #[test]
-fn a_computer_whose_idle_time_is_unknown_is_not_woken() {
+fn disables_wake_when_idle_time_is_unknown() {
     let mut it = Fixture::on(Disk::default());
     it.change(Change::Wake(true));
     it.change(Change::WhenIdle(true));

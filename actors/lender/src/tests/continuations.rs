@@ -1,4 +1,4 @@
-//! Answers that move between computers under a network-wide limit of one request.
+//! Answers that migrate between computers under a network-wide limit of one request.
 
 use super::*;
 use messages::lender::{AnswerId, Milestone, Records};
@@ -13,7 +13,7 @@ fn carla() -> Account {
     Account::Person(Name::new("carla"))
 }
 
-/// This computer has served Carla's one request, and lists these answers as unfinished.
+/// A lender that knows `author` has served Carla's only request and lists these unfinished answers.
 fn spent_by(author: NodeId, unfinished: &[AnswerId]) -> Fixture {
     let mut it = Fixture::on(Disk::default());
     let network_wide = &mut it.bench.actor.lending.network_wide;
@@ -61,7 +61,7 @@ fn is_admitted(it: &mut Fixture, n: u64) -> bool {
     verdicts(&effects) == [(n, Ok(()))]
 }
 
-/// What the lender publishes after this report.
+/// Sends a report and returns the usage that the lender then publishes.
 fn report(it: &mut Fixture, n: u64, milestone: Milestone) -> Option<SharedUsage> {
     let is_last = matches!(milestone, Milestone::Finished(_));
     let mut effects = it.tell(Input::Report(Box::new(Report {
@@ -86,7 +86,7 @@ fn report(it: &mut Fixture, n: u64, milestone: Milestone) -> Option<SharedUsage>
 }
 
 #[test]
-fn a_claim_to_resume_lifts_no_limit_unless_another_computer_lists_the_answer() {
+fn resume_bypasses_limit_only_if_peer_lists_answer() {
     assert!(!is_admitted(&mut spent_by(OTHER, &[]), 1));
     assert!(!is_admitted(&mut spent_by(OTHER, &[AnswerId(6)]), 1));
     assert!(!is_admitted(&mut spent_by(ME, &[ANSWER]), 1));
@@ -95,7 +95,7 @@ fn a_claim_to_resume_lifts_no_limit_unless_another_computer_lists_the_answer() {
 }
 
 #[test]
-fn an_answer_is_continued_once_and_is_no_further_request() {
+fn answer_resumes_once_without_counting_as_new_request() {
     let mut it = spent_by(OTHER, &[ANSWER]);
     assert!(is_admitted(&mut it, 1));
     assert!(!is_admitted(&mut it, 2), "the first job holds the claim");

@@ -1,4 +1,4 @@
-//! What the meter of a member's job tells the lender.
+//! The usage reports that a member job's meter sends to the lender.
 
 use super::{NOON, answer_of};
 use kernel::scripted;
@@ -37,8 +37,9 @@ fn token(first: u32) -> JobReply {
 }
 
 #[test]
-fn tokens_are_reported_in_batches_and_each_once() {
-    // Microseconds for each of 1,000 tokens, and the reports with the first and the last one.
+fn reports_tokens_in_batches_exactly_once() {
+    // Microseconds per token for 1,000 tokens, and the expected reports, including the first and
+    // last.
     for (pace, expected) in [(1, 5), (20_000, 21)] {
         let mut meter = meter();
         let mut inputs = Vec::from_iter(meter.follow(NOON, &ACCEPTED, false).report);
@@ -60,7 +61,7 @@ fn tokens_are_reported_in_batches_and_each_once() {
 }
 
 #[test]
-fn a_pause_refuses_a_queued_job_without_a_verdict_and_only_moves_a_running_one() {
+fn pause_rejects_queued_job_and_migrates_running_job() {
     let mut meter = meter();
     assert_eq!(meter.refuse_if_held(&ACCEPTED, false), []);
     let refusal = meter.refuse_if_held(&ACCEPTED, true);
@@ -77,7 +78,7 @@ fn a_pause_refuses_a_queued_job_without_a_verdict_and_only_moves_a_running_one()
 }
 
 #[test]
-fn the_counts_of_a_server_raise_the_estimate_and_its_last_piece_is_not_counted_twice() {
+fn server_usage_raises_estimate_without_double_counting() {
     let mut meter = meter();
     let usage = messages::Usage {
         prompt: 1_234,
@@ -109,7 +110,7 @@ fn follower(follow: Follow) -> Meter {
 }
 
 #[test]
-fn a_follower_with_a_slot_pays_for_the_tokens_that_it_has_not_copied() {
+fn charges_follower_only_for_uncopied_tokens() {
     let (mut meter, attempt) = (follower(Follow::Move), 1);
     for reply in [
         ACCEPTED,
@@ -131,7 +132,7 @@ fn a_follower_with_a_slot_pays_for_the_tokens_that_it_has_not_copied() {
 }
 
 #[test]
-fn a_standby_counts_for_nothing_and_ends_with_a_pause() {
+fn standby_is_not_charged_and_ends_on_pause() {
     let mut meter = follower(Follow::Standby);
     let report = meter.follow(NOON, &ACCEPTED, false).report;
     assert!(matches!(report, Some(Input::Close(_))), "{report:?}");
