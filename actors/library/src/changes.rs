@@ -1,14 +1,14 @@
-//! How each task changes the inventory.
+//! The inventory updates made by each task.
 
 use messages::library::{Entry, Error, FailedModel, Inventory, ModelInfo};
 
-/// Four devices serve 64 models each. A clone of the inventory goes to the store at each change.
+/// Four devices with 64 models each. The whole inventory is cloned to the store on each change.
 const ENTRIES_MAX: usize = 256;
-/// Failures that are only shown. The status has room for them beside the models.
+/// Limits display-only failures, so that they fit in the status alongside the models.
 const SHOWN_FAILURES_MAX: usize = 16;
 
-/// Serves a file, which its user has named as `asked`. Unless it is served already and
-/// `is_remembered` is false, the next start serves it too.
+/// Serves a file that the user requested as `asked`. It is also served after a restart, unless it
+/// was already served and `is_remembered` is false.
 pub(crate) fn load(
     inventory: &mut Inventory,
     asked: &str,
@@ -27,17 +27,17 @@ pub(crate) fn load(
     Ok(())
 }
 
-/// Offers a file, which its first request loads.
+/// Offers a file, to be loaded on its first request.
 pub(crate) fn offer(inventory: &mut Inventory, file: &ModelInfo) -> Result<(), Error> {
     if inventory.entry(&file.reference).is_none() {
-        // Any client can cause an offer, and must not bring back what the owner has unloaded.
+        // Any client can trigger an offer, so it must not restore a model that the owner unloaded.
         let is_unloaded = inventory.is_unloaded(file.id);
         insert(inventory, &file.reference, file)?.is_unloaded = is_unloaded;
     }
     Ok(())
 }
 
-/// The entry of a file, with the file as it is now. It takes the place of the file's failure.
+/// Inserts or updates a file's entry, replacing any failure recorded for it.
 fn insert<'a>(
     inventory: &'a mut Inventory,
     asked: &str,
@@ -63,14 +63,14 @@ fn insert<'a>(
         let is_this_file = [asked, &file.reference, &file.name].contains(&&*failed.reference);
         is_this_file || failed.line.is_none() && failed.name == file.name
     });
-    // The line of the failure may lead to no file.
+    // The failure's line may not resolve to a file, so use this file's reference.
     if replaced.filter(|failed| failed.line.is_some()).count() > 0 {
         entry.line.get_or_insert_with(|| file.reference.clone());
     }
     Ok(entry)
 }
 
-/// Replaces the provisional id of a model that the start has named.
+/// Replaces the provisional id of a model that was listed at startup.
 pub(crate) fn check(inventory: &mut Inventory, reference: &str, file: &Result<ModelInfo, String>) {
     let is_it = |it: &Entry| it.file.reference == reference && !it.file.is_checked;
     let Some(at) = inventory.entries.iter().position(is_it) else {
@@ -90,7 +90,7 @@ pub(crate) fn check(inventory: &mut Inventory, reference: &str, file: &Result<Mo
     }
 }
 
-/// Shows why a load has failed whose user has stopped waiting for the answer.
+/// Records a load failure for display, after the user has stopped waiting for the reply.
 pub(crate) fn fail(inventory: &mut Inventory, reference: &str, why: &str) {
     let failed = &mut inventory.failed;
     if let Some(known) = failed.iter_mut().find(|it| it.reference == reference) {
@@ -112,7 +112,7 @@ pub(crate) fn unload(inventory: &mut Inventory, references: &[String]) {
     (inventory.failed).retain(|failed| !references.contains(&failed.reference));
 }
 
-/// Forgets models whose files have changed.
+/// Removes models whose files have changed.
 pub(crate) fn prune(inventory: &mut Inventory, changed: &[String]) {
     (inventory.entries)
         .retain(|it| !(it.follows_its_file() && changed.contains(&it.file.reference)));

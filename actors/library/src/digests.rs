@@ -1,4 +1,4 @@
-//! Large files that wait for their digest, each with the tasks that need it.
+//! The queue of large files to hash, with the tasks waiting for each.
 
 use crate::ATTEMPTS_MAX;
 use crate::tasks::Task;
@@ -8,16 +8,16 @@ use messages::{Micros, Mono, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// A disk that reads fewer bytes in a second hangs, and could not load the model either.
+/// A slower disk is presumed hung, and could not load the model anyway.
 const BYTES_PER_SEC_MIN: u64 = 1 << 20;
-/// Added to the time for reading: a disk may have to spin up.
+/// Added to the read timeout, since the disk may have to spin up.
 const START_WAIT: Micros = Micros::from_secs(60);
 
-/// One file is read at a time, because a disk is fastest that way.
+/// Hashes one file at a time, because sequential reads are fastest.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Digests {
     files: VecDeque<Pending>,
-    /// The command for the first file, and when it is given up.
+    /// The token and deadline of the command for the first file.
     running: Option<(Token, Mono)>,
 }
 
@@ -46,19 +46,19 @@ impl Digests {
         self.files.iter().map(|pending| &pending.file)
     }
 
-    /// The files that a user waits to see loaded.
+    /// The files with a pending load.
     pub(crate) fn loading(&self) -> impl Iterator<Item = &ModelInfo> + Clone {
         let files = self.files.iter();
         let loading = files.filter(|it| it.tasks.iter().any(Task::is_load));
         loading.map(|pending| &pending.file)
     }
 
-    /// The number of tasks.
+    /// The number of waiting tasks.
     pub(crate) fn waiting(&self) -> usize {
         self.files.iter().map(|it| it.tasks.len()).sum()
     }
 
-    /// Takes out the loads of a file.
+    /// Removes and returns a file's load tasks.
     pub(crate) fn cancel_loads(&mut self, reference: &str) -> Vec<Task> {
         let mut files = self.files.iter_mut();
         let Some(pending) = files.find(|it| it.file.reference == reference) else {
@@ -68,7 +68,7 @@ impl Digests {
         loads.collect()
     }
 
-    /// The reference to read next, unless one is being read.
+    /// The next file to hash, unless one is in progress.
     pub(crate) fn next(&mut self) -> Option<String> {
         if self.running.is_some() {
             return None;
@@ -92,7 +92,7 @@ impl Digests {
         tasks.map(|task| task.with_file(file.clone())).collect()
     }
 
-    /// The read begins again. Returns the tasks of a file that is given up.
+    /// Retries the read. Returns the file's tasks if it has run out of attempts.
     pub(crate) fn on_store_down(&mut self) -> Vec<Task> {
         let Some(first) = self.files.front_mut().filter(|_| self.running.is_some()) else {
             return Vec::new();
@@ -109,7 +109,7 @@ impl Digests {
         Deadline::at(self.running.map(|(_, until)| until), "a digest is late")
     }
 
-    /// Returns the tasks of a file that is given up.
+    /// Returns the current file's tasks if its read has timed out.
     pub(crate) fn expire(&mut self, now: Mono) -> Vec<Task> {
         if self.running.is_none_or(|(_, until)| now < until) {
             return Vec::new();

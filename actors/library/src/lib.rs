@@ -1,23 +1,23 @@
-//! Library: which models this node has, what they are called, and which of them it serves.
+//! Library: tracks this node's models, their names, and which ones are served.
 //!
 //! # Role
-//! The only writer of the inventory, and so of the file `served`. It resolves names, and turns each
-//! load, unload and offer into one new version of the inventory. Its store reads the files and
-//! hands each version to the engines.
+//! The only writer of the inventory, and therefore of the `served` file. It resolves names, and
+//! turns each load, unload and offer into one new inventory version. Its store reads the files and
+//! passes each version to the engines.
 //!
 //! # Inputs
-//! `library::Input`: requests from the control socket and the gateway, the store's answers, and the
-//! downloader's models. `Down` of the store.
+//! `library::Input`: requests from the control socket and the gateway, replies from the store, and
+//! models from the downloader. `Down` of the store.
 //!
 //! # Output
-//! One answer to each request, within twelve seconds. To the store: one operation at a time, and
-//! beside it one digest of a large file, so that such a file delays no other request.
+//! One reply per request, within twelve seconds. To the store: one operation at a time, plus one
+//! concurrent digest, so that hashing a large file delays no other request.
 //!
 //! To each scheduler: an `Order` after each change, before the request is answered. To the control
 //! socket: `Measure`, at most once a minute.
 //!
-//! Requests wait while it is *opening*. It opens again whenever it is unsure which version of the
-//! inventory is in force.
+//! Requests wait while the library is *opening*. It reopens whenever it is unsure which inventory
+//! version is in effect.
 //!
 //! | input         | in phase | next phase |
 //! |---------------|----------|------------|
@@ -27,17 +27,17 @@
 //! | stale version | open     | opening    |
 //!
 //! # Invariants
-//! Changes take effect one at a time. A change is answered as done only after it is in force and
-//! written. A load never overturns a later unload. A client's request reaches no file outside the
-//! home. An idle library has no deadline, unless a write has failed.
+//! Changes take effect one at a time. A change is reported as done only once it is applied and
+//! written. A load never overrides a later unload. A client's request cannot access files outside
+//! the home. An idle library has no deadline, unless a write has failed.
 //!
 //! # Failure
-//! None of its own. A task that loses the store is tried three times. A failed write is tried again
-//! every five seconds.
+//! The library itself never fails. A task interrupted by a store failure gets three attempts. A
+//! failed write is retried every five seconds.
 //!
 //! # After restart
-//! It takes the inventory from its store, so no model leaves memory and none is loaded. It checks
-//! the remaining files of the start, and offers the downloads. Unanswered requests are lost.
+//! It recovers the inventory from its store, so no model is loaded or unloaded. It checks the
+//! remaining startup files and offers the downloads. Unanswered requests are lost.
 
 mod changes;
 mod digests;
@@ -61,21 +61,21 @@ use std::collections::VecDeque;
 use tasks::{Goal, Intent, Task};
 use waiters::Waiters;
 
-/// The models of a node.
+/// Manages a node's models.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Library {
     hub: String,
     devices: Vec<DeviceId>,
     phase: Phase,
     inventory: Inventory,
-    /// When the inventory's lines are written again, if their write has failed.
+    /// When to retry a failed write of the `served` file.
     save_at: Option<Mono>,
     queue: VecDeque<Task>,
     /// The task whose operation the store is running.
     running: Option<Running>,
     digests: Digests,
     waiters: Waiters,
-    /// The last token. No two incarnations use the same ones.
+    /// The last token issued. Tokens are unique across incarnations.
     token: u64,
     /// No speed measurement starts before this time.
     measure_after: Mono,
@@ -83,7 +83,7 @@ pub struct Library {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
-    /// The store is asked for the inventory: with this token, and again at this time.
+    /// Waiting for the store's inventory. Holds the request's token and the retry time.
     Opening(Option<Token>, Mono),
     Open,
 }
@@ -93,29 +93,29 @@ struct Running {
     task: Task,
     token: Token,
     until: Mono,
-    /// The inventory that the operation puts into force.
+    /// The inventory that the operation applies.
     next: Option<Inventory>,
     /// What the schedulers are told once it is.
     order: Order,
 }
 
-/// An operation reads 256 MiB at most, which takes a slow network disk half of this.
+/// An operation reads at most 256 MiB, which takes half this time on a slow network disk.
 const OPERATION_WAIT: Micros = Micros::from_secs(60);
-/// The pause after losing the store, which restarts within milliseconds.
+/// The delay before reopening. The store restarts within milliseconds.
 const REOPEN_WAIT: Micros = Micros::from_millis(250);
-/// A full disk stays full until somebody acts.
+/// A full disk needs user action, so there is no point in retrying faster.
 const SAVE_WAIT: Micros = Micros::from_secs(5);
 /// A manager's page asks every second, and a measurement takes a few.
 const MEASURE_EVERY: Micros = Micros::from_secs(60);
-/// A file that crashes the store must not do so for good.
+/// Stops a bad file from crashing the store indefinitely.
 const ATTEMPTS_MAX: u8 = 3;
-/// Tasks that may wait. The control socket has 32 commands, and the start queues its downloads.
+/// The most queued tasks: enough for the control socket's 32 commands and the startup downloads.
 const TASKS_MAX: usize = 256;
-/// The same for clients, who cause a scan with each unknown name and must not delay the owner.
+/// A lower limit for clients: each unknown name causes a scan, which must not delay the owner.
 const CLIENT_TASKS_MAX: usize = 32;
 
 impl Library {
-    /// A library that knows no model yet.
+    /// Creates an empty library.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         Self {
@@ -187,7 +187,7 @@ impl Library {
         });
     }
 
-    /// Handles a request that changes no entry, and so waits for no other.
+    /// Handles a request that leaves the inventory unchanged and can therefore skip the queue.
     fn look_up(&mut self, request: Request, waiter: Token, out: &mut Outbox) {
         let answer = match request {
             Request::Find(model) => self.find(&model),
@@ -227,7 +227,7 @@ impl Library {
                 let tasks = self.digests.finish(token, &file);
                 self.do_next(tasks);
             }
-            // Answers to operations that were given up.
+            // Late replies to abandoned operations.
             Outcome::Opened { .. }
             | Outcome::Scanned { .. }
             | Outcome::Applied { .. }
@@ -250,14 +250,15 @@ impl Library {
         self.save_at = (!is_saved).then(|| now + SAVE_WAIT);
     }
 
-    /// Puts tasks before all that wait.
+    /// Pushes tasks to the front of the queue, keeping their order.
     fn do_next(&mut self, tasks: Vec<Task>) {
         for task in tasks.into_iter().rev() {
             self.queue.push_front(task);
         }
     }
 
-    /// The running operation may or may not have taken effect. Each task can be repeated.
+    /// Reopens and retries the running task. It may already have taken effect, but tasks are
+    /// idempotent.
     fn reopen(&mut self, now: Mono, out: &mut Outbox) {
         self.phase = Phase::Opening(None, now + REOPEN_WAIT);
         if let Some(Running { task, .. }) = self.running.take() {
@@ -281,7 +282,7 @@ impl Library {
         self.do_next(given_up);
     }
 
-    /// Ends each step: begins the next operation and the next digest.
+    /// Runs after every step: starts the next operation and the next digest.
     fn advance(&mut self, now: Mono, out: &mut Outbox) {
         if let Phase::Opening(_, at) = self.phase {
             if at <= now {
@@ -316,7 +317,7 @@ impl Machine for Library {
             Input::Downloaded(model) if self.queue.len() < TASKS_MAX => {
                 self.queue.push_back(Task::new(Goal::Offer(model), None));
             }
-            // The first request for it causes the same offer.
+            // Safe to drop: the first request for the model triggers the same offer.
             Input::Downloaded(_) => {}
             Input::Store(event) => self.on_event(now.mono, *event, out),
         }

@@ -1,4 +1,4 @@
-//! Which model a request means.
+//! Resolves the model name in a request.
 
 use crate::Library;
 use crate::tasks::{Intent, Task};
@@ -21,8 +21,8 @@ impl Library {
         })
     }
 
-    /// The entries that a text can mean. Unloading one of two models with the same name leaves the
-    /// name to the other.
+    /// The entries that match `text`. Served entries take precedence, so unloading one of two
+    /// models with the same name leaves the name to the other.
     fn candidates(&self, text: &str) -> Vec<&ModelInfo> {
         let mut all = matching(text, &self.hub, self.inventory.files());
         let is_served = |file: &&ModelInfo| {
@@ -35,7 +35,7 @@ impl Library {
         all
     }
 
-    /// A known model.
+    /// Resolves a name to a model in the inventory.
     pub(crate) fn resolve(&self, text: &str, among: Quantization) -> Result<&ModelInfo, Error> {
         self.resolve_among(text, self.candidates(text).into_iter(), among)
     }
@@ -46,12 +46,12 @@ impl Library {
         Ok(Reply::Found { name, id })
     }
 
-    /// The known model that a load means, if any.
+    /// The inventory entry that a load request refers to, if any.
     pub(crate) fn known_to_load(&self, text: &str) -> Result<Option<&ModelInfo>, Error> {
         optional(self.resolve_among(text, self.inventory.files(), Quantization::Any))
     }
 
-    /// The task that reads the file of a model that is not known yet.
+    /// Builds the task that reads a model that is not in the inventory yet.
     pub(crate) fn read_new(
         &self,
         text: &str,
@@ -59,7 +59,7 @@ impl Library {
         waiter: Option<Token>,
     ) -> Result<Task, Error> {
         let any = Quantization::Any;
-        // The start may have named a file that came later.
+        // A file that was missing at startup may exist now.
         let failed = optional(self.resolve_among(text, self.inventory.failed.iter(), any))?;
         let text = failed.map_or_else(|| text.trim(), |failed| &failed.reference);
         let in_home = optional(self.resolve_among(text, home.iter(), any))?;
@@ -67,8 +67,8 @@ impl Library {
         Ok(Task::read(reference, Intent::Add, waiter))
     }
 
-    /// The references that an unload means: of entries, of files being checked, and of failures.
-    /// A name means a model with all its copies, and a path means one file.
+    /// The references to unload, from entries, files being checked and failures. A name selects all
+    /// copies of a model; a path selects one file.
     pub(crate) fn to_unload(&self, text: &str) -> Result<Vec<String>, Error> {
         let text = text.trim();
         let files = self.inventory.files().chain(self.digests.loading());

@@ -1,5 +1,5 @@
-//! The steps of each request. A task runs one operation of the store at most, and may put further
-//! tasks at the front of the queue.
+//! Splits requests into tasks. A task runs at most one store operation, and may push follow-up
+//! tasks to the front of the queue.
 
 use crate::{Library, OPERATION_WAIT, Running, changes};
 use kernel::{Outbox, sometimes};
@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Task {
     pub(crate) goal: Goal,
-    /// The request that it answers.
+    /// The request to reply to.
     pub(crate) waiter: Option<Token>,
-    /// How often it has lost the store.
+    /// The number of attempts interrupted by a store failure.
     pub(crate) attempts: u8,
-    /// Whether a client has caused it. Such a task ends with its request.
+    /// Whether a client caused the task. Such a task is dropped once its request ends.
     pub(crate) is_clients: bool,
 }
 
@@ -26,36 +26,36 @@ pub(crate) struct Task {
 pub(crate) enum Goal {
     Load(String),
     Unload(String),
-    /// Scans the home, and offers the files of this name.
+    /// Scans the home and offers the files with this name.
     Offer(String),
-    /// Answers an offer, after these new files were read.
+    /// Replies to an offer request once these new files have been read.
     AnswerOffer {
         model: String,
         new: Vec<String>,
     },
     OfferDownloads,
-    /// A request that came before the inventory was known.
+    /// A request that arrived before the inventory was loaded.
     LookUp(Request),
-    /// Reads a file unless that is done, and enters the result in the inventory.
+    /// Reads a file, unless already read, and records the result in the inventory.
     Read {
         reference: String,
         intent: Intent,
         file: Option<Result<ModelInfo, String>>,
     },
     Prune(Vec<String>),
-    /// Writes the lines again.
+    /// Retries writing the `served` file.
     Save,
 }
 
-/// What a file is read for.
+/// The reason for reading a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Intent {
-    /// To serve it, also after a restart.
+    /// Serve the file, now and after restarts.
     Add,
-    /// To load a known model.
+    /// Load a known model.
     Load,
     Offer,
-    /// To replace its provisional id.
+    /// Replace the file's provisional id.
     Check,
 }
 
@@ -93,7 +93,7 @@ impl Task {
     }
 }
 
-/// How a task begins.
+/// A task's first action.
 enum Step {
     Run(Operation),
     Apply(Inventory, Purpose),
@@ -186,7 +186,7 @@ impl Library {
         }
     }
 
-    /// Enters the result of a read in the inventory.
+    /// Records the result of a read in the inventory.
     fn enter(
         &self,
         reference: &str,
@@ -199,7 +199,8 @@ impl Library {
         match (intent, file) {
             (Intent::Add | Intent::Load, Ok(file)) => {
                 changes::load(&mut next, reference, file, intent == Intent::Add)?;
-                // The engine tries a failed model again, even if the inventory is the same.
+                // Apply even if the inventory is unchanged, so that the engine retries a failed
+                // model.
                 return Ok(Step::Apply(next, Purpose::Load(file.id)));
             }
             (Intent::Add | Intent::Load, Err(why)) if self.waiters.is_waiting(waiter) => {
@@ -237,14 +238,15 @@ impl Library {
         }
     }
 
-    /// Tells the asker. If it has stopped waiting, the status shows why its model is not served.
+    /// Replies with the error. If the asker has stopped waiting, a failed load is shown in the
+    /// status.
     pub(crate) fn fail(&mut self, task: Task, error: Error, out: &mut Outbox) {
         if self.waiters.is_waiting(task.waiter) {
             return self.answer(task.waiter, Err(error), out);
         }
         let load = match &task.goal {
             Goal::Load(model) => Task::read(model.clone(), Intent::Add, None),
-            // A failure that cannot be entered is not tried again.
+            // Do not retry if recording the failure itself failed.
             Goal::Read {
                 file: None | Some(Ok(_)),
                 ..
@@ -262,7 +264,7 @@ impl Library {
             .push_front(load.with_file(Err(error.to_string())));
     }
 
-    /// Continues with the result of a task's operation.
+    /// Continues a task with the result of its operation.
     pub(crate) fn finish(&mut self, now: Mono, it: Running, outcome: Outcome, out: &mut Outbox) {
         let Running {
             task, next, order, ..

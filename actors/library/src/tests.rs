@@ -1,4 +1,4 @@
-//! One library on a bench, with a store that the test controls.
+//! Tests one library against a fake store.
 
 use super::*;
 use kernel::{Bench, Effect, Exit, Harness, ReturnReason};
@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 struct Store {
-    /// The weights in each file. Files below `/large` need a digest of their own.
+    /// Each file's weights. Files under `/large` need a separate digest operation.
     files: BTreeMap<String, u8>,
     in_force: Inventory,
     is_full: bool,
     rejects: Option<Rejection>,
     hangs: bool,
     scans: usize,
-    /// Commands that have no answer yet: digests, and all while it hangs.
+    /// Unanswered commands: all digests, and everything else while the store hangs.
     held: Vec<Command>,
 }
 
@@ -170,7 +170,7 @@ impl Fixture {
         self.ask_as(Asker::Control, request(model.to_owned()))
     }
 
-    /// The store answers what it has held back.
+    /// Replies to the held commands.
     fn release(&mut self) -> Vec<Answer> {
         self.store.hangs = false;
         let mut answers = Vec::new();
@@ -189,7 +189,7 @@ impl Fixture {
 const DONE: [Answer; 1] = [Ok(Reply::Done)];
 
 #[test]
-fn loads_that_arrive_together_are_all_stored() {
+fn stores_all_concurrent_loads() {
     let paths: Vec<String> = (0..32).map(|n| format!("/a/model-{n}")).collect();
     let files: Vec<(&str, u8)> = paths.iter().map(String::as_str).zip(0..).collect();
     let mut it = Fixture::with(&files);
@@ -203,7 +203,7 @@ fn loads_that_arrive_together_are_all_stored() {
 }
 
 #[test]
-fn a_load_that_fails_late_is_pending_and_then_shown_as_failed() {
+fn reports_slow_load_as_pending_then_failed() {
     let mut it = Fixture::with(&[("/large/big", 1), ("/a/small", 2)]);
     assert_eq!(it.ask(Request::Load, "/large/big"), []);
     assert_eq!(it.ask(Request::Load, "/a/small"), DONE);
@@ -220,7 +220,7 @@ fn a_load_that_fails_late_is_pending_and_then_shown_as_failed() {
 }
 
 #[test]
-fn an_unload_cancels_a_load_that_waits_for_its_digest() {
+fn unload_cancels_load_awaiting_digest() {
     let mut it = Fixture::with(&[("/large/big", 1)]);
     it.ask(Request::Load, "/large/big");
     let cancelled = Err(Error::Cancelled("big".to_owned()));
@@ -230,7 +230,7 @@ fn an_unload_cancels_a_load_that_waits_for_its_digest() {
 }
 
 #[test]
-fn a_name_of_two_different_files_is_refused_until_one_is_unloaded() {
+fn rejects_ambiguous_name_until_one_model_is_unloaded() {
     let mut it = Fixture::with(&[("/a/twin", 1), ("/b/twin", 2), ("/c/twin", 2)]);
     for path in ["/a/twin", "/b/twin", "/c/twin"] {
         assert_eq!(it.ask(Request::Load, path), DONE);
@@ -254,7 +254,7 @@ fn a_name_of_two_different_files_is_refused_until_one_is_unloaded() {
 }
 
 #[test]
-fn another_quantization_does_not_answer_for_an_unloaded_one() {
+fn does_not_substitute_for_unloaded_quantization() {
     let mut it = Fixture::with(&[("/models/hub/m-Q6_K", 1), ("/models/hub/m-Q6_K_L", 2)]);
     assert_eq!(it.ask(Request::Unload, "m-Q6_K"), DONE);
     for (text, name, id) in [("org/repo:Q6_K", "m-Q6_K", 1), ("org/repo", "m-Q6_K_L", 2)] {
@@ -264,7 +264,7 @@ fn another_quantization_does_not_answer_for_an_unloaded_one() {
 }
 
 #[test]
-fn a_line_that_leads_to_no_file_is_replaced_by_the_load_of_its_name() {
+fn load_by_name_replaces_dangling_served_line() {
     let mut store = Fixture::with(&[("/models/own/moved", 1)]).store;
     store.in_force.failed.push(FailedModel {
         line: Some("moved".to_owned()),
@@ -276,7 +276,7 @@ fn a_line_that_leads_to_no_file_is_replaced_by_the_load_of_its_name() {
 }
 
 #[test]
-fn a_disk_that_hangs_fails_its_load_and_clients_who_have_left_cause_no_scans() {
+fn hung_disk_fails_load_and_expired_offer_skips_scan() {
     let mut it = Fixture::with(&[("/hung/one", 1)]);
     it.ask(Request::Load, "/hung/one");
     it.ask_as(Asker::Gateway, Request::Offer("other".to_owned()));
@@ -287,7 +287,7 @@ fn a_disk_that_hangs_fails_its_load_and_clients_who_have_left_cause_no_scans() {
 }
 
 #[test]
-fn downloads_are_offered_and_forgotten_with_their_files() {
+fn offers_downloads_and_prunes_deleted_files() {
     let mut it = Fixture::with(&[("/models/hub/one", 1), ("/models/own", 2), ("/a/secret", 3)]);
     assert_eq!(it.store.in_force.entries.len(), 1);
     assert_eq!(it.ask(Request::Offer, "own:latest"), [Ok(Reply::Offered)]);
@@ -303,7 +303,7 @@ fn downloads_are_offered_and_forgotten_with_their_files() {
 }
 
 #[test]
-fn a_failed_write_is_reported_and_repeated() {
+fn reports_and_retries_failed_write() {
     let mut it = Fixture::with(&[("/a/one", 1)]);
     it.store.is_full = true;
     assert_eq!(it.ask(Request::Load, "/a/one"), [Ok(Reply::Unsaved)]);
@@ -316,7 +316,7 @@ fn a_failed_write_is_reported_and_repeated() {
 }
 
 #[test]
-fn files_of_the_start_are_checked_and_keep_what_their_user_has_chosen() {
+fn startup_check_preserves_user_choices() {
     let mut store = Fixture::with(&[("/large/one", 1), ("/large/gone", 2)]).store;
     for path in ["/large/one", "/large/gone"] {
         store.in_force.entries.push(Entry {
@@ -337,7 +337,7 @@ fn files_of_the_start_are_checked_and_keep_what_their_user_has_chosen() {
 }
 
 #[test]
-fn a_file_that_crashes_the_store_is_given_up() {
+fn abandons_file_after_repeated_store_crashes() {
     let mut it = Fixture::with(&[("/large/bad", 1)]);
     let mut answers = it.ask(Request::Load, "/large/bad");
     for _ in 0..ATTEMPTS_MAX {
@@ -363,7 +363,7 @@ fn clients_cannot_fill_the_owners_queue() {
 }
 
 #[test]
-fn a_time_is_answered_once_the_store_has_set_it() {
+fn keep_loaded_replies_after_store_confirms() {
     let mut it = Fixture::with(&[("/models/hub/one", 1), ("/models/hub/two", 2)]);
     let keep = |model| Request::KeepLoaded {
         model,
@@ -377,7 +377,7 @@ fn a_time_is_answered_once_the_store_has_set_it() {
 }
 
 #[test]
-fn the_table_of_the_page_is_what_the_library_does() {
+fn documented_transitions_match_behaviour() {
     type Step = fn(&mut Fixture);
     let inputs: [(&str, Step); 4] = [
         ("opened", |it| drop(it.release())),

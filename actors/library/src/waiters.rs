@@ -1,4 +1,4 @@
-//! The requests that have no answer yet.
+//! Tracks requests that are awaiting a reply.
 
 use kernel::{Awaited, Deadline, Outbox, sometimes};
 use messages::library::{ANSWER_WAIT, Answer, Error, Request};
@@ -7,7 +7,7 @@ use messages::ports::{control, gateway};
 use messages::{Message, Mono, QueryId, Token};
 use serde::{Deserialize, Serialize};
 
-/// More than all tasks that may wait.
+/// Larger than the task queue's limit.
 const WAITERS_MAX: usize = 1_024;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -17,12 +17,12 @@ pub(crate) struct Waiters(Awaited<Token, Waiter>);
 struct Waiter {
     query: QueryId,
     asker: Asker,
-    /// The answer if the time runs out.
+    /// The reply to send on timeout.
     late: Error,
 }
 
 impl Waiters {
-    /// Returns whether there was room.
+    /// Returns false if there are too many waiters.
     pub(crate) fn add(
         &mut self,
         now: Mono,
