@@ -1,17 +1,17 @@
 //! Locator: helps members find each other without a relay.
 //!
 //! # Role
-//! Looks for lost members on the local network (`search.rs`), and learns this node's public address
+//! Searches the local network for lost members (`search.rs`), and learns this node's public address
 //! from a STUN server (`outside.rs`). There is one per node. Dialling is the roster's job.
 //!
 //! # Inputs
-//! `locator::Input`: members, own addresses and STUN servers from the observer; the setting
-//! `local-search` from the lender; beacons and the results of probes from the driver. `Down` of
+//! `locator::Input`: members, local addresses and STUN servers from the observer; the
+//! `local-search` setting from the lender; beacons and probe results from the driver. `Down` of
 //! these three and of the transport.
 //!
 //! # Output
-//! To the driver: whose beacons to report, beacons, and probes. To the rosters: where a member is.
-//! To the transport: the public address. To the observer: what the router does with ports.
+//! To the driver: the peers to listen for, beacons and probes. To the rosters: members' addresses.
+//! To the transport: the public address. To the observer: the NAT's port mapping behaviour.
 //!
 //! | input                  | search on       | nobody has chosen | search off |
 //! |------------------------|-----------------|-------------------|------------|
@@ -22,15 +22,15 @@
 //! | all are back           | ·               | stop listening    | ·          |
 //!
 //! # Invariants
-//! No beacon is sent unless the search is on, and no probe unless a network names a STUN server.
-//! Beacons repeat after a second, and after twice as long each time, up to 30 s. Each member's
-//! beacons count once a second.
+//! No beacon is sent unless the search is on, and no probe unless a network has a STUN server.
+//! Beacons back off exponentially from 1 s to 30 s. At most one beacon per member is handled each
+//! second.
 //!
 //! # Failure
-//! None of its own. A lost beacon or probe is repeated.
+//! The locator itself never fails. Lost beacons and probes are retried.
 //!
 //! # After restart
-//! It asks for the members and the setting again. The transport keeps the public address meanwhile.
+//! It requests the members and the setting again. The transport keeps the public address meanwhile.
 
 mod outside;
 mod search;
@@ -45,7 +45,7 @@ use outside::Outside;
 use search::Search;
 use serde::{Deserialize, Serialize};
 
-/// Finds members. See the crate's page.
+/// Discovers members' addresses. See the crate documentation.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Locator {
     search: Search,
@@ -60,7 +60,7 @@ impl Locator {
         self.outside.follow(now, network, places.stun, has_changed);
     }
 
-    /// Ends each step: sends what is due.
+    /// Runs after every step: sends due beacons and probes.
     fn settle(&mut self, now: Mono, out: &mut Outbox) {
         self.search.advance(now, out);
         self.outside.advance(now, self.search.lost() > 0, out);

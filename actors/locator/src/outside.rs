@@ -1,4 +1,4 @@
-//! This node's public address, as a STUN server sees it.
+//! Discovers this node's public address through STUN.
 
 use kernel::{Deadline, Outbox};
 use messages::limits::RELAYS_MAX;
@@ -14,16 +14,16 @@ use std::net::Ipv4Addr;
 pub(crate) struct Outside {
     servers: BTreeMap<NetworkId, Vec<Relay>>,
     mapping: Option<Mapping>,
-    /// The last address that a server has named. It holds while no server answers.
+    /// The last address reported by a server. Kept while probes go unanswered.
     ip: Option<Ipv4Addr>,
     next: Option<Mono>,
     last: Option<Mono>,
-    /// Probes since the last change. A new public address may come some time after an outage.
+    /// Probes since the last change. The public address may change some time after an outage.
     repeats: u32,
 }
 
 impl Outside {
-    /// `has_changed`: this node has moved or lost a member, perhaps with its public address.
+    /// `has_changed`: this node moved or lost a member, so its public address may have changed.
     pub(crate) fn follow(
         &mut self,
         now: Mono,
@@ -86,7 +86,7 @@ impl Outside {
     }
 
     pub(crate) fn tell_transport(&self, out: &mut Outbox) {
-        // Without an answer, the transport keeps what an earlier incarnation has told it.
+        // Until a probe is answered, the transport keeps the address from an earlier incarnation.
         if self.ip.is_some() || self.mapping == Some(Mapping::ChangesPorts) {
             out.tell(Message::Transport(transport::Command::Outside(self.ip)));
         }
@@ -113,7 +113,7 @@ impl Outside {
 }
 
 const FIRST_PAUSE: Micros = Micros::from_secs(2);
-/// The longest pause while a member is lost or no server answers.
+/// The longest probe interval while a member is lost or no server answers.
 const WHILE_LOST: Micros = Micros::from_secs(60);
-/// Otherwise only the next invitation needs the address to be right.
+/// The probe interval otherwise, when only the next invitation needs the address.
 const WHILE_TOGETHER: Micros = Micros::from_secs(300);

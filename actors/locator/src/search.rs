@@ -1,4 +1,4 @@
-//! The search for lost members on the local network.
+//! Searches the local network for lost members.
 
 use kernel::{Deadline, Outbox};
 use messages::lan::{Addrs, Place};
@@ -12,11 +12,11 @@ use std::net::SocketAddr;
 pub(crate) struct Search {
     mode: Mode,
     addrs: Addrs,
-    /// The members of each network, in their roster's order, and since when each is connected.
+    /// Each network's members in roster order, with the time at which each connected.
     networks: BTreeMap<NetworkId, Vec<(NodeId, Option<Mono>)>>,
-    /// Whose beacons the driver reports; nothing if that is not known.
+    /// The peers that the driver is listening for; `None` if unknown.
     listened: Option<Vec<NodeId>>,
-    /// When each of those was last heard.
+    /// When each of those peers' last beacon arrived.
     heard: BTreeMap<NodeId, Mono>,
     next: Option<Mono>,
     last: Option<Mono>,
@@ -29,7 +29,7 @@ pub(crate) struct Search {
 enum Mode {
     #[default]
     Off,
-    /// Nobody has chosen. So one press of a button, on one computer, brings all of them together.
+    /// The setting is unset. Listening by default lets one computer's search reconnect all members.
     Listening,
     On,
 }
@@ -55,7 +55,7 @@ impl Search {
         members: &[Place],
     ) -> bool {
         let before = BTreeMap::from_iter(self.networks.remove(&network).unwrap_or_default());
-        // A member that connects only to refuse this node does not speed the search up.
+        // A member that connects only to reject this node does not reset the backoff.
         let has_lasted = |since: &Option<Mono>| since.is_some_and(|at| at + LASTING <= now);
         let is_lost = |it: &Place| !it.is_here && before.get(&it.node).is_none_or(has_lasted);
         let has_moved = !addrs.is_empty() && addrs != self.addrs;
@@ -79,7 +79,7 @@ impl Search {
         (self.next, self.repeats) = (Some(earliest), 0);
     }
 
-    /// The first members that are connected, or the first that are not.
+    /// Up to `SOUGHT_MAX` connected or disconnected members, depending on `are_here`.
     fn members(&self, are_here: bool) -> Vec<NodeId> {
         let mut known = BTreeSet::new();
         let all = self.networks.values().flatten();
@@ -127,7 +127,8 @@ impl Search {
                 ));
             }
         }
-        // This node may still have a dead session with it, or a firewall may stop this node's dial.
+        // Answer too: this node may hold a dead session with the peer, or a firewall may block its
+        // dial.
         if !is_answer && self.mode() == Mode::On {
             self.send(vec![peer], true, out);
         }
@@ -193,12 +194,12 @@ impl Search {
     }
 }
 
-/// More computers than a home or a lab has on one local network: eight packets for each beacon.
+/// More computers than a home or lab network has. A full beacon takes eight packets.
 const SOUGHT_MAX: usize = 64;
 const FIRST_PAUSE: Micros = Micros::from_secs(1);
-/// A member that only listens is found within this time of its start.
+/// A listen-only member is found within this time after it starts.
 const LONGEST_PAUSE: Micros = Micros::from_secs(30);
-/// A little less than the shortest pause, so that no honest beacon is skipped.
+/// Slightly below the shortest beacon interval, so that no legitimate beacon is dropped.
 const HEARD_PAUSE: Micros = Micros::from_millis(900);
-/// A refusal comes within a handshake, which is shorter.
+/// Longer than a handshake, so a rejected connection never lasts this long.
 const LASTING: Micros = Micros::from_secs(10);

@@ -1,4 +1,4 @@
-//! The locator of a node with one other member.
+//! Tests the locator of a node with one peer.
 
 use super::*;
 use kernel::{Bench, Effect, Exit, Harness, told};
@@ -71,7 +71,7 @@ fn words(effects: Vec<Effect>) -> Vec<&'static str> {
 }
 
 #[test]
-fn each_setting_does_what_the_page_says() {
+fn documented_table_matches_each_setting() {
     let moved = [10, 0, 0, 9];
     let rows = [
         ("a member is lost", network(places(HOME, false))),
@@ -96,7 +96,7 @@ fn each_setting_does_what_the_page_says() {
 }
 
 #[test]
-fn beacons_slow_down_to_two_a_minute_and_a_refusing_member_does_not_speed_them_up() {
+fn beacon_backoff_is_not_reset_by_brief_connections() {
     let mut bench = locator(Some(true));
     bench.tell(network(places(HOME, false)));
     assert_eq!(words(bench.wait(Micros::from_secs(31))), ["beacon"; 5]);
@@ -111,7 +111,7 @@ fn beacons_slow_down_to_two_a_minute_and_a_refusing_member_does_not_speed_them_u
 }
 
 #[test]
-fn a_flood_of_one_beacon_counts_once_and_loopback_is_no_local_network() {
+fn rate_limits_beacons_and_ignores_loopback() {
     let mut bench = locator(Some(true));
     assert!(
         bench
@@ -126,7 +126,7 @@ fn a_flood_of_one_beacon_counts_once_and_loopback_is_no_local_network() {
 }
 
 #[test]
-fn the_public_address_is_used_only_behind_a_router_that_keeps_ports() {
+fn uses_public_address_only_if_nat_preserves_ports() {
     let stun = vec!["stun:example.org".parse::<RelayAccess>().unwrap().relay];
     let with_stun = |is_here| {
         network(Places {
