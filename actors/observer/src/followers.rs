@@ -1,4 +1,4 @@
-//! The actors that are told of each change in a network.
+//! Notifies subscribed actors of changes in each network.
 
 use kernel::{Deadline, Outbox, ReturnReason, Watched};
 use messages::observer::{ChildState, Fact, FactKey};
@@ -14,18 +14,18 @@ type Facts = BTreeMap<FactKey, Fact>;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Followers {
     followers: BTreeSet<Follower>,
-    /// The networks whose rosters were started. A running node leaves none.
+    /// The networks whose rosters have started. A running node never leaves a network.
     all: BTreeSet<NetworkId>,
-    /// The networks whose gossip stores were asked. Without a follower none is.
+    /// The networks whose gossip stores are being observed. Empty until there is a follower.
     networks: BTreeMap<NetworkId, Network>,
-    /// The followers and gossip stores that had no room.
+    /// Followers and gossip stores to retry after a full mailbox.
     watched: Watched,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Network {
     sharing: Option<Sharing>,
-    /// What the last view had. A roster reports many changes that leave it as it is.
+    /// The value in the last view. Many roster updates leave it unchanged.
     standing: Option<Standing>,
 }
 
@@ -69,7 +69,7 @@ impl Followers {
         }
     }
 
-    /// A gossip store that has restarted does not know that it was asked.
+    /// Resubscribes to a restarted gossip store, which has lost the subscription.
     pub(crate) fn on_supervised(&mut self, who: Address, state: &ChildState, out: &mut Outbox) {
         if let Address::Roster(network) = who {
             self.all.insert(network);
@@ -107,7 +107,7 @@ impl Followers {
             .find(|it| it.address() == who)
     }
 
-    /// Sends the view of a network to one follower or to all, if it is complete.
+    /// Sends a network's view, if complete, to one follower or to all.
     fn publish(&mut self, id: NetworkId, only: Option<Follower>, facts: &Facts, out: &mut Outbox) {
         let network = match self.networks.entry(id) {
             Entry::Occupied(known) => known.into_mut(),

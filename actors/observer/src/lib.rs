@@ -1,22 +1,22 @@
-//! Observer: the node's snapshot.
+//! Observer: maintains a snapshot of the node's state.
 //!
 //! # Role
-//! Keeps what actors report of themselves and what became of supervised children, and answers
-//! queries with all of it at one moment. It also tells its followers and the monitor of each change
-//! in a network. It decides nothing: while it is down, answers go on, and followers keep the views
-//! that they have.
+//! Stores actors' status reports and the states of supervised children, and answers queries with a
+//! consistent snapshot. It also notifies its followers and the monitor of each change in a network.
+//! It makes no decisions: while it is down, inference continues and followers keep their last
+//! views.
 //!
 //! # Inputs
-//! `observer::Input`: facts and their end from any actor, children from the switchboard, queries
-//! from the gateway, the control socket and the downloader, followers, and what gossip stores allow
-//! members.
+//! `observer::Input`: facts and their removal from any actor, child states from the switchboard,
+//! queries from the gateway, the control socket and the downloader, subscriptions from followers,
+//! and sharing settings from gossip stores.
 //!
 //! # Output
-//! One answer per query, to its asker: `answer` in the table. `keep`, `drop` and `count` are what
-//! happens inside: an entry is kept, dropped, or counted as turned away. A table is full when it
-//! has as many keys as it may; the keys that it knows are still told apart from others then.
-//! A follower gets a view of each network whose roster and gossip store have both reported.
-//! The monitor is passed what rosters have reported; in the table only the full one has any.
+//! One reply per query: `answer` in the table. `keep`, `drop` and `count` are internal effects: an
+//! entry is stored, removed, or counted as rejected. A full table accepts no new keys but still
+//! updates existing ones. A follower receives a view of each network whose roster and gossip store
+//! have both reported. Roster reports are forwarded to the monitor; below, only the full case has
+//! any.
 //!
 //! | input                       | empty  | known key | full, other key |
 //! |-----------------------------|--------|-----------|-----------------|
@@ -39,16 +39,16 @@
 //! | returned                    | -      | -         | -               |
 //!
 //! # Invariants
-//! At most `FACTS_MAX` facts and `CHILDREN_MAX` children; a newcomer never evicts another's entry.
-//! A fact sits under a key of its own kind. No request and no stream is a child here.
+//! At most `FACTS_MAX` facts and `CHILDREN_MAX` children; a new entry never evicts an existing one.
+//! Each fact matches its key's kind. Requests and streams are not tracked as children.
 //!
 //! # Failure
-//! None: whatever it is told, it keeps or counts. An answer that comes back is dropped, as its
-//! asker is gone or asks again. A view that comes back for lack of room is sent again.
+//! The observer never fails: every report is stored or counted. A returned answer is dropped, since
+//! the asker is gone or will retry. A view that bounces off a full mailbox is resent.
 //!
 //! # After restart
-//! It is empty. Actors watch it and report their facts or follow it again; the switchboard repeats
-//! what became of each child.
+//! It starts empty. Actors watch it, and resend their facts or resubscribe; the switchboard resends
+//! the state of each child.
 
 mod followers;
 #[cfg(test)]
@@ -63,21 +63,21 @@ use messages::{Address, Message, Now, QueryId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The node's snapshot.
+/// Holds a snapshot of the node's state.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Observer {
     facts: BTreeMap<FactKey, Fact>,
     children: BTreeMap<Address, ChildState>,
     followers: Followers,
-    /// Whether the monitor has asked for what rosters report.
+    /// Whether the monitor has subscribed to roster reports.
     has_monitor: bool,
-    /// Facts and children for which there was no room, or that made no sense.
+    /// The number of facts and children rejected as invalid or over the limit.
     turned_away: u64,
     answered: u64,
 }
 
 impl Observer {
-    /// An observer that knows nothing. It draws nothing and signs nothing.
+    /// Creates an empty observer. It uses no randomness and signs nothing.
     #[must_use]
     pub fn new(_ctx: Ctx) -> Self {
         Self::default()
@@ -221,7 +221,7 @@ impl Machine for Observer {
     }
 }
 
-/// Keeps an entry if its key is known, or if there is room for another one.
+/// Stores an entry unless its key is new and the map is full. Returns whether it was stored.
 fn keep<K: Ord, V>(entries: &mut BTreeMap<K, V>, most: usize, key: K, value: V) -> bool {
     let has_room = entries.len() < most || entries.contains_key(&key);
     if has_room {
@@ -230,7 +230,7 @@ fn keep<K: Ord, V>(entries: &mut BTreeMap<K, V>, most: usize, key: K, value: V) 
     has_room
 }
 
-/// Whether a fact is of its key's kind.
+/// Whether a fact matches its key's kind.
 const fn fits(key: FactKey, fact: &Fact) -> bool {
     matches!(
         (key, fact),
@@ -246,13 +246,12 @@ const fn fits(key: FactKey, fact: &Fact) -> bool {
     )
 }
 
-/// Requests and streams come and go too fast to be shown.
+/// Requests and streams are too short-lived to show.
 const fn is_shown(address: Address) -> bool {
     !matches!(address, Address::Proxy(_) | Address::Stream(_))
 }
 
-/// Facts: one per live peer, and a few per network and device. A mesh of this cut holds 10,000
-/// members.
+/// One fact per live peer, plus a few per network and device. Sized for 10,000 members.
 const FACTS_MAX: usize = 16_384;
-/// Children: one session per live peer, and a few per network and device.
+/// One session per live peer, plus a few children per network and device.
 const CHILDREN_MAX: usize = 16_384;

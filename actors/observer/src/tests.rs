@@ -70,7 +70,7 @@ fn query(asker: Asker) -> Input {
 }
 
 #[test]
-fn every_cell_of_the_spec_page_is_what_the_machine_does() {
+fn documented_table_matches_behaviour() {
     let all = [TOLD, &["started", "down", "returned"]].concat();
     kernel::check_page(include_str!("lib.rs"), &PHASES, &all, |phase, row| {
         feed(enter(PHASES[phase]), row).to_owned()
@@ -89,7 +89,7 @@ fn enter(phase: &str) -> Bench<Observer> {
     observer
 }
 
-/// As many facts and children as there may be.
+/// Fills the facts and children to their limits.
 fn fill(observer: &mut Observer) {
     for n in 0..FACTS_MAX as u64 {
         let mut id = [0; 32];
@@ -115,7 +115,7 @@ fn network_fact(n: u64) -> Fact {
     })
 }
 
-/// What one input does, as the page names it.
+/// Applies one input and returns its outcome, as named in the documented table.
 fn feed(mut observer: Bench<Observer>, name: &str) -> &'static str {
     let was = &observer.actor;
     let (facts, children, turned_away) = (was.facts.clone(), was.children.clone(), was.turned_away);
@@ -174,7 +174,7 @@ fn feed(mut observer: Bench<Observer>, name: &str) -> &'static str {
 }
 
 #[test]
-fn each_asker_gets_the_last_report_of_everyone_and_both_clocks_at_its_own_address() {
+fn query_returns_latest_snapshot_to_asker() {
     let mut observer = observer();
     for input in [fact(1), child(RUNNING), fact(2), child(restarting())] {
         assert_eq!(observer.tell(input), []);
@@ -202,7 +202,7 @@ fn each_asker_gets_the_last_report_of_everyone_and_both_clocks_at_its_own_addres
 }
 
 #[test]
-fn a_full_table_rejects_new_entries_and_keeps_those_it_has() {
+fn full_table_rejects_new_keys_but_updates_existing() {
     let mut observer = enter("full, other key");
     observer.tell(fact(1));
     observer.tell(child(RUNNING));
@@ -220,7 +220,7 @@ fn a_full_table_rejects_new_entries_and_keeps_those_it_has() {
     assert!(observer.actor.facts.contains_key(&KEY));
 }
 
-/// The receivers of the messages among these effects.
+/// The recipient of each message in these effects.
 fn receivers(effects: &[Effect]) -> Vec<Address> {
     let to = |effect: &Effect| {
         let Effect::Tell(message) = effect else {
@@ -232,7 +232,7 @@ fn receivers(effects: &[Effect]) -> Vec<Address> {
 }
 
 #[test]
-fn a_follower_is_told_each_change_of_a_network_and_nothing_else() {
+fn notifies_followers_only_of_network_changes() {
     let mut observer = observer();
     let records = Address::GossipStore(NETWORK);
     let network = |n| Input::Fact(FactKey::Network(NETWORK), Box::new(network_fact(n)));
@@ -266,7 +266,7 @@ fn a_follower_is_told_each_change_of_a_network_and_nothing_else() {
 }
 
 #[test]
-fn a_view_names_the_networks_that_have_not_reported_yet() {
+fn view_lists_networks_yet_to_report() {
     let (mut observer, late) = (observer(), NetworkId([8; 32]));
     let (address, state) = (Address::Roster(late), RUNNING);
     observer.tell(Input::Supervised { address, state });
@@ -286,7 +286,7 @@ fn a_view_names_the_networks_that_have_not_reported_yet() {
 }
 
 #[test]
-fn the_monitor_is_told_what_rosters_have_reported_and_each_change() {
+fn sends_monitor_existing_and_new_roster_facts() {
     let mut observer = observer();
     let network = |active| Input::Fact(FactKey::Network(NETWORK), Box::new(network_fact(active)));
     let mut told = |input| receivers(&observer.tell(input));
