@@ -1,4 +1,4 @@
-//! What the roster may have missed: messages that it had no room for, and recent revocations.
+//! Buffers messages that the roster may have missed: returned messages and recent revocations.
 
 use kernel::{Deadline, ReturnReason};
 use messages::{Micros, Mono, SignedRecord, roster};
@@ -7,19 +7,19 @@ use std::collections::VecDeque;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Backlog {
-    /// Messages of the peer that the roster had no room for, oldest first.
+    /// Messages waiting to be resent to the roster, oldest first.
     unsent: VecDeque<roster::Input>,
     unsent_at: Option<Mono>,
-    /// Revocations that the peer forwarded, oldest first: a roster that crashes with one of them in
-    /// its mailbox is told again.
+    /// Revocations forwarded by the peer, oldest first. They are replayed after a roster crash,
+    /// which may have lost them.
     revoked: VecDeque<SignedRecord>,
 }
 
 impl Backlog {
-    /// Keeps a message that came back from the roster, unless its loss is repaired anyway.
+    /// Buffers a message returned by the roster, unless it is safe to lose.
     pub(crate) fn on_returned(&mut self, now: Mono, input: roster::Input, why: ReturnReason) {
         use roster::Input::{Active, Introduced, Revoked};
-        // An absent roster is told of the session when it is back.
+        // An absent roster learns of the session through the resync when it returns.
         let is_away = matches!(why, ReturnReason::NoActor | ReturnReason::StartFailed);
         let is_update = matches!(input, Introduced { .. } | Revoked { .. });
         if is_update || matches!(input, Active { .. }) && !is_away {
@@ -27,9 +27,9 @@ impl Backlog {
         }
     }
 
-    /// Keeps a message until `at`. The older ones wait as long.
+    /// Buffers a message and postpones the whole backlog until `at`.
     pub(crate) fn keep(&mut self, input: roster::Input, at: Mono) {
-        // Revocations have room of their own: a restarting roster can return all of them at once.
+        // Revocations have their own limit: a restarting roster can return all of them at once.
         let is_revocation = |it: &roster::Input| matches!(it, roster::Input::Revoked { .. });
         let is_alike = |it: &roster::Input| is_revocation(it) == is_revocation(&input);
         let most = if is_revocation(&input) {
@@ -47,7 +47,7 @@ impl Backlog {
         self.unsent_at = Some(at);
     }
 
-    /// The messages to send again now.
+    /// Returns the messages that are due for a retry.
     pub(crate) fn take_due(&mut self, now: Mono) -> VecDeque<roster::Input> {
         if self.unsent_at.take_if(|at| *at <= now).is_none() {
             return VecDeque::new();
@@ -86,16 +86,16 @@ impl Backlog {
     }
 }
 
-/// How long to wait before a returned message is sent again.
+/// The retry delay for a returned message.
 pub(crate) const fn retry_after(why: ReturnReason) -> Micros {
     if why.is_full() { UNSENT_AGAIN } else { AWAY }
 }
 
-/// Messages kept for a full roster: those that the peer sends while the roster restarts.
+/// Enough for the messages that a peer sends during a roster restart.
 const UNSENT_MAX: usize = 16;
-/// Revocations kept for a roster that restarts: as many as a peer forwards at once.
+/// Matches the most revocations that a peer forwards at once.
 const REVOKED_KEPT: usize = 64;
-/// A message that was returned for lack of room is sent again after this.
+/// The retry delay after a full mailbox.
 pub(crate) const UNSENT_AGAIN: Micros = Micros::from_millis(200);
-/// A message to an actor that is not there is sent again after this.
+/// The retry delay when the recipient is absent.
 const AWAY: Micros = Micros::from_secs(10);

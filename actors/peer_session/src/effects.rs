@@ -1,4 +1,4 @@
-//! Turns the decisions of the parts into effects.
+//! Turns the decisions of the session's components into effects.
 
 use crate::backlog::UNSENT_AGAIN;
 use crate::links::Action;
@@ -18,7 +18,7 @@ use messages::{
 };
 
 impl PeerSession {
-    /// Carries out what the links decided.
+    /// Executes the actions returned by `Links`.
     pub(crate) fn apply(&mut self, now: Mono, actions: Vec<Action>, out: &mut Outbox) {
         let peer = self.seed.peer;
         for action in actions {
@@ -43,7 +43,7 @@ impl PeerSession {
         }
     }
 
-    /// Tells the router and the observer what has changed.
+    /// Reports changes to the router and the observer.
     pub(crate) fn report(&mut self, now: Mono, out: &mut Outbox) {
         let Seed { network, peer, .. } = self.seed;
         let ((accepting, load), (path, _)) = (self.peer.availability(), self.links.path());
@@ -83,7 +83,7 @@ impl PeerSession {
         }
     }
 
-    /// Watches an actor again and tells its next incarnation what the last one knew.
+    /// Watches a restarted actor again and resends the state that it lost.
     pub(crate) fn resend(&mut self, now: Mono, who: Address, out: &mut Outbox) {
         let peer = self.seed.peer;
         if who == Address::Router {
@@ -95,8 +95,8 @@ impl PeerSession {
         } else if matches!(who, Address::GossipStore(_)) && self.is_active() {
             self.tell_records_active(out);
         } else if let Address::Roster(_) = who {
-            // The order matters: the roster learns whose membership has ended before it
-            // judges, and judges the peer before it learns of the session.
+            // Order matters: the roster needs the revocations before it judges the peer, and must
+            // judge the peer before it learns of the session.
             for record in self.backlog.revocations() {
                 kernel::sometimes!(true, "session: a roster is told of revocations again");
                 self.tell_revoked(record.clone().into(), out);
@@ -115,12 +115,12 @@ impl PeerSession {
         }
     }
 
-    /// This side does not admit the peer, or withdraws its admission.
+    /// Denies the peer or withdraws its admission.
     pub(crate) fn refuse(&mut self, why: Deny, out: &mut Outbox) {
         self.end(Ended::DeniedHere(why), out);
     }
 
-    /// Ends the session and tells everybody, once.
+    /// Ends the session and notifies the other actors. Idempotent.
     pub(crate) fn end(&mut self, why: Ended, out: &mut Outbox) {
         if self.ended().is_some() {
             return;
@@ -155,14 +155,14 @@ impl PeerSession {
         self.send(ControlFrame::Ping(number), out);
     }
 
-    /// Pings a peer that may have given the connection up.
+    /// Pings a peer that may have dropped the connection.
     pub(crate) fn probe(&mut self, now: Mono, out: &mut Outbox) {
         let number = self.live.probe(now, self.streams.ours() > 0);
         self.send(ControlFrame::Ping(number), out);
     }
 
-    /// Sends what only an admitted peer may read. A peer that becomes active later gets the same
-    /// from the roster, or by comparing records.
+    /// Sends a frame only if the session is active. A peer that becomes active later catches up
+    /// through the roster or by anti-entropy.
     pub(crate) fn pass_on(&self, frame: ControlFrame, out: &mut Outbox) {
         if self.is_active() {
             self.send(frame, out);
@@ -195,7 +195,7 @@ impl PeerSession {
         self.tell_roster(roster::Input::Revoked { from, record }, out);
     }
 
-    /// Tells the exchange if the link on which actors may reach the peer has changed.
+    /// Notifies the exchange if the link for actor messages has changed.
     pub(crate) fn update_exchange(&mut self, out: &mut Outbox) {
         let is_open = self.seed.has_actors
             && self.is_active()
@@ -221,13 +221,14 @@ impl PeerSession {
         }));
     }
 
-    /// Tells the gossip store something about the peer.
+    /// Sends the gossip store a message about the peer.
     pub(crate) fn tell_records(&self, what: impl FnOnce(NodeId) -> Records, out: &mut Outbox) {
         let Seed { network, peer, .. } = self.seed;
         out.tell(Message::GossipStore(network, what(peer)));
     }
 
-    /// Tells the gossip store that the peer is a neighbour, and whether it takes part in trees.
+    /// Registers the peer with the gossip store as a neighbour, and whether it supports broadcast
+    /// trees.
     pub(crate) fn tell_records_active(&self, out: &mut Outbox) {
         self.tell_records(Records::Active, out);
         if self.links.handshake().peer_has(Hello::TREE) {
@@ -240,7 +241,7 @@ pub(crate) fn not_opened((request, attempt): Attempt, why: NotOpened) -> Message
     Message::Proxy(request, request_proxy::Input::NotOpened { attempt, why })
 }
 
-/// What the peer is told when the session closes a link.
+/// The close reason sent to the peer.
 fn reason(why: &Ended) -> String {
     match why {
         Ended::LinkLost(_) => "the connection was lost".to_owned(),

@@ -1,8 +1,8 @@
-//! Hello, Proof, Admit: from a bare connection to mutual admission, separately on each link.
+//! The per-link handshake (Hello, Proof, Admit) that leads to mutual admission.
 //!
-//! Either side may start over at any moment, because its session may restart. A greeting resets
-//! what its receiver knew. The side that greets sends its Proof and its Admit after the greeting,
-//! in order, so both sides agree again whatever was lost before.
+//! Either side may start over at any time, because its session may restart. A greeting resets the
+//! receiver's state. The sender then resends its Proof and Admit in order, so both sides converge
+//! whatever was lost before.
 
 use messages::observer::PeerFact;
 use messages::peer_session::Verdict;
@@ -15,21 +15,21 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Handshake {
     /// When this side last sent Hello on this link.
     hello_sent_at: Option<Mono>,
-    /// Nothing until the peer's Hello arrives.
+    /// `None` until the peer's Hello arrives.
     greeted: Option<Greeted>,
 }
 
-/// What has happened since the peer's Hello.
+/// The handshake state since the peer's Hello.
 #[derive(Debug, Serialize, Deserialize)]
 struct Greeted {
     hello: Hello,
-    /// When the Hello came.
+    /// When the Hello arrived.
     at: Mono,
     /// Whether this side has sent its own Proof.
     proof_sent: bool,
-    /// The peer's Proof, and how far this side is with it.
+    /// The peer's Proof and its verification stage.
     proof: Option<(Box<Credential>, Stage)>,
-    /// When to ask the roster for its verdict again.
+    /// When to retry the verdict request.
     ask_at: Option<Mono>,
     /// Whether the peer admits this side.
     admits: bool,
@@ -38,22 +38,22 @@ struct Greeted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Stage {
     Received,
-    /// The roster was asked for its verdict.
+    /// Waiting for the roster's verdict.
     Asked,
-    /// The peer is admitted, and was told.
+    /// The peer is admitted and Admit was sent.
     Admitted,
 }
 
-/// How far the session is, over the link in use.
+/// The session's phase on the primary link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
     /// Waiting for the peer's Hello.
     Greeting,
-    /// Waiting for the peer's Proof and for the verdict on it.
+    /// Waiting for the peer's Proof and the roster's verdict on it.
     Judging,
-    /// The peer is admitted and was told; waiting for its own Admit.
+    /// Admit was sent; waiting for the peer's Admit.
     Admitting,
-    /// Both sides admit each other.
+    /// Both sides have admitted each other.
     Active,
     Closing,
 }
@@ -70,26 +70,26 @@ impl Phase {
     }
 }
 
-/// What a Hello of the peer does to the handshake.
+/// The effect of a peer's Hello on the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Greeting {
-    /// The handshake begins. A peer that starts over needs this side's Hello again.
+    /// The handshake starts. A peer that is starting over needs this side's Hello again.
     Begins { needs_answer: bool },
-    /// The peer answers a second time: its Proof stands, and its Admit must come again.
+    /// A duplicate answer: the peer's Proof remains valid, but it must resend Admit.
     Repeated,
 }
 
-/// What follows from the roster's verdict. The times tell when the peer's membership ends.
+/// The outcome of the roster's verdict, with the expiry time of the peer's membership.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     Granted(Option<Wall>),
-    /// The peer knows already that it is admitted.
+    /// The peer was already admitted, so no Admit is needed.
     Renewed(Option<Wall>),
     Refused(Deny),
 }
 
 impl Handshake {
-    /// This side's Hello, which is sent now: an answer if the peer's Hello has arrived.
+    /// Builds the Hello to send now. It is an answer if the peer's Hello has arrived.
     pub(crate) const fn greet(&mut self, now: Mono, boot: u64) -> Hello {
         self.hello_sent_at = Some(now);
         own_hello(boot, self.greeted.is_some())
@@ -99,7 +99,7 @@ impl Handshake {
         self.hello_sent_at.is_some()
     }
 
-    /// When this side greets again, unless a Hello of the peer arrives.
+    /// When to resend the greeting if the peer's Hello has not arrived.
     pub(crate) fn greet_at(&self) -> Option<Mono> {
         let greeted = self.hello_sent_at.filter(|_| self.greeted.is_none());
         greeted.map(|at| at + GREET_AGAIN)
@@ -124,8 +124,8 @@ impl Handshake {
         Greeting::Begins { needs_answer }
     }
 
-    /// Returns false if the Proof is dropped: it comes before the peer's Hello, or differs from the
-    /// admitted one.
+    /// Returns false if the Proof is dropped because it precedes the peer's Hello or differs from
+    /// the admitted one.
     pub(crate) fn on_proof(&mut self, proof: Box<Credential>) -> bool {
         match self.greeted.as_mut().map(|greeted| &mut greeted.proof) {
             None => false,
@@ -142,7 +142,7 @@ impl Handshake {
         self.greeted.as_ref().is_some_and(|it| it.proof.is_some())
     }
 
-    /// Returns false if the Admit comes before the peer's Hello, and is dropped.
+    /// Returns false if the Admit is dropped because it precedes the peer's Hello.
     pub(crate) const fn on_admit(&mut self) -> bool {
         if let Some(greeted) = &mut self.greeted {
             greeted.admits = true;
@@ -150,20 +150,20 @@ impl Handshake {
         self.greeted.is_some()
     }
 
-    /// Whether to send this side's Proof now: true once each time that the handshake begins.
+    /// Whether to send this side's Proof now. Returns true once per handshake.
     pub(crate) fn take_proof_due(&mut self) -> bool {
         let greeted = self.greeted.as_mut();
         greeted.is_some_and(|greeted| !std::mem::replace(&mut greeted.proof_sent, true))
     }
 
-    /// The peer's credential, if the roster has not been asked about it yet. It is asked now.
+    /// Returns the peer's credential to send to the roster, unless it was already sent.
     pub(crate) fn ask_first(&mut self, now: Mono) -> Option<Box<Credential>> {
         let proof = self.greeted.as_mut()?.proof.as_mut();
         proof.filter(|(_, stage)| *stage == Stage::Received)?.1 = Stage::Asked;
         self.ask(now)
     }
 
-    /// The peer's credential, whatever the last verdict was. The roster is asked about it now.
+    /// Returns the peer's credential to send to the roster, regardless of earlier verdicts.
     pub(crate) fn ask(&mut self, now: Mono) -> Option<Box<Credential>> {
         let greeted = self.greeted.as_mut()?;
         let (credential, _) = greeted.proof.as_ref()?;
@@ -171,12 +171,12 @@ impl Handshake {
         Some(credential.clone())
     }
 
-    /// When to ask the roster again. Nothing if no verdict is awaited.
+    /// When to ask the roster again; `None` if no verdict is pending.
     pub(crate) fn ask_at(&self) -> Option<Mono> {
         self.greeted.as_ref()?.ask_at
     }
 
-    /// Moves the next question to the roster, if a verdict is awaited.
+    /// Reschedules the retry, if a verdict is pending.
     pub(crate) fn ask_again_at(&mut self, at: Mono) {
         if let Some(greeted) = &mut self.greeted {
             greeted.ask_at = greeted.ask_at.map(|_| at);
@@ -190,7 +190,7 @@ impl Handshake {
             // The verdict belongs to an earlier handshake.
             _ if *stage == Stage::Received => None,
             Verdict::Unknown => {
-                // A standing admission holds while the roster loads.
+                // An existing admission stays valid while the roster loads.
                 kernel::sometimes!(true, "session: the roster cannot judge yet");
                 self.ask_again_at(now.mono + UNKNOWN_AGAIN);
                 None
@@ -220,25 +220,25 @@ impl Handshake {
         }
     }
 
-    /// The boot that the peer's Hello names, and when that Hello came.
+    /// The boot number in the peer's Hello, and when the Hello arrived.
     pub(crate) fn peer_boot(&self) -> Option<(u64, Mono)> {
         let greeted = self.greeted.as_ref()?;
         Some((greeted.hello.boot, greeted.at))
     }
 
-    /// Whether the peer's Hello names an optional ability.
+    /// Whether the peer's Hello advertises a feature.
     pub(crate) fn peer_has(&self, feature: u64) -> bool {
         let greeted = self.greeted.as_ref();
         greeted.is_some_and(|greeted| greeted.hello.features & feature != 0)
     }
 
-    /// The name in the ticket that the peer has shown.
+    /// The person named in the peer's ticket.
     pub(crate) fn peer_person(&self) -> Name {
         let proof = self.greeted.as_ref().and_then(|it| it.proof.as_ref());
         proof.map(|(shown, _)| shown.person()).unwrap_or_default()
     }
 
-    /// Which jobs the peer has announced that it takes.
+    /// The job level that the peer supports.
     pub(crate) fn peer_level(&self) -> JobLevel {
         if !self.peer_has(Hello::OPTIONS) {
             JobLevel::Plain
@@ -255,7 +255,7 @@ impl Handshake {
         }
     }
 
-    /// Only the link in use is judged.
+    /// Checks that only the primary link is judged.
     pub(crate) fn invariants(&self, is_in_use: bool) {
         let proof = self.greeted.as_ref().and_then(|it| it.proof.as_ref());
         let is_judged = proof.is_some_and(|(_, stage)| *stage != Stage::Received);
@@ -264,7 +264,7 @@ impl Handshake {
     }
 }
 
-/// Whether this node speaks a protocol version that the peer's Hello names.
+/// Whether this node and the peer have a protocol version in common.
 pub(crate) fn is_compatible(hello: &Hello) -> bool {
     own_hello(0, true).common_version(hello).is_some()
 }
@@ -285,7 +285,7 @@ const fn own_hello(boot: u64, answers: bool) -> Hello {
     }
 }
 
-/// The Hellos that a peer may still send.
+/// Rate-limits a peer's Hellos.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct HelloBudget {
     since: Mono,
@@ -302,17 +302,17 @@ impl HelloBudget {
     }
 }
 
-/// From the first Hello to mutual admission. A handshake takes two round trips; the rest is for a
-/// roster that restarts meanwhile.
+/// The timeout from the first Hello to mutual admission. A handshake takes two round trips; the
+/// rest allows for a roster restart.
 pub(crate) const HANDSHAKE: Micros = Micros::from_secs(5);
-/// A greeting that got no Hello is repeated after this: longer than a round trip around the world.
+/// The retry interval for an unanswered greeting. Longer than an intercontinental round trip.
 const GREET_AGAIN: Micros = Micros::from_millis(500);
-/// A roster that is loading is asked again after this.
+/// The retry interval while the roster is loading.
 const UNKNOWN_AGAIN: Micros = Micros::from_millis(200);
-/// A roster whose answer was lost is asked again after this.
+/// The retry interval for a lost verdict.
 const ASK_AGAIN: Micros = Micros::from_secs(1);
-/// Hellos that a peer may send within [`HELLO_WINDOW`]: each costs a verification. A session that
-/// crashes until it spends its restarts sends six.
+/// The most Hellos that a peer may send per [`HELLO_WINDOW`], since each costs a verification. A
+/// session that crashes until its restarts run out sends six.
 const HELLOS_MAX: u32 = 16;
-/// The time in which Hellos count together.
+/// The rate limit window for Hellos.
 const HELLO_WINDOW: Micros = Micros::from_secs(10);

@@ -1,17 +1,17 @@
-//! A graceful leave of either node: no new job begins, and running jobs get time to finish.
+//! Graceful departure of either node: no new jobs start, and running jobs get time to finish.
 
 use kernel::Deadline;
 use messages::{Micros, Mono};
 use serde::{Deserialize, Serialize};
 
-/// Who leaves, and until when running jobs may hold the session.
+/// The node that is leaving, and the end of the grace period.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Leave(Option<(Leaver, Mono)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Leaver {
     ThisNode,
-    /// The peer, in this boot.
+    /// The peer, with its boot number.
     Peer(Option<u64>),
 }
 
@@ -20,7 +20,7 @@ impl Leave {
         self.0.is_some()
     }
 
-    /// Returns whether the leave is new. This node's leave replaces the peer's.
+    /// Returns whether a new leave has started. A local leave overrides the peer's.
     pub(crate) fn begin(&mut self, now: Mono, who: Leaver) -> bool {
         let replaces = |(before, _)| who == Leaver::ThisNode && before != who;
         let is_new = self.0.is_none_or(replaces);
@@ -30,7 +30,7 @@ impl Leave {
         is_new
     }
 
-    /// Cancels a leave that an earlier boot of the peer announced: the peer is back.
+    /// Cancels the peer's leave if the peer has rebooted since announcing it.
     pub(crate) fn on_peer_boot(&mut self, boot: u64) {
         if matches!(self.0, Some((Leaver::Peer(Some(before)), _)) if before < boot) {
             kernel::sometimes!(true, "session: a peer that was leaving is back");
@@ -38,7 +38,7 @@ impl Leave {
         }
     }
 
-    /// Who has left, once nothing holds the session any more.
+    /// Returns the leaving node once the session can end.
     pub(crate) fn completed(&self, now: Mono, has_jobs: bool) -> Option<Leaver> {
         let (who, until) = self.0?;
         kernel::sometimes!(now >= until, "session: a leave takes too long");
@@ -50,5 +50,5 @@ impl Leave {
     }
 }
 
-/// How long running jobs may hold a session that is leaving.
+/// The grace period for running jobs.
 const LEAVE: Micros = Micros::from_secs(60);

@@ -1,28 +1,27 @@
-//! PeerSession: the protocol with one peer.
+//! PeerSession: runs the protocol with one peer.
 //!
 //! # Role
-//! Owns what is in flight with one peer in one network: which of their connections is in use, who
-//! has admitted whom over it, whether the peer is alive, and the job streams both ways. A session
-//! starts when a link comes up, and ends with the last link. It sees no token and judges no peer:
-//! the roster does.
+//! Owns the protocol state for one peer in one network: the primary link, mutual admission,
+//! liveness, and job streams in both directions. A session starts when a link comes up and ends
+//! with its last link. It never sees tokens, and leaves admission decisions to the roster.
 //!
 //! # Inputs
 //! `peer_session::Input`: links and membership from the roster, frames and streams from the
-//! transport, jobs and permits from requests, messages about records from the gossip store. `Down`
-//! of the streams that it counts, of the transport, and of the router, the roster, the gossip store
-//! and the observer; these four are sent again what they knew.
+//! transport, jobs and permits from requests, gossip from the gossip store. `Down` of its streams
+//! and of the transport, the router, the roster, the gossip store and the observer; the last four
+//! are then resynced.
 //!
 //! # Output
-//! A session begins by watching those five actors and sending `Hello`. It sends `Proof` once the
-//! peer's Hello has arrived, and `Admit` once the roster admits the peer. When both sides have
-//! admitted each other, the roster, the gossip store and the router are told, in this order. At
-//! the end the session closes every link, tells the same actors, and stops itself. Changes of the
-//! peer's adverts, load and path reach the router within 100 ms. Users are shown only the models
-//! that the router was told of, so a request finds each of them. If both nodes have application
-//! actors, the session also watches the exchange, and tells it while the peer is admitted.
+//! A session starts by watching those five actors and sending `Hello`. It sends `Proof` once the
+//! peer's Hello has arrived, and `Admit` once the roster admits the peer. On mutual admission it
+//! notifies the roster, the gossip store and the router, in that order. When it ends, it closes
+//! every link, notifies the same actors, and stops itself. Changes to the peer's adverts, load and
+//! path reach the router within 100 ms. Users see only models already reported to the router, so
+//! every listed model is routable. If both nodes have application actors, the session also watches
+//! the exchange and reports the peer's admission to it.
 //!
-//! Phases are those of the link in use. A greeting is a Hello without `Hello::ANSWER`, and an
-//! answer is one with it. `tests/table.rs` has the effects of every input in every phase.
+//! The phases refer to the primary link. A greeting is a Hello without `Hello::ANSWER`, and an
+//! answer is a Hello with it. `tests/table.rs` lists the effects of every input in every phase.
 //!
 //! | input | in phase | next phase |
 //! |---|---|---|
@@ -47,32 +46,30 @@
 //! | 17.5 s of silence | greeting, judging, admitting, active | closing |
 //!
 //! # Invariants
-//! If the wall clock shows that this machine slept, or if this machine has another address and the
-//! peer had dialled the old one, the peer of an active session answers a ping within 2 s, or the
-//! session ends.
+//! If the wall clock shows that this computer slept, or its address changed on a link that the peer
+//! dialled, an active session ends unless the peer answers a ping within 2 s.
 //!
-//! Before this side has admitted the peer, it serves no job and reads no frame but Hello, Proof,
-//! Admit and Deny, and Duplicate where this side dialled. An active session implies that the peer
-//! sent Admit after its last greeting. Of several links both sides keep the same one: that of the
-//! peer's newer boot; else the one dialled by the smaller node id; else the newer one. But a link
-//! in use that carries nothing is replaced. There are at most [`JOBS_PER_PEER_MAX`] streams each
-//! way and four links.
+//! Until this side has admitted the peer, it serves no jobs and accepts only Hello, Proof, Admit
+//! and Deny, plus Duplicate on links that it dialled. An active session implies that the peer sent
+//! Admit after its last greeting. Given several links, both sides keep the same one: the link to
+//! the peer's newer boot, then the one dialled by the smaller node id, then the newer one. A silent
+//! primary link is replaced regardless. There are at most [`JOBS_PER_PEER_MAX`] streams each way
+//! and four links.
 //!
-//! A restarted roster can cut a revoked peer off only after it has seen the peer's Proof. If a new
-//! handshake has discarded that Proof, the session ends.
+//! A restarted roster can disconnect a revoked peer only after it has seen the peer's Proof. If a
+//! new handshake has discarded that Proof, the session ends.
 //!
 //! # Failure
-//! None of its own. A fault of the peer ends the session with a `Deny` that names it, or is dropped
-//! and counted. A message lost on the way to the transport leaves a gap in an ordered stream. It
-//! ends the session too, unless its loss is repaired anyway: pings and loads are repeated, and
-//! records are compared.
+//! The session itself never fails. A protocol violation either ends it with a `Deny` that gives the
+//! reason, or is dropped and counted. A message lost on the way to the transport leaves a gap in an
+//! ordered stream, which also ends the session unless the loss is harmless: pings and loads are
+//! repeated, and records are repaired by anti-entropy.
 //!
 //! # After restart
-//! The session starts as new on the seed's link: it greets, and the peer answers and proves itself
-//! again, while running job streams continue untouched. If the seed's link is gone, the transport
-//! reports `LinkDown`, and the session continues over the links that the roster announces again, or
-//! ends. `Serves` and the load are resent by the roster; streams of the earlier incarnation are not
-//! counted.
+//! The session repeats the handshake on the seed's link, while running job streams continue
+//! unaffected. If that link is gone, the transport reports `LinkDown`, and the session continues
+//! over the links that the roster re-announces, or ends. The roster resends `Serves` and the load;
+//! streams of the earlier incarnation are not counted.
 
 mod backlog;
 mod effects;
@@ -106,17 +103,17 @@ use report::{Advertised, Report};
 use serde::{Deserialize, Serialize};
 use streams::{Attempt, BUSY, Gate, Streams};
 
-/// The protocol with one peer in one network.
+/// Runs the protocol with one peer in one network.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PeerSession {
     seed: Seed,
     state: State,
-    /// When the peer's membership ends by itself.
+    /// When the peer's membership expires.
     until: Option<Wall>,
     admitted_by: AdmittedBy,
-    /// How busy this node is.
+    /// This node's load.
     load: Option<Load>,
-    /// Frames that came before admission, or out of order.
+    /// The number of frames dropped for arriving before admission or out of order.
     dropped: u64,
     links: Links,
     live: Liveness,
@@ -125,16 +122,16 @@ pub struct PeerSession {
     peer: Advertised,
     report: Report,
     backlog: Backlog,
-    /// The link on which the exchange was told that actors may reach the peer.
+    /// The link last reported to the exchange for actor messages.
     actor_link: Option<LinkId>,
 }
 
-/// What the other actors were told of the session.
+/// The session's state, as reported to other actors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum State {
-    /// The peer is not admitted: the handshake must be over by then.
+    /// The handshake is in progress and times out at this time.
     Handshake(Mono),
-    /// Both sides admitted each other.
+    /// Both sides have admitted each other.
     Active,
     Ended(Ended),
 }
@@ -148,7 +145,7 @@ enum AdmittedBy {
 }
 
 impl PeerSession {
-    /// The session of a connection that came up.
+    /// Creates a session for a new connection.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         Self {
@@ -180,7 +177,7 @@ impl PeerSession {
         matches!(self.state, State::Active)
     }
 
-    /// Why the session is over, if it is.
+    /// Why the session ended, if it has.
     const fn ended(&self) -> Option<&Ended> {
         match &self.state {
             State::Ended(why) => Some(why),
@@ -221,7 +218,8 @@ impl PeerSession {
         };
         kernel::sometimes!(true, "session: a link comes when it has ended");
         if let Ended::LinkLost(_) = ended {
-            // A link that came up as this session lost its own belongs to the next session.
+            // A link that came up just as this session lost its last one belongs to the next
+            // session.
             let peer = self.seed.peer;
             let up = roster::Input::LinkUp {
                 peer,
@@ -256,7 +254,7 @@ impl PeerSession {
                     .give_up(id, ended, "the peer refused this connection");
             }
             ControlFrame::Duplicate(()) => actions = self.links.on_duplicate(id, is_active),
-            // Only an admitted peer may send the rest.
+            // All other frames require an admitted peer.
             _ if !is_in_use || !is_active => self.dropped += 1,
             ControlFrame::Ping(number) => {
                 if peer < self.seed.me {
@@ -311,7 +309,7 @@ impl PeerSession {
         }
     }
 
-    /// The peer learns of another credential by a new handshake. Running jobs go on meanwhile.
+    /// Presents a changed credential through a new handshake. Running jobs continue.
     fn on_credential(&mut self, now: Mono, credential: Credential) -> Vec<Action> {
         if self.seed.credential == credential {
             return Vec::new();
@@ -320,7 +318,7 @@ impl PeerSession {
         Vec::from_iter(self.links.start_over(now))
     }
 
-    /// A request asks for a job stream to the peer.
+    /// Opens a job stream to the peer for a local request.
     fn on_open(&mut self, now: Mono, mut job: Box<Job>, out: &mut Outbox) {
         let gate = self.gate(self.is_active());
         out.tell(match self.streams.request(now, &mut job, gate) {
@@ -349,12 +347,12 @@ impl PeerSession {
         out.tell(Message::Proxy(request, opened));
     }
 
-    /// The peer asks for a job. Only this side's Admit is required: the peer's own may still be on
-    /// its way, because it travels on another stream.
+    /// Handles a job from the peer. Only the local Admit is required: the peer's Admit travels on
+    /// another stream and may still be in flight.
     fn on_inbound(&mut self, stream: StreamId, link: LinkId, mut job: Box<Job>, out: &mut Outbox) {
         let (origin, model) = (self.seed.peer, job.model);
         let admits = matches!(self.phase(), Phase::Admitting | Phase::Active);
-        // A job travels one hop: its origin is the peer itself.
+        // Jobs are never forwarded, so the origin must be the peer itself.
         let gate = self.gate(admits && link == self.links.in_use() && job.id.origin == origin);
         match self.streams.accept(stream, model, gate) {
             Err(refusal) => {
@@ -366,7 +364,7 @@ impl PeerSession {
             }
             Ok(device) => {
                 job.options.peer_reads_usage = gate.level >= JobLevel::Tasks;
-                // The meter counts a follower by its progress.
+                // The meter charges a follower by its progress reports.
                 job.options.peer_reads_progress = job.options.transfer.follow.is_some()
                     || self.links.handshake().peer_has(Hello::PROGRESS);
                 job.options.peer_moves_caches = gate.level >= JobLevel::Caches;
@@ -381,22 +379,23 @@ impl PeerSession {
                     network,
                 };
                 out.tell(Message::Worker(device, job));
-                // `Serve` comes after the job: a stream that knows its worker waits for replies
-                // without end, and this session may die between any two effects.
+                // Send `Serve` after the job: a stream that has a worker waits for replies
+                // indefinitely, and this session may crash between any two effects.
                 out.tell(Message::Stream(stream, stream::Command::Serve(device)));
                 out.watch(Address::Stream(stream));
             }
         }
     }
 
-    /// A peer that named another computer's tenant could probe or copy its cached prompts.
+    /// Scopes a tenant to the peer, so that it cannot probe or copy another computer's cached
+    /// prompts.
     fn bind(&self, tenant: Digest) -> Digest {
         let parts = [&self.seed.peer.0[..], &tenant.0];
         Digest::of("mesh-node tenant of a peer", &parts)
     }
 
-    /// The peer lets another node copy one of its conversations. That is no job, so a pause or a
-    /// limit does not prevent it.
+    /// Forwards the peer's permit for another node to copy one of its KV caches. A permit is not a
+    /// job, so pauses and limits do not apply.
     fn on_permit(&self, mut permit: Box<Permit>, out: &mut Outbox) {
         permit.tenant = self.bind(permit.tenant);
         let (device, session) = (
@@ -407,8 +406,8 @@ impl PeerSession {
         out.tell(Message::Worker(device, input));
     }
 
-    /// The loss of a message that is not named here is made up for by a newer message, or by the
-    /// receiver's `Down`.
+    /// Handles a returned message. Any loss not handled here is repaired by a newer message or by
+    /// the recipient's `Down`.
     fn on_returned(&mut self, now: Mono, message: Message, why: ReturnReason, out: &mut Outbox) {
         let retry_at = now + retry_after(why);
         if let Message::Transport(transport::Command::Send { frame, .. }) = message {
@@ -436,10 +435,10 @@ impl PeerSession {
         }
     }
 
-    /// Handles a deadline of an active session.
+    /// Handles a deadline in an active session.
     fn on_tick(&mut self, now: Now, out: &mut Outbox) {
         let Tick::Alive { warn, ping } = self.live.on_deadline(now.mono) else {
-            // The connection is given up, so that a new one is dialled.
+            // Drop the connection so that a new one is dialled.
             return self.end(Ended::LinkLost(LinkLoss::TimedOut), out);
         };
         if warn {
@@ -453,9 +452,9 @@ impl PeerSession {
         }
     }
 
-    /// Checks with each ping, of either side, whether the membership lasts, and which stream
-    /// requests got no answer. The wall clock may jump, so expiry has no deadline of its own.
-    /// Returns false if the session is over.
+    /// Checks for an expired membership and timed-out stream requests on every ping, sent or
+    /// received. Expiry has no deadline of its own, because the wall clock may jump. Returns false
+    /// if the session has ended.
     fn check_expiry(&mut self, now: Now, out: &mut Outbox) -> bool {
         if self.until.is_some_and(|until| until <= now.wall) {
             kernel::sometimes!(true, "session: a membership expires");
@@ -468,7 +467,7 @@ impl PeerSession {
         true
     }
 
-    /// Runs after each input: chooses the link, advances its handshake, and reports what changed.
+    /// Runs after each input: chooses the link, advances its handshake, and reports changes.
     fn settle(&mut self, now: Now, out: &mut Outbox) {
         if self.ended().is_some() {
             return;
@@ -502,7 +501,7 @@ impl PeerSession {
         self.end(Ended::Left, out);
     }
 
-    /// The session is active exactly while both sides admit each other over the link in use.
+    /// Keeps the session active exactly while admission is mutual on the primary link.
     fn follow_handshake(&mut self, now: Mono, out: &mut Outbox) {
         let (is_admitted, peer) = (self.phase() == Phase::Active, self.seed.peer);
         if is_admitted && !self.is_active() {
@@ -524,7 +523,8 @@ impl PeerSession {
         }
     }
 
-    /// This node leaves: no new jobs either way; the session ends with the last running one.
+    /// Starts a local leave: no new jobs in either direction, and the session ends with the last
+    /// job.
     fn on_leave(&mut self, now: Mono, out: &mut Outbox) {
         if !self.is_active() {
             self.end(Ended::Left, out);
@@ -596,16 +596,16 @@ impl Machine for PeerSession {
             Input::Permit(_) => {}
             Input::Wake(sleeper) => self.pass_on(ControlFrame::Wake(sleeper), out),
             Input::Cut(why) => self.refuse(why, out),
-            // A link that this side dialled survives a new address (RFC 9000, 9), and outages of
-            // some seconds.
+            // A link dialled by this side survives an address change (RFC 9000, 9) and brief
+            // outages.
             Input::Moved if self.is_active() && !self.links.is_dialled() => {
                 kernel::sometimes!(true, "session: this node is somewhere else");
                 self.probe(now.mono, out);
             }
-            // A handshake has its own time limit.
+            // The handshake has its own timeout.
             Input::Moved => {}
             Input::Release if !self.is_active() => {}
-            // The roster asks the session to release the peer, because the roster sees no streams.
+            // The session decides on a release, because the roster cannot see streams.
             Input::Release if self.streams.count() == 0 => self.refuse(Deny::Enough, out),
             Input::Release => self.tell_roster(roster::Input::InUse { peer }, out),
             Input::Leave => self.on_leave(now.mono, out),
@@ -735,8 +735,8 @@ const fn watched(network: NetworkId) -> [Address; WATCHED_MAX] {
     ]
 }
 
-/// Whether the session survives the loss of a frame. Pings, loads, warnings and renewals are
-/// repeated anyway, digests reveal which records are missing, and a lost permit costs a reading.
+/// Whether the session can survive losing this frame. Pings, loads, warnings and renewals are
+/// repeated, digests reveal missing records, and a lost permit only costs a prefill.
 const fn may_be_lost(frame: &ControlFrame) -> bool {
     use ControlFrame::{Duplicate, Gossip, Load, Permit, Ping, Pong, Renew, Room, Wake};
     matches!(

@@ -1,7 +1,7 @@
-//! The connections to the peer: the one in use, and those that compete with it.
+//! Manages the connections to the peer: the primary link and any competing links.
 //!
-//! Both sides must keep the same one without negotiation, so the choice depends on what both know:
-//! who dialled, and the boots in the Hellos.
+//! Both sides must keep the same link without negotiating, so the choice uses only shared facts:
+//! which side dialled, and the boot numbers in the Hellos.
 
 use crate::handshake::{Greeting, HANDSHAKE, Handshake, HelloBudget, is_compatible};
 use kernel::Deadline;
@@ -13,22 +13,22 @@ use messages::{Credential, Label, LinkId, Micros, Mono};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// What the session must do for its links, in the order given.
+/// An action for the session to perform. Order matters.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Action {
     Send(LinkId, ControlFrame),
     Close(LinkId, Label<REASON_BYTES_MAX>),
-    /// Send this node's credential on the link in use.
+    /// Send this node's credential on the primary link.
     Prove,
     /// Ask the roster for a verdict on the peer's credential.
     Judge(Box<Credential>),
-    /// Ping on the link in use: whether it still carries anything decides which link stays.
+    /// Ping on the primary link, which is kept only if it is still alive.
     Ping,
-    /// Another link is in use from now on.
+    /// The primary link has changed.
     Switched,
-    /// Tell the roster that another node has this node's identity.
+    /// Notify the roster that another node is using this node's identity.
     ReportDuplicate,
-    /// Count a frame that came out of order.
+    /// Count an out-of-order frame.
     Dropped,
     End(Ended),
 }
@@ -36,8 +36,8 @@ pub(crate) enum Action {
 #[derive(Debug, Serialize, Deserialize)]
 struct Link {
     id: LinkId,
-    /// Whether this side dialled it. `None` until the roster announces it: the peer's Hello may
-    /// arrive first.
+    /// Whether this side dialled. `None` if the peer's Hello arrived before the roster announced
+    /// the link.
     dialled: Option<bool>,
     since: Mono,
     heard: Mono,
@@ -62,12 +62,12 @@ impl Link {
 pub(crate) struct Links {
     /// Whether this node's id is smaller than the peer's.
     is_smaller: bool,
-    /// This node's boot.
+    /// This node's boot number.
     boot: u64,
     has_actors: bool,
     primary: Link,
     others: Vec<Link>,
-    /// The last links that were closed or lost: frames that still arrive from them are ignored.
+    /// Recently closed or lost links, whose late frames are ignored.
     gone: VecDeque<LinkId>,
     hellos: HelloBudget,
 }
@@ -89,17 +89,17 @@ impl Links {
         self.primary.id
     }
 
-    /// Whether this side dialled the link in use.
+    /// Whether this side dialled the primary link.
     pub(crate) fn is_dialled(&self) -> bool {
         self.primary.dialled == Some(true)
     }
 
-    /// The path and the traffic of the link in use.
+    /// The primary link's path and traffic counters.
     pub(crate) const fn path(&self) -> (PathInfo, Traffic) {
         self.primary.path
     }
 
-    /// The handshake of the link in use.
+    /// The primary link's handshake.
     pub(crate) const fn handshake(&self) -> &Handshake {
         &self.primary.handshake
     }
@@ -108,7 +108,7 @@ impl Links {
         &mut self.primary.handshake
     }
 
-    /// The link in use, and then the others.
+    /// All link ids, starting with the primary.
     pub(crate) fn ids(&self) -> impl Iterator<Item = LinkId> {
         self.iter().map(|link| link.id)
     }
@@ -123,16 +123,16 @@ impl Links {
         Some(Action::Send(id, ControlFrame::Hello(hello)))
     }
 
-    /// Begins the handshake of the link in use again, if the peer has this side's Proof.
+    /// Restarts the primary link's handshake, if this side has already sent its Proof.
     pub(crate) fn start_over(&mut self, now: Mono) -> Option<Action> {
         self.primary.handshake.peer_boot()?;
         self.primary.handshake = Handshake::default();
         self.greet(now, self.primary.id)
     }
 
-    /// The roster announces a link.
+    /// Handles a link announced by the roster.
     pub(crate) fn on_up(&mut self, now: Mono, id: LinkId, dialled: bool) -> Option<Action> {
-        // A link that was gone may be there again: other networks may have kept it up.
+        // A closed link can reappear, because other networks may have kept the connection open.
         self.gone.retain(|gone| *gone != id);
         if let Some(link) = self.get_mut(id) {
             link.dialled = Some(dialled);
@@ -151,7 +151,7 @@ impl Links {
     pub(crate) fn on_down(&mut self, now: Mono, id: LinkId, why: LinkLoss) -> Vec<Action> {
         let mut actions = Vec::new();
         if id == self.primary.id {
-            // A link whose handshake has begun comes first.
+            // Prefer a link whose handshake has started.
             let is_silent = |at: &usize| self.others[*at].handshake.peer_boot().is_none();
             let Some(next) = (0..self.others.len()).min_by_key(is_silent) else {
                 return vec![Action::End(Ended::LinkLost(why))];
@@ -169,7 +169,8 @@ impl Links {
         }
     }
 
-    /// Notes that a frame arrived. Returns false if the link is unknown, and the frame is dropped.
+    /// Records a frame's arrival. Returns false if the link is unknown and the frame must be
+    /// dropped.
     pub(crate) fn receive(&mut self, now: Mono, id: LinkId, frame: &ControlFrame) -> bool {
         let is_hello = matches!(frame, ControlFrame::Hello(_));
         if let Some(link) = self.get_mut(id) {
@@ -222,7 +223,7 @@ impl Links {
         let mut actions = Vec::from_iter((!handshake.on_proof(of)).then_some(Action::Dropped));
         let is_early = handshake.peer_boot().is_none();
         kernel::sometimes!(is_early, "session: a Proof comes before its Hello");
-        // This side had no session when the peer's Hello came: a greeting asks for another.
+        // The peer's Hello arrived before this session existed. Greet again to get another.
         if is_early && handshake.has_greeted() {
             actions.extend(self.greet(now, id));
         }
@@ -234,14 +235,15 @@ impl Links {
         Vec::from_iter(is_early.then_some(Action::Dropped))
     }
 
-    /// The peer knows of another node with this one's identity. Any node that dials this one can
-    /// claim that, so users are only told if this side dialled the peer or has admitted it.
+    /// Handles the peer's report that another node has this node's identity. Any inbound peer could
+    /// claim that, so users are warned only if this side dialled or has admitted the peer.
     pub(crate) fn on_duplicate(&mut self, id: LinkId, is_active: bool) -> Vec<Action> {
         let is_dialled = self.get_mut(id).is_some_and(|it| it.dialled == Some(true));
         Vec::from_iter((is_dialled || is_active).then_some(Action::ReportDuplicate))
     }
 
-    /// A fault or a Deny on the link in use ends the session. On another link it closes that link.
+    /// Handles a fault or a Deny: ends the session if it is on the primary link, else closes the
+    /// link.
     pub(crate) fn give_up(&mut self, id: LinkId, ended: Ended, why: &str) -> Vec<Action> {
         if id == self.primary.id {
             return vec![Action::End(ended)];
@@ -249,8 +251,7 @@ impl Links {
         Vec::from_iter(self.get_mut(id).is_some().then(|| self.close(id, why)))
     }
 
-    /// Keeps one of two links as soon as the choice is clear, and advances the handshake of the
-    /// link in use as far as possible.
+    /// Closes competing links once the choice is clear, and advances the primary link's handshake.
     pub(crate) fn advance(&mut self, now: Mono, is_active: bool) -> Vec<Action> {
         let (mut actions, mut at) = (Vec::new(), 0);
         while let Some(other) = self.others.get(at) {
@@ -266,10 +267,11 @@ impl Links {
             if let Some(((ours, greeted), (theirs, _))) = boots
                 && ours != theirs
             {
-                // Two nodes may have the peer's identity. A boot that is over does not read this.
+                // Two nodes may share the peer's identity. If the old boot is dead, this frame is
+                // harmless.
                 actions.push(Action::Send(loser, ControlFrame::Duplicate(())));
                 if theirs < ours && since >= greeted + CHOICE_WAIT {
-                    // The older boot came after the newer one, so both run.
+                    // The older boot connected after the newer one, so both are running.
                     actions.push(Action::Send(self.primary.id, ControlFrame::Duplicate(())));
                 }
             }
@@ -281,8 +283,8 @@ impl Links {
         actions
     }
 
-    /// Repeats what got no answer in time: the peer may have had no session, and the roster may
-    /// have restarted.
+    /// Retries unanswered greetings and verdict requests: the peer may have had no session, or the
+    /// roster may have restarted.
     pub(crate) fn on_deadline(&mut self, now: Mono) -> Vec<Action> {
         let is_due = |at: Option<Mono>| at.is_some_and(|at| now >= at);
         let late = self.iter().filter(|it| is_due(it.handshake.greet_at()));
@@ -320,7 +322,7 @@ impl Links {
         }
     }
 
-    /// Which link is closed: the one in use, or `other`. Nothing while that is not clear.
+    /// Picks the link to close: the primary or `other`. `None` while undecided.
     fn loser(&self, now: Mono, other: &Link, is_active: bool) -> Option<LinkId> {
         let primary = &self.primary;
         let after = |at: Mono, loser| (now >= at).then_some(loser);
@@ -332,7 +334,7 @@ impl Links {
             return after(greeted + CHOICE_WAIT, primary.id);
         };
         if theirs != ours {
-            // An older boot of the peer is dead, whatever its link looks like.
+            // Treat the peer's older boot as dead, even if its link appears healthy.
             kernel::sometimes!(true, "session: a link of another boot competes");
             return Some(if theirs > ours { primary.id } else { other.id });
         }
@@ -345,15 +347,15 @@ impl Links {
         if is_one_side && other.id > primary.id || !is_one_side && dialled == self.is_smaller {
             Some(primary.id)
         } else if is_active && primary.heard <= greeted {
-            // The peer may have greeted on the other link because this one is dead to it: a link
-            // stays only if it still carries something.
+            // The peer may have greeted on the other link because it considers the primary dead.
+            // Keep the primary only if a frame arrives on it in time.
             after(greeted + CHOICE_WAIT, primary.id)
         } else {
             Some(other.id)
         }
     }
 
-    /// Continues over one of the other links, whose own handshake may be at any point.
+    /// Promotes another link to primary. Its handshake may be at any stage.
     fn switch(&mut self, now: Mono, at: usize, actions: &mut Vec<Action>) {
         self.primary = self.others.remove(at);
         actions.push(Action::Switched);
@@ -386,10 +388,10 @@ impl Links {
     }
 }
 
-/// Links besides the one in use: a simultaneous dial makes one, a reboot of the peer another.
+/// The most secondary links. A simultaneous dial adds one, and a peer reboot another.
 const OTHERS_MAX: usize = 3;
-/// Links to remember as gone: more than there can be at once.
+/// The number of closed links to remember: more than can be open at once.
 const GONE_MAX: usize = 8;
-/// How long the better link may take to show life before the other one wins: a ping's
-/// interval and a round trip.
+/// How long the preferred link has to show liveness before the other wins: one ping interval plus a
+/// round trip.
 const CHOICE_WAIT: Micros = Micros::from_millis(1_500);

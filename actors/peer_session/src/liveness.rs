@@ -1,76 +1,74 @@
-//! Whether the peer is alive: a ping each second, and the frames that arrived lately.
+//! Failure detection, based on one ping per second and on recently received frames.
 //!
-//! In an idle session only the side with the smaller node id pings, and the other answers. A ping
-//! repeats its number until it is answered, so a greater number tells the answering side that its
-//! last answer arrived. Both sides know that both directions work, by one ping and one answer a
-//! second.
+//! In an idle session only the side with the smaller node id pings. A ping's number is repeated
+//! until it is answered, so a higher number acknowledges the last pong. One ping and one pong per
+//! second thus prove to both sides that both directions work.
 //!
-//! This machine has slept if the wall clock ran on while the monotonic clock stood still.
-//! Timeouts of the monotonic clock do not notice a sleep, but the peer may have given the
-//! connection up minutes ago. So a node that wakes pings at once, and waits for an answer to that
-//! very ping: frames received before the sleep prove nothing. A wall clock that is set ahead looks
-//! the same. That costs a ping, and for one round trip no request chooses this peer.
+//! Sleep is detected when the wall clock advances while the monotonic clock stands still. Monotonic
+//! timeouts miss a sleep, but the peer may have dropped the connection minutes ago. So a waking
+//! node pings immediately and waits for the reply to that ping: frames received before the sleep
+//! prove nothing. A forward jump of the wall clock looks the same; it costs one ping and excludes
+//! the peer from routing for one round trip.
 
 use kernel::Deadline;
 use messages::{Micros, Mono, Now};
 use serde::{Deserialize, Serialize};
 
-/// When the peer was last heard, and whether the peer hears this node.
+/// Tracks whether traffic is getting through in both directions.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Liveness {
     heard: Mono,
     answered: Mono,
-    /// The last number pinged, and the last one answered.
+    /// The numbers of the last ping sent and the last pong received.
     ping: u64,
     pong: u64,
-    /// The last number that the peer has pinged, and when it was answered first.
+    /// The number of the peer's last ping, and when it was first answered.
     asked: Option<(u64, Mono)>,
     ping_at: Mono,
-    /// Since when the peer was not heard, or did not hear this node.
+    /// When traffic in either direction went stale.
     stale: Option<Mono>,
     silence: Option<Silence>,
-    /// Whether a job of this node ran at the peer since the peer last had no ping to answer. A
-    /// request that leaves a suspected provider does not settle whether that provider is alive.
+    /// Set when a local job starts at the peer, and kept until the peer has no such jobs and is not
+    /// silent. A request leaving a suspected provider does not show whether that provider is alive.
     pings_fast: bool,
-    /// How far the wall clock is ahead of the monotonic one, in microseconds.
+    /// The wall clock's offset from the monotonic clock, in microseconds.
     ahead: Option<u64>,
-    /// The ping that shows after a sleep whether the peer is still there, and until when its answer
-    /// is awaited.
+    /// The number and deadline of the ping that probes the peer after a sleep.
     wake_probe: Option<(u64, Mono)>,
     receipt: Receipt,
 }
 
-/// Whether the peer has read this node's own record, which carries its name. Frames arrive in
-/// order, so the answer to a later ping proves it.
+/// Whether the peer has received this node's own record, which carries its name. Frames arrive in
+/// order, so the pong for a later ping confirms it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum Receipt {
     #[default]
     Unsent,
-    /// The record was sent before any ping with this number.
+    /// A pong with at least this number confirms receipt.
     Awaited(u64),
     Confirmed,
 }
 
-/// Nothing was heard after a ping.
+/// A period with no frames received since a ping.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Silence {
-    /// When the first such ping was sent.
+    /// When the first unanswered ping was sent.
     since: Mono,
-    /// Whether requests and the router were told of the silence.
+    /// Whether requests and the router have been warned.
     warned: bool,
 }
 
-/// What is due at a deadline of an active session.
+/// The work due at an active session's deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tick {
-    /// The peer is given up.
+    /// The peer has timed out.
     Lost,
-    /// Whether to warn the requests at the peer of its silence, and whether to ping.
+    /// Whether to warn the requests running at the peer of its silence, and whether to ping.
     Alive { warn: bool, ping: bool },
 }
 
 impl Liveness {
-    /// The session becomes active.
+    /// Resets the state when the session becomes active.
     pub(crate) const fn begin(&mut self, now: Mono) {
         self.heard = now;
         self.answered = now;
@@ -84,19 +82,19 @@ impl Liveness {
         }
     }
 
-    /// This node's own record is sent now. Only the first one needs a receipt.
+    /// Records that this node's own record was sent. Only the first one needs a receipt.
     pub(crate) const fn await_receipt(&mut self) {
         if matches!(self.receipt, Receipt::Unsent) {
             self.receipt = Receipt::Awaited(self.ping + 1);
         }
     }
 
-    /// Whether to ping for the receipt now. An open ping must be answered first.
+    /// Whether to ping for the receipt now. Any ping in flight must be answered first.
     pub(crate) fn is_receipt_ping_due(&self) -> bool {
         self.pong == self.ping && self.receipt == Receipt::Awaited(self.ping + 1)
     }
 
-    /// Whether the peer has read this node's own record.
+    /// Whether the peer has received this node's own record.
     pub(crate) const fn is_introduced(&self) -> bool {
         matches!(self.receipt, Receipt::Confirmed)
     }
@@ -106,30 +104,30 @@ impl Liveness {
         self.silence = None;
     }
 
-    /// Whether the peer was heard lately, and hears this node.
+    /// Whether traffic has recently got through in both directions.
     pub(crate) const fn is_fresh(&self) -> bool {
         self.stale.is_none()
     }
 
-    /// Whether requests and the router were told that the peer is silent, and it still is.
+    /// Whether the peer is still silent after requests and the router were warned.
     pub(crate) const fn has_warned(&self) -> bool {
         matches!(self.silence, Some(Silence { warned: true, .. }))
     }
 
-    /// A job of this node begins at the peer: the peer's silence must be noticed soon.
+    /// Switches to fast pings when a local job starts at the peer, to detect failure quickly.
     pub(crate) fn ping_fast(&mut self, now: Mono) {
         self.pings_fast = true;
         self.ping_at = self.ping_at.min(now);
     }
 
-    /// Whether users see the peer as silent: it left a ping unanswered until the next one, or a
-    /// request was told of its silence. The router waits a little longer.
+    /// Whether to show the peer as silent: a ping went unanswered for a full interval, or a request
+    /// was warned. The router waits slightly longer.
     pub(crate) fn seems_silent(&self, now: Mono) -> bool {
         let is_long = |silence: Silence| silence.warned || now >= silence.since + PING;
         self.silence.is_some_and(is_long)
     }
 
-    /// A Pong counts if it answers a ping that is still unanswered.
+    /// Accepts a Pong only for an unanswered ping.
     pub(crate) fn pong(&mut self, now: Mono, number: u64) {
         if number > self.pong && number <= self.ping {
             self.pong = number;
@@ -141,8 +139,8 @@ impl Liveness {
         }
     }
 
-    /// The peer has the smaller node id; its ping is answered now. A greater number than before
-    /// shows that the last answer arrived, and that this side need not ping for a while.
+    /// Handles a ping from a peer with the smaller node id. A higher number acknowledges the last
+    /// pong, so this side can postpone its own ping.
     pub(crate) fn asked(&mut self, now: Mono, number: u64) {
         match self.asked {
             Some((before, _)) if number == before => return,
@@ -180,14 +178,14 @@ impl Liveness {
         ])
     }
 
-    /// Whether this machine has slept since the last call.
+    /// Whether this computer has slept since the last call.
     pub(crate) fn has_slept(&mut self, now: Now) -> bool {
         let ahead = now.wall.0.saturating_sub(now.mono.0);
         let before = self.ahead.replace(ahead).unwrap_or(ahead);
         ahead.saturating_sub(before) >= ASLEEP.0
     }
 
-    /// The number of a ping that is sent now. `has_jobs`: jobs of this node run at the peer.
+    /// Records a ping and returns its number. `has_jobs`: local jobs are running at the peer.
     pub(crate) fn ping(&mut self, now: Mono, has_jobs: bool) -> u64 {
         if self.pong == self.ping {
             self.ping += 1;
@@ -201,7 +199,7 @@ impl Liveness {
         self.ping
     }
 
-    /// Like [`Self::ping`], but the peer must answer this very ping: earlier answers prove nothing.
+    /// Like [`Self::ping`], but only a reply to this ping counts.
     pub(crate) fn probe(&mut self, now: Mono, has_jobs: bool) -> u64 {
         self.pong = self.ping;
         let number = self.ping(now, has_jobs);
@@ -227,34 +225,33 @@ impl Liveness {
         Tick::Alive { warn, ping }
     }
 
-    /// When the requests at the peer are warned of its silence.
+    /// When to warn the requests running at the peer of its silence.
     fn warn_at(&self) -> Option<Mono> {
         let silence = self.silence.filter(|it| self.pings_fast && !it.warned);
         silence.map(|silence| silence.since + QUIET)
     }
 }
 
-/// Between pings while a session is active.
+/// The ping interval of an active session.
 const PING: Micros = Micros::from_secs(1);
-/// How long a side that was pinged does not ping itself: until the peer's next ping is a quarter
-/// late.
+/// How long a received ping postpones this side's own: the ping interval plus a quarter.
 const ASKED: Micros = Micros::from_millis(1_250);
-/// Between pings while jobs of this node run at the peer.
+/// The ping interval while local jobs are running at the peer.
 const PING_IN_USE: Micros = Micros::from_millis(200);
-/// Silence after a ping after which such jobs look for another provider, if there is one: with the
-/// time between pings a client waits well under a second. A false alarm costs little, because a
-/// long prompt returns to a provider that is back.
+/// Jobs look for another provider once a ping is unanswered for this long. Including the ping
+/// interval, a client waits well under a second. A false alarm is cheap, because a long prompt
+/// returns to its provider if that recovers.
 const QUIET: Micros = Micros::from_millis(450);
-/// Silence after which nothing is routed to the peer: two pings and a half.
+/// Routing to the peer stops after this much silence: two and a half ping intervals.
 const FRESH: Micros = Micros::from_millis(2_500);
-/// Time without a Pong after which nothing is routed to the peer: frames that arrive do not show
-/// that this side's frames do. Longer than [`FRESH`] by a round trip that was lost and repeated.
+/// Routing to the peer stops after this long without a Pong, since inbound frames do not prove that
+/// outbound ones arrive. Exceeds [`FRESH`] by one lost and retried round trip.
 const ANSWERED: Micros = Micros::from_millis(3_500);
-/// Time without freshness after which the session ends: the transport has given up long before.
+/// The session ends after being stale for this long. The transport times out much earlier.
 const SILENT: Micros = Micros::from_secs(15);
-/// The least that the wall clock gains in a sleep that matters: a peer gives up after ten seconds,
-/// and the session reads its clocks each second. Clocks that are disciplined gain far less.
+/// The smallest wall clock jump treated as sleep. A peer times out after ten seconds, and the
+/// session reads its clocks every second. Disciplined clocks drift far less.
 const ASLEEP: Micros = Micros::from_secs(5);
-/// How long to wait for the answer after a sleep: several round trips of the slowest path, and less
-/// than five seconds together with a new dial.
+/// The timeout for the probe after a sleep: several round trips on the slowest path, but under five
+/// seconds including a redial.
 const AWAKE: Micros = Micros::from_secs(2);

@@ -1,4 +1,4 @@
-//! Reports about the peer to the router and the observer: on change, and not too often.
+//! Throttled reports about the peer to the router and the observer.
 
 use crate::handshake::Phase;
 use kernel::Deadline;
@@ -15,29 +15,29 @@ use messages::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What the peer publishes about itself.
+/// The state that the peer advertises.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Advertised {
     models: List<ModelAdvert, MODELS_MAX>,
-    /// The models that it has while it takes no jobs.
+    /// The peer's models while it is not accepting jobs.
     withheld: Vec<ModelId>,
-    /// The models that the peer's records offer: records have room for all.
+    /// The models in the peer's gossip records, which are never truncated.
     offers: List<ModelAdvert, MODELS_MAX>,
-    /// How fast the peer computes each model.
+    /// The peer's speed for each model.
     paces: Paces,
-    /// Everything else that users are shown about the peer.
+    /// The remaining capabilities, for display.
     capabilities: Capabilities,
     inventory: Inventory,
-    /// Counts changes of the above, so that no list is compared after each input.
+    /// Incremented when the fields above change, to avoid comparing lists after each input.
     edition: u64,
     load: Load,
-    /// The peer's own record, for a roster that restarts.
+    /// The peer's own record, kept to resend after a roster restart.
     own: Option<Introduction>,
 }
 
 impl Advertised {
-    /// The peer's own record, received from the peer: a signature would prove no more than the
-    /// session.
+    /// Applies the record that the peer sent about itself. The session authenticates it, so the
+    /// signature is not checked.
     pub(crate) fn on_own_record(&mut self, network: NetworkId, own: &Introduction) {
         let record = &own.record.record;
         if record.network != network || record.kind != Kind::CAPABILITIES {
@@ -58,7 +58,7 @@ impl Advertised {
         let paces = llms.iter().map(|advert| advert.model).zip(paces);
         let paces = Paces::truncated(paces);
         capabilities.addrs = List::new();
-        // A saved session and a node's status are without these.
+        // Saved sessions and the node's status omit these fields.
         (capabilities.relays, capabilities.nostr) = (List::new(), None);
         (capabilities.name, capabilities.title) = Default::default();
         let (models, withheld) = match capabilities.accepting {
@@ -75,7 +75,7 @@ impl Advertised {
         }
     }
 
-    /// The roster reports what the peer's records offer.
+    /// Stores the models that the roster found in the peer's records.
     pub(crate) fn on_offers(&mut self, offers: List<ModelAdvert, MODELS_MAX>) {
         if offers != self.offers {
             self.offers = offers;
@@ -87,7 +87,7 @@ impl Advertised {
         self.load = load;
     }
 
-    /// Whether the peer's owner takes jobs of members, and how busy the peer is.
+    /// Whether the peer accepts members' jobs, and its load.
     pub(crate) const fn availability(&self) -> (Accepting, Load) {
         (self.capabilities.accepting, self.load)
     }
@@ -96,9 +96,8 @@ impl Advertised {
         self.own.as_ref()
     }
 
-    /// All models that a job may be sent for. The peer's own message is newer than its records, so
-    /// these count only for what had no room in the message. A message without room drops hardware
-    /// first, and models last.
+    /// All routable models. The peer's introduction is newer than its records, so records only fill
+    /// in what was truncated. Truncation drops hardware first and models last.
     fn serves(&self) -> List<ModelAdvert, MODELS_MAX> {
         let is_cut = self.capabilities.hardware.is_empty() && self.models.len() >= CUT_FROM;
         let detailed = |advert: ModelAdvert| self.with_details(advert);
@@ -110,7 +109,7 @@ impl Advertised {
             !known.any(|advert| advert.model == offer.model)
         };
         let offers = self.offers.iter().filter(is_new);
-        // A message drops the origin of a model before the model itself.
+        // Truncation drops a model's lineage before the model itself.
         let whole = |advert: &ModelAdvert| {
             let mut offers = self.offers.iter();
             let offer = offers.find(|offer| offer.model == advert.model);
@@ -125,7 +124,7 @@ impl Advertised {
         List::truncated(all.filter_map(detailed))
     }
 
-    /// The inventory, with the sizes that only the models' own records had room for.
+    /// The inventory, with truncated sizes filled in from the models' own records.
     fn inventory(&self) -> Box<Inventory> {
         let mut inventory = self.inventory.clone();
         for model in inventory.models.iter_mut().filter(|it| it.file_bytes == 0) {
@@ -138,8 +137,8 @@ impl Advertised {
         Box::new(inventory)
     }
 
-    /// A message without room drops details and presets first. Records have them. Nothing until a
-    /// model's preset has arrived: without its system prompt, it would give wrong answers.
+    /// Restores truncated details and presets from the records. Returns `None` until the model's
+    /// preset has arrived, since it would answer incorrectly without its system prompt.
     fn with_details(&self, mut advert: ModelAdvert) -> Option<ModelAdvert> {
         let mut own = std::mem::take(&mut advert.details.preset);
         if !advert.details.are_known()
@@ -157,7 +156,7 @@ impl Advertised {
     }
 }
 
-/// What users are shown of the session itself.
+/// The user-visible status of the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     pub(crate) phase: Phase,
@@ -171,28 +170,27 @@ pub(crate) struct Status {
 /// The last reports, and when they were sent.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// The last state without its models, and their edition.
+    /// The last state sent, without its models, and the models' edition.
     router: Throttle<Option<(PeerState, u64)>>,
-    /// The last status, the edition of the shown models, and whether the peer takes jobs.
+    /// The last status, the edition of the shown models, and whether the peer accepts jobs.
     fact: Throttle<Option<(Status, u64, Accepting)>>,
-    /// The models that the router was told of: users see no other, because no request would find
-    /// them.
+    /// The models reported to the router. Users see only these, because no others are routable.
     shown: List<Label<NAME_BYTES_MAX>, MODELS_MAX>,
     shown_edition: u64,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Throttle<Last> {
-    /// The last report. Without one, the receiver is told again.
+    /// The last report; `None` forces a resend.
     what: Last,
     at: Mono,
     due: Option<Mono>,
-    /// No report is sent before this: the receiver had no room.
+    /// Holds reports back until this time, after the recipient's mailbox was full.
     hold: Option<Mono>,
 }
 
 impl<K: PartialEq> Throttle<Option<K>> {
-    /// Whether to report `key` now. A changed key that must wait sets a deadline.
+    /// Whether to report `key` now. Sets a deadline if a change has to wait.
     fn is_due(&mut self, now: Mono, key: K, urgent: bool, pause: Micros) -> bool {
         let next = self.at + pause;
         self.due = self.hold.filter(|hold| now < *hold);
@@ -211,7 +209,7 @@ impl<K: PartialEq> Throttle<Option<K>> {
 }
 
 impl Report {
-    /// Completes `state` with the peer's models, if the router is to be told now.
+    /// Returns `state` with the peer's models filled in, if a router report is due.
     pub(crate) fn for_router(
         &mut self,
         now: Mono,
@@ -219,7 +217,7 @@ impl Report {
         peer: &Advertised,
         is_active: bool,
     ) -> Option<Box<PeerState>> {
-        // A router that knows nothing of the peer is told nothing before the peer is active.
+        // Do not send the first report until the session is active.
         if self.router.what.is_none() && !is_active {
             self.router.due = None;
             return None;
@@ -232,7 +230,7 @@ impl Report {
         }
         (state.models, state.paces) = (peer.serves(), peer.paces.clone());
         state.withheld.clone_from(&peer.withheld);
-        // A request for a model that is read for the first time is only told to ask again.
+        // Hide models on their first load: requests for them are only told to retry.
         let is_ready = |model: &&ModelAdvert| !model.compute.is_coming();
         let ready = state.models.iter().filter(is_ready);
         self.shown = List::truncated(ready.map(|model| model.name.clone()));
@@ -240,7 +238,7 @@ impl Report {
         Some(Box::new(state))
     }
 
-    /// The fact that the observer is told now, if any.
+    /// Returns a fact for the observer, if one is due.
     pub(crate) fn fact(&mut self, now: Mono, of: Status, peer: &Advertised) -> Option<PeerFact> {
         let accepting = peer.capabilities.accepting.under(peer.load);
         let urgent = self.fact.what.is_some_and(|(last, edition, _)| {
@@ -263,13 +261,13 @@ impl Report {
         })
     }
 
-    /// The router has lost the last report, and gets another: not before `hold`, if there is one.
+    /// Forces a new report to the router, no earlier than `hold` if given.
     pub(crate) fn resync_router(&mut self, hold: Option<Mono>) {
         self.router.what = None;
         self.router.hold = hold.or(self.router.hold);
     }
 
-    /// The observer has lost the last fact, and gets another.
+    /// Forces a new report to the observer.
     pub(crate) const fn resync_observer(&mut self) {
         self.fact.what = None;
     }
@@ -282,9 +280,9 @@ impl Report {
     }
 }
 
-/// Fewer models than this fit into every introduction.
+/// An introduction with fewer models than this is never truncated.
 const CUT_FROM: usize = 5;
-/// Between two reports to the router: its choices are made on a scale of tenths of seconds.
+/// The minimum interval between router reports. Routing works on a scale of tenths of a second.
 const REPORT_PAUSE: Micros = Micros::from_millis(100);
-/// Between two facts that differ in figures only: users read them.
+/// The minimum interval between facts that differ only in figures, which are for display.
 const FACT_PAUSE: Micros = Micros::from_secs(1);

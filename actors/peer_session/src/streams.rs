@@ -1,4 +1,4 @@
-//! Job streams are opened, admitted and counted here. Their bytes pass elsewhere.
+//! Opens, admits and counts job streams. Their data bypasses the session.
 
 use kernel::{Awaited, Reasons};
 use messages::limits::JOBS_PER_PEER_MAX;
@@ -11,21 +11,21 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A request of this node, and the number of its attempt.
+/// A local request and its attempt number.
 pub(crate) type Attempt = (RequestId, u32);
 
-/// What is in flight with the peer.
+/// The job streams to and from the peer.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Streams {
-    /// Requested from the transport and not answered yet.
+    /// Streams that the transport is still opening.
     opening: Awaited<Attempt>,
-    /// Streams of this node's jobs at the peer, and of the peer's jobs at a device of this node.
+    /// Open streams in both directions.
     open: BTreeMap<StreamId, Side>,
-    /// What this node serves, and where.
+    /// The models that this node serves, with their devices.
     serves: Vec<(ModelId, DeviceId)>,
     /// Whether the owner lets members use this node.
     accepting: Accepting,
-    /// Jobs of the peer that were refused.
+    /// Counts the peer's rejected jobs.
     refusals: Reasons,
 }
 
@@ -35,19 +35,20 @@ enum Side {
     Peers(DeviceId),
 }
 
-/// The facts from other parts that decide whether a new job may begin, in either direction.
+/// The session state that decides whether a new job may start, in either direction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Gate {
     pub(crate) is_admitted: bool,
     pub(crate) is_leaving: bool,
-    /// Whether the peer was heard lately, and hears this node.
+    /// Whether traffic has recently got through in both directions.
     pub(crate) is_fresh: bool,
-    /// Which jobs the peer takes.
+    /// The job level that the peer supports.
     pub(crate) level: JobLevel,
 }
 
 impl Streams {
-    /// Decides whether a job of this node goes to the peer, and adapts the job to that peer.
+    /// Checks that a local job can be sent to the peer, and strips options that it does not
+    /// support.
     pub(crate) fn request(
         &mut self,
         now: Mono,
@@ -68,7 +69,7 @@ impl Streams {
             Err(why_not_opened(is_full))
         } else {
             if gate.level < JobLevel::Scopes {
-                // The router has chosen such a peer only if it passes the job to nobody.
+                // The router picks such a peer only if it does not forward the job.
                 job.options.scope = messages::Scope::default();
             }
             if gate.level < JobLevel::Caches {
@@ -78,7 +79,7 @@ impl Streams {
                 job.options.controls = Controls::default();
             }
             if gate.level == JobLevel::Plain {
-                // The prompt repeats the options that are left, or the model does without them.
+                // The remaining options are either repeated in the prompt or optional.
                 job.options = Options::default();
             }
             let attempt = (job.id.request, job.id.attempt);
@@ -87,7 +88,7 @@ impl Streams {
         }
     }
 
-    /// The transport opened a stream. One that an earlier incarnation requested is used as well.
+    /// Records an opened stream, even if an earlier incarnation requested it.
     pub(crate) fn on_opened(&mut self, stream: StreamId, of: Attempt) {
         self.opening.answered(&of);
         self.open.insert(stream, Side::Ours(of));
@@ -99,21 +100,21 @@ impl Streams {
         why_not_opened(is_full)
     }
 
-    /// Gives up the requested streams that the transport has not answered for in time.
+    /// Removes and returns the stream requests that have timed out.
     pub(crate) fn take_late(&mut self, now: Mono) -> impl Iterator<Item = Attempt> + use<> {
         let late = self.opening.take_late(now);
         kernel::sometimes!(!late.is_empty(), "session: an opening is not answered");
         late.into_iter().map(|(of, ())| of)
     }
 
-    /// Gives up all requested streams, because the session ends.
+    /// Removes and returns all stream requests when the session ends.
     pub(crate) fn take_requested(&mut self) -> impl Iterator<Item = Attempt> + use<> {
         let all = self.opening.take_all();
         kernel::sometimes!(!all.is_empty(), "session: an opening ends with its session");
         all.into_iter().map(|(of, ())| of)
     }
 
-    /// Decides which device computes a job of the peer.
+    /// Admits a job from the peer and picks its device.
     pub(crate) fn accept(
         &mut self,
         stream: StreamId,
@@ -151,7 +152,7 @@ impl Streams {
         (self.serves, self.accepting) = (serves, accepting);
     }
 
-    /// Whether the owner limits the jobs of members.
+    /// Whether the owner limits members' jobs.
     pub(crate) fn is_limited(&self) -> bool {
         self.accepting == Accepting::Limited
     }
@@ -160,7 +161,7 @@ impl Streams {
         &self.refusals
     }
 
-    /// The attempts of this node's requests that run at the peer.
+    /// The local attempts that are running at the peer.
     pub(crate) fn running(&self) -> impl Iterator<Item = Attempt> {
         self.open.values().filter_map(|side| match side {
             Side::Ours(attempt) => Some(*attempt),
@@ -168,12 +169,12 @@ impl Streams {
         })
     }
 
-    /// Jobs of this node at the peer.
+    /// The number of outbound jobs.
     pub(crate) fn ours(&self) -> usize {
         self.opening.len() + self.running().count()
     }
 
-    /// Jobs of the peer here.
+    /// The number of inbound jobs.
     pub(crate) fn peers(&self) -> usize {
         self.count() - self.ours()
     }
@@ -182,7 +183,7 @@ impl Streams {
         self.opening.len() + self.open.len()
     }
 
-    /// The device that serves the model and has the fewest jobs of this peer.
+    /// The device that serves the model and has the fewest jobs from this peer.
     fn device_for(&self, model: ModelId) -> Option<DeviceId> {
         let jobs = |at| {
             self.open
@@ -204,7 +205,7 @@ const fn why_not_opened(is_full: bool) -> NotOpened {
     }
 }
 
-/// Why a job of the peer is not taken.
+/// The reason for rejecting a peer's job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum NotTaken {
     #[error("the peer is not an admitted member")]
@@ -220,7 +221,7 @@ enum NotTaken {
 }
 
 impl NotTaken {
-    /// What the peer is told.
+    /// The refusal to send to the peer.
     const fn refusal(self) -> Refusal {
         match self {
             Self::NotAdmitted => Refusal::NotAdmitted,
@@ -234,12 +235,11 @@ impl NotTaken {
     }
 }
 
-/// The answer where there is no room: slots turn over in about a second.
+/// The refusal at full capacity. Slots turn over in about a second.
 pub(crate) const BUSY: Refusal = Refusal::Busy {
     retry_after_ms: 1_000,
 };
-/// When a peer may ask again whose jobs the owner does not take: owners do not change their minds
-/// each second.
+/// The retry delay when the owner accepts no jobs. That setting changes rarely.
 const OWNER_MS: u32 = 30_000;
-/// A requested stream will not come after this: the transport's own limit is shorter.
+/// The timeout for opening a stream. The transport's own timeout is shorter.
 const OPENING_MAX: Micros = Micros::from_secs(10);

@@ -1,11 +1,10 @@
-//! Two links to one peer: which one stays.
+//! Choosing between two links to the same peer.
 
 use super::*;
 
 const OTHER: LinkId = LinkId(11);
 
-/// A session in `phase` over a link that this side dialled if `first`, with a second link
-/// announced.
+/// A session in `phase` with two links. `first` and `then` say whether this side dialled each.
 fn two_links(phase: Phase, first: bool, then: bool) -> Fixture {
     let mut bench = Fixture::in_phase(phase);
     bench.tell(link_up(LINK, first));
@@ -13,15 +12,15 @@ fn two_links(phase: Phase, first: bool, then: bool) -> Fixture {
     bench
 }
 
-/// The link in use, and how many there are besides.
+/// The primary link and the number of other links.
 fn kept(bench: &Fixture) -> (LinkId, usize) {
     let links = &bench.on.actor.links;
     (links.in_use(), links.ids().count() - 1)
 }
 
 #[test]
-fn at_the_same_boot_the_link_dialled_by_the_smaller_node_stays() {
-    // This node is the smaller one.
+fn keeps_link_dialled_by_smaller_node_id() {
+    // This node has the smaller id.
     let mut bench = two_links(Phase::Judging, true, false);
     assert_eq!(bench.tell(on(OTHER, hello(false, 1))), [CloseLink]);
     assert_eq!(kept(&bench), (LINK, 0));
@@ -34,7 +33,7 @@ fn at_the_same_boot_the_link_dialled_by_the_smaller_node_stays() {
 }
 
 #[test]
-fn of_two_links_dialled_by_the_same_side_the_newer_stays() {
+fn keeps_newer_link_when_same_side_dialled_both() {
     for dialled in [true, false] {
         let mut bench = two_links(Phase::Active, dialled, dialled);
         let did = bench.tell(on(OTHER, hello(false, 1)));
@@ -53,7 +52,7 @@ fn of_two_links_dialled_by_the_same_side_the_newer_stays() {
 }
 
 #[test]
-fn a_newer_boot_of_the_peer_wins_and_an_older_one_loses() {
+fn keeps_link_to_newer_boot() {
     let mut bench = two_links(Phase::Active, true, false);
     let did = bench.tell(on(OTHER, hello(false, 2)));
     assert_eq!(
@@ -77,7 +76,7 @@ fn a_newer_boot_of_the_peer_wins_and_an_older_one_loses() {
 }
 
 #[test]
-fn two_nodes_with_one_identity_are_both_told() {
+fn warns_both_nodes_of_duplicate_identity() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.steps(Micros::from_millis(1_499));
     assert_eq!(bench.tell(link_up(OTHER, false)), [SendGreeting]);
@@ -101,7 +100,7 @@ fn two_nodes_with_one_identity_are_both_told() {
 }
 
 #[test]
-fn nobody_who_dials_this_node_has_it_warn_its_user_before_it_is_admitted() {
+fn ignores_duplicate_frame_from_unadmitted_dialler() {
     for (phase, expected) in [
         (Phase::Judging, vec![]),
         (Phase::Active, vec![RosterDuplicate]),
@@ -113,7 +112,7 @@ fn nobody_who_dials_this_node_has_it_warn_its_user_before_it_is_admitted() {
 }
 
 #[test]
-fn a_link_in_use_stays_if_it_carries_something() {
+fn keeps_responsive_primary_link() {
     let mut bench = two_links(Phase::Active, true, false);
     assert_eq!(bench.tell(on(OTHER, hello(false, 1))), [SendPing]);
     assert_eq!(kept(&bench), (LINK, 1));
@@ -123,7 +122,7 @@ fn a_link_in_use_stays_if_it_carries_something() {
 }
 
 #[test]
-fn a_link_in_use_that_carries_nothing_is_replaced_in_1500_ms() {
+fn replaces_silent_primary_link_after_1500_ms() {
     let mut bench = two_links(Phase::Active, true, false);
     assert_eq!(bench.tell(on(OTHER, hello(false, 1))), [SendPing]);
     let steps = bench.steps(Micros::from_millis(1_500));
@@ -135,7 +134,7 @@ fn a_link_in_use_that_carries_nothing_is_replaced_in_1500_ms() {
 }
 
 #[test]
-fn a_hello_that_is_faster_than_the_rosters_verdict_is_kept_for_it() {
+fn buffers_hello_until_roster_announces_link() {
     let mut bench = Fixture::in_phase(Phase::Judging);
     assert_eq!(bench.tell(on(OTHER, hello(false, 2))), []);
     let proof = ControlFrame::Proof(credential("peer").into());
@@ -149,7 +148,7 @@ fn a_hello_that_is_faster_than_the_rosters_verdict_is_kept_for_it() {
 }
 
 #[test]
-fn a_second_link_that_stays_silent_is_closed_with_the_handshakes_time() {
+fn closes_silent_second_link_on_handshake_timeout() {
     let mut bench = two_links(Phase::Active, true, false);
     let steps = bench.live(6);
     assert!(steps.concat().contains(&CloseLink), "{steps:?}");
@@ -157,18 +156,18 @@ fn a_second_link_that_stays_silent_is_closed_with_the_handshakes_time() {
 }
 
 #[test]
-fn when_the_link_in_use_is_lost_the_other_one_takes_over() {
+fn fails_over_to_second_link() {
     let mut bench = two_links(Phase::Active, true, false);
     assert_eq!(bench.tell(link_down(LINK)), [StoreGone, RouterPeer(Silent)]);
     assert_eq!(kept(&bench), (OTHER, 0));
     assert_eq!(bench.tell(on(OTHER, hello(false, 1))), [SendProof]);
-    // Frames that the lost link still delivers are ignored.
+    // Late frames from the lost link are ignored.
     assert_eq!(bench.tell(on(LINK, ControlFrame::Deny(Deny::Revoked))), []);
     assert_eq!(bench.on.actor.phase(), Phase::Judging);
 }
 
 #[test]
-fn a_fifth_link_is_closed_at_once() {
+fn closes_fifth_link_immediately() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let steps = [20, 21, 22, 23].map(|link| bench.tell(link_up(LinkId(link), false)));
     assert_eq!(
@@ -182,7 +181,7 @@ fn a_fifth_link_is_closed_at_once() {
 }
 
 #[test]
-fn faults_on_a_second_link_cost_only_that_link() {
+fn fault_on_second_link_closes_only_that_link() {
     let (link, why) = (OTHER, Label::truncated("oversize"));
     for fault in [
         on(OTHER, ControlFrame::Deny(Deny::TooSlow)),
@@ -196,18 +195,18 @@ fn faults_on_a_second_link_cost_only_that_link() {
 }
 
 #[test]
-fn a_link_for_a_session_that_refused_the_peer_is_closed() {
+fn closes_new_link_after_denying_peer() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(Input::Cut(Deny::Revoked));
     assert_eq!(bench.tell(link_up(OTHER, false)), [CloseLink]);
 }
 
 #[test]
-fn the_router_learns_whether_the_peer_may_come_back() {
+fn reports_to_router_whether_peer_loss_is_final() {
     for (input, expected) in [
         (Input::Cut(Deny::Revoked), true),
         (Input::Cut(Deny::Expired), true),
-        // This node is no member: the roster names the network to the router.
+        // This node is the revoked one; the roster reports that for the whole network.
         (on(LINK, ControlFrame::Deny(Deny::Revoked)), false),
         (on(LINK, ControlFrame::Deny(Deny::Enough)), false),
         (on(LINK, ControlFrame::Leave(true)), false),
@@ -223,7 +222,7 @@ fn the_router_learns_whether_the_peer_may_come_back() {
 }
 
 #[test]
-fn a_node_has_no_session_with_itself() {
+fn rejects_connection_to_self() {
     let why = Deny::Protocol(Label::truncated("a node cannot connect to itself"));
     let end = ending(Phase::Greeting, Ended::DeniedHere(why));
     assert_eq!(
@@ -233,11 +232,11 @@ fn a_node_has_no_session_with_itself() {
 }
 
 #[test]
-fn a_peer_that_was_leaving_and_boots_again_leaves_no_more() {
+fn peer_reboot_cancels_its_leave() {
     let mut bench = two_links(Phase::Active, true, false);
     bench.hear(ControlFrame::Leave(false));
     assert!(bench.on.actor.leave.is_leaving());
-    // The same boot that starts over is still leaving.
+    // A new handshake from the same boot does not cancel the leave.
     bench.tell(on(OTHER, hello(false, 1)));
     assert!(bench.on.actor.leave.is_leaving());
     let mut bench = two_links(Phase::Active, true, false);
@@ -245,7 +244,7 @@ fn a_peer_that_was_leaving_and_boots_again_leaves_no_more() {
     bench.tell(on(OTHER, hello(false, 2)));
     assert_eq!(kept(&bench), (OTHER, 0));
     assert!(!bench.on.actor.leave.is_leaving());
-    // If this node leaves, it continues to leave.
+    // A local leave is not cancelled by a peer reboot.
     let mut bench = two_links(Phase::Active, true, false);
     bench.tell(Input::Leave);
     bench.tell(on(OTHER, hello(false, 2)));

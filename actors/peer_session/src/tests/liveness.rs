@@ -1,15 +1,15 @@
-//! Pings, silence, sleep, expiry, and what the router is told of them.
+//! Pings, timeouts, sleep and expiry, and the resulting router reports.
 
 use super::world::{Early, World};
 use super::*;
 use messages::router::PeerState;
 
-/// What the router was told after the last input.
+/// The peer states sent to the router in the last step.
 fn states(bench: &Fixture) -> Vec<PeerState> {
     kernel::told!(&bench.did, Message::Router(router::Input::Peer(it)) => (**it).clone()).collect()
 }
 
-/// The number of the ping of the last step.
+/// The number of the ping sent in the last step.
 fn pinged(bench: &Fixture) -> u64 {
     let sent = kernel::told!(
         &bench.did,
@@ -21,13 +21,13 @@ fn pinged(bench: &Fixture) -> u64 {
     *number
 }
 
-/// The effects with which an active session gives its peer up.
+/// The effects of an active session timing out.
 fn timed_out() -> Vec<Seen> {
     ending(Phase::Active, Ended::LinkLost(LinkLoss::TimedOut))
 }
 
 #[test]
-fn an_idle_session_pings_from_one_side() {
+fn idle_session_pings_from_one_side_only() {
     let mut world = World::new(Early::Hold);
     world.dial(0);
     world.run(Micros::from_secs(5));
@@ -38,7 +38,7 @@ fn an_idle_session_pings_from_one_side() {
 }
 
 #[test]
-fn a_side_that_is_pinged_each_second_pings_when_the_peer_is_late() {
+fn passive_side_pings_when_peer_is_late() {
     let mut bench = Fixture::between(PEER, ME, Phase::Active);
     let mut steps = Vec::new();
     for number in 1..10 {
@@ -54,7 +54,7 @@ fn a_side_that_is_pinged_each_second_pings_when_the_peer_is_late() {
 }
 
 #[test]
-fn a_ping_that_is_repeated_says_that_its_answer_does_not_arrive() {
+fn repeated_ping_number_signals_lost_pongs() {
     let mut bench = Fixture::between(PEER, ME, Phase::Active);
     let mut steps = Vec::new();
     for number in [1, 2, 3, 3, 3, 3] {
@@ -66,7 +66,7 @@ fn a_ping_that_is_repeated_says_that_its_answer_does_not_arrive() {
         .filter(|step| **step == [RouterPeer(Silent)])
         .count();
     assert_eq!(stale, 1, "{steps:?}");
-    // The next ping shows that one of the answers arrived, and the one after it when.
+    // The next ping acknowledges an old pong; only the one after proves a recent delivery.
     assert_eq!(bench.hear(ControlFrame::Ping(4)), [SendPong]);
     assert_eq!(
         bench.hear(ControlFrame::Ping(5)),
@@ -75,7 +75,7 @@ fn a_ping_that_is_repeated_says_that_its_answer_does_not_arrive() {
 }
 
 #[test]
-fn a_ping_keeps_its_number_until_it_is_answered() {
+fn reuses_ping_number_until_answered() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let mut numbers = Vec::new();
     for answered in [false, false, true, true, false] {
@@ -90,7 +90,7 @@ fn a_ping_keeps_its_number_until_it_is_answered() {
 }
 
 #[test]
-fn silence_makes_the_peer_stale_in_2500_ms_and_ends_the_session_15_s_later() {
+fn silent_peer_goes_stale_then_times_out() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let steps = bench.steps(Micros::from_millis(2_499));
     assert!(!steps.concat().contains(&RouterPeer(Silent)), "{steps:?}");
@@ -103,7 +103,7 @@ fn silence_makes_the_peer_stale_in_2500_ms_and_ends_the_session_15_s_later() {
 }
 
 #[test]
-fn a_peer_that_speaks_but_does_not_hear_is_stale_too() {
+fn one_way_partition_marks_peer_stale() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let mut steps = Vec::new();
     for number in 0..40 {
@@ -115,13 +115,13 @@ fn a_peer_that_speaks_but_does_not_hear_is_stale_too() {
         .filter(|step| **step == [RouterPeer(Silent)])
         .count();
     assert_eq!(stale, 1, "{steps:?}");
-    // A Pong with a number that was never pinged is ignored.
+    // A Pong for a ping that was never sent is ignored.
     assert_eq!(bench.hear(ControlFrame::Pong(1_000)), []);
     assert_eq!(bench.hear(ControlFrame::Pong(1)), [RouterPeer(Fresh)]);
 }
 
 #[test]
-fn a_membership_that_ends_while_the_session_lives_ends_the_session() {
+fn ends_session_when_membership_expires() {
     let mut bench = Fixture::in_phase(Phase::Judging);
     let until = Some(WALL + Micros::from_millis(2_500));
     bench.tell(Input::Verdict(Verdict::Admit { until }));
@@ -134,14 +134,14 @@ fn a_membership_that_ends_while_the_session_lives_ends_the_session() {
     let end = ending(Phase::Active, expired.clone());
     assert_eq!(steps, [vec![SendPing], vec![SendPing], end]);
     assert_eq!(bench.on.actor.ended(), Some(&expired));
-    // An admission that is over already is none.
+    // An already expired admission is rejected.
     let over = Input::Verdict(Verdict::Admit { until: Some(WALL) });
     let did = Fixture::in_phase(Phase::Judging).tell(over);
     assert_eq!(did, ending(Phase::Judging, expired));
 }
 
 #[test]
-fn the_handshake_has_five_seconds_in_all_however_often_it_begins_again() {
+fn restarting_handshake_does_not_extend_timeout() {
     let mut bench = Fixture::in_phase(Phase::Greeting);
     let mut steps = Vec::new();
     for _ in 0..9 {
@@ -153,10 +153,10 @@ fn the_handshake_has_five_seconds_in_all_however_often_it_begins_again() {
 }
 
 #[test]
-fn a_peer_that_says_hello_without_end_is_refused() {
+fn denies_peer_on_hello_flood() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let steps: Vec<_> = (0..16).map(|_| bench.hear(hello(false, 1))).collect();
-    // One more Hello began the session.
+    // The initial handshake already used one Hello.
     assert_eq!(steps[14], [SendAnswer, SendProof]);
     let why = Deny::Protocol(Label::truncated("too many Hellos"));
     assert_eq!(steps[15], ending(Phase::Judging, Ended::DeniedHere(why)));
@@ -164,7 +164,7 @@ fn a_peer_that_says_hello_without_end_is_refused() {
 }
 
 #[test]
-fn the_router_hears_of_adverts_within_100_ms_and_of_many_changes_once() {
+fn coalesces_router_updates_within_100_ms() {
     let mut bench = Fixture::in_phase(Phase::Active);
     for active in 1..5 {
         assert_eq!(bench.hear(ControlFrame::Load(load(active))), []);
@@ -179,7 +179,7 @@ fn the_router_hears_of_adverts_within_100_ms_and_of_many_changes_once() {
 }
 
 #[test]
-fn adverts_of_others_are_no_adverts_of_the_peer() {
+fn does_not_attribute_forwarded_adverts_to_peer() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let of_another = introductions(NodeId([5; 32]), &["m"]);
     assert_eq!(bench.hear(of_another), [RosterIntroduced]);
@@ -189,7 +189,7 @@ fn adverts_of_others_are_no_adverts_of_the_peer() {
 }
 
 #[test]
-fn requests_at_a_silent_peer_are_told_within_650_ms_and_once() {
+fn warns_requests_of_silence_once_within_650_ms() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.steps(Micros::from_millis(300));
     bench.hear(ControlFrame::Pong(1));
@@ -209,7 +209,7 @@ fn requests_at_a_silent_peer_are_told_within_650_ms_and_once() {
 }
 
 #[test]
-fn requests_at_a_peer_that_answers_are_told_nothing() {
+fn does_not_warn_requests_while_peer_responds() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(opened(9, 1));
     for number in 0..40 {
@@ -220,9 +220,9 @@ fn requests_at_a_peer_that_answers_are_told_nothing() {
 }
 
 #[test]
-fn what_had_no_room_in_its_introduction_a_peer_serves_by_its_records() {
+fn completes_truncated_introduction_from_records() {
     let offer = |name: &str| scripted::plain(200, name);
-    // With few models nothing was cut: the record may be older than the peer's own message.
+    // A short list is never truncated, so the possibly older records are ignored.
     for (names, counts) in [(&["a", "b"][..], false), (&["a", "b", "c", "d", "e"], true)] {
         let mut bench = Fixture::in_phase(Phase::Active);
         bench.hear(introductions(PEER, names));
@@ -240,7 +240,7 @@ fn what_had_no_room_in_its_introduction_a_peer_serves_by_its_records() {
         bench.tell(Input::Offers(offers));
         let states = states(&bench);
         let mut models = states[0].models.iter();
-        // The origin of a model was left out as well.
+        // The model's lineage was truncated too.
         assert_eq!(
             models.next().map(|model| model.lineage == lineage),
             Some(counts)
@@ -249,7 +249,7 @@ fn what_had_no_room_in_its_introduction_a_peer_serves_by_its_records() {
     }
 }
 
-/// A session that has pinged twice and was answered, on a machine that sleeps and wakes.
+/// A session that has sent two pings and received a pong, then slept for `slept`.
 fn woken(slept: Micros) -> Fixture {
     let mut bench = Fixture::in_phase(Phase::Active);
     assert_eq!(bench.steps(Micros::from_secs(1)), [[SendPing]]);
@@ -259,9 +259,9 @@ fn woken(slept: Micros) -> Fixture {
 }
 
 #[test]
-fn a_node_that_wakes_pings_at_once_and_gives_the_peer_two_seconds() {
+fn probes_peer_on_wake_with_two_second_timeout() {
     let mut bench = woken(Micros::from_secs(5));
-    // The first input may be of any kind.
+    // Any input triggers the sleep check.
     assert_eq!(
         bench.hear(ControlFrame::Ping(9)),
         [SendPong, SendPing, RouterPeer(Silent)]
@@ -274,14 +274,14 @@ fn a_node_that_wakes_pings_at_once_and_gives_the_peer_two_seconds() {
 }
 
 #[test]
-fn a_node_that_wakes_without_an_input_pings_within_a_second() {
+fn detects_sleep_without_any_input() {
     let mut bench = woken(Micros::from_secs(300));
     let steps = bench.steps(Micros::from_secs(3));
     assert_eq!(steps.last(), Some(&timed_out()), "{steps:?}");
 }
 
 #[test]
-fn an_answer_to_the_ping_after_the_sleep_keeps_the_session() {
+fn keeps_session_when_wake_probe_is_answered() {
     let mut bench = woken(Micros::from_secs(60));
     bench.hear(ControlFrame::Ping(9));
     assert_eq!(bench.hear(ControlFrame::Pong(1)), []);
@@ -295,7 +295,7 @@ fn an_answer_to_the_ping_after_the_sleep_keeps_the_session() {
 }
 
 #[test]
-fn an_answer_from_before_the_sleep_shows_nothing() {
+fn pong_from_before_sleep_does_not_satisfy_probe() {
     let mut bench = Fixture::in_phase(Phase::Active);
     assert_eq!(bench.steps(Micros::from_secs(1)), [[SendPing]]);
     bench.on.now.wall = bench.on.now.wall + Micros::from_secs(60);
@@ -308,7 +308,7 @@ fn an_answer_from_before_the_sleep_shows_nothing() {
 }
 
 #[test]
-fn a_clock_that_is_set_a_little_ahead_or_back_is_no_sleep() {
+fn small_or_backward_clock_jump_is_not_sleep() {
     for set in [Micros::from_millis(4_999), Micros(0)] {
         let mut bench = woken(set);
         assert_eq!(bench.hear(ControlFrame::Ping(9)), [SendPong]);
@@ -316,7 +316,7 @@ fn a_clock_that_is_set_a_little_ahead_or_back_is_no_sleep() {
     let mut bench = woken(Micros(0));
     bench.on.now.wall = Wall(bench.on.now.wall.0 - 3_600_000_000);
     assert_eq!(bench.hear(ControlFrame::Ping(9)), [SendPong]);
-    // A wall clock that is set back is no sleep either, once it runs on from there.
+    // Running on after a backward jump does not count as sleep either.
     bench.steps(Micros::from_millis(900));
     assert_eq!(bench.hear(ControlFrame::Ping(10)), [SendPong]);
 }

@@ -1,4 +1,4 @@
-//! Fixtures. The tests in `parts` call each part directly; the others drive a whole session.
+//! Fixtures. The tests in `parts` call components directly; the others drive a whole session.
 
 mod links;
 mod liveness;
@@ -38,10 +38,10 @@ const LINK: LinkId = LinkId(10);
 const MODEL: ModelId = ModelId([7; 32]);
 const WALL: Wall = Wall(1_000_000_000_000);
 
-/// One session, and what it has told others.
+/// One session and its recorded effects.
 struct Fixture {
     on: kernel::Bench<PeerSession>,
-    /// Whether the gossip store has the peer as a neighbour.
+    /// Whether the peer is registered with the gossip store as a neighbour.
     neighbour: bool,
     /// The effects of the last step.
     did: Vec<Effect>,
@@ -55,8 +55,7 @@ impl Harness for Fixture {
         &mut self.on
     }
 
-    /// Checks that the gossip store has the peer as a neighbour exactly while the session is
-    /// active.
+    /// Asserts that the peer is a gossip neighbour exactly while the session is active.
     fn observe(&mut self, effects: Vec<Effect>) -> Vec<Seen> {
         self.did = effects;
         let peer = self.on.actor.seed.peer;
@@ -86,7 +85,7 @@ impl Fixture {
         }
     }
 
-    /// A session in this phase, reached in the fewest inputs.
+    /// Drives a new session to this phase with the fewest inputs.
     fn in_phase(phase: Phase) -> Self {
         Self::between(ME, PEER, phase)
     }
@@ -117,12 +116,12 @@ impl Fixture {
         bench
     }
 
-    /// The peer sends a frame on the first link.
+    /// Delivers a frame from the peer on the first link.
     fn hear(&mut self, heard: ControlFrame) -> Vec<Seen> {
         self.tell(frame(heard))
     }
 
-    /// The steps of some seconds, at the end of each of which the peer answers a ping.
+    /// Runs for `seconds`, answering a ping after each second. Returns the effects of each step.
     fn live(&mut self, seconds: u64) -> Vec<Vec<Seen>> {
         let mut steps = Vec::new();
         for number in 1..=seconds {
@@ -132,7 +131,7 @@ impl Fixture {
         steps
     }
 
-    /// What the gossip store was told in the last step.
+    /// The messages sent to the gossip store in the last step.
     fn to_store(&self) -> Vec<gossip_store::Input> {
         kernel::told!(&self.did, Message::GossipStore(NETWORK, input) => input.clone()).collect()
     }
@@ -205,7 +204,7 @@ fn proof() -> Input {
     frame(ControlFrame::Proof(credential("peer").into()))
 }
 
-/// The roster admits the peer.
+/// The roster's verdict admitting the peer.
 const ADMIT: Input = Input::Verdict(Verdict::Admit { until: None });
 
 fn hello(answers: bool, boot: u64) -> ControlFrame {
@@ -221,7 +220,7 @@ fn hello_with(version: u16, features: u64, boot: u64) -> ControlFrame {
     })
 }
 
-/// A Hello of a protocol that this node does not speak.
+/// A Hello with an unsupported protocol version.
 fn foreign_hello() -> ControlFrame {
     hello_with(7, 0, 1)
 }
@@ -251,7 +250,7 @@ fn open_failed(n: u64) -> Input {
     }
 }
 
-/// What a session asks of the transport for a request.
+/// The transport command that opens a stream for request `n`.
 fn send_open(n: u64) -> Message {
     Message::Transport(transport::Command::Open {
         link: LINK,
@@ -262,7 +261,7 @@ fn send_open(n: u64) -> Message {
     })
 }
 
-/// What a session asks of the transport for a frame.
+/// The transport command that sends a frame.
 fn send(frame: ControlFrame) -> Message {
     let (link, network, frame) = (LINK, NETWORK, Box::new(frame));
     Message::Transport(transport::Command::Send {
@@ -307,7 +306,7 @@ fn introduction(author: NodeId, names: &[&str]) -> Introduction {
     }
 }
 
-/// A record of a node that serves nothing.
+/// The record of a node with no models.
 fn record(author: NodeId) -> Box<SignedRecord> {
     introduction(author, &[]).record.into()
 }
@@ -316,7 +315,7 @@ fn introductions(author: NodeId, names: &[&str]) -> ControlFrame {
     ControlFrame::Introductions(List::truncated([introduction(author, names)]))
 }
 
-/// A message about records that contains no updates.
+/// A gossip message with no updates.
 fn gossip() -> Box<Gossip> {
     Box::new(Gossip::Update(List::new()))
 }

@@ -1,11 +1,11 @@
-//! Users are shown exactly those models of the peer that a request finds.
+//! Checks that users see exactly the peer's routable models.
 
 use super::*;
 use messages::observer::{Fact, Input as ToObserver, PeerFact};
 use messages::router::{Input as ToRouter, PeerState};
 use messages::{Compute, Pace};
 
-/// A session, and what the router and the observer were told of its peer last.
+/// A session, with its latest reports to the router and the observer.
 struct Known {
     bench: Fixture,
     state: Option<PeerState>,
@@ -27,7 +27,7 @@ impl Known {
         known
     }
 
-    /// The same, with a job of this node running at the peer.
+    /// An active session with a local job running at the peer.
     fn running() -> Self {
         let mut known = Self::up();
         known.bench.hear(ControlFrame::Pong(1));
@@ -36,7 +36,7 @@ impl Known {
         known
     }
 
-    /// Reads the messages of one input in order: nothing is shown before it can be routed.
+    /// Records the last step's reports in order, asserting that only routable models are shown.
     fn learn(&mut self) {
         for message in kernel::told!(&self.bench.did, message => message) {
             if let Message::Router(ToRouter::Peer(state)) = message {
@@ -75,7 +75,7 @@ impl Known {
         self.fact.as_ref().unwrap()
     }
 
-    /// How many of the peer's models the router and the observer know.
+    /// The number of the peer's models known to the router and to the observer.
     fn models(&self) -> (usize, usize) {
         (self.state().models.len(), self.fact().models.len())
     }
@@ -86,19 +86,19 @@ impl Known {
 }
 
 #[test]
-fn a_model_is_shown_when_it_can_be_routed_and_not_before() {
+fn shows_model_only_while_routable() {
     let mut known = Known::up();
     known.hear(introductions(PEER, &["m"]));
     known.wait(100);
     assert_eq!(known.models(), (1, 1));
-    // The same when the model is removed.
+    // Removal reaches both as well.
     known.hear(introductions(PEER, &[]));
     known.wait(100);
     assert_eq!(known.models(), (0, 0));
 }
 
 #[test]
-fn a_model_is_not_shown_while_the_router_has_no_room_for_it() {
+fn hides_new_model_while_router_is_busy() {
     let mut known = Known::up();
     known.wait(100);
     known.hear(introductions(PEER, &["m"]));
@@ -115,7 +115,7 @@ fn a_model_is_not_shown_while_the_router_has_no_room_for_it() {
 }
 
 #[test]
-fn a_peer_that_changes_its_models_all_the_time_is_told_of_ten_times_a_second() {
+fn throttles_model_churn_to_ten_reports_per_second() {
     let mut known = Known::up();
     for step in 0..1_000 {
         let names: &[&str] = if step % 2 == 0 { &["m"] } else { &[] };
@@ -126,7 +126,7 @@ fn a_peer_that_changes_its_models_all_the_time_is_told_of_ten_times_a_second() {
 }
 
 #[test]
-fn users_are_shown_how_many_jobs_run_between_both() {
+fn reports_open_stream_count() {
     let mut known = Known::running();
     known.wait(1_000);
     assert_eq!(known.fact().streams, 1);
@@ -138,19 +138,19 @@ fn users_are_shown_how_many_jobs_run_between_both() {
 }
 
 #[test]
-fn a_peer_that_leaves_pings_of_a_running_job_unanswered_is_quiet_to_router_and_users_until_heard() {
+fn reports_peer_quiet_while_pings_during_job_go_unanswered() {
     let mut known = Known::running();
     known.wait(449);
     assert!(!known.is_quiet());
     known.wait(1);
-    // As its requests are told.
+    // Reported at the same time as requests are warned.
     assert!(known.is_quiet() && !known.fact().fresh);
     known.hear(ControlFrame::Pong(2));
     assert!(!known.is_quiet() && known.fact().fresh, "at once");
 }
 
 #[test]
-fn a_peer_that_dies_is_silent_to_users_after_a_ping_and_a_pause() {
+fn shows_peer_as_silent_one_interval_after_missed_ping() {
     let mut known = Known::up();
     known.wait(1_000);
     known.hear(ControlFrame::Pong(2));
@@ -163,7 +163,7 @@ fn a_peer_that_dies_is_silent_to_users_after_a_ping_and_a_pause() {
 }
 
 #[test]
-fn a_request_that_leaves_a_silent_peer_leaves_the_question_whether_it_lives() {
+fn keeps_probing_silent_peer_after_request_moves_away() {
     let mut known = Known::running();
     known.wait(250);
     let stream = Address::Stream(StreamId(9));
@@ -178,7 +178,7 @@ fn a_request_that_leaves_a_silent_peer_leaves_the_question_whether_it_lives() {
     assert_eq!(pings, 1, "there is no hurry");
 }
 
-/// The record of a peer with these capabilities.
+/// A frame with the peer's record, advertising these capabilities.
 fn reporting(capabilities: &Capabilities) -> ControlFrame {
     let mut own = introduction(PEER, &[]);
     own.record.record.value = Some(capabilities.encode().unwrap());
@@ -186,7 +186,7 @@ fn reporting(capabilities: &Capabilities) -> ControlFrame {
 }
 
 #[test]
-fn a_model_that_the_peer_still_loads_can_be_routed_and_is_not_shown() {
+fn loading_model_is_routable_but_hidden() {
     let mut known = Known::up();
     let coming = ModelAdvert {
         compute: Compute::coming(0),
@@ -202,7 +202,7 @@ fn a_model_that_the_peer_still_loads_can_be_routed_and_is_not_shown() {
 }
 
 #[test]
-fn people_are_shown_what_the_peer_publishes_about_itself_and_the_router_routes_by_it() {
+fn forwards_peer_capabilities_to_observer_and_router() {
     let label = |text: &str| Label::truncated(text);
     let mut capabilities = Capabilities {
         asr: List::truncated([label("ears")]),
@@ -243,14 +243,14 @@ fn people_are_shown_what_the_peer_publishes_about_itself_and_the_router_routes_b
     let limited = Accepting::Limited;
     let shown = told(reporting(&with_models));
     assert_eq!(shown, ((1, 1), limited, limited, capabilities.clone()));
-    // The peer is as busy as it reports.
+    // A peer that reports a full queue is shown as busy.
     let full = Load {
         queued: 8,
         ..load(4)
     };
     let shown = told(ControlFrame::Load(full));
     assert_eq!(shown.2, Accepting::Busy);
-    // An owner who takes no jobs serves nothing to others.
+    // A peer that accepts no jobs offers no models.
     capabilities.accepting = Accepting::Busy;
     with_models.accepting = Accepting::Busy;
     let shown = told(reporting(&with_models));

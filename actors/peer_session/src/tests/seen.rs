@@ -1,4 +1,4 @@
-//! The effects of a session as tests compare them: each is named by its receiver and its message.
+//! A simplified form of session effects for assertions, named by recipient and message.
 
 use super::*;
 use messages::Refusal;
@@ -56,7 +56,7 @@ pub(super) enum Seen {
 }
 
 impl Seen {
-    /// Facts for users are left out: the tests in `report` read them.
+    /// Omits observer facts, which the tests in `report` cover.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the effects that a session has"
@@ -128,7 +128,7 @@ impl Seen {
     }
 }
 
-/// The effects with which a session in this phase ends, if it has one link and no requested stream.
+/// The effects of ending a session in this phase, with one link and no pending stream requests.
 pub(super) fn ending(phase: Phase, why: Ended) -> Vec<Seen> {
     let mut effects = Vec::from_iter((phase == Phase::Active).then_some(StoreGone));
     if let Ended::DeniedHere(deny) = &why {

@@ -1,4 +1,4 @@
-//! Job streams: who is served, and how many.
+//! Admission and limits of job streams.
 
 use super::*;
 use messages::limits::JOBS_PER_PEER_MAX;
@@ -13,7 +13,7 @@ fn refusal(bench: &mut Fixture, input: Input) -> Option<Refusal> {
     refused.next()
 }
 
-/// Why a job of this node is not sent to the peer.
+/// Applies an input and returns the reason why the outbound job was not sent, if any.
 fn not_opened(bench: &mut Fixture, input: Input) -> Option<NotOpened> {
     bench.tell(input);
     let mut not_opened = kernel::told!(
@@ -23,7 +23,7 @@ fn not_opened(bench: &mut Fixture, input: Input) -> Option<NotOpened> {
     not_opened.next()
 }
 
-/// The options of a job that is sent to a peer; a refusal where it is not.
+/// The options that are sent to the peer, or the reason why the job is not sent.
 fn sent(bench: &mut Fixture, options: &Options) -> Result<Options, NotOpened> {
     let (request, mut job) = (request(1), job(ME, 1));
     job.options = options.clone();
@@ -38,7 +38,7 @@ fn sent(bench: &mut Fixture, options: &Options) -> Result<Options, NotOpened> {
 }
 
 #[test]
-fn a_peer_of_the_first_release_is_sent_no_options() {
+fn sends_no_options_to_first_release_peer() {
     let told = Options {
         form: Form::Calls {
             tools: Text::from("[]"),
@@ -65,7 +65,7 @@ fn a_peer_of_the_first_release_is_sent_no_options() {
 }
 
 #[test]
-fn a_peer_cannot_forge_the_tenant_of_another_computer() {
+fn peer_cannot_forge_another_computers_tenant() {
     let served_as = |peer: NodeId, tenant: Digest| {
         let mut bench = Fixture::in_phase(Phase::Active);
         bench.on.actor.seed.peer = peer;
@@ -83,7 +83,7 @@ fn a_peer_cannot_forge_the_tenant_of_another_computer() {
     assert_eq!(served_as(PEER, named), own);
     assert_ne!(served_as(PEER, Digest([2; 32])), own, "its keys stay apart");
     for forged in [named, own] {
-        // A tenant of the provider itself reaches its engine unchanged.
+        // The provider's own tenants reach its engine unchanged, so `named` must not match either.
         assert!(![named, own].contains(&served_as(forger, forged)));
     }
 }
@@ -93,7 +93,7 @@ fn is_busy(why: Option<Refusal>) -> bool {
 }
 
 #[test]
-fn a_job_is_refused_by_the_first_reason_that_holds() {
+fn rejects_inbound_job_with_first_matching_reason() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let mut early = Fixture::in_phase(Phase::Judging);
     let not_admitted = Some(Refusal::NotAdmitted);
@@ -110,7 +110,7 @@ fn a_job_is_refused_by_the_first_reason_that_holds() {
     assert_eq!(shown_refusals(&bench), last);
 }
 
-/// What consoles show of the refused jobs.
+/// The refusal summary shown in the console.
 fn shown_refusals(bench: &Fixture) -> String {
     let facts = bench.on.actor.view().facts.into_iter();
     let mut refused = facts.filter(|(name, _)| *name == "jobs refused");
@@ -118,7 +118,7 @@ fn shown_refusals(bench: &Fixture) -> String {
 }
 
 #[test]
-fn an_owner_who_takes_no_jobs_of_members_refuses_each_and_one_who_limits_them_says_so() {
+fn rejects_jobs_when_busy_and_flags_them_when_limited() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let serves = |accepting| Input::Serves(vec![(MODEL, DeviceId(3))], accepting);
     bench.tell(serves(Accepting::Busy));
@@ -129,7 +129,7 @@ fn an_owner_who_takes_no_jobs_of_members_refuses_each_and_one_who_limits_them_sa
     assert!(
         shown_refusals(&bench).ends_with("this node's owner does not accept jobs from members")
     );
-    // The router names others to the peer.
+    // The router is asked to suggest other providers to the peer.
     let told = kernel::told!(
         &bench.did,
         Message::Router(router::Input::NoRoom { origin: PEER, model }) => *model
@@ -147,7 +147,7 @@ fn an_owner_who_takes_no_jobs_of_members_refuses_each_and_one_who_limits_them_sa
 }
 
 #[test]
-fn a_peer_has_so_many_jobs_here_and_no_more_until_one_ends() {
+fn limits_concurrent_inbound_jobs() {
     let mut bench = Fixture::in_phase(Phase::Active);
     for n in 0..JOBS_PER_PEER_MAX as u64 {
         assert_eq!(
@@ -164,13 +164,13 @@ fn a_peer_has_so_many_jobs_here_and_no_more_until_one_ends() {
 }
 
 #[test]
-fn this_node_has_so_many_jobs_there_and_no_more_until_one_ends() {
+fn limits_concurrent_outbound_jobs() {
     let mut bench = Fixture::in_phase(Phase::Active);
     for n in 0..JOBS_PER_PEER_MAX as u64 {
         assert_eq!(not_opened(&mut bench, open(n)), None);
     }
     assert_eq!(not_opened(&mut bench, open(999)), Some(NotOpened::Full));
-    // A stream that opens is counted once, not both as a requested one and as an open one.
+    // An opened stream is not counted twice, as both requested and open.
     bench.tell(opened(1, 0));
     assert_eq!(not_opened(&mut bench, open(999)), Some(NotOpened::Full));
     bench.down(Address::Stream(StreamId(1)), Exit::Normal);
@@ -189,14 +189,14 @@ fn this_node_has_so_many_jobs_there_and_no_more_until_one_ends() {
 }
 
 #[test]
-fn nothing_is_opened_to_a_silent_peer() {
+fn does_not_open_streams_to_silent_peer() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.steps(Micros::from_secs(3));
     assert_eq!(bench.tell(open(1)), [ProxyNotOpened(NotOpened::Unanswered)]);
 }
 
 #[test]
-fn a_stream_that_the_transport_forgot_is_given_up() {
+fn unanswered_stream_request_times_out() {
     let mut bench = Fixture::in_phase(Phase::Active);
     assert_eq!(bench.tell(open(1)), [OpenStream]);
     let steps = bench.live(12);
@@ -208,7 +208,7 @@ fn a_stream_that_the_transport_forgot_is_given_up() {
 }
 
 #[test]
-fn streams_that_were_asked_for_are_refused_at_the_end() {
+fn fails_pending_stream_requests_when_session_ends() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(open(1));
     bench.tell(open(2));
@@ -223,7 +223,7 @@ fn streams_that_were_asked_for_are_refused_at_the_end() {
 }
 
 #[test]
-fn a_job_goes_to_the_device_with_the_fewest_jobs_of_this_peer() {
+fn assigns_job_to_device_with_fewest_peer_jobs() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(Input::Serves(
         vec![(MODEL, DeviceId(8)), (MODEL, DeviceId(4))],
@@ -238,7 +238,7 @@ fn a_job_goes_to_the_device_with_the_fewest_jobs_of_this_peer() {
 }
 
 #[test]
-fn a_handshake_that_begins_again_parts_the_peer_and_leaves_running_streams_alone() {
+fn new_handshake_deactivates_peer_but_keeps_streams() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(inbound(1, LINK, PEER));
     bench.tell(opened(2, 1));
@@ -262,7 +262,7 @@ fn a_handshake_that_begins_again_parts_the_peer_and_leaves_running_streams_alone
 }
 
 #[test]
-fn a_node_that_leaves_takes_no_new_job_and_ends_with_the_last_one() {
+fn leaving_node_rejects_new_jobs_and_drains() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(inbound(1, LINK, PEER));
     assert_eq!(
@@ -279,7 +279,7 @@ fn a_node_that_leaves_takes_no_new_job_and_ends_with_the_last_one() {
 }
 
 #[test]
-fn a_peer_that_leaves_gets_no_new_job_and_is_left_after_a_minute() {
+fn leaving_peer_gets_no_jobs_and_times_out() {
     let mut bench = Fixture::in_phase(Phase::Active);
     assert_eq!(bench.hear(ControlFrame::Leave(false)), [RouterPeer(Silent)]);
     let why = NotOpened::Refused(Refusal::Draining);
@@ -290,7 +290,7 @@ fn a_peer_that_leaves_gets_no_new_job_and_is_left_after_a_minute() {
 }
 
 #[test]
-fn a_permit_names_the_tenant_that_the_same_peers_jobs_have() {
+fn binds_permit_to_same_tenant_as_peer_jobs() {
     use inference_worker::Input::{Job, Permit};
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.tell(inbound(1, LINK, PEER));

@@ -1,4 +1,4 @@
-//! Every input in every phase: its effects, and the transitions that the spec page lists.
+//! Checks the effects of every input in every phase, and the documented transitions.
 
 use super::*;
 use crate::streams::BUSY;
@@ -62,7 +62,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
 /// The effects in each of [`PHASES`].
 type Cells = [Vec<Seen>; 5];
 
-/// What a row does to a session. Returns the effects.
+/// Applies a row's input to a session and returns the effects.
 type Stimulus = Box<dyn Fn(&mut Fixture) -> Vec<Seen>>;
 
 type Row = (&'static str, Stimulus, Cells);
@@ -107,7 +107,7 @@ fn ends(why: &Ended) -> Cells {
     ends_in(&PHASES[..4], why)
 }
 
-/// The same cells, but for one phase.
+/// Overrides the cell of one phase.
 fn except(mut cells: Cells, phase: Phase, effects: &[Seen]) -> Cells {
     cells[phase as usize] = effects.to_vec();
     cells
@@ -122,7 +122,7 @@ fn hear(row: &'static str, heard: ControlFrame, cells: Cells) -> Row {
     tell(row, frame(heard), cells)
 }
 
-/// The same row, after an input whose effects do not count.
+/// Prefixes a row with a setup input whose effects are ignored.
 fn after(first: Input, (row, then, cells): Row) -> Row {
     let both = move |bench: &mut Fixture| {
         bench.tell(first.clone());
@@ -140,7 +140,7 @@ fn returned(row: &'static str, message: Message, cells: Cells) -> Row {
     (row, Box::new(busy), cells)
 }
 
-/// Nothing happens when the message is returned; in these phases `repair` comes after `millis`.
+/// A returned message has no immediate effect; in the phases `of`, `repair` follows after `millis`.
 fn repaired(row: &'static str, message: Message, millis: u64, repair: Seen, of: &[Phase]) -> Row {
     let cells = only(of, std::slice::from_ref(&repair));
     let wait = move |bench: &mut Fixture| {
@@ -152,7 +152,7 @@ fn repaired(row: &'static str, message: Message, millis: u64, repair: Seen, of: 
     (row, Box::new(wait), cells)
 }
 
-/// The effects of the deadline that comes after exactly this time.
+/// The effects of the deadline that fires after exactly `millis`.
 fn effects_after(bench: &mut Fixture, millis: u64) -> Vec<Seen> {
     bench.wait(Micros(millis * 1_000 - 1));
     bench.wait(Micros(1))
@@ -161,7 +161,7 @@ fn effects_after(bench: &mut Fixture, millis: u64) -> Vec<Seen> {
 const LOST: Ended = Ended::LinkLost(LinkLoss::Reset);
 const REVOKED: Ended = Ended::DeniedHere(Deny::Revoked);
 
-/// The rows of links and of the handshake.
+/// Rows for links and the handshake.
 fn handshake_rows() -> Vec<Row> {
     use Phase::{Active, Admitting, Closing, Greeting, Judging};
     let (link, why) = (LINK, Label::truncated("oversize"));
@@ -220,7 +220,7 @@ fn handshake_rows() -> Vec<Row> {
     ]
 }
 
-/// The rows of what only an active session sends and reads.
+/// Rows for inputs that need an active session.
 fn member_rows() -> Vec<Row> {
     use ControlFrame::{Gossip, Leave, Load, Permit, Ping, Pong, Revoke, Room};
     let (members, stale) = (
@@ -285,7 +285,7 @@ fn member_rows() -> Vec<Row> {
     ]
 }
 
-/// The rows of credentials that take the place of others.
+/// Rows for credential renewal.
 fn renewal_rows() -> Vec<Row> {
     let other = || Box::new(credential("other"));
     let begins_again = except(
@@ -356,7 +356,7 @@ fn job_rows() -> Vec<Row> {
     ]
 }
 
-/// The rows of other actors that go down or return a message.
+/// Rows for `Down` signals and returned messages.
 fn signal_rows() -> Vec<Row> {
     use Exit::{Killed, Normal};
     let (network, peer, from, record) = (NETWORK, PEER, PEER, record(PEER));
@@ -423,7 +423,7 @@ fn rows() -> impl Iterator<Item = Row> {
 }
 
 #[test]
-fn every_input_has_these_effects_in_each_phase() {
+fn every_input_has_expected_effects_in_each_phase() {
     let mut missing = BTreeSet::from_iter(TOLD);
     for (row, stimulus, cells) in rows() {
         missing.remove(&row);
@@ -436,7 +436,7 @@ fn every_input_has_these_effects_in_each_phase() {
 }
 
 #[test]
-fn the_spec_page_lists_the_inputs_that_change_the_phase() {
+fn documented_transitions_match_behaviour() {
     let mut inputs: Vec<_> = rows().map(|(row, stimulus, _)| (row, stimulus)).collect();
     for (row, millis) in [("5 s of silence", 5_000), ("17.5 s of silence", 17_500)] {
         inputs.push((
@@ -453,7 +453,7 @@ fn the_spec_page_lists_the_inputs_that_change_the_phase() {
 }
 
 #[test]
-fn a_start_watches_five_actors_and_sends_hello() {
+fn watches_five_actors_and_sends_hello_on_start() {
     let watches_and = |effects: &[Seen]| [&vec![Watch; 5], effects].concat();
     assert_eq!(
         Fixture::unstarted(ME, PEER).start(),
@@ -473,7 +473,7 @@ fn a_start_watches_five_actors_and_sends_hello() {
 }
 
 #[test]
-fn the_first_deadline_of_each_phase_repeats_what_got_no_answer() {
+fn first_deadline_retries_or_times_out_in_each_phase() {
     let too_slow = ending(Phase::Admitting, Ended::DeniedHere(Deny::TooSlow));
     let expected = [
         vec![SendGreeting],
@@ -492,7 +492,7 @@ fn the_first_deadline_of_each_phase_repeats_what_got_no_answer() {
 }
 
 #[test]
-fn an_absent_actor_is_told_after_250_ms_what_a_crashed_one_is_told_at_once() {
+fn resyncs_crashed_actor_at_once_and_absent_after_250_ms() {
     for phase in PHASES {
         let mut bench = Fixture::in_phase(phase);
         let actors = crate::watched(NETWORK).into_iter();
@@ -508,7 +508,7 @@ fn an_absent_actor_is_told_after_250_ms_what_a_crashed_one_is_told_at_once() {
 }
 
 #[test]
-fn a_returned_message_whose_loss_is_repaired_anyway_has_no_effect() {
+fn ignores_returned_messages_when_loss_is_harmless() {
     let (attempt, peer, link, dialled) = (1, PEER, LinkId(11), false);
     let (network, why) = (NETWORK, Label::default());
     let to_roster = |input| Message::Roster(NETWORK, input);

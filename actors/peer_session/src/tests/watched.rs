@@ -1,5 +1,4 @@
-//! The other actors of a session: what the gossip store hears of the peer, what happens when actors
-//! restart or return messages, and inputs that make no sense.
+//! Interaction with other actors: gossip forwarding, restarts, returned messages and random inputs.
 
 use super::*;
 use gossip_store::Input as Records;
@@ -11,7 +10,7 @@ fn root_digests(n: u8) -> Box<Gossip> {
 }
 
 #[test]
-fn the_store_hears_of_a_neighbour_once_and_after_the_roster() {
+fn notifies_gossip_store_once_after_roster() {
     let mut bench = Fixture::in_phase(Phase::Admitting);
     bench.tell(Input::Load(load(1)));
     let up = bench.hear(ControlFrame::Admit(()));
@@ -29,7 +28,7 @@ fn the_store_hears_of_a_neighbour_once_and_after_the_roster() {
 }
 
 #[test]
-fn what_store_and_peer_send_about_records_reaches_the_other_as_it_is() {
+fn forwards_gossip_unchanged_in_both_directions() {
     let mut bench = Fixture::in_phase(Phase::Active);
     for n in 0..3 {
         bench.hear(ControlFrame::Gossip(root_digests(n)));
@@ -42,7 +41,7 @@ fn what_store_and_peer_send_about_records_reaches_the_other_as_it_is() {
 }
 
 #[test]
-fn what_is_sent_about_records_on_another_link_is_dropped() {
+fn drops_gossip_from_secondary_link() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let other = LinkId(11);
     bench.tell(link_up(other, false));
@@ -51,7 +50,7 @@ fn what_is_sent_about_records_on_another_link_is_dropped() {
 }
 
 #[test]
-fn a_standing_admission_holds_while_the_roster_restarts() {
+fn admission_survives_roster_restart() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let roster = Address::Roster(NETWORK);
     assert_eq!(
@@ -68,7 +67,7 @@ fn a_standing_admission_holds_while_the_roster_restarts() {
 }
 
 #[test]
-fn a_session_ends_if_a_restarted_roster_cannot_judge_its_admitted_peer() {
+fn ends_session_if_restarted_roster_cannot_get_proof() {
     let greet = |bench: &mut Fixture| bench.tell(Input::Credential(credential("new").into()));
     let crash = |bench: &mut Fixture| bench.down(Address::Roster(NETWORK), Exit::Killed);
     let admit = |bench: &mut Fixture| bench.tell(ADMIT);
@@ -85,7 +84,7 @@ fn a_session_ends_if_a_restarted_roster_cannot_judge_its_admitted_peer() {
 }
 
 #[test]
-fn a_roster_that_restarts_is_told_the_peers_record_again() {
+fn resends_peer_record_after_roster_restart() {
     let mut bench = Fixture::in_phase(Phase::Active);
     bench.hear(introductions(PEER, &["m"]));
     bench.steps(Micros::from_millis(100));
@@ -95,7 +94,7 @@ fn a_roster_that_restarts_is_told_the_peers_record_again() {
 }
 
 #[test]
-fn a_roster_that_restarts_is_told_who_was_revoked_before_it_judges() {
+fn replays_revocations_before_requesting_verdict() {
     let mut bench = Fixture::in_phase(Phase::Active);
     let revoke = |n: u8| frame(ControlFrame::Revoke(record(NodeId([n; 32]))));
     for n in 0..70 {
@@ -117,7 +116,7 @@ fn a_roster_that_restarts_is_told_who_was_revoked_before_it_judges() {
 }
 
 #[test]
-fn a_roster_that_had_no_room_hears_again_that_the_session_is_active() {
+fn resends_active_when_roster_mailbox_was_full() {
     let returned = |why| {
         let mut bench = Fixture::in_phase(Phase::Active);
         let active = roster::Input::Active { peer: PEER };
@@ -127,15 +126,15 @@ fn a_roster_that_had_no_room_hears_again_that_the_session_is_active() {
     for why in [ReturnReason::Busy, ReturnReason::ParkFull] {
         assert_eq!(returned(why), [[RosterActive]], "{why:?}");
     }
-    // The `Down` of the roster makes the session tell its next incarnation.
+    // The roster's `Down` triggers a resync instead.
     for why in [ReturnReason::NoActor, ReturnReason::StartFailed] {
         assert_eq!(returned(why).len(), 0, "{why:?}");
     }
 }
 
-/// Any input in any order: no panic, no broken invariant, and no deadline in the past.
+/// Random inputs cause no panic, invariant violation or deadline in the past.
 #[test]
-fn whatever_a_peer_and_other_actors_do_the_session_stays_whole() {
+fn invariants_hold_under_random_inputs() {
     for number in 0..300 {
         let mut entropy = Entropy::from_number(number);
         let mut bench = Fixture::in_phase(Phase::Greeting);
@@ -212,7 +211,7 @@ fn any_input(entropy: &mut Entropy) -> Input {
 }
 
 #[test]
-fn only_so_much_waits_for_a_roster_that_has_no_room() {
+fn bounds_backlog_for_busy_roster() {
     let mut bench = Fixture::in_phase(Phase::Active);
     for n in 0..20 {
         let entries = List::truncated([introduction(PEER, &[["a", "b"][n % 2]])]);

@@ -1,10 +1,10 @@
-//! Two sessions, frame by frame, with everything lost that can be lost: wires that can be cut,
-//! rosters that admit every node, and a clock of their own.
+//! A frame-level simulation of two sessions, with links that can be cut, rosters that admit every
+//! node, and a virtual clock.
 
 use super::*;
 use std::collections::BTreeMap;
 
-/// What a world does with a frame that arrives when there is no session, or a dead one.
+/// How to handle a frame that arrives while no session is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Early {
     Hold,
@@ -15,10 +15,10 @@ pub(super) struct World {
     pub(super) now: Mono,
     pub(super) sides: [Side; 2],
     pub(super) wires: Vec<Wire>,
-    /// Frames that reached a session.
+    /// The number of frames delivered to a session.
     pub(super) frames: usize,
     pub(super) ended: usize,
-    /// From a dial or a send to its arrival, by wire dialler and receiver.
+    /// One-way latency, indexed by the wire's dialler and then by receiver.
     pub(super) latency: [[Micros; 2]; 2],
     queue: BTreeMap<(Mono, u64), (usize, Event)>,
     sequence: u64,
@@ -29,7 +29,7 @@ pub(super) struct World {
 pub(super) struct Side {
     pub(super) session: Option<kernel::Bench<PeerSession>>,
     pub(super) boot: u64,
-    /// Whether it ever sent Admit.
+    /// Whether this side has ever sent Admit.
     admits: bool,
     seed: Option<Seed>,
     held: Vec<Input>,
@@ -38,7 +38,7 @@ pub(super) struct Side {
 pub(super) struct Wire {
     pub(super) dialler: usize,
     pub(super) up: [bool; 2],
-    /// When the last frame arrives at each side: later frames arrive no earlier.
+    /// The last arrival time at each side, which keeps frames in order.
     last: [Mono; 2],
 }
 
@@ -91,27 +91,26 @@ impl World {
         self.at(back, dialler, Event::Announce(wire));
     }
 
-    /// Both ends lose a wire and the frames on it.
+    /// Cuts a wire at both ends, dropping the frames in flight.
     pub(super) fn cut(&mut self, wire: usize) {
         self.wires[wire].up = [false; 2];
         for side in [0, 1] {
             let (link, why) = (Self::link(wire, side), LinkLoss::TimedOut);
             self.at(self.now, side, Event::Input(Input::LinkDown { link, why }));
-            // Dials again in case another dial has failed.
+            // Redial in case another dial has failed.
             let later = self.now + Micros::from_secs(1 + side as u64);
             self.at(later, side, Event::Redial);
         }
     }
 
-    /// A session dies; frames that wait for it are lost or parked, depending on the world.
+    /// Crashes a session. Until it restarts, frames are dropped or held according to `Early`.
     pub(super) fn kill(&mut self, side: usize) {
         if self.sides[side].session.take().is_some() {
             self.at(self.now + Micros::from_millis(10), side, Event::Revive);
         }
     }
 
-    /// A node goes down without notice and comes back in its next boot: the other side's wires stay
-    /// up, and lead nowhere.
+    /// Reboots a node without warning, leaving the other side's wires half-open.
     pub(super) fn reboot(&mut self, side: usize) {
         self.sides[side] = Side {
             boot: self.sides[side].boot + 1,
@@ -130,13 +129,13 @@ impl World {
         self.now = end;
     }
 
-    /// Runs until this many frames have reached a session.
+    /// Runs until this many frames have been delivered.
     pub(super) fn run_to_frame(&mut self, frames: usize) {
         let end = self.now + Micros::from_secs(5);
         while self.frames < frames && self.step(end) {}
     }
 
-    /// The wire that both sides use, if both are active over the same one and no other is up.
+    /// The wire in use, if both sides are active on the same wire and no other is up.
     pub(super) fn settled(&self) -> Result<usize, String> {
         let used = |side: usize| {
             let session = self.sides[side].session.as_ref().ok_or("no session")?;
@@ -166,7 +165,7 @@ impl World {
             .insert((at.max(self.now), self.sequence), (side, event));
     }
 
-    /// Handles the next deadline or event, if it comes before `end`.
+    /// Handles the next deadline or event, if it is due by `end`.
     fn step(&mut self, end: Mono) -> bool {
         let due = |side: &Side| side.session.as_ref()?.deadline().map(|due| due.at);
         let wake = [0, 1]
@@ -224,8 +223,7 @@ impl World {
             n: self.sequence,
         };
         self.drive(side, |session| session.signal(Signal::Started(incarnation)));
-        // The roster announces the links that it knows again, and messages that waited are
-        // delivered.
+        // The roster re-announces its links, then held messages are delivered.
         for wire in 0..self.wires.len() {
             self.happen(side, Event::Announce(wire));
         }
@@ -241,7 +239,7 @@ impl World {
             return;
         }
         if self.sides[side].session.is_none() {
-            // Only frames can be lost: the roster's messages wait for a restart.
+            // Only frames can be lost: the roster's messages are held until the restart.
             if self.early == Early::Hold || !matches!(input, Input::Frame { .. }) {
                 self.sides[side].held.push(input);
             }
@@ -319,7 +317,7 @@ impl World {
         }
     }
 
-    /// Delivers a frame after all that were sent before on the same wire.
+    /// Schedules a frame for in-order delivery on its wire.
     fn send(&mut self, side: usize, link: LinkId, input: impl FnOnce(LinkId) -> Input) {
         let (wire, to) = (Self::wire(link), 1 - side);
         if !self.wires[wire].up[side] {
@@ -343,7 +341,7 @@ impl World {
 const FRAMES_OF_A_HANDSHAKE: usize = 12;
 const BOTH: [Early; 2] = [Early::Hold, Early::Drop];
 
-/// Checks that both sides become active over one wire, whatever happened, and stay so.
+/// Asserts that both sides converge on one wire and stay active on it.
 #[track_caller]
 fn settles(mut world: World, what: &str) -> (World, usize) {
     world.run(Micros::from_secs(40));
@@ -372,7 +370,7 @@ fn two_sessions_admit_each_other_over_one_link() {
 }
 
 #[test]
-fn a_link_lost_at_any_step_is_replaced() {
+fn replaces_link_lost_at_any_handshake_step() {
     for early in BOTH {
         for step in 0..FRAMES_OF_A_HANDSHAKE {
             let mut world = World::new(early);
@@ -385,7 +383,7 @@ fn a_link_lost_at_any_step_is_replaced() {
 }
 
 #[test]
-fn a_session_that_dies_at_any_step_is_admitted_again_over_the_same_link() {
+fn recovers_on_same_link_after_crash_at_any_step() {
     for early in BOTH {
         for step in 0..FRAMES_OF_A_HANDSHAKE {
             for victim in [0, 1] {
@@ -395,7 +393,7 @@ fn a_session_that_dies_at_any_step_is_admitted_again_over_the_same_link() {
                 world.kill(victim);
                 let what = format!("death of {victim} after frame {step}, {early:?}");
                 let (world, wire) = settles(world, &what);
-                // Where frames to a dead session are lost, a whole handshake may be lost with them.
+                // With `Early::Drop` the whole handshake may be lost, which forces a redial.
                 if early == Early::Hold {
                     assert_eq!((wire, world.wires.len()), (0, 1), "{what}: a new dial");
                 }
@@ -405,7 +403,7 @@ fn a_session_that_dies_at_any_step_is_admitted_again_over_the_same_link() {
 }
 
 #[test]
-fn two_deaths_at_any_two_steps_are_survived() {
+fn survives_two_crashes_at_any_steps() {
     for early in BOTH {
         for first in 0..FRAMES_OF_A_HANDSHAKE {
             for second in first..FRAMES_OF_A_HANDSHAKE + 4 {
@@ -423,7 +421,7 @@ fn two_deaths_at_any_two_steps_are_survived() {
     }
 }
 
-/// Both dial within a round trip of each other; every order of arrival.
+/// Generates near-simultaneous dials from both sides, in every arrival order.
 fn simultaneous(early: Early, mut each: impl FnMut(World, &str)) {
     let spans = [5, 20, 90].map(Micros::from_millis);
     for offset in [0, 1, 15, 30, 60, 200].map(Micros::from_millis) {
@@ -445,7 +443,7 @@ fn simultaneous(early: Early, mut each: impl FnMut(World, &str)) {
 }
 
 #[test]
-fn of_two_simultaneous_dials_both_sides_keep_the_smaller_nodes_link() {
+fn simultaneous_dials_converge_on_smaller_nodes_link() {
     for early in BOTH {
         simultaneous(early, |world, what| {
             let (world, wire) = settles(world, what);
@@ -457,7 +455,7 @@ fn of_two_simultaneous_dials_both_sides_keep_the_smaller_nodes_link() {
 }
 
 #[test]
-fn a_simultaneous_dial_survives_the_loss_of_either_link_at_any_step() {
+fn simultaneous_dial_survives_losing_either_link() {
     simultaneous(Early::Hold, |mut world, what| {
         let step = what.len() * 7 % 14;
         world.run_to_frame(step);
@@ -467,7 +465,7 @@ fn a_simultaneous_dial_survives_the_loss_of_either_link_at_any_step() {
 }
 
 #[test]
-fn a_peer_that_reboots_without_a_goodbye_is_active_again_at_once() {
+fn reconnects_quickly_after_unclean_reboot() {
     for early in BOTH {
         for step in 0..FRAMES_OF_A_HANDSHAKE + 4 {
             for victim in [0, 1] {

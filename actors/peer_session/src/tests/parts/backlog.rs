@@ -11,7 +11,7 @@ fn revoked(n: u8) -> Input {
 }
 
 #[test]
-fn the_newest_sixty_four_returned_revocations_are_sent_again_once() {
+fn resends_newest_64_returned_revocations_once() {
     let mut backlog = Backlog::default();
     for n in 0..68 {
         backlog.on_returned(ms(0), revoked(n), Busy);
@@ -27,7 +27,7 @@ fn the_newest_sixty_four_returned_revocations_are_sent_again_once() {
 }
 
 #[test]
-fn only_updates_of_the_peer_wait_for_an_absent_roster() {
+fn buffers_only_peer_updates_for_absent_roster() {
     let mut backlog = Backlog::default();
     backlog.on_returned(ms(0), Input::InUse { peer: PEER }, Busy);
     backlog.on_returned(ms(0), Input::Active { peer: PEER }, NoActor);
@@ -37,7 +37,7 @@ fn only_updates_of_the_peer_wait_for_an_absent_roster() {
 }
 
 #[test]
-fn the_newest_revocations_are_remembered_once_each() {
+fn keeps_newest_revocations_without_duplicates() {
     let mut backlog = Backlog::default();
     for n in (0..70).chain(60..70) {
         backlog.remember(*record(NodeId([n; 32])));

@@ -20,7 +20,7 @@ const fn hello(features: u64) -> Hello {
     }
 }
 
-/// A handshake that waits for the roster's verdict.
+/// A handshake that is waiting for the roster's verdict.
 fn asked() -> Handshake {
     let mut handshake = Handshake::default();
     handshake.greet(ms(0), 1);
@@ -43,7 +43,7 @@ fn active() -> Handshake {
 }
 
 #[test]
-fn nothing_counts_before_the_peers_hello() {
+fn ignores_everything_before_peer_hello() {
     let mut handshake = Handshake::default();
     assert_eq!(handshake.greet(ms(0), 1).features & Hello::ANSWER, 0);
     assert!(!handshake.on_proof(credential("peer").into()));
@@ -54,7 +54,7 @@ fn nothing_counts_before_the_peers_hello() {
 }
 
 #[test]
-fn a_greeting_starts_over_and_a_second_answer_only_withdraws_the_admit() {
+fn greeting_resets_but_repeated_answer_only_clears_admit() {
     let mut handshake = active();
     assert!(handshake.take_proof_due() && !handshake.take_proof_due());
     assert_eq!(
@@ -70,7 +70,7 @@ fn a_greeting_starts_over_and_a_second_answer_only_withdraws_the_admit() {
 }
 
 #[test]
-fn an_admitted_peer_cannot_change_its_credential() {
+fn rejects_different_proof_after_admission() {
     let mut handshake = active();
     assert!(handshake.on_proof(credential("peer").into()));
     assert!(!handshake.on_proof(credential("other").into()));
@@ -78,7 +78,7 @@ fn an_admitted_peer_cannot_change_its_credential() {
 }
 
 #[test]
-fn the_roster_is_asked_until_it_decides() {
+fn retries_roster_until_verdict() {
     let mut handshake = asked();
     assert_eq!(handshake.ask_first(ms(0)), None);
     assert_eq!(handshake.ask_at(), Some(ms(1_000)));
@@ -89,7 +89,7 @@ fn the_roster_is_asked_until_it_decides() {
 }
 
 #[test]
-fn only_a_verdict_that_was_asked_for_renews_an_admission() {
+fn unsolicited_verdict_does_not_renew_admission() {
     let (mut handshake, until) = (active(), Some(WALL + Micros(1)));
     assert_eq!(handshake.on_verdict(NOW, Verdict::Admit { until }), None);
     handshake.ask(ms(0));
@@ -99,7 +99,7 @@ fn only_a_verdict_that_was_asked_for_renews_an_admission() {
 }
 
 #[test]
-fn a_peer_may_send_sixteen_hellos_in_ten_seconds() {
+fn allows_sixteen_hellos_per_ten_seconds() {
     let mut budget = HelloBudget::default();
     assert!((0..16).all(|_| budget.allow(ms(0))));
     assert!(!budget.allow(ms(10_000)));

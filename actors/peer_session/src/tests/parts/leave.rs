@@ -3,7 +3,7 @@ use crate::leave::Leave;
 use crate::leave::Leaver::{Peer, ThisNode};
 
 #[test]
-fn this_node_has_left_with_its_last_job_or_after_a_minute() {
+fn local_leave_completes_on_last_job_or_timeout() {
     let mut leave = Leave::default();
     assert_eq!(leave.completed(ms(0), false), None);
     assert!(leave.begin(ms(0), ThisNode) && !leave.begin(ms(9), ThisNode));
@@ -13,7 +13,7 @@ fn this_node_has_left_with_its_last_job_or_after_a_minute() {
 }
 
 #[test]
-fn a_peer_that_leaves_gets_a_minute_unless_it_boots_again() {
+fn peer_leave_times_out_unless_peer_reboots() {
     let mut leave = Leave::default();
     assert!(leave.begin(ms(0), Peer(Some(1))));
     leave.on_peer_boot(1);
@@ -24,7 +24,7 @@ fn a_peer_that_leaves_gets_a_minute_unless_it_boots_again() {
 }
 
 #[test]
-fn the_leave_of_this_node_replaces_the_peers_and_is_never_cancelled() {
+fn local_leave_overrides_peer_leave_permanently() {
     let mut leave = Leave::default();
     assert!(leave.begin(ms(0), Peer(Some(1))) && leave.begin(ms(5), ThisNode));
     assert!(!leave.begin(ms(9), Peer(Some(1))));

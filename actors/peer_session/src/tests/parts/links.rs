@@ -16,7 +16,7 @@ fn greeted(links: &mut Links, id: LinkId, boot: u64) {
     assert_eq!(links.on_hello(ms(0), id, hello, false), []);
 }
 
-/// The link that stays of two. Each is given by whether this side dialled, and by the peer's boot.
+/// Returns the surviving link of two, each given as (dialled by this side, peer's boot).
 fn kept(me: NodeId, peer: NodeId, first: (bool, u64), second: (bool, u64)) -> Vec<LinkId> {
     let mut links = Links::new(&seed(me, peer, LINK, first.0));
     greeted(&mut links, LINK, first.1);
@@ -41,13 +41,13 @@ fn both_sides_keep_the_same_link() {
 }
 
 #[test]
-fn the_newer_boot_wins_whoever_dialled() {
+fn newer_boot_wins_regardless_of_dialler() {
     assert_eq!(kept(ME, PEER, (true, 1), (false, 2)), [OTHER]);
     assert_eq!(kept(ME, PEER, (false, 2), (true, 1)), [LINK]);
 }
 
 #[test]
-fn only_the_link_in_use_is_judged_and_a_spare_link_takes_over() {
+fn spare_link_is_judged_only_after_failover() {
     let mut links = Links::new(&seed(ME, PEER, LINK, true));
     greeted(&mut links, OTHER, 1);
     assert_eq!(links.on_proof(ms(0), OTHER, credential("peer").into()), []);
@@ -68,7 +68,7 @@ fn only_the_link_in_use_is_judged_and_a_spare_link_takes_over() {
 }
 
 #[test]
-fn a_fault_ends_the_session_only_on_the_link_in_use() {
+fn only_fault_on_primary_link_ends_session() {
     let mut links = Links::new(&seed(ME, PEER, LINK, true));
     links.on_up(ms(0), OTHER, true);
     assert!(matches!(
@@ -83,7 +83,7 @@ fn a_fault_ends_the_session_only_on_the_link_in_use() {
 }
 
 #[test]
-fn frames_before_the_hello_are_dropped_and_a_greeting_is_repeated() {
+fn drops_frames_before_hello_and_retries_greeting() {
     let mut links = Links::new(&seed(ME, PEER, LINK, true));
     let mut greet = || links.greet(ms(0), LINK).unwrap();
     let (first, second) = (greet(), greet());

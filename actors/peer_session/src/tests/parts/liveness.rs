@@ -7,7 +7,7 @@ const fn alive(warn: bool, ping: bool) -> Tick {
 }
 
 #[test]
-fn a_silent_peer_is_stale_after_2500_ms_and_lost_15_s_later() {
+fn silent_peer_is_stale_at_2500_ms_and_lost_15_s_later() {
     let mut live = Liveness::default();
     live.begin(ms(0));
     assert_eq!(live.ping(ms(0), false), 1);
@@ -21,7 +21,7 @@ fn a_silent_peer_is_stale_after_2500_ms_and_lost_15_s_later() {
 }
 
 #[test]
-fn requests_are_warned_once_after_450_ms_of_silence() {
+fn warns_once_after_450_ms_of_silence() {
     let mut live = Liveness::default();
     live.ping_fast(ms(0));
     live.ping(ms(0), true);
@@ -34,7 +34,7 @@ fn requests_are_warned_once_after_450_ms_of_silence() {
 }
 
 #[test]
-fn only_the_answer_to_a_probe_keeps_the_peer() {
+fn probe_requires_matching_pong() {
     for (answer, expected) in [(1, Tick::Lost), (2, alive(false, true))] {
         let mut live = Liveness::default();
         assert_eq!((live.ping(ms(0), false), live.probe(ms(0), false)), (1, 2));
@@ -44,7 +44,7 @@ fn only_the_answer_to_a_probe_keeps_the_peer() {
 }
 
 #[test]
-fn the_machine_has_slept_if_the_wall_clock_gains_five_seconds_at_once() {
+fn treats_five_second_wall_clock_jump_as_sleep() {
     let mut live = Liveness::default();
     let slept = [60_000, 64_999, 69_999, 0].map(|millis| {
         let (mono, wall) = (ms(0), Wall(millis * 1_000));
@@ -54,7 +54,7 @@ fn the_machine_has_slept_if_the_wall_clock_gains_five_seconds_at_once() {
 }
 
 #[test]
-fn only_a_ping_sent_after_the_own_record_confirms_it() {
+fn only_later_ping_confirms_record_receipt() {
     let mut live = Liveness::default();
     assert_eq!(live.ping(ms(0), false), 1);
     live.await_receipt();

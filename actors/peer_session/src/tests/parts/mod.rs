@@ -1,4 +1,4 @@
-//! Each part alone: no session, no bench.
+//! Unit tests for each component, without a session or a bench.
 
 mod backlog;
 mod handshake;

@@ -22,7 +22,7 @@ fn state(contact: Contact, in_flight: u32) -> PeerState {
 }
 
 #[test]
-fn the_router_is_told_of_contact_at_once_and_of_figures_each_100_ms() {
+fn throttles_router_reports_except_contact_changes() {
     let (mut report, peer) = (Report::default(), Advertised::default());
     assert_eq!(
         report.for_router(ms(0), state(Contact::Silent, 0), &peer, false),
@@ -45,7 +45,7 @@ fn the_router_is_told_of_contact_at_once_and_of_figures_each_100_ms() {
 }
 
 #[test]
-fn a_router_without_room_is_told_again_after_the_hold() {
+fn resends_to_busy_router_after_hold() {
     let (mut report, peer) = (Report::default(), Advertised::default());
     report.resync_router(Some(ms(200)));
     report.resync_router(None);
@@ -55,7 +55,7 @@ fn a_router_without_room_is_told_again_after_the_hold() {
 }
 
 #[test]
-fn users_see_a_model_of_this_network_once_the_router_knows_it() {
+fn shows_model_only_after_reporting_it_to_router() {
     let (mut report, mut peer) = (Report::default(), Advertised::default());
     let status = Status {
         is_introduced: false,

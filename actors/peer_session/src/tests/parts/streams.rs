@@ -13,7 +13,7 @@ const OPEN: Gate = Gate {
 };
 
 #[test]
-fn a_job_of_this_node_is_refused_for_the_first_reason_that_holds() {
+fn rejects_outbound_job_with_first_matching_reason() {
     let (mut streams, mut job) = (Streams::default(), job(ME, 1));
     job.options.top_k = 5;
     let mut gate = Gate {
@@ -34,7 +34,7 @@ fn a_job_of_this_node_is_refused_for_the_first_reason_that_holds() {
 }
 
 #[test]
-fn a_requested_stream_opens_or_is_given_up_after_ten_seconds() {
+fn stream_request_times_out_after_ten_seconds() {
     let mut streams = Streams::default();
     for n in [1, 2] {
         assert_eq!(streams.request(ms(0), &mut job(ME, n), OPEN), Ok(()));
@@ -50,7 +50,7 @@ fn a_requested_stream_opens_or_is_given_up_after_ten_seconds() {
 }
 
 #[test]
-fn jobs_of_the_peer_are_spread_over_the_devices_up_to_the_limit() {
+fn balances_inbound_jobs_across_devices_up_to_limit() {
     let mut streams = Streams::default();
     assert_eq!(
         streams.accept(StreamId(0), MODEL, OPEN),
@@ -75,7 +75,7 @@ fn jobs_of_the_peer_are_spread_over_the_devices_up_to_the_limit() {
 }
 
 #[test]
-fn a_new_kind_of_job_goes_only_to_a_peer_that_has_announced_it() {
+fn sends_new_job_kinds_only_if_peer_supports_them() {
     let (mut infill, mut words) = (job(ME, 1), job(ME, 2));
     infill.prompt = messages::Prompt::Infill(Box::default());
     words.options.output = messages::Output::Words;
@@ -88,7 +88,7 @@ fn a_new_kind_of_job_goes_only_to_a_peer_that_has_announced_it() {
 }
 
 #[test]
-fn controls_go_only_to_a_peer_that_has_announced_them() {
+fn strips_controls_for_older_peer() {
     for (level, sent) in [(JobLevel::Controls, Some(9)), (JobLevel::Tasks, None)] {
         let mut job = job(ME, 1);
         job.options.controls.reasoning_budget = Some(9);
