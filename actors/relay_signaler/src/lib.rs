@@ -1,26 +1,26 @@
-//! RelaySignaler: calls between members that have lost each other.
+//! RelaySignaler: reconnects members that have lost each other's addresses.
 //!
 //! # Role
-//! Members whose addresses have all changed cannot dial each other. This actor tells each of them
-//! the other's new addresses, through relays of Nostr that the network's owner names. In a
-//! community, whose relay is one of them, it also reports what this node serves, so that programs
-//! of Nostr find it. It runs only where there are such relays, once per network. Whether a caller
-//! is a member, and whom to dial, is the roster's decision.
+//! Members whose addresses have all changed cannot dial each other. This actor exchanges their new
+//! addresses through Nostr relays chosen by the network's owner. In a community, whose relay is one
+//! of these, it also reports this node's models so that Nostr clients can discover them. There is
+//! one per network that has such relays. The roster decides whether a caller is a member and which
+//! peers to dial.
 //!
 //! # Inputs
-//! `relay_signaler::Input`: relays, own addresses and members that were not reached from the
-//! roster; what this node serves from the catalog publisher; calls and the list of a community's
-//! members from the client of Nostr. `Down` of that client.
+//! `relay_signaler::Input`: relays, local addresses and unreachable members from the roster; served
+//! models from the catalog publisher; calls and a community's member list from the Nostr client.
+//! `Down` of that client.
 //!
 //! # Output
-//! To the client: the relays ("relays"), a call ("call"), the answer to one ("answer"), and what
-//! this node serves ("report"). To the roster and the catalog publisher: questions for all that it
-//! needs, and for members still missing ("ask"). To the roster: the addresses that a node reports
-//! ("called"), after its introduction if it joins.
+//! To the client: the relays ("relays"), a call ("call"), an answer to a call ("answer"), and the
+//! served models ("report"). To the roster and the catalog publisher: requests for their current
+//! state and for members that are still missing ("ask"). To the roster: a caller's addresses
+//! ("called"), preceded by its introduction if it is joining.
 //!
-//! The signaler is *waiting* until the roster has named relays and addresses, then *ready*, and
-//! *reporting* once a community's relay is connected. "Later start" is a start after a while, with
-//! a watch and the relays. "·" is nothing.
+//! The signaler is *waiting* until the roster has sent relays and addresses, then *ready*, and
+//! *reporting* once a community's relay is connected. "Later start" is a delayed start, with a
+//! watch and the relays. "·" means no output.
 //!
 //! | input            | waiting            | ready              | reporting            |
 //! |------------------|--------------------|--------------------|----------------------|
@@ -41,21 +41,20 @@
 //! | Heard, other     | ·                  | ·                  | ·                    |
 //!
 //! # Invariants
-//! A member that does not answer is called again after 20 s, and after twice as long each time, up
-//! to an hour; and once when a relay is back or this node has moved, if the roster still misses it.
-//! One call of each member is answered in 5 s. An answer counts once, and only for the last call of
-//! its sender. At most 64 calls, and as many answers, are remembered; beyond that, the oldest is
-//! forgotten.
+//! Unanswered calls are retried with exponential backoff from 20 s to an hour. The backoff is
+//! skipped once when a relay reconnects or this node moves, if the member is still missing. At most
+//! one call per member is answered every 5 s. An answer is accepted once, and only for the latest
+//! call to its sender. At most 64 calls and 64 answers are tracked; the oldest are evicted.
 //!
-//! A community's relay tells both ends of a call, so nobody answers one. It signs calls and the
-//! list of members with the key that the network's owner publishes; another key counts for nothing.
-//! Keys that are not on the list are not called. Until there is a list, and while the relay is
-//! away, the last one holds. Changes of what this node serves are reported together within half a
-//! second, and all of it each minute or so: each node at its own times.
+//! A community's relay notifies both ends of a call, so its calls are not answered. It signs calls
+//! and the member list with the key that the network's owner publishes; other keys are ignored.
+//! Keys missing from the list are not called. The last list stays valid until a new one arrives,
+//! even while the relay is down. Model changes are batched and reported within half a second. A
+//! full report follows about once a minute, with per-node jitter.
 //!
 //! # Failure
-//! None of its own. A call that no relay delivers is made again when one is connected, or after the
-//! roster's next dial.
+//! The signaler itself never fails. An undelivered call is retried when a relay connects, or after
+//! the roster's next dial.
 //!
 //! # After restart
 //! Asks the roster for the relays again. Answers to earlier calls are ignored.
@@ -76,43 +75,43 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-/// The calls of one network.
+/// Makes and answers the calls of one network.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RelaySignaler {
     seed: Seed,
-    /// The number of the last call. Each incarnation begins with a higher one.
+    /// The number of the last call. Each incarnation starts from a higher number.
     calls: u64,
     relays: List<Relay, RELAYS_MAX>,
-    /// Where this node listens.
+    /// This node's listen addresses.
     addrs: List<SocketAddr, ADDRS_MAX>,
-    /// The key by which the network's owner signs.
+    /// The network owner's signing key.
     owner: Option<NostrKey>,
-    /// What this node serves to members.
+    /// The models that this node serves to members.
     serves: ServedModels,
     lent: Lent,
-    /// The keys of the community's members; nothing until its relay has listed them.
+    /// The community members' keys; `None` until the relay has sent the list.
     members: Option<BTreeSet<NostrKey>>,
-    /// When this is reported next; nothing while no relay wants to know it.
+    /// When the next report is due; `None` unless a community's relay is connected.
     report_at: Option<Mono>,
     reports: usize,
     called: BTreeMap<NodeId, Called>,
-    /// When the call of each member was answered last.
+    /// When each member's call was last answered.
     answered: BTreeMap<NodeId, Mono>,
     watched: Watched,
 }
 
-/// The last call of a member.
+/// The last call made to a member.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Called {
-    /// Nothing once it is answered.
+    /// `None` once the call is answered.
     attempt: Option<Attempt>,
-    /// It is not called again before this time.
+    /// The earliest time for the next call.
     next: Mono,
     pause: Micros,
 }
 
 impl RelaySignaler {
-    /// A signaler that knows no relay yet.
+    /// Creates a signaler with no relays.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         Self {
@@ -180,7 +179,7 @@ impl RelaySignaler {
         self.tell_client(Command::Send { to: key, call }, out);
     }
 
-    /// Calls a member, unless it was called a moment ago.
+    /// Calls a member, unless its backoff is still running.
     fn call(
         &mut self,
         now: Mono,
@@ -194,7 +193,7 @@ impl RelaySignaler {
         if !self.is_ready() || !is_member || last.is_some_and(|last| now < last.next) {
             return;
         }
-        // A member that was reached meanwhile is called again as if for the first time.
+        // Reset the backoff after a long gap, since the member was reachable in between.
         let lately = last.filter(|last| now < last.next + last.pause);
         let pause = lately.map_or(FIRST_PAUSE, |last| last.pause.doubled(1, LONGEST_PAUSE));
         self.calls += 1;
@@ -211,8 +210,8 @@ impl RelaySignaler {
         self.send((peer, key), (attempt, false), introduction, out);
     }
 
-    /// A relay is connected: it may not have delivered the calls that nobody has answered. Some of
-    /// these members may be back, or be members no more.
+    /// Handles a relay connecting. Unanswered calls may never have been delivered, so asks the
+    /// roster which of those members are still missing.
     fn on_connected(&mut self, now: Mono, out: &mut Outbox) {
         let mut peers = Vec::new();
         for (peer, called) in &mut self.called {
@@ -237,23 +236,23 @@ impl RelaySignaler {
             lent: self.lent.clone(),
         };
         self.tell_client(Command::Report(Box::new(report)), out);
-        // No two nodes have the same bytes, so they do not keep reporting at the same time.
+        // Derive jitter from the node id, so that nodes do not report in lockstep.
         let id = self.seed.me.0;
         let spread = u64::from(id[self.reports % id.len()]) * REPORT_SPREAD.0 / 255;
         self.reports += 1;
         self.report_at = Some(now + REPORT_PAUSE + Micros(spread));
     }
 
-    /// What is reported has changed.
+    /// Schedules an early report after a change.
     fn change_report(&mut self, now: Mono) {
         let soon = now + REPORT_DELAY;
         self.report_at = self.report_at.map(|planned| planned.min(soon));
     }
 
-    /// Answers the call of a member, unless one was answered a moment ago.
+    /// Answers a member's call, subject to a rate limit.
     fn answer(&mut self, now: Mono, to: (NodeId, NostrKey), attempt: Attempt, out: &mut Outbox) {
         let last = self.answered.get(&to.0);
-        // The relay of a community has told the caller.
+        // A community's relay notifies the caller itself.
         if self.owner == Some(to.1)
             || !self.is_ready()
             || last.is_some_and(|at| now < *at + ANSWER_PAUSE)
@@ -281,7 +280,7 @@ impl RelaySignaler {
                 None
             }
         };
-        // The roster verifies it, and then checks the caller's key against it.
+        // The roster verifies the introduction, then checks the caller's key against it.
         if let Some(own) = call
             .introduction
             .filter(|it| it.record.record.author == call.from)
@@ -310,7 +309,7 @@ impl Machine for RelaySignaler {
                 addrs,
                 owner,
             } => {
-                // Earlier calls and answers have named other addresses.
+                // Earlier calls and answers carried stale addresses, so allow new ones immediately.
                 if addrs != self.addrs {
                     self.called
                         .values_mut()
@@ -366,7 +365,7 @@ impl Machine for RelaySignaler {
                     self.tell_client(Command::Relays(self.relays.clone()), out);
                 }
             }
-            // A lost call is made again after the next dial that fails.
+            // A lost call is retried after the next failed dial.
             Signal::Returned { .. } => {}
         }
         Ok(())
@@ -407,7 +406,7 @@ impl Machine for RelaySignaler {
     }
 }
 
-/// Remembers something about a member, and forgets the oldest entry if there are too many.
+/// Inserts a member's entry, evicting the oldest if the map is full.
 fn remember<T>(of: &mut BTreeMap<NodeId, T>, peer: NodeId, new: T, when: fn(&T) -> Mono) {
     of.insert(peer, new);
     if of.len() > REMEMBERED_MAX
@@ -418,19 +417,18 @@ fn remember<T>(of: &mut BTreeMap<NodeId, T>, peer: NodeId, new: T, when: fn(&T) 
     }
 }
 
-/// Calls of one incarnation: some per second for a century.
+/// The bits of the call number that count within one incarnation.
 const CALLS_BITS: u32 = 32;
-/// The wait after a first call: less than between two dials of the roster.
+/// The backoff after the first call. Shorter than the roster's dial interval.
 const FIRST_PAUSE: Micros = Micros::from_secs(20);
-/// The longest: most of those who do not answer are off. They call as well when they are back.
+/// The backoff limit. Most silent members are offline, and will call when they return.
 const LONGEST_PAUSE: Micros = Micros::from_secs(3_600);
-/// Each answer costs a relay one event. An honest member calls less often.
+/// Each answer costs a relay one event. Honest members call less often than this.
 const ANSWER_PAUSE: Micros = Micros::from_secs(5);
-/// The longest wait before a change is reported: a relay takes five reports a second.
+/// The longest delay before reporting a change. A relay accepts five reports per second.
 const REPORT_DELAY: Micros = Micros::from_millis(500);
-/// The time between two reports, and how much longer it may be. A relay forgets what a node serves
-/// after three minutes.
+/// The report interval and its maximum jitter. A relay expires a report after three minutes.
 const REPORT_PAUSE: Micros = Micros::from_secs(45);
 const REPORT_SPREAD: Micros = Micros::from_secs(30);
-/// Calls that are remembered: a node dials eight members at once.
+/// The most calls to track. A node dials eight members at a time.
 const REMEMBERED_MAX: usize = 64;

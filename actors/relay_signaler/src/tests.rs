@@ -1,4 +1,4 @@
-//! One signaler on a bench: messages in, effects out.
+//! Feeds messages to one signaler and checks its effects.
 
 use super::*;
 use kernel::{Effect, Exit, Incarnation, ReturnReason, Wall};
@@ -14,7 +14,7 @@ fn reached(port: u16) -> Input {
     reached_through(Serves::Anybody, port)
 }
 
-/// A community's relay serves members alone.
+/// A `Reached` input with one relay. `Serves::Members` makes it a community's relay.
 fn reached_through(serves: Serves, port: u16) -> Input {
     let url = Label::truncated("wss://relay.example.org/");
     Input::Reached {
@@ -36,7 +36,7 @@ fn not_reached(number: u8) -> Input {
     }
 }
 
-/// A call of the peer's first boot.
+/// An attempt from the peer's first boot.
 const fn attempt(n: u64) -> Attempt {
     Attempt { boot: 1, n }
 }
@@ -46,7 +46,7 @@ fn confirmed(n: u64) -> Input {
     Input::Confirmed { peer, key, attempt }
 }
 
-/// A call of the peer.
+/// A call from the peer.
 fn call(attempt: Attempt, answers: bool) -> Call {
     Call {
         network: NETWORK,
@@ -92,7 +92,7 @@ impl Bench {
         bench
     }
 
-    /// A signaler of a member whose community's relay is connected.
+    /// A signaler that is connected to a community's relay.
     fn reporting() -> Self {
         let mut bench = Self::new();
         bench.tell(reached_through(Serves::Members, 1));
@@ -121,19 +121,19 @@ impl Bench {
         }
     }
 
-    /// The calls and answers that were sent since the last look.
+    /// Drains the effects and returns the calls and answers.
     fn calls(&mut self) -> Vec<Call> {
         let sent = std::mem::take(&mut self.sent);
         kernel::told!(sent, Message::Nostr(_, Command::Send { call, .. }) => *call).collect()
     }
 
-    /// What was reported since the last look.
+    /// Drains the effects and returns the status reports.
     fn reported(&mut self) -> Vec<StatusReport> {
         let sent = std::mem::take(&mut self.sent);
         kernel::told!(sent, Message::Nostr(_, Command::Report(report)) => *report).collect()
     }
 
-    /// What the roster was told since the last look.
+    /// Drains the effects and returns the messages to the roster.
     fn told(&mut self) -> Vec<roster::Input> {
         let sent = std::mem::take(&mut self.sent);
         kernel::told!(sent, Message::Roster(_, input) => input).collect()
@@ -141,7 +141,7 @@ impl Bench {
 }
 
 #[test]
-fn an_answer_counts_once_and_for_its_own_attempt() {
+fn accepts_answer_once_for_matching_attempt() {
     let mut bench = Bench::ready();
     bench.tell(not_reached(3));
     let asked = bench.calls().remove(0);
@@ -162,7 +162,7 @@ fn an_answer_counts_once_and_for_its_own_attempt() {
 }
 
 #[test]
-fn who_has_not_answered_is_called_again_when_a_relay_is_back_and_the_roster_says_so() {
+fn retries_unanswered_calls_after_relay_reconnects() {
     let mut bench = Bench::ready();
     bench.tell(not_reached(3));
     bench.tell(not_reached(4));
@@ -180,7 +180,7 @@ fn who_has_not_answered_is_called_again_when_a_relay_is_back_and_the_roster_says
 }
 
 #[test]
-fn a_later_incarnation_calls_by_higher_numbers() {
+fn call_numbers_increase_across_restarts() {
     let mut bench = Bench::ready();
     bench.tell(not_reached(3));
     let first = bench.calls()[0].attempt;
@@ -192,7 +192,7 @@ fn a_later_incarnation_calls_by_higher_numbers() {
 }
 
 #[test]
-fn who_is_off_is_called_less_and_less() {
+fn backs_off_calls_to_offline_member() {
     let mut bench = Bench::ready();
     for _ in 0..2 * 24 * 60 {
         bench.tell(not_reached(3));
@@ -203,7 +203,7 @@ fn who_is_off_is_called_less_and_less() {
 }
 
 #[test]
-fn what_is_for_others_is_ignored() {
+fn ignores_misaddressed_calls() {
     let mut bench = Bench::ready();
     let changes: [fn(&mut Call); 3] = [
         |call| call.network = NetworkId([9; 32]),
@@ -219,7 +219,7 @@ fn what_is_for_others_is_ignored() {
 }
 
 #[test]
-fn a_member_is_called_and_answered_only_now_and_then() {
+fn rate_limits_calls_and_answers_per_member() {
     let mut bench = Bench::ready();
     for second in 0..40 {
         bench.tell(not_reached(3));
@@ -228,16 +228,16 @@ fn a_member_is_called_and_answered_only_now_and_then() {
     }
     let calls = bench.calls();
     let answers = calls.iter().filter(|call| call.answers);
-    // After 0 and 20 s; the next one waits for 40 s.
+    // Calls go out at 0 s and 20 s; the next backoff is 40 s.
     assert_eq!((calls.len(), answers.count()), (10, 8));
-    // The addresses are those of the last report.
+    // Calls carry the latest addresses.
     bench.tell(reached(2));
     bench.tell(not_reached(4));
     assert_eq!(bench.calls()[0].addrs[0].port(), 2);
 }
 
 #[test]
-fn a_communitys_relay_learns_what_a_node_serves_soon_and_again_each_minute_or_so() {
+fn reports_to_community_relay_on_change_and_periodically() {
     let mut bench = Bench::reporting();
     for models in 1..=3 {
         bench.tell(Input::Serves(served(models), Default::default()));
@@ -262,12 +262,12 @@ fn a_communitys_relay_learns_what_a_node_serves_soon_and_again_each_minute_or_so
     other.wait(REPORT_DELAY);
     other.sent.clear();
     assert_ne!(hour(&mut other), first, "nodes report at different times");
-    // Nobody listens until the client is connected again.
+    // Reports stop until the client reconnects.
     bench.down(Exit::Killed);
     assert!(hour(&mut bench).is_empty());
     bench.tell(Input::Connected);
     assert_eq!(bench.reported().len(), 1);
-    // Another relay of Nostr wants no reports.
+    // Ordinary Nostr relays get no reports.
     bench.tell(reached(1));
     bench.tell(Input::Connected);
     bench.sent.clear();
@@ -275,7 +275,7 @@ fn a_communitys_relay_learns_what_a_node_serves_soon_and_again_each_minute_or_so
 }
 
 #[test]
-fn whom_a_communitys_relay_does_not_list_is_not_called() {
+fn does_not_call_unlisted_members() {
     let listed = |key, members| Input::Listed { key, members };
     for (lists, calls, why) in [
         (vec![], 1, "there is no list yet"),
@@ -285,7 +285,7 @@ fn whom_a_communitys_relay_does_not_list_is_not_called() {
     ] {
         let mut bench = Bench::reporting();
         lists.into_iter().for_each(|list| bench.tell(list));
-        // The last list holds while the relay is away.
+        // The last list stays valid while the relay is down.
         bench.down(Exit::Killed);
         bench.tell(not_reached(3));
         assert_eq!(bench.calls().len(), calls, "{why}");
@@ -293,7 +293,7 @@ fn whom_a_communitys_relay_does_not_list_is_not_called() {
 }
 
 #[test]
-fn a_call_that_the_relay_signed_is_not_answered() {
+fn does_not_answer_relay_signed_call() {
     let mut bench = Bench::reporting();
     bench.tell(Input::Heard {
         key: OWNER,
@@ -309,7 +309,7 @@ fn a_call_that_the_relay_signed_is_not_answered() {
 }
 
 #[test]
-fn the_oldest_calls_are_forgotten() {
+fn evicts_oldest_call_at_limit() {
     let mut bench = Bench::ready();
     for peer in 3..=67 {
         bench.tell(not_reached(peer));
@@ -345,7 +345,7 @@ fn in_phase(phase: &str) -> Bench {
     bench
 }
 
-/// Has the row's input happen. What comes before it is not looked at.
+/// Applies the row's input, discarding the effects of any setup.
 fn happen(bench: &mut Bench, row: &str) {
     let input = match row {
         "Reached" => match bench.on.actor.phase() {
@@ -401,7 +401,7 @@ fn names(bench: &mut Bench) -> String {
     let now = now.iter().map(|effect| name(effect).to_owned());
     let later = |effect: &Effect| format!("later {}", name(effect));
     let later = bench.sent.iter().map(later);
-    // Cells are narrow.
+    // Abbreviate to fit the table's cells.
     kernel::cell(&now.chain(later).collect::<Vec<_>>())
         .replace("later start, later watch, later relays", "later start")
         .replace("ask, ask", "ask")
@@ -427,7 +427,7 @@ fn name(effect: &Effect) -> &'static str {
 }
 
 #[test]
-fn every_cell_of_the_page_is_what_the_signaler_does() {
+fn documented_table_matches_behaviour() {
     let (page, all) = (include_str!("lib.rs"), [&SIGNALS[..], TOLD].concat());
     kernel::check_page(page, &PHASES, &all, |phase, row| {
         let mut bench = in_phase(PHASES[phase]);
