@@ -1,5 +1,4 @@
-//! One attempt at one provider: how long its tokens usually keep the request waiting, and its
-//! deadlines.
+//! One attempt at one provider, with its inter-token latency and its deadlines.
 
 use crate::reading::Reading;
 use crate::search::SEARCH_MAX;
@@ -17,63 +16,63 @@ use std::collections::VecDeque;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Attempt {
-    /// Its number within the request.
+    /// The attempt's number within the request.
     pub(crate) number: u32,
     pub(crate) via: Via,
-    /// What it serves.
+    /// The provider's advert for the model.
     pub(crate) advert: ModelAdvert,
     pub(crate) level: messages::JobLevel,
-    /// The names of the parameters that it answers without.
+    /// The names of the parameters that the provider does not support.
     pub(crate) ignored: String,
     request: RequestId,
-    /// When it was asked.
+    /// When the job was sent.
     pub(crate) begun: Mono,
-    /// The stream to a remote provider, once it is open: the tokens come through it.
+    /// The token stream from a remote provider, once open.
     pub(crate) stream: Option<StreamId>,
     reply: Reply,
-    /// The highest count of engine steps that it reported.
+    /// The highest engine step count reported so far.
     steps: Option<u64>,
-    /// When it last gave a token or its engine moved; before that, when it was asked.
+    /// The time of the last token or engine progress; initially, when the job was sent.
     pub(crate) progress: Mono,
-    /// When it is suspected.
+    /// When the provider becomes suspect unless it shows progress.
     due: Mono,
-    /// When it is suspected for lack of a token, even if its engine advances.
+    /// When the provider becomes suspect for lack of a token, even if its engine is progressing.
     dry: Mono,
-    /// How long it may take to accept the job, although its engine advances.
+    /// How long the provider may take to accept the job while its engine is progressing.
     accept_wait: Micros,
-    /// The most that a long prompt is waited for, which leaves the time to try another provider.
+    /// Caps the wait for a long prompt, leaving time to try another provider.
     wait_max: Micros,
-    /// Whether the provider has sent `Waits`: the job has no slot, or is asked to give it up.
+    /// Whether the provider has sent `Waits`: the job is queued, or is asked to vacate its slot.
     pub(crate) has_no_slot: bool,
-    /// Set when the stream is gone: until then, its earlier messages may still arrive.
+    /// Set when the stream goes down. Its messages in flight may still arrive until this time.
     pub(crate) closing: Option<Mono>,
     pace: Pace,
-    /// Doubles with each provider that was left under suspicion, so that the request does not
-    /// alternate between two slow providers until its attempts are spent.
+    /// A timeout multiplier that doubles with each suspected provider, so that the request does not
+    /// use up its attempts alternating between two slow providers.
     slack: u64,
     has_media: bool,
-    /// From `Accepted` until the first token.
+    /// Prefill progress, from `Accepted` until the first token.
     pub(crate) reading: Option<Reading>,
-    /// The tokens that the provider had to read, once it has answered with one.
+    /// The number of tokens prefilled. Set at the first token.
     context: u32,
-    /// The device that has a cache of the conversation, once the provider has announced one.
+    /// The device that holds the conversation's KV cache, once the provider has announced it.
     pub(crate) keeps: Option<DeviceId>,
 }
 
-/// What the provider has replied.
+/// The provider's response so far.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Reply {
-    /// Nothing. Until this time the job counts as on its way to it: a slow path needs minutes for a
-    /// long prompt, and carries little else meanwhile.
+    /// No reply yet. The job counts as uploading until this time: a long prompt can saturate a slow
+    /// path for minutes.
     None(Option<Mono>),
-    /// That the job waits, or that its prompt is read.
+    /// The provider has replied but not accepted the job yet.
     Replied,
-    /// That it took the job, and what it computes with.
+    /// The provider has accepted the job, with this compute digest.
     Accepted(Compute),
 }
 
 impl Attempt {
-    /// Asks the provider.
+    /// Sends the job to the provider.
     pub(crate) fn begin(
         now: Mono,
         choice: Choice,
@@ -112,7 +111,7 @@ impl Attempt {
         );
         let slack = 1 << doublings;
         let wait_max = Micros(patience.0 / 2);
-        // A node in front of an upstream server accepts a job only once its prompt is read.
+        // A node that proxies an upstream server accepts a job only after prefill.
         let unread = if advert.compute.resumable { 0 } else { tokens };
         let accept_wait = QUEUE_WAIT
             .times(slack)
@@ -144,8 +143,8 @@ impl Attempt {
         }
     }
 
-    /// How long the provider may have no token for the job and report no progress, although its
-    /// engine advances. Released nodes and upstream servers never report any.
+    /// How long the job may go without a token or a progress report while the engine is
+    /// progressing. Older releases and upstream servers never report progress.
     fn token_wait(&self) -> Micros {
         let wait = if self.has_media {
             MEDIA_WAIT
@@ -159,8 +158,8 @@ impl Attempt {
         wait.times(self.slack).max(for_length.min(self.wait_max))
     }
 
-    /// The stream to a remote provider is open: the provider's time to reply starts now. Returns
-    /// false if nothing changes. Replies may arrive before the session's message.
+    /// Records the open stream and starts the reply timeout. Returns false if nothing changed,
+    /// since replies may overtake the session's message.
     pub(crate) fn open(&mut self, now: Mono, stream: StreamId, out: &mut Outbox) -> bool {
         if self.stream.is_some() || matches!(self.via, Via::Local(..)) {
             return false;
@@ -172,7 +171,7 @@ impl Attempt {
         true
     }
 
-    /// More of the job has arrived at the provider.
+    /// Extends the deadlines after more of the job has been uploaded.
     pub(crate) fn sends(&mut self, now: Mono) {
         if let Reply::None(sending) = &mut self.reply {
             *sending = Some(now + SENDING_WAIT);
@@ -182,22 +181,22 @@ impl Attempt {
         }
     }
 
-    /// Whether the job is on its way: pings queue behind it.
+    /// Whether the job is still uploading, which delays pings.
     pub(crate) fn is_sending(&self, now: Mono) -> bool {
         matches!(self.reply, Reply::None(Some(until)) if now < until)
     }
 
-    /// Whether the job has no slot, as far as its provider has told.
+    /// Whether the provider has reported the job as queued.
     pub(crate) const fn waits(&self) -> bool {
         self.has_no_slot && !matches!(self.reply, Reply::Accepted(_))
     }
 
-    /// Whether the provider runs the job, and wants another one to take over.
+    /// Whether the provider is running the job but wants another provider to take over.
     pub(crate) const fn is_asked_to_move(&self) -> bool {
         self.has_no_slot && matches!(self.reply, Reply::Accepted(_))
     }
 
-    /// The provider accepted the job: this is a promise, not progress.
+    /// Records that the provider accepted the job. This does not count as progress.
     pub(crate) fn accept(&mut self, now: Mono, compute: Compute, tokens: u32) {
         self.reading = Some(Reading::new(now, tokens));
         self.reply = Reply::Accepted(compute);
@@ -206,7 +205,7 @@ impl Attempt {
         self.dry = now + self.token_wait();
     }
 
-    /// The provider has read so many tokens. Returns whether that is progress.
+    /// Records a prefill report. Returns whether it shows progress.
     pub(crate) fn reads(&mut self, now: Mono, tokens: u32) -> bool {
         let has_risen = (self.reading.as_mut()).is_some_and(|it| it.report(now, tokens));
         if has_risen {
@@ -217,23 +216,23 @@ impl Attempt {
         has_risen
     }
 
-    /// The job is in a queue, where so many of its tokens may be cached. A free slot elsewhere is
-    /// the router's to offer; another queue is not worth reading them again.
+    /// Extends the wait for a queued job that may have `tokens` cached. The router offers any free
+    /// slot elsewhere; switching to another queue is not worth a new prefill.
     pub(crate) fn stay_queued(&mut self, tokens: u32) {
         self.dry = self.dry.max(self.begun + REREAD_WAIT.times(tokens.into()));
     }
 
-    /// The job runs, or waits. Returns true if that ends a suspicion: the engine has advanced since
-    /// the last beacon, and a token is not overdue.
+    /// Records a beacon. Returns true if it clears a suspicion: the engine has progressed since the
+    /// last beacon, and no token is overdue.
     pub(crate) fn beacon(&mut self, now: Mono, steps: u64) -> bool {
         self.mark_replied();
         let moved = self.steps.is_none_or(|known| steps > known);
         if moved {
-            // The first beacon shows the engine's position, not that it advances.
+            // The first beacon is only a baseline and does not show progress.
             if self.steps.replace(steps).is_some() {
                 self.progress = now;
             }
-            // While the engine advances without a token for this job, beacons set the pace.
+            // Engine progress extends the deadline even without a token for this job.
             self.put_off(now);
         }
         moved && now < self.dry
@@ -250,14 +249,13 @@ impl Attempt {
         self.dry = now + self.token_wait();
     }
 
-    /// The provider has replied.
     pub(crate) const fn mark_replied(&mut self) {
         if let Reply::None(_) = self.reply {
             self.reply = Reply::Replied;
         }
     }
 
-    /// The client takes text again: the provider's deadlines start again.
+    /// Restarts the deadlines when the client resumes reading.
     pub(crate) fn resume(&mut self, now: Mono) {
         self.pace.pause();
         self.progress = now;
@@ -265,14 +263,14 @@ impl Attempt {
         self.dry = self.dry.max(now + self.token_wait());
     }
 
-    /// Tells the source of the tokens to stop, or to go on.
+    /// Pauses or resumes the token source.
     pub(crate) fn flow(&self, flow: Flow, out: &mut Outbox) {
         let sink = Sink::Proxy(self.request);
         let to_worker = inference_worker::Input::Sink { sink, flow };
         self.tell(to_worker, stream::Command::Read(flow), out);
     }
 
-    /// Tells a worker of this node how many tokens are read, at the numbers that it waits for.
+    /// Acknowledges consumed tokens to a local worker, every `READ_EVERY` tokens.
     pub(crate) fn has_read(&self, tokens: u32, out: &mut Outbox) {
         if let Via::Local(_, device) = self.via
             && tokens.is_multiple_of(inference_worker::READ_EVERY)
@@ -283,7 +281,7 @@ impl Attempt {
         }
     }
 
-    /// The tokens that the provider is known to have read.
+    /// The number of tokens that the provider is known to have prefilled.
     pub(crate) fn tokens_read(&self) -> u32 {
         (self.reading.as_ref()).map_or(self.context, |it| it.unread().start)
     }
@@ -292,7 +290,7 @@ impl Attempt {
         self.tokens_read() >= LONG_TOKENS
     }
 
-    /// Tells the router how it went. `cancel` stops a provider that would go on otherwise.
+    /// Reports the outcome to the router. `cancel` stops a provider that is still running the job.
     pub(crate) fn end(self, result: Outcome, cancel: bool, out: &mut Outbox) {
         if cancel {
             self.cancel(out);
@@ -305,15 +303,14 @@ impl Attempt {
         out.tell(Message::Router(router::Input::Outcome { via, result }));
     }
 
-    /// Cancels the job.
     pub(crate) fn cancel(&self, out: &mut Outbox) {
         let (sink, attempt) = (Sink::Proxy(self.request), self.number);
         let to_worker = inference_worker::Input::Cancel { sink, attempt };
         self.tell(to_worker, stream::Command::Cancel, out);
     }
 
-    /// Tells the worker of this node, or the stream to a remote provider. A stream that is yet to
-    /// open is told when it does.
+    /// Sends a message to the local worker or to the remote provider's stream. A stream that is not
+    /// open yet is updated when it opens.
     fn tell(
         &self,
         to_worker: inference_worker::Input,
@@ -327,12 +324,11 @@ impl Attempt {
         }
     }
 
-    /// Whether the provider has replied.
     pub(crate) const fn has_replied(&self) -> bool {
         !matches!(self.reply, Reply::None(_))
     }
 
-    /// What the provider computes with, once it has accepted the job.
+    /// The provider's compute digest, once it has accepted the job.
     pub(crate) const fn accepted(&self) -> Option<Compute> {
         match self.reply {
             Reply::Accepted(compute) => Some(compute),
@@ -340,19 +336,18 @@ impl Attempt {
         }
     }
 
-    /// When the last messages of a closed stream have had their time to arrive.
+    /// The end of the grace period for a closed stream's last messages.
     pub(crate) fn closing(&self) -> Option<Deadline> {
         Deadline::at(self.closing, "the stream is gone")
     }
 
-    /// When it is suspected.
+    /// When the provider becomes suspect.
     pub(crate) fn suspected(&self) -> Option<Deadline> {
         Deadline::at(self.due.min(self.dry), "the provider is overdue")
     }
 
-    /// When it is given up: after that, nothing more can be expected. The request has made no
-    /// progress since `quiet`. Later attempts at a stalled provider get only the time that the
-    /// first one and the search left.
+    /// When to abandon the provider. `quiet` is the request's last progress. Later attempts at a
+    /// stalled provider get only the time left over from the first attempt and the search.
     pub(crate) fn given_up(&self, quiet: Mono) -> Option<Deadline> {
         let alone = (quiet + SILENCE_MAX + SEARCH_MAX).max(self.due);
         let at = alone.min(self.progress + SILENCE_MAX);
@@ -365,7 +360,7 @@ impl Attempt {
         self.pace.invariants();
     }
 
-    /// Extends the deadline from now, but not beyond the limit without progress.
+    /// Extends the deadline, up to `SILENCE_MAX` after the last progress.
     fn put_off(&mut self, now: Mono) {
         let due = now + self.gap_max().max(REPLY_WAIT);
         self.due = self.due.max(due.min(self.progress + SILENCE_MAX));
@@ -373,7 +368,7 @@ impl Attempt {
 
     fn gap_max(&self) -> Micros {
         let gap = self.pace.gap_max().times(self.slack).min(SILENCE_MAX);
-        // A move costs a long conversation minutes, so a beacon gets the time to prevent it.
+        // Failing over a long conversation costs minutes, so allow time for a beacon to arrive.
         match self.context >= LONG_TOKENS {
             true => gap.max(GAP_UNKNOWN),
             false => gap,
@@ -381,14 +376,14 @@ impl Attempt {
     }
 }
 
-/// The last intervals between arrivals of tokens.
+/// A sliding window of inter-token intervals.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Pace {
     window: VecDeque<Micros>,
-    /// Their 99th percentile by nearest rank: an interval that occurred, zero where none did. Of up
-    /// to 199 intervals it is the longest one or the second.
+    /// The window's nearest-rank 99th percentile, or zero if it is empty. With up to 199 samples,
+    /// this is the longest or second longest interval.
     p99: Micros,
-    /// The arrival that the next interval begins at.
+    /// The start of the current interval.
     last: Option<Mono>,
 }
 
@@ -399,21 +394,20 @@ impl Pace {
             let is_full = self.window.len() == WINDOW;
             let oldest = self.window.pop_front_if(|_| is_full);
             self.window.push_back(interval);
-            // Most tokens come sooner than that, in the place of others that did: a fast engine
-            // must not cost a search for each.
+            // Rescan only if the new or evicted sample affects the percentile, to keep fast engines
+            // cheap.
             if oldest.is_none_or(|oldest| oldest.max(interval) >= self.p99) {
                 self.p99 = self.p99();
             }
         }
     }
 
-    /// The next interval would not be the provider's own: it is not counted.
+    /// Skips the next interval, because the delay is not caused by the provider.
     pub(crate) const fn pause(&mut self) {
         self.last = None;
     }
 
-    /// How long to wait for the next tokens before the provider is suspected: eight times the 99th
-    /// percentile of its own intervals.
+    /// The token timeout after which the provider is suspect: eight times its p99 interval.
     pub(crate) fn gap_max(&self) -> Micros {
         let floor = if self.window.len() < SAMPLES_MIN {
             GAP_UNKNOWN
@@ -441,48 +435,46 @@ impl Pace {
     }
 }
 
-/// How long a stream may take to open, and how long a provider may take to reply: a provider sends
-/// something every 500 ms.
+/// The timeout for opening a stream and for a reply. Providers send a message every 500 ms.
 const REPLY_WAIT: Micros = Micros::from_secs(1);
-/// Size of a prompt above which a slow path may need longer than a provider has to reply.
+/// A larger prompt may take longer to upload on a slow path than the reply timeout allows.
 const LONG_BYTES: usize = 16 * 1024;
-/// A context that another provider needs seconds to read, or far longer.
+/// A context of this length takes another provider seconds or more to prefill.
 const LONG_TOKENS: u32 = 1_024;
-/// How long the first `Sending` of such a prompt may take: pings queue behind it.
+/// The timeout for a long prompt's first `Sending`. Pings queue behind the upload.
 const LONG_WAIT: Micros = Micros::from_secs(2);
-/// The same for each later `Sending`: a packet that a full queue dropped is sent again once the
-/// queue is empty, and everything behind it waits.
+/// The timeout for each later `Sending`. A packet dropped by a full queue is retransmitted only
+/// once the queue drains, and blocks everything behind it.
 const SENDING_WAIT: Micros = Micros::from_secs(5);
-/// How long to wait for a stalled provider when there is no other: paths recover within this time,
-/// and an honest engine advances each second while it reads a prompt.
+/// How long to wait for a stalled provider when there is no alternative. Paths recover within this
+/// time, and a healthy engine reports progress every second during prefill.
 pub(crate) const SILENCE_MAX: Micros = Micros::from_secs(10);
-/// How long the first token may take once the job was accepted, and each next one, before the
-/// search for another provider starts although the engine advances: it may read another client's
-/// long prompt. A long prompt of its own extends this.
+/// The timeout for each token of an accepted job while the engine is progressing, for example on
+/// another client's long prompt. On expiry the search for another provider starts. A long prompt
+/// extends it.
 const TOKEN_WAIT: Micros = Micros::from_secs(10);
-/// The same for a job with pictures or sound: a processor takes a minute for a large photo, or for
-/// half a minute of speech with a large model. Another provider would begin again.
+/// The token timeout for a job with images or audio. A CPU needs a minute for a large photo, or for
+/// 30 s of speech with a large model, and another provider would start from scratch.
 const MEDIA_WAIT: Micros = Micros::from_secs(120);
-/// The same before the job is accepted: it may wait in a queue, or its own prompt is long. A job
-/// that moves to another provider loses its place, so this is a multiple of the time an answer
-/// takes.
+/// The timeout for accepting a job, which may be queued or have a long prompt. Moving loses the
+/// queue position, so this is several times the duration of an answer.
 const QUEUE_WAIT: Micros = Micros::from_secs(60);
-/// How long a conversation waits at a working provider for each token that another one would have
-/// to read again. A split model that replaces a helper takes about as long on processors.
+/// The extra wait at a live provider per token that another would have to prefill again. A split
+/// model on CPUs takes about as long to replace a helper.
 const REREAD_WAIT: Micros = Micros::from_millis(20);
-/// How long messages of a stream may still arrive after it is gone, on a loaded node.
+/// How long a closed stream's messages may still be in flight on a loaded node.
 pub(crate) const CLOSING_WAIT: Micros = Micros::from_millis(50);
-/// [`Attempt::slack`] grows at most sixteenfold: [`SILENCE_MAX`] bounds it anyway.
+/// Caps `Attempt::slack` at 16, since `SILENCE_MAX` bounds the wait anyway.
 const DOUBLINGS_MAX: u32 = 4;
-/// Intervals that the percentile is taken over: some seconds of a fast engine.
+/// The number of intervals in the window: a few seconds of a fast engine's output.
 const WINDOW: usize = 128;
 const _: () = assert!(WINDOW < 200, "another interval is the percentile");
-/// How many times its own 99th percentile a provider may be late.
+/// The multiple of its p99 interval after which a provider is late.
 const LATE_FACTOR: u64 = 8;
-/// The least wait for a token: shorter gaps are jitter of paths and schedulers.
+/// The minimum token timeout. Shorter gaps are network or scheduler jitter.
 const GAP_MIN: Micros = Micros::from_millis(250);
-/// The wait for a provider whose pace is not known. A beacon arrives within it, and a client
-/// whose provider dies at its first tokens waits less than a second.
+/// The token timeout until the pace is known. Long enough for a beacon, yet a client waits under a
+/// second if its provider dies during the first tokens.
 const GAP_UNKNOWN: Micros = Micros::from_millis(600);
-/// How many intervals it takes until the pace counts as known.
+/// The number of intervals needed before the pace counts as known.
 const SAMPLES_MIN: usize = 8;

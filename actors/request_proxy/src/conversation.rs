@@ -1,17 +1,17 @@
-//! Which request went before this one: its provider has read all but the last messages already.
+//! Links a request to its predecessor, whose provider has most of the conversation cached.
 
 use messages::request_proxy::Seed;
 use messages::router::Turn;
 use messages::{Hasher, Prompt, Role};
 
-/// This request's place in its conversation. A client that goes on sends what it sent before, the
-/// answer, and what follows that.
+/// Hashes this turn of the conversation and the one before. A follow-up request repeats the
+/// previous prompt, then the answer, then the new messages.
 pub(crate) fn turn(seed: &Seed) -> Turn {
     let mut hasher = Hasher::new("conversation");
     hasher.part(&seed.tenant.0);
     hasher.part(seed.model.as_bytes());
     let Prompt::Chat(messages) = &seed.prompt else {
-        // Nothing tells where an earlier text ended.
+        // A plain text prompt has no turn boundaries.
         return Turn::default();
     };
     let last = messages.iter().rposition(|it| it.role == Role::Assistant);
@@ -21,7 +21,7 @@ pub(crate) fn turn(seed: &Seed) -> Turn {
             before = Some(hasher.finish().short());
         }
         hasher.part(&[message.role as u8]);
-        // Clients and templates leave out what a model thought.
+        // Skip assistant content: clients and templates strip the model's reasoning.
         if message.role != Role::Assistant {
             hasher.part(&message.content.0);
         }
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_names_the_one_that_it_goes_on_from() {
+    fn follow_up_request_links_to_previous_turn() {
         use Role::{Assistant, System, Tool, User};
         let said = [
             (System, "be kind"),

@@ -1,4 +1,4 @@
-//! Text on its way to the gateway: one piece at a time, and no faster than the client reads.
+//! Delivers text to the gateway one chunk at a time, with backpressure from the client.
 
 use crate::search::Question;
 use crate::{Phase, RequestProxy};
@@ -10,26 +10,26 @@ use messages::wire::latest::Preview;
 use messages::{Message, Mono, Text};
 use serde::{Deserialize, Serialize};
 
-/// Above this the provider is told to wait: a thousand short tokens, some seconds of most engines.
+/// Above this the provider is paused: a thousand short tokens, or a few seconds of output.
 const WAITING_BYTES_MAX: usize = 4 << 10;
 
-/// The text that was sent to the gateway, and the text that waits until the gateway took that.
+/// Tracks the text sent to the gateway, and buffers new text until that is acknowledged.
 ///
-/// So a slow gateway has one piece of each request in its mailbox, however fast the providers are.
-/// The mailbox has room for every request, and no text is rejected.
+/// A slow gateway thus holds one chunk per request, however fast the providers are. Its mailbox has
+/// room for every request, so no text is rejected.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Delivery {
     pub(crate) sent: u64,
-    /// Whether a piece is on its way.
+    /// Whether a chunk is in flight.
     travels: bool,
     pub(crate) waiting: String,
-    /// The bytes of a tool call's preview that have arrived, and those that wait for the gateway.
+    /// The number of tool call preview bytes received, and the bytes not yet sent to the gateway.
     previewed: usize,
     preview: Vec<u8>,
 }
 
 impl Delivery {
-    /// Takes no more of the preview, which may have a gap.
+    /// Stops the preview, which may now have a gap.
     pub(crate) fn end_preview(&mut self) {
         (self.previewed, self.preview) = (usize::MAX, Vec::new());
     }
@@ -41,7 +41,7 @@ impl Delivery {
 }
 
 impl RequestProxy {
-    /// Sends the waiting text, unless the gateway has yet to take what was sent before.
+    /// Sends the buffered text, unless a chunk is in flight.
     pub(crate) fn deliver(&mut self, out: &mut Outbox) {
         let waits = self.delivery.travels && !self.delivery.waiting.is_empty();
         kernel::sometimes!(waits, "request: text waits for the gateway");
@@ -50,7 +50,7 @@ impl RequestProxy {
         }
     }
 
-    /// Sends all waiting text, even if a piece is on its way.
+    /// Sends the buffered text, even if a chunk is in flight.
     pub(crate) fn deliver_all(&mut self, out: &mut Outbox) {
         if self.delivery.waiting.is_empty() {
             return;
@@ -66,7 +66,7 @@ impl RequestProxy {
         }));
     }
 
-    /// Sends news that is no text, or skips it if the gateway is behind.
+    /// Sends an interim update, or drops it if the gateway is behind.
     pub(crate) fn deliver_interim(&mut self, interim: Interim, out: &mut Outbox) {
         if !std::mem::replace(&mut self.delivery.travels, true) {
             let command = gateway::Command::Interim(self.seed.request, interim);
@@ -74,11 +74,11 @@ impl RequestProxy {
         }
     }
 
-    /// A provider that resumes an answer sends the preview from its start.
+    /// Forwards new preview bytes. After a resume, the provider resends the preview from the start.
     pub(crate) fn on_preview(&mut self, preview: &Preview, out: &mut Outbox) {
         let known = self.delivery.previewed.checked_sub(preview.offset as usize);
         let new = known.and_then(|known| preview.text.0.get(known..));
-        // A stop string may cut the call, and a longer call would not fit into the next prompt.
+        // A stop string may truncate the call, and a longer call would not fit in the next prompt.
         let is_wanted =
             self.request().stops.is_empty() && self.delivery.previewed < PROMPT_BYTES_MAX;
         if let Some(new) = new.filter(|_| is_wanted && !self.log.is_empty()) {
@@ -100,7 +100,7 @@ impl RequestProxy {
         self.regulate(now, out);
     }
 
-    /// The gateway took what it was sent.
+    /// Handles the gateway's acknowledgement of a chunk.
     pub(crate) fn on_taken(&mut self, now: Mono, out: &mut Outbox) {
         self.delivery.travels = false;
         self.deliver_all(out);
@@ -108,7 +108,7 @@ impl RequestProxy {
         self.regulate(now, out);
     }
 
-    /// Pauses or resumes the provider, as the client and the gateway keep up with its text.
+    /// Pauses or resumes the provider, depending on backpressure from the client and the gateway.
     pub(crate) fn regulate(&mut self, now: Mono, out: &mut Outbox) {
         let full = self.slow || self.delivery.waiting.len() > WAITING_BYTES_MAX;
         if full == self.full {
@@ -117,13 +117,13 @@ impl RequestProxy {
         self.full = full;
         let flow = if full { Flow::Full } else { Flow::Ready };
         if !full {
-            // The time that passed was the client's.
+            // The pause was caused by the client, so reset the timeouts.
             self.progress(now);
         }
         if let Phase::Serving(attempt, question) = &mut self.phase {
             attempt.flow(flow, out);
             if full {
-                // The provider is silent because of the client.
+                // Do not suspect a provider that is paused for the client.
                 kernel::sometimes!(true, "request: the client is slow");
                 *question = None;
             } else {

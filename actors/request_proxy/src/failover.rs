@@ -1,4 +1,4 @@
-//! Moves a request from one provider to the next.
+//! Fails a request over from one provider to the next.
 
 use crate::attempt::{Attempt, CLOSING_WAIT};
 use crate::conversation::turn;
@@ -27,7 +27,7 @@ impl RequestProxy {
         self.phase.ask(Question::asked(now));
     }
 
-    /// Asks for a provider other than the suspected one.
+    /// Builds a routing query that excludes the suspected provider.
     pub(crate) fn query(&self, now: Mono, suspected: Option<Via>) -> Query {
         let resumable = !self.log.is_empty();
         let first = self.first.as_ref();
@@ -65,10 +65,10 @@ impl RequestProxy {
         JobLevel::of(&self.seed.prompt, &self.seed.options)
     }
 
-    /// The job has no slot, or its provider wants the slot back: asks whether another has one free.
+    /// Looks for a free slot elsewhere when the job is queued or its provider wants the slot back.
     pub(crate) fn on_waits(&mut self, now: Mono, out: &mut Outbox) {
         if self.handover.is_underway() {
-            // A running answer does not wait in a queue.
+            // Never hand a running answer over to a queue.
             return self.fall_back(now, Loss::Queued, true, out);
         }
         let tokens = self.request().prompt.estimated_tokens();
@@ -93,8 +93,8 @@ impl RequestProxy {
         out.tell(Message::Router(router::Input::Route(Box::new(query))));
     }
 
-    /// Moves a job that waits, is asked to move or is read slowly, to a provider with a free slot.
-    /// Its place in the queue costs no attempt.
+    /// Moves a job to a provider with a free slot, if it is queued, asked to move or prefilling
+    /// slowly. Time in a queue does not count as an attempt.
     fn leave_queue(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
         if !self.will_do(now, &choice) {
             return;
@@ -111,14 +111,14 @@ impl RequestProxy {
         }
     }
 
-    /// How many tokens a provider must have room for, as earlier providers counted them.
+    /// The context length that a provider needs, based on earlier providers' token counts.
     pub(crate) fn length_known(&self) -> u32 {
         let counted = self.prompt_tokens().saturating_add(self.log.len());
         let refused = self.exceeded.map_or(0, |(context, _)| context);
         counted.max(refused)
     }
 
-    /// Handles the router's answer. An answer to a dropped question is late, and is ignored.
+    /// Handles the router's reply. Late replies to abandoned queries are ignored.
     pub(crate) fn on_routed(
         &mut self,
         now: Mono,
@@ -200,33 +200,32 @@ impl RequestProxy {
             {
                 self.give_up(GaveUp::NoneLeft, out);
             }
-            // The providers that are left out gave the reason themselves.
+            // Keep the reason given by the excluded providers.
             NoRoute::NoneLeft | NoRoute::Outdated | NoRoute::Unwanted => {
                 self.found_nobody(now, self.search.why, out);
             }
-            // The model was known: its providers are gone.
+            // The model was known, so its providers must have gone.
             NoRoute::UnknownModel | NoRoute::NotMember(_) | NoRoute::Removed => {
                 self.found_nobody(now, Why::Lost, out);
             }
         }
     }
 
-    /// A router that has just started can forget a model for a moment, between the session with its
-    /// provider and that provider's list. So a request that has seen the model keeps searching.
+    /// A newly started router can briefly miss a model, until the provider's model list arrives. So
+    /// a request that has already seen the model keeps searching.
     fn is_model_unknown(&self, why: &NoRoute) -> bool {
         let is_unseen = *why == NoRoute::UnknownModel && !self.search.has_seen_model;
         self.attempts == 0 && (is_unseen || *why == NoRoute::Removed)
     }
 
-    /// Whether leaving the provider costs no attempt: it has never replied, and the router can
-    /// still be told to exclude it. Half of a mesh may be gone at once, and look alive for a
-    /// moment.
+    /// Whether abandoning the provider is free: it never replied, and the exclusion list still has
+    /// room. Half of a mesh may fail at once and briefly appear alive.
     fn is_uncounted(&self) -> bool {
         let has_no_reply = self.phase.attempt().is_some_and(|it| !it.has_replied());
         has_no_reply && self.attempts < UNANSWERED_MAX
     }
 
-    /// The router has no provider for now.
+    /// Handles the router finding no provider for now.
     pub(crate) fn found_nobody(&mut self, now: Mono, why: Why, out: &mut Outbox) {
         self.phase.ask(Question::pause(now));
         if self.phase.attempt().is_some() {
@@ -237,7 +236,7 @@ impl RequestProxy {
         self.give_up_if_due(now, out);
     }
 
-    /// The stream to a remote provider is open.
+    /// Handles the stream to a remote provider opening.
     pub(crate) fn on_opened(&mut self, now: Mono, stream: StreamId, out: &mut Outbox) {
         let Phase::Serving(attempt, question) = &mut self.phase else {
             return;
@@ -253,21 +252,21 @@ impl RequestProxy {
         }
     }
 
-    /// The job is still on its way to its provider: no other provider would have it sooner.
+    /// Handles upload progress. No other provider would receive the job sooner.
     pub(crate) fn on_sending(&mut self, now: Mono) {
         if let Phase::Serving(attempt, question) = &mut self.phase
             && !attempt.has_replied()
         {
             kernel::sometimes!(true, "request: a long job takes a while to arrive");
             *question = None;
-            // None of this time was spent on a search.
+            // Upload time does not count against the search timeout.
             self.search.extend(now.since(attempt.progress));
             attempt.sends(now);
             self.quiet = now;
         }
     }
 
-    /// The provider is overdue: asks for another, and lets this one continue until there is one.
+    /// Looks for a replacement for an overdue provider, which keeps running until one is found.
     pub(crate) fn suspect(&mut self, now: Mono, out: &mut Outbox) {
         let attempt = self.phase.attempt();
         let given_up = attempt.and_then(|attempt| attempt.given_up(self.quiet));
@@ -285,7 +284,7 @@ impl RequestProxy {
         }
     }
 
-    /// There is no stream to the provider.
+    /// Handles a failure to open a stream to the provider.
     pub(crate) fn on_not_opened(&mut self, now: Mono, why: NotOpened, out: &mut Outbox) {
         let loss = match why {
             NotOpened::Refused(why) => return self.on_refusal(now, why, out),
@@ -296,16 +295,16 @@ impl RequestProxy {
         self.lose(now, loss, out);
     }
 
-    /// A provider does not take the job, or gives it up.
+    /// Handles a provider rejecting or aborting the job.
     pub(crate) fn on_refusal(&mut self, now: Mono, why: Refusal, out: &mut Outbox) {
         let fresh = self.first.is_none();
         let loss = match why {
-            // Another machine may have memory for a longer context.
+            // Another computer may have enough memory for a longer context.
             Refusal::ContextExceeded { context, prompt } if fresh => {
                 self.exceeded = self.exceeded.max(Some((context, prompt)));
                 Loss::TooShort
             }
-            // Servers behind nodes differ in what they can do with models of one name.
+            // Upstream servers differ in what they support, even for the same model name.
             Refusal::Unsupported(why) if fresh && self.level() == JobLevel::Tasks => {
                 self.unable = Some(why);
                 Loss::Unfit
@@ -315,12 +314,11 @@ impl RequestProxy {
                 return self.fail(Failure::Unsupported(Label::truncated(&why)), out);
             }
             Refusal::Busy { retry_after_ms } => Loss::Busy(retry_after_ms),
-            // Another provider may be unable to do what the first one accepted: that says nothing
-            // about the request.
+            // Another provider has already accepted the request, so only this one is at fault.
             Refusal::ContextExceeded { .. } | Refusal::Unsupported(_) | Refusal::PromptMismatch => {
                 Loss::Unfit
             }
-            // A provider whose engine starts again serves nothing for a moment.
+            // A provider briefly serves no models while its engine restarts.
             Refusal::NoModel => Loss::NoModel,
             Refusal::NotAdmitted => Loss::NotAdmitted,
             Refusal::EngineFailed(error) => {
@@ -334,7 +332,7 @@ impl RequestProxy {
         self.lose(now, loss, out);
     }
 
-    /// A provider has given this node's person all that it gives in a day. Each counts alone.
+    /// Handles a provider's daily limit for this node's user. Each provider counts separately.
     pub(crate) fn on_limited(&mut self, now: Mono, limit: DailyLimit, out: &mut Outbox) {
         if let Some(attempt) = self.phase.attempt() {
             self.limits.on_limited(attempt.via.node(), limit);
@@ -342,13 +340,13 @@ impl RequestProxy {
         self.lose(now, Loss::Unfit, out);
     }
 
-    /// Whether a provider that the router does not know now would not be worth the wait.
+    /// Whether there is no point in waiting for a new provider to appear.
     fn has_nothing_to_wait_for(&self) -> bool {
         let is_limited = self.first.is_none() && self.limits.are_everywhere();
         (self.filled || is_limited) && self.phase.attempt().is_none()
     }
 
-    /// The attempt is over: looks for another provider, unless that is pointless.
+    /// Ends a failed attempt and looks for another provider, unless that is pointless.
     pub(crate) fn lose(&mut self, now: Mono, loss: Loss, out: &mut Outbox) {
         mark(loss);
         let Some(attempt) = self.phase.attempt() else {
@@ -356,7 +354,8 @@ impl RequestProxy {
         };
         let (via, has_replied) = (attempt.via, attempt.has_replied());
         let (wait, goes_on) = exclusion_after(loss);
-        // The same device may have another model for `auto`. This one is barred by its context.
+        // The same device may have another model for `auto`; this one's context length rules it
+        // out.
         let may_have_other = loss == Loss::TooShort
             && self.seed.auto.is_some()
             && attempt.advert.context <= self.length_known();
@@ -381,7 +380,7 @@ impl RequestProxy {
             self.counted -= 1;
             self.search.no(now, Why::Busy(retry_after_ms));
         } else if let (Loss::Busy(retry_after_ms), None) = (loss, &self.first) {
-            // The job waited in the queue of a provider that was paused meanwhile.
+            // The provider was paused while the job was in its queue.
             self.search.note(Why::Busy(retry_after_ms));
         } else {
             self.search.note(Why::Lost);
@@ -393,7 +392,7 @@ impl RequestProxy {
         } else if let Err(why) = self.may_go_on(now) {
             self.give_up(why, out);
         } else if loss == Loss::TooSlow {
-            // Another provider would only wait for the client too.
+            // Another provider would be blocked by the same slow client.
             self.phase.ask(Question::Held);
         } else {
             self.ask_router(now, out);
@@ -401,7 +400,7 @@ impl RequestProxy {
         }
     }
 
-    /// Whether another provider is worth asking.
+    /// Checks whether it is worth trying another provider.
     fn may_go_on(&self, now: Mono) -> Result<(), GaveUp> {
         if self.counted >= ATTEMPTS_MAX {
             kernel::sometimes!(true, "request: all attempts are spent");
@@ -424,12 +423,12 @@ impl RequestProxy {
         }))
     }
 
-    /// Whether the client leaves the choice of computers to this node.
+    /// Whether the client has placed no restriction on the choice of computers.
     pub(crate) const fn is_open(&self) -> bool {
         self.seed.wish.is_none() && self.seed.audience.is_anyone()
     }
 
-    /// Ends the request: no provider is left, and none came back.
+    /// Ends the request because no provider is left.
     pub(crate) fn give_up(&mut self, why: GaveUp, out: &mut Outbox) {
         if self.filled {
             return self.finish(EndReason::Length, false, out);
@@ -460,7 +459,7 @@ impl RequestProxy {
         self.fail(failure, out);
     }
 
-    /// Ends the attempt, if there is one, and tells the router how it went.
+    /// Ends the current attempt, if any, and reports its outcome to the router.
     pub(crate) fn end_attempt(&mut self, result: Outcome, cancel: bool, out: &mut Outbox) {
         if result == Outcome::Served {
             self.report_kept(out);
@@ -471,7 +470,7 @@ impl RequestProxy {
         }
     }
 
-    /// The request made progress: a token came, or the client's pause is over.
+    /// Resets the timeouts after a token arrives or the client resumes.
     pub(crate) fn progress(&mut self, now: Mono) {
         self.quiet = now;
         self.expires = Some(now + self.seed.silence);
@@ -479,13 +478,13 @@ impl RequestProxy {
         self.search.forget();
     }
 
-    /// When an answer that has begun last made progress; `None` if no provider took the job.
+    /// When the answer last made progress; `None` if no provider has accepted the job.
     pub(crate) fn last_progress(&self) -> Option<Mono> {
         self.first.is_some().then_some(self.quiet)
     }
 
-    /// When the request has made no progress for so long that no further provider is worth asking;
-    /// `None` while the client is the reason.
+    /// When the request counts as stalled and no further provider is tried; `None` while the client
+    /// is applying backpressure.
     pub(crate) fn stalls(&self) -> Option<Deadline> {
         let at = (!self.full).then(|| self.quiet + STALL_MAX);
         Deadline::at(at, "the request stands still")
@@ -549,19 +548,19 @@ impl RequestProxy {
             },
             max_tokens: seed.max_tokens,
             resume: self.log.resume(),
-            // Without tokens to resume from, another prompt contradicts nothing.
+            // The prompt digest only has to match when there are tokens to resume from.
             expect: expect.filter(|_| !self.log.is_empty()),
             tenant: seed.tenant,
             options,
         }
     }
 
-    /// Whether only the End is missing. An answer of no tokens is whole once its prompt was read.
+    /// Whether only the End is missing. A zero-token answer is complete once it is accepted.
     const fn is_whole(&self) -> bool {
         self.first.is_some() && self.log.is_full()
     }
 
-    /// Whether another provider can go on: from token ids, or from the beginning.
+    /// Whether another provider can take over, by resuming from token ids or by starting again.
     pub(crate) fn may_move(&self) -> bool {
         let resumable = self
             .first
@@ -570,8 +569,7 @@ impl RequestProxy {
         resumable || self.log.is_empty()
     }
 
-    /// Whether the choice fits what the request needs now: that may have changed since the
-    /// question.
+    /// Whether the choice still fits the request, whose needs may have changed since the query.
     pub(crate) fn will_do(&self, now: Mono, choice: &Choice) -> bool {
         let attempt = self.phase.attempt();
         let suspected = attempt.is_some_and(|attempt| attempt.via == choice.via);
@@ -586,7 +584,7 @@ impl RequestProxy {
             && !self.search.is_ruled_out(now, choice.via)
     }
 
-    /// When the search without a provider is given up.
+    /// When the search for a provider times out.
     pub(crate) fn gives_up(&self) -> Option<Deadline> {
         match self.phase.question()? {
             Question::Asked(_) | Question::Pause(_) => self.search.gives_up(self.last_progress()),
@@ -629,7 +627,7 @@ impl RequestProxy {
         why: ReturnReason,
         out: &mut Outbox,
     ) {
-        // The `Down` of any other actor shows that it is gone.
+        // Other returned messages are ignored: the recipient's `Down` covers them.
         if let Message::Router(router::Input::Route(query)) = message {
             if query.attempt == self.attempts + 1 && self.phase.is_asked() {
                 self.found_nobody(now, Why::Lost, out);
@@ -677,8 +675,8 @@ fn mark(loss: Loss) {
     }
 }
 
-/// For how long this request does without a provider that it lost so (`None`: for good), and
-/// whether the provider would go on if it were not told.
+/// Returns how long to exclude a provider after this loss (`None`: permanently), and whether its
+/// job must be cancelled.
 const fn exclusion_after(loss: Loss) -> (Option<Micros>, bool) {
     match loss {
         Loss::Unfit | Loss::TooShort => (None, false),
@@ -688,29 +686,28 @@ const fn exclusion_after(loss: Loss) -> (Option<Micros>, bool) {
             (Some(FAILED_WAIT), false)
         }
         Loss::Severed => (Some(SEVERED_WAIT), false),
-        // The others are asked first.
+        // Exclude it just long enough to try the others first.
         Loss::Busy(_) | Loss::Unanswered(_) | Loss::Queued | Loss::TooSlow => {
             (Some(ASK_AGAIN), false)
         }
     }
 }
 
-/// How long a provider that failed is left alone: a worker restarts in less.
+/// How long to exclude a failed provider. A worker restarts faster than this.
 const FAILED_WAIT: Micros = Micros::from_secs(1);
-/// The same where only the connection was lost: a computer that has moved is back in less.
+/// The exclusion after a lost connection. A computer that changed address reconnects sooner.
 const SEVERED_WAIT: Micros = Micros::from_millis(500);
-/// What a client is told where the header `x-mesh-node` leaves no provider.
+/// The error when the `x-mesh-node` header rules out every provider.
 const UNWANTED: &str = "The chosen computer does not offer this model right now. Check the \
                         `x-mesh-node` header: `mesh-node status --json` shows which computers \
                         offer it.";
-/// What a client is told where no provider takes jobs with options.
+/// The error when all providers run a release that does not support the job's options.
 const OUTDATED: &str = "The computers that have this model run an older version of mesh-node, \
                         which cannot do this. Update them.";
-/// Below this number of attempts, one without a reply does not count: the router can exclude as
-/// many providers.
+/// Up to this many attempts, unanswered ones are free. Matches the size of the exclusion list.
 const UNANSWERED_MAX: u32 = EXCLUDED_MAX as u32;
-/// How long a request may make no progress, however many providers are left: three stalled
-/// providers are left in less, even with the time that each suspicion doubles.
+/// How long a request may go without progress, however many providers remain. Long enough to
+/// abandon three stalled providers, even with doubling timeouts.
 const STALL_MAX: Micros = Micros::from_secs(30);
-/// How long a client is told to wait when an actor had no room and named no time.
+/// The default retry delay when an actor is busy and gives none.
 pub(crate) const RETRY_AFTER_MS: u32 = 1_000;

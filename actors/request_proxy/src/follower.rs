@@ -1,12 +1,13 @@
-//! Keeps a second provider up with a long answer, so that it can take over without reading it all.
+//! Keeps a second provider's KV cache warm during a long answer, so that it can take over without a
+//! full prefill.
 //!
-//! The follower works in rounds. Each is a job that fills its cache up to the token log and draws
-//! nothing; the first one copies the cache. No round changes the log, so whatever happens to one,
-//! the answer goes on.
+//! The follower works in rounds. Each is a job that fills its cache up to the end of the token log
+//! and generates nothing; the first round copies the cache. Rounds never change the log, so a
+//! failed round does not affect the answer.
 //!
-//! If the provider asks to be relieved, rounds follow each other until the follower is a few tokens
-//! behind, and `handover.rs` does the rest. Without a copy the provider is relieved at once,
-//! because its owner is waiting. A standby gets a round whenever a batch of tokens has come.
+//! If the provider asks for a handover, rounds repeat until the follower is a few tokens behind,
+//! and `handover.rs` does the rest. Without a copy the handover starts immediately, because the
+//! provider's owner is waiting. A standby gets one round per batch of tokens.
 
 use crate::attempt::{Attempt, SILENCE_MAX};
 use crate::permit::is_worth_copying;
@@ -21,16 +22,16 @@ use messages::wire::latest::JobReply;
 use messages::{JobLevel, List, Message, Micros, Mono};
 use serde::{Deserialize, Serialize};
 
-/// The followers of one request: at most one at a time.
+/// A request's follower state. There is at most one follower at a time.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Following {
     follower: Option<Follower>,
     rounds: u32,
-    /// Rounds for a move that have failed.
+    /// The number of failed migration rounds.
     failures: u32,
-    /// The router is not asked for a standby before this time.
+    /// The earliest time to ask the router for a standby.
     not_before: Mono,
-    /// Providers whose rounds have failed, and until when they are not asked to follow again.
+    /// Providers with a failed round, and when their exclusion ends.
     refused: Vec<(Via, Mono)>,
 }
 
@@ -38,9 +39,9 @@ pub(crate) struct Following {
 struct Follower {
     choice: Choice,
     role: Follow,
-    /// The tokens of the log that it has, once it has the prompt.
+    /// The number of log tokens in its cache; `None` until it has the prompt.
     has: Option<u32>,
-    /// How far it was behind when its last round began.
+    /// Its lag in tokens at the start of the last round.
     lag: Option<u32>,
     round: Option<Round>,
 }
@@ -48,11 +49,12 @@ struct Follower {
 #[derive(Debug, Serialize, Deserialize)]
 struct Round {
     attempt: Attempt,
-    /// The tokens of the log that the follower has after it.
+    /// The number of log tokens that the follower will have after this round.
     reaches: u32,
-    /// Whether its copy has come to nothing, or has ended within the prompt.
+    /// Whether the copy failed or covered only part of the prompt, so that prefill is needed.
     is_reading: bool,
-    /// It is given up at the first of these: for silence, and after the answer's end.
+    /// The round ends at the earlier of these: the silence timeout, and the limit after the answer
+    /// ends.
     silent_at: Mono,
     ends_at: Option<Mono>,
 }
@@ -66,7 +68,7 @@ impl Following {
         self.follower.as_ref()?.round.as_ref()
     }
 
-    /// Whether a round is running that leads to a handover.
+    /// Whether a migration round is running.
     pub(crate) fn is_moving(&self) -> bool {
         (self.follower.as_ref()).is_some_and(|it| it.role == Follow::Move && it.round.is_some())
     }
@@ -79,8 +81,8 @@ impl Following {
         Deadline::at(at, "a follower is given up")
     }
 
-    /// Lets a standby finish its round after the answer, or a conversation of short answers would
-    /// never get a whole copy. Returns whether there is such a round.
+    /// Lets a standby finish its round after the answer ends; otherwise short answers would never
+    /// complete a copy. Returns whether such a round is running.
     pub(crate) fn linger(&mut self, now: Mono) -> bool {
         let standby = self
             .follower
@@ -98,7 +100,7 @@ impl Following {
         }
     }
 
-    /// This provider gets the answer. Only a standby on another computer is still of use.
+    /// Releases the follower when an attempt starts, unless it is a standby on another computer.
     pub(crate) fn on_attempt(&mut self, via: Via, out: &mut Outbox) {
         let stays =
             |it: &Follower| it.role == Follow::Standby && it.choice.via.node() != via.node();
@@ -107,7 +109,7 @@ impl Following {
         }
     }
 
-    /// Gives a provider this role. A follower on the same provider keeps what it has.
+    /// Makes a provider the follower in this role. An existing follower there keeps its progress.
     fn appoint(&mut self, choice: Choice, role: Follow, out: &mut Outbox) {
         match &mut self.follower {
             Some(it) if it.choice.via == choice.via => (it.choice, it.role) = (choice, role),
@@ -126,13 +128,13 @@ impl Following {
 }
 
 impl RequestProxy {
-    /// Asks the router for a standby, if the present one is a batch behind or there is none. The
-    /// router knows whether the user wants one, and who is idle.
+    /// Asks the router for a standby if there is none or it is a batch behind. The router knows
+    /// whether the user wants one, and which providers are idle.
     pub(crate) fn keep_up(&mut self, now: Mono, out: &mut Outbox) {
         let Phase::Serving(attempt, None) = &self.phase else {
             return;
         };
-        // If this computer dies, so does the request.
+        // A local provider needs no standby: if this computer dies, so does the request.
         let is_wanted = attempt.keeps.is_some() && matches!(attempt.via, Via::Peer(..));
         let it = &self.following;
         if !is_wanted || now < it.not_before || it.round().is_some() || attempt.is_asked_to_move() {
@@ -153,7 +155,7 @@ impl RequestProxy {
         self.following.not_before = now + ROUND_EVERY;
     }
 
-    /// Asks for another provider than this one, and than those that have just failed to follow.
+    /// Builds a query that excludes the current provider and recently failed followers.
     pub(crate) fn query_for_follower(&self, now: Mono, current: Via) -> Query {
         let mut query = self.query(now, Some(current));
         let refused = self.following.refused.iter().filter(|it| now < it.1);
@@ -162,7 +164,7 @@ impl RequestProxy {
         query
     }
 
-    /// Moves the answer to this provider, with its cache if that is worth it.
+    /// Migrates the answer to this provider, copying the KV cache if that is worthwhile.
     pub(crate) fn relieve(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
         let is_worth = self.kept().is_some_and(|it| is_worth_copying(&it, &choice));
         if !is_worth || self.following.failures >= FAILURES_MAX {
@@ -172,14 +174,14 @@ impl RequestProxy {
         self.catch_up(now, out);
     }
 
-    /// Takes the next step of a move: waits for the round, begins another, or hands over.
+    /// Advances a migration: waits for the round, starts another, or hands over.
     fn catch_up(&mut self, now: Mono, out: &mut Outbox) {
         let follower = self.following.follower.as_ref();
         let Some(it) = follower.filter(|it| it.role == Follow::Move) else {
             return;
         };
         let lag = it.has.map(|has| self.log.len().saturating_sub(has));
-        // A follower that reads no faster than the provider writes would never get closer.
+        // A follower that prefills no faster than the provider decodes would never catch up.
         let is_stuck = lag
             .zip(it.lag)
             .is_some_and(|(lag, last)| lag > last - last / 4);
@@ -191,7 +193,7 @@ impl RequestProxy {
                 kernel::sometimes!(is_close, "request: an answer moves with its cache");
                 self.hand_over(now, it.choice.clone(), out);
             }
-            // The provider asks again in a second.
+            // The provider will ask again in a second.
             Some(_) | None => self.following.release(out),
         }
     }
@@ -230,7 +232,7 @@ impl RequestProxy {
         self.following.follower = Some(it);
     }
 
-    /// Handles an input about the follower's job with this number.
+    /// Handles an input for the follower job with this attempt number.
     pub(crate) fn on_follower(&mut self, now: Mono, number: u32, input: Input, out: &mut Outbox) {
         let (prompt, next) = (self.prompt_tokens(), FOLLOWERS_FROM + self.following.rounds);
         let round = (self.following.follower.as_mut()).and_then(|it| it.round.as_mut());
@@ -270,7 +272,7 @@ impl RequestProxy {
 
     fn on_standby_found(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
         let is_wanted = matches!(&self.phase, Phase::Serving(it, None) if it.keeps.is_some());
-        // The router may have answered before the request moved.
+        // The request may have moved since the router replied.
         let is_free = self.will_do(now, &choice) && !self.is_stalled_at(choice.via);
         if is_wanted && is_free && self.following.round().is_none() {
             self.following.appoint(choice, Follow::Standby, out);
@@ -278,7 +280,7 @@ impl RequestProxy {
         }
     }
 
-    /// Ends the round, if there is one. A follower that has failed keeps its earlier rounds.
+    /// Ends the current round, if any. After a failure the follower keeps its earlier progress.
     pub(crate) fn end_round(&mut self, now: Mono, is_done: bool, out: &mut Outbox) {
         let Some(it) = &mut self.following.follower else {
             return;
@@ -310,23 +312,23 @@ impl RequestProxy {
     }
 }
 
-/// So many tokens are read in about the time of two.
+/// Prefilling eight tokens costs about two decode steps.
 const LAG_MAX: u32 = 8;
-/// Fewer tokens are read hardly faster than they are written.
+/// Smaller batches prefill barely faster than they decode.
 const BATCH_MIN: u32 = 16;
-/// A standby is behind by at most this part of the conversation, so a takeover costs about a
-/// hundredth of a reading.
+/// A standby lags by at most one part in this many of the conversation, so a takeover costs about
+/// 1% of a full prefill.
 const BATCHES: u32 = 256;
-/// The least time between two rounds of a standby.
+/// The minimum interval between a standby's rounds.
 const ROUND_EVERY: Micros = Micros::from_secs(1);
-/// Each round sends the prompt again. For so many bytes it waits that time once more, which keeps
-/// the asker's uplink under a megabit.
+/// Each round resends the prompt. Adding one interval per this many bytes keeps the asker's upload
+/// under 1 Mbit/s.
 const ROUND_BYTES: u64 = 100_000;
-/// A standby that has refused is usually busy with an answer, or at its limit.
+/// A standby that refused is usually busy with an answer or at its limit.
 const STANDBY_RETRY_AFTER: Micros = Micros::from_secs(15);
-/// A provider asks to be relieved each second, so another one is tried first.
+/// Longer than the second between handover requests, so that another provider is tried next.
 const MOVE_RETRY_AFTER: Micros = Micros::from_millis(1_500);
-/// After so many failed rounds, an answer moves without its cache.
+/// After this many failed rounds, an answer migrates without its cache.
 const FAILURES_MAX: u32 = 3;
-/// A gigabit network carries the largest caches in this time.
+/// Long enough to copy the largest caches over a gigabit network.
 const LINGER_MAX: Micros = Micros::from_secs(60);

@@ -1,9 +1,8 @@
-//! Moves a running answer away from a provider whose owner needs the computer, or that reads its
-//! prompt too slowly.
+//! Hands a running answer over when the provider's owner needs the computer or prefill is too slow.
 //!
-//! The answer leaves only once another provider has accepted it. Until then the first provider
-//! waits: it keeps computing, and its replies are held back, so that the new provider resumes
-//! from a log that does not move. If the new one refuses, the held replies are played.
+//! The handover commits only once another provider has accepted the job. Until then the old
+//! provider keeps computing, but its replies are buffered so that the new one resumes from a stable
+//! log. If the new provider refuses, the buffered replies are replayed.
 
 use crate::attempt::{Attempt, CLOSING_WAIT};
 use crate::witnesses::name_helpers;
@@ -15,17 +14,17 @@ use messages::wire::latest::JobReply;
 use messages::{Message, Micros, Mono, StreamId};
 use serde::{Deserialize, Serialize};
 
-/// The handovers of one request.
+/// A request's handover state.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Handover {
     outgoing: Option<Outgoing>,
-    /// Handovers that no provider accepted.
+    /// The number of failed handovers.
     failures: u32,
-    /// No handover begins before this time.
+    /// The earliest time for the next handover.
     not_before: Mono,
 }
 
-/// The attempt that waits while another provider is asked.
+/// The old attempt, kept alive until the new provider accepts.
 #[derive(Debug, Serialize, Deserialize)]
 struct Outgoing {
     attempt: Attempt,
@@ -38,7 +37,7 @@ impl Handover {
         self.outgoing.is_some()
     }
 
-    /// Why the outgoing provider is being left.
+    /// The reason for leaving the outgoing provider.
     pub(crate) fn reason(&self) -> Loss {
         match (self.outgoing.as_ref()).is_some_and(|it| it.attempt.is_asked_to_move()) {
             true => Loss::Leaving,
@@ -54,15 +53,15 @@ impl Handover {
         (self.outgoing.as_ref()).is_some_and(|it| it.attempt.number == attempt)
     }
 
-    /// The session reports the outgoing provider's stream, which its replies may have overtaken.
+    /// Records the outgoing provider's stream. Its replies may have overtaken this message.
     pub(crate) fn on_opened(&mut self, now: Mono, stream: StreamId, out: &mut Outbox) {
         if let Some(outgoing) = &mut self.outgoing {
             outgoing.attempt.open(now, stream, out);
         }
     }
 
-    /// A stream is gone. If it is the outgoing provider's, that attempt ends soon after it is
-    /// resumed.
+    /// Handles a stream going down. If it is the outgoing attempt's, that attempt ends soon after a
+    /// fallback.
     pub(crate) fn on_stream_down(&mut self, now: Mono, stream: StreamId) {
         let attempt = self.outgoing.as_mut().map(|outgoing| &mut outgoing.attempt);
         if let Some(attempt) = attempt.filter(|it| it.stream == Some(stream)) {
@@ -72,7 +71,7 @@ impl Handover {
 }
 
 impl RequestProxy {
-    /// Whether the current provider has asked to be relieved, and another one may be tried now.
+    /// Whether the current provider has asked for a handover and one may start now.
     pub(crate) fn may_hand_over(&self, now: Mono) -> bool {
         let is_asked = matches!(&self.phase, Phase::Serving(it, None) if it.is_asked_to_move());
         is_asked && self.may_try_another(now)
@@ -83,7 +82,7 @@ impl RequestProxy {
         has_tries && self.may_move() && !self.full && now >= self.handover.not_before
     }
 
-    /// Asks another provider, while the current one waits.
+    /// Starts an attempt at another provider while keeping the current one as a fallback.
     pub(crate) fn hand_over(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
         if let Phase::Serving(attempt, _) = std::mem::replace(&mut self.phase, Phase::Done) {
             self.handover.outgoing = Some(Outgoing {
@@ -95,7 +94,7 @@ impl RequestProxy {
         self.begin(now, choice, out);
     }
 
-    /// Holds a reply of the outgoing provider back. One that completes the answer cancels the
+    /// Buffers a reply from the outgoing provider. A reply that completes the answer cancels the
     /// handover.
     pub(crate) fn on_outgoing_reply(&mut self, now: Mono, reply: JobReply, out: &mut Outbox) {
         let Some(outgoing) = &mut self.handover.outgoing else {
@@ -125,7 +124,7 @@ impl RequestProxy {
         }
     }
 
-    /// Ends the outgoing provider's attempt, if there is one.
+    /// Ends the outgoing provider's attempt, if any.
     pub(crate) fn release_outgoing(&mut self, why: Loss, out: &mut Outbox) {
         if let Some(Outgoing { attempt, .. }) = self.handover.outgoing.take() {
             attempt.cancel(out);
@@ -134,8 +133,8 @@ impl RequestProxy {
         }
     }
 
-    /// The new provider has not taken the answer: the outgoing provider continues it. `cancel`
-    /// tells a new provider that would go on otherwise.
+    /// Aborts the handover and continues with the outgoing provider. `cancel` stops the new
+    /// provider if it is still running the job.
     pub(crate) fn fall_back(&mut self, now: Mono, why: Loss, cancel: bool, out: &mut Outbox) {
         let Some(mut outgoing) = self.handover.outgoing.take() else {
             return;
@@ -143,7 +142,7 @@ impl RequestProxy {
         self.end_attempt(Outcome::Lost(why), cancel, out);
         self.counted -= 1;
         self.handover.failures += 1;
-        // An unfit provider is not asked again, so the next one need not wait.
+        // An unfit provider is excluded permanently, so the next one can be tried immediately.
         if why != Loss::Unfit {
             self.handover.not_before = now + RETRY_AFTER;
         }
@@ -162,9 +161,9 @@ impl RequestProxy {
     }
 }
 
-/// Each try stalls the answer for a moment. After so many, it stays where it is.
+/// Each try briefly stalls the answer, so stop after this many failures.
 const FAILURES_MAX: u32 = 8;
-/// The time between two tries: a busy provider ends a short answer in it.
+/// The interval between tries: long enough for a busy provider to finish a short answer.
 const RETRY_AFTER: Micros = Micros::from_secs(5);
-/// Some thousand tokens: minutes of an answer, while the new provider reads a long prompt.
+/// A few thousand tokens: minutes of output while the new provider prefills a long prompt.
 pub(crate) const HELD_BYTES_MAX: usize = 256 * 1024;

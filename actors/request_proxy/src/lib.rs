@@ -1,38 +1,37 @@
 //! RequestProxy: serves one request.
 //!
 //! # Role
-//! Finds a provider for one client request, forwards its answer, and resumes at another provider
-//! when one is lost. Owns the token log and the text that was sent. The gateway creates it, and it
-//! ends with its answer.
+//! Finds a provider for one client request, forwards its answer, and fails over when the provider
+//! is lost. Owns the token log and the text sent so far. The gateway spawns it, and it stops when
+//! the answer ends.
 //!
 //! # Inputs
 //! `request_proxy::Input`: `Routed` from the router; `Opened` and `NotOpened` from a session;
 //! `Reply` from a stream or a worker; `Sending` and `StreamEnded` from a stream; `Silent` from a
-//! session; `Client`, `Taken`, `Narrow` and `ClientGone` from the gateway. `Down` of the gateway,
-//! of the worker that serves, of the stream that is read.
+//! session; `Client`, `Taken`, `Narrow` and `ClientGone` from the gateway. `Down` for the gateway
+//! and for the current worker or stream.
 //!
 //! # Output
-//! To the router `Route` and one `Outcome` for each attempt; to a provider the job, the client's
-//! flow and the cancel; to the gateway `Started` once, then `Delta`s, then exactly one `Finished`
-//! or `Failed`, unless the client went away. `Ignored` announces a provider that drops parameters.
-//! A job carries the request's trace, under a span that is the attempt's alone.
+//! To the router: `Route`, and one `Outcome` per attempt. To a provider: the job, flow control and
+//! cancellation. To the gateway: `Started` once, then `Delta`s, then exactly one `Finished` or
+//! `Failed`, unless the client disconnected. `Ignored` reports parameters that a provider drops.
+//! Each job carries the request's trace, with a separate span per attempt.
 //!
-//! A `Delta` waits until the one before it is `Taken`, and carries all text that arrived meanwhile.
-//! At the end of the answer the waiting text is sent at once. So a slow gateway has at most two of
-//! each request in its mailbox. An `Interim` (the progress of a long prompt, or the preview of a
-//! tool call) takes the place of a `Delta` while there is no text.
+//! A `Delta` is sent only after the previous one is `Taken`, and carries all text buffered in the
+//! meantime. The buffer is flushed when the answer ends, so a slow gateway has at most two per
+//! request in its mailbox. While there is no text, an `Interim` (prefill progress, or a tool call
+//! preview) is sent instead of a `Delta`.
 //!
-//! *Routing*: there is no provider, and the router is asked. *Opening*: a provider was asked and
-//! has not replied. *Streaming*: it has replied. *Suspecting*: it is overdue; the router is asked
-//! for another while it may still continue. *Done*: the request is over.
+//! *Routing*: waiting for the router to choose a provider. *Opening*: the job was sent, with no
+//! reply yet. *Streaming*: the provider has replied. *Suspecting*: the provider is overdue; it may
+//! still recover while the router looks for another. *Done*: the request has ended.
 //!
-//! "route" asks the router, "ask" gives a provider the job, "cancel" withdraws it, "flow" forwards
-//! Full or Ready; "begin" is Started, or Moved where another provider goes on; "text", "end" and
-//! "fail" are Delta, Finished and Failed; "quit" ends without a message to the gateway. `>`
-//! and a letter are the next phase, where `>U` is Suspecting and `>X` is Done; "·" means nothing,
-//! and "later" marks what a deadline set by this input does.
-//! "another" is an actor or a message that has no part in the attempt. An input without a row sends
-//! nothing. Each attempt that ends sends its Outcome.
+//! "route" queries the router, "ask" sends the job to a provider, "cancel" withdraws it, "flow"
+//! forwards Full or Ready; "begin" is Started, or Moved after a failover; "text", "end" and "fail"
+//! are Delta, Finished and Failed; "quit" stops without notifying the gateway. `>` and a letter
+//! give the next phase (`>U` is Suspecting, `>X` is Done); "·" means no effect, and "later" marks
+//! the effect of a deadline that this input sets. "another" is an actor or message unrelated to the
+//! attempt. Inputs without a row send nothing. Every attempt sends its Outcome when it ends.
 //!
 //! | input         | Routing | Opening        | Streaming      | Suspecting         | Done   |
 //! |---------------|---------|----------------|----------------|--------------------|--------|
@@ -70,73 +69,74 @@
 //! | out of time   | fail >X | cancel fail >X | cancel fail >X | cancel fail >X     | ·      |
 //!
 //! # Invariants
-//! No token is repeated or missing: the log is contiguous, and text comes from logged tokens only.
-//! Text that was sent never changes. There is exactly one Finished or Failed, and nothing after it.
-//! A job that resumes goes only to a provider of the same model that supports resuming and derives
-//! the same prompt tokens. At most [`ATTEMPTS_MAX`] attempts count. An attempt that was refused as
-//! Busy does not count; nor does one that was left for another provider before it got a reply,
-//! while there are fewer than [`router::EXCLUDED_MAX`] attempts in all, nor one that was left in a
-//! provider's queue for another with a free slot.
+//! No token is repeated or missing: the log is contiguous, and text comes only from logged tokens.
+//! Sent text never changes. There is exactly one Finished or Failed, and nothing after it. A job
+//! resumes only on a provider that serves the same model, supports resuming and derives the same
+//! prompt tokens. At most [`ATTEMPTS_MAX`] attempts are counted. An attempt is not counted if it is
+//! refused as Busy, if it leaves a queue for a free slot elsewhere, or if it is replaced before any
+//! reply while the total is below `router::EXCLUDED_MAX`.
 //!
-//! Progress is a new token, a `Progress` that rose and is within the prompt, or a Beacon whose
-//! steps grew since another of the same attempt. An answer may take as long as one of the first two
-//! keeps coming; a request that waits for them longer than its client does ends. Each of these
-//! cases ends the request, or moves it to another provider, sooner:
+//! Progress means a new token, a `Progress` that increased and is within the prompt, or a Beacon
+//! whose step count increased within the attempt. An answer may run as long as tokens or `Progress`
+//! keep arriving; without them it fails at the client's timeout. These cases end the request, or
+//! trigger a failover, sooner:
 //!
-//! - Resets, crashes, ends and refusals, before or after Accepted: 16 such attempts, and 3 s from
-//!   the first time that no provider is left to ask. Only a token restarts the 3 s. A job that only
-//!   one provider took and lost waits until at least 10 s after its last progress, because that
-//!   provider may come back. So does one that lost a provider while another's engine restarts.
-//! - Silence, half a frame, a repeated Accepted, replies of other attempts, known or empty Tokens,
-//!   a Beacon that does not grow: the provider is suspected by its pace, then replaced. Where there
-//!   is no other, the limit is 10 s for the attempt and 13 s with the search and all later
-//!   attempts.
-//! - The same at one provider after the other: 30 s without progress.
-//! - A prompt that is read slowly or not at all, by this node's clock: another provider, as soon as
-//!   the router expects one to finish in half the time (`progress.rs`).
-//! - Beacons that grow but neither a token nor a `Progress`: another provider after 10 s, or 60 s
-//!   before Accepted, doubled with each suspicion. A long prompt gets the time that a slow computer
-//!   needs for its unread part; in a queue and between tokens, 20 ms for each of its tokens. Where
-//!   there is no other provider, the client's patience.
-//! - An occasional token: what the pace allows, at most 10 s without a Beacon that grows; with such
-//!   Beacons, the limits above. Tokens without text count against `max_tokens`, and the
-//!   provider's context.
-//! - Busy: 0.9 s, or the limits of the first case once a provider took the job. Busy after another
-//!   reply counts as an attempt.
-//! - `PromptMismatch`, or Accepted with another prompt once there are tokens: that provider is
-//!   excluded for good; 16 attempts. Accepted with another `compute` changes no limit. A provider
-//!   that gave tokens and does not support resuming cannot be replaced: the request ends with it,
-//!   after 10 s of silence.
-//! - A provider that receives the job slowly, some of it each second: the client's patience. The
-//!   request loses only a place in a queue that it never had.
-//! - A computer that sleeps: 90 s, during which the client is told so, and then 10 s until it lends
-//!   (`waking.rs`).
-//! - While the client takes nothing, none of these limits runs: it is the client's own time.
+//! - Resets, crashes, early ends and refusals, before or after Accepted: 16 such attempts, or 3 s
+//!   after first running out of providers. Only a token resets the 3 s. If just one provider
+//!   accepted and lost the job, the request waits until at least 10 s after its last progress,
+//!   since that provider may return. It also waits 10 s if it lost a provider while another's
+//!   engine is restarting.
+//! - Silence, a partial frame, a repeated Accepted, replies to other attempts, duplicate or empty
+//!   Tokens, a Beacon that does not advance: the provider is suspected after a timeout based on its
+//!   pace, then replaced. With no other provider, the limit is 10 s for the attempt, and 13 s
+//!   including the search and all later attempts.
+//! - The same faults on successive providers: 30 s without progress.
+//! - Slow or stalled prefill, measured by this node's clock: fail over as soon as the router
+//!   expects another provider to finish in half the time (`progress.rs`).
+//! - Advancing Beacons without a token or a `Progress`: fail over after 10 s, or 60 s before
+//!   Accepted, doubled with each suspicion. A long prompt is allowed the time a slow computer needs
+//!   for the remaining prefill; in a queue and between tokens, 20 ms per prompt token. With no
+//!   other provider, the client's timeout applies.
+//! - Sporadic tokens: the pace-based timeout, at most 10 s without an advancing Beacon; with such
+//!   Beacons, the limits above. Tokens without text count against `max_tokens` and the provider's
+//!   context.
+//! - Busy: 0.9 s, or the limits of the first case once a provider has accepted the job. Busy after
+//!   another reply counts as an attempt.
+//! - `PromptMismatch`, or Accepted with a different prompt after the first token: the provider is
+//!   excluded permanently; 16 attempts. Accepted with a different `compute` changes no limit. A
+//!   provider that has sent tokens and does not support resuming cannot be replaced: the request
+//!   fails after 10 s of silence.
+//! - A slow upload of the job that advances every second: the client's timeout. The job is not
+//!   queued yet, so it has no queue position to lose.
+//! - A sleeping computer: 90 s, with status updates to the client, then 10 s for it to start
+//!   serving (`waking.rs`).
+//! - All these limits are suspended while the client applies backpressure.
 //!
-//! A provider that sends Waits after Accepted asks to be relieved. It keeps the job until another
-//! one has accepted it: `handover.rs`. A suspected provider that has read 1,024 tokens keeps its
-//! job for 10 s, and gets the request back if it is ahead again by then: `stalled.rs`.
+//! A provider that sends Waits after Accepted is requesting a handover. It keeps the job until
+//! another provider accepts it (`handover.rs`). A suspected provider that has prefilled 1,024
+//! tokens keeps its job for 10 s, and takes the request back if it is ahead again by then
+//! (`stalled.rs`).
 //!
-//! A long conversation moves with its cache, by this request's permit (`permit.rs`). A follower
-//! copies it while the provider keeps writing, before a handover or as a standby (`follower.rs`).
-//! A follower's jobs are no attempts, and the table leaves them out. A standby may finish its round
-//! after the answer, and the request stops only then. `Seen` names each computer that was sent the
-//! request without answering it (`witnesses.rs`).
+//! A long conversation moves with its KV cache, under a permit from this request (`permit.rs`). A
+//! follower copies the cache while the provider keeps decoding, before a handover or as a standby
+//! (`follower.rs`). Follower jobs are not attempts, and the table omits them. A standby may finish
+//! its round after the answer ends, which delays the request's stop. `Seen` lists the computers
+//! that received the request but did not answer it (`witnesses.rs`).
 //!
-//! No job and no permit goes to a computer outside the request's audience. A narrower audience ends
-//! the jobs that it does not allow at once, and the answer goes on elsewhere (`narrowing.rs`).
+//! No job or permit is sent outside the request's audience. Narrowing the audience immediately
+//! cancels the jobs it excludes, and the answer resumes elsewhere (`narrowing.rs`).
 //!
-//! An answer that fills its provider's context continues at a provider with a longer context. Where
-//! there is none, it ends with the reason `length`.
+//! An answer that fills its provider's context resumes on a provider with a longer one. If there is
+//! none, it ends with the reason `length`.
 //!
 //! # Failure
-//! None of its own. Any fault of a provider ends its attempt. A Delta that the gateway still has no
-//! room for fails the request, because an answer with a gap must not look complete. If a later
-//! Delta arrives first, its offset shows the gap to the gateway.
+//! The actor itself never fails. Any provider fault ends the attempt. A Delta that is returned
+//! because the gateway's mailbox is full fails the request, since an answer with a gap must not
+//! look complete. If a later Delta arrives first, the gateway detects the gap from its offset.
 //!
 //! # After restart
-//! It is Temporary and does not restart. The gateway sees it go down and sends one clear error;
-//! streams and workers see it too and drop its job.
+//! The actor is Temporary and is not restarted. The gateway sees it exit and sends one clear error;
+//! streams and workers drop its job.
 
 mod attempt;
 mod conversation;
@@ -181,89 +181,88 @@ use std::fmt;
 use text::Pipeline;
 use witnesses::Witnesses;
 
-/// Limit of the attempts that count; those refused as Busy do not. If more providers fail a
-/// request, the request itself is at fault.
+/// Maximum number of counted attempts; Busy refusals do not count. If more providers fail, the
+/// request itself is probably at fault.
 pub const ATTEMPTS_MAX: u32 = 16;
 
-/// One request, from its arrival to the end of its answer. See the crate's page.
+/// Serves one request, from its arrival to the end of its answer. See the crate docs.
 #[derive(Serialize, Deserialize)]
 pub struct RequestProxy {
-    /// The request as the client made it.
+    /// The client's original request.
     seed: Seed,
-    /// The same with the defaults of a model. They are resolved once for each model, so every
-    /// provider of an answer gets the same job.
+    /// The request with the model's defaults applied. Resolved once per model, so that every
+    /// provider gets the same job.
     resolved: Option<(ModelId, Option<Box<Seed>>)>,
-    /// Whether the answer began at a provider that cannot defer tools.
+    /// Whether the answer began on a provider that cannot defer tools.
     describes_all_tools: bool,
-    /// Seeds the sampling of every attempt.
+    /// The sampling seed, shared by all attempts.
     draw: u64,
-    /// Draws the span of each attempt.
+    /// Generates each attempt's span id.
     entropy: Entropy,
-    /// When the client has waited too long for the next token. Absent before the start.
+    /// The client's deadline for the next token. `None` before the start.
     expires: Option<Mono>,
     phase: Phase,
-    /// Whether the client takes no more for now, as the gateway reports.
+    /// Whether the gateway reports backpressure from the client.
     slow: bool,
-    /// Whether the provider is told to wait: the client is slow, or the gateway is behind.
+    /// Whether the provider is paused because the client or the gateway is slow.
     full: bool,
     search: ProviderSearch,
-    /// When the wait for a sleeping computer ends, once it has begun.
+    /// The deadline for a sleeping computer to wake, once the wait has begun.
     wakes_by: Option<Mono>,
-    /// Attempts so far: the number of the last one.
+    /// The number of attempts so far.
     attempts: u32,
-    /// Those that count against [`ATTEMPTS_MAX`].
+    /// Attempts that count against [`ATTEMPTS_MAX`].
     counted: u32,
-    /// Providers that were left under suspicion.
+    /// The number of providers replaced while suspected.
     suspicions: u32,
-    /// The `Accepted` and the advert of the provider that accepted last before the first token.
+    /// `Accepted` and the advert from the last provider to accept before the first token.
     first: Option<(Accepted, ModelAdvert)>,
-    /// How many of the prompt's tokens that provider does not need to read again.
+    /// Prompt tokens that were already cached on that provider.
     reused: u32,
-    /// The counts of the server behind the provider, which replace this request's own.
+    /// Usage reported by the provider's upstream server; overrides the local counts.
     reported: Option<Usage>,
-    /// What an engine has said of its failure since the last token.
+    /// The engine error reported since the last token, if any.
     engine_error: Option<Label<REASON_BYTES_MAX>>,
-    /// Why a provider cannot rerank or complete code in the middle. Another one may.
+    /// Why a provider cannot rerank or infill. Another provider may be able to.
     unable: Option<Label<REASON_BYTES_MAX>>,
-    /// The longest context that was too short for the request, and how many tokens its prompt has.
+    /// The longest context that proved too short, and the prompt's length in tokens.
     exceeded: Option<(u32, u32)>,
     limits: Limits,
     handover: Handover,
     stalled: Option<Stalled>,
     following: Following,
-    /// The cache of a provider that was left in good health, for the next one to copy.
+    /// The cache of the previous, still healthy provider, for the next one to copy.
     left: Option<Kept>,
-    /// Whether a provider may have copied what another one has read for this request.
+    /// Whether a provider may have copied another's cache for this request.
     has_moved_cache: bool,
     witnesses: Witnesses,
-    /// Whether it has no provider because its audience has left out the last one.
+    /// Whether the last provider was dropped because the audience was narrowed.
     was_narrowed: bool,
-    /// Whether the last question to the router was for a faster provider.
+    /// Whether the last router query asked for a faster provider.
     is_reviewing: bool,
-    /// The pace of each provider that was found too slow. The limits of handovers bound them.
+    /// The pace of each provider found too slow. Bounded by the handover limits.
     outpaced: Vec<(NodeId, u64)>,
-    /// Whether the answer ended because the provider's context is full: it is complete unless
-    /// another provider has room for more.
+    /// Whether the provider's context is full. The answer is then complete unless another provider
+    /// has a longer context.
     filled: bool,
     log: Log,
     text: Pipeline,
-    /// When the request last made progress: a token, or a step of an engine.
+    /// The time of the last progress: a token or an engine step.
     quiet: Mono,
     delivery: Delivery,
 }
 
-/// The phase of a request, with what is valid only in it.
+/// The request's phase and its phase-specific state.
 #[derive(Serialize, Deserialize)]
 #[expect(
     clippy::large_enum_variant,
     reason = "a request has one phase, and serves for nearly all of its time"
 )]
 enum Phase {
-    /// There is no provider: the router is asked for one.
+    /// Waiting for the router to choose a provider.
     Routing(Question),
-    /// A provider has the job. While it is overdue, the router is asked for another.
+    /// A provider has the job. While it is overdue, the router is queried for another.
     Serving(Attempt, Option<Question>),
-    /// The request is over.
     Done,
 }
 
@@ -275,7 +274,7 @@ impl Phase {
         }
     }
 
-    /// The question for a provider, or for another one.
+    /// The state of the router query, if there is one.
     const fn question(&self) -> Option<Question> {
         match self {
             Self::Routing(question) => Some(*question),
@@ -292,14 +291,14 @@ impl Phase {
         }
     }
 
-    /// Whether the router's answer is awaited.
+    /// Whether a router query is in flight.
     const fn is_asked(&self) -> bool {
         matches!(self.question(), Some(Question::Asked(_)))
     }
 }
 
 impl RequestProxy {
-    /// A request that has not begun.
+    /// Creates a request that has not started yet.
     #[must_use]
     pub fn new(seed: Seed, mut ctx: Ctx) -> Self {
         Self {
@@ -341,7 +340,7 @@ impl RequestProxy {
         }
     }
 
-    /// The phase, as the crate's page names it: an attempt has three names there.
+    /// The phase's name in the crate docs, where `Serving` is split into three.
     const fn phase_name(&self) -> &'static str {
         match &self.phase {
             Phase::Routing(_) => "Routing",
@@ -352,14 +351,14 @@ impl RequestProxy {
         }
     }
 
-    /// How many tokens the prompt has, as a provider counted them.
+    /// The prompt's length in tokens, as reported by a provider.
     fn prompt_tokens(&self) -> u32 {
         let first = self.first.as_ref();
         first.map_or(0, |(accepted, _)| accepted.prompt_tokens)
     }
 
-    /// Ends a complete answer: held-back text is sent first. `cancel` tells a provider that does
-    /// not know yet.
+    /// Flushes buffered text and completes the answer. `cancel` stops a provider that is still
+    /// generating.
     fn finish(&mut self, reason: EndReason, cancel: bool, out: &mut Outbox) {
         self.delivery.waiting.push_str(&self.text.finish());
         self.deliver(out);
@@ -402,7 +401,7 @@ impl RequestProxy {
         self.stop(out);
     }
 
-    /// Ends the request when there is no client left to answer.
+    /// Ends the request after the client has disconnected.
     fn quit(&mut self, out: &mut Outbox) {
         kernel::sometimes!(true, "request: the client or its gateway is gone");
         self.end_attempt(Outcome::Served, true, out);
@@ -445,12 +444,12 @@ impl Machine for RequestProxy {
                 self.on_stalled_reply(now, reply, out);
             }
             Input::StreamEnded { attempt } if self.is_stalled(attempt) => self.release_stalled(out),
-            // In every phase, a stream of an attempt that is not current is cancelled.
+            // Streams of stale attempts are cancelled in every phase.
             Input::Opened { attempt, stream } if !self.is_current(attempt) => {
                 out.tell(Message::Stream(stream, stream::Command::Cancel));
             }
             _ if matches!(self.phase, Phase::Done) => {}
-            // These come from an earlier attempt.
+            // Ignore inputs from earlier attempts.
             Input::NotOpened { attempt, .. }
             | Input::Sending { attempt }
             | Input::StreamEnded { attempt }
@@ -465,7 +464,7 @@ impl Machine for RequestProxy {
             } => {
                 self.limits.on_routed(&others);
                 let is_reloading = others.iter().any(|it| it.why == WhyNot::Withdrawn);
-                // An unload looks the same, so only a request that had a provider waits longer.
+                // An unload looks the same, so only wait longer if the request had a provider.
                 self.search.awaits_engine =
                     is_reloading && self.attempts > self.search.without_model;
                 self.on_routed(now, attempt, choice, out);
@@ -502,7 +501,7 @@ impl Machine for RequestProxy {
                 out.watch(Address::Gateway);
                 self.ask_router(now, out);
             }
-            // Each incarnation gets only one.
+            // `Started` arrives only once per incarnation.
             Signal::Started(_) => {}
             Signal::Down { who, .. } => self.on_down(now, who, out),
             Signal::Returned { message, why } => self.on_returned(now, *message, why, out),
@@ -551,7 +550,7 @@ impl Machine for RequestProxy {
                 self.give_up(GaveUp::NoneLeft, out);
             }
             Phase::Routing(question) if asks(question) => {
-                // A question without an answer was lost with the router.
+                // An unanswered query was lost in a router crash.
                 if self.phase.is_asked() {
                     kernel::sometimes!(true, "request: the router does not answer");
                     self.search.no(now, Why::Lost);

@@ -1,4 +1,4 @@
-//! What the daily limits of providers mean for a request that none of them takes.
+//! Tracks providers' daily limits, to choose the error when all of them refuse a request.
 
 use messages::request_proxy::Failure;
 use messages::router::{Other, WhyNot};
@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Limits {
-    /// The last limit that a provider named.
+    /// The most recently reported limit.
     last: Option<DailyLimit>,
-    /// The providers that were asked, and whether each has named a limit.
+    /// The providers tried, and whether each reported a limit.
     asked: BTreeMap<NodeId, bool>,
-    /// Whether the router's last answer named another provider that may be available soon.
+    /// Whether the router's last reply listed another provider that may be available soon.
     has_unavailable: bool,
 }
 
@@ -26,7 +26,7 @@ impl Limits {
         self.last = Some(limit);
     }
 
-    /// The router has left these providers out.
+    /// Records the providers that the router skipped.
     pub(crate) fn on_routed(&mut self, others: &[Other]) {
         use WhyNot::{Full, NotShared, Silent, Unanswered};
         self.has_unavailable = others.iter().any(|other| {
@@ -35,12 +35,12 @@ impl Limits {
         });
     }
 
-    /// Whether each provider that was asked has named a limit.
+    /// Whether every provider tried has reported a limit.
     pub(crate) fn are_everywhere(&self) -> bool {
         self.last.is_some() && self.asked.values().all(|is_limited| *is_limited)
     }
 
-    /// What the client is told, if any provider has named a limit. It has to wait until midnight
+    /// The client's error, if any provider reported a limit. The client must wait until midnight
     /// only if no other provider can become available.
     pub(crate) fn failure(&self) -> Option<Failure> {
         let limit = self.last.clone()?;

@@ -1,5 +1,5 @@
-//! The token log: all tokens received, contiguous from position 0, and which providers gave them. A
-//! later provider resumes from it. Text sent to the client is counted separately.
+//! The token log: all tokens received, contiguous from position 0, and their providers. After a
+//! failover, the next provider resumes from it. Text sent to the client is tracked separately.
 
 use crate::ATTEMPTS_MAX;
 use messages::limits::TOKENS_MAX;
@@ -12,18 +12,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Log {
     ids: Vec<TokenId>,
-    /// The most tokens that the answer may have.
+    /// The maximum length of the answer, in tokens.
     max: usize,
-    /// Each provider that gave a token, once.
+    /// The distinct providers that contributed tokens.
     providers: Vec<Via>,
-    /// The first one's compute digest.
+    /// The first provider's compute digest.
     compute: Option<Digest>,
-    /// Whether the digest of a later one differs.
+    /// Whether a later provider had a different digest.
     mixed: bool,
 }
 
 impl Log {
-    /// An empty log of at most `max_tokens`, and never more than a job can carry.
+    /// Creates a log limited to `max_tokens` and to the size that a job can carry.
     pub(crate) fn new(max_tokens: Option<u32>) -> Self {
         let asked = max_tokens.and_then(|max| usize::try_from(max).ok());
         Self {
@@ -35,9 +35,8 @@ impl Log {
         }
     }
 
-    /// Returns those tokens of a batch that come next; there may be none. A batch does not fit if
-    /// tokens before it are missing, or if it repeats positions with other tokens: two different
-    /// answers cannot be joined.
+    /// Returns the batch's new tokens, which may be none. Returns `None` if the batch leaves a gap
+    /// or contradicts logged tokens, since two different answers cannot be joined.
     pub(crate) fn fit<'a>(&self, batch: &'a TokenBatch) -> Option<&'a [TokenPiece]> {
         let known = self.ids.get(usize::try_from(batch.first).ok()?..)?;
         let (again, next) = batch.tokens.split_at(known.len().min(batch.tokens.len()));
@@ -45,7 +44,7 @@ impl Log {
         agrees.then_some(next)
     }
 
-    /// Adds one token. Returns false if there is no room: the answer is over.
+    /// Appends a token. Returns false if the log is full, which ends the answer.
     pub(crate) fn push(&mut self, id: TokenId, via: Via, compute: Compute) -> bool {
         if self.is_full() {
             return false;
@@ -54,13 +53,13 @@ impl Log {
         if !self.providers.contains(&via) {
             self.providers.push(via);
         }
-        // The digest is the attempt's, not the provider's: an engine may be replaced in between.
+        // Compare per attempt, not per provider: its engine may have been replaced.
         self.mixed |= *self.compute.get_or_insert(compute.digest) != compute.digest;
         true
     }
 
-    /// Which providers the answer came from, as the client is told. All derived the same prompt
-    /// tokens, or they were rejected.
+    /// Summarises the answer's providers for the client. All of them derived the same prompt
+    /// tokens; any others were rejected.
     pub(crate) fn resumption(&self) -> Resumption {
         Resumption {
             providers: u32::try_from(self.providers.len()).unwrap_or(u32::MAX),
@@ -68,7 +67,7 @@ impl Log {
         }
     }
 
-    /// The tokens that a later provider resumes from.
+    /// The tokens that the next provider resumes from.
     pub(crate) fn resume(&self) -> List<TokenId, TOKENS_MAX> {
         List::truncated(self.ids.iter().copied())
     }

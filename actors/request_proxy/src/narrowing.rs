@@ -1,4 +1,4 @@
-//! Applies a narrower audience to all work that is under way.
+//! Applies a narrower audience to all work in flight.
 
 use crate::attempt::Attempt;
 use crate::{Phase, RequestProxy};
@@ -21,15 +21,15 @@ impl RequestProxy {
         }
     }
 
-    /// A split model picks helpers by the audience in its job, so it needs a new job. A model that
-    /// was not loaded may turn out to be split.
+    /// A split model picks helpers from its job's audience, so it needs a new job. A model that was
+    /// not loaded yet may turn out to be split.
     fn may_keep(&self, attempt: &Attempt) -> bool {
         let advert = &attempt.advert;
         let is_whole = advert.compute.is_loaded() && advert.details.split.helpers.is_empty();
         is_whole && (self.seed.audience).includes_offer(attempt.via, advert, JobLevel::Plain)
     }
 
-    /// The provider is not at fault, so this costs no attempt.
+    /// The provider is not at fault, so the attempt is not counted.
     fn leave_outsider(&mut self, now: Mono, out: &mut Outbox) {
         kernel::sometimes!(true, "request: its audience no longer has its provider");
         if self.handover.is_underway() {

@@ -1,7 +1,7 @@
 //! Decides whether a provider may copy the conversation's cache from another one.
 //!
-//! The request knows who has a cache, and how fast the target reads. Only the target can measure
-//! the path between the two, so it gives up a copy that turns out slower than reading.
+//! The request knows where the cache is and the target's prefill speed. Only the target can measure
+//! the path between the two, so it aborts a copy that proves slower than prefill.
 
 use crate::RequestProxy;
 use crate::attempt::Attempt;
@@ -11,7 +11,7 @@ use messages::router::{self, Choice, Kept, Via};
 use messages::wire::cache::{Permit, Source};
 use messages::{JobLevel, Message, Micros, Token, inference_worker, peer_session};
 
-/// Whether the chosen provider can take this cache, and would notice the difference.
+/// Whether the chosen provider can import this cache and would save noticeable time.
 pub(crate) fn is_worth_copying(kept: &Kept, to: &Choice) -> bool {
     let can_take = to.level >= JobLevel::Caches
         && to.advert.model == kept.model
@@ -22,7 +22,7 @@ pub(crate) fn is_worth_copying(kept: &Kept, to: &Choice) -> bool {
 }
 
 impl RequestProxy {
-    /// The cache that an attempt has filled, if its provider has announced one.
+    /// The attempt's cache, if its provider has announced one.
     pub(crate) fn kept_by(&self, attempt: &Attempt) -> Option<Kept> {
         Some(Kept {
             via: attempt.via,
@@ -33,13 +33,13 @@ impl RequestProxy {
         })
     }
 
-    /// The same of the current attempt.
+    /// The current attempt's cache.
     pub(crate) fn kept(&self) -> Option<Kept> {
         self.kept_by(self.phase.attempt()?)
     }
 
-    /// Tells the router where the next turn finds this one's cache, and where an edit of this turn
-    /// finds it. A client that has named a computer may not want another one to see this turn.
+    /// Reports the cache's location to the router, for the next turn and for edits of this one.
+    /// Skipped if the client chose a computer, as it may not want others to see this turn.
     pub(crate) fn report_kept(&self, out: &mut Outbox) {
         if let Some(kept) = self.kept().filter(|_| self.is_open()) {
             let turn = turn(&self.seed);
@@ -49,7 +49,7 @@ impl RequestProxy {
         }
     }
 
-    /// Sends the cache's provider a permit, if a copy is worth it. Returns what the job names.
+    /// Sends a permit to the cache's provider if copying is worthwhile. Returns the job's source.
     pub(crate) fn permit(&mut self, kept: Kept, to: &Choice, out: &mut Outbox) -> Option<Source> {
         if !is_worth_copying(&kept, to) || !self.seed.audience.includes_provider(kept.via) {
             return None;
@@ -80,5 +80,5 @@ impl RequestProxy {
     }
 }
 
-/// A handshake, a snapshot and the first pieces take about as long.
+/// Roughly the cost of a handshake, a snapshot and the first chunks of a copy.
 const READING_MIN: Micros = Micros::from_millis(250);

@@ -1,4 +1,4 @@
-//! Makes a job of the request: with the model's defaults, and as its provider can take it.
+//! Builds a job from the request, applying model defaults and adapting it to the provider.
 
 use crate::RequestProxy;
 use crate::log::Log;
@@ -10,19 +10,19 @@ use messages::router::Choice;
 use messages::{Job, JobLevel};
 
 impl RequestProxy {
-    /// The request as providers get it.
+    /// The request with the model's defaults applied.
     pub(crate) fn request(&self) -> &Seed {
         let resolved = self.resolved.as_ref().and_then(|(_, it)| it.as_deref());
         resolved.unwrap_or(&self.seed)
     }
 
-    /// Fits a job to a provider of this level.
+    /// Adapts a job to a provider of this level.
     pub(crate) fn adapt(&mut self, job: &mut Job, level: JobLevel) {
         if level == JobLevel::Plain {
-            // The options of a preset would make it refuse what the client's request allows.
+            // Preset options would make it refuse a request that it could otherwise serve.
             job.options.clone_from(&self.seed.options);
         }
-        // Whoever resumes an answer must read the prompt that it began with.
+        // A resumed answer must use the prompt it started with.
         if self.log.is_empty() {
             self.describes_all_tools = level < JobLevel::Controls;
         }
@@ -31,8 +31,8 @@ impl RequestProxy {
         }
     }
 
-    /// Takes the defaults that come with a choice, unless its model's are known. The model can
-    /// change only until a provider has accepted the job.
+    /// Applies the choice's defaults, unless already resolved for its model. The model is fixed
+    /// once a provider has accepted the job.
     pub(crate) fn resolve(&mut self, choice: &Choice) -> Result<(), Failure> {
         let model = choice.advert.model;
         if self.first.is_some() || self.resolved.as_ref().is_some_and(|it| it.0 == model) {

@@ -1,5 +1,4 @@
-//! What a request does while its provider works without sending text: it tells the client, and it
-//! looks for a provider that would finish sooner.
+//! Reports prefill progress to the client, and looks for a provider that would finish sooner.
 
 use crate::{Phase, RequestProxy};
 use kernel::Outbox;
@@ -8,8 +7,8 @@ use messages::router::{self, Choice, Prefill, Query};
 use messages::{List, Message, Mono};
 
 impl RequestProxy {
-    /// The tokens that a provider has to read, if it claims that the prompt has so many. No token
-    /// is shorter than a byte.
+    /// The number of tokens to prefill. The provider's `claimed` prompt length is capped, since a
+    /// token is at least one byte.
     pub(crate) fn tokens_to_read(&self, claimed: u32) -> u32 {
         let (prompt, options) = (&self.request().prompt, &self.request().options);
         let marks = TEMPLATE_TOKENS + prompt.texts().len() * MESSAGE_TOKENS;
@@ -33,9 +32,9 @@ impl RequestProxy {
         }
     }
 
-    /// Asks the router now and then whether another provider would finish clearly sooner.
+    /// Periodically asks the router whether another provider would finish much sooner.
     pub(crate) fn review(&mut self, now: Mono, out: &mut Outbox) {
-        // The time for a picture does not follow from its tokens.
+        // An image's processing time cannot be estimated from its token count.
         let may_move = self.may_try_another(now) && self.seed.options.media.kind().is_none();
         if let Phase::Serving(attempt, None) = &mut self.phase
             && let Some(reading) = attempt.reading.as_mut().filter(|_| may_move)
@@ -57,7 +56,7 @@ impl RequestProxy {
         }
     }
 
-    /// The router has named a faster provider. The current one reads on until that has accepted.
+    /// Starts a handover to a faster provider. The current one keeps prefilling until it accepts.
     pub(crate) fn move_to_faster(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
         if let Phase::Serving(attempt, None) = &self.phase
             && let Some(pace) = attempt.reading.as_ref().and_then(|it| it.pace(now))
@@ -71,9 +70,9 @@ impl RequestProxy {
     }
 }
 
-/// Some templates add a system prompt of a page.
+/// Some templates add a page-long system prompt.
 const TEMPLATE_TOKENS: usize = 512;
-/// A role, and the marks around a message.
+/// Per-message overhead: the role and delimiter tokens.
 const MESSAGE_TOKENS: usize = 16;
-/// A processor scales pictures to half of this. A GPU takes more, and reads them in seconds.
+/// On a CPU, images are scaled to half of this. A GPU uses more tokens but needs only seconds.
 const PICTURE_TOKENS: usize = 2_048;

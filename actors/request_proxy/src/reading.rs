@@ -1,6 +1,6 @@
-//! How fast one provider reads the prompt, by this node's clock.
+//! Measures a provider's prefill speed by this node's clock.
 //!
-//! A provider can lie. So only a count that rises is progress, and it ends at the prompt's length.
+//! A provider can lie, so only a rising count is progress, capped at the prompt's length.
 
 use messages::ports::gateway::Interim;
 use messages::router::Prefill;
@@ -8,12 +8,12 @@ use messages::{Micros, Mono, Pace};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// One attempt's prompt, from `Accepted` until the first token.
+/// One attempt's prefill, from `Accepted` until the first token.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Reading {
-    /// The prompt's tokens and the resumed ones.
+    /// Prompt tokens plus resumed tokens.
     total: u32,
-    /// The pace is measured from the first of these, which the second one replaces in time.
+    /// The pace is measured from the older sample, which the newer one eventually replaces.
     window: Option<[Sample; 2]>,
     latest: Sample,
     show_at: Mono,
@@ -41,7 +41,7 @@ impl Reading {
         self.latest.tokens..self.total
     }
 
-    /// Takes the provider's count. Returns whether it has risen.
+    /// Records the provider's token count. Returns whether it increased.
     pub(crate) fn report(&mut self, now: Mono, tokens: u32) -> bool {
         let tokens = tokens.min(self.total);
         let sample = Sample { at: now, tokens };
@@ -56,28 +56,28 @@ impl Reading {
         true
     }
 
-    /// The provider's next count includes cached tokens, which say nothing about its pace.
+    /// Restarts the measurement: the next count includes cached tokens, which skew the pace.
     pub(crate) const fn skip_cached(&mut self) {
         if self.latest.tokens == 0 {
             self.window = None;
         }
     }
 
-    /// Microseconds for a unit of [`Prefill::work`]. It grows while the count stands still.
+    /// Microseconds per unit of [`Prefill::work`]. Grows while prefill is stalled.
     pub(crate) fn pace(&self, now: Mono) -> Option<u64> {
         let [from, _] = self.window?;
         let to = self.latest.tokens.max(from.tokens + BATCH);
         Some(now.since(from.at).0 / Prefill::work(from.tokens..to))
     }
 
-    /// The pace, if it is time to compare the provider with others.
+    /// Returns the pace when a comparison with other providers is due.
     pub(crate) fn take_review(&mut self, now: Mono) -> Option<u64> {
         let pace = self.pace(now).filter(|_| now >= self.review_at)?;
         self.review_at = now + REVIEW_EVERY;
         Some(pace)
     }
 
-    /// What the client is shown, if it is time for that.
+    /// Returns a progress update for the client when one is due.
     pub(crate) fn take_status(&mut self, now: Mono) -> Option<Interim> {
         let [from, _] = self.window.filter(|_| now >= self.show_at)?;
         self.show_at = now + SHOW_EVERY;
@@ -92,13 +92,13 @@ impl Reading {
     }
 }
 
-/// The shortest time over which a pace is judged: five of an engine's longest batches.
+/// The minimum window for measuring pace: five of an engine's longest batches.
 const WINDOW: Micros = Micros::from_secs(10);
-/// Tokens that a provider may be in the middle of, without having reported them.
+/// Tokens that a provider may have in progress but not yet reported.
 const BATCH: u32 = 64;
 /// A faster computer that comes online is found within this time.
 const REVIEW_EVERY: Micros = Micros::from_secs(5);
-/// Faster updates would only flicker, and a shorter wait needs none.
+/// Faster updates would flicker, and shorter waits need no progress display.
 const SHOW_EVERY: Micros = Micros::from_secs(1);
-/// The position at which Granite 3.1 1B reads half as fast as at the start.
+/// The position at which Granite 3.1 1B prefills at half its initial speed.
 const USUAL_DOUBLING: u32 = 4_096;

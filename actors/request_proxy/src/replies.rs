@@ -1,4 +1,4 @@
-//! The replies of the attempt's provider.
+//! Handles replies from the current attempt's provider.
 
 use crate::attempt::Attempt;
 use crate::search::Why;
@@ -33,13 +33,13 @@ impl RequestProxy {
                 }
             }
             JobReply::Helpers(it) => name_helpers(self.seed.request, &it.nodes, out),
-            // Only a follower sends it.
+            // Only followers send this.
             JobReply::Copied(_) => {}
         }
     }
 
     fn on_reused(&mut self, tokens: u32) {
-        // What a later provider of the same answer has read before saves its client nothing.
+        // Cache hits after a failover save the client nothing, so they are not reported.
         if self.log.is_empty() && !self.has_moved_cache {
             self.reused = tokens;
         }
@@ -82,7 +82,7 @@ impl RequestProxy {
         }
         attempt.accept(now, accepted.compute, tokens);
         self.reported = None;
-        // The search's time keeps running, because the provider may do no more.
+        // The search timer keeps running, since the provider may stall after accepting.
         *question = None;
         let advert = attempt.advert.clone();
         let (request, served_by) = (self.seed.request, attempt.via.node());
@@ -153,14 +153,14 @@ impl RequestProxy {
         }
     }
 
-    /// Logs tokens and adds their text. Returns why the answer is over, if it is. Takes one token
-    /// after the other, because those after a stop string must not count.
+    /// Logs tokens and buffers their text. Returns the end reason if the answer is over. Works
+    /// token by token, because tokens after a stop string must not count.
     fn take(&mut self, tokens: &[TokenPiece]) -> Option<EndReason> {
         let provider = self.phase.attempt()?;
         let compute = provider.accepted()?;
         for token in tokens {
             if !self.log.push(token.id, provider.via, compute) {
-                // The provider was told how many tokens the client wants, and continues.
+                // The provider exceeded the token limit in its job.
                 return Some(EndReason::Length);
             }
             if self.text.feed(&token.bytes, &mut self.delivery.waiting) {
@@ -173,7 +173,7 @@ impl RequestProxy {
     fn on_end(&mut self, now: Mono, end: End, out: &mut Outbox) {
         let accepted = self.phase.attempt().and_then(Attempt::accepted);
         if accepted.is_none() || end.tokens != self.log.len() {
-            // Tokens were lost on the way, or never sent.
+            // Tokens were lost in transit or never sent.
             self.lose(now, Loss::Broken, out);
         } else if end.reason == EndReason::Length && self.fills_context() {
             kernel::sometimes!(true, "request: an answer fills the context of its provider");
@@ -184,7 +184,7 @@ impl RequestProxy {
         }
     }
 
-    /// Whether the client wants more than the provider's context has room for.
+    /// Whether the provider's context filled up before `max_tokens` was reached.
     fn fills_context(&self) -> bool {
         let context = self.phase.attempt().map(|attempt| attempt.advert.context);
         !self.log.is_full() && context.is_some_and(|context| self.length_known() >= context)

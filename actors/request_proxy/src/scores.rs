@@ -1,5 +1,5 @@
-//! Stop strings in an answer with probabilities, where each token is a line of its own (see
-//! [`messages::Output::Scores`]). A line waits until its token's text may be sent.
+//! Stop strings for answers with probabilities, where each token is one line (see
+//! [`messages::Output::Scores`]). A line is buffered until its token's text may be sent.
 
 use data_encoding::BASE64;
 use messages::limits::TOKEN_BYTES_MAX;
@@ -8,16 +8,16 @@ use std::collections::VecDeque;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Lines {
-    /// A line whose end has not come.
+    /// The incomplete last line.
     partial: Vec<u8>,
-    /// Each waiting token's text, and the rest of its line.
+    /// Each buffered token's text, and the rest of its line.
     waiting: VecDeque<(Vec<u8>, String)>,
-    /// The bytes of their text that may be sent.
+    /// How many bytes of buffered text may be sent.
     free: usize,
 }
 
 impl Lines {
-    /// Takes a piece of the answer. Returns the texts of the tokens that it completes.
+    /// Appends a chunk of the answer. Returns the text of each token it completes.
     pub(crate) fn push(&mut self, piece: &[u8]) -> Vec<Vec<u8>> {
         let mut texts = Vec::new();
         for part in piece.split_inclusive(|byte| *byte == b'\n') {
@@ -38,7 +38,7 @@ impl Lines {
         texts
     }
 
-    /// So many more bytes of text may be sent. At the end, a token may be cut by a stop string.
+    /// Releases `bytes` more bytes of text. A stop string may truncate the final token.
     pub(crate) fn release(&mut self, bytes: usize, is_over: bool, out: &mut String) {
         self.free += bytes;
         while let Some((text, rest)) =

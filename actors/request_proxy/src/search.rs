@@ -1,4 +1,4 @@
-//! The search for a provider: which ones not to ask, when to ask again, and when to give up.
+//! Provider search: exclusions, retries and timeouts.
 
 use kernel::Deadline;
 use messages::router::{EXCLUDED_MAX, Via};
@@ -6,42 +6,42 @@ use messages::{List, Micros, Mono};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// What came of earlier questions to the router, and of earlier providers.
+/// The results of earlier router queries and attempts.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ProviderSearch {
-    /// When the first refusal came since the request last made progress.
+    /// The time of the first refusal since the last progress.
     since: Option<Mono>,
-    /// The reason of the last refusal.
+    /// The reason for the last refusal.
     pub(crate) why: Why,
-    /// Providers that took the job and were lost since the request last made progress.
+    /// Providers lost after accepting the job, since the last progress.
     pub(crate) lost: u32,
-    /// Whether the router has known the model, although it had no provider to offer.
+    /// Whether the router has recognised the model, even without offering a provider.
     pub(crate) has_seen_model: bool,
-    /// Whether the router's last answer named a provider whose engine is loading the model again.
+    /// Whether the router's last reply listed a provider that is reloading the model.
     pub(crate) awaits_engine: bool,
-    /// Attempts that were refused for want of the model.
+    /// Attempts refused because the provider lacked the model.
     pub(crate) without_model: u32,
-    /// The search is not given up before this time.
+    /// The search does not time out before this time.
     pub(crate) not_before: Mono,
-    /// Providers that are not to be asked, oldest first; at most [`EXCLUDED_MAX`].
+    /// Excluded providers, oldest first; at most [`EXCLUDED_MAX`].
     ruled_out: VecDeque<RuledOut>,
 }
 
-/// The state of the question to the router.
+/// The state of the router query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Question {
-    /// Asked. Without an answer by this time, the question was lost with a dead router.
+    /// In flight. If unanswered by this time, the query was lost in a router crash.
     Asked(Mono),
-    /// To be asked again at this time.
+    /// Will be retried at this time.
     Pause(Mono),
-    /// Not asked before something else happens.
+    /// On hold until another event triggers it.
     Held,
 }
 
 /// Why there is no provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Why {
-    /// Full, for about this many milliseconds.
+    /// Full; retry after about this many milliseconds.
     Busy(u32),
     /// Failed or silent.
     #[default]
@@ -51,7 +51,7 @@ pub(crate) enum Why {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct RuledOut {
     via: Via,
-    /// Absent: for good.
+    /// `None` excludes the provider permanently.
     until: Option<Mono>,
 }
 
@@ -60,12 +60,12 @@ impl Question {
         Self::Asked(now + ANSWER_WAIT)
     }
 
-    /// No provider is available now: the question is repeated a moment later.
+    /// Schedules a retry because no provider is available.
     pub(crate) fn pause(now: Mono) -> Self {
         Self::Pause(now + ASK_AGAIN)
     }
 
-    /// When the question is asked again.
+    /// When the query is retried.
     pub(crate) fn deadline(self) -> Option<Deadline> {
         match self {
             Self::Asked(at) => Deadline::at(at, "the router does not answer"),
@@ -76,24 +76,24 @@ impl Question {
 }
 
 impl ProviderSearch {
-    /// The request made progress: earlier refusals and losses do not count from here on.
+    /// Forgets earlier refusals and losses after the request makes progress.
     pub(crate) const fn forget(&mut self) {
         self.since = None;
         self.lost = 0;
     }
 
-    /// Extends the search's time by a span that was not wasted.
+    /// Extends the search timeout by time spent making progress.
     pub(crate) fn extend(&mut self, span: Micros) {
         self.since = self.since.map(|since| since + span);
     }
 
-    /// The router, or a provider, refused.
+    /// Records a refusal by the router or a provider.
     pub(crate) fn no(&mut self, now: Mono, why: Why) {
         self.since.get_or_insert(now);
         self.note(why);
     }
 
-    /// Notes the reason that a failure would report.
+    /// Records the reason to report if the search fails.
     pub(crate) fn note(&mut self, why: Why) {
         self.why = match (self.why, why) {
             (Why::Busy(known), Why::Busy(wait)) => Why::Busy(known.min(wait)),
@@ -101,7 +101,7 @@ impl ProviderSearch {
         };
     }
 
-    /// Does not ask this provider for so long; `None`: for good.
+    /// Excludes a provider for `wait`, or permanently if `None`.
     pub(crate) fn rule_out(&mut self, now: Mono, via: Via, wait: Option<Micros>) {
         self.ruled_out.retain(|other| other.via != via);
         if self.ruled_out.len() == EXCLUDED_MAX {
@@ -112,14 +112,13 @@ impl ProviderSearch {
         self.ruled_out.push_back(RuledOut { via, until });
     }
 
-    /// Whether a provider is not to be asked now.
     pub(crate) fn is_ruled_out(&self, now: Mono, via: Via) -> bool {
         self.ruled_out
             .iter()
             .any(|other| other.via == via && other.stands(now))
     }
 
-    /// Which providers the router is told to exclude; the suspected one comes last.
+    /// The exclusion list for the router, with the suspected provider last.
     pub(crate) fn excluded(&self, now: Mono, suspected: Option<Via>) -> List<Via, EXCLUDED_MAX> {
         let standing = self.ruled_out.iter().filter(|other| other.stands(now));
         let others = standing
@@ -129,9 +128,8 @@ impl ProviderSearch {
         List::truncated(others.take(room).chain(suspected))
     }
 
-    /// When the search without a provider is given up. An answer that has begun, and last made
-    /// progress at `progress`, is worth more than an early error. But where providers come back and
-    /// are lost again, more time does not help.
+    /// When the search times out. A partial answer, which last advanced at `progress`, is worth a
+    /// longer wait, unless providers keep returning and failing again.
     pub(crate) fn gives_up(&self, progress: Option<Mono>) -> Option<Deadline> {
         let limit = match self.why {
             Why::Busy(_) if progress.is_none() => BUSY_MAX,
@@ -144,7 +142,7 @@ impl ProviderSearch {
         Deadline::at(at, "there is no provider")
     }
 
-    /// When to ask again, if the search has found every provider full.
+    /// The retry delay, if every provider was full.
     pub(crate) const fn retry_after_ms(&self) -> Option<u32> {
         match self.why {
             Why::Busy(retry_after_ms) => Some(retry_after_ms),
@@ -164,15 +162,15 @@ impl RuledOut {
     }
 }
 
-/// How long the router may take: it answers at once, or 500 ms after it started.
+/// Router reply timeout. The router replies immediately, or 500 ms after it starts.
 const ANSWER_WAIT: Micros = Micros::from_secs(1);
-/// The pause before the next question without a provider.
+/// Retry delay when no provider is available.
 pub(crate) const ASK_AGAIN: Micros = Micros::from_millis(200);
-/// How long a search may find no provider: one may come back.
+/// Search timeout. Gives a lost provider time to return.
 pub(crate) const SEARCH_MAX: Micros = Micros::from_secs(3);
-/// How long a stalled answer waits for a provider at least: a client that starts a VPN needs up to
-/// 5 s for another connection, and so does a node that restarts with a small model.
+/// Minimum time a stalled answer waits for a provider. Reconnecting takes up to 5 s after a client
+/// starts a VPN, or after a node with a small model restarts.
 const RETURN_MAX: Micros = Micros::from_secs(10);
-/// How long every provider may be full: a client that is told early can ask elsewhere. It is told
-/// within a second, the last question and its answer included.
+/// Timeout when all providers are full. Failing early lets the client try elsewhere: it gets the
+/// error within a second, including the last router round trip.
 const BUSY_MAX: Micros = Micros::from_millis(900);

@@ -1,8 +1,8 @@
-//! Keeps the work of a provider that stalls in a long prompt or conversation.
+//! Preserves the work of a provider that stalls on a long prompt or conversation.
 //!
-//! Another provider starts at once, because the first one may be dead. But a second of bad Wi-Fi
-//! must not cost minutes of reading, so the first one keeps its job for a while. If it makes
-//! progress before the other one has caught up, the request returns to it.
+//! Another provider starts immediately, in case the first is dead. But a second of bad Wi-Fi must
+//! not cost minutes of prefill, so the first keeps its job for a while. If it makes progress before
+//! the replacement catches up, the request switches back.
 
 use crate::attempt::{Attempt, SILENCE_MAX};
 use crate::search::Question;
@@ -21,13 +21,13 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Stalled {
     pub(crate) attempt: Attempt,
     until: Mono,
-    /// What the request knew from this provider. The next one's `Accepted` overwrites it.
+    /// Saved here because the next provider's `Accepted` overwrites the request's copy.
     first: Option<(Accepted, ModelAdvert)>,
     reused: u32,
 }
 
 impl RequestProxy {
-    /// Leaves the suspected provider. It keeps its job if it has read much.
+    /// Leaves the suspected provider, which keeps its job if it has prefilled enough tokens.
     pub(crate) fn leave_suspected(&mut self, now: Mono, out: &mut Outbox) {
         let may_keep = self.stalled.is_none() && self.suspicions <= RETURNS_MAX;
         match std::mem::replace(&mut self.phase, Phase::Routing(Question::Held)) {
@@ -65,7 +65,7 @@ impl RequestProxy {
         }
     }
 
-    /// Takes the stalled provider's count. Returns whether it has risen above that of the others.
+    /// Records the stalled provider's count. Returns whether it rose above all other attempts'.
     fn stalled_reads(&mut self, now: Mono, tokens: u32) -> bool {
         let rivals = self
             .phase
@@ -78,7 +78,7 @@ impl RequestProxy {
     }
 
     pub(crate) fn on_stalled_reply(&mut self, now: Mono, reply: JobReply, out: &mut Outbox) {
-        // A reply that the request would reject is no reason to leave a working provider.
+        // Do not leave a working provider for a reply that would be rejected.
         let is_ahead = match &reply {
             JobReply::Progress(read) => self.stalled_reads(now, read.tokens),
             JobReply::Tokens(batch) if let Some(new) = self.log.fit(batch) => !new.is_empty(),
@@ -87,7 +87,7 @@ impl RequestProxy {
             | JobReply::End(_)
             | JobReply::Refused(_)
             | JobReply::Limited(_) => return self.release_stalled(out),
-            // It comes before its token, and the next one must not find a gap.
+            // A preview precedes its token; dropping it would leave a gap before the next preview.
             JobReply::Preview(preview) => return self.on_preview(preview, out),
             JobReply::Helpers(it) => return name_helpers(self.seed.request, &it.nodes, out),
             JobReply::Accepted(_)
@@ -121,5 +121,5 @@ impl RequestProxy {
     }
 }
 
-/// A stall each minute, for half an hour of reading. A provider that stalls more often is left.
+/// Allows one stall per minute over a 30-minute prefill. After that, stalled jobs are cancelled.
 const RETURNS_MAX: u32 = 32;

@@ -1,4 +1,4 @@
-//! What a request does about caches. The simulator's scenarios have the whole moves.
+//! Cache handling. End-to-end cache transfers are covered by simulator scenarios.
 
 use super::*;
 use messages::JobLevel;
@@ -24,7 +24,7 @@ fn keeping(seed: Seed) -> Rig {
 }
 
 #[test]
-fn the_next_turn_and_an_edit_find_the_cache_unless_the_client_has_named_a_computer() {
+fn reports_cache_location_unless_client_chose_computer() {
     let messages = [Role::User, Role::Assistant, Role::User].map(|role| {
         let content = Text::from("hi");
         ChatMessage { role, content }
@@ -43,7 +43,7 @@ fn the_next_turn_and_an_edit_find_the_cache_unless_the_client_has_named_a_comput
 }
 
 #[test]
-fn a_follower_that_refuses_is_not_preferred_and_not_asked_next() {
+fn excludes_follower_after_refusal() {
     let mut rig = keeping(seed());
     rig.stream_tokens(0..3);
     rig.waits();
@@ -57,7 +57,7 @@ fn a_follower_that_refuses_is_not_preferred_and_not_asked_next() {
 }
 
 #[test]
-fn a_prompt_that_moves_half_read_does_not_count_as_cached() {
+fn transferred_prefill_is_not_reported_as_cached() {
     let mut rig = keeping(seed());
     rig.refused(Refusal::Draining);
     rig.routed(Ok(modern(peer(2))));
@@ -69,7 +69,7 @@ fn a_prompt_that_moves_half_read_does_not_count_as_cached() {
 }
 
 #[test]
-fn the_helpers_of_a_follower_are_named() {
+fn reports_follower_helpers_to_client() {
     let mut rig = keeping(seed());
     rig.stream_tokens(0..3);
     rig.waits();

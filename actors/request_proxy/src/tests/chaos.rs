@@ -1,5 +1,5 @@
-//! Random inputs in random order: the client always reads a prefix of the unbroken run, and all of
-//! it once the mesh behaves again.
+//! Random inputs in random order. The client must always see a prefix of the fault-free answer, and
+//! all of it once the mesh recovers.
 
 use super::{LOCAL, Rig, choice, peer, seed};
 use kernel::{Effect, Entropy, scripted};
@@ -8,12 +8,12 @@ use messages::router::{NoRoute, Via};
 use messages::wire::latest::{Beacon, End, JobReply};
 use messages::{Address, DeviceId, EndReason, Label, List, Micros, Refusal, StreamId, TokenBatch};
 
-/// Tokens of an answer.
+/// The answer's length in tokens.
 const TOKENS: u32 = 30;
-/// The seed of the answer.
+/// The sampling seed.
 const DRAW: u64 = 5;
 
-/// How often each way to end was seen.
+/// Outcome counts across all runs.
 #[derive(Default, Debug)]
 struct Seen {
     finished: u32,
@@ -45,7 +45,7 @@ fn refusal(entropy: &mut Entropy) -> Refusal {
     }
 }
 
-/// Tokens of an attempt, honest in content and not in order.
+/// Sends correct tokens that may overlap the log or leave a gap.
 fn some_tokens(rig: &mut Rig, entropy: &mut Entropy, attempt: u32) -> Vec<Effect> {
     let have = rig.on.actor.log.len();
     let first = match entropy.below(8) {
@@ -64,7 +64,7 @@ fn some_tokens(rig: &mut Rig, entropy: &mut Entropy, attempt: u32) -> Vec<Effect
     }))
 }
 
-/// One random input.
+/// Applies one random input.
 fn step(rig: &mut Rig, entropy: &mut Entropy) {
     let n = rig.attempt();
     let attempt = n.saturating_sub(u32::from(entropy.chance(150_000)));
@@ -97,7 +97,7 @@ fn step(rig: &mut Rig, entropy: &mut Entropy) {
             rig.down(either(entropy, worker, Address::Stream(stream)))
         }
         21 => rig.flow(either(entropy, Flow::Full, Flow::Ready)),
-        // The runtime may wake it for a deadline that has moved.
+        // The runtime may fire a stale deadline.
         22 if entropy.chance(500_000) => rig.deadline(),
         22 => {
             let end = End {
@@ -111,7 +111,7 @@ fn step(rig: &mut Rig, entropy: &mut Entropy) {
     });
 }
 
-/// The mesh behaves: the first provider that is not excluded serves to the end.
+/// Stops injecting faults: the first provider that is not excluded finishes the answer.
 fn heal(rig: &mut Rig) {
     rig.flow(Flow::Ready);
     for _ in 0..60 {
@@ -119,7 +119,7 @@ fn heal(rig: &mut Rig) {
             return;
         }
         rig.query = None;
-        // The provider that had the job is gone; another takes over as soon as the router is asked.
+        // Drop the current provider, so that the next query triggers a failover.
         rig.stream_ended();
         while rig.query.is_none() && rig.ended.is_none() {
             rig.wait(50);
@@ -174,7 +174,7 @@ fn check(draw: u64, seen: &mut Seen) {
 }
 
 #[test]
-fn whatever_arrives_no_token_is_said_twice_and_none_is_missing() {
+fn random_inputs_never_repeat_or_drop_tokens() {
     let mut seen = Seen::default();
     for draw in 0..3_000 {
         check(draw, &mut seen);

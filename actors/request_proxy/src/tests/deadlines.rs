@@ -1,4 +1,4 @@
-//! When a provider is suspected, left and given up: what a request waits for, and how long at most.
+//! Timeouts for suspecting, replacing and giving up on a provider.
 
 use super::{Ended, LOCAL, Rig, choice, names, peer, seed};
 use kernel::scripted;
@@ -6,11 +6,11 @@ use messages::request_proxy::{Failure, Input, Seed};
 use messages::router::{Loss, NoRoute, Outcome, Via};
 use messages::{EndReason, Micros, Refusal};
 
-/// What a provider does in a tick of 100 ms.
+/// A faulty provider's behaviour in each 100 ms tick.
 type Misdeed = fn(&mut Rig, u64);
 
-/// Runs a request at providers that do nothing but `misdeed` in every attempt, as long as the
-/// router finds one that is not excluded. Returns when the request ended, in milliseconds, and how.
+/// Runs a request against providers that all behave as `misdeed`, routing to any that is not
+/// excluded. Returns the end time in milliseconds and the result.
 fn run(rig: &mut Rig, providers: &[Via], misdeed: Misdeed) -> (u64, Ended) {
     for tick in 0..7_000 {
         if rig.on.actor.phase.is_asked() {
@@ -36,7 +36,7 @@ fn check(providers: &[Via], misdeed: Misdeed, within: std::ops::RangeInclusive<u
     rig
 }
 
-/// Accepts the job if the provider has not yet.
+/// Accepts the job unless it is already accepted.
 fn accept(rig: &mut Rig) {
     if rig.phase() == "Opening" {
         rig.accept();
@@ -46,7 +46,7 @@ fn accept(rig: &mut Rig) {
 const MANY: [Via; 6] = [LOCAL, peer(1), peer(2), peer(3), peer(4), peer(5)];
 
 #[test]
-fn an_only_provider_that_accepts_and_resets_is_given_up_with_the_search() {
+fn times_out_when_sole_provider_keeps_resetting() {
     let rig = check(
         &[peer(1)],
         |rig, _| {
@@ -59,7 +59,7 @@ fn an_only_provider_that_accepts_and_resets_is_given_up_with_the_search() {
 }
 
 #[test]
-fn an_only_provider_without_progress_is_given_up_after_ten_seconds_and_the_search() {
+fn times_out_when_sole_provider_makes_no_progress() {
     let misdeeds: [(&str, Misdeed); 7] = [
         ("silence", |rig, _| accept(rig)),
         ("a repeated promise", |rig, _| drop(rig.accept())),
@@ -68,7 +68,7 @@ fn an_only_provider_without_progress_is_given_up_after_ten_seconds_and_the_searc
             rig.beacon(7);
         }),
         ("the same before it accepts", |rig, _| drop(rig.beacon(7))),
-        // The first beacons of an attempt: the engine advances once, then stands still.
+        // The engine advances once per attempt, then stalls.
         ("one step in each try", |rig, tick| {
             accept(rig);
             rig.beacon(if tick % 110 == 0 { 1 } else { 2 });
@@ -77,7 +77,7 @@ fn an_only_provider_without_progress_is_given_up_after_ten_seconds_and_the_searc
             accept(rig);
             rig.tokens(0, Vec::new());
         }),
-        // One token adds only the time until it came.
+        // The token extends the deadline only the first time it arrives.
         ("a known token", |rig, _| {
             accept(rig);
             rig.scripted(0..1);
@@ -94,8 +94,8 @@ fn an_only_provider_without_progress_is_given_up_after_ten_seconds_and_the_searc
 }
 
 #[test]
-fn promises_put_the_end_of_a_try_off_by_nothing() {
-    // Neither Accepted nor the first beacon shows that the engine advances.
+fn accepted_and_first_beacon_do_not_extend_timeout() {
+    // Neither Accepted nor the first beacon proves that the engine is advancing.
     let promises: [fn(&mut Rig); 2] = [|rig| drop(rig.accept()), |rig| drop(rig.beacon(7))];
     for promise in promises {
         let mut rig = Rig::new(seed());
@@ -113,7 +113,7 @@ fn promises_put_the_end_of_a_try_off_by_nothing() {
 }
 
 #[test]
-fn many_providers_that_stand_still_cost_half_a_minute_at_most() {
+fn times_out_within_30s_when_all_providers_stall() {
     let rig = check(&MANY, |rig, _| accept(rig), 13_000..=31_000);
     assert!(rig.attempt() >= MANY.len() as u32, "all are asked");
     let busy: Misdeed = |rig, _| {
@@ -124,7 +124,7 @@ fn many_providers_that_stand_still_cost_half_a_minute_at_most() {
 }
 
 #[test]
-fn thirty_providers_that_are_gone_at_once_do_not_use_up_the_tries() {
+fn unreachable_providers_do_not_exhaust_attempts() {
     let mut rig = Rig::new(seed());
     for n in 0..30 {
         rig.asked(peer(n));
@@ -135,7 +135,7 @@ fn thirty_providers_that_are_gone_at_once_do_not_use_up_the_tries() {
     rig.scripted(0..1);
     rig.end(EndReason::Stop, 1);
     assert_eq!(rig.text, scripted::text(5, 1));
-    // The number of such attempts is limited.
+    // Uncounted attempts are limited too.
     let mut rig = Rig::new(seed());
     for n in 0..47 {
         rig.asked(peer(n));
@@ -145,7 +145,7 @@ fn thirty_providers_that_are_gone_at_once_do_not_use_up_the_tries() {
 }
 
 #[test]
-fn a_provider_that_lets_a_job_wait_before_it_is_full_uses_up_a_try() {
+fn busy_after_queueing_counts_as_attempt() {
     let rig = check(
         &MANY,
         |rig, tick| {
@@ -160,9 +160,8 @@ fn a_provider_that_lets_a_job_wait_before_it_is_full_uses_up_a_try() {
 }
 
 #[test]
-fn an_engine_that_moves_without_a_token_is_left_where_there_is_another() {
-    // Ten seconds once accepted; a minute in a queue or at a long prompt. The next provider has
-    // twice that.
+fn fails_over_when_engine_advances_without_tokens() {
+    // The timeout is 10 s after Accepted and 60 s before it, doubled for the next provider.
     for (accepts, millis) in [(true, 10_000), (false, 60_000)] {
         let mut rig = Rig::new(seed());
         let mut steps = 0;
@@ -186,7 +185,7 @@ fn an_engine_that_moves_without_a_token_is_left_where_there_is_another() {
 }
 
 #[test]
-fn a_slow_provider_whose_tokens_come_in_time_is_not_suspected_while_its_engine_moves() {
+fn does_not_suspect_slow_provider_sending_beacons() {
     let mut rig = Rig::streaming(peer(1), 0);
     for tick in 0..200 {
         rig.wait(400);
@@ -199,7 +198,7 @@ fn a_slow_provider_whose_tokens_come_in_time_is_not_suspected_while_its_engine_m
 }
 
 #[test]
-fn without_another_an_engine_that_moves_is_waited_for_as_long_as_the_client_waits() {
+fn waits_for_sole_active_engine_until_client_timeout() {
     let mut rig = Rig::new(seed());
     let (millis, ended) = run(&mut rig, &[peer(1)], |rig, tick| {
         accept(rig);
@@ -207,7 +206,7 @@ fn without_another_an_engine_that_moves_is_waited_for_as_long_as_the_client_wait
     });
     assert_eq!(ended, Err(Failure::DeadlineExceeded));
     assert_eq!((millis, rig.attempt()), (300_000, 1));
-    // A token is still taken when it comes.
+    // A late token is still accepted.
     let mut rig = Rig::streaming(peer(1), 0);
     for steps in 0..400 {
         rig.wait(200);
@@ -223,7 +222,7 @@ fn without_another_an_engine_that_moves_is_waited_for_as_long_as_the_client_wait
 }
 
 #[test]
-fn an_answer_may_take_as_long_as_its_tokens_come() {
+fn never_times_out_while_tokens_arrive() {
     // One token every eight seconds, from a provider that sends nothing else.
     let mut rig = Rig::new(seed());
     let (millis, ended) = run(&mut rig, &[peer(1)], |rig, tick| {
@@ -238,7 +237,7 @@ fn an_answer_may_take_as_long_as_its_tokens_come() {
     });
     assert!(matches!(ended, Ok((EndReason::Stop, ..))), "{ended:?}");
     assert_eq!(millis, 600_000);
-    // One token a minute counts as none.
+    // One token per minute counts as no progress.
     check(
         &[peer(1)],
         |rig, tick| {
@@ -252,8 +251,8 @@ fn an_answer_may_take_as_long_as_its_tokens_come() {
 }
 
 #[test]
-fn an_honest_prompt_that_outlasts_every_limit_is_read_to_its_end_after_a_bad_start() {
-    // The first try is lost; the second reads for two minutes, is lost too, and there is a third.
+fn long_prefill_does_not_use_up_search_timeout() {
+    // The first attempt fails, the second fails after two minutes of prefill, the third succeeds.
     let mut rig = Rig::streaming(peer(1), 0);
     rig.stream_ended();
     rig.routed(Err(NoRoute::NoneLeft));
@@ -274,19 +273,19 @@ fn an_honest_prompt_that_outlasts_every_limit_is_read_to_its_end_after_a_bad_sta
     assert_eq!(rig.text, scripted::text(5, 3));
 }
 
-/// What happens in so many milliseconds, and not one earlier.
+/// Asserts that the `expected` effects occur after exactly `millis`.
 fn after(rig: &mut Rig, millis: u64, expected: &str) {
     assert_eq!(names(&rig.wait(millis - 1)), "", "too early");
     assert_eq!(names(&rig.wait(1)), expected);
 }
 
-/// A rig whose pace is known.
+/// A request with enough tokens to establish the provider's pace.
 fn streaming() -> Rig {
     Rig::streaming(peer(1), 20)
 }
 
 #[test]
-fn a_stream_may_take_a_second_to_open_and_its_provider_another_to_speak() {
+fn allows_one_second_each_for_open_and_first_reply() {
     let mut rig = Rig::new(seed());
     rig.routed(Ok(choice(peer(1))));
     rig.wait(999);
@@ -298,13 +297,13 @@ fn a_stream_may_take_a_second_to_open_and_its_provider_another_to_speak() {
         rig.routed(Ok(choice(via)));
         after(&mut rig, 1_000, "route");
     }
-    // The stream opens at last: the provider is not to be suspected yet.
+    // The stream finally opens, which clears the suspicion.
     rig.opened(1);
     assert_eq!(rig.phase(), "Opening");
 }
 
 #[test]
-fn a_slow_provider_is_suspected_after_eight_times_its_own_pace() {
+fn suspects_provider_after_eight_token_intervals() {
     let mut rig = Rig::streaming(peer(1), 0);
     for at in 0..20 {
         rig.wait(280);
@@ -314,7 +313,7 @@ fn a_slow_provider_is_suspected_after_eight_times_its_own_pace() {
 }
 
 #[test]
-fn beacons_put_suspicion_off_while_their_engine_moves() {
+fn advancing_beacons_defer_suspicion() {
     let mut rig = Rig::new(seed());
     rig.asked(peer(1));
     // A long queue and a long prompt.
@@ -327,7 +326,7 @@ fn beacons_put_suspicion_off_while_their_engine_moves() {
         assert_eq!(names(&rig.wait(400)), "");
         rig.beacon(steps);
     }
-    // The engine stands still; its worker still replies.
+    // The engine stalls, but its worker still replies.
     rig.wait(400);
     rig.beacon(59);
     rig.wait(400);
@@ -341,8 +340,8 @@ fn beacons_put_suspicion_off_while_their_engine_moves() {
 }
 
 #[test]
-fn two_slow_providers_are_not_exchanged_for_each_other_until_the_attempts_are_spent() {
-    // 1.5 s a token on each, and no other reply in between.
+fn does_not_flap_between_slow_providers() {
+    // Both providers take 1.5 s per token and send nothing in between.
     let mut rig = Rig::streaming(peer(1), 0);
     let mut at = 0;
     while at < 60 {
@@ -376,7 +375,7 @@ fn two_slow_providers_are_not_exchanged_for_each_other_until_the_attempts_are_sp
 }
 
 #[test]
-fn the_last_replies_of_a_closed_stream_are_read() {
+fn drains_replies_from_closed_stream() {
     let mut rig = streaming();
     rig.down(messages::Address::Stream(rig.stream()));
     rig.wait(49);
@@ -387,7 +386,7 @@ fn the_last_replies_of_a_closed_stream_are_read() {
 }
 
 #[test]
-fn replies_may_be_faster_than_the_report_that_their_stream_is_open() {
+fn accepts_replies_before_opened_event() {
     let mut rig = Rig::new(seed());
     rig.routed(Ok(choice(peer(1))));
     rig.accept();
@@ -399,7 +398,7 @@ fn replies_may_be_faster_than_the_report_that_their_stream_is_open() {
 }
 
 #[test]
-fn a_request_waits_for_its_next_token_as_long_as_its_client_does_in_every_phase() {
+fn client_timeout_applies_in_every_phase() {
     let silence = Micros::from_millis(700);
     for phase in ["Routing", "Opening", "Streaming", "Suspecting"] {
         let mut rig = Rig::new(Seed { silence, ..seed() });
@@ -410,7 +409,7 @@ fn a_request_waits_for_its_next_token_as_long_as_its_client_does_in_every_phase(
             rig.accept();
         }
         if phase == "Suspecting" {
-            // A provider whose pace is known is suspected early.
+            // A provider with a known pace is suspected sooner.
             rig.stream_tokens(0..20);
         }
         rig.wait(499);

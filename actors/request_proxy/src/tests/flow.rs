@@ -1,4 +1,4 @@
-//! A client or a gateway that is slow, and a client that goes away.
+//! Backpressure from slow clients and gateways, and client disconnects.
 
 use super::{LOCAL, Rig, choice, names, peer, piece, seed};
 use kernel::{Effect, scripted};
@@ -9,7 +9,7 @@ use messages::router::NoRoute;
 use messages::{DeviceId, EndReason, Message, Refusal, StreamId};
 
 #[test]
-fn a_provider_is_told_which_job_to_pause_and_to_cancel() {
+fn pause_and_cancel_target_current_job() {
     let sink = Sink::Proxy(super::REQUEST);
     let full = |sink| ToWorker::Sink {
         sink,
@@ -33,19 +33,19 @@ fn a_provider_is_told_which_job_to_pause_and_to_cancel() {
 }
 
 #[test]
-fn a_client_that_is_slow_stops_the_source_and_is_not_held_against_the_provider() {
+fn slow_client_pauses_provider_without_penalty() {
     for via in [LOCAL, peer(1)] {
         let mut rig = Rig::streaming(via, 20);
         assert_eq!(names(&rig.flow(Flow::Full)), "flow");
         assert_eq!(names(&rig.flow(Flow::Full)), "");
-        // Tokens that were on their way still arrive.
+        // In-flight tokens are still delivered.
         assert_eq!(names(&rig.scripted(20..22)), "text");
         assert_eq!(names(&rig.wait(60_000)), "");
-        // The request is woken for a deadline that does not run now.
+        // The deadline fires while it is suspended.
         assert_eq!(names(&rig.deadline()), "");
         assert_eq!(names(&rig.flow(Flow::Ready)), "flow");
         assert_eq!(names(&rig.wait(900)), "", "the provider has its time again");
-        // The pace is unchanged: the client's minute is not an interval of the provider.
+        // The minute of backpressure does not affect the provider's measured pace.
         rig.stream_tokens(22..30);
         assert_eq!(names(&rig.wait(249)), "");
         assert_eq!(names(&rig.wait(1)), "route");
@@ -57,7 +57,7 @@ fn a_client_that_is_slow_stops_the_source_and_is_not_held_against_the_provider()
 }
 
 #[test]
-fn a_provider_that_takes_over_from_another_is_told_that_the_client_is_slow() {
+fn backpressure_carries_over_to_next_provider() {
     for via in [LOCAL, peer(2)] {
         let mut rig = Rig::streaming(peer(1), 4);
         rig.flow(Flow::Full);
@@ -74,7 +74,7 @@ fn a_provider_that_takes_over_from_another_is_told_that_the_client_is_slow() {
 }
 
 #[test]
-fn a_provider_that_lost_patience_with_the_client_is_replaced_when_the_client_reads() {
+fn retries_too_slow_refusal_once_client_is_ready() {
     let mut rig = Rig::streaming(peer(1), 4);
     rig.flow(Flow::Full);
     rig.wait(30_000);
@@ -89,7 +89,7 @@ fn a_provider_that_lost_patience_with_the_client_is_replaced_when_the_client_rea
 }
 
 #[test]
-fn a_slow_client_hears_of_a_lost_answer_too() {
+fn reports_failure_despite_backpressure() {
     let mut rig = Rig::streaming(peer(1), 4);
     rig.flow(Flow::Full);
     rig.stream_ended();
@@ -98,7 +98,7 @@ fn a_slow_client_hears_of_a_lost_answer_too() {
     assert!(matches!(rig.ended, Some(Err(_))));
 }
 
-/// A request that streams to a gateway that takes nothing.
+/// A streaming request whose gateway is stalled.
 fn behind() -> Rig {
     let mut rig = Rig::streaming(LOCAL, 0);
     rig.behind = true;
@@ -106,7 +106,7 @@ fn behind() -> Rig {
 }
 
 #[test]
-fn a_gateway_that_is_behind_finds_one_piece_at_a_time() {
+fn coalesces_deltas_for_slow_gateway() {
     let mut rig = behind();
     assert_eq!(names(&rig.tokens(0, vec![piece(0, b"a")])), "text");
     for at in 1..20 {
@@ -114,14 +114,14 @@ fn a_gateway_that_is_behind_finds_one_piece_at_a_time() {
         assert_eq!(names(&effects), "");
     }
     assert_eq!(names(&rig.tell(Input::Taken)), "text");
-    // All that waited is one piece.
+    // The buffered text is sent as one delta.
     assert_eq!(rig.text, format!("a{}", "b".repeat(19)));
     assert_eq!(names(&rig.tell(Input::Taken)), "");
     assert_eq!(names(&rig.tokens(20, vec![piece(20, b"c")])), "text");
 }
 
 #[test]
-fn what_waits_goes_out_before_the_end() {
+fn flushes_buffered_text_before_ending() {
     let mut rig = behind();
     rig.stream_tokens(0..20);
     assert_eq!(names(&rig.end(EndReason::Stop, 20)), "text end");
@@ -135,20 +135,19 @@ fn what_waits_goes_out_before_the_end() {
 }
 
 #[test]
-fn a_provider_waits_while_much_waits_for_the_gateway() {
+fn pauses_provider_when_gateway_buffer_is_full() {
     let mut rig = behind();
     let kilobyte = [b'x'; 1 << 10];
-    // One piece is on its way, and four may wait.
+    // One delta is in flight, and four more tokens fit in the buffer.
     for at in 0..5 {
         let effects = rig.tokens(at, vec![piece(at, &kilobyte)]);
         assert!(!names(&effects).contains("flow"), "after {at}");
     }
     assert_eq!(names(&rig.tokens(5, vec![piece(5, &kilobyte)])), "flow");
-    // Tokens that were on their way still arrive, and the pause does not count as the provider's
-    // silence.
+    // In-flight tokens are still accepted, and the pause does not count as provider silence.
     assert_eq!(names(&rig.tokens(6, vec![piece(6, &kilobyte)])), "");
     assert_eq!(names(&rig.wait(60_000)), "");
-    // A client that is slow too keeps the provider waiting.
+    // The provider stays paused while the client is also slow.
     rig.flow(Flow::Full);
     assert_eq!(names(&rig.tell(Input::Taken)), "text");
     assert_eq!(names(&rig.flow(Flow::Ready)), "flow");

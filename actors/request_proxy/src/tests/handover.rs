@@ -1,4 +1,4 @@
-//! A paused provider asks for its answer to be moved, and keeps it until another has taken it.
+//! A paused provider requests a handover, and keeps the job until another provider accepts it.
 
 use super::*;
 use messages::router::Loss;
@@ -8,7 +8,7 @@ fn cancels(effects: &[Effect], stream: u64) -> bool {
     effects.contains(&Effect::Tell(cancel))
 }
 
-/// The first provider has sent three tokens and is paused. The second one is being asked.
+/// The first provider paused after three tokens, and the job has been sent to a second.
 fn underway() -> Rig {
     let mut rig = Rig::streaming(peer(1), 3);
     rig.waits();
@@ -19,7 +19,7 @@ fn underway() -> Rig {
     rig
 }
 
-/// Tokens of the first attempt.
+/// Sends tokens from the first attempt.
 fn from_first(rig: &mut Rig, positions: std::ops::Range<u32>) -> Vec<Effect> {
     let (first, tokens) = (positions.start, positions.map(|at| scripted::token(5, at)));
     rig.reply(JobReply::Tokens(TokenBatch {
@@ -47,7 +47,7 @@ fn is_whole(rig: &Rig, tokens: u32, providers: u32) {
 }
 
 #[test]
-fn the_answer_leaves_once_another_provider_has_accepted_it() {
+fn hands_over_once_new_provider_accepts() {
     let mut rig = underway();
     from_first(&mut rig, 3..5);
     assert_eq!(rig.text, scripted::text(5, 3), "they are held back");
@@ -60,7 +60,7 @@ fn the_answer_leaves_once_another_provider_has_accepted_it() {
 }
 
 #[test]
-fn the_answer_stays_however_the_other_provider_fails_to_take_it() {
+fn falls_back_on_any_handover_failure() {
     let failures: [fn(&mut Rig); 5] = [
         |rig| drop(rig.limit_reached()),
         |rig| drop(rig.refused(Refusal::Busy { retry_after_ms: 1 })),
@@ -80,7 +80,7 @@ fn the_answer_stays_however_the_other_provider_fails_to_take_it() {
 }
 
 #[test]
-fn a_standby_that_finishes_or_has_too_much_text_gets_the_answer_back() {
+fn falls_back_when_old_provider_finishes_or_fills_buffer() {
     let mut rig = underway();
     from_first(&mut rig, 3..5);
     assert!(cancels(&first_ends(&mut rig, 5), 2));
@@ -95,7 +95,7 @@ fn a_standby_that_finishes_or_has_too_much_text_gets_the_answer_back() {
 }
 
 #[test]
-fn a_lost_standby_leaves_the_answer_to_the_new_provider_and_a_lost_client_cancels_both() {
+fn handles_old_provider_or_client_loss_during_handover() {
     let mut rig = underway();
     rig.tell(Input::StreamEnded { attempt: 1 });
     rig.accept();
@@ -108,7 +108,7 @@ fn a_lost_standby_leaves_the_answer_to_the_new_provider_and_a_lost_client_cancel
 }
 
 #[test]
-fn handovers_that_fail_are_spaced_out_and_given_up() {
+fn failed_handovers_are_rate_limited_and_capped() {
     let mut rig = Rig::streaming(peer(1), 1);
     let mut tries = Vec::new();
     for half_second in 1..200 {
@@ -128,7 +128,7 @@ fn handovers_that_fail_are_spaced_out_and_given_up() {
 }
 
 #[test]
-fn a_stream_that_is_reported_late_still_belongs_to_the_standby() {
+fn keeps_old_provider_stream_opened_during_handover() {
     let mut rig = Rig::new(seed());
     rig.routed(Ok(choice(peer(1))));
     rig.accept();

@@ -1,4 +1,4 @@
-//! The token log and the pace, each alone.
+//! Unit tests for the token log and pace tracking.
 
 use super::{LOCAL, peer, piece};
 use crate::attempt::Pace;
@@ -12,7 +12,7 @@ fn push(log: &mut Log, id: u32) -> bool {
 }
 
 #[test]
-fn a_batch_is_cut_to_what_comes_next_unless_it_leaves_a_gap_or_says_something_else() {
+fn trims_overlap_and_rejects_gaps_or_conflicts() {
     type Case = (u32, &'static [u32], Option<&'static [u32]>);
     let cases: [Case; 7] = [
         (3, &[4, 5], Some(&[4, 5])),
@@ -38,7 +38,7 @@ fn a_batch_is_cut_to_what_comes_next_unless_it_leaves_a_gap_or_says_something_el
 }
 
 #[test]
-fn the_log_holds_what_was_asked_for_and_never_more_than_a_job_can_carry() {
+fn log_is_capped_by_max_tokens_and_job_size() {
     let mut short = Log::new(Some(2));
     assert!(push(&mut short, 1) && !short.is_full() && push(&mut short, 2));
     assert!(short.is_full() && !push(&mut short, 3));
@@ -49,7 +49,7 @@ fn the_log_holds_what_was_asked_for_and_never_more_than_a_job_can_carry() {
     assert_eq!(long.resume().len(), TOKENS_MAX);
 }
 
-/// A pace after these intervals in milliseconds.
+/// Builds a `Pace` from token intervals in milliseconds.
 fn pace(intervals: impl IntoIterator<Item = u64>) -> Pace {
     let (mut pace, mut now) = (Pace::default(), Mono(0));
     pace.arrive(now);
@@ -62,7 +62,7 @@ fn pace(intervals: impl IntoIterator<Item = u64>) -> Pace {
 }
 
 #[test]
-fn a_provider_may_be_late_by_eight_times_the_99th_percentile_of_the_last_128() {
+fn token_timeout_is_eight_times_recent_p99() {
     let many: Vec<u64> = (0..1_000).map(|n| n * 7_919 % 1_009).collect();
     let mut last = many[1_000 - 128..].to_vec();
     last.sort_unstable();
@@ -71,7 +71,7 @@ fn a_provider_may_be_late_by_eight_times_the_99th_percentile_of_the_last_128() {
         (vec![10; 7], 600),
         (vec![10; 8], 250),
         (vec![100; 50], 800),
-        // One interval in 128 is above the 99th percentile, two are not.
+        // The 99th percentile of 128 intervals ignores one outlier, but not two.
         ([vec![100; 127], vec![900; 1]].concat(), 800),
         ([vec![100; 126], vec![900; 2]].concat(), 7_200),
         (many, 8 * last[126]),
@@ -83,7 +83,7 @@ fn a_provider_may_be_late_by_eight_times_the_99th_percentile_of_the_last_128() {
 }
 
 #[test]
-fn an_interval_that_the_client_caused_is_not_counted() {
+fn pace_ignores_client_backpressure() {
     let mut pace = pace([50; 20]);
     pace.pause();
     pace.arrive(Mono(0) + Micros::from_secs(900));
@@ -91,7 +91,7 @@ fn an_interval_that_the_client_caused_is_not_counted() {
 }
 
 #[test]
-fn an_answer_is_exact_where_every_contributor_computes_alike() {
+fn answer_is_exact_when_compute_digests_match() {
     let [one, other] = ["one", "other"].map(|name| Digest::of(name, &[]));
     let compute = |digest| Compute {
         digest,

@@ -1,4 +1,4 @@
-//! The tools that all tests of the request proxy share.
+//! Shared test harness for the request proxy.
 
 mod caches;
 mod chaos;
@@ -36,7 +36,7 @@ pub(super) const ME: NodeId = NodeId([0; 32]);
 pub(super) const REQUEST: RequestId = RequestId { boot: 1, n: 1 };
 pub(super) const LOCAL: Via = Via::Local(ME, DeviceId(0));
 
-/// A provider in the mesh.
+/// A remote provider.
 pub(super) const fn peer(n: u8) -> Via {
     Via::Peer(NetworkId([9; 32]), NodeId([n; 32]))
 }
@@ -100,10 +100,10 @@ pub(super) fn piece(id: u32, bytes: &[u8]) -> TokenPiece {
     }
 }
 
-/// How a request ended, as its client sees it.
+/// The request's result as seen by the client.
 pub(super) type Ended = Result<(EndReason, Usage, Resumption), Failure>;
 
-/// A request that lost so many providers, and tries no other.
+/// The result of a request that gave up after `attempts` failed attempts.
 pub(super) const fn lost(attempts: u32, why: GaveUp) -> Option<Ended> {
     Some(Err(Failure::ProvidersLost {
         attempts,
@@ -112,45 +112,45 @@ pub(super) const fn lost(attempts: u32, why: GaveUp) -> Option<Ended> {
     }))
 }
 
-/// A request with a clock, a client that reads, and providers that reply as the test tells them.
+/// Drives a request with a fake clock, a client and scripted providers.
 pub(super) struct Rig {
     pub(super) on: kernel::Bench<RequestProxy>,
-    /// What the client read.
+    /// The text the client has received.
     pub(super) text: String,
     pub(super) interims: Vec<gateway::Interim>,
     pub(super) seen: Vec<messages::NodeId>,
-    /// The parameters that each provider has answered without, if there are any.
+    /// The parameters that each provider ignored, if any.
     pub(super) ignored: Vec<String>,
-    /// Whether the response began.
+    /// Whether the response has started.
     pub(super) begun: bool,
     pub(super) ended: Option<Ended>,
-    /// Whether it stopped itself.
+    /// Whether the actor stopped itself.
     pub(super) stopped: bool,
-    /// What the router was asked last.
+    /// The last router query.
     pub(super) query: Option<Query>,
-    /// Whether the gateway takes nothing for now.
+    /// Whether the gateway is stalled.
     pub(super) behind: bool,
-    /// The message that asked the last provider.
+    /// The message that carried the last job.
     pub(super) ask: Option<Message>,
-    /// What providers were asked, in order.
+    /// The jobs sent to providers, in order.
     pub(super) jobs: Vec<(Via, Job)>,
-    /// What the router was told of attempts, in order.
+    /// The outcomes reported to the router, in order.
     pub(super) outcomes: Vec<(Via, Outcome)>,
-    /// What the next provider accepts with.
+    /// The `Compute` in the next `Accepted`.
     pub(super) compute: Compute,
-    /// The rows of the page for the last message or signal.
+    /// The transition table rows that match the last message or signal.
     pub(super) rows: &'static [&'static str],
 }
 
 impl Rig {
-    /// A request that started at time zero: the router is asked.
+    /// Starts a request at time zero, which queries the router.
     pub(super) fn new(seed: Seed) -> Self {
         let mut rig = Self::unborn(seed);
         rig.start();
         rig
     }
 
-    /// The same of a client that wants no more than so many tokens.
+    /// Like `new`, with a token limit.
     pub(super) fn limited(max_tokens: u32) -> Self {
         let max_tokens = Some(max_tokens);
         Self::new(Seed {
@@ -182,7 +182,7 @@ impl Rig {
         }
     }
 
-    /// A request that received so many of the scripted tokens from this provider, 10 ms apart.
+    /// A request that has received `tokens` scripted tokens from `via`, 10 ms apart.
     pub(super) fn streaming(via: Via, tokens: u32) -> Self {
         let mut rig = Self::new(seed());
         rig.accepted(via);
@@ -207,12 +207,12 @@ impl Rig {
         self.on.actor.view().phase
     }
 
-    /// Whether the router was told last not to name this provider.
+    /// Whether the last router query excluded this provider.
     pub(super) fn excludes(&self, via: Via) -> bool {
         self.query.as_ref().unwrap().exclude.contains(&via)
     }
 
-    /// The router's answer to the last question.
+    /// Answers the last router query.
     pub(super) fn routed(&mut self, choice: Result<Choice, NoRoute>) -> Vec<Effect> {
         let attempt = self.query.as_ref().unwrap().attempt;
         self.tell(Input::Routed {
@@ -222,7 +222,7 @@ impl Rig {
         })
     }
 
-    /// The router names this provider, and it opens its stream.
+    /// Routes the request to `via` and opens its stream.
     pub(super) fn asked(&mut self, via: Via) {
         let before = self.attempt();
         self.routed(Ok(choice(via)));
@@ -237,12 +237,11 @@ impl Rig {
         self.tell(Input::Opened { attempt, stream })
     }
 
-    /// The stream of the last attempt.
     pub(super) fn stream(&self) -> StreamId {
         StreamId(u64::from(self.attempt()))
     }
 
-    /// The same, and the provider accepts.
+    /// Like `asked`, and the provider accepts the job.
     pub(super) fn accepted(&mut self, via: Via) {
         self.asked(via);
         self.accept();
@@ -260,7 +259,7 @@ impl Rig {
         self.reply(JobReply::Accepted(accepted))
     }
 
-    /// The scripted tokens of these positions, one reply each, 10 ms apart.
+    /// Sends the scripted tokens at `positions`, one per reply, 10 ms apart.
     pub(super) fn stream_tokens(&mut self, positions: std::ops::Range<u32>) {
         for at in positions {
             self.wait(10);
@@ -268,7 +267,7 @@ impl Rig {
         }
     }
 
-    /// The scripted tokens of these positions in one reply.
+    /// Sends the scripted tokens at `positions` in one reply.
     pub(super) fn scripted(&mut self, positions: std::ops::Range<u32>) -> Vec<Effect> {
         let seed = self.job().sampling.seed;
         let tokens = positions
@@ -320,19 +319,19 @@ impl Rig {
         }))
     }
 
-    /// The provider did not have to read so many tokens of the prompt.
+    /// Reports `tokens` prompt tokens as cached.
     pub(super) fn reused(&mut self, tokens: u32) -> Vec<Effect> {
         let attempt = self.attempt();
         self.reply(JobReply::Reused(Reused { attempt, tokens }))
     }
 
-    /// The server behind the provider has counted the job's tokens.
+    /// Reports usage from the provider's upstream server.
     pub(super) fn usage(&mut self, usage: messages::Usage) -> Vec<Effect> {
         let attempt = self.attempt();
         self.reply(JobReply::Usage(UsageReport { attempt, usage }))
     }
 
-    /// The provider has no slot for the job.
+    /// Reports that the provider has no slot for the job.
     pub(super) fn waits(&mut self) -> Vec<Effect> {
         let attempt = self.attempt();
         self.reply(JobReply::Waits(Waits { attempt }))
@@ -370,7 +369,7 @@ impl Rig {
         self.signal(Signal::returned(message, why))
     }
 
-    /// How the answer ended, if it is complete.
+    /// The result of a completed answer. Panics otherwise.
     #[track_caller]
     pub(super) fn finished(&self) -> (EndReason, Usage, Resumption) {
         match &self.ended {
@@ -379,7 +378,7 @@ impl Rig {
         }
     }
 
-    /// Lets time pass, taking the deadlines on the way.
+    /// Advances the clock, firing deadlines as they come due.
     pub(super) fn wait(&mut self, millis: u64) -> Vec<Effect> {
         let end = self.on.now.mono + Micros::from_millis(millis);
         let mut effects = Vec::new();
@@ -406,7 +405,7 @@ impl Rig {
         self.after(effects)
     }
 
-    /// The gateway takes what a step sends it.
+    /// Records a step's effects, and acknowledges its text unless the gateway is stalled.
     fn after(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
         for effect in &effects {
             self.watch_effect(effect);
@@ -469,7 +468,7 @@ impl Rig {
                 assert!(self.begun, "text before the response began");
                 assert_eq!(*offset, self.text.len() as u64, "a hole or an overlap");
                 assert!(!text.is_empty(), "an empty delta");
-                // Whole characters only: a broken one would fail here.
+                // Panics if a delta splits a UTF-8 character.
                 self.text.push_str(std::str::from_utf8(&text.0).unwrap());
             }
             gateway::Command::Finished {
@@ -499,7 +498,7 @@ impl Rig {
     }
 }
 
-/// The effects as the page names them, without watches and outcomes.
+/// The effects as named in the transition table, without watches and outcomes.
 pub(super) fn names(effects: &[Effect]) -> String {
     let mut words: Vec<_> = effects.iter().filter_map(name).collect();
     if words.contains(&"end") || words.contains(&"fail") {

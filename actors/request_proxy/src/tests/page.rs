@@ -1,4 +1,4 @@
-//! Every cell of the page's table, for a remote and for a local provider.
+//! Checks every cell of the documented transition table, with a remote and a local provider.
 
 use super::{LOCAL, Rig, choice, names, peer, piece, seed};
 use kernel::{Effect, ReturnReason, Signal};
@@ -20,7 +20,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::NotOpened { .. } => ["NotOpened"],
     Input::Reply(JobReply::Accepted(_)) => ["Accepted"],
     Input::Reply(JobReply::Tokens(_)) => ["Tokens", "Tokens, gap", "Tokens, stop"],
-    // If a request has asked no provider, an acceptance can only come from an earlier attempt.
+    // Before any job is sent, an `Accepted` can only come from an earlier attempt.
     Input::Reply(JobReply::Beacon(_)) => ["Beacon", "Beacon, still", "reply, late", "Accepted"],
     Input::Reply(JobReply::Reused(_)) => ["Reused"],
     Input::Reply(JobReply::Usage(_)) => ["Usage"],
@@ -51,8 +51,7 @@ const DEADLINES: &[&str] = &["overdue", "out of time"];
 /// The inputs that set a deadline, and the milliseconds until it is due.
 const LATER: [(&str, u64); 2] = [("stream down", 50), ("route returned", 200)];
 
-/// A request in a phase, at this provider if the phase has one, and with one token if it can have
-/// one.
+/// A request in `phase`, served by `via` and with one token if the phase allows.
 fn in_phase(phase: &str, via: Via) -> Rig {
     let stops = List::truncated([Label::truncated("STOP")]);
     let mut rig = Rig::new(Seed { stops, ..seed() });
@@ -79,7 +78,7 @@ fn in_phase(phase: &str, via: Via) -> Rig {
     rig
 }
 
-/// Whether an input is possible at all for a request at such a provider.
+/// Whether the input can occur with this kind of provider.
 fn concerns(input: &str, via: Via) -> bool {
     match input {
         "Opened" | "Opened, late" | "NotOpened" | "StreamEnded" | "Sending" | "Silent"
@@ -93,7 +92,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
     let attempt = rig.attempt();
     let received = u32::from(!rig.text.is_empty());
     if rig.phase() == "Suspecting" && matches!(input, "routed" | "route returned") {
-        // The router is asked again.
+        // Wait for the next router query.
         rig.wait(500);
     }
     match input {
@@ -157,7 +156,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
     }
 }
 
-/// The gateway took a text. Where the request goes on, another one waits.
+/// Acknowledges a delta. Unless the request is done, more text is already buffered.
 fn taken(rig: &mut Rig) -> Vec<Effect> {
     if rig.phase() != "Done" {
         (rig.begun, rig.behind) = (true, true);
@@ -174,7 +173,7 @@ fn taken(rig: &mut Rig) -> Vec<Effect> {
 }
 
 fn give_signal(rig: &mut Rig, input: &str) -> Vec<Effect> {
-    // Without an attempt, the job of an earlier one comes back.
+    // With no current attempt, return a job from an earlier one.
     let earlier = || in_phase("Opening", LOCAL).ask;
     let job = rig.ask.clone().or_else(earlier);
     match input {
@@ -214,7 +213,7 @@ fn give_signal(rig: &mut Rig, input: &str) -> Vec<Effect> {
     }
 }
 
-/// Messages whose return needs no reaction.
+/// Messages whose return is ignored.
 fn others() -> [Message; 4] {
     let (request, attempt) = (super::REQUEST, 1);
     let sink = Sink::Proxy(request);
@@ -234,7 +233,7 @@ fn others() -> [Message; 4] {
     ]
 }
 
-/// What happens at the deadline that an input sets.
+/// The effects of the deadline that an input sets.
 fn planned(rig: &mut Rig, input: &str) -> String {
     let planned = LATER.iter().find(|(planner, _)| *planner == input);
     planned.map_or_else(String::new, |(_, after)| {
@@ -244,7 +243,7 @@ fn planned(rig: &mut Rig, input: &str) -> String {
 }
 
 #[test]
-fn every_cell_of_the_page_holds() {
+fn documented_transitions_match_behaviour() {
     let inputs = [TOLD, SIGNALLED, DEADLINES].concat();
     let does = |input: &&str| PHASES.iter().any(|phase| cell(phase, input) != "·");
     let rows: Vec<&str> = inputs.into_iter().filter(does).collect();
@@ -252,7 +251,7 @@ fn every_cell_of_the_page_holds() {
     kernel::check_page(page, &PHASES, &rows, |at, input| cell(PHASES[at], input));
 }
 
-/// What an input does in a phase, at a remote provider and at a local one.
+/// The table cell for an input and phase, with both a remote and a local provider.
 fn cell(phase: &str, input: &str) -> String {
     let providers = [peer(1), LOCAL].into_iter();
     let providers = providers.filter(|via| concerns(input, *via));
@@ -279,7 +278,7 @@ fn cell_at(phase: &str, input: &str, via: Via) -> String {
     };
     let mut found = vec![&*did, later, &*planned, next];
     found.retain(|words| !words.is_empty());
-    // The router gets exactly one outcome for an attempt that ends.
+    // The router gets exactly one outcome per finished attempt.
     let had = matches!(phase, "Opening" | "Streaming" | "Suspecting");
     let lost = had && (matches!(rig.phase(), "Routing" | "Done") || did.contains("ask"));
     let told = rig.outcomes.len() - outcomes;

@@ -16,7 +16,7 @@ fn chat(stop: &str) -> Seed {
     }
 }
 
-/// Checks the output for an answer that comes in pieces of any length.
+/// Checks the output for every chunk size.
 #[track_caller]
 fn check(seed: &Seed, answer: &str, expected: &str) {
     for length in 1..=answer.len() {
@@ -29,7 +29,7 @@ fn check(seed: &Seed, answer: &str, expected: &str) {
 }
 
 #[test]
-fn a_stop_string_ends_the_answer_and_not_the_reasoning() {
+fn stop_strings_do_not_match_inside_reasoning() {
     let thought = "<think>Then END.</think>";
     check(
         &chat("END"),
@@ -53,7 +53,7 @@ fn a_stop_string_ends_the_answer_and_not_the_reasoning() {
 }
 
 #[test]
-fn a_stop_string_cuts_the_tokens_that_come_with_probabilities() {
+fn stop_string_truncates_tokens_with_logprobs() {
     let mut seed = chat("bc");
     seed.options.output = Output::Scores(0);
     // The tokens are "x", "ab" and "c", or "d".
@@ -63,7 +63,7 @@ fn a_stop_string_cuts_the_tokens_that_come_with_probabilities() {
 }
 
 #[test]
-fn defaults_are_resolved_once_so_every_provider_gets_the_same_job() {
+fn resolves_defaults_once_for_all_providers() {
     let with = |via, temperature| {
         let mut preset = Preset {
             system: format!("At {temperature}").into(),
@@ -98,7 +98,7 @@ fn defaults_are_resolved_once_so_every_provider_gets_the_same_job() {
 }
 
 #[test]
-fn the_client_learns_what_a_released_provider_drops() {
+fn reports_parameters_ignored_by_older_provider() {
     let mut seed = seed();
     seed.options.controls.reasoning_budget = Some(9);
     let mut rig = Rig::new(seed);
@@ -121,7 +121,7 @@ fn the_client_learns_what_a_released_provider_drops() {
 }
 
 #[test]
-fn an_answer_with_deferred_tools_and_a_preset_moves_between_versions_with_one_prompt() {
+fn deferred_tools_prompt_is_stable_across_versions() {
     let mut preset = Preset::default();
     preset.of_file.set(Parameter::TopK, 20.0);
     for levels in [
@@ -156,7 +156,7 @@ fn an_answer_with_deferred_tools_and_a_preset_moves_between_versions_with_one_pr
 }
 
 #[test]
-fn a_call_that_a_presets_stop_string_may_cut_has_no_preview() {
+fn preset_stop_strings_disable_previews() {
     let preset = Preset {
         stops: chat("END").stops,
         ..Preset::default()
