@@ -1,7 +1,7 @@
-//! The text pipeline: from the bytes of tokens to text that may be sent and never changes.
+//! The text pipeline: turns token bytes into text that is final and safe to send.
 //!
-//! The output depends on the bytes alone, not on how they were cut into tokens, batches or
-//! attempts. That makes a resume point invisible.
+//! The output depends only on the bytes, not on token, batch or attempt boundaries, so resume
+//! points are invisible to the client.
 
 use crate::scores::Lines;
 use messages::reasoning::Section;
@@ -10,27 +10,27 @@ use messages::tools::THOUGHTS_CLOSE;
 use messages::{Output, Prompt};
 use serde::{Deserialize, Serialize};
 
-/// Assembles characters and looks for stop strings.
+/// Decodes UTF-8 incrementally and matches stop strings.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Pipeline {
-    /// The beginning of a character whose rest has not come: at most three bytes.
+    /// An incomplete UTF-8 character: at most three bytes.
     partial: Vec<u8>,
-    /// Text that may turn out to be the beginning of a stop string: shorter than the longest one.
+    /// Text that may be the start of a stop string. Shorter than the longest stop string.
     held: String,
-    /// Texts that end the answer; an empty one ends none.
+    /// The stop strings. Empty ones never match.
     stops: Vec<String>,
     /// Stop strings apply to the answer itself, not to the reasoning before it.
     section: Section,
-    /// The beginning of a chat, until it is known whether it opens the reasoning.
+    /// The start of a chat answer, buffered until it is clear whether it opens a reasoning block.
     start: String,
     /// Set if the tokens are lines with probabilities.
     lines: Option<Lines>,
-    /// Which stop string ended it.
+    /// The index of the stop string that matched.
     pub(crate) stopped_by: Option<u16>,
 }
 
 impl Pipeline {
-    /// For a text without reasoning.
+    /// Creates a pipeline for text without reasoning.
     pub(crate) fn new<'a>(stops: impl IntoIterator<Item = &'a str>) -> Self {
         Self {
             partial: Vec::new(),
@@ -54,11 +54,10 @@ impl Pipeline {
         new
     }
 
-    /// Takes the bytes of one token and adds to `out` what may be sent. Returns whether a stop
-    /// string is complete: then the text before it is in `out`, and nothing follows.
+    /// Feeds one token's bytes and appends any sendable text to `out`. Returns true if a stop
+    /// string matched, in which case `out` ends just before it and nothing follows.
     ///
-    /// The stop string that is complete first ends the answer; of those that are complete with the
-    /// same character, the longest.
+    /// The first stop string to complete wins; ties go to the longest.
     pub(crate) fn feed(&mut self, token: &[u8], out: &mut String) -> bool {
         let Some(mut lines) = self.lines.take() else {
             return self.feed_bytes(token, out);
@@ -74,7 +73,7 @@ impl Pipeline {
         self.partial.extend_from_slice(token);
         let mut bytes = std::mem::take(&mut self.partial);
         self.partial = bytes.split_off(bytes.len() - begun_character(&bytes));
-        // Bytes that can never be a character are replaced.
+        // Invalid bytes become replacement characters.
         let is_over = self.feed_text(&String::from_utf8_lossy(&bytes), out);
         if !is_over {
             self.release(out);
@@ -82,7 +81,7 @@ impl Pipeline {
         is_over
     }
 
-    /// The answer ended: returns held-back text, without half a character.
+    /// Returns the buffered text at the end of the answer, dropping any partial character.
     pub(crate) fn finish(&mut self) -> String {
         self.partial.clear();
         let (start, mut text) = (std::mem::take(&mut self.start), String::new());
@@ -124,7 +123,7 @@ impl Pipeline {
                     out.extend(self.start.drain(..).chain([character]));
                 }
             }
-            // A client that wants only the reasoning stops at its end.
+            // A client that wants only the reasoning uses the closing tag as a stop string.
             if self.section == Section::Gap && before != Section::Gap {
                 let mut stops = (0..).zip(&self.stops);
                 self.stopped_by = stops.find(|it| it.1 == THOUGHTS_CLOSE).map(|it| it.0);
@@ -136,7 +135,7 @@ impl Pipeline {
         false
     }
 
-    /// Holds more text of the answer itself. Returns whether a stop string is complete.
+    /// Buffers more answer text. Returns whether a stop string matched.
     fn search(&mut self, text: &str, out: &mut String) -> bool {
         for character in text.chars() {
             self.held.push(character);
@@ -153,14 +152,14 @@ impl Pipeline {
         false
     }
 
-    /// Releases the held text in which no stop string can begin.
+    /// Releases buffered text that cannot be the start of a stop string.
     fn release(&mut self, out: &mut String) {
         let begun = self.stops.iter().map(|stop| self.begun(stop));
         let free = self.held.len() - begun.max().unwrap_or(0);
         out.extend(self.held.drain(..free));
     }
 
-    /// How many bytes of `stop` the held text ends with.
+    /// The length of the longest prefix of `stop` that the buffered text ends with.
     fn begun(&self, stop: &str) -> usize {
         let mut parts = stop.char_indices().rev().map(|(end, _)| &stop[..end]);
         let begun = parts.find(|part| self.held.ends_with(part));
@@ -168,7 +167,7 @@ impl Pipeline {
     }
 }
 
-/// How many bytes at the end are the beginning of a character whose rest has not come.
+/// The length of the incomplete UTF-8 character at the end of `bytes`.
 fn begun_character(bytes: &[u8]) -> usize {
     let last = bytes.utf8_chunks().last();
     let end = last.map_or(&[][..], |chunk| chunk.invalid());

@@ -1,4 +1,4 @@
-//! The wait for a sleeping computer. The router has it woken, and says so at each question.
+//! Waits for a sleeping computer. The router triggers the wake-up and reports it in every reply.
 
 use crate::RequestProxy;
 use crate::search::Question;
@@ -10,9 +10,9 @@ use messages::waker::WAKE_WAIT;
 use messages::{List, Micros, Mono, Name};
 
 impl RequestProxy {
-    /// An answer that has begun wakes nobody for a provider that may yet go on. One that has
-    /// filled its context is complete, and does not risk that for a computer that may not wake.
-    /// A search can rank by words instead.
+    /// Wakes no computer while a started answer's provider may still recover. Nor does it for an
+    /// answer that filled its context, which is already complete and would fail if the wake-up did,
+    /// or for a passage search, which can fall back to keyword ranking.
     pub(crate) fn may_wake(&self) -> Wake {
         let can_do_without = self.filled || self.seed.options.scope.is_passage;
         match can_do_without || self.first.is_some() && self.phase.attempt().is_some() {
@@ -27,7 +27,7 @@ impl RequestProxy {
             kernel::sometimes!(true, "request: its computer does not wake");
             return self.fail(Failure::NotWoken(name), out);
         }
-        // A provider that fell asleep with the job is given up by its own silence.
+        // A provider that fell asleep during the job must still hit the silence timeout.
         if self.phase.attempt().is_none() {
             self.quiet = now;
         }
@@ -45,7 +45,7 @@ impl RequestProxy {
     }
 }
 
-/// Short beside the seconds that a computer takes to wake.
+/// The polling interval, short compared with the seconds a computer takes to wake.
 const ASK_AGAIN: Micros = Micros::from_millis(500);
-/// A computer that has just woken connects before it knows that nobody uses it.
+/// A computer that has just woken connects before it detects that it is idle.
 const RESUME_WAIT: Micros = Micros::from_secs(10);

@@ -1,4 +1,4 @@
-//! The computers that were sent a request. Its client is told of each one.
+//! Tracks the computers that received a request, and reports each one to the client.
 
 use kernel::Outbox;
 use messages::ports::gateway;
@@ -13,16 +13,16 @@ pub(crate) struct Witnesses(BTreeMap<NodeId, Role>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum Role {
-    /// It was sent the job, and the gateway does not know that yet.
+    /// Received the job, but not yet reported to the gateway.
     #[default]
     Unnamed,
     Named,
-    /// It has accepted the job or has followed it, and was named.
+    /// Accepted or followed the job, and already reported.
     Worker,
 }
 
 impl Witnesses {
-    /// A provider is sent the job. It has seen the prompt even if it refuses.
+    /// Records that a provider was sent the job. It sees the prompt even if it refuses.
     pub(crate) fn on_asked(&mut self, seed: &Seed, choice: &Choice, out: &mut Outbox) {
         let (request, node) = (seed.request, choice.via.node());
         self.0.entry(node).or_default();
@@ -35,12 +35,12 @@ impl Witnesses {
         }
     }
 
-    /// `Started` or `Moved` names this provider.
+    /// The provider is reported by `Started` or `Moved`.
     pub(crate) fn on_accepted(&mut self, node: NodeId) {
         self.0.insert(node, Role::Worker);
     }
 
-    /// The computers that have accepted the job, or have followed it.
+    /// The computers that accepted or followed the job.
     pub(crate) fn workers(&self) -> impl Iterator<Item = NodeId> {
         let named = self.0.iter().filter(|(_, role)| **role == Role::Worker);
         named.map(|(node, _)| *node)
@@ -52,7 +52,7 @@ impl Witnesses {
         }
     }
 
-    /// Names the rest, before a provider's text and before the answer ends.
+    /// Reports the remaining computers. Called before a provider's text and before the answer ends.
     pub(crate) fn flush(&mut self, request: RequestId, out: &mut Outbox) {
         let unnamed = self.0.iter_mut().filter(|(_, it)| **it == Role::Unnamed);
         let nodes = unnamed.map(|(node, role)| {
@@ -63,7 +63,7 @@ impl Witnesses {
     }
 }
 
-/// `Started` carries only the helpers that the first provider has advertised.
+/// Reports helpers. `Started` lists only those that the first provider advertised.
 pub(crate) fn name_helpers(request: RequestId, helpers: &[NodeId], out: &mut Outbox) {
     tell(request, helpers.to_vec(), true, out);
 }

@@ -1,10 +1,10 @@
-//! Long prompts at honest and dishonest providers, and previews of tool calls.
+//! Long prefills on honest and dishonest providers, and tool call previews.
 
 use super::*;
 use gateway::Interim;
 use messages::router::Loss;
 
-/// A request of 12,000 tokens.
+/// A request with a 12,000-token prompt.
 fn unrouted() -> Rig {
     let prompt = Prompt::Raw("word".repeat(12_000).into());
     let silence = Micros::from_secs(4_200);
@@ -21,8 +21,8 @@ fn long() -> Rig {
     rig
 }
 
-/// The provider's engine works for so many seconds, and reports these counts. Returns the second in
-/// which it is suspected.
+/// Sends beacons and prefill counts for `seconds`. Returns the second at which the provider is
+/// suspected, if any.
 fn works(rig: &mut Rig, seconds: u32, read: impl Fn(u32) -> Option<u32>) -> Option<u32> {
     (1..=seconds).find(|second| {
         for _ in 0..2 {
@@ -37,7 +37,7 @@ fn works(rig: &mut Rig, seconds: u32, read: impl Fn(u32) -> Option<u32>) -> Opti
 }
 
 #[test]
-fn a_prompt_that_advances_outlasts_every_deadline() {
+fn advancing_prefill_never_times_out() {
     let mut rig = long();
     assert_eq!(works(&mut rig, 5_999, |second| Some(2 * second)), None);
     rig.scripted(0..2);
@@ -45,7 +45,7 @@ fn a_prompt_that_advances_outlasts_every_deadline() {
 }
 
 #[test]
-fn a_provider_that_freezes_while_it_reads_is_suspected_after_a_second() {
+fn suspects_frozen_prefill_after_one_second() {
     let mut rig = long();
     works(&mut rig, 100, |second| Some(40 * second));
     rig.wait(999);
@@ -70,7 +70,7 @@ fn first_reads(rig: &mut Rig, tokens: u32) {
 }
 
 #[test]
-fn a_prompt_returns_to_a_stalled_provider_only_while_that_is_ahead() {
+fn returns_to_stalled_provider_only_if_ahead() {
     for (first, second, returns) in [(4_040, 50, true), (4_000, 50, false), (4_040, 5_000, false)] {
         let mut rig = stalled();
         rig.progress(second);
@@ -81,7 +81,7 @@ fn a_prompt_returns_to_a_stalled_provider_only_while_that_is_ahead() {
 }
 
 #[test]
-fn only_the_next_token_brings_an_answer_back_to_a_stalled_provider() {
+fn returns_to_stalled_provider_only_on_next_token() {
     for (first, left) in [(2, None), (3, Some(peer(2))), (4, Some(peer(1)))] {
         let mut rig = long();
         rig.stream_tokens(0..3);
@@ -99,7 +99,7 @@ fn only_the_next_token_brings_an_answer_back_to_a_stalled_provider() {
 }
 
 #[test]
-fn a_stalled_provider_is_released_after_ten_seconds_or_at_the_first_token() {
+fn releases_stalled_provider_on_timeout_or_first_token() {
     let (mut waited, mut answered) = (stalled(), stalled());
     works(&mut waited, 10, Some);
     answered.scripted(0..1);
@@ -110,9 +110,9 @@ fn a_stalled_provider_is_released_after_ten_seconds_or_at_the_first_token() {
 }
 
 #[test]
-fn a_provider_that_reports_nothing_gets_the_time_of_a_slow_computer() {
+fn assumes_slowest_prefill_without_progress_reports() {
     assert_eq!(works(&mut long(), 3_000, |_| None), Some(2_079));
-    // Half of a client's five minutes are left for another provider.
+    // Half of the client's five-minute timeout is reserved for another provider.
     let mut rig = Rig::new(Seed {
         prompt: long().job().prompt.clone(),
         ..seed()
@@ -122,7 +122,7 @@ fn a_provider_that_reports_nothing_gets_the_time_of_a_slow_computer() {
 }
 
 #[test]
-fn an_upstream_server_gets_that_time_before_it_accepts() {
+fn allows_upstream_prefill_time_before_accepted() {
     let (mut rig, mut upstream) = (unrouted(), choice(LOCAL));
     upstream.advert.compute.resumable = false;
     rig.routed(Ok(upstream));
@@ -130,7 +130,7 @@ fn an_upstream_server_gets_that_time_before_it_accepts() {
 }
 
 #[test]
-fn a_long_conversation_keeps_its_place_in_a_queue_for_longer() {
+fn long_prompt_extends_queue_timeout() {
     let mut rig = unrouted();
     rig.asked(peer(1));
     rig.waits();
@@ -138,7 +138,7 @@ fn a_long_conversation_keeps_its_place_in_a_queue_for_longer() {
 }
 
 #[test]
-fn counts_that_do_not_rise_or_pass_the_end_buy_no_time() {
+fn bogus_progress_does_not_extend_timeout() {
     let lies: [fn(u32) -> u32; 4] = [|_| 11_999, |n| 12_000 - n, |n| 12_000 + n, |_| u32::MAX];
     for lie in lies {
         assert_eq!(works(&mut long(), 60, |n| Some(lie(n))), Some(11));
@@ -146,13 +146,13 @@ fn counts_that_do_not_rise_or_pass_the_end_buy_no_time() {
 }
 
 #[test]
-fn a_provider_cannot_make_a_short_prompt_long() {
+fn caps_claimed_prompt_length() {
     let rig = Rig::new(seed());
     assert_eq!(rig.on.actor.tokens_to_read(u32::MAX), 541);
 }
 
 #[test]
-fn a_fast_start_does_not_hide_a_crawl() {
+fn detects_slowdown_after_fast_start() {
     let mut rig = long();
     works(&mut rig, 300, |n| Some(1_000 * n.min(10) + n));
     let prefill = rig.query.unwrap().prefill.unwrap();
@@ -161,7 +161,7 @@ fn a_fast_start_does_not_hide_a_crawl() {
 }
 
 #[test]
-fn a_prompt_leaves_only_once_the_faster_provider_has_accepted() {
+fn keeps_prefilling_until_faster_provider_accepts() {
     let mut rig = long();
     works(&mut rig, 9, Some);
     assert_eq!(rig.query.as_ref().unwrap().prefill, None);
@@ -179,7 +179,7 @@ fn a_prompt_leaves_only_once_the_faster_provider_has_accepted() {
 }
 
 #[test]
-fn the_late_answer_to_a_withdrawn_suspicion_moves_nothing() {
+fn ignores_late_route_after_suspicion_clears() {
     let mut rig = long();
     works(&mut rig, 11, Some);
     rig.wait(1_000);
@@ -189,7 +189,7 @@ fn the_late_answer_to_a_withdrawn_suspicion_moves_nothing() {
 }
 
 #[test]
-fn a_long_conversation_waits_for_a_beacon_and_then_for_a_working_engine() {
+fn long_context_extends_token_timeouts() {
     let mut rig = long();
     rig.stream_tokens(0..20);
     rig.wait(599);
@@ -199,7 +199,7 @@ fn a_long_conversation_waits_for_a_beacon_and_then_for_a_working_engine() {
 }
 
 #[test]
-fn the_client_sees_how_far_the_prompt_is_and_cached_tokens_do_not_count_as_speed() {
+fn prefill_eta_excludes_cached_tokens() {
     let mut rig = long();
     rig.progress(0);
     rig.reused(10_000);
@@ -214,7 +214,7 @@ fn the_client_sees_how_far_the_prompt_is_and_cached_tokens_do_not_count_as_speed
 }
 
 #[test]
-fn a_preview_has_no_gap_and_no_repeat_across_providers() {
+fn preview_is_contiguous_across_failover() {
     let mut rig = Rig::streaming(peer(1), 2);
     rig.preview(0, "abc");
     rig.preview(4, "gap");

@@ -1,5 +1,5 @@
-//! A stream survives the loss of its provider: the provider is lost at every token position, in
-//! every way, and the client reads the same text as in an unbroken run.
+//! Failover at every token position and in every failure mode. The client must receive the same
+//! text as in a fault-free run.
 
 use super::{LOCAL, Rig, choice, lost, names, peer, seed};
 use kernel::{Effect, scripted};
@@ -12,10 +12,10 @@ use messages::{
 };
 use std::collections::BTreeSet;
 
-/// Tokens of an answer: with the seeds below, characters span the resume points.
+/// The answer's length. With the seeds below, some characters span a resume point.
 const TOKENS: u32 = 40;
 
-/// How a provider is lost after so many tokens, and what the router learns of it.
+/// A name, the loss reported to the router, and a function that injects the fault.
 type Way = (&'static str, Loss, fn(&mut Rig, u32) -> Vec<Effect>);
 
 const WAYS: [Way; 10] = [
@@ -57,7 +57,7 @@ const WAYS: [Way; 10] = [
 ];
 const WORKER: &str = "its worker goes down";
 
-/// One loss at `k`, then another provider to the end.
+/// Loses the provider after `k` tokens, then finishes on another.
 fn check(draw: u64, (way, loss, lose): Way, k: u32) {
     let mut rig = Rig::new(Seed {
         seed: Some(draw),
@@ -101,7 +101,7 @@ fn check(draw: u64, (way, loss, lose): Way, k: u32) {
     assert_eq!(rig.outcomes, [lost, (peer(2), Outcome::Served)]);
 }
 
-/// The replies of the lost provider that are still to come.
+/// Delivers late replies from the lost provider.
 fn late_replies(rig: &mut Rig, tokens: Vec<messages::TokenPiece>) {
     let (attempt, first) = (rig.attempt() - 1, 0);
     let tokens = messages::List::truncated(tokens);
@@ -116,7 +116,7 @@ fn late_replies(rig: &mut Rig, tokens: Vec<messages::TokenPiece>) {
 }
 
 #[test]
-fn a_provider_lost_in_any_way_at_any_token_costs_no_byte() {
+fn failover_is_lossless_at_every_token() {
     let (mut inside, mut between) = (0, 0);
     for draw in 0..6 {
         for k in 0..=TOKENS {
@@ -136,14 +136,14 @@ fn a_provider_lost_in_any_way_at_any_token_costs_no_byte() {
 }
 
 #[test]
-fn an_answer_of_two_compute_digests_says_so() {
+fn mixed_compute_digests_mark_answer_inexact() {
     let mut rig = Rig::new(seed());
     let usual = rig.compute;
     rig.compute.digest = Digest::of("another", &[]);
     rig.accepted(peer(1));
     rig.stream_tokens(0..4);
     rig.stream_ended();
-    // What the first one accepted with counts, not what it advertised.
+    // Prefer the `Compute` from the first provider's `Accepted`, not from its advert.
     assert_eq!(rig.query.as_ref().unwrap().prefer, Some(rig.compute));
     rig.compute = usual;
     rig.accepted(peer(2));
@@ -154,7 +154,7 @@ fn an_answer_of_two_compute_digests_says_so() {
 }
 
 #[test]
-fn an_engine_without_token_ids_is_replaced_before_its_first_token_only() {
+fn non_resumable_job_retries_only_before_first_token() {
     for received in 0..3 {
         let mut rig = Rig::new(seed());
         rig.compute.resumable = false;
@@ -172,7 +172,7 @@ fn an_engine_without_token_ids_is_replaced_before_its_first_token_only() {
 }
 
 #[test]
-fn an_engine_without_token_ids_is_waited_for_and_not_exchanged() {
+fn waits_for_stalled_non_resumable_provider() {
     let mut rig = Rig::new(seed());
     rig.compute.resumable = false;
     rig.accepted(peer(1));
@@ -184,7 +184,7 @@ fn an_engine_without_token_ids_is_waited_for_and_not_exchanged() {
 }
 
 #[test]
-fn a_provider_that_reads_the_prompt_otherwise_is_rejected_and_not_asked_again() {
+fn excludes_provider_accepting_incompatible_resume() {
     for (prompt, resumable) in [
         (Digest([1; 32]), true),
         (scripted::prompt(&seed().prompt).0, false),
@@ -210,7 +210,7 @@ fn a_provider_that_reads_the_prompt_otherwise_is_rejected_and_not_asked_again() 
 }
 
 #[test]
-fn a_choice_that_cannot_go_on_is_not_taken() {
+fn skips_providers_unable_to_resume() {
     let mut rig = Rig::streaming(peer(1), 2);
     rig.stream_ended();
     let mut plain = choice(peer(2));
@@ -225,7 +225,7 @@ fn a_choice_that_cannot_go_on_is_not_taken() {
 }
 
 #[test]
-fn every_token_was_there_and_only_the_end_was_lost() {
+fn completes_when_only_end_frame_is_lost() {
     let lost: [fn(&mut Rig) -> Vec<kernel::Effect>; 2] = [Rig::stream_ended, |rig| rig.wait(1_000)];
     for lose in lost {
         let mut rig = Rig::limited(TOKENS);
@@ -238,7 +238,7 @@ fn every_token_was_there_and_only_the_end_was_lost() {
 }
 
 #[test]
-fn an_answer_of_no_tokens_is_whole_once_a_provider_read_its_prompt() {
+fn zero_token_answer_completes_once_accepted() {
     let mut rig = Rig::limited(0);
     rig.asked(peer(1));
     rig.stream_ended();
@@ -251,7 +251,7 @@ fn an_answer_of_no_tokens_is_whole_once_a_provider_read_its_prompt() {
 }
 
 #[test]
-fn a_provider_that_says_more_than_was_asked_for_is_cut_off() {
+fn truncates_output_beyond_max_tokens() {
     let mut rig = Rig::limited(6);
     rig.accepted(peer(1));
     assert_eq!(names(&rig.scripted(0..9)), "text cancel end");
@@ -260,7 +260,7 @@ fn a_provider_that_says_more_than_was_asked_for_is_cut_off() {
 }
 
 #[test]
-fn a_drawn_seed_is_the_same_in_every_attempt() {
+fn reuses_random_seed_across_attempts() {
     let mut rig = Rig::new(Seed {
         seed: None,
         ..seed()
@@ -273,7 +273,7 @@ fn a_drawn_seed_is_the_same_in_every_attempt() {
 }
 
 #[test]
-fn the_client_is_told_what_its_first_provider_knew_of_the_prompt() {
+fn reports_cached_tokens_from_first_provider() {
     let mut rig = Rig::new(seed());
     let prompt = scripted::prompt(&seed().prompt).1;
     rig.accepted(peer(1));
@@ -289,7 +289,7 @@ fn the_client_is_told_what_its_first_provider_knew_of_the_prompt() {
     assert_eq!((usage.cached, usage.prompt), (prompt, prompt));
 }
 
-/// The spans of a request's jobs: all are of its trace, and no two are the same.
+/// Returns the jobs' span ids, asserting that they are distinct and in the request's trace.
 pub(super) fn spans(rig: &Rig) -> Vec<String> {
     let of = rig.on.actor.seed.trace;
     let mut seen = BTreeSet::from([of.parent_id().to_string()]);
@@ -303,7 +303,7 @@ pub(super) fn spans(rig: &Rig) -> Vec<String> {
 }
 
 #[test]
-fn spans_are_drawn_from_the_requests_own_stream() {
+fn span_ids_are_independent_of_client_trace() {
     let drawn = |trace| {
         let mut rig = Rig::new(Seed { trace, ..seed() });
         rig.asked(peer(1));
@@ -318,7 +318,7 @@ fn spans_are_drawn_from_the_requests_own_stream() {
 }
 
 #[test]
-fn the_counts_of_a_server_hold_for_its_own_attempt_alone() {
+fn discards_upstream_usage_after_failover() {
     let counted = Usage {
         prompt: 1_234,
         completion: 56,

@@ -1,4 +1,4 @@
-//! The search for a provider, and how it ends.
+//! Provider search and its failure modes.
 
 use super::{LOCAL, Rig, choice, lost, names, peer, seed};
 use kernel::scripted;
@@ -10,8 +10,8 @@ const BUSY: NoRoute = NoRoute::Busy {
     retry_after_ms: 700,
 };
 
-/// Answers every question with `answer` until the request fails, which it does after so many
-/// milliseconds; a provider that is asked refuses with `refusal`.
+/// Answers every query with `answer` and refuses every job with `refusal`. Asserts that the request
+/// fails after `millis`.
 #[track_caller]
 fn check(
     rig: &mut Rig,
@@ -43,7 +43,7 @@ fn nobody(no_route: NoRoute) -> impl Fn(&Rig) -> Result<Via, NoRoute> {
     move |_| Err(no_route.clone())
 }
 
-/// These providers in turn, unless they are excluded.
+/// Routes to the first of these providers that is not excluded.
 fn among(vias: &'static [Via]) -> impl Fn(&Rig) -> Result<Via, NoRoute> {
     move |rig| {
         let free = vias.iter().find(|via| !rig.excludes(**via));
@@ -65,7 +65,7 @@ fn crashed() -> Refusal {
 }
 
 #[test]
-fn providers_that_are_all_full_fail_within_a_second_and_are_asked_until_then() {
+fn retries_busy_providers_for_under_one_second() {
     let told = |retry_after_ms| Failure::Busy { retry_after_ms };
     let mut rig = Rig::new(seed());
     let failure = check(&mut rig, nobody(BUSY), &busy(1), 900);
@@ -84,7 +84,7 @@ fn providers_that_are_all_full_fail_within_a_second_and_are_asked_until_then() {
 }
 
 #[test]
-fn a_model_that_was_known_a_moment_ago_is_still_searched_for() {
+fn keeps_searching_for_recently_known_model() {
     let mut rig = Rig::new(seed());
     for no_route in [NoRoute::NoneLeft, NoRoute::UnknownModel] {
         rig.routed(Err(no_route));
@@ -98,7 +98,7 @@ fn a_model_that_was_known_a_moment_ago_is_still_searched_for() {
 }
 
 #[test]
-fn a_provider_that_does_not_answer_is_asked_again_as_a_full_one_is() {
+fn treats_unanswered_open_as_busy() {
     const PEERS: [Via; 1] = [peer(1)];
     let mut rig = Rig::new(seed());
     while rig.ended.is_none() {
@@ -121,7 +121,7 @@ fn a_provider_that_does_not_answer_is_asked_again_as_a_full_one_is() {
 }
 
 #[test]
-fn a_provider_that_has_room_at_last_is_taken() {
+fn uses_busy_provider_once_slot_frees_up() {
     let mut rig = Rig::new(seed());
     for _ in 0..4 {
         rig.routed(Err(BUSY));
@@ -129,7 +129,7 @@ fn a_provider_that_has_room_at_last_is_taken() {
     }
     rig.accepted(peer(1));
     rig.scripted(0..1);
-    // Earlier refusals do not count after it.
+    // A token resets the earlier refusals.
     rig.wait(500);
     rig.stream_ended();
     rig.routed(Err(BUSY));
@@ -147,14 +147,14 @@ const fn none_left(attempts: u32) -> Failure {
 }
 
 #[test]
-fn silent_providers_are_waited_for_three_seconds() {
+fn search_times_out_after_three_seconds() {
     let mut rig = Rig::new(seed());
     let failure = check(&mut rig, nobody(NoRoute::NoneLeft), &busy(1), 3_000);
     assert_eq!(failure, none_left(0));
 }
 
 #[test]
-fn an_answer_that_has_begun_is_worth_ten_seconds_and_ends_as_lost() {
+fn partial_answer_extends_search_to_ten_seconds() {
     for no_route in [BUSY, NoRoute::NoneLeft, NoRoute::UnknownModel] {
         let mut rig = Rig::streaming(peer(1), 3);
         rig.stream_ended();
@@ -164,7 +164,7 @@ fn an_answer_that_has_begun_is_worth_ten_seconds_and_ends_as_lost() {
 }
 
 #[test]
-fn an_answer_that_stood_still_for_long_is_searched_for_three_seconds_more() {
+fn searches_three_more_seconds_after_long_stall() {
     let mut rig = Rig::streaming(peer(1), 3);
     rig.wait(8_000);
     rig.stream_ended();
@@ -172,17 +172,17 @@ fn an_answer_that_stood_still_for_long_is_searched_for_three_seconds_more() {
 }
 
 #[test]
-fn full_providers_of_an_answer_that_has_begun_are_asked_for_ten_seconds() {
+fn partial_answer_retries_busy_providers_for_10s() {
     const PEERS: [Via; 6] = [LOCAL, peer(1), peer(2), peer(3), peer(4), peer(5)];
     let mut rig = Rig::streaming(peer(9), 3);
     rig.stream_ended();
-    // Being full is no failed attempt.
+    // Busy refusals do not count as failed attempts.
     check(&mut rig, among(&PEERS), &busy(1), 10_000);
     assert!(rig.jobs.len() > 60);
 }
 
 #[test]
-fn at_most_sixteen_attempts_fail() {
+fn gives_up_after_sixteen_failed_attempts() {
     const PEERS: [Via; 3] = [LOCAL, peer(1), peer(2)];
     let mut rig = Rig::new(seed());
     let failure = check(&mut rig, among(&PEERS), &crashed(), 3_000);
@@ -199,7 +199,7 @@ fn at_most_sixteen_attempts_fail() {
 }
 
 #[test]
-fn a_lost_provider_is_left_alone_for_a_while_or_for_good() {
+fn exclusion_duration_depends_on_failure() {
     for (refusal, pauses, may_return) in [
         // Only its connection was lost.
         (None, 3, true),
@@ -222,13 +222,13 @@ fn a_lost_provider_is_left_alone_for_a_while_or_for_good() {
 }
 
 #[test]
-fn what_no_provider_could_do_fails_at_once() {
+fn unservable_request_fails_immediately() {
     let mut rig = Rig::new(seed());
     rig.routed(Err(NoRoute::UnknownModel));
     assert_eq!(rig.ended, Some(Err(Failure::UnknownModel)));
     let mut rig = Rig::new(seed());
     rig.asked(peer(1));
-    // Another provider may have a longer context; where there is none, the client knows at once.
+    // Another provider may have a longer context. If none does, the request fails immediately.
     assert_eq!(names(&rig.refused(CONTEXT)), "route");
     assert_eq!(rig.query.as_ref().unwrap().context_above, 8);
     rig.routed(Err(NoRoute::NoneLeft));
@@ -246,7 +246,7 @@ fn what_no_provider_could_do_fails_at_once() {
 }
 
 #[test]
-fn a_client_learns_that_only_older_nodes_have_the_model() {
+fn reports_when_only_outdated_nodes_have_model() {
     let mut asked = seed();
     asked.options.top_k = 5;
     let mut rig = Rig::new(asked);
@@ -262,7 +262,7 @@ fn a_client_learns_that_only_older_nodes_have_the_model() {
 }
 
 #[test]
-fn a_gap_that_one_provider_cannot_fill_goes_to_the_next() {
+fn unsupported_infill_tries_next_provider() {
     let why = || Label::truncated("it has no `/infill`");
     let asked = || {
         let prompt = Prompt::Infill(Box::default());
@@ -291,7 +291,7 @@ fn a_gap_that_one_provider_cannot_fill_goes_to_the_next() {
 }
 
 #[test]
-fn an_answer_ends_at_once_where_this_node_is_no_member_any_more() {
+fn fails_immediately_after_losing_membership() {
     let network = Label::truncated("friends");
     let mut rig = Rig::streaming(peer(1), 2);
     rig.refused(Refusal::NotAdmitted);
@@ -300,7 +300,7 @@ fn an_answer_ends_at_once_where_this_node_is_no_member_any_more() {
 }
 
 #[test]
-fn an_answer_ends_at_once_where_its_only_provider_was_removed() {
+fn fails_immediately_when_sole_provider_is_removed() {
     let mut rig = Rig::streaming(peer(1), 2);
     rig.stream_ended();
     rig.routed(Err(NoRoute::Removed));
@@ -316,7 +316,7 @@ fn an_answer_ends_at_once_where_its_only_provider_was_removed() {
     assert_eq!(rig.ended, Some(Err(Failure::UnknownModel)));
 }
 
-/// A provider with room for these positions fills its context. Returns how long that is.
+/// Generates `positions` on a provider whose context ends there. Returns the context length.
 fn fill(rig: &mut Rig, via: Via, positions: std::ops::Range<u32>) -> u32 {
     let mut choice = choice(via);
     choice.advert.context = scripted::prompt(&seed().prompt).1 + positions.end;
@@ -329,7 +329,7 @@ fn fill(rig: &mut Rig, via: Via, positions: std::ops::Range<u32>) -> u32 {
     context
 }
 
-/// A request whose first provider had room for four tokens.
+/// A request whose first provider ran out of context after four tokens.
 fn filled() -> Rig {
     let mut rig = Rig::new(seed());
     fill(&mut rig, peer(1), 0..4);
@@ -337,14 +337,14 @@ fn filled() -> Rig {
 }
 
 #[test]
-fn an_answer_that_fills_a_context_goes_on_where_there_is_more() {
+fn resumes_on_longer_context_when_full() {
     let mut rig = Rig::new(seed());
     let context = fill(&mut rig, peer(1), 0..4);
     let query = rig.query.as_ref().unwrap();
     assert_eq!((query.context_above, query.resumable), (context, true));
     fill(&mut rig, peer(2), 4..6);
     assert_eq!(rig.job().resume.len(), 4);
-    // No provider has room for more: the answer is complete, at once.
+    // No provider has a longer context, so the answer completes immediately.
     assert_eq!(rig.ended, None);
     rig.routed(Err(NoRoute::NoneLeft));
     let (reason, usage, _) = rig.finished();
@@ -354,7 +354,7 @@ fn an_answer_that_fills_a_context_goes_on_where_there_is_more() {
 }
 
 #[test]
-fn an_answer_that_fills_a_context_is_complete_where_the_next_provider_fails() {
+fn full_context_ends_with_length_if_failover_fails() {
     let mut rig = filled();
     rig.asked(peer(2));
     rig.refused(crashed());
@@ -366,7 +366,7 @@ fn an_answer_that_fills_a_context_is_complete_where_the_next_provider_fails() {
 }
 
 #[test]
-fn an_answer_that_went_on_and_lost_its_provider_is_not_complete() {
+fn fails_when_longer_context_provider_is_lost_midway() {
     let mut rig = filled();
     rig.accepted(peer(2));
     rig.stream_tokens(4..5);
@@ -379,7 +379,7 @@ fn an_answer_that_went_on_and_lost_its_provider_is_not_complete() {
 }
 
 #[test]
-fn the_next_provider_has_its_time_to_read_what_filled_a_context() {
+fn waits_for_prefill_after_context_overflow() {
     let mut rig = filled();
     rig.asked(peer(2));
     rig.silent();
@@ -392,14 +392,14 @@ fn the_next_provider_has_its_time_to_read_what_filled_a_context() {
 }
 
 #[test]
-fn an_answer_as_long_as_was_asked_for_ends_there() {
+fn ends_when_max_tokens_exactly_fills_context() {
     let mut rig = Rig::limited(4);
     fill(&mut rig, peer(1), 0..4);
     assert_eq!(rig.finished().0, EndReason::Length);
 }
 
 #[test]
-fn what_another_provider_accepted_is_the_providers_own_limit() {
+fn context_refusal_on_resume_excludes_provider() {
     let mut rig = Rig::streaming(peer(1), 2);
     rig.stream_ended();
     rig.asked(peer(2));
@@ -409,14 +409,14 @@ fn what_another_provider_accepted_is_the_providers_own_limit() {
 }
 
 #[test]
-fn without_any_router_the_request_ends() {
+fn fails_when_router_never_replies() {
     let mut rig = Rig::new(seed());
     rig.wait(4_001);
     assert_eq!(rig.ended, lost(0, GaveUp::NoneLeft));
 }
 
 #[test]
-fn answers_to_other_questions_are_ignored() {
+fn ignores_unsolicited_router_replies() {
     let mut rig = Rig::new(seed());
     rig.query.as_mut().unwrap().attempt = 7;
     assert_eq!(names(&rig.routed(Ok(choice(peer(1))))), "");
@@ -427,7 +427,7 @@ fn answers_to_other_questions_are_ignored() {
     assert_eq!(rig.attempt(), 1);
 }
 
-/// A request whose job waits at a provider, which has just told so: the router is asked.
+/// A request whose provider has just reported it as queued, triggering a router query.
 fn waiting() -> Rig {
     let mut rig = Rig::new(seed());
     rig.asked(peer(1));
@@ -442,7 +442,7 @@ fn waiting() -> Rig {
 }
 
 #[test]
-fn a_job_that_waits_goes_where_a_slot_is_free() {
+fn queued_job_moves_to_free_slot() {
     let mut rig = waiting();
     assert_eq!(names(&rig.routed(Ok(choice(peer(2))))), "cancel ask");
     assert_eq!(rig.outcomes, [(peer(1), Outcome::Lost(Loss::Queued))]);
@@ -455,7 +455,7 @@ fn a_job_that_waits_goes_where_a_slot_is_free() {
 }
 
 #[test]
-fn a_job_keeps_its_place_where_it_was_accepted_meanwhile_or_nobody_is_free() {
+fn queued_job_stays_if_accepted_or_all_busy() {
     let mut rig = waiting();
     rig.accept();
     assert_eq!(names(&rig.routed(Ok(choice(peer(2))))), "");
@@ -466,7 +466,7 @@ fn a_job_keeps_its_place_where_it_was_accepted_meanwhile_or_nobody_is_free() {
 }
 
 #[test]
-fn a_job_that_waits_on_asks_again_each_time() {
+fn queued_job_queries_router_on_every_waits() {
     let mut rig = waiting();
     for steps in 2..30 {
         assert_eq!(names(&rig.routed(Err(BUSY))), "");
@@ -477,7 +477,7 @@ fn a_job_that_waits_on_asks_again_each_time() {
 }
 
 #[test]
-fn who_wants_one_computer_is_told_where_it_is_not_found() {
+fn reports_when_chosen_computer_is_unavailable() {
     let wish = "aedpmp".parse().ok();
     let mut rig = Rig::new(Seed { wish, ..seed() });
     let failure = check(&mut rig, nobody(NoRoute::NoneLeft), &crashed(), 3_000);
@@ -491,7 +491,7 @@ fn who_wants_one_computer_is_told_where_it_is_not_found() {
 }
 
 #[test]
-fn a_request_fails_with_a_daily_limit_only_if_each_provider_names_one() {
+fn reports_daily_limit_only_if_all_providers_hit_it() {
     for is_everywhere in [true, false] {
         let mut rig = Rig::new(seed());
         rig.asked(peer(1));
@@ -510,7 +510,7 @@ fn a_request_fails_with_a_daily_limit_only_if_each_provider_names_one() {
 }
 
 #[test]
-fn a_limit_lasts_until_midnight_only_if_no_other_provider_can_become_available() {
+fn daily_limit_is_final_only_without_alternatives() {
     use messages::router::{Other, WhyNot};
     use messages::{List, NodeId};
     for (provider, why, is_final) in [
@@ -537,7 +537,7 @@ fn a_limit_lasts_until_midnight_only_if_no_other_provider_can_become_available()
 }
 
 #[test]
-fn a_provider_that_is_busy_first_and_then_names_a_limit_is_no_failed_provider() {
+fn reports_daily_limit_after_earlier_busy_refusal() {
     let mut rig = Rig::new(seed());
     rig.asked(peer(1));
     rig.refused(Refusal::Busy { retry_after_ms: 1 });
@@ -549,7 +549,7 @@ fn a_provider_that_is_busy_first_and_then_names_a_limit_is_no_failed_provider() 
 }
 
 #[test]
-fn a_queued_job_that_a_pause_refuses_ends_as_busy() {
+fn queued_job_refused_on_pause_fails_as_busy() {
     let mut rig = Rig::new(seed());
     rig.asked(peer(1));
     rig.beacon(1);
@@ -560,9 +560,9 @@ fn a_queued_job_that_a_pause_refuses_ends_as_busy() {
 }
 
 #[test]
-fn auto_may_get_a_longer_model_from_the_provider_whose_first_one_was_too_short() {
+fn auto_may_retry_same_provider_with_longer_context() {
     let auto = Some(messages::router::Auto::default());
-    // A provider that refuses less than its advert promises would be chosen again and again.
+    // A provider that refuses a prompt within its advertised context would be retried forever.
     for (context, is_excluded) in [(1 << 30, false), (8, true)] {
         let auto = auto.clone();
         let mut rig = Rig::new(Seed { auto, ..seed() });
@@ -576,7 +576,7 @@ fn auto_may_get_a_longer_model_from_the_provider_whose_first_one_was_too_short()
 }
 
 #[test]
-fn a_request_waits_for_a_provider_whose_engine_restarts() {
+fn waits_for_restarting_engine() {
     use messages::router::{Other, WhyNot};
     for (had_provider, limit) in [(false, 3_000), (true, 10_000)] {
         let mut rig = Rig::new(seed());
@@ -602,14 +602,14 @@ fn a_request_waits_for_a_provider_whose_engine_restarts() {
 }
 
 #[test]
-fn a_narrower_audience_moves_an_answer_only_if_it_leaves_out_the_provider() {
+fn narrowing_fails_over_only_if_provider_is_excluded() {
     use messages::Audience;
     let mut rig = Rig::streaming(peer(1), 2);
     let both = Audience::only([peer(1).node(), peer(2).node()]);
     assert_eq!(names(&rig.tell(Input::Narrow(both))), "");
     let effects = rig.tell(Input::Narrow(Audience::only([peer(2).node()])));
     assert_eq!(names(&effects), "cancel route");
-    // The router has answered a question from before.
+    // The router answers a stale query.
     assert_eq!(names(&rig.routed(Ok(choice(peer(1))))), "");
     rig.wait(200);
     rig.asked(peer(2));

@@ -1,5 +1,4 @@
-//! The text pipeline: its output depends on the bytes, not on how they are cut into tokens and
-//! attempts.
+//! The text pipeline's output must not depend on token or attempt boundaries.
 
 use super::{Rig, names, peer, piece, seed};
 use crate::text::Pipeline;
@@ -27,10 +26,10 @@ fn run(tokens: &[&[u8]], stops: &[&str]) -> (String, bool) {
     (out, WHOLE)
 }
 
-/// The expected output, computed in a simpler way: all bytes at once, every end of a stop string
-/// tried from the front.
+/// A simple reference model: decodes all bytes at once, then scans for the first stop string to
+/// complete.
 fn model(bytes: &[u8], stops: &[&str]) -> (String, bool) {
-    // Half a character at the end is not sent: only bytes that can never be one are replaced.
+    // A trailing partial character is dropped; only invalid bytes are replaced.
     let whole = match bytes.utf8_chunks().last() {
         Some(last)
             if std::str::from_utf8(last.invalid()).is_err_and(|e| e.error_len().is_none()) =>
@@ -53,7 +52,7 @@ fn model(bytes: &[u8], stops: &[&str]) -> (String, bool) {
 }
 
 #[test]
-fn text_is_held_back_while_a_stop_string_or_a_character_may_come_and_no_longer() {
+fn buffers_only_partial_stop_strings_and_characters() {
     let mut pipeline = Pipeline::new(["\n\nUser:"]);
     let mut out = String::new();
     pipeline.feed(b"hello\n", &mut out);
@@ -66,7 +65,7 @@ fn text_is_held_back_while_a_stop_string_or_a_character_may_come_and_no_longer()
     assert_eq!(out, "hello\n\nUse it caf");
 }
 
-/// Bytes that often form stop strings, characters, and halves of both.
+/// Random bytes biased towards stop strings, multi-byte characters and fragments of both.
 fn draw_bytes(entropy: &mut Entropy, len: u64) -> Vec<u8> {
     const ALPHABET: [&[u8]; 10] = [
         b"a",
@@ -96,7 +95,7 @@ fn cut<'a>(entropy: &mut Entropy, mut bytes: &'a [u8]) -> Vec<&'a [u8]> {
 }
 
 #[test]
-fn however_the_bytes_are_cut_the_text_is_the_same() {
+fn output_is_independent_of_token_boundaries() {
     const STOPS: [&[&str]; 6] = [
         &[],
         &["aba"],
@@ -120,7 +119,7 @@ fn however_the_bytes_are_cut_the_text_is_the_same() {
 }
 
 #[test]
-fn it_is_known_which_stop_ended_the_answer() {
+fn reports_which_stop_string_matched() {
     for (stops, expected) in [
         (vec!["x", "", "cd", "bcd"], Some(3)),
         (vec!["d"], Some(0)),
@@ -132,7 +131,7 @@ fn it_is_known_which_stop_ended_the_answer() {
     }
 }
 
-/// Tokens of a run in which a stop string is looked for.
+/// The answer's length in the stop string tests.
 const TOKENS: u32 = 40;
 
 fn stopping(draw: u64, stops: &[&str]) -> Rig {
@@ -144,14 +143,14 @@ fn stopping(draw: u64, stops: &[&str]) -> Rig {
     })
 }
 
-/// The tokens of a run until its text contains `stop`.
+/// The number of tokens until the text contains `stop`.
 fn tokens_until(draw: u64, stop: &str) -> u32 {
     (1..=TOKENS)
         .find(|tokens| scripted::text(draw, *tokens).contains(stop))
         .unwrap()
 }
 
-/// One provider is lost at `k`; the answer still ends before `stop`.
+/// Loses the provider after `k` tokens, and checks that the answer still ends before `stop`.
 fn check(draw: u64, stop: &str, k: u32) {
     let whole = scripted::text(draw, TOKENS);
     let expected = whole.split(stop).next().unwrap();
@@ -170,13 +169,12 @@ fn check(draw: u64, stop: &str, k: u32) {
 }
 
 #[test]
-fn a_resume_point_inside_a_stop_string_does_not_hide_it() {
+fn detects_stop_string_across_resume_point() {
     let mut across = 0;
     for draw in 0..4 {
         let text = scripted::text(draw, TOKENS);
         let letters: Vec<(usize, char)> = text.char_indices().collect();
-        // Stop strings of every length from every place: across tokens, and with characters of
-        // several bytes.
+        // Vary length and offset, so that stop strings span tokens and multi-byte characters.
         for start in (20..160).step_by(7) {
             let len = 2 + start % 17;
             let stop = &text[letters[start].0..letters[start + len].0];
@@ -195,7 +193,7 @@ fn a_resume_point_inside_a_stop_string_does_not_hide_it() {
 }
 
 #[test]
-fn a_stop_string_cancels_the_provider() {
+fn stop_string_cancels_job() {
     let mut rig = stopping(5, &["STOP"]);
     rig.accepted(peer(1));
     assert_eq!(names(&rig.tokens(0, vec![piece(1, b"one ST")])), "text");
@@ -208,7 +206,7 @@ fn a_stop_string_cancels_the_provider() {
 }
 
 #[test]
-fn what_was_held_back_goes_out_at_the_end() {
+fn flushes_partial_stop_string_at_end() {
     let mut rig = stopping(5, &["STOP"]);
     rig.accepted(peer(1));
     rig.tokens(0, vec![piece(1, b"one STO")]);
@@ -218,7 +216,7 @@ fn what_was_held_back_goes_out_at_the_end() {
 }
 
 #[test]
-fn what_the_client_waits_for_is_not_shown() {
+fn debug_output_omits_buffered_text() {
     let mut rig = stopping(5, &["secret"]);
     rig.accepted(peer(1));
     rig.tokens(0, vec![piece(1, b"secre")]);
