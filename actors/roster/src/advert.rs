@@ -1,5 +1,5 @@
 //! This node's own record, which introduces it to its neighbours. The catalog publisher supplies
-//! its value; the record is signed again only when the value has changed.
+//! the value, and the record is re-signed only when that changes.
 
 use crate::identity::Identity;
 use crate::members::Addrs;
@@ -8,40 +8,40 @@ use messages::wire::latest::{Introduction, Load};
 use messages::{Accepting, DeviceId, Kind, ModelId, SignedRecord, Stamp, Wall, peer_session};
 use serde::{Deserialize, Serialize};
 
-/// What each device serves, and whom this node's user lets use it.
+/// The models on each device, and who may use them.
 type Serves = (Vec<(ModelId, DeviceId)>, Accepting);
 
-/// What this node offers, as the catalog publisher reports it, and the record that was signed last.
+/// This node's offer, as reported by the catalog publisher, and its latest signed record.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Advert {
     serves: Option<Serves>,
-    /// How busy the devices are together.
+    /// The combined load of all devices.
     load: Load,
     addrs: Option<Addrs>,
-    /// The value that the record should have; `None` until the publisher has reported.
+    /// The desired record value; `None` until the publisher has reported.
     value: Option<Bytes>,
     /// The highest stamp that may be durable.
     stamp: Stamp,
     own: OwnRecord,
-    /// Whether a record is on its way to the disk. The next one waits for it.
+    /// Whether a record write is in flight. The next record waits for it.
     is_writing: bool,
 }
 
-/// The record that was signed last.
+/// The latest signed record.
 #[derive(Debug, Default, Serialize, Deserialize)]
 enum OwnRecord {
     #[default]
     None,
-    /// As the disk has it. Peers do not see it: what this node offers may have changed since.
+    /// Loaded from disk. Hidden from peers, since it may be out of date.
     Loaded(SignedRecord),
     /// The publisher has reported the same value in this incarnation.
     Confirmed(SignedRecord),
 }
 
-/// The next thing to do for this node's record.
+/// The next action for this node's record.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Publish {
-    /// The stored record still holds: show it to the neighbours.
+    /// The stored record is still current: send it to the neighbours.
     Show,
     /// Write this new record, then call [`Advert::written`].
     Write(Box<SignedRecord>),
@@ -52,12 +52,12 @@ pub(crate) enum Publish {
 pub(crate) enum Bound {
     Same,
     Added,
-    /// An address is gone, and links may have died with it.
+    /// An address disappeared, which may have broken links.
     Moved,
 }
 
 impl Advert {
-    /// Where this node listens; `None` until the transport has reported.
+    /// This node's listen addresses; `None` until the transport has reported.
     pub(crate) fn addrs(&self) -> Option<Addrs> {
         self.addrs.clone()
     }
@@ -70,19 +70,19 @@ impl Advert {
         }
     }
 
-    /// Whether members may use this node, as far as it is known.
+    /// Whether members may use this node, if known.
     pub(crate) fn accepting(&self) -> Option<Accepting> {
         self.serves.as_ref().map(|(_, accepting)| *accepting)
     }
 
-    /// What a session is told. `None` until the user's choice is known, which may be no: until
-    /// then, sessions keep what an earlier incarnation of this roster told them.
+    /// The `Serves` message for sessions. `None` until the user's choice is known, since it may be
+    /// a refusal; until then, sessions keep the value from the previous incarnation.
     pub(crate) fn serves(&self) -> Option<peer_session::Input> {
         let (serves, accepting) = self.serves.clone()?;
         Some(peer_session::Input::Serves(serves, accepting))
     }
 
-    /// Returns what sessions are told, if anything has changed.
+    /// Returns the update for sessions, if anything changed.
     pub(crate) fn set_serves(&mut self, serves: Serves) -> Option<peer_session::Input> {
         let before = self.serves.replace(serves);
         self.serves().filter(|_| before != self.serves)
@@ -92,7 +92,7 @@ impl Advert {
         peer_session::Input::Load(self.load)
     }
 
-    /// Returns what sessions are told, if the load has changed.
+    /// Returns the update for sessions, if the load changed.
     pub(crate) fn set_load(&mut self, load: Load) -> Option<peer_session::Input> {
         (std::mem::replace(&mut self.load, load) != load).then(|| self.load())
     }
@@ -101,7 +101,7 @@ impl Advert {
         self.value = Some(value);
     }
 
-    /// Takes this node's record from the database.
+    /// Restores this node's record from the database.
     pub(crate) fn restore(&mut self, record: Option<SignedRecord>) {
         let Some(record) = record else { return };
         self.raise_stamp(record.record.stamp);
@@ -133,12 +133,12 @@ impl Advert {
         }
     }
 
-    /// The record is durable, and peers may see it.
+    /// Marks the record as durable, so that peers may see it.
     pub(crate) fn written(&mut self, record: SignedRecord) {
         (self.own, self.is_writing) = (OwnRecord::Confirmed(record), false);
     }
 
-    /// This node as it is introduced to others, once its record is confirmed.
+    /// This node's introduction, once its record is confirmed.
     pub(crate) fn introduction(&self, node: &Identity) -> Option<Introduction> {
         let OwnRecord::Confirmed(record) = &self.own else {
             return None;

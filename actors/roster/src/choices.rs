@@ -1,5 +1,5 @@
-//! What this node's user has set for the network, and the credential that a member has given this
-//! node since it joined. Both are one row of the database.
+//! The user's settings for the network, and any renewed credential received since joining. Stored
+//! together in one database row.
 
 use crate::identity::Identity;
 use crate::relays::RelayList;
@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 /// The order of the fields is part of the stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Choices {
-    /// When they last changed: of a home's row and an export's, the later one stays.
+    /// The time of the last change. When the local row and an export differ, the newer wins.
     changed: Stamp,
     title: Title,
     relays: RelayList,
-    /// The ticket that this node joined by, and the credential that it has in its place.
+    /// The ticket that this node joined with, and the credential that replaces it.
     renewed: Option<(Option<TicketKey>, Credential)>,
 }
 
@@ -24,7 +24,7 @@ impl Choices {
         &self.title
     }
 
-    /// What this user has chosen, unless another owner has chosen since.
+    /// This user's title, unless another owner has set a newer one.
     pub(crate) const fn latest<'a>(&'a self, known: &'a Title) -> &'a Title {
         if self.title.chosen.0 > known.chosen.0 {
             return &self.title;
@@ -36,13 +36,13 @@ impl Choices {
         &self.relays
     }
 
-    /// The credential in place of this ticket's. A user who joins by another ticket means that one.
+    /// The renewed credential for this ticket. Joining with a different ticket overrides it.
     pub(crate) fn in_place_of(&self, joined_by: Option<TicketKey>) -> Option<&Credential> {
         let (replaced, credential) = self.renewed.as_ref()?;
         (*replaced == joined_by).then_some(credential)
     }
 
-    /// The same choices with another credential.
+    /// Returns a copy with a new credential.
     pub(crate) fn renewed(&self, now: Wall, joined_by: Option<TicketKey>, to: Credential) -> Self {
         Self {
             renewed: Some((joined_by, to)),
@@ -50,7 +50,7 @@ impl Choices {
         }
     }
 
-    /// The choices after a user's change. `known` is what the owners have published.
+    /// Applies a user's change. `known` is the title that the owners have published.
     pub(crate) fn with(
         &self,
         node: &Identity,
@@ -85,7 +85,7 @@ impl Choices {
     }
 }
 
-/// Whether a member may add these relays: an owner any, an invited controller public ones.
+/// Whether a member may add these relays. Owners may add any; invited controllers only public ones.
 pub(crate) fn may_name(member: &Credential, relays: &[Relay]) -> bool {
     let is_invited = member.mark().is_invited();
     let is_public = |relay: &Relay| relay.serves == Serves::Anybody && relay.is_carrier();

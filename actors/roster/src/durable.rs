@@ -1,4 +1,4 @@
-//! The roster's requests to the store: the load, the writes, and what waits for each write.
+//! The roster's store requests: the initial load, writes, and the action pending on each write.
 
 use crate::rows::{Row, Write};
 use kernel::Deadline;
@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Durable {
     network: NetworkId,
-    /// When to ask the store again; `None` once the rows are loaded.
+    /// When to retry the load; `None` once the rows are loaded.
     load_at: Option<Mono>,
     next: u64,
     pending: BTreeMap<Token, Pending>,
-    /// Revocations that are in force and still to be written.
+    /// Revocations that are in force but not yet durable.
     unwritten: BTreeMap<TicketKey, SignedRecord>,
     /// When to write changed members.
     members_at: Option<Mono>,
@@ -25,30 +25,30 @@ pub(crate) struct Durable {
 struct Pending {
     what: What,
     writes: Vec<Write>,
-    /// When a write that failed is tried again.
+    /// When to retry a failed write.
     again: Option<Mono>,
 }
 
-/// What waits for a write.
+/// The purpose of a write, which determines what happens when it completes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum What {
     Advert(SignedRecord),
-    /// A ticket, and its text for the user who asked.
+    /// A new ticket, and its text for the requesting user.
     Issued(QueryId, TicketKey, Issued, String),
-    /// Revocations that are in force already.
+    /// Revocations that are already in force.
     Revoked(Vec<TicketKey>),
-    /// A revocation by this node's user. It takes effect when it is durable, or its write fails.
+    /// A revocation by this node's user. Takes effect once the write succeeds or fails.
     Withdrawn(QueryId, TicketKey, SignedRecord),
-    /// A successor: guests get it when it is durable.
+    /// A successor ticket, sent to guests once it is durable.
     Successor(TicketKey, Issued),
-    /// Choices that are in force already, and the user who waits for them.
+    /// Choices that are already in force, and the query awaiting them.
     Choices(Option<QueryId>),
-    /// Members: nothing depends on them.
+    /// Member rows. Nothing waits for them.
     Members,
 }
 
 impl Durable {
-    /// Tokens start anywhere: an answer to an earlier incarnation must not match one of this one.
+    /// Tokens start at a random value, so that replies to an earlier incarnation do not match.
     pub(crate) fn new(network: NetworkId, first_token: u64) -> Self {
         Self {
             network,
@@ -60,17 +60,17 @@ impl Durable {
         }
     }
 
-    /// Until the rows are loaded, the roster admits nobody and dials nobody.
+    /// The roster neither admits nor dials peers until the rows are loaded.
     pub(crate) const fn is_loading(&self) -> bool {
         self.load_at.is_some()
     }
 
-    /// The store has sent the rows. Returns whether this is the first time.
+    /// Marks the rows as loaded. Returns whether this is the first time.
     pub(crate) const fn loaded(&mut self) -> bool {
         self.load_at.take().is_some()
     }
 
-    /// All open requests, for a store that has started: it lost those that it had not answered.
+    /// Returns all outstanding requests, to resend after the store restarts.
     pub(crate) fn resync(&mut self, now: Mono) -> Vec<Command> {
         kernel::sometimes!(
             !self.pending.is_empty(),
@@ -79,7 +79,7 @@ impl Durable {
         self.ask_again(now, |_| true)
     }
 
-    /// The requests that are due to be tried again.
+    /// Returns the requests that are due for a retry.
     pub(crate) fn take_due(&mut self, now: Mono) -> Vec<Command> {
         let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now);
         kernel::sometimes!(is_due(self.load_at), "roster: the disk is asked again");
@@ -103,7 +103,7 @@ impl Durable {
         commands
     }
 
-    /// Whether there is room for a user's request: users make only a few at once.
+    /// Whether a user's request can be queued. Users make only a few at a time.
     pub(crate) fn has_room(&self) -> bool {
         let has_room = self.pending.len() < PENDING_MAX / 2;
         kernel::sometimes!(!has_room, "roster: too many writes wait");
@@ -125,10 +125,10 @@ impl Durable {
         )
     }
 
-    /// Writes the choices in place of any earlier ones that wait to be tried again.
+    /// Writes the choices, superseding any earlier write that awaits a retry.
     pub(crate) fn commit_choices(&mut self, query: Option<QueryId>, row: Row) -> Command {
         (self.pending).retain(|_, pending| pending.what != What::Choices(None));
-        // Those that a user waits for may still fail. Their retry must not undo this write.
+        // An in-flight write may still fail, and its retry must not undo this one.
         for pending in self.pending.values_mut() {
             if let What::Choices(_) = pending.what {
                 pending.writes = vec![row.write(self.network)];
@@ -142,38 +142,39 @@ impl Durable {
         self.waits_for(|what| matches!(what, What::Successor(..)))
     }
 
-    /// A write is durable. Returns what waited for it.
+    /// Completes a durable write and returns its pending action.
     pub(crate) fn committed(&mut self, token: Token) -> Option<What> {
         Some(self.pending.remove(&token)?.what)
     }
 
-    /// A write failed. Returns what a user waits for, which is not tried again in this form.
+    /// Handles a failed write. Returns the action if a user awaits it; user requests are not
+    /// retried.
     pub(crate) fn failed(&mut self, now: Mono, token: Token) -> Option<What> {
         let pending = self.pending.get_mut(&token)?;
         kernel::sometimes!(true, "roster: a write fails");
         if let What::Issued(..) | What::Withdrawn(..) = pending.what {
             return Some(self.pending.remove(&token)?.what);
         }
-        // A revocation holds all the same: a full disk must not let anybody in.
+        // A revocation still applies: a full disk must not let anyone back in.
         kernel::sometimes!(
             matches!(pending.what, What::Revoked(..)),
             "roster: a revocation takes effect without a disk"
         );
         pending.again = Some(now + ASK_AGAIN);
-        // Choices are in force already, and their row may hold a renewal.
+        // Retry choices: they are already in force, and the row may hold a renewal.
         if let What::Choices(query) = &mut pending.what {
             return Some(What::Choices(query.take()));
         }
         None
     }
 
-    /// Writes a revocation that is in force, now or with the next batch.
+    /// Writes a revocation that is already in force, now or in the next batch.
     pub(crate) fn revoke(&mut self, ticket: TicketKey, record: SignedRecord) -> Option<Command> {
         self.unwritten.insert(ticket, record);
         self.next_revocations(&[])
     }
 
-    /// The next batch of revocations after those that are `written`, unless a batch is in flight.
+    /// Marks `written` as durable and starts the next batch, unless one is in flight.
     pub(crate) fn next_revocations(&mut self, written: &[TicketKey]) -> Option<Command> {
         for ticket in written {
             self.unwritten.remove(ticket);
@@ -192,7 +193,7 @@ impl Durable {
         Some(self.commit(What::Revoked(tickets), &rows))
     }
 
-    /// Members have changed: plans their write.
+    /// Schedules a write of changed members.
     pub(crate) fn plan_members(&mut self, now: Mono, is_leaving: bool) {
         let at = now
             + if is_leaving {
@@ -205,7 +206,7 @@ impl Durable {
         }
     }
 
-    /// Whether the planned write of members is due. The caller plans the next one.
+    /// Whether the scheduled member write is due. The caller schedules the next one.
     pub(crate) fn take_members_due(&mut self, now: Mono) -> bool {
         self.members_at.take_if(|at| *at <= now).is_some()
     }
@@ -225,12 +226,12 @@ impl Durable {
         ])
     }
 
-    /// Whether a revocation is in force and still to be written.
+    /// Whether a revocation is in force but not yet durable.
     pub(crate) fn is_unwritten(&self, ticket: TicketKey) -> bool {
         self.unwritten.contains_key(&ticket)
     }
 
-    /// How many revocations are still to be written.
+    /// The number of revocations that are not yet durable.
     pub(crate) fn unwritten(&self) -> usize {
         self.unwritten.len()
     }
@@ -255,13 +256,13 @@ fn command(network: NetworkId, token: Token, pending: &Pending) -> Command {
     }
 }
 
-/// Writes in flight at once: an advert, a batch of members, one of revocations, a few users.
+/// Maximum writes in flight: an advert, a member batch, a revocation batch and a few user requests.
 pub(crate) const PENDING_MAX: usize = 32;
-/// Revocations written at once.
+/// Maximum revocations per write.
 const BATCH_MAX: usize = 64;
-/// Changes of members within this time are one write.
+/// Member changes within this window are batched into one write.
 const MEMBERS_PAUSE: Micros = Micros::from_secs(1);
-/// The same where the node stops: it has a fifth of a second.
+/// The batching window during shutdown, which has only 200 ms.
 const LEAVING_PAUSE: Micros = Micros::from_millis(10);
-/// An unanswered load and a failed write are tried again after this.
+/// Retry delay for an unanswered load or a failed write.
 const ASK_AGAIN: Micros = Micros::from_secs(5);

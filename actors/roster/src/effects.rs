@@ -1,4 +1,4 @@
-//! Addresses the roster's messages to the actors of its network.
+//! Helpers for sending messages from the roster to the other actors of its network.
 
 use crate::neighbours::{Closed, Link};
 use crate::tickets::Refusal;
@@ -57,7 +57,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Tells several sessions the same.
+    /// Sends the same input to several sessions.
     pub(crate) fn sessions(&mut self, peers: Vec<NodeId>, input: &ToSession) {
         for peer in peers {
             self.session(peer, [input.clone()]);
@@ -79,7 +79,7 @@ impl<'a> Step<'a> {
         self.transport(transport::Command::Close { link, network, why });
     }
 
-    /// Tells the relays of revocations: they serve nobody whose ticket was revoked.
+    /// Sends revocations to the relays, so that they reject the revoked peers.
     pub(crate) fn revoke_at_relays(&mut self, records: Vec<SignedRecord>) {
         if !records.is_empty() {
             let network = self.network;

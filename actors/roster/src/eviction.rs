@@ -1,40 +1,40 @@
-//! How many members one ticket, and one introducer, may have here, and which are evicted.
+//! Per-ticket and per-introducer member quotas, and the eviction policy.
 //!
-//! The holder of a ticket can sign any number of ids into its network, and each of them verifies as
-//! a member. So only a session that lasted earns a place. A member that is not connected and never
-//! had such a session is *known indirectly*, whether others introduced it or it connected itself,
-//! and has a share by ticket and by first introducer. Connected members are not counted: their
-//! sessions are bounded elsewhere.
+//! A ticket holder can sign any number of ids into the network, and all of them verify as members.
+//! So only a lasting session earns trust. A disconnected member that never had one is *known
+//! indirectly*, whether it was introduced or connected by itself, and counts against the quotas of
+//! its ticket and its first introducer. Connected members are not counted: sessions are bounded
+//! elsewhere.
 
 use messages::limits::MEMBERS_MAX;
 use messages::{Micros, Mono, NodeId, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who introduced a member first.
+/// A member's first introducer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Via {
-    /// An earlier incarnation of this roster learnt of it.
+    /// Known from an earlier incarnation of this roster.
     #[default]
     Before,
-    /// The member connected before anybody introduced it.
+    /// The member connected before it was introduced.
     Itself,
     Peer(NodeId),
 }
 
-/// The ticket and the introducer by which a member is known.
+/// A member's ticket and introducer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Provenance {
-    /// The ticket that its credential was made from.
+    /// The ticket that the member's credential derives from.
     pub(crate) ticket: Option<TicketKey>,
     pub(crate) via: Via,
 }
 
-/// How a member is counted.
+/// How a member counts towards the quotas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
     Here,
-    /// The member is not connected, and had a session that lasted.
+    /// Disconnected, but has had a lasting session.
     Lasted,
     Indirect,
 }
@@ -42,22 +42,22 @@ pub(crate) enum Presence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NoRoom;
 
-/// The member that is evicted for another; nothing where a place is free.
+/// The member to evict to make room, or `None` if there is a free slot.
 pub(crate) type Room = Result<Option<NodeId>, NoRoom>;
 
-/// Members by the time of their last change: the latest comes last.
+/// Members ordered by the time of their last change, oldest first.
 type Row = BTreeSet<(Mono, NodeId)>;
 
-/// How a peer is known: trusted peers are dialled before those known indirectly.
+/// A peer's dial priority: trusted peers are dialled before those known indirectly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
-    /// Whether the peer had a session that lasted, or a user named it.
+    /// Whether the peer has had a lasting session or was added by a user.
     pub(crate) trusted: bool,
-    /// The peer's row in the queue of dials. Trusted peers take turns by ticket alone.
+    /// The peer's key in the fair dial queue. Trusted peers are grouped by ticket only.
     pub(crate) provenance: Provenance,
 }
 
-/// The members that are not connected, by ticket and introducer.
+/// Disconnected members, indexed by ticket and introducer.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
     indirect: BTreeMap<Provenance, Row>,
@@ -74,12 +74,12 @@ struct OfTicket {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct OfIntroducer {
     indirect: usize,
-    /// Introduced members that are connected or had a session that lasted.
+    /// Introduced members that are connected or have had a lasting session.
     real: usize,
 }
 
 impl Tally {
-    /// Counts a member, or removes one that was counted with the same values.
+    /// Adds a member, or removes one that was added with the same values.
     pub(crate) fn count(
         &mut self,
         (provenance, presence): (Provenance, Presence),
@@ -113,7 +113,7 @@ impl Tally {
         self.prune(provenance);
     }
 
-    /// Removes entries that count nobody.
+    /// Removes empty entries.
     fn prune(&mut self, provenance: Provenance) {
         if self
             .indirect
@@ -134,8 +134,8 @@ impl Tally {
         }
     }
 
-    /// The place of one more that is known indirectly: a free one, or that of a member of a larger
-    /// share. `full`: the table has no free one.
+    /// Finds a slot for an indirectly known member, evicting from a larger share if necessary.
+    /// `full` means that the table has no free slot.
     pub(crate) fn room(&self, provenance: Provenance, full: bool) -> Room {
         if self.of_introducer(provenance).indirect >= BY_INTRODUCER_MAX {
             kernel::sometimes!(true, "roster: an introducer's share is spent");
@@ -161,15 +161,14 @@ impl Tally {
         victim.map(Some).ok_or(NoRoom)
     }
 
-    /// The member known indirectly that is evicted for one that was connected.
+    /// The indirectly known member to evict in favour of one that has been connected.
     pub(crate) fn least(&self) -> Option<NodeId> {
         self.last_indirect(self.largest_share()?.0)
     }
 
-    /// The member that is evicted for a connected one by this ticket: of the ticket with the most
-    /// members, first one known indirectly, then the one that was away the longest. Of its own
-    /// ticket's members, one of which a session lasted is evicted only after a day away: the holder
-    /// of the ticket can mint newcomers.
+    /// Picks a victim for a connected member with this ticket. Evicts from the ticket with the most
+    /// members: indirectly known ones first, then the longest absent. A trusted member of the same
+    /// ticket is evicted only after a day's absence, since the ticket holder can mint new ids.
     pub(crate) fn to_evict(&self, ticket: Option<TicketKey>, now: Mono) -> Option<NodeId> {
         let count = |of: &OfTicket| of.indirect + of.lasted.len();
         let own = self.tickets.get(&ticket).map_or(0, count);
@@ -207,9 +206,8 @@ impl Tally {
         of.copied().unwrap_or_default()
     }
 
-    /// The weight of a provenance with so many members. Its share grows with the members its
-    /// introducer named that turned out to be real: many Sybil introducers of one ticket weigh more
-    /// than one whose members answer.
+    /// The weight of a provenance with `len` members. Its share grows with each member of its
+    /// introducer that proves real, so Sybil introducers weigh more than one whose members respond.
     fn weight(&self, provenance: Provenance, len: usize) -> Weight {
         let real = self.of_introducer(provenance).real;
         Weight { len, of: 1 + real }
@@ -224,8 +222,8 @@ impl Tally {
             .max_by(|(one, _), (other, _)| one.compare(other))
     }
 
-    /// The last member of the ticket's heaviest provenance, if this one stays lighter with one
-    /// more.
+    /// The newest member of the ticket's heaviest provenance, if this one would still be lighter
+    /// after growing by one.
     fn last_of_heavier(&self, provenance: Provenance) -> Option<NodeId> {
         let mine = self.indirect.get(&provenance).map_or(0, BTreeSet::len);
         let mine = self.weight(provenance, mine + 1);
@@ -254,7 +252,7 @@ impl Tally {
     }
 }
 
-/// Members of a provenance in proportion to its share.
+/// A provenance's member count relative to its share.
 #[derive(Clone, Copy, Debug)]
 struct Weight {
     len: usize,
@@ -267,20 +265,20 @@ impl Weight {
     }
 }
 
-/// The member that came last: those that were known before keep their places.
+/// The newest member. Older members keep their slots.
 fn last(row: &Row) -> Option<NodeId> {
     row.last().map(|(_, peer)| *peer)
 }
 
-/// Members known indirectly by one ticket: a network of a thousand nodes that one reusable ticket
-/// admitted fits in. With less, a newcomer would drop members that nobody introduces again; with
-/// more, Sybil identities would cost every node more than they do: some 1 MB. A larger network is
-/// learnt as its members are met, and Sybil identities go when their ticket is revoked.
+/// Maximum indirectly known members per ticket. Fits a 1,000-node network admitted by one reusable
+/// ticket. With a lower limit, a new node would drop members that are never reintroduced; a higher
+/// one would let Sybil identities cost each node more than about 1 MB. Members of larger networks
+/// are learnt on contact, and revoking a ticket removes its Sybils.
 pub(crate) const BY_TICKET_MAX: usize = 1_024;
-/// Members known indirectly by one introducer, whatever their tickets: a large network that a
-/// newcomer's first contact names fits in it, and eight Sybil introducers do not fill the table.
+/// Maximum indirectly known members per introducer, across all tickets. Fits a large network
+/// introduced by a new node's first contact, yet it takes eight Sybil introducers to fill the
+/// table.
 pub(crate) const BY_INTRODUCER_MAX: usize = MEMBERS_MAX / 8;
-/// After this time away, a member may be evicted for one by its own ticket, if there is no room: a
-/// machine that is off for the night keeps its place. An evicted member may always come back by
-/// itself.
+/// Absence after which a member may be evicted from a full table for another with the same ticket.
+/// A machine that is off overnight keeps its slot, and an evicted member can always reconnect.
 const AWAY_MAX: Micros = Micros::from_secs(24 * 60 * 60);

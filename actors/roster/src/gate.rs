@@ -1,5 +1,5 @@
-//! The one gate: whether a peer is a member, and whether this node still is one. The crate
-//! `membership` checks the signatures.
+//! The single admission check: whether a peer is a member, and whether this node still is. The
+//! `membership` crate verifies the signatures.
 
 use crate::eviction::{NoRoom, Room};
 use crate::identity::Identity;
@@ -25,19 +25,18 @@ pub(crate) struct Gate {
     /// The tickets that this node has issued.
     tickets: Tickets,
     refused: Option<Refused>,
-    /// Whether there are revocations that the successors were not compared with.
+    /// Whether new revocations still need to be checked against the successors.
     is_changed: bool,
-    /// Successors that another owner made, and whose origin is revoked.
+    /// Successors issued by another owner whose origin is revoked.
     orphans: BTreeSet<TicketKey>,
 }
 
-/// Why this node itself is not let in.
+/// Why this node itself is refused.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Refused {
-    /// A member says so without proof. Any member can claim anything, so only the dials of that
-    /// member stop.
+    /// An unproven claim by a member. Members can lie, so this only stops dials to that member.
     Claimed(Deny),
-    /// This node can verify the refusal, or it is the owner's.
+    /// This node verified the refusal, or it came from the owner.
     Proven(Deny),
 }
 
@@ -50,11 +49,11 @@ pub(crate) enum OwnMembership {
     Restored,
 }
 
-/// Until when a peer is admitted, or why it is not.
+/// When a peer's admission expires, or why it is denied.
 pub(crate) type Admission = Result<Option<Wall>, Deny>;
 
-/// What a removed node tells its peers. `Revoked` would be a claim about their own tickets, and
-/// released nodes can read no new reason.
+/// The reason that a removed node gives its peers. `Revoked` would refer to their own tickets, and
+/// released nodes cannot decode a new variant.
 pub(crate) fn no_longer_a_member() -> Deny {
     Deny::Protocol(Label::truncated("the refusing node is no longer a member"))
 }
@@ -82,7 +81,7 @@ pub(crate) enum Skipped {
     Row,
 }
 
-/// Other nodes.
+/// Checks on other nodes.
 impl Gate {
     pub(crate) const fn revoked(&self) -> &Revocations {
         &self.revoked
@@ -92,7 +91,7 @@ impl Gate {
         &self.tickets
     }
 
-    /// Takes a ticket that is durable.
+    /// Adds a ticket once it is durable.
     pub(crate) fn add_ticket(&mut self, ticket: TicketKey, issued: Issued) {
         self.tickets.add(ticket, issued);
     }
@@ -120,7 +119,7 @@ impl Gate {
         }
     }
 
-    /// The verdict before the stored revocations are loaded. A known revocation needs no disk.
+    /// The verdict while stored revocations are still loading. Only known revocations are decisive.
     pub(crate) fn judge_early(&self, credential: &Credential) -> Verdict {
         kernel::sometimes!(true, "roster: it judges before the roster has loaded");
         if !self.revoked.voids(credential) {
@@ -133,8 +132,8 @@ impl Gate {
         Verdict::Deny(Deny::Revoked)
     }
 
-    /// Checks an introduction, cheapest test first. Returns the member that is evicted to make
-    /// `room` for it, and what its author publishes.
+    /// Verifies an introduction, cheapest check first. Returns the member to evict to make `room`,
+    /// if any, and the author's capabilities.
     pub(crate) fn check_introduction(
         &self,
         node: &Identity,
@@ -168,8 +167,8 @@ impl Gate {
         Ok((evicted, capabilities))
     }
 
-    /// The ticket that a peer's revocation ends. A known revocation costs no verification, and
-    /// gives `None`.
+    /// Verifies a peer's revocation and returns its ticket. Known revocations skip verification and
+    /// return `None`.
     pub(crate) fn check_revocation(
         &self,
         node: &Identity,
@@ -189,9 +188,9 @@ impl Gate {
         ticket.map(Some).ok_or(Skipped::Revocation)
     }
 
-    /// If a peer is a member by a ticket that the owner has signed and does not know: lists the
-    /// ticket, and returns its grant and its revocation. Other members verify a credential without
-    /// the owner, so they would serve the peer until the ticket expires.
+    /// Detects a ticket that the owner signed but has no record of. Records it, and returns its
+    /// grant and a revocation. Other members verify credentials without the owner, so they would
+    /// otherwise serve the peer until the ticket expires.
     pub(crate) fn check_unknown(
         &mut self,
         node: &Identity,
@@ -213,13 +212,13 @@ impl Gate {
         Some((grant.clone(), record))
     }
 
-    /// Takes a revocation from the database.
+    /// Restores a revocation from the database.
     pub(crate) fn restore(&mut self, ticket: TicketKey, record: &SignedRecord) {
         self.revoked.add(ticket, record);
         self.is_changed = true;
     }
 
-    /// The tickets that end with those that were revoked since the last call.
+    /// Returns the tickets that depend on those revoked since the last call.
     pub(crate) fn take_dependent(&mut self) -> Vec<TicketKey> {
         if !std::mem::take(&mut self.is_changed) {
             return Vec::new();
@@ -230,15 +229,15 @@ impl Gate {
         Vec::from_iter(ended)
     }
 
-    /// A member is out. An owner revokes the successor that it depends on, whoever made that: the
-    /// other owner may be gone for good.
+    /// When a member is removed, an owner revokes its successor ticket, whoever issued it: the
+    /// other owner may never return.
     pub(crate) fn note_ended(&mut self, node: &Identity, member: &Credential) {
         let has_ended = member.origin().is_some_and(|it| self.revoked.ends(&it));
         let successor = member.ticket().filter(|_| has_ended && node.is_owner());
         self.orphans.extend(successor);
     }
 
-    /// Puts a verified revocation in force.
+    /// Applies a verified revocation.
     pub(crate) fn revoke(
         &mut self,
         node: &Identity,
@@ -257,24 +256,24 @@ impl Gate {
     }
 }
 
-/// This node.
+/// This node's own membership.
 impl Gate {
-    /// Whether it is proven that this node is not a member any more.
+    /// Whether this node's membership has provably ended.
     pub(crate) const fn is_out(&self) -> bool {
         matches!(self.refused, Some(Refused::Proven(_)))
     }
 
-    /// This node's ticket, if it is proven to be revoked. Peers that joined by the same ticket, or
-    /// by the same controller, have lost their membership too, and nobody else may tell them.
+    /// This node's ticket, if provably revoked. Peers that joined with the same ticket or through
+    /// the same controller are out too, and may not learn it from anyone else.
     pub(crate) fn own_revoked_ticket(&self, seed: &Seed) -> Option<TicketKey> {
         let is_revoked = self.refused == Some(Refused::Proven(Deny::Revoked));
         seed.credential.ticket().filter(|_| is_revoked)
     }
 
-    /// Why this node is not let in, for its user.
+    /// The user-facing reason why this node is refused.
     pub(crate) fn why_refused(&self, seed: &Seed) -> Option<String> {
         let (Refused::Claimed(why) | Refused::Proven(why)) = self.refused.as_ref()?;
-        // Only a community has a name, and its members know of no ticket.
+        // Only communities have a name, and their members never see tickets.
         if *why == Deny::Revoked && !seed.name.is_empty() {
             return Some(
                 "you are no longer a member. Ask the community's operator to admit you again."
@@ -288,7 +287,7 @@ impl Gate {
         Some(why.to_string())
     }
 
-    /// A peer says that this node's ticket was revoked or has expired.
+    /// Handles a peer's claim that this node's ticket is revoked or expired.
     pub(crate) fn denied(
         &mut self,
         node: &Identity,
@@ -297,7 +296,7 @@ impl Gate {
         why: Deny,
     ) -> OwnMembership {
         let seed = &node.seed;
-        // When two clocks differ, nobody knows which is wrong: the peer is asked again later.
+        // With clock skew, either side may be wrong, so the peer is retried later.
         let is_proven = if why == Deny::Expired {
             seed.credential.is_over(now)
         } else {
@@ -314,15 +313,15 @@ impl Gate {
         OwnMembership::Unchanged
     }
 
-    /// A peer admits this node. That outweighs a claim; only the owner outweighs a proven refusal.
+    /// Admission by a peer clears an unproven claim. Only the owner can clear a proven refusal.
     pub(crate) fn admitted(&mut self, node: &Identity, now: Wall, by: NodeId) {
         if self.own_fault(&node.seed, now).is_none() && (!self.is_out() || by == node.founder) {
             self.refused = None;
         }
     }
 
-    /// Whether this node takes a credential that a member gives it. Only those who can remove it
-    /// anyway may give one: any other controller would make it a guest, and then remove it.
+    /// Whether to accept a credential offered by a member. Only members that can already remove
+    /// this node may offer one; any other controller could make it a guest and then remove it.
     pub(crate) fn takes(
         &self,
         node: &Identity,
@@ -348,13 +347,13 @@ impl Gate {
             && verify_credential(&node.check(), seed.network, seed.me, given, now).is_ok()
     }
 
-    /// This node has another credential: what was said of the earlier one does not count.
+    /// Clears refusals of the previous credential after a renewal.
     pub(crate) fn renewed(&mut self) -> OwnMembership {
         let was_refused = self.refused.take();
         was_refused.map_or(OwnMembership::Unchanged, |_| OwnMembership::Restored)
     }
 
-    /// Checks this node's own credential, so that a removed node dials nobody.
+    /// Checks this node's own credential, so that a removed node stops dialling.
     pub(crate) fn check_own(&mut self, seed: &Seed, now: Wall) -> OwnMembership {
         let fault = self.own_fault(seed, now);
         let mut change = OwnMembership::Unchanged;

@@ -1,5 +1,5 @@
-//! Inputs that concern several parts: the calls of the parts in their order, and the effects of
-//! their decisions.
+//! Handlers for inputs that span several components: they call each in order and apply its
+//! decisions.
 
 use crate::Roster;
 use crate::advert::{Bound, Publish};
@@ -28,7 +28,7 @@ use std::net::SocketAddr;
 
 /// Sessions.
 impl Roster {
-    /// Asks the neighbours for decisions, and carries them out.
+    /// Calls into `Neighbours` and carries out the resulting decisions.
     pub(crate) fn decide<D: IntoIterator<Item = Decision>>(
         &mut self,
         step: &mut Step<'_>,
@@ -60,7 +60,7 @@ impl Roster {
                     peer,
                     addrs,
                 });
-                // Its router lets the dial in only once it dials too.
+                // The peer's NAT lets the dial through only if the peer dials back.
                 if self.relays.punches() {
                     self.call_member(peer, step);
                 }
@@ -94,7 +94,7 @@ impl Roster {
         }
     }
 
-    /// A session asks whether its peer is a member.
+    /// Handles a session's request to verify its peer's membership.
     pub(crate) fn on_judge(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
         self.decide(step, |it, cx| it.adopt(cx, peer));
         let verdict = if self.durable.is_loading() {
@@ -110,10 +110,10 @@ impl Roster {
         step.session(peer, [ToSession::Verdict(verdict)]);
     }
 
-    /// A peer gets in if it is a member and there is a place for it.
+    /// Admits a peer if it is a member and fits in the table.
     fn admit(&mut self, peer: NodeId, shown: &Credential, step: &Step<'_>) -> Admission {
         let until = self.gate.judge(&self.node, peer, shown, step.wall)?;
-        // Only the founder's admission can show that this node is a member again.
+        // Only admission by the founder can restore this node's membership.
         if self.gate.is_out() && peer != self.node.founder {
             return Err(no_longer_a_member());
         }
@@ -173,8 +173,8 @@ impl Roster {
         self.decide(step, |it, cx| [it.parted(cx, peer, lasted, why)]);
     }
 
-    /// A node whose membership has ended closes its sessions. It gets no more revocations, so it
-    /// cannot tell which of its peers still are members. The peers in `cut` were just cut off.
+    /// Closes all sessions when this node's membership ends: without further revocations, it cannot
+    /// tell which peers are still members. The peers in `cut` are already disconnected.
     pub(crate) fn follow_own(&mut self, own: OwnMembership, cut: &[NodeId], step: &mut Step<'_>) {
         self.offers.follow(step.now, own);
         if own == OwnMembership::Ended {
@@ -202,7 +202,7 @@ impl Roster {
         let mut accepted = Vec::new();
         for entry in entries {
             let (author, stamp) = (entry.record.record.author, entry.record.record.stamp);
-            // A known record costs no verification.
+            // Skip verification of known records.
             if author == self.node.seed.me || !self.members.is_new(&entry.record) {
                 continue;
             }
@@ -234,7 +234,7 @@ impl Roster {
             neighbours.updated(&mut cx, author, !published.llms.is_empty());
             accepted.push(entry);
         }
-        // In a mesh that is larger than a neighbourhood, a node passes on only its neighbours.
+        // In a mesh larger than one neighbourhood, forward only records of direct neighbours.
         if !self.neighbours.is_whole(&self.members) {
             let sessions = self.neighbours.sessions();
             accepted.retain(|of| sessions.is_active(of.record.record.author));
@@ -252,7 +252,7 @@ impl Roster {
         }
     }
 
-    /// Tells sessions the next part of what they have not been told.
+    /// Sends sessions their next page and any pending updates.
     pub(crate) fn catch_up(&mut self, step: &mut Step<'_>) {
         if self.durable.is_loading() {
             return self.introductions.pause();
@@ -277,7 +277,8 @@ impl Roster {
 
     fn send_page(&mut self, peer: NodeId, step: &mut Step<'_>) {
         let mut members = self.neighbours.sessions().active_peers();
-        // Everyone has to know whose limits count, and which owners have left.
+        // Always include owners: every node must know whose limits apply and which owners have
+        // left.
         members.extend(self.naming.owners().iter().filter(|it| **it != peer));
         members.sort_unstable();
         members.dedup();
@@ -313,7 +314,7 @@ impl Roster {
         }
     }
 
-    /// The gossip store has new records of what members offer.
+    /// Handles new offer records from the gossip store.
     pub(crate) fn on_offers(
         &mut self,
         offers: Vec<(NodeId, Vec<SignedRecord>)>,
@@ -337,7 +338,7 @@ impl Roster {
         self.offers.tell_soon(step.now);
     }
 
-    /// Tells the router which models there are beyond the neighbours, if that is due.
+    /// Sends the router the models available beyond the neighbours, when an update is due.
     pub(crate) fn tell_router(&mut self, step: &mut Step<'_>) {
         let is_active = |peer| self.neighbours.sessions().is_active(peer);
         let is_whole = self.neighbours.is_whole(&self.members);
@@ -355,9 +356,9 @@ impl Roster {
     }
 }
 
-/// Revocations and the authors of records.
+/// Revocations and record authors.
 impl Roster {
-    /// Revokes the ticket by which a peer is a member, if the owner has to know it and does not.
+    /// Revokes a peer's ticket if the owner should have a record of it but does not.
     fn revoke_unknown(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
         if let Some((grant, record)) = self.gate.check_unknown(&self.node, peer, shown, step.wall) {
             self.revoke(grant.ticket, &record, None, step);
@@ -366,7 +367,7 @@ impl Roster {
         }
     }
 
-    /// Writes a verified revocation, and applies it without waiting for a disk that may be slow.
+    /// Writes a verified revocation, and applies it without waiting for the disk.
     pub(crate) fn revoke(
         &mut self,
         ticket: TicketKey,
@@ -374,12 +375,12 @@ impl Roster {
         from: Option<NodeId>,
         step: &mut Step<'_>,
     ) {
-        // The write goes first: if this incarnation dies after it, the next one knows.
+        // Issue the write first, so that the revocation survives a crash later in this step.
         step.store(self.durable.revoke(ticket, record.clone()));
         self.apply_revocation(ticket, record, from, step);
     }
 
-    /// Tells every peer except `from` of a revocation, and cuts off the members by its ticket.
+    /// Forwards a revocation to all peers except `from`, and disconnects the ticket's members.
     fn apply_revocation(
         &mut self,
         ticket: TicketKey,
@@ -398,7 +399,7 @@ impl Roster {
         if self.relays.has_carriers() {
             step.revoke_at_relays(vec![record.clone()]);
         }
-        // Peers that are cut off are told too: two that share the ticket end their session.
+        // Include the revoked peers, so that two that share the ticket also end their session.
         let mut peers = self.neighbours.sessions().active_peers();
         peers.retain(|peer| Some(*peer) != from);
         step.sessions(peers, &ToSession::Revoke(record.clone().into()));
@@ -421,7 +422,7 @@ impl Roster {
         }
     }
 
-    /// Trusts members whose session has lasted, and drops expired members and lost offers.
+    /// Marks members with lasting sessions as trusted, and drops expired members and lost offers.
     pub(crate) fn sweep(&mut self, step: &mut Step<'_>) {
         for peer in self.neighbours.sessions().lasting(step.now) {
             self.members.lasted(peer);
@@ -440,8 +441,8 @@ impl Roster {
         }
     }
 
-    /// The gossip store asks whether authors are members. A confirmed author is neither kept nor
-    /// dialled: it may be one of thousands.
+    /// Confirms record authors' membership for the gossip store. Confirmed authors are neither
+    /// stored nor dialled, since there may be thousands.
     pub(crate) fn on_confirm(
         &mut self,
         from: NodeId,
@@ -453,7 +454,7 @@ impl Roster {
                 true,
                 "roster: a proof is shown before the roster has loaded"
             );
-            // The author may be revoked. The gossip store presents the proof again.
+            // The author may be revoked. The gossip store will retry.
             return;
         }
         for (author, credential) in &shown {
@@ -475,7 +476,7 @@ impl Roster {
         }
     }
 
-    /// A peer that received records of these authors from this node asks for their credentials.
+    /// Answers a peer's request for the credentials of authors whose records this node sent it.
     pub(crate) fn on_who(&self, peer: NodeId, authors: &[NodeId], step: &mut Step<'_>) {
         let proof = |&author: &NodeId| {
             let own = (author == self.node.seed.me).then_some(&self.node.seed.credential);
@@ -488,7 +489,7 @@ impl Roster {
         }
     }
 
-    /// Tells the gossip store all members and all revoked tickets, once they are loaded.
+    /// Sends all members and revoked tickets to the gossip store, once they are loaded.
     fn tell_all_members(&mut self, step: &mut Step<'_>) {
         let members = self.members.all_told();
         if self.durable.is_loading() {
@@ -559,7 +560,7 @@ impl Roster {
         }
     }
 
-    /// Has the relay signaler call a member that was not reached.
+    /// Calls an unreachable member through the relay signaler.
     pub(crate) fn call_member(&self, peer: NodeId, step: &mut Step<'_>) {
         if self.relays.signaler().is_none() {
             return;
@@ -587,7 +588,7 @@ impl Roster {
             .filter(|_| self.members.is_only_contact(peer))
     }
 
-    /// This node has more to tell the members that it does not reach.
+    /// Calls unreachable members again after this node's addresses or record change.
     fn call_away(&self, step: &mut Step<'_>) {
         if self.relays.punches() && !self.neighbours.is_leaving() {
             let unreached = self.neighbours.unreached(&self.members);
@@ -598,16 +599,16 @@ impl Roster {
         }
     }
 
-    /// Dials a member at once, also at these addresses, unless it has a session.
+    /// Adds these addresses and dials the member immediately, unless it has a session.
     pub(crate) fn seek(&mut self, peer: NodeId, addrs: &[SocketAddr], step: &mut Step<'_>) {
-        // A session may be dead without knowing it yet, and its next dial needs these addresses.
+        // Store the addresses regardless: the session may be dead, and the next dial needs them.
         let has_moved = self.members.called(peer, addrs);
         if self.members.knows(peer) && !self.neighbours.sessions().is_live(peer) {
             self.decide(step, |it, cx| it.called(cx, peer, has_moved));
         }
     }
 
-    /// A node reports where it listens, or the relay of the community reports it.
+    /// Handles a node's listen addresses, reported by the node or by the community's relay.
     pub(crate) fn on_called(
         &mut self,
         (peer, key): (NodeId, NostrKey),
@@ -635,7 +636,7 @@ impl Roster {
 
 /// The store.
 impl Roster {
-    /// The store sent the rows. A second copy adds to the first.
+    /// Loads the stored rows. A duplicate reply is merged with the first.
     pub(crate) fn on_loaded(&mut self, items: Vec<store::Item>, step: &mut Step<'_>) {
         let mut members = Vec::new();
         for (key, value) in items {
@@ -655,7 +656,7 @@ impl Roster {
             }
         }
         for (peer, (record, credential, known)) in members {
-            // The owner keeps the relays that it was started with, whatever its record names.
+            // The owner keeps its startup relays, regardless of its stored record.
             if peer == self.node.seed.me {
                 self.advert.restore(record);
                 continue;
@@ -665,7 +666,7 @@ impl Roster {
                 && credential.rank() >= Rank::Controller
                 && let Some(published) = capabilities_of(signed)
             {
-                // `on_ready` notifies everybody.
+                // `on_ready` sends the notifications.
                 self.learn_relays((peer, &credential), signed.record.stamp, &published);
             }
             self.members
@@ -681,10 +682,10 @@ impl Roster {
         }
     }
 
-    /// The rows are loaded: the roster judges peers, and dials those that it knows.
+    /// Starts admitting and dialling peers once the rows are loaded.
     fn on_ready(&mut self, step: &mut Step<'_>) {
         self.publish(step);
-        // Peers may have introduced members while the revocations were not known.
+        // Peers may have introduced members before the revocations were loaded.
         self.drop_members(
             self.members
                 .with_credential(|of| self.gate.revoked().voids(of)),
@@ -706,7 +707,7 @@ impl Roster {
         self.follow_own(own, &[], step);
         self.notify(self.relays.resync(), step);
         self.notify(self.relays.signaler(), step);
-        // The owner's record says whether members need this node's key of Nostr.
+        // The owner's record determines whether members need this node's Nostr key.
         self.notify([Notify::Publisher], step);
         self.tell_all_members(step);
         let is_out = self.gate.is_out();
@@ -748,7 +749,7 @@ impl Roster {
 
     pub(crate) fn on_commit_failed(&mut self, token: Token, step: &mut Step<'_>) {
         match self.durable.failed(step.now, token) {
-            // A full disk must not keep anybody in the network.
+            // A full disk must not prevent a removal.
             Some(What::Withdrawn(query, ticket, record)) => {
                 self.revoke(ticket, &record, None, step);
                 step.answer(query, Answer::Unsaved);
@@ -776,7 +777,7 @@ impl Roster {
 
 /// Other actors.
 impl Roster {
-    /// Watches an actor, asks it for what it knows, and tells it what it may have missed.
+    /// Watches an actor, requests its state, and resends anything it may have missed.
     pub(crate) fn resend(&mut self, who: Address, step: &mut Step<'_>) {
         if who == Address::Store {
             step.store(self.durable.resync(step.now));
@@ -812,7 +813,7 @@ impl Roster {
             }
             Message::Session(..) if why == ReturnReason::NoActor => {}
             Message::Session(_, peer, ToSession::Cut(_)) => {
-                // A peer is cut off even if the mailbox of its session is full.
+                // Disconnect the peer even if its session's mailbox is full.
                 kernel::sometimes!(true, "roster: a session is ended by force");
                 self.decide(step, |it, _| it.sessions().kill(peer, Closed::NoMember));
             }
@@ -830,7 +831,7 @@ impl Roster {
                 self.on_commit_failed(token, step);
             }
             Message::Router(_) if why.is_full() => self.offers.tell_again(step.now + TELL_AGAIN),
-            // For the rest, the receiver's Down or its next resync makes up for the loss.
+            // Other losses are repaired by the receiver's `Down` or its next resync.
             Message::Store(store::Command::Load(_))
             | Message::Transport(_)
             | Message::Publisher(..)
@@ -870,8 +871,8 @@ impl Roster {
         }
     }
 
-    /// Ends each step: decides whom to dial from now on, and tells the observer and the gossip
-    /// store what has changed.
+    /// Runs at the end of each step: updates the dial plan, and reports changes to the observer and
+    /// the gossip store.
     pub(crate) fn settle(&mut self, step: &mut Step<'_>) {
         self.revoke_dependent(step);
         self.neighbours.gauge(self.gate.is_out());
@@ -900,7 +901,7 @@ impl Roster {
             let (key, fact) = (FactKey::Network(seed.network), Fact::Network(fact).into());
             step.tell(Message::Observer(observer::Input::Fact(key, fact)));
         }
-        // No change during the load is lost: the gossip store is told of all members after it.
+        // Changes during the load can be dropped: the gossip store gets the full list afterwards.
         for change in self.members.take_unreported() {
             if !self.durable.is_loading() {
                 step.gossip_store(change);
@@ -909,8 +910,8 @@ impl Roster {
     }
 }
 
-/// A router that had no room for the offers is told again after this.
+/// Retry delay for offers when the router's mailbox is full.
 const TELL_AGAIN: Micros = Micros::from_secs(1);
-/// The newest revocations, which relays are told at a start. A relay keeps what any member has told
-/// it, so these are for a relay that was away.
+/// How many recent revocations are sent to relays at startup. Relays keep revocations from every
+/// member, so these only matter to a relay that was offline.
 const REVOCATIONS_MAX: usize = 256;

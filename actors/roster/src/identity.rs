@@ -1,4 +1,4 @@
-//! Who this node is in the network, and its keys.
+//! This node's identity and keys in the network.
 
 use bytes::Bytes;
 use kernel::{Signed, Signer};
@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
-    /// Its credential is the one that this node presents now.
+    /// Holds the credential that this node currently presents.
     pub(crate) seed: Seed,
-    /// The node that began the network; until that is known, the network's key.
+    /// The node that created the network, or the network's key until that node is known.
     pub(crate) founder: NodeId,
     #[serde(skip, default = "kernel::no_signer")]
     pub(crate) signer: Arc<dyn Signer>,
@@ -39,8 +39,7 @@ impl Identity {
         !self.seed.computer.is_empty()
     }
 
-    /// Signs a grant or a revocation: with the network's key if this node is an owner. `None`: it
-    /// lacks that key.
+    /// Signs a grant or revocation. Owners use the network's key, and get `None` if they lack it.
     pub(crate) fn sign_for_network(&self, bytes: &[u8]) -> Option<Signature> {
         self.signer.sign_as(self.issuer(), bytes)
     }
@@ -52,7 +51,7 @@ impl Identity {
         self.seed.me
     }
 
-    /// What users call the network.
+    /// The network's display name.
     pub(crate) fn name(&self) -> Label<NAME_BYTES_MAX> {
         match (&*self.seed.name, &*self.seed.label) {
             ("", "") => Label::truncated(&self.seed.network.short()),
@@ -61,19 +60,19 @@ impl Identity {
         }
     }
 
-    /// Checks signatures through the signer, which may remember the answers.
+    /// Verifies signatures through the signer, which may cache the results.
     pub(crate) fn check(&self) -> impl Fn(&Signed<'_>) -> bool {
         |signed| self.signer.verify(signed, membership::ed25519)
     }
 
-    /// Signs a record of this node.
+    /// Signs a record authored by this node.
     pub(crate) fn record(&self, kind: Kind, id: &str, stamp: Stamp, value: Bytes) -> SignedRecord {
         let record = self.unsigned(kind, id, stamp, value);
         let signature = self.signer.sign(&record.signing_bytes());
         SignedRecord::new(record, signature)
     }
 
-    /// `None`: this node is an owner without the network's key.
+    /// Signs a revocation. Returns `None` for an owner without the network's key.
     pub(crate) fn revocation(
         &self,
         now: Wall,

@@ -1,5 +1,5 @@
-//! Introductions of members, to peers and by peers. A peer that becomes active is told of all other
-//! active members, a page at a time, and then of changes.
+//! Member introductions. A newly active peer receives all other active members, one page at a time,
+//! and then incremental updates.
 
 use kernel::{Deadline, ReturnReason};
 use membership::Revocations;
@@ -10,27 +10,27 @@ use messages::{List, Micros, Mono, NodeId, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What each session is still to be told.
+/// The updates still to be sent to each session.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Introductions {
-    /// Where the next page begins, for each peer that has not been told of everybody yet.
+    /// The position of the next page, for each peer that has not received them all.
     cursors: BTreeMap<NodeId, Cursor>,
     waiting: Waiting,
     at: Option<Mono>,
 }
 
-/// What waits for the next round besides pages.
+/// Updates other than pages that are queued for the next round.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Waiting {
-    /// Peers whose session had no room for what this node serves.
+    /// Peers whose session missed `Serves` because its mailbox was full.
     pub(crate) serves: BTreeSet<NodeId>,
-    /// Peers whose session had no room for what they offer.
+    /// Peers whose session missed `Offers` because its mailbox was full.
     pub(crate) offers: BTreeSet<NodeId>,
-    /// Members that were away, and are to be introduced to peers that came meanwhile.
+    /// Reconnected members to introduce to peers that connected during their absence.
     pub(crate) back: BTreeSet<NodeId>,
 }
 
-/// Revocations come first, so that a peer dials no revoked member.
+/// Revocations come first, so that a peer never dials a revoked member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Cursor {
     Revocations(Option<TicketKey>),
@@ -38,24 +38,24 @@ enum Cursor {
 }
 
 impl Introductions {
-    /// The peer is to be told everything from the start.
+    /// Restarts the peer's pages from the beginning.
     pub(crate) fn begin(&mut self, peer: NodeId) {
         self.cursors.insert(peer, Cursor::Revocations(None));
     }
 
-    /// Whether the peer has not been told of everybody yet.
+    /// Whether the peer has pages outstanding.
     pub(crate) fn is_owed(&self, peer: NodeId) -> bool {
         self.cursors.contains_key(&peer)
     }
 
-    /// A member is back. Peers that came while it was away do not know it, and nobody would pass
-    /// on its record, which is not new.
+    /// Reintroduces a reconnected member. Peers that connected in its absence do not know it, and
+    /// its unchanged record would not be forwarded.
     pub(crate) fn came_back(&mut self, now: Mono, peer: NodeId) {
         self.waiting.back.insert(peer);
         self.at.get_or_insert(now + PAGE_PAUSE);
     }
 
-    /// A session that still runs missed a message. `is_active`: the session is active.
+    /// Schedules a resend for a running session that missed a message.
     pub(crate) fn missed(
         &mut self,
         now: Mono,
@@ -71,7 +71,7 @@ impl Introductions {
             kernel::sometimes!(true, "roster: a session is told again what its peer offers");
             self.waiting.offers.insert(peer);
         } else if let Input::Serves(..) = input {
-            // The session enforces what this node's owner lets members do here.
+            // The session enforces the access that this node's owner grants to members.
             kernel::sometimes!(true, "roster: a session is told again what is served");
             self.waiting.serves.insert(peer);
         } else {
@@ -84,12 +84,12 @@ impl Introductions {
         Deadline::at(self.at, "tell a peer more")
     }
 
-    /// Plans no round, and keeps all that waits.
+    /// Cancels the next round, keeping all queued updates.
     pub(crate) const fn pause(&mut self) {
         self.at = None;
     }
 
-    /// Begins a round. Returns the peers that get their next page now, and what else waits.
+    /// Starts a round. Returns the peers due for their next page, and the other queued updates.
     pub(crate) fn take_round(&mut self, now: Mono) -> (Vec<NodeId>, Waiting) {
         self.at = (self.cursors.len() > PEERS_MAX).then(|| now + PAGE_PAUSE);
         kernel::sometimes!(
@@ -101,7 +101,7 @@ impl Introductions {
     }
 
     /// The next page for a peer: revocations, then this node's `own` introduction and the `entry`
-    /// of each other `active` peer. `active` is in order.
+    /// of each other `active` peer. `active` must be sorted.
     pub(crate) fn take_page(
         &mut self,
         now: Mono,
@@ -133,7 +133,7 @@ impl Introductions {
     }
 }
 
-/// Adds revocations to a page. Returns where to continue, unless those were the last.
+/// Adds revocations to a page. Returns the next cursor if more remain.
 fn page_of_revocations(
     revoked: &Revocations,
     from: Option<TicketKey>,
@@ -149,7 +149,7 @@ fn page_of_revocations(
     Some(Cursor::Revocations(last))
 }
 
-/// Adds members to a page. Returns where to continue, unless those were the last.
+/// Adds members to a page. Returns the next cursor if more remain.
 fn page_of_members(
     own: Option<Introduction>,
     members: &[NodeId],
@@ -170,7 +170,7 @@ fn page_of_members(
     next
 }
 
-/// Introductions as messages to a session, each of which fits a frame.
+/// Splits introductions into session messages that each fit in one frame.
 pub(crate) fn frames(entries: impl IntoIterator<Item = Introduction>) -> Vec<Input> {
     let (mut frames, mut frame, mut bytes) = (Vec::new(), Vec::new(), 0);
     for entry in entries {
@@ -188,15 +188,15 @@ pub(crate) fn frames(entries: impl IntoIterator<Item = Introduction>) -> Vec<Inp
     frames.map(List::truncated).map(Input::Introduce).collect()
 }
 
-/// Peers told in one step, so that a step stays short.
+/// Maximum peers per round, to keep each step short.
 const PEERS_MAX: usize = 16;
-/// Revocations told to one peer in one step: a mailbox holds sixteen such pages.
+/// Revocations per page. A mailbox holds sixteen such pages.
 const REVOCATIONS_A_PAGE: usize = 64;
-/// Members told to one peer in one step: two frames or three.
+/// Members per page: two or three frames.
 const MEMBERS_A_PAGE: usize = 64;
-/// Between pages: a peer's link takes 100 KB in that time.
+/// Delay between pages, in which a link can carry 100 KB.
 const PAGE_PAUSE: Micros = Micros::from_millis(20);
-/// Bytes of one frame: under the control frame's 64 KiB by more than one entry.
+/// Maximum frame size. Leaves more than one entry of headroom below the 64 KiB control frame limit.
 const FRAME_BYTES_MAX: usize = 48 * 1024;
-/// A session that had no room is told again after this.
+/// Retry delay when a session's mailbox is full.
 const FULL_AGAIN: Micros = Micros::from_secs(1);

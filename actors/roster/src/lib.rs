@@ -1,48 +1,46 @@
-//! Roster: membership of one network, and the verdict of the one gate.
+//! Roster: membership and admission control for one network.
 //!
 //! # Role
-//! Decides who is a member and why, and whom to dial, and introduces this node. There is one per
-//! network. It is the only actor that dials, the only one that judges a credential, and the only
-//! writer of the network's rows in the database. It sees no job.
+//! Decides who is a member and which peers to dial, and introduces this node. There is one per
+//! network. It is the only actor that dials, verifies credentials or writes the network's database
+//! rows. It never sees jobs.
 //!
-//! Each part keeps its fields private and returns decisions. This file, `handlers.rs` and
-//! `users.rs` call the parts, and `effects.rs` addresses the messages.
-//! - `Members`: the known members, their addresses, and whom to evict.
+//! Each component keeps its fields private and returns decisions. This file, `handlers.rs` and
+//! `users.rs` call the components, and `effects.rs` sends the messages.
+//! - `Members`: known members, their addresses, and eviction.
 //! - `Neighbours`: sessions, dials, and the plan that keeps their number between the watermarks.
-//! - `Introductions`: the pages of revocations and members that each session is still to get.
-//! - `Gate`: the verdict on peers and on this node, with the `Revocations` and the `Tickets`.
-//! - `Advert`: what this node serves, and its own record.
-//! - `Offers`: what other members serve, for the router.
-//! - `Relays`: the network's relays, and calls through relays of Nostr.
-//! - `Choices`: what the user has set for the network, and a credential that a member gave.
-//! - `Naming`: the names of the members and of the network, for users.
-//! - `Durable`: the requests to the store, and what waits for them.
+//! - `Introductions`: the pages of revocations and members still to be sent to each session.
+//! - `Gate`: admission of peers and of this node, using `Revocations` and `Tickets`.
+//! - `Advert`: this node's models and its own record.
+//! - `Offers`: other members' models, for the router.
+//! - `Relays`: the network's relays, and calls through Nostr relays.
+//! - `Choices`: the user's network settings, and any renewed credential.
+//! - `Naming`: display names of the members and the network.
+//! - `Durable`: store requests and their pending actions.
 //!
 //! # Inputs
 //! `roster::Input`: links and failed dials from the transport; credentials, introductions,
-//! revocations and ends from sessions; what this node offers from the catalog publisher; rows and
-//! confirmations from the store; a user's requests from the control socket; models that requests
-//! need from the router; calls of lost members from the relay signaler; members to dial now from
-//! the locator and the waker. `Down` of sessions, of all these but the last three, and of the
-//! gossip store.
+//! revocations and disconnects from sessions; this node's offer from the catalog publisher; rows
+//! and write confirmations from the store; user requests from the control socket; wanted models
+//! from the router; calls from lost members via the relay signaler; members to dial immediately
+//! from the locator and the waker. `Down` for sessions, for all of these but the last three, and
+//! for the gossip store.
 //!
 //! # Output
-//! A session that becomes active gets the revocations, then this node's own record, then those of
-//! the other active members. A later update goes once to each active session except its sender's. A
-//! revocation is written, then sent to the other sessions, and then cuts off the members that
-//! joined by its ticket. This node's own record and a new ticket are durable before anybody sees
-//! them. The gossip store hears of all members when the roster is ready and when the store
-//! restarts, and of each membership in the step in which it begins or ends. The owner of a
-//! community revokes a ticket that it does not know as soon as it meets a member by that ticket.
+//! A newly active session receives the revocations, then this node's record, then those of the
+//! other active members. Later updates go once to every active session except the sender's. A
+//! revocation is written, forwarded to the other sessions, and then disconnects the members that
+//! joined with its ticket. This node's record and new tickets are durable before they are exposed.
+//! The gossip store receives all members when the roster is ready and when the store restarts, and
+//! each membership change in the step that makes it. A community's owner revokes an unknown ticket
+//! as soon as it encounters a member that uses it.
 //!
-//! An owner gives each invited guest of a controller a *successor*, a ticket with which the guest
-//! may invite. It is durable before the guest gets it, and it ends with the guest's own ticket and
-//! with the controller's. A node that takes another credential writes it, and has each session
-//! present it.
+//! An owner issues each invited guest of a controller a *successor*, a ticket that lets the guest
+//! invite others. It is durable before it is sent, and it ends with the guest's ticket or the
+//! controller's. A node that accepts a new credential writes it and presents it on every session.
 //!
-//! A roster is *loading* until the store has answered. A roster that is told to leave while it
-//! loads is *leaving* as soon as it has loaded. `tests/table.rs` has the effects of every input in
-//! every phase.
+//! A roster is *loading* until the store replies. If told to leave while loading, it starts
+//! *leaving* once loaded. `tests/table.rs` lists the effects of every input in every phase.
 //!
 //! | input  | in phase | next phase |
 //! |--------|----------|------------|
@@ -50,37 +48,36 @@
 //! | Leave  | ready    | leaving    |
 //!
 //! # Invariants
-//! The roster admits nobody before the revocations are known, and nobody by a credential that does
-//! not verify, has expired, or was revoked. Once its own membership has provably ended, it keeps no
-//! session. At most 8 dials and `HANDSHAKES_MAX` handshakes run at once, and a quarter of the
-//! latter is reserved for known peers. No packet goes to an address that neither a user nor a
-//! member named. This node signs its own record again only when its content changed, with a stamp
-//! above every durable one. What others present for a member never replaces what it presented
-//! itself.
+//! The roster admits no peer before the revocations are loaded, and none with an invalid, expired
+//! or revoked credential. Once its own membership has provably ended, it keeps no sessions. At most
+//! 8 dials and `HANDSHAKES_MAX` handshakes run at once, with a quarter of the handshakes reserved
+//! for known peers. Packets go only to addresses supplied by a user or a member. This node re-signs
+//! its record only when the content changes, with a stamp above every durable one. A credential
+//! relayed by others never replaces one that the member presented itself.
 //!
-//! The holder of a ticket can sign any number of ids into the network. So only one thing earns
-//! trust, a session that was active for 10 s, and trust survives restarts. All others are *known
-//! indirectly*: such a crowd takes no places from other members (`eviction.rs`), and delays their
-//! dials by a turn (`neighbours/dials.rs`).
+//! A ticket holder can sign any number of ids into the network. So trust is earned only by a
+//! session that stays active for 10 s, and it survives restarts. All other members are *known
+//! indirectly*: a flood of them cannot displace other members (`eviction.rs`), and delays their
+//! dials by only one turn (`neighbours/dials.rs`).
 //!
-//! The mesh may be larger than a neighbourhood: then this node chooses at random whom it dials and
-//! whom it releases (`neighbours/plan.rs`). It tells the router of models that no neighbour serves,
-//! and on a request for one it dials a member that serves it (`offers.rs`).
+//! If the mesh is larger than one neighbourhood, this node picks peers to dial and release at
+//! random (`neighbours/plan.rs`). It reports models that no neighbour serves to the router, and
+//! dials a provider when one of them is requested (`offers.rs`).
 //!
 //! # Failure
-//! The roster has no failure of its own. It skips and counts what does not verify. It tries a
-//! failed write again every 5 s, except a user's, who is told; a revocation holds whether it could
-//! be written or not. A session that spent its restarts is stopped and its links are closed; a
-//! session that a `Cut` cannot reach is killed. When another member claims that this node was
-//! revoked or has expired, only the dials of that member stop, unless the claim can be verified or
-//! is the owner's: then the members that share the ticket are cut off too.
+//! The roster itself never fails. It skips and counts data that does not verify. Failed writes are
+//! retried every 5 s, except those for a user, who gets an error; a revocation applies even if its
+//! write fails. A session that exhausts its restarts is stopped and its links are closed; a session
+//! that a `Cut` cannot reach is killed. If a member claims that this node is revoked or expired,
+//! only dials to that member stop. If the claim can be verified or comes from the owner, members
+//! that share the ticket are disconnected too.
 //!
 //! # After restart
-//! The roster reloads tickets, revocations, members (and which of them are trusted) and its last
-//! stamp from the store. Publisher and transport answer its resync. Sessions keep running, and
-//! their admissions hold: each presents its peer's credential again, reports again that it is
-//! active, and names its peer's record; new sessions wait until all is loaded. Links that came up
-//! in between are closed by their own handshakes' deadline and dialled again.
+//! The roster reloads tickets, revocations, members (including their trust) and its last stamp from
+//! the store. The publisher and the transport answer its resync. Sessions keep running and stay
+//! admitted: each presents its peer's credential again, reports that it is active, and resends its
+//! peer's record. New sessions wait for the load. Links established in the meantime hit their
+//! handshake timeout and are redialled.
 
 mod advert;
 mod choices;
@@ -134,23 +131,23 @@ pub struct Roster {
     durable: Durable,
     choices: Choices,
     naming: Naming,
-    /// The ticket of the credential that this node was started with.
+    /// The ticket of the credential that this node started with.
     joined_by: Option<TicketKey>,
-    /// When this node took another credential: peers may refuse the earlier one for a while.
+    /// When the credential was last renewed. Peers may still reject the old one for a while.
     renewed_at: Option<Mono>,
     rejoining: users::Rejoining,
     /// When to drop expired members.
     sweep_at: Mono,
-    /// Until when users are told that another node has this one's identity.
+    /// The expiry of the warning that another node uses this node's identity.
     duplicate_until: Option<Mono>,
-    /// The fact that the observer was told last.
+    /// The last fact sent to the observer.
     fact: Option<NetworkFact>,
     /// Why data from peers, relays or the disk was skipped.
     skipped: Reasons,
 }
 
 impl Roster {
-    /// The membership of the seed's network.
+    /// Creates the roster for the seed's network.
     #[must_use]
     pub fn new(seed: Seed, mut ctx: Ctx) -> Self {
         Self {
@@ -285,7 +282,7 @@ impl Machine for Roster {
                     self.resend(who, step);
                 }
                 if incarnation.n > 1 {
-                    // The router has what an earlier incarnation told it.
+                    // The router may still hold offers from an earlier incarnation.
                     self.offers.tell_again(now.mono + SWEEP);
                 }
             }
@@ -421,11 +418,11 @@ const fn watched_actors(network: NetworkId) -> [Address; 6] {
     ]
 }
 
-/// The time between checks for members that have expired or have earned their place. A session
-/// checks its own peer's expiry each second, and the end of a session checks the place.
+/// Interval between checks for expired and newly trusted members. Sessions also check their peer's
+/// expiry every second, and trust is checked when a session ends.
 const SWEEP: Micros = Micros::from_secs(60);
-/// A node that is rejected because another has its identity dials again each half a minute at
-/// least, and both are told each time.
+/// How long the duplicate identity warning stays up. The rejected node redials at least every 30 s,
+/// which renews the warning on both nodes.
 const DUPLICATE_SHOWN: Micros = Micros::from_secs(90);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The members that this node knows, and where they may be reached. Only this file sees the table.
+//! The known members and their addresses. The table is private to this file.
 
 use crate::eviction::{NoRoom, Presence, Provenance, Room, Standing, Tally, Via};
 use crate::rows::{Row, StoredMember};
@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// Where a node listens.
+/// A node's listen addresses.
 pub(crate) type Addrs = List<SocketAddr, ADDRS_MAX>;
 
-/// A member that serves models, as its records describe it.
+/// A provider as described by its gossip records.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RecordedProvider {
     pub(crate) addrs: Addrs,
@@ -28,37 +28,37 @@ pub(crate) struct RecordedProvider {
 struct Member {
     credential: Credential,
     known: Known,
-    /// What the member publishes about itself.
+    /// The member's own record.
     record: Option<SignedRecord>,
     addrs: Addrs,
     serves: Box<[ModelId]>,
     via: Via,
-    /// Whether a session with the member was judged and is not over.
+    /// Whether the member has an admitted session.
     here: bool,
-    /// When the member was last connected; if it never was, when this node learnt of it.
+    /// When the member was last connected, or else when this node learnt of it.
     seen: Mono,
-    /// Whether the member is connected again after an absence, and nobody was told yet.
+    /// Whether the member has reconnected and has not been reintroduced yet.
     back: bool,
     /// Whether the gossip store knows of the member.
     told: bool,
-    /// Whether its last session ended because the node was stopped.
+    /// Whether its last session ended with a graceful shutdown.
     has_stopped: bool,
 }
 
-/// How a member came to be known: the holder of a ticket can sign any number of credentials, and
-/// complete a handshake for each of them. A member's row holds it: the order must not change.
+/// How a member became known. A ticket holder can sign any number of credentials and complete a
+/// handshake with each. Stored in the member's row, so the variant order must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Known {
     /// Other members presented the credential.
     Indirect,
-    /// The member presented its own credential. What others present never replaces that.
+    /// The member presented its own credential, which a relayed one never replaces.
     Presented,
-    /// The member presented its own credential, and had a session that lasted.
+    /// The member presented its own credential and had a lasting session.
     Lasted,
 }
 
 impl Member {
-    /// A member that nobody was told of, without a record.
+    /// Creates an unreported member without a record.
     fn new(credential: Credential, known: Known, via: Via, now: Mono) -> Self {
         Self {
             credential,
@@ -75,10 +75,10 @@ impl Member {
         }
     }
 
-    /// Takes the member's latest record and the capabilities in that record.
+    /// Stores the member's latest record and its capabilities.
     fn publishes(&mut self, record: Option<SignedRecord>, capabilities: &Capabilities) {
         self.record = record;
-        // Others may have seen it start again.
+        // A new record may mean that the member has restarted.
         self.has_stopped = false;
         self.addrs = capabilities.addrs.clone();
         self.serves = models_of(capabilities);
@@ -97,7 +97,7 @@ impl Member {
         }
     }
 
-    /// Replaces the credential. If the ticket changes, the gossip store is told.
+    /// Replaces the credential. A ticket change is reported to the gossip store.
     fn comes_by(&mut self, credential: &Credential) {
         self.told &= self.credential.ticket() == credential.ticket();
         self.credential = credential.clone();
@@ -108,13 +108,13 @@ impl Member {
         self.known >= Known::Presented
     }
 
-    /// Whether the member keeps its credential when others present another one: the holder of a
-    /// ticket can make a credential for anybody.
+    /// Whether the member's credential takes precedence over a relayed one. A ticket holder can
+    /// make a credential for any node.
     fn stays(&self, other: &Credential) -> bool {
         self.is_judged() || self.credential.outlasts(other)
     }
 
-    /// Whether the member keeps its place in the shares when others present this credential.
+    /// Whether a relayed credential leaves the member under the same ticket's quota.
     fn is_same(&self, other: &Credential) -> bool {
         self.stays(other) || self.credential.ticket() == other.ticket()
     }
@@ -125,19 +125,19 @@ impl Member {
 pub(crate) struct Members {
     contacts: BTreeMap<NodeId, Addrs>,
     table: BTreeMap<NodeId, Member>,
-    /// Addresses of nodes that serve models, by their records, whether kept as members or not.
+    /// Providers known from gossip records, whether or not they are in the member table.
     providers: BTreeMap<NodeId, RecordedProvider>,
-    /// The members that are not connected, by ticket and introducer.
+    /// Disconnected members, indexed by ticket and introducer.
     tally: Tally,
     /// Members whose durable row is out of date.
     dirty: BTreeSet<NodeId>,
-    /// Nodes whose membership began or ended since the gossip store was told.
+    /// Membership changes not yet reported to the gossip store.
     unreported: BTreeSet<NodeId>,
-    /// Members that were evicted since then, and their credentials.
+    /// Members evicted since the last report, with their credentials.
     evicted: BTreeMap<NodeId, Credential>,
-    /// How many were evicted, and the last one, for users.
+    /// The eviction count and the last eviction, for display.
     evictions: kernel::Reasons,
-    /// Counts the changes of the table.
+    /// Incremented on every change to the table.
     edition: u64,
 }
 
@@ -171,8 +171,8 @@ impl Members {
         self.edition
     }
 
-    /// At most so many members, each with its credential, its record, and whether it is connected:
-    /// first those that are, then those that were.
+    /// Up to `most` members, each with its credential, record and connection state. Connected
+    /// members come first, then trusted ones.
     pub(crate) fn foremost(
         &self,
         most: usize,
@@ -190,12 +190,11 @@ impl Members {
         Some(&self.table.get(&peer)?.credential)
     }
 
-    /// The key of Nostr that a member publishes in its own record.
+    /// The Nostr key in a member's own record.
     pub(crate) fn nostr_key(&self, peer: NodeId) -> Option<NostrKey> {
         capabilities_of(self.table.get(&peer)?.record.as_ref()?)?.nostr
     }
 
-    /// Whether a member presented its credential itself.
     #[cfg(test)]
     pub(crate) fn is_judged(&self, peer: NodeId) -> bool {
         self.table.get(&peer).is_some_and(Member::is_judged)
@@ -205,14 +204,14 @@ impl Members {
         &self.evictions
     }
 
-    /// Whether a peer is a member, serves models by its records, or was named by a user.
+    /// Whether a peer is a member, a recorded provider or a user's contact.
     pub(crate) fn knows(&self, peer: NodeId) -> bool {
         self.table.contains_key(&peer)
             || self.contacts.contains_key(&peer)
             || self.providers.contains_key(&peer)
     }
 
-    /// What a member serves by its records, and where; `None`: it serves none any more.
+    /// Updates a provider's models and addresses from its records; `None` removes it.
     pub(crate) fn offers(&mut self, peer: NodeId, provider: Option<RecordedProvider>) {
         match provider {
             Some(provider) => drop(self.providers.insert(peer, provider)),
@@ -220,7 +219,7 @@ impl Members {
         }
     }
 
-    /// Where a peer may be reached: the addresses that it publishes, then those of the ticket.
+    /// A peer's addresses: published ones first, then those from the ticket.
     pub(crate) fn addrs_of(&self, peer: NodeId) -> Addrs {
         let published = self.table.get(&peer).map(|member| &member.addrs);
         let of_records = self.providers.get(&peer).map(|provider| &provider.addrs);
@@ -235,8 +234,8 @@ impl Members {
         List::truncated(addrs)
     }
 
-    /// A member reports where it listens. This holds until its next record. Returns whether an
-    /// address is new.
+    /// Adds addresses reported by a member, valid until its next record. Returns whether any is
+    /// new.
     pub(crate) fn called(&mut self, peer: NodeId, addrs: &[SocketAddr]) -> bool {
         let before = self.addrs_of(peer);
         let member = self.table.get_mut(&peer).map(|member| &mut member.addrs);
@@ -249,7 +248,7 @@ impl Members {
             .any(|addr| !before.contains(addr))
     }
 
-    /// A member has said that it stops.
+    /// Records that a member announced its shutdown.
     pub(crate) fn stopped(&mut self, peer: NodeId) {
         if let Some(member) = self.table.get_mut(&peer) {
             member.has_stopped = true;
@@ -263,13 +262,13 @@ impl Members {
             .is_some_and(|member| member.has_stopped)
     }
 
-    /// Whether a user has named this node, and no record of it is known.
+    /// Whether the node is a user's contact with no known record.
     pub(crate) fn is_only_contact(&self, peer: NodeId) -> bool {
         self.contacts.contains_key(&peer)
             && self.table.get(&peer).is_none_or(|it| it.record.is_none())
     }
 
-    /// A member presented its credential. Returns the member that was evicted for it, if any.
+    /// Records a credential that the member presented itself. Returns the evicted member, if any.
     pub(crate) fn judged(&mut self, now: Mono, peer: NodeId, credential: &Credential) -> Room {
         if let Some(mut member) = self.take(peer) {
             member.back |= member.is_judged();
@@ -293,7 +292,7 @@ impl Members {
         Ok(evicted)
     }
 
-    /// The session of a connected member has lasted.
+    /// Marks a connected member as trusted after a lasting session.
     pub(crate) fn lasted(&mut self, peer: NodeId) {
         let new = |member: &&Member| member.here && member.known != Known::Lasted;
         if self.table.get(&peer).filter(new).is_some()
@@ -305,8 +304,8 @@ impl Members {
         }
     }
 
-    /// A member disconnected. Unless it had a session that lasted, it now counts as known
-    /// indirectly. Returns the member that is evicted for it, which may be the same member.
+    /// Records a disconnect. Without a lasting session, the member now counts as known indirectly.
+    /// Returns the evicted member, if any, which may be this one.
     pub(crate) fn left(&mut self, now: Mono, peer: NodeId) -> Option<NodeId> {
         self.table.get(&peer).filter(|member| member.here)?;
         let mut member = self.take(peer)?;
@@ -346,14 +345,14 @@ impl Members {
         self.table.len() >= MEMBERS_MAX
     }
 
-    /// Whether a record is newer than the one that is known of its author.
+    /// Whether a record is newer than its author's stored record.
     pub(crate) fn is_new(&self, signed: &SignedRecord) -> bool {
         let member = self.table.get(&signed.record.author);
         let known = member.and_then(|member| member.record.as_ref());
         known.is_none_or(|known| is_newer(signed, known))
     }
 
-    /// The place of an introduced member, if its introduction verifies.
+    /// Finds a slot for an introduced member, before the introduction is verified.
     pub(crate) fn room_for(&self, entry: &Introduction, from: NodeId) -> Room {
         match self.table.get(&entry.record.record.author) {
             Some(known) if known.is_same(&entry.credential) => Ok(None),
@@ -364,7 +363,7 @@ impl Members {
         }
     }
 
-    /// Takes a verified introduction. `evicted` loses its place for it: see [`Self::room_for`].
+    /// Stores a verified introduction, removing `evicted`: see [`Self::room_for`].
     pub(crate) fn introduced(
         &mut self,
         now: Mono,
@@ -389,20 +388,20 @@ impl Members {
         self.dirty.insert(author);
     }
 
-    /// Whether a connected member was connected before. Only the first call says so.
+    /// Whether the member has reconnected. Clears the flag.
     pub(crate) fn is_back(&mut self, peer: NodeId) -> bool {
         let member = self.table.get_mut(&peer);
         member.is_some_and(|member| std::mem::take(&mut member.back))
     }
 
-    /// Members that serve something, and what.
+    /// Members that serve models, with their models.
     pub(crate) fn providers(&self) -> impl Iterator<Item = (NodeId, &[ModelId])> {
         let members = self.table.iter();
         let served = members.map(|(peer, member)| (*peer, &*member.serves));
         served.filter(|(_, models)| !models.is_empty())
     }
 
-    /// The providers of any of these models whose introductions this node does not have.
+    /// Providers of any of these models that are known only from gossip records.
     pub(crate) fn serving_by_records(&self, models: &BTreeSet<ModelId>) -> Vec<NodeId> {
         let providers = self.providers.iter().filter(|(peer, provider)| {
             let serves = provider.models.iter().any(|it| models.contains(it));
@@ -420,7 +419,7 @@ impl Members {
         self.table.get(&peer).map_or(&[], |member| &member.serves)
     }
 
-    /// A member from the database. A record that arrived since is kept where it is newer.
+    /// Restores a member from the database, keeping any newer record received since.
     pub(crate) fn restore(&mut self, now: Mono, peer: NodeId, stored: StoredMember) {
         let (record, credential, known) = stored;
         let capabilities = record.as_ref().and_then(capabilities_of);
@@ -449,7 +448,7 @@ impl Members {
         let room = match member.presence() {
             Presence::Here => true,
             Presence::Lasted => {
-                // A member that was connected goes before one that is known indirectly.
+                // A trusted member takes precedence over one that is known indirectly.
                 let least = self.tally.least().filter(|_| self.is_full());
                 self.evict(least, Why::Connected);
                 !self.is_full()
@@ -467,12 +466,12 @@ impl Members {
         }
     }
 
-    /// Whether the database lacks a change.
+    /// Whether there are unwritten changes.
     pub(crate) fn is_dirty(&self) -> bool {
         !self.dirty.is_empty()
     }
 
-    /// The next batch of rows that are out of date.
+    /// The next batch of changed rows.
     pub(crate) fn take_dirty(&mut self) -> Vec<Row> {
         let batch = self.dirty.extract_if(.., |_| true).take(BATCH_MAX);
         let stored = |of: &Member| Box::new((of.record.clone(), of.credential.clone(), of.known));
@@ -497,7 +496,7 @@ impl Members {
         }
     }
 
-    /// Drops a member. A contact stays known: a user named it.
+    /// Drops a member. A contact stays known, since a user added it.
     pub(crate) fn drop_member(&mut self, peer: NodeId) {
         if self.take(peer).is_some() {
             self.dirty.insert(peer);
@@ -522,7 +521,7 @@ impl Members {
         such.map(|(peer, _)| *peer).collect()
     }
 
-    /// A member as it is introduced to others.
+    /// A member's introduction.
     pub(crate) fn introduction(&self, peer: NodeId) -> Option<Introduction> {
         let member = self.table.get(&peer)?;
         let record = member.record.clone()?;
@@ -536,8 +535,8 @@ impl Members {
         entry.filter(|entry| !entry.credential.is_over(now))
     }
 
-    /// The memberships that began or ended since the last call. The records of members that were
-    /// only evicted do not lapse.
+    /// Returns the membership changes since the last call. Eviction does not invalidate a member's
+    /// records.
     pub(crate) fn take_unreported(&mut self) -> Vec<Input> {
         let mut evicted = std::mem::take(&mut self.evicted);
         let unreported = std::mem::take(&mut self.unreported).into_iter();
@@ -554,7 +553,7 @@ impl Members {
         told.collect()
     }
 
-    /// All members, as if the gossip store knew none.
+    /// Returns all members for a full resync of the gossip store, and marks them as reported.
     pub(crate) fn all_told(&mut self) -> Vec<(NodeId, Option<TicketKey>)> {
         self.unreported.clear();
         self.evicted.clear();
@@ -573,16 +572,16 @@ impl Members {
     }
 }
 
-/// The capabilities in a record, if its value holds any.
+/// Decodes the capabilities in a record, if it has any.
 pub(crate) fn capabilities_of(signed: &SignedRecord) -> Option<Capabilities> {
     Capabilities::decode(signed.record.value.as_deref()?).ok()
 }
 
-/// The models that the author of a record serves to members.
+/// The models that a record's author serves to members.
 fn models_of(capabilities: &Capabilities) -> Box<[ModelId]> {
     match capabilities.accepting {
         Accepting::Available | Accepting::Limited => {
-            // A model that has several names counts once.
+            // A model with several names counts once.
             let mut known = BTreeSet::new();
             let models = capabilities.llms.iter().map(|advert| advert.model);
             models.filter(|model| known.insert(*model)).collect()
@@ -591,7 +590,7 @@ fn models_of(capabilities: &Capabilities) -> Box<[ModelId]> {
     }
 }
 
-/// The provenance in which an introduction is counted.
+/// The provenance that an introduction counts against.
 fn provenance_of(entry: &Introduction, from: NodeId) -> Provenance {
     Provenance {
         ticket: entry.credential.ticket(),
@@ -599,15 +598,14 @@ fn provenance_of(entry: &Introduction, from: NodeId) -> Provenance {
     }
 }
 
-/// The order within a register: stamp, then digest. Most records that arrive again are the known
-/// one, which costs no digest.
+/// Orders records by stamp, then digest. Most duplicates are identical, so no digest is computed.
 fn is_newer(signed: &SignedRecord, known: &SignedRecord) -> bool {
     let (one, other) = (&signed.record, &known.record);
     let is_other = || signed != known && one.signing_bytes() > other.signing_bytes();
     one.stamp > other.stamp || (one.stamp == other.stamp && is_other())
 }
 
-/// A packet goes to one node: never to a group, to nobody, or to no port.
+/// Only unicast addresses with a non-zero port may be dialled.
 fn may_be_dialled(addr: &SocketAddr) -> bool {
     let to_one = match addr.ip() {
         IpAddr::V4(ip) => !ip.is_unspecified() && !ip.is_multicast() && !ip.is_broadcast(),
@@ -616,12 +614,12 @@ fn may_be_dialled(addr: &SocketAddr) -> bool {
     to_one && addr.port() != 0
 }
 
-/// Contacts that a user may name: a ticket names one.
+/// Maximum number of contacts. A ticket supplies one.
 const CONTACTS_MAX: usize = 64;
-/// Members written at once: a batch stays well under what a store writes in a slow moment.
+/// Maximum members per write, small enough for a store that is running slowly.
 const BATCH_MAX: usize = 64;
 
-/// A member that lost its place, as users are shown it.
+/// An eviction, formatted for display.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("{}, because {why}", peer.short())]
 struct Evicted {

@@ -1,4 +1,4 @@
-//! The names of the members and of the network, for users.
+//! Display names of the members and the network.
 
 use crate::identity::Identity;
 use crate::members::{Members, capabilities_of};
@@ -11,16 +11,16 @@ use messages::{
 };
 use serde::{Deserialize, Serialize};
 
-/// When the names are reported next, and what the network is called.
+/// The report schedule and the network's name.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Naming {
     due: Option<Mono>,
-    /// The edition of the members that was reported; `None`: the report is out of date.
+    /// The member table version last reported; `None` forces a new report.
     edition: Option<u64>,
     title: Title,
-    /// The other owners, present or not.
+    /// The other owners, online or not.
     owners: Vec<NodeId>,
-    /// Those of them who have left.
+    /// The owners that have left.
     departed: Vec<NodeId>,
 }
 
@@ -37,12 +37,12 @@ impl Naming {
         &self.departed
     }
 
-    /// Something else than the members has changed.
+    /// Forces a report after a change outside the member table.
     pub(crate) const fn touch(&mut self) {
         self.edition = None;
     }
 
-    /// Whether the report is to be made now. Otherwise it is planned, if it is out of date.
+    /// Whether to report now. Otherwise schedules a report if anything changed.
     pub(crate) fn is_due(&mut self, now: Mono, members: &Members) -> bool {
         if self.edition == Some(members.edition()) {
             return false;
@@ -59,8 +59,8 @@ impl Naming {
         Deadline::at(self.due, "tell the names")
     }
 
-    /// The members for a report, this node first, and where the others are. Returns too whether the
-    /// network has another name than before. `chosen` is the name that this node's user gave it.
+    /// Builds a report: the members (this node first), where the others are, and whether the
+    /// network name changed. `chosen` is the name set by this node's user.
     pub(crate) fn read(
         &mut self,
         node: &Identity,
@@ -83,7 +83,7 @@ impl Naming {
             let published = record.and_then(capabilities_of).unwrap_or_default();
             self.owners
                 .extend(credential.rank().is_owner().then_some(peer));
-            // Other members stay listed, so that nobody can hide from a removal.
+            // Other members stay listed, so that they cannot evade removal.
             if published.condition.has_left && credential.rank().is_owner() && !is_here {
                 self.departed.push(peer);
             } else {
@@ -94,7 +94,7 @@ impl Naming {
             }
             titles.push((credential.rank(), published.title));
         }
-        // Controllers repeat the name, for members who meet no owner.
+        // Controllers republish the name, for members that never connect to an owner.
         let counts =
             |(rank, title): &(Rank, Title)| *rank >= Rank::Controller && !title.name.is_empty();
         let titles = titles.into_iter().filter(counts);
@@ -142,7 +142,7 @@ fn place(node: NodeId, published: &Capabilities, is_here: bool, has_stopped: boo
     }
 }
 
-/// With up to so many members, each change is reported at once.
+/// Up to this many members, every change is reported immediately.
 const FEW: usize = 32;
-/// With more, changes within this time are one report: it reads a thousand records.
+/// Batching window for larger networks, where a report may decode a thousand records.
 const PAUSE: Micros = Micros::from_secs(1);

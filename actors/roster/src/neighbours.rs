@@ -27,21 +27,21 @@ pub(crate) struct Neighbours {
     sessions: Sessions,
     dials: Dials,
     plan: Plan,
-    /// Why the last dial of a member failed, for as many members as users are shown.
+    /// The last dial error per member, up to the number shown to users.
     unreached: BTreeMap<NodeId, DialError>,
-    /// Why links were closed for which there was no room.
+    /// Counts links rejected by the handshake limits, by reason.
     crowded_out: Reasons,
 }
 
-/// What a decision depends on besides the state of [`Neighbours`].
+/// The inputs to a decision other than the state of [`Neighbours`].
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(crate) now: Mono,
     pub(crate) entropy: &'a mut Entropy,
     pub(crate) members: &'a Members,
-    /// A peer is not released before it was told of the others.
+    /// A peer is not released until it has received all introductions.
     pub(crate) introductions: &'a Introductions,
-    /// Whether a peer without an address can be dialled at a relay.
+    /// Whether a peer without an address can be dialled through a relay.
     pub(crate) has_relays: bool,
 }
 
@@ -58,9 +58,9 @@ pub(crate) enum Decision {
     Close(Link, Closed),
     /// Start a session on this link.
     Start(NodeId, Link),
-    /// Tell the session of this link.
+    /// Pass this link to the session.
     Link(NodeId, Link),
-    /// Tell the session what this node serves, its load, and what the peer offers.
+    /// Send the session this node's models and load, and the peer's offers.
     Brief(NodeId),
     Watch(NodeId),
     /// Ask the session to end unless it is in use.
@@ -68,21 +68,22 @@ pub(crate) enum Decision {
     Kill(NodeId),
     /// Introduce the peer to the other neighbours.
     Introduce(NodeId),
-    /// The session is over: update the members, then call [`Neighbours::parted`].
+    /// The session has ended: update the members, then call [`Neighbours::parted`].
     Ended {
         peer: NodeId,
         lasted: bool,
         why: Ended,
     },
-    /// The ended session is down: update the members, then [`Neighbours::begin`] on the next link.
+    /// The session actor has exited: update the members, then call [`Neighbours::begin`] on the
+    /// next link.
     Gone(NodeId, Option<Link>),
-    /// The peer was not reached or was lost, so its offers do not count for a while.
+    /// The peer is unreachable or was lost, so its offers are ignored for a while.
     Absent(NodeId),
-    /// One of the two nodes had enough neighbours, so the peer's offers still count.
+    /// One side had enough neighbours, so the peer's offers remain valid.
     Released(NodeId),
 }
 
-/// Why a link is closed, as the peer is told.
+/// The reason sent to the peer when a link is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Closed {
     #[error("a node has no session with itself")]
@@ -126,18 +127,18 @@ impl Neighbours {
         &self.crowded_out
     }
 
-    /// Whether every known member may be a neighbour.
+    /// Whether the mesh is small enough to connect to every known member.
     pub(crate) fn is_whole(&self, members: &Members) -> bool {
         self.plan.is_whole(members)
     }
 
-    /// Skips the early look around after the first neighbour in a large mesh.
+    /// Skips the early exploratory dial that follows the first neighbour in a large mesh.
     #[cfg(test)]
     pub(crate) const fn assume_part(&mut self) {
         self.plan.assume_part();
     }
 
-    /// The node leaves: it dials nobody and begins no session any more.
+    /// Stops dialling and accepting new sessions, for shutdown.
     pub(crate) const fn leave(&mut self) {
         self.dials.leave();
     }
@@ -146,7 +147,7 @@ impl Neighbours {
         self.dials.is_over()
     }
 
-    /// A connection carries this network.
+    /// Handles a new connection for this network.
     pub(crate) fn link_up(&mut self, cx: &mut Context<'_>, peer: NodeId, link: Link) -> Decisions {
         if peer == self.me {
             return vec![Decision::Close(link, Closed::Itself)];
@@ -162,7 +163,7 @@ impl Neighbours {
         }
     }
 
-    /// Starts the session of a peer that has none, if there is room for another handshake.
+    /// Starts a session for a peer without one, if the handshake limits allow.
     pub(crate) fn begin(&mut self, cx: &mut Context<'_>, peer: NodeId, link: Link) -> Decisions {
         self.dials.connected(peer);
         let known = cx.members.knows(peer);
@@ -173,7 +174,7 @@ impl Neighbours {
         self.sessions.begin(peer, known, Some(link))
     }
 
-    /// The message that tells a session of a link came back.
+    /// Handles a link message that could not be delivered to its session.
     pub(crate) fn link_returned(
         &mut self,
         cx: &mut Context<'_>,
@@ -194,7 +195,7 @@ impl Neighbours {
         }
     }
 
-    /// A session sent a message. An earlier incarnation of the roster may have started it.
+    /// Registers an unknown session, which an earlier incarnation of the roster may have started.
     pub(crate) fn adopt(&mut self, cx: &Context<'_>, peer: NodeId) -> Decisions {
         if self.sessions.contains(peer) {
             return Vec::new();
@@ -204,19 +205,19 @@ impl Neighbours {
         self.sessions.begin(peer, cx.members.knows(peer), None)
     }
 
-    /// This node admits the peer by this credential.
+    /// Records the credential with which the peer was admitted.
     pub(crate) fn admit(&mut self, peer: NodeId, credential: &Credential) {
         self.sessions.came_by(peer, credential);
     }
 
-    /// Both sides admitted each other. Returns whether the session is active now.
+    /// Activates a session after mutual admission. Returns whether it is now active.
     pub(crate) fn activate(&mut self, now: Mono, peer: NodeId) -> bool {
         self.dials.admitted(peer);
         self.sessions.activate(now, peer)
     }
 
-    /// Makes room for a new neighbour in a mesh that is larger than a neighbourhood. The others
-    /// are told of it, because only introductions of neighbours are passed on there.
+    /// Makes room for a new neighbour in a mesh larger than one neighbourhood. Also introduces it
+    /// to the others, since such a mesh forwards only neighbours' introductions.
     pub(crate) fn joined(&mut self, cx: &mut Context<'_>, peer: NodeId) -> Decisions {
         match self.plan.joined(cx, &self.sessions, peer) {
             Some(released) => [vec![Decision::Introduce(peer)], release(released)].concat(),
@@ -224,13 +225,13 @@ impl Neighbours {
         }
     }
 
-    /// A session that was asked to end is in use: another is asked.
+    /// Picks another session to release, because this one is in use.
     pub(crate) fn in_use(&mut self, cx: &mut Context<'_>, peer: NodeId) -> Decisions {
         self.sessions.spare(peer, self.plan.in_use(cx.now, peer));
         release(self.plan.trim(cx, &self.sessions))
     }
 
-    /// Releases the sessions above the high watermark, if that is due.
+    /// Releases sessions above the high watermark, when due.
     pub(crate) fn trim(&mut self, cx: &mut Context<'_>) -> Decisions {
         if !self.plan.is_trim_due(cx.now) {
             return Vec::new();
@@ -238,7 +239,6 @@ impl Neighbours {
         release(self.plan.trim(cx, &self.sessions))
     }
 
-    /// A session reports its end.
     pub(crate) fn ended(&mut self, now: Mono, peer: NodeId, why: Ended) -> Decisions {
         self.sessions.end(now, peer, why)
     }
@@ -247,7 +247,7 @@ impl Neighbours {
         self.sessions.down(now, peer, why)
     }
 
-    /// Plans the next dials after a session, by the reason of its end.
+    /// Schedules the next dials after a session ends, depending on the reason.
     pub(crate) fn parted(
         &mut self,
         cx: &mut Context<'_>,
@@ -265,7 +265,8 @@ impl Neighbours {
                 self.show_away(cx.members, peer, why);
             }
             self.dials.place(peer, cx.members.standing(peer));
-            // An expiry is not final: a clock may be wrong, and an expired member is dropped soon.
+            // Expiry is not final: a clock may be wrong, and expired members are dropped soon
+            // anyway.
             let is_final = deny.is_some_and(|deny| deny.is_final() && *deny != Deny::Expired);
             kernel::sometimes!(is_final, "roster: a peer is not dialled any more");
             if released {
@@ -299,8 +300,8 @@ impl Neighbours {
 
 /// Dials.
 impl Neighbours {
-    /// Plans the first dials, once the members are loaded. Contacts are due at once. Members are
-    /// due after a random delay, so that a whole network does not dial one node at once.
+    /// Schedules the first dials once the members are loaded. Contacts are dialled immediately;
+    /// members get a random delay to avoid a thundering herd.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
         self.plan.begin(cx.now);
         let contacts = cx.members.contacts().into_iter().map(|peer| (peer, false));
@@ -314,7 +315,7 @@ impl Neighbours {
         }
     }
 
-    /// Decides whom this node dials from now on. `is_out`: this node is not a member any more.
+    /// Updates the dial mode. `is_out` means that this node's membership has ended.
     pub(crate) fn gauge(&mut self, is_out: bool) {
         let whom = if is_out || !self.plan.has_begun() {
             Whom::Nobody
@@ -326,13 +327,13 @@ impl Neighbours {
         self.dials.dial_only(whom);
     }
 
-    /// Dials the peers that are due, as far as there is room, and then those of the plan.
+    /// Dials due peers up to the concurrency limits, then those chosen by the plan.
     pub(crate) fn dial(&mut self, cx: &mut Context<'_>, is_out: bool) -> Decisions {
         self.dials.expire(cx.now, cx.entropy);
         let mut dials = Vec::new();
         loop {
             self.gauge(is_out);
-            // Where not all members can be dialled, chance decides who is.
+            // Pick at random when the mesh is too large to dial everyone.
             let draw = (!self.is_whole(cx.members)).then(|| cx.entropy.number());
             let Some(peer) = self.dials.take(cx.now, draw) else {
                 break;
@@ -353,9 +354,9 @@ impl Neighbours {
         dials
     }
 
-    /// A request asks for a model that no neighbour can serve now, even if one served it a moment
-    /// ago: a silent neighbour stays one until its link is given up. Each question tries one more
-    /// of the `providers`, and first those that a full provider `named`: they have room.
+    /// Dials one more of the `providers` for a request that no neighbour can serve now. A neighbour
+    /// may still list the model, since a silent peer stays until its link times out. Prefers those
+    /// `named` by a full provider, which have free slots.
     pub(crate) fn wanted(
         &mut self,
         cx: &mut Context<'_>,
@@ -381,7 +382,7 @@ impl Neighbours {
         self.dial_any(cx, Vec::from_iter(providers), Purpose::Request)
     }
 
-    /// A member without a session reports where it listens, or is expected back.
+    /// Dials a disconnected member that reported its addresses or is expected back.
     pub(crate) fn called(
         &mut self,
         cx: &Context<'_>,
@@ -392,7 +393,7 @@ impl Neighbours {
         is_due.then(|| self.dial_one(cx, peer))?
     }
 
-    /// A dial led to no connection, or there was no room for its handshake.
+    /// Handles a dial that failed to connect or hit the handshake limit.
     pub(crate) fn dial_failed(&mut self, cx: &mut Context<'_>, peer: NodeId) -> Decision {
         kernel::sometimes!(true, "roster: a dial fails");
         if is_away(cx.members, &self.sessions, peer) {
@@ -405,36 +406,36 @@ impl Neighbours {
         Decision::Absent(peer)
     }
 
-    /// The transport is down, and its dials died with it.
+    /// Fails all in-flight dials after the transport goes down.
     pub(crate) fn transport_down(&mut self, cx: &mut Context<'_>) -> Decisions {
         kernel::sometimes!(true, "roster: the transport dies");
         let peers = self.dials.in_flight().into_iter();
         peers.map(|peer| self.dial_failed(cx, peer)).collect()
     }
 
-    /// A relay is connected again: peers that were not reached are dialled soon.
+    /// Retries unreachable peers soon after a relay reconnects.
     pub(crate) fn relayed(&mut self, now: Mono, entropy: &mut Entropy) {
         self.dials.hasten(now, entropy);
     }
 
-    /// A member has a new record: it may have moved, or may admit this node now.
+    /// Handles a member's new record: it may have moved, or may admit this node now.
     pub(crate) fn updated(&mut self, cx: &mut Context<'_>, peer: NodeId, has_models: bool) {
         if !self.sessions.is_live(peer) && self.plan.has_begun() {
             self.dials.place(peer, cx.members.standing(peer));
             self.dials.changed(peer, cx.now, cx.entropy);
         }
-        // A neighbour may have ceased to serve a model.
+        // A neighbour may have stopped serving a model.
         if has_models || self.sessions.is_active(peer) {
             self.plan.check_providers();
         }
     }
 
-    /// A provider has published its addresses.
+    /// Allows dialling a provider again once it has published its addresses.
     pub(crate) fn reopen(&mut self, peer: NodeId) {
         self.dials.reopen(peer);
     }
 
-    /// A peer was dropped from the members. It is still dialled if it is a contact or a provider.
+    /// Stops dialling a dropped member, unless it is also a contact or a provider.
     pub(crate) fn forget(&mut self, members: &Members, peer: NodeId) {
         if !members.knows(peer) {
             self.dials.forget(peer);
@@ -445,7 +446,7 @@ impl Neighbours {
         self.dials.in_flight()
     }
 
-    /// Keeps the reason why a member is away, for users.
+    /// Records why a member is unreachable, for display.
     pub(crate) fn show_away(&mut self, members: &Members, peer: NodeId, why: DialError) {
         let is_away = |peer| is_away(members, &self.sessions, peer);
         self.unreached.retain(|peer, _| is_away(*peer));
@@ -456,7 +457,7 @@ impl Neighbours {
         }
     }
 
-    /// The members that are still away, each with the reason of its last dial.
+    /// The members that are still unreachable, each with its last dial error.
     pub(crate) fn unreached(&self, members: &Members) -> List<Unreached, UNREACHED_MAX> {
         let all = self.unreached.iter();
         let away = all.filter(|(peer, _)| is_away(members, &self.sessions, **peer));
@@ -466,7 +467,7 @@ impl Neighbours {
         }))
     }
 
-    /// Dials a peer that was taken from the queue, unless that is pointless.
+    /// Dials a dequeued peer, unless it is already connected, unknown or has no route.
     fn dial_one(&mut self, cx: &Context<'_>, peer: NodeId) -> Option<Decision> {
         let addrs = cx.members.addrs_of(peer);
         let is_nowhere = addrs.is_empty() && !cx.has_relays;
@@ -478,7 +479,7 @@ impl Neighbours {
         Some(Decision::Dial(peer, addrs))
     }
 
-    /// Dials a random one of the peers, if possible one whose dial or session has not just ended.
+    /// Dials a random peer, preferring those without a recently failed dial or ended session.
     fn dial_any(
         &mut self,
         cx: &mut Context<'_>,
@@ -496,7 +497,7 @@ impl Neighbours {
         Some(dial)
     }
 
-    /// If there is nobody else, peers that had enough neighbours are asked again.
+    /// Retries peers that had enough neighbours if this node would otherwise be isolated.
     fn wake_if_alone(&mut self, cx: &mut Context<'_>) {
         let counts = self.sessions.counts();
         if counts.active + counts.own_handshakes + self.dials.underway() == 0 {
@@ -516,10 +517,10 @@ fn is_away(members: &Members, sessions: &Sessions, peer: NodeId) -> bool {
     members.knows(peer) && !sessions.is_live(peer)
 }
 
-/// What users see after a session has ended so; nothing where the next dial tells more.
+/// The error shown to users after a session ends, or `None` if the next dial will say more.
 fn why_away(why: &Ended) -> Option<DialError> {
     match why {
-        // The dial that follows takes some seconds to fail.
+        // Report it now, since the next dial takes several seconds to fail.
         Ended::LinkLost(LinkLoss::TimedOut) => Some(DialError::TimedOut),
         Ended::DeniedByPeer(Deny::Enough) | Ended::DeniedHere(Deny::Enough) => None,
         Ended::DeniedByPeer(why) => Some(DialError::Denied(why.clone())),

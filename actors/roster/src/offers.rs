@@ -1,7 +1,7 @@
-//! What members serve, by their records, whether they are neighbours or not.
+//! The models that members serve according to their records, neighbours or not.
 //!
-//! Neighbours report what they serve. For every other member there are only its records: they make
-//! it a candidate, and a dial shows whether it can be reached.
+//! Neighbours report their models directly. For other members, records only identify candidates; a
+//! dial shows whether they are reachable.
 
 use crate::gate::OwnMembership;
 use crate::members::{Addrs, RecordedProvider, capabilities_of};
@@ -13,30 +13,28 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Models = List<ModelAdvert, MODELS_MAX>;
 
-/// What the router is told.
+/// The update sent to the router.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offered {
-    /// The models beyond the neighbours.
+    /// Models served by non-neighbours.
     pub(crate) models: List<ModelAdvert, LISTED_MAX>,
-    /// Whether there are members beyond the neighbours.
+    /// Whether some members are not neighbours.
     pub(crate) is_part: bool,
-    /// The network's name, once this node is not a member any more.
+    /// The network's name, set once this node's membership has ended.
     pub(crate) left: Option<Label<NAME_BYTES_MAX>>,
 }
 
-/// Members that serve models, and what the router knows of them.
+/// Members that serve models, and the router's view of them.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Offers {
     by: BTreeMap<NodeId, Models>,
-    /// Members that a dial did not reach, and until when that counts.
+    /// Unreachable members, and until when they are left out.
     absent: BTreeMap<NodeId, Mono>,
-    /// Models that neighbours served until they were lost, or serve.
+    /// Models served by current neighbours or by neighbours that were lost.
     near: BTreeSet<ModelId>,
-    /// Members that a new incarnation of the gossip store has not reported yet, and how long it may
-    /// take.
+    /// The deadline for a restarted gossip store to report these members again.
     unconfirmed: Option<(Mono, BTreeSet<NodeId>)>,
-    /// What the router was told. `None` where it may have any list: this roster has restarted, or a
-    /// message was lost.
+    /// The last update sent to the router. `None` if unknown, after a restart or a lost message.
     told: Option<Offered>,
     tell_at: Option<Mono>,
 }
@@ -55,18 +53,18 @@ impl Offers {
         providers.map(|(peer, _)| *peer)
     }
 
-    /// What a member serves, if it serves anything.
+    /// A member's models, if any.
     pub(crate) fn of(&self, peer: NodeId) -> Option<Models> {
         self.by.get(&peer).cloned()
     }
 
-    /// Takes all records of one author. Returns `None` if it serves nothing.
+    /// Replaces an author's offers from all its records. Returns `None` if it serves nothing.
     pub(crate) fn update(
         &mut self,
         author: NodeId,
         records: &[SignedRecord],
     ) -> Option<RecordedProvider> {
-        // An author that has published something may be back.
+        // A new record suggests that the author is back online.
         self.absent.remove(&author);
         if let Some((_, unconfirmed)) = &mut self.unconfirmed {
             unconfirmed.remove(&author);
@@ -81,7 +79,7 @@ impl Offers {
         Some(RecordedProvider { addrs, models: ids })
     }
 
-    /// Requests wait in vain once this node is removed, so the router hears of that at once.
+    /// Notifies the router immediately when this node is removed, so that requests fail fast.
     pub(crate) fn follow(&mut self, now: Mono, own: OwnMembership) {
         match own {
             OwnMembership::Unchanged => {}
@@ -90,7 +88,7 @@ impl Offers {
         }
     }
 
-    /// The reachable members may have changed: the router is told soon.
+    /// Schedules a router update because the reachable members may have changed.
     pub(crate) fn touch(&mut self, now: Mono) {
         if !self.by.is_empty() || self.told != Some(Offered::default()) {
             self.tell_soon(now);
@@ -105,19 +103,19 @@ impl Offers {
         self.tell_at = Some(self.tell_at.map_or(at, |planned| planned.min(at)));
     }
 
-    /// The router has restarted, and knows nothing.
+    /// Resends the offers after a router restart.
     pub(crate) fn untold(&mut self, now: Mono) {
         self.told = Some(Offered::default());
         self.touch(now);
     }
 
-    /// The router may have any list.
+    /// Forces an update by `at`, because the router's state is unknown.
     pub(crate) fn tell_again(&mut self, at: Mono) {
         self.told = None;
         self.tell_by(at);
     }
 
-    /// A dial did not reach a member.
+    /// Marks a member as unreachable after a failed dial.
     pub(crate) fn mark_absent(&mut self, now: Mono, peer: NodeId) {
         if self.by.contains_key(&peer) {
             self.absent.insert(peer, now + ABSENT_FOR);
@@ -125,7 +123,8 @@ impl Offers {
         self.touch(now);
     }
 
-    /// A neighbour released this node, or replaces its records: its models were not lost with it.
+    /// Keeps a neighbour's models from counting as lost when it releases this node or replaces its
+    /// records.
     pub(crate) fn released(&mut self, now: Mono, peer: NodeId) {
         let models = self.by.get(&peer).into_iter();
         for advert in models.flat_map(|models| models.iter()) {
@@ -134,7 +133,7 @@ impl Offers {
         self.touch(now);
     }
 
-    /// The gossip store has restarted, and will report all offers again.
+    /// Marks all offers as unconfirmed after a gossip store restart.
     pub(crate) fn begin_again(&mut self, now: Mono) {
         if !self.by.is_empty() {
             let all = self.by.keys().copied().collect();
@@ -146,15 +145,15 @@ impl Offers {
         Deadline::at(self.tell_at, "tell the router what members serve")
     }
 
-    /// The members whose offers a restarted gossip store has not found on its disk in time.
+    /// Returns the members whose offers a restarted gossip store did not confirm in time.
     pub(crate) fn take_lost(&mut self, now: Mono) -> BTreeSet<NodeId> {
         let late = self.unconfirmed.take_if(|(until, _)| *until <= now);
         late.map(|(_, lost)| lost).unwrap_or_default()
     }
 
-    /// What to tell the router, if that is due and has changed. `is_whole`: every member may be a
-    /// neighbour. `left`: the network's name, if this node is not a member any more. `confirms`:
-    /// whether a neighbour's own introduction names a model, which is newer than its records.
+    /// Returns the router update, if it is due and has changed. `is_whole`: every member can be a
+    /// neighbour. `left`: the network's name, if this node's membership has ended. `confirms`:
+    /// whether a neighbour's introduction, which is newer than its records, lists a model.
     pub(crate) fn take_due(
         &mut self,
         now: Mono,
@@ -187,10 +186,10 @@ impl Offers {
         is_new.then_some(offered)
     }
 
-    /// The models of members that are neither neighbours nor found absent. Where every member may
-    /// be a neighbour, any other member is not reachable. Where neighbours served a model and all
-    /// were lost, this node may be cut off: it trusts the records of others once it has met one.
-    /// A node that had to leave names all models, whose clients are told why they are missed.
+    /// The models of members that are neither neighbours nor marked absent. In a small mesh, any
+    /// non-neighbour is unreachable. If all neighbours serving a model were lost, this node may be
+    /// partitioned, so it ignores other offers of that model until it connects to a provider. A
+    /// removed node lists all models, so that clients learn why they are unavailable.
     fn elsewhere(
         &self,
         is_active: impl Fn(NodeId) -> bool,
@@ -203,8 +202,8 @@ impl Offers {
         let is_elsewhere = |peer| is_out || !is_active(peer) && !self.absent.contains_key(&peer);
         let offers = self.by.iter().filter(|(peer, _)| is_elsewhere(**peer));
         let offers: Vec<&Models> = offers.map(|(_, models)| models).collect();
-        // Each member's first model, then each one's second: of too many models, no member takes
-        // the places of others.
+        // Interleave the members' models, so that no member crowds out the others when the list is
+        // truncated.
         let in_turns = (0..MODELS_MAX).flat_map(|at| {
             let offers = offers.iter();
             offers.filter_map(move |models| models.get(at))
@@ -218,7 +217,7 @@ impl Offers {
     }
 }
 
-/// The models in the records of one author, and where it is reached.
+/// Extracts the models and addresses from one author's records.
 fn read(records: &[SignedRecord]) -> (Models, Addrs) {
     let mut models = Vec::new();
     let mut addrs = List::new();
@@ -228,7 +227,7 @@ fn read(records: &[SignedRecord]) -> (Models, Addrs) {
         };
         match signed.record.kind {
             Kind::MODEL => {
-                // One model, under all its names.
+                // A record holds one model, under all its names.
                 let id = capabilities.llms.first().map(|advert| advert.model);
                 let names = capabilities.llms.into_vec().into_iter();
                 models.extend(names.filter(|advert| Some(advert.model) == id));
@@ -242,9 +241,9 @@ fn read(records: &[SignedRecord]) -> (Models, Addrs) {
     (List::truncated(models), addrs)
 }
 
-/// Changes within this time are told together.
+/// Changes within this window are batched into one update.
 const TELL_PAUSE: Micros = Micros::from_millis(250);
-/// How long a member that a dial did not reach is left out: a computer restarts in less.
+/// How long an unreachable member is left out. Longer than a reboot takes.
 const ABSENT_FOR: Micros = Micros::from_secs(300);
-/// How long a gossip store may take to read its rows.
+/// Timeout for the gossip store to load its rows.
 const LOADED_WITHIN: Micros = Micros::from_secs(60);

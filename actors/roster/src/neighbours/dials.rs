@@ -1,4 +1,4 @@
-//! Whom to dial, and when: one rule for all.
+//! Dial scheduling and backoff for all peers.
 
 use super::fair_queue::{FairQueue, Place};
 use crate::eviction::Standing;
@@ -11,39 +11,39 @@ use std::collections::BTreeMap;
 pub(super) struct Dials {
     peers: BTreeMap<NodeId, Dial>,
     trusted: FairQueue,
-    /// The queue of peers known indirectly: any member can name any number of them.
+    /// A separate queue for indirectly known peers, since any member can introduce any number.
     indirect: FairQueue,
-    /// Dials that the transport has not answered.
+    /// Dials awaiting a result from the transport.
     in_flight: Awaited<NodeId, Standing>,
     whom: Whom,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Whom {
-    /// Nobody: nothing is loaded yet, or this node is provably not a member any more.
+    /// No dials: the roster is still loading, or this node's membership has provably ended.
     #[default]
     Nobody,
-    /// Only peers that the plan or a request names: there are enough sessions.
+    /// There are enough sessions, so only peers chosen by the plan or a request are dialled.
     Chosen,
     AllDue,
-    /// Nobody any more: the node leaves.
+    /// No more dials: the node is shutting down.
     Over,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Dial {
     standing: Standing,
-    /// Failures since the last session that lasted.
+    /// Failures since the last lasting session.
     failures: u32,
-    /// Whether the latest dial failed, or the latest session did not last.
+    /// Whether the last dial failed or the last session was short-lived.
     failed: bool,
     next: Next,
     last: Option<Mono>,
     /// When the last dial or session ended.
     lost: Option<Mono>,
-    /// One of the two nodes has enough neighbours: the peer is not dialled before this time.
+    /// End of the cooldown that starts when either side has enough neighbours.
     rest: Option<Mono>,
-    /// How many times in a row that happened.
+    /// The number of consecutive cooldowns.
     rests: u32,
 }
 
@@ -52,9 +52,9 @@ struct Dial {
 enum Next {
     #[default]
     Unplanned,
-    /// At this time. The peer is in a queue.
+    /// Queued for this time.
     Due(Mono),
-    /// Never, unless the peer's record changes: one node refused the other for good.
+    /// Not until the peer's record changes: one side refused the other permanently.
     Never,
 }
 
@@ -66,14 +66,14 @@ impl Dial {
         }
     }
 
-    /// Lifts a final refusal.
+    /// Lifts a permanent refusal.
     fn allow(&mut self) {
         if self.next == Next::Never {
             self.next = Next::Unplanned;
         }
     }
 
-    /// Where the dial waits in its queue.
+    /// The dial's key in its queue.
     const fn place(&self) -> Place {
         let (provenance, failed) = (self.standing.provenance, self.failed);
         Place { provenance, failed }
@@ -81,7 +81,7 @@ impl Dial {
 }
 
 impl Dials {
-    /// Sets whom this node dials, unless it leaves.
+    /// Sets the dial mode, unless the node is shutting down.
     pub(super) fn dial_only(&mut self, whom: Whom) {
         if !self.is_over() {
             self.whom = whom;
@@ -96,12 +96,12 @@ impl Dials {
         matches!(self.whom, Whom::Over)
     }
 
-    /// Whether anybody is dialled.
+    /// Whether dialling is enabled.
     const fn is_open(&self) -> bool {
         matches!(self.whom, Whom::Chosen | Whom::AllDue)
     }
 
-    /// Dials a peer at this time, unless a dial of it is planned already.
+    /// Schedules a dial at `at`, unless one is already scheduled or in flight.
     pub(super) fn want(&mut self, peer: NodeId, at: Mono) {
         let dial = self.peers.entry(peer).or_default();
         if dial.next == Next::Unplanned && !self.in_flight.has(&peer) {
@@ -120,11 +120,11 @@ impl Dials {
         }
     }
 
-    /// Something about the peer changed: whatever stopped or delayed its dials may be over.
+    /// Brings the dial forward after the peer's record changes, lifting any refusal or backoff.
     pub(super) fn changed(&mut self, peer: NodeId, now: Mono, entropy: &mut Entropy) {
         let dial = self.peers.entry(peer).or_default();
         dial.allow();
-        // A peer that changes its record all the time is not dialled all the time.
+        // Rate-limit dials to a peer whose record keeps changing.
         let earliest = dial.last.map_or(now, |last| last + CHANGED_PAUSE).max(now);
         kernel::sometimes!(
             earliest > now,
@@ -138,19 +138,19 @@ impl Dials {
         }
     }
 
-    /// There is a connection, so nothing to dial.
+    /// Cancels any scheduled or in-flight dial of a connected peer.
     pub(super) fn connected(&mut self, peer: NodeId) {
         self.in_flight.answered(&peer);
         self.unschedule(peer);
     }
 
-    /// The peer admits this node: its earlier refusal is void.
+    /// Clears an earlier refusal once the peer admits this node.
     pub(super) fn admitted(&mut self, peer: NodeId) {
         self.connected(peer);
         self.peers.entry(peer).or_default().allow();
     }
 
-    /// A dial led to no session, or a session ended; `lasted`: it was active for a while.
+    /// Schedules a retry after a failed dial or an ended session. `lasted` resets the backoff.
     pub(super) fn ended(&mut self, peer: NodeId, lasted: bool, now: Mono, entropy: &mut Entropy) {
         self.connected(peer);
         let are_few = self.peers.len() <= FEW_PEERS;
@@ -174,7 +174,7 @@ impl Dials {
         }
     }
 
-    /// Gives up the dials that the transport has not answered in time.
+    /// Fails dials that the transport has not answered in time.
     pub(super) fn expire(&mut self, now: Mono, entropy: &mut Entropy) {
         for (peer, _) in self.in_flight.take_late(now) {
             kernel::sometimes!(true, "roster: a dial is not answered");
@@ -182,7 +182,7 @@ impl Dials {
         }
     }
 
-    /// The peer refused this node for good, or this node refused it.
+    /// Stops dialling a peer after a permanent refusal by either side.
     pub(super) fn stop(&mut self, peer: NodeId) {
         self.connected(peer);
         self.peers.entry(peer).or_default().next = Next::Never;
@@ -193,7 +193,7 @@ impl Dials {
         self.peers.remove(&peer);
     }
 
-    /// How many dials of this kind and ticket are in flight; `None` where no more may start.
+    /// The number of in-flight dials of this kind and ticket, or `None` if at the limit.
     fn open(&self, trusted: bool, ticket: Option<TicketKey>) -> Option<usize> {
         let standings = self.in_flight.iter().map(|(_, standing)| standing);
         let all = standings.filter(|standing| standing.trusted == trusted);
@@ -219,7 +219,7 @@ impl Dials {
         }
     }
 
-    /// When the next dial is due that has room.
+    /// When the next dial within the concurrency limits is due.
     fn first(&self) -> Option<Mono> {
         if self.whom != Whom::AllDue || self.in_flight.len() >= DIALS_MAX {
             kernel::sometimes!(
@@ -234,8 +234,8 @@ impl Dials {
         trusted.into_iter().chain(indirect).min()
     }
 
-    /// The next peer that is due: trusted peers first, or a random one. Where few dials are open, a
-    /// random choice keeps neighbours that died from taking all of them.
+    /// Takes the next due peer: trusted ones first, or a random one if `draw` is set. A random
+    /// choice keeps dead neighbours from taking all of the few dial slots.
     pub(super) fn take(&mut self, now: Mono, draw: Option<u64>) -> Option<NodeId> {
         if self.first()? > now {
             return None;
@@ -247,7 +247,7 @@ impl Dials {
         trusted.or_else(|| self.take_from(now, false, None))
     }
 
-    /// A random peer that is due, however many sessions there are.
+    /// Takes a random due peer, regardless of the number of sessions.
     pub(super) fn take_any(&mut self, now: Mono, draw: u64) -> Option<NodeId> {
         if !self.is_open() || self.in_flight.len() >= DIALS_MAX {
             return None;
@@ -266,8 +266,8 @@ impl Dials {
         room
     }
 
-    /// The peer reports where it listens. Returns whether it is to be dialled now; a dial that is
-    /// underway starts again only if the peer has moved.
+    /// Handles a peer reporting its addresses. Returns whether to dial it now; an in-flight dial
+    /// restarts only if the peer has moved.
     pub(super) fn called(&mut self, peer: NodeId, now: Mono, has_moved: bool) -> bool {
         if has_moved && self.is_open() {
             self.in_flight.answered(&peer);
@@ -276,8 +276,8 @@ impl Dials {
         self.is_open() && !self.is_underway(peer) && self.take_this(now, peer)
     }
 
-    /// Whether a peer may be dialled now; `anyway`: even if one of the two nodes has enough
-    /// neighbours, or the peer was not reached some time ago.
+    /// Whether a peer may be dialled now. `anyway` overrides a cooldown, or a backoff if the last
+    /// dial was not recent.
     pub(super) fn may_be_taken(&self, peer: NodeId, now: Mono, anyway: bool) -> bool {
         let Some(dial) = self.peers.get(&peer).filter(|_| self.is_open()) else {
             return false;
@@ -288,7 +288,7 @@ impl Dials {
         dial.due().is_some() && (!waits || anyway && (rests || !lately))
     }
 
-    /// A peer that could not be dialled because its address was unknown counts as never tried.
+    /// Resets a peer to untried if it was skipped for lack of an address.
     pub(super) fn reopen(&mut self, peer: NodeId) {
         let is_idle = |dial: &Dial| dial.next == Next::Unplanned && dial.lost.is_none();
         if !self.in_flight.has(&peer) && self.peers.get(&peer).is_some_and(is_idle) {
@@ -296,13 +296,13 @@ impl Dials {
         }
     }
 
-    /// Whether no dial of the peer was made or is planned.
+    /// Whether the peer has never been dialled or scheduled.
     pub(super) fn is_untried(&self, peer: NodeId) -> bool {
         let is_known = self.in_flight.has(&peer) || self.peers.contains_key(&peer);
         self.is_open() && !is_known
     }
 
-    /// Whether a dial or a session of the peer has ended lately: it may be gone.
+    /// Whether a dial or session ended recently, so the peer may be down.
     pub(super) fn was_lost(&self, peer: NodeId, now: Mono) -> bool {
         let lost = self.peers.get(&peer).and_then(|dial| dial.lost);
         lost.is_some_and(|lost| now < lost + BACKOFF_MAX)
@@ -324,8 +324,8 @@ impl Dials {
         next
     }
 
-    /// One of the two nodes has enough neighbours. That is no failure. A peer that answers so again
-    /// and again is in demand, and is asked less often.
+    /// Starts a cooldown because one side has enough neighbours. This is not a failure, but
+    /// repeated cooldowns back off, since the peer is in demand.
     pub(super) fn rest(&mut self, peer: NodeId, now: Mono, entropy: &mut Entropy) {
         self.connected(peer);
         let dial = self.peers.entry(peer).or_default();
@@ -340,7 +340,7 @@ impl Dials {
         }
     }
 
-    /// There is nobody else: peers that have enough neighbours are asked again.
+    /// Ends all cooldowns early because this node has no other peers.
     pub(super) fn wake(&mut self, now: Mono, entropy: &mut Entropy) {
         let rests = |dial: &Dial| dial.due().is_some() && dial.rest.is_some_and(|rest| now < rest);
         let resting = self.peers.iter().filter(|(_, dial)| rests(dial));
@@ -349,8 +349,8 @@ impl Dials {
         }
     }
 
-    /// There is a new way to peers that were not reached: those that are known to exist are dialled
-    /// soon, and not at once, because all nodes of a network come back at the same time.
+    /// Retries unreachable trusted peers soon after a new path appears. Adds jitter, since all
+    /// nodes in the network reconnect at the same time.
     pub(super) fn hasten(&mut self, now: Mono, entropy: &mut Entropy) {
         let waits = |dial: &Dial| {
             let is_late = dial.due().is_some_and(|due| due > now + HASTENED);
@@ -366,7 +366,7 @@ impl Dials {
         }
     }
 
-    /// Dials in flight that may lead to a session: the peer's last one did not fail.
+    /// The number of in-flight dials likely to succeed, meaning that the previous one did not fail.
     pub(super) fn underway(&self) -> usize {
         let failed = |peer| self.peers.get(&peer).is_some_and(|dial| dial.failed);
         let peers = self.in_flight.iter().map(|(peer, _)| peer);
@@ -402,7 +402,7 @@ impl Dials {
         self.queue(trusted).insert(place, at, peer);
     }
 
-    /// Cancels the planned dial of a peer, and returns when it was due.
+    /// Cancels a peer's scheduled dial, and returns when it was due.
     fn unschedule(&mut self, peer: NodeId) -> Option<Mono> {
         let dial = self.peers.get_mut(&peer)?;
         let at = dial.due()?;
@@ -413,36 +413,34 @@ impl Dials {
     }
 }
 
-/// Dials at once: a dial costs a socket's attention for seconds.
+/// Maximum concurrent dials. Each can occupy a socket for seconds.
 const DIALS_MAX: usize = 8;
-/// Dials at once of trusted peers, and of those known indirectly: two places stay free for the
-/// other kind when many of one kind do not answer.
+/// Maximum concurrent dials per kind (trusted or indirect), so that unresponsive peers of one kind
+/// leave two slots for the other.
 const KIND_MAX: usize = 6;
-/// Dials at once of peers known indirectly by one ticket: its holder can mint any number of
-/// members, and those by other tickets still get a place. A network that one ticket admitted is
-/// dialled four peers at a time.
+/// Maximum concurrent dials of indirectly known peers per ticket, so that a holder who mints ids
+/// cannot starve other tickets. A single-ticket network is dialled four peers at a time.
 const BY_TICKET_MAX: usize = 4;
 const BACKOFF_FIRST: Micros = Micros::from_secs(1);
-/// The longest wait: a node that comes back is found within half a minute.
+/// Maximum backoff, so that a returning node is found within half a minute.
 const BACKOFF_MAX: Micros = Micros::from_secs(30);
-/// The longest wait for a peer that never had a lasting session: it may not exist, and a full share
-/// of such peers costs three dials a second. If it exists, it dials this node as well.
+/// Maximum backoff for a peer that never had a lasting session. It may not exist, and a full quota
+/// of such peers costs three dials per second. A real peer also dials this node.
 const BACKOFF_INDIRECT_MAX: Micros = Micros::from_secs(300);
-/// Up to so many peers, all get the shorter wait at first. That is two dials a second at most.
+/// Up to this many peers, all start with the shorter backoff: at most two dials per second.
 const FEW_PEERS: usize = 64;
-/// They keep it for about half an hour, which outlasts a usual outage.
+/// Failures before the longer backoff applies: about half an hour, longer than a typical outage.
 const EARLY_FAILURES: u32 = 64;
-/// How long a peer is not dialled after one of the two had enough neighbours, unless there is
-/// nobody else: a mesh of 10,000 then asks one node twice a second at most, 100 times in each
-/// minute.
+/// Cooldown after either side had enough neighbours, unless this node is isolated. In a mesh of
+/// 10,000, a node then gets at most two dials per second, or 100 per minute.
 const REST: Micros = Micros::from_secs(300);
-/// The longest such time: a peer with many neighbours today has fewer in an hour.
+/// Maximum cooldown. A peer that is full now may have room in an hour.
 const REST_MAX: Micros = Micros::from_secs(3_600);
-/// The first dials of peers that were learnt together are spread over this time.
+/// Jitter for the first dials of peers that were discovered together.
 pub(super) const SPREAD: Micros = Micros::from_millis(250);
-/// The dials that follow the return of a relay are spread over this time.
+/// Jitter for the dials that follow a relay reconnect.
 const HASTENED: Micros = Micros::from_secs(3);
-/// The least time from one dial to the next that a change of the peer's record brings forward.
+/// Minimum interval between dials when a record change brings one forward.
 const CHANGED_PAUSE: Micros = Micros::from_secs(5);
-/// After this a dial will not be answered: the transport's own limit is shorter.
+/// Dial timeout, as a fallback: the transport's own timeout is shorter.
 const ANSWER_MAX: Micros = Micros::from_secs(30);

@@ -1,4 +1,4 @@
-//! The queue of planned dials. No ticket and no introducer delays the dials of others for long.
+//! A fair queue of scheduled dials, in which no ticket or introducer can starve the others.
 
 use crate::eviction::{Provenance, Via};
 use messages::{Mono, NodeId, TicketKey};
@@ -6,21 +6,21 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// Where a dial waits. Peers that did not fail have a row of their own: a newcomer does not wait
-/// behind many that do not answer.
+/// Identifies a subqueue. Failed peers are queued separately, so that a new peer does not wait
+/// behind many unresponsive ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place {
     pub(super) provenance: Provenance,
     pub(super) failed: bool,
 }
 
-/// A queue of dials in which tickets take turns, and within a ticket the introducers of its
-/// members: Sybil identities of one of them delay the others by one dial.
+/// Round-robins over tickets, and over introducers within a ticket, so that Sybil identities delay
+/// other peers by only one dial.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct FairQueue {
     rows: BTreeMap<Place, BTreeSet<(Mono, NodeId)>>,
     last_ticket: Option<TicketKey>,
-    /// The row of the last dial of each ticket that has dials here.
+    /// The last subqueue served for each ticket with queued dials.
     last_row: BTreeMap<Option<TicketKey>, Place>,
 }
 
@@ -46,16 +46,15 @@ impl FairQueue {
         self.rows.values().map(BTreeSet::len).sum()
     }
 
-    /// When the first dial is due of a ticket that is open to dials.
+    /// The earliest due time among tickets that may be dialled.
     pub(super) fn first(&self, open: impl Fn(Option<TicketKey>) -> bool) -> Option<Mono> {
         let rows = self.rows.iter();
         let rows = rows.filter(|(place, _)| open(place.provenance.ticket));
         rows.filter_map(|(_, row)| Some(row.first()?.0)).min()
     }
 
-    /// The next peer among those that are due: one by the ticket with the fewest dials in flight,
-    /// and tickets with equally many take turns. Within a row it is the peer that is due first, or
-    /// a random one. It stays in the queue.
+    /// Picks the next due peer without removing it. Prefers the ticket with the fewest dials in
+    /// flight, round-robin on ties. Within a subqueue, picks the earliest peer or a random one.
     pub(super) fn next(
         &mut self,
         now: Mono,
@@ -114,7 +113,7 @@ mod tests {
     use messages::{Mono, NodeId, TicketKey};
 
     #[test]
-    fn tickets_take_turns_where_every_dial_ends_at_once() {
+    fn round_robins_tickets_with_no_dials_in_flight() {
         let mut queue = FairQueue::default();
         for peer in 0..6 {
             let ticket = Some(TicketKey([peer % 3; 32]));

@@ -1,9 +1,9 @@
-//! How many sessions there are, and with whom: a mesh that is larger than a neighbourhood.
+//! Neighbour selection for a mesh larger than one neighbourhood.
 //!
-//! While this node knows no more members than the low watermark, nothing here has an effect: it
-//! dials all of them. Beyond that, the aim is that the mesh stays connected: a node dials random
-//! peers, releases random neighbours, and now and then dials one peer more. Where it has more than
-//! twice the low watermark, it releases another for that one.
+//! While the known members fit within the low watermark, this node dials them all and this module
+//! has no effect. Beyond that, it keeps the mesh connected by dialling random peers, releasing
+//! random neighbours and making an occasional exploratory dial. Above twice the low watermark, an
+//! exploratory dial replaces an existing neighbour.
 
 use super::dials::Dials;
 use super::sessions::{Session, Sessions};
@@ -14,33 +14,33 @@ use messages::{Micros, ModelId, Mono, Neighbourhood, NodeId, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When to dial beyond the low watermark, and which sessions to release above the high one.
+/// Decides when to dial beyond the low watermark, and which sessions to release above the high one.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Plan {
     low: usize,
     high: usize,
-    /// When to dial one peer beyond the low watermark; `None` until the plan has begun.
+    /// When the next exploratory dial is due; `None` before the start.
     look_at: Option<Mono>,
-    /// Whether this node knows that the mesh is larger than a neighbourhood.
+    /// Whether the mesh is known to be larger than one neighbourhood.
     is_part: bool,
-    /// The peer that was dialled beyond the low watermark.
+    /// The target of the current exploratory dial.
     looked: Option<NodeId>,
-    /// Whether a provider of a model may be missing, and when to look for one.
+    /// Whether a model may lack providers, and when to search for one.
     wants: bool,
     want_at: Mono,
-    /// The pause after a provider has released this node. It doubles with each release.
+    /// Search backoff. Doubles each time a provider releases this node.
     want_pause: Micros,
-    /// The peer that was dialled as a provider.
+    /// The peer last dialled by the provider search.
     provider: Option<NodeId>,
-    /// Peers that are dialled because a request asks for what they serve.
+    /// Providers being dialled for a request.
     tried: BTreeSet<NodeId>,
-    /// When to look again for a session to release.
+    /// When to retry releasing sessions.
     trim_at: Option<Mono>,
-    /// Sessions that were asked to end, and until when to wait for that.
+    /// Sessions asked to end, each with a timeout.
     asked: Awaited<NodeId>,
 }
 
-/// Why the plan has a peer dialled.
+/// The reason for a planned dial.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Purpose {
     LookAround,
@@ -71,18 +71,18 @@ impl Plan {
         self.look_at.is_some()
     }
 
-    /// Whether every known member may be a neighbour.
+    /// Whether the mesh is small enough to connect to every known member.
     pub(super) fn is_whole(&self, members: &Members) -> bool {
         members.len() <= self.low
     }
 
-    /// Whether there is anything to look for.
+    /// Whether neighbour selection is active.
     fn applies(&self, members: &Members) -> bool {
         self.has_begun() && !self.is_whole(members)
     }
 
-    /// Whether this node looks for more sessions. Sessions that others dialled count for half at
-    /// most: a crowd must not keep this node from choosing some neighbours itself.
+    /// Whether this node needs more sessions. Inbound sessions count for at most half, so that a
+    /// flood cannot stop it from choosing some neighbours itself.
     pub(super) fn lacks_sessions(&self, sessions: &Sessions, dials: &Dials) -> bool {
         let (counts, underway) = (sessions.counts(), dials.underway());
         counts.active + counts.own_handshakes + underway < self.low
@@ -103,13 +103,13 @@ impl Plan {
         self.look_at = self.look_at.map(|planned| planned.min(at));
     }
 
-    /// Looks around after a short random pause, so that others do not at the same time.
+    /// Schedules an exploratory dial soon, with jitter to desynchronise nodes.
     fn look_soon(&mut self, cx: &mut Context<'_>) {
         let pause = LOOK_SOON.0 / 2 + cx.entropy.below(LOOK_SOON.0);
         self.look_by(cx.now + Micros(pause));
     }
 
-    /// A session is active. Returns the peers to release, or `None` if the mesh is whole.
+    /// Handles a newly active session. Returns the peers to release, or `None` in a small mesh.
     pub(super) fn joined(
         &mut self,
         cx: &mut Context<'_>,
@@ -121,7 +121,7 @@ impl Plan {
             return None;
         }
         if !std::mem::replace(&mut self.is_part, true) {
-            // Nodes that start together may have formed several meshes.
+            // Nodes that start together may have formed disjoint meshes.
             self.look_soon(cx);
         }
         let mut released = Vec::new();
@@ -132,19 +132,19 @@ impl Plan {
         Some(released)
     }
 
-    /// A session is over. `released`: one of the two nodes had enough neighbours.
+    /// Handles an ended session. `released` means that one side had enough neighbours.
     pub(super) fn parted(&mut self, cx: &mut Context<'_>, peer: NodeId, released: bool) {
         self.asked.answered(&peer);
         self.wants = true;
         if !released {
             (self.want_at, self.want_pause) = (cx.now, WANT_FIRST);
             if !self.is_whole(cx.members) {
-                // The same cause may have ended other sessions: look beyond those that are left.
+                // The same fault may have ended other sessions, so explore beyond the remaining
+                // ones.
                 self.look_soon(cx);
             }
         } else if !cx.members.served_by(peer).is_empty() && self.want_at <= cx.now + WANT_FIRST {
-            // A provider has no room, so the next is asked later. Providers that were asked
-            // together count once.
+            // The provider is full, so back off. Providers that were dialled together count once.
             self.want_pause = self.want_pause.doubled(1, WANT_MAX);
             kernel::sometimes!(
                 self.want_pause == WANT_MAX,
@@ -154,7 +154,7 @@ impl Plan {
         }
     }
 
-    /// What members serve has changed.
+    /// Triggers a provider search after members' models change.
     pub(super) const fn check_providers(&mut self) {
         self.wants = true;
     }
@@ -176,7 +176,7 @@ impl Plan {
         }
     }
 
-    /// A dial led to no connection: another peer is tried soon for the same purpose.
+    /// After a failed dial, schedules another soon for the same purpose.
     pub(super) fn not_reached(&mut self, now: Mono, peer: NodeId) {
         if self.looked.take_if(|looked| *looked == peer).is_some() {
             self.look_by(now + LOOK_AGAIN);
@@ -186,8 +186,8 @@ impl Plan {
         }
     }
 
-    /// Whether to dial one peer beyond the low watermark now. Such dials join the parts of a mesh
-    /// that was cut in two, and mix a mesh that grew in a row.
+    /// Whether an exploratory dial is due. These heal partitions, and shuffle a mesh that grew as a
+    /// chain.
     pub(super) fn take_look(&mut self, cx: &mut Context<'_>) -> bool {
         let is_due = self.applies(cx.members) && self.look_at.is_some_and(|at| at <= cx.now);
         if is_due {
@@ -196,8 +196,7 @@ impl Plan {
         is_due
     }
 
-    /// If a search is due: the providers that may be dialled for models that too few neighbours
-    /// serve.
+    /// If a search is due, returns dialable providers of models that too few neighbours serve.
     pub(super) fn take_search(
         &mut self,
         cx: &Context<'_>,
@@ -217,17 +216,15 @@ impl Plan {
             && sessions.counts().active + dials.underway() < self.high
             && self.kept_providers(cx.members, sessions).len() < self.high / PROVIDERS_SHARE;
         let mut providers = substitutes(cx, sessions, dials, &wanted);
-        // Where no neighbour serves a model, a provider is asked even if it has enough neighbours
-        // or was not reached.
+        // If no neighbour serves a model, dial its providers even during cooldown or backoff.
         wanted.retain(|(peer, none)| dials.may_be_taken(*peer, cx.now, *none));
         providers.extend(wanted.into_iter().map(|(peer, _)| peer));
         providers.retain(|_| room);
         Some(providers)
     }
 
-    /// Whether a request may have one more provider dialled. Above the high watermark a provider
-    /// displaces another neighbour, so few are dialled `on_chance`: only because they may have
-    /// room.
+    /// Whether another provider may be dialled for a request. Above the high watermark it displaces
+    /// a neighbour, so speculative (`on_chance`) dials are limited.
     pub(super) fn may_try(
         &mut self,
         members: &Members,
@@ -247,7 +244,7 @@ impl Plan {
         self.tried.len() < TRIED_MAX
     }
 
-    /// Providers of models that too few neighbours serve, each with whether no neighbour does.
+    /// Providers of underserved models, each flagged if no neighbour serves its model at all.
     fn wanted(&self, members: &Members, sessions: &Sessions) -> Vec<(NodeId, bool)> {
         let mut served: BTreeMap<ModelId, usize> = BTreeMap::new();
         for model in sessions.active().flat_map(|of| members.served_by(of.0)) {
@@ -265,8 +262,8 @@ impl Plan {
         wanted
     }
 
-    /// How many neighbours should serve each model: as many as every member can have, given the
-    /// known providers. If each member took three of few places, some would have none.
+    /// The target number of neighbours per model: a fair share of the known providers' sessions. If
+    /// every member took three of a scarce supply, some would get none.
     fn targets(&self, members: &Members) -> BTreeMap<ModelId, usize> {
         let mut places: BTreeMap<ModelId, usize> = BTreeMap::new();
         for model in members.providers().flat_map(|(_, models)| models) {
@@ -282,7 +279,7 @@ impl Plan {
         self.trim_at.is_some_and(|at| at <= now)
     }
 
-    /// The peers to release because their sessions are above the high watermark.
+    /// The peers to release to get back down to the high watermark.
     pub(super) fn trim(&mut self, cx: &mut Context<'_>, sessions: &Sessions) -> Vec<NodeId> {
         self.asked.take_late(cx.now);
         let above = sessions.counts().active.saturating_sub(self.high);
@@ -294,15 +291,15 @@ impl Plan {
             .collect()
     }
 
-    /// A session that was asked to end is in use. Returns until when it is not asked again.
+    /// Spares a session that is in use. Returns when it may next be asked to end.
     pub(super) fn in_use(&mut self, now: Mono, peer: NodeId) -> Mono {
         kernel::sometimes!(true, "roster: a neighbour in use is not let go");
         self.asked.answered(&peer);
         now + SPARED
     }
 
-    /// Picks a random session of the ticket that has the most. So a crowd that one ticket's holder
-    /// makes displaces itself.
+    /// Picks a random session from the ticket with the most, so that a Sybil flood displaces
+    /// itself.
     fn release_one(&mut self, cx: &mut Context<'_>, sessions: &Sessions) -> Option<NodeId> {
         let kept = self.kept_providers(cx.members, sessions);
         let mut by_ticket: BTreeMap<Option<TicketKey>, Vec<NodeId>> = BTreeMap::new();
@@ -323,8 +320,8 @@ impl Plan {
         Some(peer)
     }
 
-    /// A session stays if it is in use or new. Sessions that this node dialled stay while they are
-    /// no more than half of the high watermark.
+    /// Sessions that are new or in use are kept, as are outbound sessions up to half the high
+    /// watermark.
     fn may_go(&self, now: Mono, since: Mono, session: &Session, all: &Sessions) -> bool {
         let crowded = all.counts().active > self.high + self.high / CROWD_SHARE;
         kernel::sometimes!(crowded, "roster: neighbours come in a crowd");
@@ -333,8 +330,8 @@ impl Plan {
         settled && free && session.spared <= now
     }
 
-    /// Neighbours that serve what few others do: the first three for each model, those that this
-    /// node dialled before the rest. Their share is limited, because anybody can make up models.
+    /// Neighbours kept because they serve scarce models: up to three per model, outbound sessions
+    /// first. The total is capped, since any peer can invent models.
     fn kept_providers(&self, members: &Members, sessions: &Sessions) -> BTreeSet<NodeId> {
         let mut active: Vec<_> = sessions.active().collect();
         active.sort_unstable_by_key(|(peer, since, session)| (!session.dialled, *since, *peer));
@@ -358,8 +355,8 @@ impl Plan {
     }
 }
 
-/// Providers that only their records name, for the models that no neighbour serves and whose
-/// `wanted` providers were lost. Their records keep such a model listed until they are dialled.
+/// Fallback providers, known only from records, for models that no neighbour serves and whose
+/// `wanted` providers were lost. Their records keep the model listed until they are dialled.
 fn substitutes(
     cx: &Context<'_>,
     sessions: &Sessions,
@@ -381,37 +378,34 @@ fn substitutes(
     providers
 }
 
-/// The average time between dials beyond the low watermark: a mesh that was cut in two is one again
-/// within minutes, and a node of 10,000 pays a handshake a minute.
+/// Mean interval between exploratory dials. A partition heals within minutes, at a cost of one
+/// handshake per node per minute, even with 10,000 nodes.
 const LOOK: Micros = Micros::from_secs(60);
-/// The same after the start and after a neighbour was lost. A peer that comes and goes causes no
-/// more dials than that.
+/// The interval after startup or losing a neighbour. Also limits dials caused by a flapping peer.
 const LOOK_SOON: Micros = Micros::from_secs(10);
-/// When a peer was not reached, the next is tried after this; each peer has its own back-off.
+/// Delay before trying another peer after a failed dial. Each peer also has its own backoff.
 const LOOK_AGAIN: Micros = Micros::from_secs(1);
-/// How many neighbours should serve a model, if as many are known: where one dies in the middle of
-/// an answer and the next is busy, a third resumes it.
+/// Target neighbours per model: if one dies mid-answer and the next is busy, a third resumes it.
 pub(crate) const PROVIDERS: usize = 3;
-/// Providers that are dialled for a request at once: after a power cut most of them may be gone,
-/// which a dial shows only after seconds. Two of all dials are left for members that call.
+/// Maximum concurrent dials for requests. After a power cut most providers may be down, and a dial
+/// takes seconds to fail. Leaves two dial slots for members that call.
 pub(crate) const TRIED_MAX: usize = 6;
-/// The part of the neighbourhood that is reserved for providers, as a divisor: a peer that makes up
-/// models gets no more of it.
+/// Divisor for the share of the neighbourhood reserved for providers. Caps what a peer gains by
+/// inventing models.
 const PROVIDERS_SHARE: usize = 4;
-/// The time between searches for a provider: a dial and a handshake are over by then.
+/// Initial interval between provider searches, long enough for a dial and a handshake.
 const WANT_FIRST: Micros = Micros::from_secs(5);
-/// The longest such time, after providers released this node: where they have too little room, each
-/// node asks this rarely.
+/// Maximum search backoff, reached when full providers keep releasing this node.
 const WANT_MAX: Micros = Micros::from_secs(300);
-/// A younger session is not released: its peer and the others do not know of each other yet.
+/// Minimum session age before release, so that introductions can complete.
 const SETTLED: Micros = Micros::from_secs(3);
-/// Where a crowd begins above the high watermark, as a divisor: then a session may end once its
-/// peer was told of the others. An introducer that hundreds join in a second has no more sessions
-/// than that.
+/// Divisor for the margin above the high watermark beyond which a session may be released as soon
+/// as its peer has all introductions. Bounds the sessions of an introducer that hundreds join in
+/// one second.
 const CROWD_SHARE: usize = 4;
-/// After this a session that was found in use may be asked again.
+/// How long a session that is in use is exempt from release.
 const SPARED: Micros = Micros::from_secs(10);
-/// After this, the request to a session that did not end counts as lost.
+/// Timeout for a release request.
 const ASKED: Micros = Micros::from_secs(5);
-/// The time between attempts to release sessions, while there are too many.
+/// Retry interval for releasing sessions while there are too many.
 const TRIM_AGAIN: Micros = Micros::from_secs(1);

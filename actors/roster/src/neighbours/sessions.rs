@@ -1,4 +1,4 @@
-//! The sessions of a network: one starts for each peer with a link, and is known until it is gone.
+//! Tracks a network's sessions: one per linked peer, from start until exit.
 
 use super::{Closed, Decision, Link};
 use kernel::Exit;
@@ -15,13 +15,13 @@ pub(crate) struct Sessions {
     counts: Counts,
 }
 
-/// How many sessions are in each state. Every step reads these counts.
+/// Session counts by state, cached because every step reads them.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counts {
     handshakes: usize,
     unauthenticated: usize,
     pub(crate) active: usize,
-    /// Sessions in handshake or active that this node dialled, and those of them in handshake.
+    /// Live outbound sessions, and how many of them are handshaking.
     pub(super) own: usize,
     pub(super) own_handshakes: usize,
 }
@@ -31,27 +31,26 @@ pub(super) struct Session {
     state: State,
     /// Whether the peer was known when the session began.
     known: bool,
-    /// Whether this incarnation of the roster started it, and so knows which credential it shows.
+    /// Whether this incarnation of the roster started it, and so knows the credential it presents.
     is_own: bool,
-    /// The session's links, newest last. Its next incarnation is told of them again.
+    /// The session's links, newest last. Resent if the session restarts.
     links: Vec<Link>,
-    /// The tickets that the peer was admitted by.
+    /// The tickets with which the peer was admitted.
     pub(super) basis: messages::Basis,
     /// Whether this node dialled the peer.
     pub(super) dialled: bool,
-    /// The session is not asked to end before this time.
+    /// The session is exempt from release until this time.
     pub(super) spared: Mono,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum State {
-    /// Not active, or not active again yet.
+    /// Not active yet, or recovering from a restart.
     #[default]
     Handshaking,
-    /// Both sides admitted each other, at this time.
+    /// Mutually admitted since this time.
     Active(Mono),
-    /// The session is ending, and its Down is still to come. A link that came up meanwhile waits
-    /// for the next session.
+    /// Ending, but its `Down` has not arrived. Holds any new link for the next session.
     Ending(Option<Link>),
 }
 
@@ -60,7 +59,7 @@ impl State {
         !matches!(self, Self::Ending(_))
     }
 
-    /// Whether the session has been active for a while.
+    /// Whether the session has been active for at least `LASTED`.
     fn lasted(self, now: Mono) -> bool {
         matches!(self, Self::Active(since) if now.since(since) >= LASTED)
     }
@@ -84,7 +83,7 @@ impl Sessions {
         matches!(self.state(peer), Some(State::Active(_)))
     }
 
-    /// The active sessions in the order of their peers, each with the time when it became active.
+    /// The active sessions, ordered by peer, each with its activation time.
     pub(super) fn active(&self) -> impl Iterator<Item = (NodeId, Mono, &Session)> {
         self.map.iter().filter_map(|(peer, of)| match of.state {
             State::Active(since) => Some((*peer, since, of)),
@@ -96,7 +95,7 @@ impl Sessions {
         self.active().map(|(peer, ..)| peer).collect()
     }
 
-    /// Peers whose session has been active for a while.
+    /// Peers whose session has been active for at least `LASTED`.
     pub(crate) fn lasting(&self, now: Mono) -> Vec<NodeId> {
         self.peers(|session| session.state.lasted(now))
     }
@@ -106,13 +105,13 @@ impl Sessions {
         self.peers(|session| session.state.is_live())
     }
 
-    /// Peers whose membership ends with this ticket.
+    /// Peers whose membership depends on this ticket.
     pub(crate) fn by_ticket(&self, ticket: TicketKey) -> Vec<NodeId> {
         self.peers(|session| session.basis.depends_on(ticket))
     }
 
-    /// Whether another handshake may begin. Unauthenticated peers get most of the room, but never
-    /// all of it: they cost nothing to make, and members must still get in.
+    /// Whether another handshake may start. Unauthenticated peers never get all the slots:
+    /// identities are free to create, and members must still be able to connect.
     pub(super) fn has_room(&self, known: bool) -> Result<(), Closed> {
         if self.counts.handshakes >= HANDSHAKES_MAX {
             kernel::sometimes!(true, "roster: too many handshakes");
@@ -125,7 +124,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Begins a session on a link. Without a link, adopts a session that runs already.
+    /// Starts a session on a link. Without a link, adopts a session that is already running.
     pub(super) fn begin(&mut self, peer: NodeId, known: bool, link: Option<Link>) -> Vec<Decision> {
         let session = Session {
             known,
@@ -139,7 +138,7 @@ impl Sessions {
         start.into_iter().chain(self.brief(peer)).collect()
     }
 
-    /// Gives another link to the peer's session, or to the next session if this one is ending.
+    /// Adds a link to the peer's session, or holds it for the next session if this one is ending.
     pub(super) fn add_link(&mut self, peer: NodeId, link: Link) -> Option<Decision> {
         if let State::Ending(older) = self.state(peer)? {
             kernel::sometimes!(true, "roster: a link comes up while a session ends");
@@ -161,19 +160,19 @@ impl Sessions {
         Some(Decision::Link(peer, link))
     }
 
-    /// The session is gone and its Down is on the way: the link waits for the next session.
+    /// Holds a link for the next session, while this session's `Down` is in flight.
     pub(super) fn defer_link(&mut self, peer: NodeId, link: Link) {
         self.set(peer, State::Ending(Some(link)));
     }
 
-    /// The peer is admitted by this credential.
+    /// Records the credential with which the peer was admitted.
     pub(super) fn came_by(&mut self, peer: NodeId, credential: &Credential) {
         if let Some(session) = self.map.get_mut(&peer) {
             session.basis = credential.basis();
         }
     }
 
-    /// Both sides admitted each other. Returns whether the session is active now.
+    /// Activates a session after mutual admission. Returns whether it is now active.
     pub(super) fn activate(&mut self, now: Mono, peer: NodeId) -> bool {
         if self.state(peer) == Some(State::Handshaking) {
             self.set(peer, State::Active(now));
@@ -187,7 +186,7 @@ impl Sessions {
         }
     }
 
-    /// A session reports its end; its Down follows.
+    /// Handles a session reporting its end. Its `Down` follows.
     pub(super) fn end(&mut self, now: Mono, peer: NodeId, why: Ended) -> Vec<Decision> {
         let Some(state) = self.state(peer) else {
             kernel::sometimes!(true, "roster: a session of an earlier incarnation ends");
@@ -198,8 +197,8 @@ impl Sessions {
             return Vec::new();
         }
         self.set(peer, State::Ending(None));
-        // A node that joined again has sessions that began with its earlier ticket. A peer that
-        // refuses the new ticket denies it in the next handshake.
+        // After a rejoin, the denial may refer to the old ticket. A peer that refuses the new
+        // ticket will do so in the next handshake.
         let is_own = self.map.get(&peer).is_some_and(|session| session.is_own);
         let is_of_old = (!is_own || matches!(state, State::Active(_)))
             && matches!(why, Ended::DeniedByPeer(Deny::Revoked | Deny::Expired));
@@ -208,7 +207,7 @@ impl Sessions {
         vec![Decision::Ended { peer, lasted, why }]
     }
 
-    /// An incarnation of a session is down.
+    /// Handles the exit of a session's incarnation.
     pub(super) fn down(&mut self, now: Mono, peer: NodeId, why: &Exit) -> Vec<Decision> {
         let Some(state) = self.state(peer) else {
             return Vec::new();
@@ -220,7 +219,7 @@ impl Sessions {
         if why.is_crash() {
             kernel::sometimes!(true, "roster: a session crashes");
             self.set(peer, State::Handshaking);
-            // The next incarnation does not count the streams of this one.
+            // The next incarnation does not know about this one's streams.
             self.spare(peer, now + STREAMS_MAX);
             return self.brief(peer).collect();
         }
@@ -235,7 +234,7 @@ impl Sessions {
         decisions
     }
 
-    /// Ends a session that no message reaches.
+    /// Kills an unresponsive session and closes its links.
     pub(crate) fn kill(&self, peer: NodeId, why: Closed) -> Vec<Decision> {
         let close = self.links(peer).map(|link| Decision::Close(link, why));
         [Decision::Kill(peer)].into_iter().chain(close).collect()
@@ -254,7 +253,7 @@ impl Sessions {
         assert!(links.all(|links| links <= LINKS_MAX), "too many links");
     }
 
-    /// Tells the current incarnation of a session all that the session was told.
+    /// Sends the session's current incarnation all the state it needs.
     fn brief(&self, peer: NodeId) -> impl Iterator<Item = Decision> {
         let links = self.links(peer).map(move |link| Decision::Link(peer, link));
         links.chain([Decision::Brief(peer), Decision::Watch(peer)])
@@ -274,7 +273,7 @@ impl Sessions {
         such.map(|(peer, _)| *peer).collect()
     }
 
-    /// Adds the session of a peer that has none.
+    /// Inserts a session for a peer that has none.
     fn put(&mut self, peer: NodeId, session: Session) {
         self.counts.change(&session, |count| *count += 1);
         self.map.insert(peer, session);
@@ -294,7 +293,7 @@ impl Sessions {
 }
 
 impl Counts {
-    /// Changes each count that includes the session.
+    /// Applies `change` to each count that includes the session.
     fn change(&mut self, session: &Session, change: impl Fn(&mut usize)) {
         let is_handshaking = session.state == State::Handshaking;
         for (count, includes) in [
@@ -311,15 +310,13 @@ impl Counts {
     }
 }
 
-/// An end that says nothing about membership.
+/// An end reason with no bearing on membership.
 const RESET: Ended = Ended::LinkLost(LinkLoss::Reset);
-/// Links that a session's next incarnation is told of: those that may still be up.
+/// Maximum links resent to a restarted session: as many as may still be up.
 const LINKS_MAX: usize = 3;
-/// Handshakes that unauthenticated peers may have at once.
+/// Maximum concurrent handshakes with unauthenticated peers.
 const UNAUTHENTICATED_MAX: usize = HANDSHAKES_MAX * 3 / 4;
-/// A session that was active for this long was no accident: the back-off starts again, and its peer
-/// has earned its place.
+/// A session that stays active this long resets the backoff and makes its peer trusted.
 const LASTED: Micros = Micros::from_secs(10);
-/// After this, the streams of a session's earlier incarnation are over: a session that leaves has
-/// the same limit.
+/// Maximum lifetime of an earlier incarnation's streams. A leaving session has the same limit.
 const STREAMS_MAX: Micros = Micros::from_secs(60);
