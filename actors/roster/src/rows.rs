@@ -1,4 +1,4 @@
-//! The roster's rows in the database, and their stored format.
+//! The roster's database rows and their stored format.
 
 use crate::choices::Choices;
 use crate::members::Known;
@@ -8,9 +8,9 @@ use messages::ports::store::{Key, Table};
 use messages::{Credential, Kind, NetworkId, NodeId, SignedRecord, Stamp, TicketKey};
 use serde::Serialize;
 
-/// A key, and its value; `None` deletes the row.
+/// A key and its value; `None` deletes the row.
 pub(crate) type Write = (Key, Option<Bytes>);
-/// A member: its record, its credential, and how it came to be known.
+/// A member's record, its credential, and how it became known.
 pub(crate) type StoredMember = (Option<SignedRecord>, Credential, Known);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Row {
         )
     }
 
-    /// `None`: the row cannot be read, or does not belong to this roster.
+    /// Returns `None` if the row is unreadable or does not belong to this roster.
     pub(crate) fn read(network: NetworkId, key: &Key, value: &[u8]) -> Option<Self> {
         use postcard::from_bytes;
         let id = <[u8; 32]>::try_from(&*key.row).ok();
@@ -74,7 +74,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Option<Bytes> {
     postcard::to_stdvec(value).ok().map(Bytes::from)
 }
 
-/// A row without the last two fields is of an owner's ticket that makes members.
+/// A row without the last two fields describes an ordinary member ticket issued by an owner.
 fn read_issued(value: &[u8]) -> Option<Issued> {
     postcard::from_bytes(value).ok().or_else(|| {
         let (name, made, expires) = postcard::from_bytes(value).ok()?;
@@ -88,6 +88,6 @@ fn read_issued(value: &[u8]) -> Option<Issued> {
     })
 }
 
-/// The row of a register's stamp is its kind, then its id. The register of capabilities has no id.
+/// A stamp's row key is the register's kind followed by its id, which is empty for capabilities.
 const STAMP_ROW: [u8; 2] = Kind::CAPABILITIES.0.to_le_bytes();
 const CHOICES_ROW: &[u8] = b"choices";

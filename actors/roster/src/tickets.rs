@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tickets(BTreeMap<TicketKey, Issued>);
 
-/// What a user asks for in a new ticket, and where the ticket's holder reaches this node.
+/// The terms of a new ticket, and how its holder can reach this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NewTicket {
     pub(crate) name: Label<NAME_BYTES_MAX>,
@@ -43,7 +43,7 @@ impl NewTicket {
     }
 }
 
-/// Why a user's request is refused. A node id is that of the network's owner.
+/// Why a user's request is refused. Any `NodeId` is the network's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error("Only the network's owner and its controllers can invite. Ask {0}.")]
@@ -87,16 +87,16 @@ impl Tickets {
         self.0.insert(ticket, issued);
     }
 
-    /// Lists a ticket that was unknown, as far as there is room. The relay compares its own list of
-    /// members with these tickets.
+    /// Records an unknown ticket, if there is room. The relay checks its own member list against
+    /// these tickets.
     pub(crate) fn remember(&mut self, grant: &Grant) {
         if self.0.len() < ISSUED_MAX {
             self.add(grant.ticket, Issued::of(grant));
         }
     }
 
-    /// Whether a membership depends on a ticket that this node has to know and does not. The list
-    /// of a community's owner decides who is a member, and may come from an older copy of its
+    /// Whether a credential depends on a ticket that this node should have a record of but does
+    /// not. A community owner's list is authoritative, and may come from an older copy of its
     /// folder.
     pub(crate) fn is_unknown(&self, seed: &Seed, credential: &Credential) -> bool {
         let ticket = credential.ticket().filter(|_| seed.revokes_unknown);
@@ -115,7 +115,7 @@ impl Tickets {
         self.0.iter().map(row).collect()
     }
 
-    /// Makes and signs a ticket. The caller adds it once it is durable.
+    /// Creates and signs a ticket. The caller adds it once it is durable.
     pub(crate) fn issue(
         &self,
         node: &Identity,
@@ -142,7 +142,7 @@ impl Tickets {
             kernel::sometimes!(true, "roster: too many tickets are issued");
             return Err(Refusal::TooMany);
         }
-        // A ticket is later than those of the same name before it, even if the clock was set back.
+        // Issue times increase per name, even if the clock goes backwards.
         let same = self
             .0
             .values()
@@ -177,8 +177,8 @@ impl Tickets {
         Ok((ticket, issued))
     }
 
-    /// The value of a revocation of this ticket, if this node may revoke it. `is_node`: the key is
-    /// the id of a node, and so no ticket.
+    /// The revocation payload for this ticket, if this node may revoke it. `is_node` means that the
+    /// key is a node id rather than a ticket.
     pub(crate) fn revocation_value(
         &self,
         node: &Identity,
@@ -194,16 +194,16 @@ impl Tickets {
             let value: OfController = (*issued?, (**by).clone());
             return encode(&value);
         }
-        // An owner may revoke tickets that it does not know: those of controllers and of other
-        // owners, and those that it issued after its folder was copied.
+        // An owner may revoke unknown tickets: those issued by controllers or other owners, or by
+        // itself after its folder was copied.
         let has_others = node.seed.revokes_unknown
             || node.founder != node.seed.me
             || self.0.values().any(|of| of.controls);
         (issued.is_some() || has_others && !is_node).then(Bytes::new)
     }
 
-    /// The ticket with which a guest may invite, and whether it is written yet. Every owner makes
-    /// the same one for all computers of a guest's ticket, each time.
+    /// A guest's successor ticket, and whether it is durable yet. It is deterministic: every owner
+    /// derives the same one for all computers on the guest's ticket.
     pub(crate) fn successor(&self, node: &Identity, guest: &Credential) -> Option<(Ticket, bool)> {
         let (origin, before) = (Origin::of(guest)?, &guest.joined()?.grant.grant);
         let seed = Digest::of("mesh-node successor v1", &[&origin.guest.0]);
@@ -234,8 +234,8 @@ impl Tickets {
         all.filter_map(|(ticket, issued)| Some((*ticket, Mark::of(&issued.name).origin()?)))
     }
 
-    /// The tickets to revoke, because a successor and its guest's ticket end together. Released
-    /// nodes do not know that by themselves.
+    /// The tickets to revoke so that a successor and its guest's ticket end together. Released
+    /// nodes do not infer this themselves.
     pub(crate) fn to_revoke(&self, revoked: &Revocations) -> Vec<TicketKey> {
         let other = |(ticket, origin): (TicketKey, Origin)| {
             if revoked.contains(&ticket) {
@@ -247,12 +247,12 @@ impl Tickets {
     }
 
     pub(crate) fn invariants(&self) {
-        // Tickets that were being written when the last one was accepted come on top.
+        // In-flight writes can push the count past the limit.
         assert!(self.0.len() <= ISSUED_MAX + PENDING_MAX, "too many tickets");
     }
 }
 
-/// The right that this node's tickets for members grant.
+/// The right granted by this node's member tickets.
 pub(crate) fn right_to_issue(node: &Identity) -> Result<Right, Refusal> {
     match &node.seed.credential {
         _ if node.is_owner() => Ok(Right::Member),
@@ -266,7 +266,7 @@ pub(crate) fn right_to_issue(node: &Identity) -> Result<Right, Refusal> {
     }
 }
 
-/// The key by which a revocation names a ticket that this node issued.
+/// The key that identifies one of this node's tickets in a revocation.
 fn key_of(node: &Identity, ticket: TicketKey, issued: &Issued) -> TicketKey {
     // A co-owner may have issued tickets as a controller.
     if node.is_owner() && issued.right.is_none() {
@@ -275,10 +275,10 @@ fn key_of(node: &Identity, ticket: TicketKey, issued: &Issued) -> TicketKey {
     key_under(node.seed.me, ticket)
 }
 
-/// Whether the right by which this node issued a ticket was revoked.
+/// Whether the right under which this node issued a ticket is revoked.
 fn is_void(issued: &Issued, revoked: &Revocations) -> bool {
     issued.right.is_some_and(|right| revoked.contains(&right))
 }
 
-/// Guests whom one owner lets invite: each may invite others, and they must not use up its tickets.
+/// Maximum successors per owner, so that chains of invitations cannot use up its tickets.
 const SUCCESSORS_MAX: usize = ISSUED_MAX / 4;

@@ -1,5 +1,4 @@
-//! What users ask of the roster, and what follows from it: tickets and successors, this node's own
-//! credential, choices and names.
+//! User requests and related state: tickets, successors, this node's credential, choices and names.
 
 use crate::Roster;
 use crate::choices::{Choices, may_name};
@@ -25,12 +24,12 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The moments after a user has joined again. A session of the earlier roster may still be showing
-/// the earlier ticket, also where this roster believes that it has started that session.
+/// The grace period after a rejoin. A session from the earlier roster may still present the old
+/// ticket, even if this roster believes that it started the session.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Rejoining {
     until: Mono,
-    /// The peers that have refused once. Their next refusal is of the new ticket.
+    /// Peers that have refused once. A second refusal applies to the new ticket.
     refused: BTreeSet<NodeId>,
 }
 
@@ -52,7 +51,7 @@ impl Roster {
         request: AdminRequest,
         step: &mut Step<'_>,
     ) -> Result<(), Refusal> {
-        // A credential that lets it invite may be among the rows that it has yet to read.
+        // The rows still to be loaded may hold a credential that allows inviting.
         if self.durable.is_loading() {
             return Err(Refusal::Starting);
         }
@@ -120,7 +119,7 @@ impl Roster {
         !self.choices.latest(self.naming.title()).owners_invite_alone
     }
 
-    /// The ticket that an offer stands for.
+    /// The ticket terms for an offer.
     fn terms(
         &self,
         person: &Name,
@@ -143,7 +142,7 @@ impl Roster {
         Ok(NewTicket::new(mark.name(person), expires, controls))
     }
 
-    /// A ticket with no more rights, and no later expiry, than the member's present one.
+    /// A ticket with no more rights and no later expiry than the member's current one.
     fn replacement(&self, peer: NodeId, person: &Name, expires: Option<Wall>) -> Option<NewTicket> {
         let held = self.members.credential(peer)?;
         Some(NewTicket::new(
@@ -180,7 +179,7 @@ impl Roster {
         let is_node = self.members.knows(NodeId(ticket.0)) || ticket.0 == node.seed.me.0;
         let value = self.gate.tickets().revocation_value(node, ticket, is_node);
         let value = value.ok_or(Refusal::NoSuchTicket)?;
-        // One that is in force but not durable is written again, so that the answer is true.
+        // Rewrite a revocation that is not yet durable, so that `Done` is accurate.
         if self.gate.revoked().contains(&ticket) && !self.durable.is_unwritten(ticket) {
             step.answer(query, Answer::Done);
             return Ok(());
@@ -196,7 +195,7 @@ impl Roster {
 
 /// Successors.
 impl Roster {
-    /// Gives an active peer a ticket with which it may invite, if it is a controller's guest.
+    /// Sends a successor ticket to an active peer, if it is a controller's guest.
     pub(crate) fn promote(&mut self, peer: NodeId, step: &mut Step<'_>) {
         let is_guest = |of: &&Credential| of.rank() == Rank::Guest && of.mark() == Mark::Invited;
         let may = self.node.is_owner() && self.members_invite();
@@ -227,7 +226,7 @@ impl Roster {
         }
     }
 
-    /// Revokes what ends with the tickets that were revoked in this step.
+    /// Revokes the tickets that depend on those revoked in this step.
     pub(crate) fn revoke_dependent(&mut self, step: &mut Step<'_>) {
         if self.durable.is_loading() || !self.node.is_owner() {
             return;
@@ -267,7 +266,7 @@ impl Roster {
         self.promote_all(step);
     }
 
-    /// Puts choices in force.
+    /// Applies the choices.
     pub(crate) fn set_choices(&mut self, choices: Choices, step: &mut Step<'_>) {
         let renewed = choices.in_place_of(self.joined_by);
         if let Some(credential) = renewed.filter(|it| **it != self.node.seed.credential) {
@@ -295,8 +294,8 @@ impl Roster {
         self.naming.touch();
     }
 
-    /// A session may have begun with another credential: before a renewal, or before this node
-    /// joined again or changed its person's name.
+    /// Sends a session the current credential. It may have started with an older one, before a
+    /// renewal, a rejoin or a change of the person's name.
     pub(crate) fn tell_credential(&self, peer: NodeId, step: &mut Step<'_>) {
         let is_known = self.node.is_named() && !self.durable.is_loading();
         if self.renewed_at.is_some() || is_known {
@@ -305,7 +304,8 @@ impl Roster {
         }
     }
 
-    /// Why a session has ended. A refusal just after a renewal may be of the earlier credential.
+    /// Treats a refusal just after a renewal as a lost link, since it may refer to the old
+    /// credential.
     pub(crate) fn unless_renewed(&mut self, peer: NodeId, why: Ended, now: Mono) -> Ended {
         let is_recent = self.renewed_at.is_some_and(|at| now.since(at) < RENEWING);
         let is_refusal = why == Ended::DeniedByPeer(Deny::Revoked);
@@ -316,9 +316,9 @@ impl Roster {
     }
 }
 
-/// Names and relays of members.
+/// Members' names and relays.
 impl Roster {
-    /// A peer is admitted.
+    /// Records an admitted peer's identity.
     pub(crate) fn note_member(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
         if shown.rank() == Rank::Founder && self.node.founder == self.node.seed.owner {
             self.node.founder = peer;
@@ -333,7 +333,7 @@ impl Roster {
         }
     }
 
-    /// Takes the relays in a member's verified record, as far as the member may name any.
+    /// Applies the relays in a member's verified record, if it is allowed to add them.
     pub(crate) fn learn_relays(
         &mut self,
         (author, credential): (NodeId, &Credential),
@@ -361,7 +361,7 @@ impl Roster {
         }
     }
 
-    /// Tells the observer the names, if they may have changed.
+    /// Sends the names to the observer, if they may have changed.
     pub(crate) fn tell_names(&mut self, step: &mut Step<'_>) {
         let may_tell = self.node.is_named() && !self.durable.is_loading();
         if !may_tell || !self.naming.is_due(step.now, &self.members) {
@@ -406,5 +406,5 @@ impl Roster {
     }
 }
 
-/// Longer than a handshake may take.
+/// Grace period after a renewal or rejoin. Longer than the handshake timeout.
 const RENEWING: Micros = Micros::from_secs(6);

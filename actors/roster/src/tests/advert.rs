@@ -1,8 +1,8 @@
-//! This node's own record: when it is signed, and who sees it.
+//! Signing and publishing this node's own record.
 
 use super::*;
 
-/// This node's own records that a peer was shown.
+/// This node's records that were sent to a peer.
 fn own(bench: &Fixture, peer: u8) -> Vec<SignedRecord> {
     let entries = bench.frames_to(peer).into_iter().flatten();
     let mut records: Vec<SignedRecord> = entries.map(|entry| entry.record).collect();
@@ -10,7 +10,7 @@ fn own(bench: &Fixture, peer: u8) -> Vec<SignedRecord> {
     records
 }
 
-/// The value of the record, with this many models.
+/// A record value listing this many models.
 pub(super) fn own_value(models: u8) -> Input {
     let value = capabilities(addrs(ME), (0..models).map(model)).encode();
     Input::Own(value.unwrap())
@@ -21,7 +21,7 @@ fn models(signed: &SignedRecord) -> usize {
     Capabilities::decode(value).unwrap().llms.len()
 }
 
-/// A roster with an active peer, whose first record is out.
+/// A roster that has sent its first record to an active peer.
 fn published() -> (Fixture, SignedRecord) {
     let mut bench = Fixture::with(&[PEER]);
     bench.tell(own_value(1));
@@ -31,7 +31,7 @@ fn published() -> (Fixture, SignedRecord) {
 }
 
 #[test]
-fn the_record_verifies_holds_what_it_was_given_and_is_signed_once() {
+fn signs_valid_record_once_per_value() {
     let (mut bench, record) = published();
     let mut entry = advert(ME, 1);
     entry.record = record.clone();
@@ -41,7 +41,7 @@ fn the_record_verifies_holds_what_it_was_given_and_is_signed_once() {
 }
 
 #[test]
-fn nobody_sees_a_record_before_it_is_durable() {
+fn withholds_record_until_durable() {
     let mut bench = Fixture::with(&[PEER]);
     assert_eq!(bench.tell(own_value(1)), [Write]);
     bench.tell(active(PEER));
@@ -54,7 +54,7 @@ fn nobody_sees_a_record_before_it_is_durable() {
 }
 
 #[test]
-fn a_change_during_a_write_is_the_next_record() {
+fn coalesces_changes_during_write() {
     let (mut bench, first) = published();
     assert_eq!(bench.tell(own_value(2)), [Write]);
     assert_eq!(bench.tell(own_value(3)), []);
@@ -67,7 +67,7 @@ fn a_change_during_a_write_is_the_next_record() {
 }
 
 #[test]
-fn a_new_incarnation_keeps_the_record_that_still_holds_and_its_stamp() {
+fn restart_reuses_unchanged_record_and_stamp() {
     let (_, record) = published();
     let stored = (Some(record.clone()), credential(ME), true);
     let key = row_key(store::Table::Members, &node(ME).0);
@@ -78,8 +78,7 @@ fn a_new_incarnation_keeps_the_record_that_still_holds_and_its_stamp() {
     assert_eq!(own(&next, PEER), [], "not before it is known to hold");
     next.tell(own_value(1));
     assert_eq!(own(&next, PEER), std::slice::from_ref(&record));
-    // What changed meanwhile gets a later stamp, though the clock went back. The change came before
-    // the rows.
+    // A change made before the load gets a later stamp, even though the clock went backwards.
     let mut changed = Fixture::loading(seed(ME));
     changed.on.now.wall = Wall(5);
     assert_eq!(changed.tell(own_value(9)), []);
@@ -91,7 +90,7 @@ fn a_new_incarnation_keeps_the_record_that_still_holds_and_its_stamp() {
 }
 
 #[test]
-fn sessions_are_told_at_once_what_is_served_and_to_whom() {
+fn forwards_model_and_load_changes_immediately() {
     let (mut bench, _) = published();
     bench.sent.clear();
     let served = vec![(ModelId([1; 32]), DEVICE)];
@@ -111,7 +110,7 @@ fn sessions_are_told_at_once_what_is_served_and_to_whom() {
 }
 
 #[test]
-fn a_session_without_room_is_told_later_whom_its_owner_lets_in() {
+fn resends_serves_after_full_mailbox() {
     let (mut bench, _) = published();
     bench.tell(Input::Serves(Vec::new(), Accepting::Busy));
     let serves = bench.told(PEER).pop().unwrap();

@@ -1,4 +1,4 @@
-//! What the gossip store is told: whose records it may keep.
+//! Membership updates for the gossip store, which determine whose records it keeps.
 
 use super::durable::rows;
 use super::*;
@@ -8,12 +8,12 @@ use messages::wire::latest::Gossip;
 
 pub(super) const STORE: fn() -> Address = || Address::GossipStore(network());
 
-/// What the gossip store is told by these effects.
+/// The messages to the gossip store among these effects.
 pub(super) fn told(effects: &[Effect]) -> Vec<Records> {
     kernel::told!(effects, Message::GossipStore(_, input) => input.clone()).collect()
 }
 
-/// Updates a gossip store's members. A membership may end before the store was told of it.
+/// Applies an update to a model of the gossip store. It may remove a member that was never added.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the messages that a roster sends"
@@ -23,7 +23,7 @@ pub(super) fn learn(known: &mut BTreeSet<NodeId>, input: Records) {
         Records::Members(members) => {
             *known = members.into_iter().map(|(member, _)| member).collect();
         }
-        // It comes a second time where the member has another ticket.
+        // Sent again when the member's ticket changes.
         Records::Member(peer, _) => drop(known.insert(peer)),
         Records::NotMember(peer) | Records::Evicted(peer, _) => drop(known.remove(&peer)),
         // Confirmed authors are not members.
@@ -35,12 +35,12 @@ pub(super) fn learn(known: &mut BTreeSet<NodeId>, input: Records) {
     }
 }
 
-/// What the gossip store was told since the last call.
+/// The messages sent to the gossip store since the last call.
 fn updates(bench: &mut Fixture) -> Vec<Records> {
     told(&std::mem::take(&mut bench.sent))
 }
 
-/// All of them joined by the ticket that most members have.
+/// A full member list in which everyone joined with the default ticket.
 fn members(peers: &[u8]) -> Records {
     let named = |peer: &u8| (node(*peer), Some(ticket_key(100)));
     let mut peers: Vec<_> = peers.iter().map(named).collect();
@@ -52,14 +52,14 @@ fn member(peer: NodeId) -> Records {
     Records::Member(peer, Some(ticket_key(100)))
 }
 
-/// One message for each, in order of the ids.
+/// One message per peer, sorted by id.
 fn each(what: fn(NodeId) -> Records, peers: &[u8]) -> Vec<Records> {
     let mut peers: Vec<NodeId> = peers.iter().map(|peer| node(*peer)).collect();
     peers.sort_unstable();
     peers.into_iter().map(what).collect()
 }
 
-/// A ticket is revoked, and then the members that joined by it end, in order of the ids.
+/// A revocation followed by the removal of the ticket's members, sorted by id.
 fn withdrawn(ticket: u8, peers: &[u8]) -> Vec<Records> {
     let mut told = vec![Records::Revoked(vec![ticket_key(ticket)])];
     told.extend(each(Records::NotMember, peers));
@@ -67,7 +67,7 @@ fn withdrawn(ticket: u8, peers: &[u8]) -> Vec<Records> {
 }
 
 #[test]
-fn nothing_is_told_while_loading_and_all_when_ready() {
+fn defers_member_updates_until_loaded() {
     let mut bench = Fixture::loading(seed(ME));
     bench.tell(link_up(PEER, 1));
     bench.tell(judge(PEER, credential(PEER)));
@@ -80,13 +80,13 @@ fn nothing_is_told_while_loading_and_all_when_ready() {
     bench.tell(Input::Loaded(Vec::new()));
     let withdrawn = Records::Revoked(vec![ticket_key(101)]);
     assert_eq!(updates(&mut bench), [members(&[10, 11]), withdrawn]);
-    // A peer that was judged while nothing was known presents itself again.
+    // A peer that asked during the load presents its credential again.
     bench.tell(judge(PEER, credential(PEER)));
     assert_eq!(updates(&mut bench), each(member, &[PEER]));
 }
 
 #[test]
-fn a_proof_makes_an_author_and_no_member() {
+fn confirms_author_without_adding_member() {
     let mut bench = Fixture::with(&[PEER]);
     updates(&mut bench);
     let shown = vec![(node(30), credential(30)), (node(31), credential(32))];
@@ -107,7 +107,7 @@ fn a_proof_makes_an_author_and_no_member() {
 }
 
 #[test]
-fn a_peer_that_asks_gets_the_proof_of_members_and_of_this_node() {
+fn returns_own_and_member_credentials_on_request() {
     let mut bench = Fixture::with(&[PEER]);
     let end = bench.on.now.wall + Micros::from_secs(1);
     bench.tell(judge(12, join(&ticket(101, Some(end)), node(12))));
@@ -131,7 +131,7 @@ fn a_peer_that_asks_gets_the_proof_of_members_and_of_this_node() {
 }
 
 #[test]
-fn a_member_that_is_judged_is_told_of_once() {
+fn reports_admitted_member_once_per_ticket() {
     let mut bench = Fixture::new(seed(ME));
     updates(&mut bench);
     bench.tell(link_up(PEER, 1));
@@ -152,7 +152,7 @@ fn a_member_that_is_judged_is_told_of_once() {
 }
 
 #[test]
-fn members_that_are_restored_are_told_of_with_all_others_or_by_themselves() {
+fn reports_restored_members_on_first_or_late_load() {
     let mut bench = Fixture::with(&[10]);
     bench.tell(introduced(OWNER, [advert(10, 1), advert(11, 1)]));
     bench.wait(Micros::from_secs(3));
@@ -170,7 +170,7 @@ fn members_that_are_restored_are_told_of_with_all_others_or_by_themselves() {
 }
 
 #[test]
-fn a_revoked_peer_is_no_member_in_the_same_step() {
+fn reports_revoked_members_in_same_step() {
     let mut bench = Fixture::apart_from(&[PEER]);
     bench.tell(introduced(PEER, [advert(10, 1), advert_by(101, 11)]));
     updates(&mut bench);
@@ -187,7 +187,7 @@ fn a_revoked_peer_is_no_member_in_the_same_step() {
 }
 
 #[test]
-fn a_member_whose_time_is_over_is_no_member_within_a_minute() {
+fn drops_expired_member_within_one_minute() {
     let mut bench = Fixture::new(seed(ME));
     let end = bench.on.now.wall + Micros::from_secs(30);
     let mut entry = advert(10, 1);
@@ -199,7 +199,7 @@ fn a_member_whose_time_is_over_is_no_member_within_a_minute() {
     assert_eq!(updates(&mut bench), each(Records::NotMember, &[10]));
 }
 
-/// Node ids without keys, all by the ticket that most members have: as many as get a place.
+/// Fills the default ticket's quota with keyless node ids.
 fn fill(bench: &mut Fixture, introducer: NodeId) {
     let mut entry = advert(10, 1);
     for number in 0..BY_TICKET_MAX {
@@ -213,7 +213,7 @@ fn fill(bench: &mut Fixture, introducer: NodeId) {
 }
 
 #[test]
-fn an_author_that_is_evicted_for_another_stays_known() {
+fn reports_eviction_without_ending_membership() {
     let is_eviction = |changes: &[Records]| {
         assert!(matches!(changes, [Records::Evicted(..)]), "{changes:?}");
     };
@@ -223,8 +223,8 @@ fn an_author_that_is_evicted_for_another_stays_known() {
     let mut changes = updates(&mut bench);
     changes.retain(|change| *change != member(node(20)));
     is_eviction(&changes);
-    // A connected member takes no place of theirs. When it disconnects it gets none, or another's.
-    // Its session ends with a report, or without one.
+    // A connected member is exempt from the quota. Disconnecting evicts it or another member,
+    // whether or not the session reports its end.
     let goes: [fn(&mut Fixture, u8); 2] = [
         |bench, peer| drop(bench.tell(ended(peer, LOST))),
         |bench, peer| drop(bench.session_down(peer, Exit::Normal)),

@@ -1,10 +1,10 @@
-//! Which peers a roster dials, and how often.
+//! Dial selection and backoff.
 
 use super::*;
 use crate::members::Members as Table;
 use messages::limits::{ADDRS_MAX, UNREACHED_MAX};
 
-/// The peers dialled in this time, with the moments; each dial fails at once.
+/// Runs for `span`, failing every dial immediately. Returns each dial's time (ms) and peer.
 fn dials(bench: &mut Fixture, span: Micros) -> Vec<(u64, NodeId)> {
     let (begin, end) = (bench.on.now.mono, bench.on.now.mono + span);
     let mut dials = Vec::new();
@@ -19,12 +19,11 @@ fn dials(bench: &mut Fixture, span: Micros) -> Vec<(u64, NodeId)> {
     dials
 }
 
-/// How many of these dials are of this peer.
 fn count_of(peer: u8, dials: &[(u64, NodeId)]) -> usize {
     dials.iter().filter(|(_, to)| *to == node(peer)).count()
 }
 
-/// Peers come for as long as makes them trusted, and are lost.
+/// Connects the peers long enough to become trusted, then drops them.
 fn visit(bench: &mut Fixture, peers: std::ops::Range<u8>) {
     for peer in peers.clone() {
         bench.activate(peer);
@@ -38,7 +37,7 @@ fn visit(bench: &mut Fixture, peers: std::ops::Range<u8>) {
 }
 
 #[test]
-fn contacts_are_dialled_at_once_and_members_after_a_moment() {
+fn dials_contacts_immediately_and_members_with_jitter() {
     let mut bench = Fixture::loading(seed(ME));
     assert_eq!(bench.tell(Input::Loaded(Vec::new())), [TellMembers, Dial]);
     assert_eq!(bench.dialled(), [node(OWNER)]);
@@ -50,14 +49,14 @@ fn contacts_are_dialled_at_once_and_members_after_a_moment() {
 }
 
 #[test]
-fn who_was_not_reached_is_dialled_soon_after_a_relay_is_back() {
+fn redials_unreachable_peers_when_relay_reconnects() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(failed(OWNER));
     dials(&mut bench, Micros::from_secs(120));
     bench.tell(Input::Relayed);
     let after = dials(&mut bench, Micros::from_secs(3));
     assert_eq!(count_of(OWNER, &after), 1, "{after:?}");
-    // For a peer that has enough neighbours nothing is new.
+    // The relay does not end the cooldown of a peer with enough neighbours.
     bench.activate(PEER);
     bench.tell(link_up(OWNER, 1));
     bench.tell(ended(OWNER, Ended::DeniedByPeer(Deny::Enough)));
@@ -67,7 +66,7 @@ fn who_was_not_reached_is_dialled_soon_after_a_relay_is_back() {
 }
 
 #[test]
-fn a_node_that_leaves_dials_nobody_and_begins_no_session() {
+fn leaving_node_starts_no_dials_or_sessions() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(failed(OWNER));
     bench.tell(link_up(PEER, 1));
@@ -82,7 +81,7 @@ fn a_node_that_leaves_dials_nobody_and_begins_no_session() {
 }
 
 #[test]
-fn the_back_off_doubles_to_thirty_seconds_and_is_spread() {
+fn backoff_doubles_up_to_30s_with_jitter() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(failed(OWNER));
     let moments = dials(&mut bench, Micros::from_secs(300));
@@ -97,7 +96,7 @@ fn the_back_off_doubles_to_thirty_seconds_and_is_spread() {
 }
 
 #[test]
-fn a_session_that_lasted_begins_the_back_off_again_and_a_short_one_does_not() {
+fn only_lasting_sessions_reset_backoff() {
     for (lasts, soon) in [(Micros::from_secs(10), true), (Micros::from_secs(9), false)] {
         let mut bench = Fixture::new(seed(ME));
         bench.tell(failed(OWNER));
@@ -112,7 +111,7 @@ fn a_session_that_lasted_begins_the_back_off_again_and_a_short_one_does_not() {
 }
 
 #[test]
-fn who_never_stayed_is_dialled_less_and_less_and_who_did_each_half_minute() {
+fn untrusted_peers_back_off_longer_than_trusted() {
     let mut bench = Fixture::with(&[OWNER]);
     for (peer, stays) in [(10, 0), (11, 10)] {
         bench.activate(peer);
@@ -130,13 +129,13 @@ fn who_never_stayed_is_dialled_less_and_less_and_who_did_each_half_minute() {
 }
 
 #[test]
-fn at_most_eight_dials_at_once_and_two_places_are_kept_for_trusted_ones() {
+fn reserves_two_of_eight_dial_slots_for_trusted_peers() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, (10..30).map(|peer| advert(peer, 1))));
     bench.wait(Micros::from_secs(1));
-    // The owner's dial takes one place; those known indirectly by one ticket take four.
+    // One slot for the owner, and four for indirectly known peers of one ticket.
     assert_eq!(bench.on.actor.neighbours.in_flight().len(), 5);
-    // Dials by another ticket fill up to six.
+    // A second ticket brings the indirect dials up to six.
     let by_another = (30..40).map(|peer| advert_by(101, peer));
     bench.tell(introduced(OWNER, by_another));
     bench.wait(Micros::from_secs(1));
@@ -149,7 +148,7 @@ fn at_most_eight_dials_at_once_and_two_places_are_kept_for_trusted_ones() {
 }
 
 #[test]
-fn two_places_are_kept_from_trusted_peers_that_do_not_answer() {
+fn reserves_two_dial_slots_for_indirect_peers() {
     let mut bench = Fixture::new(seed(ME));
     visit(&mut bench, 40..60);
     assert_eq!(bench.on.actor.neighbours.in_flight().len(), 6);
@@ -159,8 +158,8 @@ fn two_places_are_kept_from_trusted_peers_that_do_not_answer() {
 }
 
 #[test]
-fn who_refused_for_good_or_was_refused_is_left_alone_until_its_record_changes() {
-    // An expiry is the exception: one of the two clocks may be set right.
+fn permanent_refusal_stops_dials_until_record_changes() {
+    // Expiry is the exception, since either clock may be corrected.
     for (why, seconds, is_asked_again) in [
         (Ended::DeniedByPeer(Deny::BadCredential), 600, false),
         (Ended::DeniedHere(Deny::BadCredential), 600, false),
@@ -178,7 +177,7 @@ fn who_refused_for_good_or_was_refused_is_left_alone_until_its_record_changes() 
 }
 
 #[test]
-fn a_record_that_changes_all_the_time_brings_no_storm() {
+fn record_churn_does_not_cause_dial_storm() {
     let mut bench = Fixture::new(seed(ME));
     let mut count = 0;
     for stamp in 1..100 {
@@ -189,8 +188,8 @@ fn a_record_that_changes_all_the_time_brings_no_storm() {
 }
 
 #[test]
-fn the_owners_proof_that_this_node_is_revoked_stops_all_dials_and_shows() {
-    // A community has a name, and members who never saw a ticket.
+fn revocation_by_owner_stops_dials_and_is_reported() {
+    // A community has a name, and its members never see tickets.
     for (name, expected) in [
         ("", "you were removed from the network"),
         ("friends", "you are no longer a member"),
@@ -211,7 +210,7 @@ fn the_owners_proof_that_this_node_is_revoked_stops_all_dials_and_shows() {
 }
 
 #[test]
-fn another_node_with_this_identity_shows_as_long_as_peers_meet_it() {
+fn duplicate_identity_warning_expires_unless_renewed() {
     let mut bench = Fixture::new(seed(ME));
     let shown = |bench: &Fixture| bench.on.actor.fact.clone().and_then(|fact| fact.refused);
     for _ in 0..2 {
@@ -226,7 +225,7 @@ fn another_node_with_this_identity_shows_as_long_as_peers_meet_it() {
 }
 
 #[test]
-fn a_claim_of_one_member_that_cannot_be_verified_stops_its_own_dials_alone() {
+fn unproven_revocation_stops_only_dials_to_claimant() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, [advert(PEER, 1)]));
     bench.tell(failed(OWNER));
@@ -241,13 +240,13 @@ fn a_claim_of_one_member_that_cannot_be_verified_stops_its_own_dials_alone() {
     let dials = dials(&mut bench, Micros::from_secs(60));
     assert!(!dials.is_empty(), "the owner is dialled");
     assert_eq!(count_of(OWNER, &dials), dials.len(), "{dials:?}");
-    // Somebody else admits this node.
+    // Another peer admits this node.
     bench.activate(OWNER);
     assert!(bench.on.actor.gate.why_refused(&seed(ME)).is_none());
 }
 
 #[test]
-fn a_node_whose_own_ticket_is_over_or_revoked_dials_nobody() {
+fn stops_dialling_when_own_ticket_expires_or_is_revoked() {
     let mut own = seed(ME);
     own.credential = join(&ticket(100, Some(WALL + Micros::from_secs(1))), node(ME));
     let mut bench = Fixture::new(own);
@@ -262,7 +261,7 @@ fn a_node_whose_own_ticket_is_over_or_revoked_dials_nobody() {
 }
 
 #[test]
-fn a_refusal_by_the_owner_holds_when_the_disk_speaks_after_it() {
+fn owner_refusal_during_load_still_applies() {
     let mut bench = Fixture::loading(seed(ME));
     bench.tell(link_up(OWNER, 1));
     bench.tell(introduced(OWNER, [advert(PEER, 1)]));
@@ -272,7 +271,7 @@ fn a_refusal_by_the_owner_holds_when_the_disk_speaks_after_it() {
 }
 
 #[test]
-fn a_dial_that_the_transport_forgot_is_given_up() {
+fn retries_dials_lost_by_transport() {
     let mut bench = Fixture::new(seed(ME));
     bench.sent.clear();
     bench.wait(Micros::from_secs(29));
@@ -286,7 +285,7 @@ fn a_dial_that_the_transport_forgot_is_given_up() {
 }
 
 #[test]
-fn no_address_of_a_group_or_of_nobody_is_dialled() {
+fn does_not_dial_multicast_or_unspecified_addresses() {
     let bad = "0.0.0.0:1 224.0.0.1:1 255.255.255.255:1 10.0.0.1:0 [ff02::1]:1 [::]:1";
     let bad = bad.split(' ').map(|addr| addr.parse().unwrap());
     let nowhere = capabilities(bad, []);
@@ -298,7 +297,7 @@ fn no_address_of_a_group_or_of_nobody_is_dialled() {
 }
 
 #[test]
-fn only_so_many_contacts_are_kept() {
+fn caps_number_of_contacts() {
     let contacts = (100..200).map(|number| Contact {
         node: NodeId([number; 32]),
         addrs: addrs(number),
@@ -307,19 +306,19 @@ fn only_so_many_contacts_are_kept() {
     assert_eq!(table.contacts().len(), 64);
 }
 
-/// What the observer was told last.
+/// The unreachable members last reported to the observer.
 fn shown(bench: &Fixture) -> Vec<(NodeId, DialError)> {
     let away = &bench.on.actor.fact.as_ref().unwrap().unreached;
     away.iter().map(|one| (one.peer, one.why.clone())).collect()
 }
 
 #[test]
-fn a_member_that_is_not_reached_is_shown_with_the_reason_until_it_is() {
+fn reports_dial_error_until_member_connects() {
     let mut bench = Fixture::new(seed(ME));
     let (peer, why) = (node(OWNER), DialError::WrongPeer);
     bench.tell(Input::DialFailed { peer, why });
     assert_eq!(shown(&bench), [(peer, DialError::WrongPeer)]);
-    // The newest reason counts, and unauthenticated peers are not shown.
+    // The latest error wins, and unauthenticated peers are not listed.
     bench.tell(failed(OWNER));
     bench.tell(failed(PEER));
     let silent = [(node(OWNER), DialError::TimedOut)];
@@ -329,7 +328,7 @@ fn a_member_that_is_not_reached_is_shown_with_the_reason_until_it_is() {
 }
 
 #[test]
-fn as_many_members_that_are_not_reached_are_shown_as_people_look_at() {
+fn caps_list_of_unreachable_members() {
     let mut bench = Fixture::new(seed(ME));
     let last = 100 + UNREACHED_MAX as u8;
     for member in 100..last + 4 {
@@ -337,7 +336,7 @@ fn as_many_members_that_are_not_reached_are_shown_as_people_look_at() {
         bench.tell(failed(member));
     }
     assert_eq!(shown(&bench).len(), UNREACHED_MAX);
-    // A member that connected leaves its place to another.
+    // A member that connects frees its slot in the list.
     bench.tell(link_up(100, 1));
     bench.tell(failed(last));
     let shown = shown(&bench);
@@ -346,14 +345,14 @@ fn as_many_members_that_are_not_reached_are_shown_as_people_look_at() {
 }
 
 #[test]
-fn how_a_session_ended_is_shown_before_the_next_dial_fails() {
+fn reports_disconnect_reason_before_next_dial() {
     use DialError::{Denied, NotAdmitted};
     use Ended::{DeniedByPeer, DeniedHere, Left};
     for (why, expected) in [
         (LOST, Some(DialError::TimedOut)),
         (DeniedByPeer(Deny::Version), Some(Denied(Deny::Version))),
         (DeniedHere(Deny::Full), Some(NotAdmitted(Deny::Full))),
-        // Both are members as before.
+        // Both nodes remain members.
         (DeniedByPeer(Deny::Enough), None),
         (DeniedHere(Deny::Enough), None),
         (Left, None),
@@ -369,7 +368,7 @@ fn how_a_session_ended_is_shown_before_the_next_dial_fails() {
 }
 
 #[test]
-fn a_member_of_too_many_addresses_is_dialled_at_those_of_its_records_first() {
+fn prefers_published_addresses_when_truncating() {
     let at = |port: usize| SocketAddr::from(([127, 0, 0, 1], port as u16));
     let all = |first| List::truncated((first..first + ADDRS_MAX).map(at));
     let contact = Contact {
@@ -390,7 +389,7 @@ fn a_member_of_too_many_addresses_is_dialled_at_those_of_its_records_first() {
 }
 
 #[test]
-fn after_a_rejoin_only_the_owners_second_refusal_is_of_the_new_ticket() {
+fn ignores_first_owner_refusal_after_rejoin() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(Input::Rejoined);
     bench.tell(link_up(OWNER, 1));

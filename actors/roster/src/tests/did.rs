@@ -1,4 +1,4 @@
-//! The kinds of effects that a roster has. Tests that need the content look at `Fixture::sent`.
+//! Classifies the roster's effects. Tests that need the content use `Fixture::sent`.
 
 use super::*;
 
@@ -41,7 +41,7 @@ pub(super) enum Did {
 }
 
 impl Did {
-    /// `None` for facts to the observer, and for changes of members, which the fixture checks.
+    /// `None` for observer facts, and for membership changes, which the fixture checks itself.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the messages that a roster sends"

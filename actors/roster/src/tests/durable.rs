@@ -1,4 +1,4 @@
-//! What survives a restart, and inputs that make no sense.
+//! Persistence across restarts, and invalid inputs.
 
 use super::*;
 use messages::ports::store::{Item, Table as Rows};
@@ -19,7 +19,7 @@ pub(super) fn rows(bench: &Fixture) -> Vec<Item> {
     rows.into_iter().collect()
 }
 
-/// A new incarnation finds what this one wrote.
+/// A new incarnation loaded with the rows that this one wrote.
 pub(super) fn restarted(bench: &Fixture) -> Fixture {
     let mut next = Fixture::loading(seed(ME));
     next.tell(Input::Loaded(rows(bench)));
@@ -27,10 +27,10 @@ pub(super) fn restarted(bench: &Fixture) -> Fixture {
 }
 
 #[test]
-fn members_are_found_again_after_a_restart() {
+fn restores_members_after_restart() {
     let mut bench = Fixture::with(&[10]);
     bench.tell(introduced(OWNER, [advert(10, 1), advert(11, 1)]));
-    // A node that stops has little time to write.
+    // Shutdown leaves little time to write.
     bench.tell(Input::Leave);
     bench.wait(Micros::from_millis(100));
     let mut next = restarted(&bench);
@@ -42,7 +42,7 @@ fn members_are_found_again_after_a_restart() {
 }
 
 #[test]
-fn who_stayed_is_told_from_who_knocked_after_a_restart() {
+fn trust_survives_restart() {
     let mut bench = Fixture::with(&[10, 11, 12]);
     for peer in [10, 11, 12] {
         bench.tell(introduced(peer, [advert(peer, 1)]));
@@ -50,7 +50,7 @@ fn who_stayed_is_told_from_who_knocked_after_a_restart() {
     bench.tell(ended(10, LOST));
     bench.wait(Micros::from_secs(10));
     bench.tell(ended(11, LOST));
-    // This node dies while the third is connected.
+    // This node crashes while the third peer is still connected.
     for _ in 0..20 {
         bench.wait(Micros::from_secs(4));
         for token in bench.writes() {
@@ -64,7 +64,7 @@ fn who_stayed_is_told_from_who_knocked_after_a_restart() {
 }
 
 #[test]
-fn revocations_and_tickets_are_known_again_after_a_restart() {
+fn revocations_survive_restart() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, [advert(10, 1)]));
     bench.wait(Micros::from_secs(3));
@@ -75,12 +75,12 @@ fn revocations_and_tickets_are_known_again_after_a_restart() {
     assert_eq!(next.verdict(PEER, credential(PEER)), REVOKED);
     let known = next.on.actor.members.len();
     assert_eq!(known, 0, "nobody who came by it is remembered");
-    // This node itself came by it.
+    // This node joined with the revoked ticket too.
     assert!(next.on.actor.gate.why_refused(&seed(ME)).is_some());
 }
 
 #[test]
-fn who_is_revoked_is_refused_before_the_disk_has_spoken() {
+fn rejects_revoked_peer_while_loading() {
     let mut bench = Fixture::loading(seed(ME));
     let judged = |bench: &mut Fixture| bench.verdict(PEER, credential(PEER));
     assert_eq!(judged(&mut bench), Verdict::Unknown);
@@ -89,7 +89,7 @@ fn who_is_revoked_is_refused_before_the_disk_has_spoken() {
 }
 
 #[test]
-fn members_whose_time_was_over_meanwhile_are_dropped_with_their_rows() {
+fn deletes_expired_members_on_load() {
     let end = WALL + Micros::from_secs(30);
     let mut bench = Fixture::new(seed(ME));
     let mut entry = advert(10, 1);
@@ -110,7 +110,7 @@ fn members_whose_time_was_over_meanwhile_are_dropped_with_their_rows() {
 }
 
 #[test]
-fn rows_that_cannot_be_read_are_skipped_and_counted() {
+fn skips_and_counts_unreadable_rows() {
     let garbage = Bytes::from_static(&[255, 3, 1]);
     let tables = [
         Rows::Issued,
@@ -133,7 +133,7 @@ fn rows_that_cannot_be_read_are_skipped_and_counted() {
 }
 
 #[test]
-fn what_the_store_had_not_answered_is_written_again_when_it_restarts() {
+fn resends_pending_writes_after_store_restart() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(revoked(OWNER, 66));
     assert_eq!(bench.down(Address::Store, Exit::Killed), [Watch, Write]);
@@ -144,7 +144,7 @@ fn what_the_store_had_not_answered_is_written_again_when_it_restarts() {
 }
 
 #[test]
-fn an_answer_to_an_earlier_incarnation_confirms_nothing_of_this_one() {
+fn ignores_commits_for_earlier_incarnation() {
     let mut bench = Fixture::with(&[10, 11]);
     bench.tell(revoked(OWNER, 66));
     for token in 0..100 {
@@ -152,9 +152,9 @@ fn an_answer_to_an_earlier_incarnation_confirms_nothing_of_this_one() {
     }
 }
 
-/// Any input in any order: no panic, no broken invariant, no deadline in the past.
+/// Random inputs must cause no panic, broken invariant or deadline in the past.
 #[test]
-fn whatever_happens_around_it_the_roster_stays_whole() {
+fn random_inputs_preserve_invariants() {
     for number in 0..40 {
         let mut entropy = Entropy::from_number(number);
         let mut bench = Fixture::loading(seed(ME));

@@ -1,4 +1,4 @@
-//! Members known indirectly: how many there may be, which are evicted, and which are dialled next.
+//! Quotas, eviction and dial order for indirectly known members.
 
 use super::*;
 use crate::eviction::{BY_INTRODUCER_MAX, BY_TICKET_MAX, NoRoom, Room};
@@ -7,18 +7,18 @@ use messages::limits::MEMBERS_MAX;
 use std::collections::BTreeMap;
 
 const DAY: Micros = Micros::from_secs(24 * 60 * 60);
-/// The member that mints others, and one that does not.
+/// An introducer that mints Sybil identities, and an honest one.
 const LIAR: u8 = 10;
 const HONEST: u8 = 11;
 
-/// A node that needs no key.
+/// A node id without a key.
 pub(super) fn minted(number: usize) -> NodeId {
     let mut id = [0; 32];
     id[..8].copy_from_slice(&(number as u64 + 1).to_be_bytes());
     NodeId(id)
 }
 
-/// A table of members, and what happens to them. All are introduced like this one.
+/// A member table, and a template for introductions.
 struct Members(Table, Introduction);
 
 impl Members {
@@ -26,7 +26,7 @@ impl Members {
         Self(Table::new(NodeId([ME; 32]), &[]), advert(PEER, 1))
     }
 
-    /// A member as a table sees it: an introduction that does not verify never gets there.
+    /// An introduction with invalid signatures. The table does not verify them.
     fn entry(&self, number: usize, ticket: usize) -> Introduction {
         let mut entry = self.1.clone();
         entry.record.record.author = minted(number);
@@ -56,7 +56,7 @@ impl Members {
         judged
     }
 
-    /// A member that had a lasting session at the beginning.
+    /// Adds a member that had a lasting session at time zero.
     fn meet(&mut self, number: usize) {
         self.meet_by(number, 0, Mono(0)).unwrap();
     }
@@ -68,7 +68,7 @@ impl Members {
         Ok(())
     }
 
-    /// A member that completes a handshake and leaves.
+    /// The member completes a handshake and disconnects.
     fn knock(&mut self, number: usize, ticket: usize, now: Mono) -> Result<(), NoRoom> {
         self.judge_by(number, ticket, now)?;
         self.0.left(now, minted(number));
@@ -79,7 +79,7 @@ impl Members {
         numbers.find(|number| !self.0.knows(minted(*number)))
     }
 
-    /// Checks why the last member was evicted, as users are shown it.
+    /// Checks the displayed reason for the last eviction.
     #[track_caller]
     fn check_reason(&self, why: &str) {
         let shown = self.0.evictions().to_string();
@@ -88,26 +88,26 @@ impl Members {
 }
 
 #[test]
-fn the_members_of_a_ticket_fill_its_share_of_a_thousand_and_no_more() {
+fn enforces_per_ticket_quota() {
     let mut members = Members::new();
     for number in 0..3_000 {
         let heard = members.hear(number, 0, LIAR);
         assert_eq!(heard.is_ok(), number < 1_024, "{number}");
     }
-    // A member by another ticket, and one by the same ticket from another introducer, get a place.
+    // Members with another ticket, or from another introducer, still get a slot.
     assert_eq!(members.hear(5_000, 1, LIAR), Ok(None));
     let instead = members.hear(5_001, 0, HONEST);
     assert!(matches!(instead, Ok(Some(_))), "{instead:?}");
     members.check_reason("more members than another");
     assert_eq!(members.0.len(), BY_TICKET_MAX + 1);
-    // A member that connects takes no place of those known indirectly.
+    // A connected member does not count against the quota.
     members.judge(5_001, Mono(0)).unwrap();
     let instead = members.hear(5_002, 0, HONEST);
     assert_eq!(instead, Ok(None));
 }
 
 #[test]
-fn an_introducer_fills_its_share_and_no_more() {
+fn enforces_per_introducer_quota() {
     let mut members = Members::new();
     let mut known = 0;
     for number in 0..2 * BY_INTRODUCER_MAX {
@@ -118,7 +118,7 @@ fn an_introducer_fills_its_share_and_no_more() {
 }
 
 #[test]
-fn a_crowd_that_many_minted_leaves_room_for_a_ticket_that_has_less() {
+fn full_table_evicts_sybils_for_smaller_ticket() {
     let mut members = Members::new();
     for number in 0..MEMBERS_MAX {
         let (ticket, from) = (number / BY_TICKET_MAX, number / BY_INTRODUCER_MAX);
@@ -131,17 +131,17 @@ fn a_crowd_that_many_minted_leaves_room_for_a_ticket_that_has_less() {
         assert!(members.0.knows(minted(number)));
     }
     assert_eq!(members.0.len(), MEMBERS_MAX);
-    // Connected members get a place too.
+    // Connected members also get a slot.
     for number in 30_000..30_100 {
         assert!(matches!(members.judge(number, Mono(0)), Ok(Some(_))));
     }
 }
 
 #[test]
-fn nobody_who_had_a_session_gives_way_to_anybody_minted() {
+fn sybils_never_evict_trusted_members() {
     let mut members = Members::new();
     (0..100).for_each(|number| members.meet(number));
-    // Members are introduced, then connect, by the ten thousands.
+    // Tens of thousands of members are introduced, and then more connect.
     for number in 1_000..1_000 + 2 * MEMBERS_MAX {
         let _ = members.hear(number, number % 50, LIAR + (number % 40) as u8);
     }
@@ -154,7 +154,7 @@ fn nobody_who_had_a_session_gives_way_to_anybody_minted() {
 }
 
 #[test]
-fn where_everybody_had_a_session_only_a_day_away_makes_room() {
+fn evicts_trusted_member_only_after_one_day_absent() {
     let mut members = Members::new();
     (0..MEMBERS_MAX).for_each(|number| members.meet(number));
     members.meet_by(7, 0, Mono(5)).unwrap();
@@ -168,7 +168,7 @@ fn where_everybody_had_a_session_only_a_day_away_makes_room() {
 }
 
 #[test]
-fn a_member_that_was_here_in_an_earlier_incarnation_is_not_known_indirectly_in_this_one() {
+fn restore_preserves_trust_and_enforces_quota() {
     let mut members = Members::new();
     members.hear(1, 0, LIAR).unwrap();
     let credential = members.entry(1, 5).credential;
@@ -179,7 +179,7 @@ fn a_member_that_was_here_in_an_earlier_incarnation_is_not_known_indirectly_in_t
         (None, credential.clone(), Known::Lasted),
     );
     assert!(table.is_judged(minted(1)) && table.credential(minted(1)) == Some(&credential));
-    // Members known indirectly have their share after a restart as well.
+    // The quota also applies to restored members.
     for number in 2..2 * BY_TICKET_MAX {
         let credential = members.entry(number, 0).credential;
         let table = &mut members.0;
@@ -190,7 +190,7 @@ fn a_member_that_was_here_in_an_earlier_incarnation_is_not_known_indirectly_in_t
 }
 
 #[test]
-fn a_full_roster_admits_a_peer_in_the_place_of_a_member_that_is_away() {
+fn full_roster_evicts_absent_member_for_new_peer() {
     let (mut bench, members) = (Fixture::new(seed(ME)), Members::new());
     let credential = members.entry(0, 0).credential;
     let table = &mut bench.on.actor.members;
@@ -209,7 +209,7 @@ fn a_full_roster_admits_a_peer_in_the_place_of_a_member_that_is_away() {
 }
 
 #[test]
-fn members_that_leave_early_take_no_more_than_their_tickets_share() {
+fn short_lived_members_count_against_ticket_quota() {
     let mut members = Members::new();
     (0..100).for_each(|number| members.meet(number));
     for number in 100..300 {
@@ -238,13 +238,13 @@ fn members_that_leave_early_take_no_more_than_their_tickets_share() {
 }
 
 #[test]
-fn the_ticket_with_the_most_members_gives_way_and_no_other() {
+fn evicts_only_from_largest_ticket() {
     let mut members = Members::new();
     for number in 0..100 {
         members.meet_by(number, 1, Mono(0)).unwrap();
         members.hear(100 + number, 2, HONEST).unwrap();
     }
-    // Every minted id stays until its session counts as lasting.
+    // Each minted id stays connected long enough to become trusted.
     for number in 1_000..1_000 + 2 * MEMBERS_MAX {
         let _ = members.meet_by(number, 0, Mono(1));
     }
@@ -259,13 +259,13 @@ fn the_ticket_with_the_most_members_gives_way_and_no_other() {
 }
 
 #[test]
-fn a_lane_whose_members_answered_keeps_the_others() {
+fn sybil_introducers_do_not_displace_honest_one() {
     let mut members = Members::new();
     for number in 0..900 {
         members.hear(number, 0, HONEST).unwrap();
     }
     (0..450).for_each(|number| members.meet(number));
-    // One ticket's holder has many ids introduce its members, and one member of each connects.
+    // One ticket holder uses many Sybil introducers, and one member from each connects.
     for sybil in 0..60 {
         let from = 100 + u8::try_from(sybil).unwrap();
         for number in 0..100 {
@@ -274,11 +274,11 @@ fn a_lane_whose_members_answered_keeps_the_others() {
         let _ = members.judge(1_000 + sybil * 100, Mono(1));
     }
     assert_eq!(members.lost(0..900), None, "an honest provenance shrank");
-    // The last member that connected left a place in the share.
+    // The last member to connect freed a slot in the quota.
     assert_eq!(members.0.len(), 450 + 60 + BY_TICKET_MAX - 1);
 }
 
-/// When each peer was dialled first, in seconds, where every dial times out after five.
+/// The time of each peer's first dial, in seconds. Every dial times out after five seconds.
 fn first_dials(bench: &mut Fixture, span: Micros) -> BTreeMap<NodeId, u64> {
     let begin = bench.on.now.mono;
     let (mut first, mut waiting) = (BTreeMap::new(), Vec::new());
@@ -304,10 +304,10 @@ fn first_dials(bench: &mut Fixture, span: Micros) -> BTreeMap<NodeId, u64> {
 }
 
 #[test]
-fn a_crowd_that_nobody_answers_for_delays_the_others_by_a_turn() {
+fn unreachable_sybils_do_not_starve_other_dials() {
     let crowd: Vec<Introduction> = (60..=255).map(|peer| advert_by(100, peer)).collect();
-    // By another ticket; by the same one from another introducer: while the crowd is new, and when
-    // all of it failed. Then from the same introducer, too.
+    // New peers with another ticket or introducer, both during the flood and after all its dials
+    // have failed. The last case shares the flood's introducer too.
     let (new, failed) = (Micros(0), Micros::from_secs(600));
     let others: [(u8, u8, Micros); 5] = [
         (101, HONEST, new),
@@ -333,7 +333,7 @@ fn a_crowd_that_nobody_answers_for_delays_the_others_by_a_turn() {
     }
 }
 
-/// Sessions that last this long, of peers that then publish an address where nobody listens.
+/// Connects the peers for `lasts`, then drops them. Their published addresses are unreachable.
 fn visit(bench: &mut Fixture, peers: &[u8], lasts: Micros) {
     for peer in peers {
         bench.activate(*peer);
@@ -346,9 +346,9 @@ fn visit(bench: &mut Fixture, peers: &[u8], lasts: Micros) {
 }
 
 #[test]
-fn a_crowd_that_was_here_delays_neither_others_nor_a_redial() {
+fn disconnected_sybils_do_not_starve_dials_or_redials() {
     let crowd: Vec<u8> = (60..=255).collect();
-    // The crowd connects and leaves, or stays long enough for its sessions to count as lasting.
+    // The Sybils disconnect immediately, or stay long enough to become trusted.
     for lasts in [Micros(0), Micros::from_secs(10)] {
         for ticket in [100, 101] {
             let mut bench = Fixture::with(&[OWNER]);
@@ -370,7 +370,7 @@ fn a_crowd_that_was_here_delays_neither_others_nor_a_redial() {
 }
 
 #[test]
-fn tickets_take_turns_among_those_that_stayed_and_do_not_answer() {
+fn round_robins_tickets_among_unreachable_trusted_peers() {
     let mut bench = Fixture::with(&[OWNER]);
     let crowd: Vec<u8> = (60..=255).collect();
     visit(&mut bench, &crowd, Micros::from_secs(10));
@@ -393,7 +393,7 @@ fn tickets_take_turns_among_those_that_stayed_and_do_not_answer() {
 }
 
 #[test]
-fn a_network_of_fifty_by_one_ticket_is_dialled_in_seconds() {
+fn dials_fifty_peers_of_one_ticket_within_seconds() {
     let mut bench = Fixture::with(&[OWNER]);
     bench.tell(introduced(OWNER, (10..42).map(|peer| advert(peer, 1))));
     bench.tell(introduced(OWNER, (42..60).map(|peer| advert(peer, 1))));

@@ -1,11 +1,11 @@
-//! Which peers are told of which members.
+//! Forwarding of introductions.
 
 use super::*;
 use messages::limits::{CONTROL_FRAME_BYTES_MAX, INTRODUCTIONS_MAX};
 use messages::wire::latest::{ControlFrame, Frame};
 
 #[test]
-fn a_new_record_goes_once_to_everybody_but_its_sender_and_its_author() {
+fn forwards_new_record_once_except_to_sender_and_author() {
     let peers = [10, 11, 12];
     let mut bench = Fixture::with(&peers);
     for (what, from, stamp, told) in [
@@ -22,7 +22,7 @@ fn a_new_record_goes_once_to_everybody_but_its_sender_and_its_author() {
 }
 
 #[test]
-fn of_two_records_with_one_stamp_every_node_keeps_the_same() {
+fn breaks_stamp_ties_deterministically() {
     let kept = |order: [u8; 2]| {
         let mut bench = Fixture::new(seed(ME));
         for number in order {
@@ -35,18 +35,18 @@ fn of_two_records_with_one_stamp_every_node_keeps_the_same() {
 }
 
 #[test]
-fn a_bad_entry_is_skipped_and_the_rest_counts() {
+fn skips_invalid_entry_and_keeps_rest() {
     let mut bench = Fixture::with(&[10]);
     bench.tell(introduced(10, [forged(11), advert(12, 1), advert(ME, 9)]));
     let skipped = "1; the last: a record is not signed by its author";
     assert_eq!(bench.on.actor.skipped.to_string(), skipped);
     assert_eq!(bench.on.actor.members.len(), 2);
-    // Nobody speaks for this node.
+    // Introductions of this node itself are ignored.
     assert!(!bench.on.actor.members.knows(node(ME)));
 }
 
 #[test]
-fn who_came_while_another_was_away_is_told_of_it_when_it_is_back() {
+fn introduces_reconnected_member_to_newer_peers() {
     let mut bench = Fixture::with(&[10, 11, 12]);
     bench.tell(introduced(10, [advert(10, 1)]));
     bench.tell(introduced(11, [advert(11, 1)]));
@@ -76,13 +76,13 @@ fn sizes_of_frames(bench: &Fixture, peer: u8) -> Vec<usize> {
 }
 
 #[test]
-fn a_large_network_is_told_in_pages_and_frames_that_fit() {
+fn paginates_large_network_within_frame_limit() {
     let peers: Vec<u8> = (10..180).collect();
     let mut bench = Fixture::with(&peers);
     for chunk in peers.chunks(INTRODUCTIONS_MAX) {
         bench.tell(introduced(OWNER, chunk.iter().map(|peer| advert(*peer, 1))));
     }
-    // Nobody is told of itself, nor of who is not active.
+    // Pages omit the recipient and inactive members.
     bench.tell(introduced(OWNER, [advert(200, 1), advert(201, 1)]));
     bench.activate(200);
     bench.wait(Micros::from_millis(200));
@@ -98,7 +98,7 @@ fn a_large_network_is_told_in_pages_and_frames_that_fit() {
 }
 
 #[test]
-fn entries_of_the_largest_size_fit_their_frames() {
+fn maximum_size_entries_fit_in_frames() {
     let long = || Label::truncated(&"n".repeat(128));
     let mut wordy = ticket(101, Some(WALL + Micros::from_secs(60)));
     wordy.grant.grant.name = long();
@@ -123,12 +123,12 @@ fn entries_of_the_largest_size_fit_their_frames() {
 }
 
 #[test]
-fn what_others_present_for_a_member_does_not_replace_what_it_presented() {
+fn relayed_credential_does_not_replace_presented_one() {
     let mut bench = Fixture::with(&[10]);
     bench.tell(introduced(11, [advert_by(66, 10)]));
     let known = bench.on.actor.members.introduction(node(10)).unwrap();
     assert_eq!(known.credential, credential(10));
-    // So revoking that other ticket does not touch it, and revoking its own does.
+    // Revoking the other ticket does not affect the member, but revoking its own does.
     assert_eq!(bench.tell(revoked(11, 66)), [Write, Revoke]);
     assert_eq!(bench.tell(revoked(11, 100)), [Revoke, Cut]);
 }

@@ -46,7 +46,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 const WALL: Wall = Wall(1_700_000_000_000_000);
-/// It has some length: so have the credentials, and the frames that hold them.
+/// Long enough to make credentials, and the frames that carry them, realistically large.
 const LABEL: &str = "the machines at home, and those of the neighbours who asked";
 const OWNER: u8 = 1;
 const ME: u8 = 2;
@@ -56,7 +56,7 @@ const ADMITTED: Verdict = Verdict::Admit { until: None };
 const REVOKED: Verdict = Verdict::Deny(Deny::Revoked);
 const UNFIT: Verdict = Verdict::Deny(Deny::BadCredential);
 
-/// A node by its number: its key is made of nothing else.
+/// A node's key, derived from its number.
 fn key(node: u8) -> SigningKey {
     SigningKey::from_bytes(&[node; 32])
 }
@@ -93,7 +93,7 @@ fn addrs(number: u8) -> List<SocketAddr, 16> {
     List::truncated([addr(number)])
 }
 
-/// A ticket of the owner; its number is its secret.
+/// An owner-issued ticket whose secret is derived from its number.
 fn ticket(number: u8, expires: Option<Wall>) -> Ticket {
     let secret = [number; 32];
     let grant = Grant {
@@ -129,7 +129,7 @@ fn credential(member: u8) -> Credential {
     }
 }
 
-/// The credential of a member that joined by this ticket.
+/// The credential of a member that joined with this ticket.
 fn joined(number: u8, member: u8) -> Credential {
     join(&ticket(number, None), node(member))
 }
@@ -155,7 +155,7 @@ fn advert(author: u8, stamp: u64) -> Introduction {
     publishing(author, stamp, Capabilities::default())
 }
 
-/// A member's introduction, with the addresses that it has besides.
+/// A member's introduction, with default addresses if `capabilities` has none.
 fn publishing(author: u8, stamp: u64, mut capabilities: Capabilities) -> Introduction {
     if capabilities.addrs.is_empty() {
         capabilities.addrs = addrs(author);
@@ -164,7 +164,7 @@ fn publishing(author: u8, stamp: u64, mut capabilities: Capabilities) -> Introdu
     introduction(author, record(author, Kind::CAPABILITIES, "", stamp, value))
 }
 
-/// The introduction of a member that joined by this ticket.
+/// The introduction of a member that joined with this ticket.
 fn advert_by(ticket: u8, author: u8) -> Introduction {
     Introduction {
         credential: joined(ticket, author),
@@ -172,7 +172,7 @@ fn advert_by(ticket: u8, author: u8) -> Introduction {
     }
 }
 
-/// An introduction whose record somebody changed.
+/// An introduction whose record was tampered with.
 fn forged(author: u8) -> Introduction {
     let mut entry = advert(author, 1);
     entry.record.record.stamp = Stamp(2);
@@ -202,7 +202,7 @@ fn model(number: u8) -> ModelAdvert {
     kernel::scripted::plain(number, "m")
 }
 
-/// What a node publishes that listens at these addresses and serves these models.
+/// Capabilities with these addresses and models.
 fn capabilities(
     addrs: impl IntoIterator<Item = SocketAddr>,
     models: impl IntoIterator<Item = ModelAdvert>,
@@ -228,7 +228,7 @@ fn identity(me: u8) -> Identity {
     Identity::new(seed, signer)
 }
 
-/// Why a roster skips an introduction, if it does.
+/// The reason why a roster would skip this introduction, if any.
 fn fault(entry: &Introduction) -> Option<Skipped> {
     let checked = Gate::default().check_introduction(&identity(ME), entry, WALL, || Ok(None));
     checked.err()
@@ -257,13 +257,13 @@ fn seed(me: u8) -> Seed {
     }
 }
 
-/// A roster on a bench, and all that it has sent.
+/// A roster on a test bench, with a log of its effects.
 struct Fixture {
     on: kernel::Bench<Roster>,
     sent: Vec<Effect>,
-    /// The nodes that the gossip store takes for members.
+    /// The gossip store's view of the members.
     known: BTreeSet<NodeId>,
-    /// The rows of `table.rs` for the last input.
+    /// The `table.rs` rows that match the last input.
     rows: &'static [&'static str],
 }
 
@@ -275,7 +275,7 @@ impl Harness for Fixture {
         &mut self.on
     }
 
-    /// After every step, the gossip store has been told exactly the members.
+    /// Asserts after every step that the gossip store's members match the roster's.
     fn observe(&mut self, effects: Vec<Effect>) -> Vec<Did> {
         for input in authors::told(&effects) {
             authors::learn(&mut self.known, input);
@@ -332,7 +332,7 @@ impl Fixture {
         bench
     }
 
-    /// A roster whose peers are active.
+    /// A roster with active sessions to these peers.
     fn with(peers: &[u8]) -> Self {
         let mut bench = Self::new(seed(ME));
         for peer in peers {
@@ -341,7 +341,7 @@ impl Fixture {
         bench
     }
 
-    /// The same for a node that stays a member when the peers' ticket is revoked.
+    /// Like `with`, but this node has its own ticket, so it survives revocation of the peers'.
     fn apart_from(peers: &[u8]) -> Self {
         let mut bench = Self::new(Seed {
             credential: joined(250, ME),
@@ -357,14 +357,14 @@ impl Fixture {
         self.admit(peer, credential(peer))
     }
 
-    /// A peer connects, and is a member by this credential.
+    /// Connects a peer and admits it with this credential.
     fn admit(&mut self, peer: u8, credential: Credential) -> Vec<Did> {
         self.tell(link_up(peer, u64::from(peer)));
         self.tell(judge(peer, credential));
         self.tell(active(peer))
     }
 
-    /// A session reports its end, and is gone.
+    /// The session reports its end and exits.
     fn part(&mut self, peer: u8, why: Ended) -> Vec<Did> {
         self.tell(ended(peer, why));
         self.session_down(peer, Exit::Normal)
@@ -380,7 +380,7 @@ impl Fixture {
         told.map(|(_, input)| input.clone()).collect()
     }
 
-    /// The members that a session was told of, a list for each frame.
+    /// The introductions sent to a session, one list per frame.
     fn frames_to(&self, peer: u8) -> Vec<List<Introduction, INTRODUCTIONS_MAX>> {
         let frames = self.told(peer).into_iter().filter_map(|input| {
             let peer_session::Input::Introduce(entries) = input else {
@@ -391,7 +391,7 @@ impl Fixture {
         frames.collect()
     }
 
-    /// The authors of the records that a session was told of.
+    /// The authors of the records sent to a session.
     fn introduced_to(&self, peer: u8) -> Vec<NodeId> {
         let entries = self.frames_to(peer).into_iter().flat_map(List::into_vec);
         entries.map(|entry| entry.record.record.author).collect()
@@ -405,7 +405,7 @@ impl Fixture {
         dials.collect()
     }
 
-    /// The store confirms, or fails, the writes that it was asked for since the last call.
+    /// Confirms or fails all writes requested since the last call.
     fn commit(&mut self, durable: bool) -> Vec<Did> {
         let tokens = self.writes();
         self.sent.clear();
@@ -454,7 +454,7 @@ fn active(peer: u8) -> Input {
     Input::Active { peer: node(peer) }
 }
 
-/// A dial reached nobody.
+/// A dial timeout.
 fn failed(peer: u8) -> Input {
     silent(node(peer))
 }
@@ -464,7 +464,7 @@ fn silent(peer: NodeId) -> Input {
     Input::DialFailed { peer, why }
 }
 
-/// A peer passes on that the owner revoked this ticket.
+/// A peer forwards the owner's revocation of this ticket.
 fn revoked(from: u8, ticket: u8) -> Input {
     Input::Revoked {
         from: node(from),
@@ -479,7 +479,7 @@ fn load(active: u32) -> Input {
     })
 }
 
-/// A request finds no provider of this model.
+/// A request for a model that has no available provider.
 fn wanted(number: u8) -> Input {
     Input::Wanted {
         model: model(number).model,

@@ -1,5 +1,4 @@
-//! A neighbourhood that is smaller than the mesh: which peers it holds, which are released, and
-//! which providers of models are dialled.
+//! Neighbour selection, release and provider search in a mesh larger than one neighbourhood.
 
 use super::*;
 use crate::neighbours::plan::{PROVIDERS, TRIED_MAX};
@@ -11,7 +10,7 @@ pub(super) fn small(entropy: u64) -> Fixture {
     bounded(entropy, 3, 12)
 }
 
-/// It has looked around after its start, and does so again in a minute.
+/// Skips the initial exploratory dial, so the next one is a minute away.
 fn bounded(entropy: u64, low: u16, high: u16) -> Fixture {
     let mut bench = begun(entropy, low, high);
     bench.on.actor.neighbours.assume_part();
@@ -32,12 +31,12 @@ fn begun(entropy: u64, low: u16, high: u16) -> Fixture {
     bench
 }
 
-/// Members that are only known indirectly.
+/// Introduces members, which are then known indirectly.
 fn hear(bench: &mut Fixture, members: std::ops::Range<u8>) {
     bench.tell(introduced(OWNER, members.map(|member| advert(member, 1))));
 }
 
-/// A session becomes active.
+/// Connects and activates a peer that joined with ticket `by`.
 fn come(bench: &mut Fixture, peer: u8, dialled: bool, by: u8) {
     let (link, to) = (LinkId(u64::from(peer)), node(peer));
     bench.tell(Input::LinkUp {
@@ -49,7 +48,7 @@ fn come(bench: &mut Fixture, peer: u8, dialled: bool, by: u8) {
     bench.tell(active(peer));
 }
 
-/// It has twice as many neighbours as it looks for.
+/// A roster with twice as many neighbours as its low watermark.
 fn settled(entropy: u64) -> Fixture {
     let mut bench = small(entropy);
     come(&mut bench, 30, true, 100);
@@ -64,7 +63,7 @@ pub(super) fn come_all(bench: &mut Fixture, peers: std::ops::Range<u8>) {
     }
 }
 
-/// A member that serves this.
+/// The introduction of a member that serves these models.
 pub(super) fn serving(author: u8, stamp: u64, models: &[u8]) -> Introduction {
     serving_to(author, stamp, models, Accepting::Available)
 }
@@ -86,7 +85,7 @@ fn number(peer: NodeId) -> u8 {
     (0..=u8::MAX).find(|number| node(*number) == peer).unwrap()
 }
 
-/// The peers that were dialled since the last look at what was done.
+/// The peers dialled since the last call.
 pub(super) fn dialled(bench: &mut Fixture) -> Vec<u8> {
     let dialled = bench.dialled();
     bench.sent.clear();
@@ -104,7 +103,7 @@ const SETTLED: Micros = Micros::from_secs(3);
 const MINUTE: Micros = Micros::from_secs(60);
 
 #[test]
-fn no_more_are_dialled_than_are_looked_for_and_the_next_when_one_fails() {
+fn dials_up_to_low_watermark_and_replaces_failures() {
     let mut bench = small(1);
     hear(&mut bench, 10..20);
     bench.wait(Micros::from_secs(1));
@@ -125,7 +124,7 @@ fn no_more_are_dialled_than_are_looked_for_and_the_next_when_one_fails() {
 }
 
 #[test]
-fn the_member_to_dial_is_drawn_and_not_the_first_known() {
+fn picks_dial_target_uniformly_at_random() {
     let mut counts: BTreeMap<u8, usize> = BTreeMap::new();
     for entropy in 0..300 {
         let mut bench = small(entropy);
@@ -149,7 +148,7 @@ fn the_member_to_dial_is_drawn_and_not_the_first_known() {
 }
 
 #[test]
-fn a_crowd_that_comes_leaves_room_for_those_that_this_node_chooses() {
+fn inbound_flood_does_not_suppress_outbound_dials() {
     let mut bench = small(1);
     come_all(&mut bench, 30..41);
     hear(&mut bench, 10..20);
@@ -158,7 +157,7 @@ fn a_crowd_that_comes_leaves_room_for_those_that_this_node_chooses() {
 }
 
 #[test]
-fn above_what_is_kept_one_is_asked_to_end_and_another_where_it_is_in_use() {
+fn releases_idle_session_above_high_watermark() {
     let mut bench = small(1);
     come_all(&mut bench, 30..43);
     assert_eq!(asked_to_end(&mut bench), [0; 0], "they are new");
@@ -180,7 +179,7 @@ fn above_what_is_kept_one_is_asked_to_end_and_another_where_it_is_in_use() {
 }
 
 #[test]
-fn a_session_that_does_not_answer_is_not_waited_for() {
+fn unanswered_release_request_times_out() {
     let mut bench = small(1);
     come_all(&mut bench, 30..43);
     bench.wait(SETTLED + Micros::from_secs(1));
@@ -192,7 +191,7 @@ fn a_session_that_does_not_answer_is_not_waited_for() {
 }
 
 #[test]
-fn in_a_crowd_the_new_go_too_once_they_were_told_of_the_others() {
+fn releases_new_sessions_when_far_above_high_watermark() {
     let mut bench = small(1);
     come_all(&mut bench, 30..46);
     let asked = asked_to_end(&mut bench);
@@ -200,7 +199,7 @@ fn in_a_crowd_the_new_go_too_once_they_were_told_of_the_others() {
 }
 
 #[test]
-fn a_crowd_by_one_ticket_pushes_out_neither_other_tickets_nor_whom_this_node_dialled() {
+fn flood_spares_other_tickets_and_outbound_sessions() {
     for (entropy, dialled) in (0..40).map(|number| (number / 2, number % 2 == 0)) {
         let mut bench = small(entropy);
         for peer in 10..16 {
@@ -216,7 +215,7 @@ fn a_crowd_by_one_ticket_pushes_out_neither_other_tickets_nor_whom_this_node_dia
 }
 
 #[test]
-fn the_first_three_that_serve_a_model_are_kept_and_models_are_no_way_to_fill_the_places() {
+fn keeps_three_providers_per_model_within_quota() {
     for entropy in 0..20 {
         let mut bench = bounded(entropy, 3, 16);
         for peer in 10..14 {
@@ -226,7 +225,7 @@ fn the_first_three_that_serve_a_model_are_kept_and_models_are_no_way_to_fill_the
         }
         for peer in 30..46 {
             come(&mut bench, peer, false, 100);
-            // Each serves a model that nobody else does.
+            // Each peer serves a unique model.
             bench.tell(introduced(peer, [serving(peer, 1, &[peer])]));
         }
         bench.wait(SETTLED + Micros::from_secs(1));
@@ -237,7 +236,7 @@ fn the_first_three_that_serve_a_model_are_kept_and_models_are_no_way_to_fill_the
 }
 
 #[test]
-fn a_peer_that_has_enough_is_asked_again_after_five_minutes_then_ten() {
+fn full_peer_cooldown_doubles_from_five_minutes() {
     let mut bench = small(1);
     come_all(&mut bench, 30..32);
     hear(&mut bench, 10..11);
@@ -247,7 +246,7 @@ fn a_peer_that_has_enough_is_asked_again_after_five_minutes_then_ten() {
         come(&mut bench, 10, true, 100);
         bench.wait(Micros::from_secs(1));
         enough(&mut bench, 10);
-        // An update of its record changes nothing.
+        // A record update does not end the cooldown.
         bench.tell(introduced(OWNER, [advert(10, 2 + number as u64)]));
         let since = bench.on.now.mono;
         while dialled(&mut bench).is_empty() {
@@ -260,7 +259,7 @@ fn a_peer_that_has_enough_is_asked_again_after_five_minutes_then_ten() {
 }
 
 #[test]
-fn a_peer_that_has_enough_is_asked_again_soon_where_there_is_nobody_else() {
+fn redials_full_peer_soon_when_isolated() {
     let mut bench = small(1);
     hear(&mut bench, 10..11);
     bench.wait(Micros::from_secs(1));
@@ -272,7 +271,7 @@ fn a_peer_that_has_enough_is_asked_again_soon_where_there_is_nobody_else() {
 }
 
 #[test]
-fn soon_after_its_start_a_node_looks_beyond_those_that_it_came_to() {
+fn makes_exploratory_dial_soon_after_start() {
     for entropy in 0..20 {
         let mut bench = begun(entropy, 3, 12);
         come(&mut bench, 30, true, 100);
@@ -288,7 +287,7 @@ fn soon_after_its_start_a_node_looks_beyond_those_that_it_came_to() {
 }
 
 #[test]
-fn now_and_then_one_more_is_dialled_and_one_released_where_there_are_many() {
+fn periodically_rotates_one_neighbour() {
     let mut bench = settled(1);
     hear(&mut bench, 10..20);
     dialled(&mut bench);
@@ -305,7 +304,7 @@ fn now_and_then_one_more_is_dialled_and_one_released_where_there_are_many() {
 }
 
 #[test]
-fn beyond_what_is_looked_for_only_neighbours_are_passed_on() {
+fn large_mesh_forwards_only_neighbour_introductions() {
     let mut bench = bounded(1, 3, 12);
     come_all(&mut bench, 30..32);
     bench.tell(introduced(30, [advert(10, 1)]));
@@ -314,14 +313,14 @@ fn beyond_what_is_looked_for_only_neighbours_are_passed_on() {
     bench.sent.clear();
     bench.tell(introduced(30, [advert(15, 1), advert(30, 1)]));
     assert_eq!(bench.introduced_to(31).len(), 1, "the neighbour's alone");
-    // A member that was introduced before is passed on when it becomes a neighbour.
+    // A known member is forwarded once it becomes a neighbour.
     bench.sent.clear();
     come(&mut bench, 15, false, 100);
     assert_eq!(bench.introduced_to(31).len(), 1);
 }
 
 #[test]
-fn who_takes_jobs_of_members_serves_a_model_once_however_many_names_it_has() {
+fn counts_aliased_model_once_and_only_if_accepting() {
     let mut bench = Fixture::with(&[PEER]);
     for (stamp, accepting, count) in [
         (1, Accepting::Available, 1),
@@ -336,21 +335,21 @@ fn who_takes_jobs_of_members_serves_a_model_once_however_many_names_it_has() {
 }
 
 #[test]
-fn nobody_is_looked_for_before_what_is_durable_is_known() {
+fn does_not_search_for_providers_while_loading() {
     let mut own = seed(ME);
     own.neighbourhood = Neighbourhood::new(3, 12).unwrap();
     let mut bench = Fixture::loading(own);
     let providers = (10..20).map(|author| serving(author, 1, &[1]));
     bench.tell(introduced(OWNER, providers));
     for _ in 0..20 {
-        // A bench fails a step that asks for the next one at once.
+        // The bench panics if a step sets a deadline that is already due.
         bench.next_deadline();
     }
     assert!(dialled(&mut bench).is_empty());
 }
 
 #[test]
-fn a_provider_is_dialled_beyond_what_is_looked_for_until_three_are_here() {
+fn dials_providers_until_three_are_connected() {
     let mut bench = settled(1);
     bench.tell(introduced(
         30,
@@ -369,7 +368,7 @@ fn a_provider_is_dialled_beyond_what_is_looked_for_until_three_are_here() {
     assert_eq!(dialled(&mut bench), [0; 0], "three are enough");
 }
 
-/// A roster at its low watermark that knows these members and these providers.
+/// A roster with enough neighbours that knows these members and providers.
 fn knows(members: std::ops::Range<u8>, serve: std::ops::Range<u8>) -> Fixture {
     let mut bench = settled(1);
     hear(&mut bench, members);
@@ -379,8 +378,8 @@ fn knows(members: std::ops::Range<u8>, serve: std::ops::Range<u8>) -> Fixture {
 }
 
 #[test]
-fn where_providers_have_few_places_each_takes_one() {
-    // Two providers with twelve places each, and twenty-seven members.
+fn keeps_one_provider_when_providers_are_scarce() {
+    // Two providers with twelve sessions each, for twenty-seven members.
     let mut bench = knows(40..60, 10..12);
     bench.wait(Micros::from_secs(20));
     let [provider] = dialled(&mut bench)[..] else {
@@ -392,7 +391,7 @@ fn where_providers_have_few_places_each_takes_one() {
 }
 
 #[test]
-fn providers_that_are_not_there_are_tried_again_within_half_a_minute() {
+fn keeps_retrying_unreachable_providers() {
     let mut bench = knows(40..41, 10..12);
     let end = bench.on.now.mono + MINUTE.times(10);
     let (mut last, mut longest) = (bench.on.now.mono, Micros(0));
@@ -415,7 +414,7 @@ fn released_by(bench: &mut Fixture, peer: u8) {
 }
 
 #[test]
-fn when_a_provider_is_not_there_the_next_one_is_tried() {
+fn tries_next_provider_when_unreachable() {
     let mut bench = knows(40..41, 10..12);
     let mut tried = Vec::new();
     while tried.len() < 2 {
@@ -431,7 +430,7 @@ fn when_a_provider_is_not_there_the_next_one_is_tried() {
 }
 
 #[test]
-fn a_provider_that_lets_go_is_asked_less_and_less_often() {
+fn backs_off_when_provider_keeps_releasing() {
     let mut bench = knows(40..41, 10..11);
     let mut waits = Vec::new();
     for _ in 0..7 {
@@ -448,7 +447,7 @@ fn a_provider_that_lets_go_is_asked_less_and_less_often() {
 }
 
 #[test]
-fn a_model_that_a_request_wants_has_providers_dialled_whatever_is_served() {
+fn request_dials_extra_providers_up_to_limit() {
     let mut bench = knows(40..41, 10..30);
     for peer in 10..13 {
         come(&mut bench, peer, true, 100);
@@ -464,7 +463,7 @@ fn a_model_that_a_request_wants_has_providers_dialled_whatever_is_served() {
     }
     assert!(tried.iter().all(|peer| (13..30).contains(peer)));
     assert_eq!(tried.len(), TRIED_MAX, "no more at once: {tried:?}");
-    // None of them answers: of the rest, those that were not just lost are dialled first.
+    // After all dials fail, providers that have not just failed are tried first.
     for peer in tried {
         bench.tell(failed(peer));
     }
@@ -476,7 +475,7 @@ fn a_model_that_a_request_wants_has_providers_dialled_whatever_is_served() {
 }
 
 #[test]
-fn a_provider_that_a_full_one_named_is_dialled_first() {
+fn prefers_provider_suggested_by_full_one() {
     for entropy in 0..8 {
         let mut bench = settled(entropy);
         bench.tell(introduced(30, (10..20).map(|it| serving(it, 1, &[1]))));
@@ -509,7 +508,7 @@ fn a_provider_that_a_full_one_named_is_dialled_first() {
 }
 
 #[test]
-fn the_computer_that_a_client_wants_is_dialled_and_no_other() {
+fn dials_only_computer_chosen_by_client() {
     let mut bench = settled(1);
     bench.tell(introduced(30, (10..20).map(|it| serving(it, 1, &[1]))));
     bench.sent.clear();
@@ -526,7 +525,7 @@ fn the_computer_that_a_client_wants_is_dialled_and_no_other() {
 }
 
 #[test]
-fn in_a_full_neighbourhood_few_are_displaced_for_a_provider_that_may_have_room() {
+fn limits_speculative_dials_in_full_neighbourhood() {
     let mut bench = settled(1);
     bench.tell(introduced(30, (10..20).map(|it| serving(it, 1, &[1]))));
     let ask = |bench: &mut Fixture, is_served, named: &[u8]| {
@@ -552,7 +551,7 @@ fn in_a_full_neighbourhood_few_are_displaced_for_a_provider_that_may_have_room()
 }
 
 #[test]
-fn of_those_that_serve_one_that_was_just_lost_is_tried_last() {
+fn tries_recently_lost_providers_last() {
     for entropy in 0..8 {
         let mut bench = settled(entropy);
         bench.tell(introduced(30, (10..15).map(|it| serving(it, 1, &[1]))));

@@ -1,4 +1,4 @@
-//! What members serve by their records: the router is told, and a request causes a dial.
+//! Offers from gossip records: router updates, and dials triggered by requests.
 
 use super::authors::STORE;
 use super::neighbourhood::{come_all, dialled, serving, small};
@@ -20,19 +20,19 @@ fn offer(author: u8, models: &[u8]) -> (NodeId, Vec<SignedRecord>) {
     (node(author), records.collect())
 }
 
-/// The models that the router was told of last, if it was told since the last call.
+/// The models in the latest router update since the last call, if any.
 fn listed(bench: &mut Fixture) -> Option<List<ModelAdvert, LISTED_MAX>> {
     let sent = std::mem::take(&mut bench.sent);
     kernel::told!(sent, Message::Router(router::Input::Offered { models, .. }) => models).last()
 }
 
-/// The same by their numbers.
+/// Like `listed`, but returns the models' numbers.
 fn told(bench: &mut Fixture) -> Option<Vec<u8>> {
     let models = listed(bench)?;
     Some(models.iter().map(|advert| advert.model.0[0]).collect())
 }
 
-/// A member of a mesh that is larger than a neighbourhood: it has some neighbours.
+/// A roster with several neighbours in a mesh larger than one neighbourhood.
 fn one_of_many() -> Fixture {
     let mut bench = small(1);
     come_all(&mut bench, 30..36);
@@ -41,7 +41,7 @@ fn one_of_many() -> Fixture {
 }
 
 #[test]
-fn a_model_that_no_neighbour_serves_is_found_by_a_request() {
+fn request_dials_provider_beyond_neighbours() {
     let mut bench = one_of_many();
     bench.tell(Input::Offers(vec![offer(20, &[7]), offer(30, &[8])]));
     bench.wait(SOON);
@@ -49,14 +49,14 @@ fn a_model_that_no_neighbour_serves_is_found_by_a_request() {
     assert_eq!(far, Some(vec![7]), "a neighbour speaks for itself");
     bench.tell(wanted(7));
     assert_eq!(dialled(&mut bench), [20]);
-    // It is not reached: the router is not told of it any more, until it is met again.
+    // After a failed dial, the member's models are withdrawn from the router.
     bench.tell(failed(20));
     bench.wait(SOON);
     assert_eq!(told(&mut bench), Some(Vec::new()));
 }
 
 #[test]
-fn the_router_hears_whether_there_are_members_beyond_the_neighbours() {
+fn reports_whether_mesh_exceeds_neighbourhood() {
     let is_part = |mut bench: Fixture, offers| {
         bench.tell(Input::Offers(vec![offers]));
         bench.wait(SOON);
@@ -66,13 +66,13 @@ fn the_router_hears_whether_there_are_members_beyond_the_neighbours() {
         );
         told.last().unwrap_or(false)
     };
-    // Neighbours serve all that there is.
+    // Every model is served by a neighbour.
     assert!(is_part(one_of_many(), offer(30, &[8])));
     assert!(!is_part(Fixture::with(&[PEER]), offer(PEER, &[8])));
 }
 
 #[test]
-fn a_router_that_begins_again_is_told_again() {
+fn resends_offers_after_router_restart() {
     let mut bench = one_of_many();
     bench.tell(Input::Offers(vec![offer(20, &[7])]));
     bench.wait(SOON);
@@ -83,12 +83,12 @@ fn a_router_that_begins_again_is_told_again() {
 }
 
 #[test]
-fn where_all_are_neighbours_who_is_none_is_not_there() {
+fn small_mesh_ignores_offers_from_non_neighbours() {
     let mut bench = Fixture::with(&[PEER]);
     bench.tell(Input::Offers(vec![offer(20, &[7]), offer(PEER, &[8])]));
     bench.wait(SOON);
     let offers = peer_session::Input::Offers(List::truncated([model(8)]));
-    // Its session hears of it.
+    // The neighbour's session receives its offers.
     assert!(bench.told(PEER).contains(&offers));
     assert_eq!(told(&mut bench), None);
     bench.sent.clear();
@@ -99,7 +99,7 @@ fn where_all_are_neighbours_who_is_none_is_not_there() {
 }
 
 #[test]
-fn a_model_with_several_names_is_known_by_all_of_them() {
+fn lists_model_under_all_its_names() {
     let named = |name: &str| ModelAdvert {
         name: Label::truncated(name),
         ..model(7)
@@ -116,7 +116,7 @@ fn a_model_with_several_names_is_known_by_all_of_them() {
 }
 
 #[test]
-fn a_member_that_was_absent_is_listed_again_when_it_publishes_or_after_a_while() {
+fn relists_absent_member_after_update_or_timeout() {
     let mut bench = one_of_many();
     for publishes in [true, false] {
         bench.tell(Input::Offers(vec![offer(20, &[7])]));
@@ -136,7 +136,7 @@ fn a_member_that_was_absent_is_listed_again_when_it_publishes_or_after_a_while()
 }
 
 #[test]
-fn a_new_incarnation_takes_back_what_an_earlier_one_told_the_router() {
+fn restart_clears_stale_offers_in_router() {
     let mut bench = Fixture::unborn(seed(ME));
     bench.signal(Signal::Started(Incarnation { boot: 1, n: 2 }));
     bench.tell(Input::Loaded(Vec::new()));
@@ -145,7 +145,7 @@ fn a_new_incarnation_takes_back_what_an_earlier_one_told_the_router() {
 }
 
 #[test]
-fn an_offer_that_a_new_incarnation_of_the_gossip_store_does_not_know_is_forgotten() {
+fn drops_offers_unconfirmed_after_gossip_store_restart() {
     let mut bench = one_of_many();
     bench.tell(Input::Offers(vec![offer(20, &[7]), offer(21, &[8])]));
     bench.down(STORE(), Exit::Killed);
@@ -155,13 +155,13 @@ fn an_offer_that_a_new_incarnation_of_the_gossip_store_does_not_know_is_forgotte
 }
 
 #[test]
-fn the_member_that_offers_most_takes_no_place_from_others() {
+fn large_offers_do_not_crowd_out_others() {
     let mut bench = one_of_many();
     let many = |author: u8| {
         let models = (1..=64).map(|n| n + (author - 40) * 64);
         offer(author, &models.collect::<Vec<_>>())
     };
-    // Three of them fill most of the list, whatever their ids are.
+    // Three members fill most of the list, regardless of their ids.
     let crowd = (40..43).map(many);
     let all: Vec<_> = crowd
         .chain([offer(20, &[250]), offer(21, &[251])])
@@ -170,12 +170,12 @@ fn the_member_that_offers_most_takes_no_place_from_others() {
     bench.wait(SOON);
     let listed = told(&mut bench).expect("a list");
     assert!(listed.contains(&250) && listed.contains(&251), "{listed:?}");
-    // Each one's first model comes first.
+    // Every member's first model is listed first.
     assert!(listed[..5].contains(&250), "{listed:?}");
 }
 
 #[test]
-fn a_model_whose_neighbours_were_all_lost_is_not_taken_from_records() {
+fn ignores_records_of_model_lost_with_neighbours() {
     for released in [false, true] {
         let mut bench = one_of_many();
         bench.tell(introduced(30, [serving(30, 9, &[7])]));
@@ -195,7 +195,7 @@ fn a_model_whose_neighbours_were_all_lost_is_not_taken_from_records() {
 }
 
 #[test]
-fn a_neighbour_that_no_longer_serves_a_model_hides_no_offer_of_another_member() {
+fn stale_neighbour_record_does_not_hide_other_offers() {
     for withdraws_record in [false, true] {
         let mut bench = one_of_many();
         bench.tell(introduced(30, [serving(30, 9, &[7])]));

@@ -1,4 +1,4 @@
-//! Each part alone, without a roster or a bench. `eviction.rs` tests `Members` in the same way.
+//! Unit tests for the roster's components. `Members` is covered in `eviction.rs`.
 
 use super::*;
 use crate::advert::{Advert, Bound, Publish};
@@ -27,7 +27,7 @@ fn link(id: u64) -> Link {
     }
 }
 
-/// Runs a test on the neighbours of a node whose only contact is the owner.
+/// Runs a test on the `Neighbours` of a node whose only contact is the owner.
 fn with_neighbours(test: impl FnOnce(&mut Neighbours, &mut Context<'_>)) {
     let mut cx = Context {
         now: NOW,
@@ -43,7 +43,7 @@ fn with_neighbours(test: impl FnOnce(&mut Neighbours, &mut Context<'_>)) {
 }
 
 #[test]
-fn neighbours_dial_a_contact_once_started_and_again_after_a_back_off() {
+fn neighbours_dial_contact_on_start_and_after_backoff() {
     with_neighbours(|neighbours, cx| {
         let dial = [Decision::Dial(node(OWNER), addrs(OWNER))];
         assert_eq!(neighbours.dial(cx, false), []);
@@ -61,7 +61,7 @@ fn neighbours_dial_a_contact_once_started_and_again_after_a_back_off() {
 }
 
 #[test]
-fn neighbours_keep_the_newest_link_for_the_session_after_one_that_ends() {
+fn neighbours_hold_newest_link_for_next_session() {
     with_neighbours(|neighbours, cx| {
         let peer = node(PEER);
         let begun = [
@@ -86,7 +86,7 @@ fn neighbours_keep_the_newest_link_for_the_session_after_one_that_ends() {
 }
 
 #[test]
-fn introductions_name_the_revocations_then_this_node_then_the_other_peers() {
+fn page_lists_revocations_then_self_then_peers() {
     let (mut introductions, mut revoked) = (Introductions::default(), Revocations::default());
     revoked.add(ticket_key(7), &revocation(7));
     let mut active = [node(PEER), node(4)];
@@ -102,7 +102,7 @@ fn introductions_name_the_revocations_then_this_node_then_the_other_peers() {
 }
 
 #[test]
-fn introductions_begin_again_for_a_session_that_missed_an_update() {
+fn introductions_restart_after_missed_update() {
     let (mut introductions, update) = (Introductions::default(), ToSession::Introduce(List::new()));
     introductions.missed(NOW, (node(PEER), &update), ReturnReason::Busy, true);
     assert_eq!(introductions.deadline().unwrap().at, NOW + SECOND);
@@ -111,7 +111,7 @@ fn introductions_begin_again_for_a_session_that_missed_an_update() {
 }
 
 #[test]
-fn the_gate_denies_a_revoked_ticket_and_notices_that_it_is_this_nodes() {
+fn gate_denies_revoked_ticket_including_own() {
     let (mut gate, me) = (Gate::default(), identity(ME));
     let judge = |gate: &Gate| gate.judge(&me, node(PEER), &credential(PEER), WALL);
     assert_eq!(judge(&gate), Ok(None));
@@ -123,7 +123,7 @@ fn the_gate_denies_a_revoked_ticket_and_notices_that_it_is_this_nodes() {
 }
 
 #[test]
-fn the_gate_believes_only_the_owner_that_this_node_is_revoked_or_admitted_again() {
+fn gate_trusts_only_owner_about_own_membership() {
     let (mut gate, me) = (Gate::default(), identity(ME));
     let own = [PEER, OWNER].map(|by| gate.denied(&me, WALL, node(by), Deny::Revoked));
     assert_eq!(own, [OwnMembership::Unchanged, OwnMembership::Ended]);
@@ -134,7 +134,7 @@ fn the_gate_believes_only_the_owner_that_this_node_is_revoked_or_admitted_again(
 }
 
 #[test]
-fn each_fault_of_an_introduction_is_found() {
+fn rejects_each_kind_of_invalid_introduction() {
     assert_eq!(fault(&advert(PEER, 1)), None);
     let changed = |change: Change| {
         let mut record = advert(PEER, 1).record.record.clone();
@@ -163,7 +163,7 @@ fn each_fault_of_an_introduction_is_found() {
 }
 
 #[test]
-fn tickets_are_issued_by_the_owner_and_refused_with_a_reason() {
+fn issues_ticket_or_returns_specific_refusal() {
     let issue = |me, expires, addrs| {
         let new = NewTicket {
             expires,
@@ -187,7 +187,7 @@ fn tickets_are_issued_by_the_owner_and_refused_with_a_reason() {
 }
 
 #[test]
-fn the_advert_signs_one_record_at_a_time_and_shows_it_once_written() {
+fn advert_serialises_writes_and_publishes_when_durable() {
     let (mut advert, me) = (Advert::default(), identity(ME));
     advert.set_value(Bytes::from_static(b"one"));
     let Some(Publish::Write(record)) = advert.publish(&me, WALL) else {
@@ -205,7 +205,7 @@ fn the_advert_signs_one_record_at_a_time_and_shows_it_once_written() {
 }
 
 #[test]
-fn a_failed_write_is_tried_again_unless_a_user_waits_for_it() {
+fn retries_failed_writes_except_user_requests() {
     let mut durable = Durable::new(network(), 1);
     assert!(durable.loaded());
     let write = durable.revoke(ticket_key(7), revocation(7)).unwrap();
@@ -223,7 +223,7 @@ fn a_failed_write_is_tried_again_unless_a_user_waits_for_it() {
 }
 
 #[test]
-fn rows_are_read_as_they_are_written() {
+fn rows_round_trip() {
     let grant = ticket(100, Some(WALL)).grant.grant;
     let issued = Row::Issued(grant.ticket, membership::Issued::of(&grant));
     assert_eq!(issued.write(network()), membership::ticket_row(&grant));
@@ -241,7 +241,7 @@ fn rows_are_read_as_they_are_written() {
 }
 
 #[test]
-fn relays_of_the_owners_record_count_unless_the_ticket_is_newer() {
+fn uses_relays_from_owner_record_unless_ticket_is_newer() {
     let (url, serves) = (
         Label::truncated("https://meet.example.org/"),
         Serves::Members,
@@ -256,7 +256,7 @@ fn relays_of_the_owners_record_count_unless_the_ticket_is_newer() {
 }
 
 #[test]
-fn offers_of_a_member_count_until_a_dial_finds_it_absent() {
+fn withdraws_offers_of_unreachable_member() {
     let mut offers = Offers::new();
     let value = capabilities([], [model(7)]).encode().unwrap();
     offers.update(
@@ -279,7 +279,7 @@ fn offers_of_a_member_count_until_a_dial_finds_it_absent() {
 }
 
 #[test]
-fn the_retry_of_a_failed_choice_does_not_undo_a_later_one() {
+fn retried_choice_does_not_overwrite_newer_one() {
     use crate::choices::Choices;
     let mut durable = Durable::new(network(), 1);
     durable.loaded();

@@ -1,5 +1,4 @@
-//! Relays: who names them, who is told, and how members that have lost each other call through
-//! them.
+//! Relay configuration, its propagation, and reconnecting through relay calls.
 
 use super::*;
 use messages::{Attempt, Relay, Serves, relay_signaler};
@@ -15,7 +14,7 @@ fn relays(names: &[&str]) -> List<Relay, 4> {
     List::truncated(names.iter().map(|name| relay(name)))
 }
 
-/// The owner's request for a relay of this name.
+/// An admin request to add the named relay.
 pub(super) fn new_relays(name: &str) -> Input {
     let relays = relays(&[name]);
     super::tickets::admin(AdminRequest::RelaysNew { relays })
@@ -28,14 +27,14 @@ fn of_ticket(me: u8, names: &[&str]) -> Seed {
     }
 }
 
-/// An author's record that names the network's relays.
+/// A record that lists the network's relays.
 fn names(author: u8, later: i64, names: &[&str]) -> Introduction {
-    // The ticket was issued at the wall time of these tests.
+    // The ticket was issued at `WALL`.
     let stamp = WALL.0.saturating_add_signed(later);
     naming(author, stamp, relays(names))
 }
 
-/// The relays that the transport was told last, since the last call.
+/// The latest relays sent to the transport since the last call.
 fn told(bench: &mut Fixture) -> Option<List<Relay, 4>> {
     let sent = std::mem::take(&mut bench.sent);
     kernel::told!(sent, Message::Transport(transport::Command::Relays { relays, .. }) => relays)
@@ -43,7 +42,7 @@ fn told(bench: &mut Fixture) -> Option<List<Relay, 4>> {
 }
 
 #[test]
-fn the_owners_latest_record_holds() {
+fn follows_relays_in_latest_owner_record() {
     let mut bench = Fixture::new(of_ticket(ME, &["old"]));
     assert_eq!(told(&mut bench), Some(relays(&["old"])));
     bench.tell(introduced(PEER, [names(OWNER, -1, &["earlier"])]));
@@ -59,7 +58,7 @@ fn the_owners_latest_record_holds() {
 }
 
 #[test]
-fn what_is_no_address_is_left_out() {
+fn skips_invalid_relay_urls() {
     let mut own = of_ticket(ME, &["good"]);
     let bad = Relay {
         url: Label::truncated("http://127.0.0.1:80/"),
@@ -70,7 +69,7 @@ fn what_is_no_address_is_left_out() {
 }
 
 #[test]
-fn the_owner_tells_members_in_its_record_and_newcomers_in_the_ticket() {
+fn owner_lists_relays_in_record_and_tickets() {
     let mut bench = super::tickets::listening(of_ticket(OWNER, &["meet"]));
     bench.down(Address::Publisher(network()), Exit::Killed);
     let reached = catalog_publisher::Input::Reached {
@@ -90,7 +89,7 @@ fn the_owner_tells_members_in_its_record_and_newcomers_in_the_ticket() {
 }
 
 #[test]
-fn an_owner_names_relays_while_it_runs_where_there_are_none() {
+fn owner_adds_relays_at_runtime_only_if_it_has_none() {
     let mut bench = super::tickets::listening(seed(OWNER));
     assert_eq!(
         bench.tell(new_relays("meet")),
@@ -99,14 +98,14 @@ fn an_owner_names_relays_while_it_runs_where_there_are_none() {
     assert_eq!(bench.tell(new_relays("other")), [Reply], "there is one");
     let own = names(OWNER, 0, &["meet"]).record.record.value.clone();
     assert_eq!(bench.tell(Input::Own(own.unwrap())), [Write]);
-    // A relay that the configuration names no more does not come back from the own record.
+    // A relay missing from the configuration is not restored from this node's own record.
     let mut next = Fixture::loading(seed(OWNER));
     next.tell(Input::Loaded(durable::rows(&bench)));
     assert_eq!(told(&mut next), None);
 }
 
 #[test]
-fn the_owners_record_survives_a_restart() {
+fn owner_record_survives_restart() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(PEER, [names(OWNER, 5, &["new"])]));
     bench.wait(Micros::from_secs(2));
@@ -115,7 +114,7 @@ fn the_owners_record_survives_a_restart() {
 }
 
 #[test]
-fn a_peer_without_an_address_is_looked_for_at_the_relay() {
+fn dials_peer_without_address_through_relay() {
     let dials = |relays: &[&str]| {
         let mut own = of_ticket(ME, relays);
         for contact in &mut own.contacts {
@@ -129,7 +128,7 @@ fn a_peer_without_an_address_is_looked_for_at_the_relay() {
 }
 
 #[test]
-fn relays_hear_of_each_revocation_and_a_new_transport_of_all() {
+fn sends_revocations_to_relays_and_resends_on_restart() {
     let withdrawn = |bench: &mut Fixture| {
         let sent = std::mem::take(&mut bench.sent);
         let told = kernel::told!(
@@ -147,12 +146,12 @@ fn relays_hear_of_each_revocation_and_a_new_transport_of_all() {
     assert_eq!(withdrawn(&mut bench).len(), 2);
 }
 
-/// A member's record that names its key of Nostr.
+/// A member's record with its Nostr key.
 pub(super) fn with_key(author: u8) -> Introduction {
     naming(author, 5, List::new())
 }
 
-/// One that names relays besides.
+/// Like `with_key`, with relays too.
 fn naming(author: u8, stamp: u64, relays: List<Relay, 4>) -> Introduction {
     let capabilities = Capabilities {
         relays,
@@ -162,12 +161,12 @@ fn naming(author: u8, stamp: u64, relays: List<Relay, 4>) -> Introduction {
     publishing(author, stamp, capabilities)
 }
 
-/// A record of the owner's that is newer than the ticket.
+/// An owner's record that is newer than the ticket.
 fn by_owner(relays: List<Relay, 4>) -> Input {
     introduced(PEER, [naming(OWNER, WALL.0 + 5, relays)])
 }
 
-/// A call of this node, signed with the key of another or its own.
+/// An incoming call from `peer`, signed with `key`.
 pub(super) fn called(peer: u8, key: u8) -> Input {
     called_again(peer, key, 7)
 }
@@ -201,14 +200,14 @@ fn not_reached(why: DialError) -> Input {
     Input::DialFailed { peer, why }
 }
 
-/// What the signaler was told since the last look.
+/// The messages sent to the signaler since the last call.
 fn signals(bench: &mut Fixture) -> Vec<relay_signaler::Input> {
     let sent = std::mem::take(&mut bench.sent);
     kernel::told!(sent, Message::Signaler(_, input) => input).collect()
 }
 
 #[test]
-fn a_member_whose_addresses_lead_nowhere_is_called() {
+fn calls_member_with_unreachable_addresses() {
     let mut bench = member();
     let (peer, key) = (node(PEER), NostrKey([PEER; 32]));
     let call = relay_signaler::Input::NotReached {
@@ -233,7 +232,7 @@ fn a_member_whose_addresses_lead_nowhere_is_called() {
 }
 
 #[test]
-fn relays_of_nostr_start_the_signaler_and_carry_no_packets() {
+fn nostr_relays_start_signaler_but_carry_no_packets() {
     let is_start = |effect: &&Effect| matches!(effect, Effect::Start(_));
     let starts = |bench: &Fixture| bench.sent.iter().filter(is_start).count();
     let mut bench = Fixture::new(seed(ME));
@@ -259,13 +258,13 @@ fn relays_of_nostr_start_the_signaler_and_carry_no_packets() {
         owner: Some(NostrKey([OWNER; 32])),
     };
     assert_eq!(signals(&mut bench).pop(), Some(reached));
-    // It learns of new addresses at once.
+    // The signaler receives new addresses immediately.
     bench.tell(Input::Bound(addrs(77)));
     assert_eq!(signals(&mut bench).len(), 1);
 }
 
 #[test]
-fn a_node_that_listens_before_its_disk_answers_publishes_its_key_all_the_same() {
+fn publishes_nostr_key_when_bound_before_load() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(by_owner(nostr_relays(Serves::Anybody)));
     bench.wait(Micros::from_secs(3));
@@ -280,7 +279,7 @@ fn a_node_that_listens_before_its_disk_answers_publishes_its_key_all_the_same() 
 }
 
 #[test]
-fn a_caller_is_dialled_where_it_reports_that_it_listens() {
+fn dials_caller_at_reported_addresses() {
     let mut bench = member();
     assert_eq!(bench.tell(called(PEER, PEER)), [TellSignaler, Dial]);
     let mut dialled = kernel::told!(
@@ -298,7 +297,7 @@ fn a_caller_is_dialled_where_it_reports_that_it_listens() {
 }
 
 #[test]
-fn the_relay_of_a_community_speaks_for_its_members_and_its_own_node_needs_no_signaler() {
+fn community_relay_signs_calls_and_needs_no_signaler() {
     let relays = nostr_relays(Serves::Members);
     let by = |owner: u8| {
         let mut bench = Fixture::new(Seed {
@@ -319,7 +318,7 @@ fn the_relay_of_a_community_speaks_for_its_members_and_its_own_node_needs_no_sig
 }
 
 #[test]
-fn who_has_not_answered_is_called_again_while_it_is_a_missing_member() {
+fn retries_unanswered_calls_until_member_connects() {
     let mut bench = member();
     let ask = |bench: &mut Fixture| {
         bench.tell(Input::Unanswered(vec![node(PEER), node(9)]));

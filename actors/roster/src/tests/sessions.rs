@@ -1,9 +1,9 @@
-//! Sessions: started, watched, told again, and released.
+//! Session lifecycle: start, monitoring, resync and release.
 
 use super::*;
 use messages::limits::HANDSHAKES_MAX;
 
-/// The links that sessions were told of.
+/// The links sent to sessions.
 fn links(bench: &Fixture) -> Vec<u64> {
     let sent = &bench.sent;
     kernel::told!(sent, Message::Session(_, _, peer_session::Input::Link { link, .. }) => link.0)
@@ -11,7 +11,7 @@ fn links(bench: &Fixture) -> Vec<u64> {
 }
 
 #[test]
-fn the_sessions_seed_names_the_link_and_this_nodes_credential() {
+fn session_seed_contains_link_and_own_credential() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(link_up(PEER, 7));
     let (network, peer) = (network(), node(PEER));
@@ -30,7 +30,7 @@ fn the_sessions_seed_names_the_link_and_this_nodes_credential() {
 }
 
 #[test]
-fn a_link_that_comes_up_while_the_session_ends_is_for_the_next_one() {
+fn defers_new_link_while_session_is_ending() {
     let mut bench = Fixture::with(&[PEER]);
     bench.tell(ended(PEER, LOST));
     assert_eq!(bench.tell(link_up(PEER, 8)), []);
@@ -43,7 +43,7 @@ fn a_link_that_comes_up_while_the_session_ends_is_for_the_next_one() {
 }
 
 #[test]
-fn a_session_that_fails_is_told_of_its_links_again() {
+fn resends_links_to_restarted_session() {
     let mut bench = Fixture::with(&[PEER]);
     for link in 10..14 {
         bench.tell(link_up(PEER, link));
@@ -57,7 +57,7 @@ fn a_session_that_fails_is_told_of_its_links_again() {
 }
 
 #[test]
-fn unauthenticated_peers_leave_room_for_members_in_the_handshake() {
+fn reserves_handshake_slots_for_members() {
     let mut bench = Fixture::new(seed(ME));
     bench.tell(introduced(OWNER, (200..216).map(|peer| advert(peer, 1))));
     let begins =
@@ -71,7 +71,7 @@ fn unauthenticated_peers_leave_room_for_members_in_the_handshake() {
     let shown = format!("{refused}; the last: too many handshakes at once");
     let shown = ("refused for lack of room", shown);
     assert!(bench.on.actor.view().facts.contains(&shown));
-    // A session that becomes active makes room, and so does one that ends.
+    // A handshake slot is freed when a session becomes active or ends.
     bench.tell(active(10));
     assert!(begins(&mut bench, 70));
     bench.tell(ended(11, LOST));
@@ -79,7 +79,7 @@ fn unauthenticated_peers_leave_room_for_members_in_the_handshake() {
 }
 
 #[test]
-fn an_earlier_incarnations_sessions_are_taken_over() {
+fn adopts_sessions_from_earlier_incarnation() {
     let mut bench = Fixture::loading(seed(ME));
     bench.tell(judge(PEER, credential(PEER)));
     assert_eq!(bench.tell(active(PEER)), []);
@@ -92,7 +92,7 @@ fn an_earlier_incarnations_sessions_are_taken_over() {
 }
 
 #[test]
-fn the_verdict_names_what_is_wrong() {
+fn verdict_includes_denial_reason() {
     let mut bench = Fixture::new(seed(ME));
     let end = WALL + Micros::from_secs(60);
     let short = join(&ticket(101, Some(end)), node(PEER));

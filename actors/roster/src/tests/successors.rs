@@ -1,4 +1,4 @@
-//! Invitations, and the tickets that let a controller's guests invite.
+//! Invitations, and the successor tickets that let a controller's guests invite others.
 
 use super::tickets::{admin, answers, issue_by, listening, owner, revoke};
 use super::*;
@@ -25,7 +25,7 @@ fn invite(bench: &mut Fixture, person: &str) -> Ticket {
     issue_by(bench, admin(request))
 }
 
-/// The owner has invited Ben, on `ME`, and Ben has invited Dora.
+/// The owner invited Ben, who runs on `ME`, and Ben invited Dora.
 struct Household {
     owner: Fixture,
     ben: Ticket,
@@ -40,7 +40,7 @@ impl Household {
         Self { owner, ben, dora }
     }
 
-    /// A computer of Dora meets the owner. Returns the credential that it is given.
+    /// Connects one of Dora's computers to the owner. Returns the credential it receives, if any.
     fn meet(&mut self, computer: u8) -> Option<Credential> {
         self.owner.admit(computer, join(&self.dora, node(computer)));
         if !self.owner.writes().is_empty() {
@@ -61,7 +61,7 @@ impl Household {
     }
 }
 
-/// The roster of `ME`, which joined by this ticket.
+/// A roster for `ME`, joined with this ticket.
 fn member(ticket: &Ticket) -> Fixture {
     listening(Seed {
         credential: join(ticket, node(ME)),
@@ -70,7 +70,7 @@ fn member(ticket: &Ticket) -> Fixture {
 }
 
 #[test]
-fn an_owners_invitation_makes_a_controller_unless_the_owner_says_otherwise() {
+fn owner_invitation_grants_controller_by_default() {
     let mut bench = owner();
     let ben = join(&invite(&mut bench, "ben"), node(ME));
     assert_eq!((ben.rank(), ben.person()), (Rank::Controller, "ben".into()));
@@ -82,7 +82,7 @@ fn an_owners_invitation_makes_a_controller_unless_the_owner_says_otherwise() {
 }
 
 #[test]
-fn all_computers_of_a_guest_get_one_successor_with_the_guests_name() {
+fn guest_computers_share_one_named_successor() {
     let mut household = Household::new();
     let [first, second] = [GUEST, GUEST + 1].map(|it| household.meet(it).unwrap());
     assert_eq!(first.rank(), Rank::Controller);
@@ -92,7 +92,7 @@ fn all_computers_of_a_guest_get_one_successor_with_the_guests_name() {
 }
 
 #[test]
-fn an_owner_who_invites_alone_gives_no_successor() {
+fn issues_no_successor_when_member_invites_are_off() {
     let mut household = Household::new();
     household.owner.tell(members_invite(false));
     household.owner.commit(true);
@@ -100,7 +100,7 @@ fn an_owner_who_invites_alone_gives_no_successor() {
 }
 
 #[test]
-fn a_successor_the_guests_ticket_and_the_hosts_end_together() {
+fn revoking_any_ticket_in_chain_removes_guest() {
     for ends in ["host", "guest", "successor"] {
         let mut household = Household::new();
         let successor = household.meet(GUEST).unwrap();
@@ -120,7 +120,7 @@ fn a_successor_the_guests_ticket_and_the_hosts_end_together() {
 }
 
 #[test]
-fn a_guest_takes_its_successor_and_may_invite_from_then_on() {
+fn guest_can_invite_after_accepting_successor() {
     let mut household = Household::new();
     let successor = household.meet(ME).unwrap();
     let mut guest = member(&household.dora);
@@ -135,9 +135,9 @@ fn a_guest_takes_its_successor_and_may_invite_from_then_on() {
 }
 
 #[test]
-fn no_controller_makes_another_member_its_guest() {
+fn controller_cannot_make_member_its_guest() {
     let Household { ben, dora, .. } = Household::new();
-    // `ME` stands for the controller in `dora`, so the victim is another node.
+    // `ME` is the controller that issued `dora`, so the victim must be another node.
     let mut victim = Fixture::new(Seed {
         me: node(PEER),
         credential: credential(PEER),
@@ -149,7 +149,7 @@ fn no_controller_makes_another_member_its_guest() {
 }
 
 #[test]
-fn an_owner_revokes_a_successor_that_it_did_not_write_with_the_hosts_ticket() {
+fn host_revocation_covers_successors_from_other_owners() {
     let mut household = Household::new();
     let successor = household.meet(GUEST).unwrap();
     let mut other = owner();
@@ -162,7 +162,7 @@ fn an_owner_revokes_a_successor_that_it_did_not_write_with_the_hosts_ticket() {
 }
 
 #[test]
-fn a_choice_that_cannot_be_written_is_tried_again() {
+fn retries_failed_choice_write() {
     let mut bench = owner();
     bench.tell(members_invite(false));
     assert_eq!(bench.commit(false), [Refuse]);
@@ -170,7 +170,7 @@ fn a_choice_that_cannot_be_written_is_tried_again() {
 }
 
 #[test]
-fn a_guests_roster_that_has_not_read_its_rows_tells_the_steward_to_ask_later() {
+fn loading_guest_tells_steward_to_retry() {
     use messages::steward::{self, RosterAnswer};
     let seed = Seed {
         credential: join(&Household::new().dora, node(ME)),
@@ -187,7 +187,7 @@ fn a_guests_roster_that_has_not_read_its_rows_tells_the_steward_to_ask_later() {
 }
 
 #[test]
-fn a_replacement_keeps_rank_mark_and_expiry_and_names_its_predecessor() {
+fn replacement_ticket_keeps_terms_and_names_predecessor() {
     let (person, expires) = (
         messages::Name::new(&"x".repeat(99)),
         Some(messages::Wall(u64::MAX / 2)),

@@ -1,8 +1,8 @@
-//! What a roster does with every input in every phase, and the phases of the spec page.
+//! The roster's effects for every input in every phase, and its documented phase transitions.
 //!
-//! The roster's only contact is the owner. In the rows of the *owner*, the roster is the owner's
-//! and listens. An actor is absent if it does not run or cannot be started. A session is lost if it
-//! goes down without reporting its end.
+//! The roster's only contact is the owner. In *owner* rows, the roster is the owner's own and is
+//! listening. An actor is absent if it is not running or cannot be started. A session is lost if it
+//! exits without reporting its end.
 
 use super::*;
 use Cell::{Later, Now, ResyncLater};
@@ -10,13 +10,13 @@ use peer_session::Input as ToSession;
 
 const PHASES: [&str; 3] = ["loading", "ready", "leaving"];
 
-/// What an input causes.
+/// The expected effects of an input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Cell {
     Now(Vec<Did>),
-    /// Nothing now, and this in a later step.
+    /// No immediate effect; these follow in a later step.
     Later(Vec<Did>),
-    /// Nothing now. Later the actor is told the same as after its crash.
+    /// No immediate effect; the actor is later resynced as if it had crashed.
     ResyncLater,
 }
 
@@ -330,7 +330,7 @@ pub(super) fn rows_of_signal(signal: &Signal) -> &'static [&'static str] {
     }
 }
 
-/// A roster in a phase; of the owner's own node, or of a member's.
+/// The roster of node `me` in the given phase.
 fn in_phase(phase: &str, me: u8) -> Fixture {
     let mut bench = match phase {
         "loading" => Fixture::loading(seed(me)),
@@ -342,7 +342,7 @@ fn in_phase(phase: &str, me: u8) -> Fixture {
     bench
 }
 
-/// What a roster does in a row of the page.
+/// Applies a row's input and returns the effects.
 fn happen(bench: &mut Fixture, row: &str) -> Cell {
     let input = match row {
         "Loaded" => Input::Loaded(Vec::new()),
@@ -414,7 +414,7 @@ fn happen(bench: &mut Fixture, row: &str) -> Cell {
     Now(bench.tell(input))
 }
 
-/// A user's request; of the owner's own, where the row says so.
+/// The admin request for a row. Binds the owner's address first for owner rows.
 fn request(bench: &mut Fixture, row: &str) -> Option<Input> {
     let (request, by) = row.split_once(", ").unwrap_or((row, "a member"));
     if by == "owner" {
@@ -448,7 +448,7 @@ fn who(authors: &[u8]) -> Input {
     Input::Who { peer, authors }
 }
 
-/// What it does in a row for a signal.
+/// Applies a signal row.
 fn happen_to_neighbour(bench: &mut Fixture, row: &str) -> Cell {
     let crash = |bench: &mut Fixture, who| bench.down(who, Exit::Killed);
     Now(match row {
@@ -488,7 +488,7 @@ fn happen_to_neighbour(bench: &mut Fixture, row: &str) -> Cell {
     })
 }
 
-/// What it does when a message is returned.
+/// Applies a row for a returned message.
 fn come_back(bench: &mut Fixture, row: &str) -> Cell {
     bench.tell(link_up(PEER, 1));
     let (link, dialled) = (LinkId(2), true);
@@ -556,7 +556,7 @@ fn returned(bench: &mut Fixture, input: ToSession, why: ReturnReason) -> Vec<Did
     bench.returned(Message::Session(network(), node(PEER), input), why)
 }
 
-/// Nothing was done at once. Looks whether a step between these times does `what`.
+/// Asserts no immediate effects, then checks whether a step within the time range does `what`.
 fn then(bench: &mut Fixture, did: &[Did], (from, to): (Micros, Micros), what: &[Did]) -> Cell {
     assert_eq!(did, []);
     bench.wait(from);
@@ -568,12 +568,12 @@ fn then(bench: &mut Fixture, did: &[Did], (from, to): (Micros, Micros), what: &[
     }
 }
 
-/// That moment, and none before it.
+/// A time range that covers only this instant.
 const fn at(span: Micros) -> (Micros, Micros) {
     (Micros(span.0 - 1), span)
 }
 
-/// An actor is resynced after a while where it is told the same as after a crash.
+/// Checks whether, `after` the signal, the actor gets the same resync as after a crash.
 fn resynced(bench: &mut Fixture, who: Address, signal: Signal, after: Micros) -> Cell {
     bench.tell(Input::Bound(addrs(ME)));
     let resync = bench.down(who, Exit::Killed);
@@ -581,7 +581,7 @@ fn resynced(bench: &mut Fixture, who: Address, signal: Signal, after: Micros) ->
     let did = bench.signal(signal);
     let did = then(bench, &did, at(after), &resync);
     let told = kernel::told!(&bench.sent, message => message.to()).any(|to| to == who);
-    // Facts are told again.
+    // The observer's resync resends the facts.
     assert!(who != Address::Observer || told == (did != NOTHING));
     if did == NOTHING { did } else { ResyncLater }
 }
@@ -593,7 +593,7 @@ fn absent(bench: &mut Fixture) -> Cell {
     }))
 }
 
-/// Resyncs come back: actors without room are resynced later, others when they are there.
+/// Returned resyncs are retried if the mailbox was full, but not if the actor is absent.
 fn resyncs_return(bench: &mut Fixture) -> Cell {
     let mut all = |why| {
         let resyncs = [
@@ -612,7 +612,7 @@ fn resyncs_return(bench: &mut Fixture) -> Cell {
     same([ReturnReason::Busy, ReturnReason::ParkFull].map(all))
 }
 
-/// The one cell that all of these are.
+/// Asserts that all cells are equal, and returns one.
 fn same(cells: impl IntoIterator<Item = Cell>) -> Cell {
     let mut cells = Vec::from_iter(cells);
     cells.dedup();
@@ -620,7 +620,7 @@ fn same(cells: impl IntoIterator<Item = Cell>) -> Cell {
     cells.remove(0)
 }
 
-/// Returned messages that need nothing.
+/// Returned messages that are ignored.
 fn others_return(bench: &mut Fixture) -> Cell {
     let to_session = |input| Message::Session(network(), node(PEER), input);
     let (link, network, why) = (LinkId(1), network(), Label::default());
@@ -642,11 +642,11 @@ fn others_return(bench: &mut Fixture) -> Cell {
     same(busy.into_iter().chain(gone).map(Now))
 }
 
-/// When a failed dial is tried again.
+/// The time range in which a failed dial is retried.
 const BACKOFF: (Micros, Micros) = (Micros::from_millis(700), Micros::from_millis(1_300));
 
 #[test]
-fn every_input_has_its_effects_and_the_spec_page_has_the_changes_of_phase() {
+fn effects_and_documented_transitions_match_behaviour() {
     let table = [messages(), requests_and_calls(), signals()].concat();
     let all = [TOLD, STARTED, DOWN, RETURNED, &["Deadline"]].concat();
     let inputs = BTreeSet::from_iter(table.iter().map(|(input, _)| *input));

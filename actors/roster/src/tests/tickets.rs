@@ -1,4 +1,4 @@
-//! Tickets: issued, listed, revoked, by the owner and by members that it makes controllers.
+//! Issuing, listing and revoking tickets, as the owner and as a controller.
 
 use super::*;
 use messages::ports::control::{Answer, TicketRow};
@@ -73,7 +73,7 @@ pub(super) fn issue_by(bench: &mut Fixture, request: Input) -> Ticket {
 }
 
 #[test]
-fn a_ticket_is_handed_out_when_it_is_durable_and_opens_the_network() {
+fn issues_valid_ticket_once_durable() {
     let mut bench = owner();
     let end = Some(WALL + Micros::from_secs(3_600));
     let ticket = issue(&mut bench, "laptop", end);
@@ -90,7 +90,7 @@ fn a_ticket_is_handed_out_when_it_is_durable_and_opens_the_network() {
 }
 
 #[test]
-fn of_two_tickets_of_one_name_the_second_is_later_whatever_the_clock_says() {
+fn issue_times_are_monotonic_per_name() {
     let mut bench = owner();
     let made = |ticket: Ticket| ticket.grant.grant.issued;
     let first = made(issue(&mut bench, "laptop", None));
@@ -101,7 +101,7 @@ fn of_two_tickets_of_one_name_the_second_is_later_whatever_the_clock_says() {
 }
 
 #[test]
-fn a_ticket_that_cannot_be_written_is_refused_and_a_revocation_holds_all_the_same() {
+fn write_failure_blocks_issuing_but_not_revoking() {
     let mut bench = owner();
     bench.tell(new_ticket("a", None));
     assert_eq!(bench.commit(false), [Refuse]);
@@ -126,14 +126,14 @@ fn a_ticket_that_cannot_be_written_is_refused_and_a_revocation_holds_all_the_sam
 }
 
 #[test]
-fn a_disk_that_does_not_answer_has_so_many_requests_and_no_more() {
+fn limits_pending_requests_when_disk_stalls() {
     let mut bench = owner();
     let mut asked = || bench.tell(new_ticket("a", None)) != [Refuse];
     assert_eq!((0..100).take_while(|_| asked()).count(), 16);
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused_with_a_sentence() {
+fn refuses_invalid_requests() {
     let mut bench = owner();
     assert_eq!(bench.tell(new_ticket("late", Some(WALL))), [Refuse]);
     let unknown = bench.tell(revoke(ticket_key(55)));
@@ -143,7 +143,7 @@ fn requests_that_make_no_sense_are_refused_with_a_sentence() {
 }
 
 #[test]
-fn revoking_a_ticket_cuts_off_its_members_and_tells_the_others() {
+fn revocation_disconnects_members_and_notifies_peers() {
     let mut bench = owner();
     let [bad, good] = ["bad", "good"].map(|name| issue(&mut bench, name, None));
     assert_ne!(bad.secret, good.secret);
@@ -171,7 +171,7 @@ fn revoking_a_ticket_cuts_off_its_members_and_tells_the_others() {
 }
 
 #[test]
-fn a_removed_node_keeps_no_peer_and_tells_those_with_its_ticket_that_they_are_out_too() {
+fn removed_node_drops_peers_and_denies_shared_ticket() {
     let mut controller = controller(None);
     let mut guest = |number| join(&issue(&mut controller, "guest", None), node(number));
     for (own, same) in [(credential(10), credential(11)), (guest(10), guest(11))] {
@@ -195,7 +195,7 @@ fn a_removed_node_keeps_no_peer_and_tells_those_with_its_ticket_that_they_are_ou
 }
 
 #[test]
-fn the_router_learns_that_this_node_is_no_member_any_more() {
+fn notifies_router_when_membership_ends() {
     for (name, expected) in [("", LABEL), ("friends", "friends")] {
         let name = Label::truncated(name);
         let mut bench = Fixture::new(Seed { name, ..seed(ME) });
@@ -222,7 +222,7 @@ fn the_router_learns_that_this_node_is_no_member_any_more() {
 }
 
 #[test]
-fn who_joined_again_shows_its_new_ticket_before_it_takes_itself_for_refused() {
+fn denial_on_active_session_triggers_redial() {
     let mut bench = Fixture::with(&[OWNER, 10]);
     let denied = || ended(OWNER, Ended::DeniedByPeer(Deny::Revoked));
     assert_eq!(bench.tell(denied()), [], "the session was of an older one");
@@ -236,9 +236,9 @@ fn who_joined_again_shows_its_new_ticket_before_it_takes_itself_for_refused() {
     assert!(!steps.contains(&Dial), "{steps:?}");
 }
 
-/// `join` replaces the roster, while a session may still show the ticket before.
+/// `join` replaces the roster, but a session may still be presenting the old ticket.
 #[test]
-fn the_refusal_of_a_handshake_that_an_earlier_roster_began_is_not_held_against_this_one() {
+fn ignores_denial_of_handshake_from_earlier_roster() {
     for was_judged in [false, true] {
         let mut bench = Fixture::new(seed(ME));
         if was_judged {
@@ -251,9 +251,9 @@ fn the_refusal_of_a_handshake_that_an_earlier_roster_began_is_not_held_against_t
     }
 }
 
-/// Seeds with slow disks found this: revoked members were served until the disk had answered.
+/// Found by simulation with slow disks: revoked members were served until the write completed.
 #[test]
-fn a_revocation_from_a_peer_holds_before_the_disk_has_it_and_is_passed_on_once() {
+fn peer_revocation_applies_before_write_and_forwards_once() {
     let mut bench = Fixture::apart_from(&[OWNER, 10]);
     let steps = bench.tell(revoked(OWNER, 100));
     assert_eq!(steps, [Write, Revoke, Cut], "it tells who has not told it");
@@ -264,7 +264,7 @@ fn a_revocation_from_a_peer_holds_before_the_disk_has_it_and_is_passed_on_once()
 }
 
 #[test]
-fn many_revocations_are_written_in_batches_and_told_in_pages() {
+fn batches_and_paginates_many_revocations() {
     let mut bench = Fixture::apart_from(&[]);
     for number in 0..200 {
         bench.tell(revoked(OWNER, number));
@@ -283,7 +283,7 @@ fn many_revocations_are_written_in_batches_and_told_in_pages() {
 }
 
 #[test]
-fn an_owner_issues_only_so_many_tickets() {
+fn caps_number_of_issued_tickets() {
     let mut bench = Fixture::loading(seed(OWNER));
     let issued = |n: u32| {
         let mut row = [0; 32];
@@ -320,7 +320,7 @@ fn made_controller(ends: Option<Wall>) -> Credential {
     join(&Ticket::parse(&ticket.to_string()).unwrap(), node(ME))
 }
 
-/// What makes this node a controller.
+/// The grant that makes this node a controller.
 fn right() -> Joined {
     made_controller(None).joined().unwrap().clone()
 }
@@ -332,7 +332,7 @@ fn controller(ends: Option<Wall>) -> Fixture {
     })
 }
 
-/// A guest by a ticket of a controller, and the ticket.
+/// Issues a controller's ticket, and returns the guest's credential with it.
 fn guest(of: &mut Fixture) -> (Credential, Ticket) {
     let ticket = issue_by(of, new_ticket("guest", None));
     (join(&ticket, node(GUEST)), ticket)
@@ -347,7 +347,7 @@ fn revocation_by(author: u8, named: TicketKey, value: Vec<u8>) -> Input {
 }
 
 #[test]
-fn whom_a_controller_lets_in_everybody_admits() {
+fn all_members_admit_controller_guests() {
     let (credential, ticket) = guest(&mut controller(None));
     assert_eq!(
         membership::verify_ticket(&membership::ed25519, &ticket, WALL),
@@ -356,13 +356,13 @@ fn whom_a_controller_lets_in_everybody_admits() {
     assert_eq!(ticket.issuer, node(ME));
     for mut bench in [owner(), Fixture::new(seed(ME))] {
         assert_eq!(bench.verdict(GUEST, credential.clone()), ADMITTED);
-        // The ticket's secret signed one guest, and no other.
+        // The credential is bound to one node.
         assert_eq!(bench.verdict(GUEST + 1, credential.clone()), UNFIT);
     }
 }
 
 #[test]
-fn a_guests_membership_ends_with_that_of_who_let_it_in() {
+fn guest_expires_with_its_controller() {
     let end = Some(WALL + HOUR);
     let (credential, ticket) = guest(&mut controller(end));
     assert_eq!(credential.expires(), end);
@@ -375,11 +375,11 @@ fn a_guests_membership_ends_with_that_of_who_let_it_in() {
 }
 
 #[test]
-fn nobody_makes_controllers_but_the_owner() {
+fn only_owner_can_create_controllers() {
     let mut controller = controller(None);
     assert_eq!(controller.tell(new_ticket_of("x", None, true)), [Refuse]);
     let verdict = |peer, claim| owner().verdict(peer, claim);
-    // A member that claims to be a controller, for itself and for a guest.
+    // An ordinary member claims to be a controller, for itself and for a guest.
     let joined = credential(ME).joined().unwrap().clone();
     let claim = Credential::Controller(joined.clone().into());
     assert_eq!(verdict(ME, claim), UNFIT);
@@ -396,10 +396,10 @@ fn nobody_makes_controllers_but_the_owner() {
     };
     let by_member = Credential::Delegated(by_member.into());
     assert_eq!(verdict(GUEST, by_member), UNFIT);
-    // A guest that claims to be a controller by what a controller granted.
+    // A guest claims to be a controller using a controller's grant.
     let by_guest = Credential::Controller(held.joined.clone().into());
     assert_eq!(verdict(GUEST, by_guest), UNFIT);
-    // Somebody else's right.
+    // A guest claims another node's controller right.
     let mut stolen = (*held).clone();
     stolen.delegate.controller = node(GUEST);
     let stolen = Credential::Delegated(stolen.into());
@@ -407,7 +407,7 @@ fn nobody_makes_controllers_but_the_owner() {
 }
 
 #[test]
-fn a_controller_revokes_its_own_tickets_and_everybody_heeds_it() {
+fn controller_can_revoke_own_tickets() {
     let mut controller = controller(None);
     let (credential, ticket) = guest(&mut controller);
     let shown = rows(&mut controller).remove(0);
@@ -431,7 +431,7 @@ fn a_controller_revokes_its_own_tickets_and_everybody_heeds_it() {
 }
 
 #[test]
-fn what_others_issued_is_not_a_controllers_to_withdraw() {
+fn controller_cannot_revoke_tickets_of_others() {
     let mut controller = controller(None);
     let (credential, ticket) = guest(&mut controller);
     let raw = ticket.grant.grant.ticket;
@@ -440,10 +440,10 @@ fn what_others_issued_is_not_a_controllers_to_withdraw() {
     let value = |of: TicketKey, by: &Joined| postcard::to_stdvec(&(of, by)).unwrap();
     let mut owner = owner();
     for wrong in [
-        // The owner's ticket, by its own name or by another.
+        // The owner's ticket, with and without proof of the controller's right.
         revocation_by(ME, ticket_key(100), value(ticket_key(100), &by)),
         revocation_by(ME, ticket_key(100), Vec::new()),
-        // Another controller's ticket, and a revocation by a node that is no controller.
+        // Another controller's ticket, and a revocation by a non-controller.
         revocation_by(PEER, ticket.key(), value(raw, &by)),
         revocation_by(PEER, key_under(node(PEER), raw), value(raw, &by)),
     ] {
@@ -456,12 +456,12 @@ fn what_others_issued_is_not_a_controllers_to_withdraw() {
 }
 
 #[test]
-fn a_guest_of_a_right_that_was_withdrawn_does_not_come_back_with_the_next_one() {
+fn new_controller_grant_does_not_restore_old_guests() {
     let (old, _) = guest(&mut controller(None));
     let Credential::Delegated(old) = old else {
         panic!("a guest")
     };
-    // The next ticket that makes the same node a controller.
+    // A new ticket makes the same node a controller again.
     let mut owner = owner();
     issue_by(&mut owner, new_ticket("another", None));
     let next = issue_by(&mut owner, new_ticket_of("friend", None, true));
@@ -474,7 +474,7 @@ fn a_guest_of_a_right_that_was_withdrawn_does_not_come_back_with_the_next_one() 
 }
 
 #[test]
-fn what_a_controller_shows_for_another_member_changes_nothing() {
+fn relayed_guest_credential_does_not_demote_member() {
     let mut bench = Fixture::with(&[PEER]);
     bench.tell(introduced(PEER, [advert(GUEST, 1)]));
     let mut entry = advert(GUEST, 2);
@@ -486,7 +486,7 @@ fn what_a_controller_shows_for_another_member_changes_nothing() {
 }
 
 #[test]
-fn with_a_controller_go_all_whom_it_let_in_and_the_owner_lets_each_go() {
+fn owner_revokes_guests_singly_or_with_controller() {
     let (credential, ticket) = guest(&mut controller(None));
     let own = made_controller(None);
     let met_by_both = || {
@@ -496,7 +496,7 @@ fn with_a_controller_go_all_whom_it_let_in_and_the_owner_lets_each_go() {
         bench.admit(ME, own.clone());
         bench
     };
-    // One guest, which the owner knows, though it never saw the ticket.
+    // The owner can revoke a guest that it knows, even without having seen the ticket.
     let mut bench = met_by_both();
     assert_eq!(bench.tell(revoke(ticket.key())), [Write]);
     assert_eq!(bench.commit(true), [Revoke, Revoke, Cut, Reply]);
@@ -508,7 +508,7 @@ fn with_a_controller_go_all_whom_it_let_in_and_the_owner_lets_each_go() {
 }
 
 #[test]
-fn a_controller_that_is_out_issues_nothing() {
+fn removed_controller_cannot_issue_tickets() {
     let mut bench = controller(None);
     let ticket = bench.on.actor.node.seed.credential.ticket().unwrap();
     bench.tell(revocation_by(OWNER, ticket, Vec::new()));
@@ -519,7 +519,7 @@ fn a_controller_that_is_out_issues_nothing() {
 }
 
 #[test]
-fn a_revocation_is_told_once_though_its_controller_is_revoked_before_it_is_written() {
+fn revocation_sent_once_if_author_is_revoked_mid_write() {
     let (by, raw) = (right(), ticket_key(7));
     let value = postcard::to_stdvec(&(raw, &by)).unwrap();
     let mut bench = owner();
@@ -532,7 +532,7 @@ fn a_revocation_is_told_once_though_its_controller_is_revoked_before_it_is_writt
 }
 
 #[test]
-fn controllers_take_no_room_from_the_owner_nor_from_each_other() {
+fn caps_revocations_per_controller() {
     let by = right();
     let mut bench = Fixture::new(seed(PEER));
     let number = |n: u32| {
@@ -541,7 +541,7 @@ fn controllers_take_no_room_from_the_owner_nor_from_each_other() {
         TicketKey(key)
     };
     let value = |n: u32| postcard::to_stdvec(&(number(n), &by)).unwrap();
-    // It is longer than any revocation of a controller: everybody would keep it, and pass it on.
+    // An oversized revocation is rejected; otherwise every node would store and forward it.
     let padded = [value(0), vec![0; 10_000]].concat();
     bench.tell(revocation_by(ME, key_under(node(ME), number(0)), padded));
     assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 0);
@@ -551,7 +551,7 @@ fn controllers_take_no_room_from_the_owner_nor_from_each_other() {
     assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 256);
     bench.tell(revocation_by(OWNER, ticket_key(66), Vec::new()));
     assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 257);
-    // When its right is revoked, its revocations go too, and no more are accepted.
+    // Revoking the controller drops its revocations, and later ones are rejected.
     bench.tell(revocation_by(OWNER, by.grant.grant.ticket, Vec::new()));
     assert_eq!(bench.on.actor.gate.revoked().after(None).count(), 2);
     let named = key_under(node(ME), number(999));

@@ -1,14 +1,14 @@
-//! The owner of a community's network has an older copy of its folder, which lacks some tickets.
+//! A community's owner runs from an older copy of its folder, which lacks some tickets.
 
 use super::durable::rows;
 use super::tickets::{answers, issue, listening, revoke};
 use super::*;
 use messages::ports::control::Answer;
 
-/// The number of a ticket that the owner has signed and does not know.
+/// A ticket that the owner signed but has no record of.
 const LOST: u8 = 100;
 
-/// The owner, and a member that joined by a ticket that it knows.
+/// The owner, connected to a member that joined with a known ticket.
 fn owner() -> Fixture {
     let mut bench = listening(Seed {
         revokes_unknown: true,
@@ -20,14 +20,14 @@ fn owner() -> Fixture {
     bench
 }
 
-/// The names of the tickets that it has reported as revoked.
+/// The names of the tickets reported as revoked.
 fn removed(bench: &Fixture) -> Vec<String> {
     let sent = &bench.sent;
     kernel::told!(sent, Message::Control(control::Command::Removed(name)) => name.to_string())
         .collect()
 }
 
-/// The owner revokes the ticket once, tells its member, and reports whom that removes.
+/// Checks that the owner revokes the ticket once, notifies its peer and reports the removal.
 #[track_caller]
 fn check(meets: impl FnOnce(&mut Fixture)) {
     let mut bench = owner();
@@ -48,7 +48,7 @@ fn check(meets: impl FnOnce(&mut Fixture)) {
     assert!(!bench.on.actor.members.knows(node(10)));
     assert_eq!(bench.verdict(10, joined(LOST, 10)), REVOKED);
     assert_eq!(removed(&bench).len(), 1);
-    // It is durable, so that a later start needs to meet nobody.
+    // The revocation is written, so it survives a restart.
     assert!(!bench.writes().is_empty());
     let listed = tickets::rows(&mut bench).into_iter();
     let listed = listed.map(|row| (row.name.to_string(), row.issued, row.revoked));
@@ -59,7 +59,7 @@ fn check(meets: impl FnOnce(&mut Fixture)) {
 }
 
 #[test]
-fn an_unknown_ticket_is_revoked_however_its_holder_is_met() {
+fn revokes_unknown_ticket_on_any_encounter() {
     check(|bench| assert_eq!(bench.verdict(10, joined(LOST, 10)), REVOKED));
     check(|bench| drop(bench.tell(introduced(PEER, [advert_by(LOST, 10)]))));
     check(|bench| {
@@ -71,7 +71,7 @@ fn an_unknown_ticket_is_revoked_however_its_holder_is_met() {
 }
 
 #[test]
-fn members_of_an_earlier_boot_are_met_as_the_roster_is_ready() {
+fn revokes_unknown_tickets_of_stored_members_on_load() {
     let mut earlier = listening(seed(OWNER));
     earlier.admit(10, joined(LOST, 10));
     earlier.wait(Micros::from_secs(2));
@@ -85,7 +85,7 @@ fn members_of_an_earlier_boot_are_met_as_the_roster_is_ready() {
 }
 
 #[test]
-fn what_proves_no_membership_revokes_nothing() {
+fn invalid_credentials_trigger_no_revocation() {
     let expired = join(&ticket(LOST, Some(WALL)), node(10));
     for (peer, shown) in [(11, joined(LOST, 10)), (10, expired)] {
         let mut bench = owner();
@@ -98,7 +98,7 @@ fn what_proves_no_membership_revokes_nothing() {
 }
 
 #[test]
-fn without_room_for_a_revocation_the_holder_is_refused_all_the_same() {
+fn refuses_unknown_ticket_when_revocation_list_is_full() {
     let mut bench = Fixture::loading(Seed {
         revokes_unknown: true,
         ..seed(OWNER)
@@ -117,7 +117,7 @@ fn without_room_for_a_revocation_the_holder_is_refused_all_the_same() {
 }
 
 #[test]
-fn the_operator_may_revoke_a_ticket_that_the_owner_does_not_know() {
+fn operator_can_revoke_unknown_ticket() {
     let mut bench = owner();
     assert_eq!(bench.tell(revoke(ticket_key(LOST))), [Write]);
     bench.commit(true);
