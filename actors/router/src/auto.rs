@@ -1,14 +1,15 @@
-//! Which model answers a request for `auto`.
+//! Model selection for `auto` requests.
 
 use crate::choose::bar;
 use crate::table::Table;
 use messages::router::{Auto, Query, Via, WhyNot};
 use messages::{ModelAdvert, ModelId};
 
-/// The model that has answered the conversation so far, while it takes the request, and else the
-/// best one that does. If none does, it is the nearest miss, whose refusal tells the client why.
+/// Keeps the conversation's current model while it can serve the request, and otherwise picks the
+/// best one that can. If none can, picks the closest, so that its refusal explains why.
 ///
-/// A conversation waits for a provider that is busy or slow, as it would for a model that it named.
+/// A conversation waits for a busy or slow provider, just as it would for an explicitly named
+/// model.
 pub(crate) fn best(table: &Table, query: &Query, auto: &Auto) -> Option<ModelId> {
     let earlier = table.conversations.reader(query.turn.before);
     let providers = table.providers.iter().filter(|(via, _)| auto.allows(**via));
@@ -18,10 +19,11 @@ pub(crate) fn best(table: &Table, query: &Query, auto: &Auto) -> Option<ModelId>
         chats.map(|advert| (*via, bar(query, *via, &provider.report, advert), advert))
     });
     let rank = |(via, barred, advert): &(Via, Option<WhyNot>, &ModelAdvert)| {
-        // The name belongs to the user's own model, but no member can claim it.
+        // A local model with this name takes precedence, but a peer's does not.
         let is_named_so = matches!(via, Via::Local(..)) && *advert.name == *Auto::NAME;
         let room = advert.context.min(query.prompt.saturating_add(ANSWER_ROOM));
-        // The prompt's length is a guess, so a conversation stays until that guess does not fit.
+        // The prompt length is an estimate, so keep the model until the estimate exceeds its
+        // context.
         let stays = earlier.is_some_and(|it| it.model == advert.model)
             && advert.context > query.prompt.max(query.context_above);
         let is_brief = matches!(barred, Some(WhyNot::Failed | WhyNot::Unanswered));
@@ -41,5 +43,5 @@ pub(crate) fn best(table: &Table, query: &Query, auto: &Auto) -> Option<ModelId>
     offers.max_by_key(rank).map(|(_, _, advert)| advert.model)
 }
 
-/// The tokens that a model's context should have left for an answer: some paragraphs.
+/// Context tokens to reserve for the answer: a few paragraphs.
 const ANSWER_ROOM: u32 = 256;

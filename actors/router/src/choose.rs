@@ -1,4 +1,4 @@
-//! The choice among providers, and the reason for it.
+//! Ranks providers, picks one and explains the choice.
 
 use crate::conversations::{Reader, of_standby};
 use crate::names::Standing;
@@ -13,8 +13,8 @@ use std::cmp::Ordering;
 /// The chosen provider, or why there is none.
 pub(crate) type Verdict = Result<Choice, NoRoute>;
 
-/// Chooses a provider, and counts the choice as a job that is on its way there. Adds some of the
-/// providers that it did not choose to `others`.
+/// Chooses a provider and counts the job as in flight to it. Adds some of the rejected providers to
+/// `others`.
 pub(crate) fn choose(
     table: &mut Table,
     entropy: &mut Entropy,
@@ -29,12 +29,12 @@ pub(crate) fn choose(
         left_out,
     } = best_of(table, now, query, others)?;
     kernel::sometimes!(best.len() > 1, "router: equal providers are drawn from");
-    // A single candidate costs no draw.
+    // Do not consume entropy for a single candidate.
     let chosen = match &best[..] {
         [only] => only,
         equals => draw(entropy, equals),
     };
-    // A node may serve the model on several devices, or be met in several networks.
+    // A node may serve the model on several devices or in several networks.
     let is_other = |it: &&Candidate<'_>| it.via.node() != chosen.via.node();
     for candidate in best.iter().chain(&beaten).filter(is_other) {
         add(others, candidate.via, candidate.compare_wholly(chosen).2);
@@ -75,7 +75,7 @@ pub(crate) fn choose(
     Ok(choice)
 }
 
-/// The cache of the turn before, if its computer is still on. That one may be paused.
+/// The previous turn's cache, if its computer is still reachable, even if paused.
 fn kept_before(table: &Table, query: &Query) -> Option<Kept> {
     let kept = table.conversations.reader(query.turn.before)?.kept?;
     let provider = table.providers.get(&kept.via)?;
@@ -83,8 +83,8 @@ fn kept_before(table: &Table, query: &Query) -> Option<Kept> {
     (provider.report.is_reachable && is_allowed).then_some(kept)
 }
 
-/// Marks the candidate that has read the most of the conversation: the request's follower, the
-/// provider of the turn before, or that turn's standby.
+/// Marks the candidate with the most of the conversation cached: the request's follower, the
+/// previous turn's provider, or that turn's standby.
 fn mark_reader(fit: &mut [Candidate<'_>], table: &Table, query: &Query) {
     let follower = query.warm.zip(query.pinned);
     let follower = follower.map(|(via, model)| (via, model, query.prompt));
@@ -100,8 +100,8 @@ fn mark_reader(fit: &mut [Candidate<'_>], table: &Table, query: &Query) {
     }
 }
 
-/// Keeps the candidates that may stand by for a provider. One that has the conversation stays the
-/// standby, so that no further computer sees it.
+/// Keeps the candidates eligible as a standby. An existing standby is reused, so that no additional
+/// computer sees the conversation.
 fn keep_standbys(fit: &mut Vec<Candidate<'_>>, table: &Table, primary: Via) {
     let is_allowed = |via| matches!(via, Via::Peer(network, _) if table.standby.contains(&network));
     fit.retain(|it| {
@@ -110,15 +110,15 @@ fn keep_standbys(fit: &mut Vec<Candidate<'_>>, table: &Table, primary: Via) {
         let is_lent = it.remote || !table.is_held;
         is_whole && is_other && is_lent && is_allowed(if it.remote { it.via } else { primary })
     });
-    // It may still be busy with its round of the turn before.
+    // The standby may still be finishing its round for the previous turn.
     let has_reader = fit
         .iter()
         .any(|it| it.has_read.is_some() && it.jobs <= it.sent);
     fit.retain(|it| it.jobs == 0 && it.has_read.is_some() == has_reader);
 }
 
-/// The better of two that are drawn. All nodes read the same reports, which are a moment old: if
-/// each chose the best of all, they would all choose the same one.
+/// Power of two choices. All nodes see the same slightly stale reports, so always picking the best
+/// candidate would send them all to one provider.
 fn draw<'a, 'b>(entropy: &mut Entropy, equals: &'b [Candidate<'a>]) -> &'b Candidate<'a> {
     let mut below = |count: usize| entropy.below(count as u64) as usize;
     let one = below(equals.len());
@@ -130,12 +130,12 @@ fn draw<'a, 'b>(entropy: &mut Entropy, equals: &'b [Candidate<'a>]) -> &'b Candi
     }
 }
 
-/// A provider with all that its rank depends on, the most important first. Smaller is better.
+/// A provider and its ranking criteria, most important first. Smaller is better.
 #[derive(Clone, Copy)]
 struct Candidate<'a> {
     via: Via,
     advert: &'a ModelAdvert,
-    /// The level of the options that it applies.
+    /// The level of options that it supports.
     level: JobLevel,
     other_compute: bool,
     failed_lately: bool,
@@ -143,23 +143,23 @@ struct Candidate<'a> {
     limited: bool,
     loaded: bool,
     jobs: u64,
-    /// Those of this node.
+    /// Jobs from this node.
     own_jobs: u64,
-    /// Those of them that no report counts yet.
+    /// Jobs from this node that are not yet included in a report.
     sent: u64,
     slots: u64,
     rtt: u64,
-    /// Tokens that it has read for the turn before; nothing where another one did.
+    /// Tokens cached from the previous turn; `None` if another provider served it.
     has_read: Option<u32>,
     pace: Option<Pace>,
-    /// How long the answer is expected to take, in microseconds; zero where nothing is measured.
+    /// Estimated time to answer, in microseconds; zero without measurements.
     time: u64,
-    /// Whether that is clearly longer than elsewhere.
+    /// Whether `time` is clearly worse than the best candidate's.
     is_slower: bool,
 }
 
 impl Candidate<'_> {
-    /// Whether it is this provider, or the same node in another network.
+    /// Whether this is provider `at`, or the same node in another network.
     fn is_at(&self, at: Via) -> bool {
         match at {
             Via::Local(..) => self.via == at,
@@ -167,13 +167,12 @@ impl Candidate<'_> {
         }
     }
 
-    /// Whether a job has to wait there, for a slot or until the model is loaded.
+    /// Whether a job would have to wait for a slot or for the model to load.
     const fn is_busy(&self) -> bool {
         self.jobs >= self.slots || !self.loaded
     }
 
-    /// How many jobs share a device that computes many together, in powers of two: each of them
-    /// slows the others down.
+    /// The number of jobs on a batching device, on a log2 scale. Each job slows the others down.
     const fn sharing_level(&self) -> u32 {
         match self.slots < SHARED_FROM {
             true => 0,
@@ -181,23 +180,23 @@ impl Candidate<'_> {
         }
     }
 
-    /// The same, and for another node the way there, which must be worth it.
+    /// The sharing level, plus a penalty for the network hop to a remote batching device.
     fn sharing_and_way(&self) -> u32 {
         self.sharing_level() + u32::from(self.remote && self.slots >= SHARED_FROM)
     }
 
-    /// How long an answer takes there, for a device of this pace.
+    /// Estimates the time to answer, given the device's pace.
     fn expect(&self, pace: Pace, query: &Query) -> u64 {
         let answer = query.answer.unwrap_or(USUAL_ANSWER).min(USUAL_ANSWER);
         let beside = self.jobs.min(self.slots - 1);
         let unread = query.prompt.saturating_sub(self.has_read.unwrap_or(0));
         let one = pace.time_of(unread, answer, beside);
-        // Jobs that have to end before.
+        // Jobs that must finish first.
         let before = (self.jobs + 1).saturating_sub(self.slots);
         let usual = pace.time_of(0, USUAL_ANSWER, beside);
         let wait = match before {
             0 => 0,
-            // Answers that began together also end together.
+            // Answers that start together also finish together.
             _ => (before.saturating_mul(usual) / self.slots).max(usual / 2),
         };
         let load = if self.loaded { 0 } else { USUAL_LOADING };
@@ -205,8 +204,8 @@ impl Candidate<'_> {
         all.fold(0, u64::saturating_add)
     }
 
-    /// Whether it would answer in half the time of the provider that is reading the prompt, whose
-    /// advertised pace is `rival`. Estimates are rough, and a move throws work away.
+    /// Whether it would finish in half the time of the provider now prefilling, whose advertised
+    /// pace is `rival`. Estimates are rough, and a move discards work.
     fn overtakes(&self, prefill: &Prefill, rival: Option<Pace>, query: &Query) -> bool {
         let advertised = self
             .pace
@@ -217,7 +216,7 @@ impl Candidate<'_> {
             .map(|it| it.1)
             .or(advertised)
             .unwrap_or(UNMEASURED_PROMPT);
-        // A provider that this request has left did not have the conversation cached after all.
+        // A provider that this request already left turned out not to have the cache.
         let cached = self.has_read.filter(|_| seen.is_none());
         let work = Prefill::work(cached.unwrap_or(0)..prefill.unread.end);
         let reading = pace.saturating_mul(work).saturating_mul(self.jobs + 1);
@@ -235,12 +234,12 @@ impl Candidate<'_> {
         is_free && moved.into_iter().fold(0, u64::saturating_add) < stayed / 2
     }
 
-    /// The order, and what decides it: why this one would be chosen, and why it would not be.
+    /// The ordering and its deciding criterion, phrased for both the winner and the loser.
     fn compare(&self, other: &Self) -> (Ordering, Because, WhyNot) {
         self.first_of(other, ROUGHLY)
     }
 
-    /// The same with what tells apart those that are about as good.
+    /// Like `compare`, including the tie-breakers.
     fn compare_wholly(&self, other: &Self) -> (Ordering, Because, WhyNot) {
         self.first_of(other, usize::MAX)
     }
@@ -249,7 +248,7 @@ impl Candidate<'_> {
         let own_load = u128::from(self.jobs) * u128::from(other.slots);
         let other_load = u128::from(other.jobs) * u128::from(self.slots);
         let least_load = Because::Load(self.jobs, self.slots);
-        // Where as many jobs share each device, only the way tells them apart.
+        // At equal sharing levels, only locality decides.
         let decides =
             match self.sharing_level() == other.sharing_level() && self.remote != other.remote {
                 true => (Because::Local, WhyNot::Remote),
@@ -257,9 +256,9 @@ impl Candidate<'_> {
             };
         let both_measured = self.pace.is_some() && other.pace.is_some();
         let wait = match self.is_busy() && other.is_busy() {
-            // The time counts it.
+            // The estimated time already includes the wait.
             _ if both_measured => Ordering::Equal,
-            // Where a job waits everywhere, it waits where slots are given out less often before.
+            // If both are busy, prefer the one with fewer jobs per slot.
             true => (self.jobs / self.slots).cmp(&(other.jobs / other.slots)),
             false => self.is_busy().cmp(&other.is_busy()),
         };
@@ -297,7 +296,7 @@ impl Candidate<'_> {
         unequal.unwrap_or((Ordering::Equal, Because::Drawn(2), WhyNot::NotDrawn))
     }
 
-    /// Why this one was chosen from these equals, one of which it is, and before this next best.
+    /// Why this candidate was chosen from `equals`, which include it, and over the runner-up.
     fn because(&self, equals: &[Self], second: Option<&Self>) -> Because {
         let other = match equals {
             [_] => second,
@@ -315,7 +314,7 @@ fn add(others: &mut Vec<Other>, via: Via, why: WhyNot) {
     }
 }
 
-/// Why a provider of the right model cannot take this request; nothing where it can.
+/// Why a provider of the right model cannot serve this request, or `None` if it can.
 pub(crate) fn bar(
     query: &Query,
     via: Via,
@@ -351,16 +350,16 @@ pub(crate) fn bar(
     first.map(|(_, why)| why)
 }
 
-/// Candidates in their order.
+/// The ranked candidates.
 #[derive(Default)]
 struct Ranked<'a> {
-    /// The equally best ones.
+    /// The candidates tied for best.
     best: Vec<Candidate<'a>>,
-    /// One of the next best.
+    /// A runner-up.
     second: Option<Candidate<'a>>,
-    /// Some of those that are worse than the best.
+    /// A sample of the worse candidates.
     beaten: Vec<Candidate<'a>>,
-    /// Providers of the model that cannot take the request, or are full.
+    /// The number of the model's providers that are ineligible or full.
     left_out: u32,
 }
 
@@ -406,7 +405,7 @@ fn best_of<'a>(
             let Some(why) = bar(query, *via, &provider.report, advert).or_else(full) else {
                 let mut it = candidate(*via, provider, advert, now, query);
                 if query.waits_at.is_some_and(|(at, _)| it.is_at(at)) {
-                    // It does not wait for itself.
+                    // Do not count the request's own queued job.
                     it.jobs = it.jobs.saturating_sub(1);
                 }
                 fit.push(it);
@@ -437,7 +436,7 @@ fn best_of<'a>(
         return Ok(ranked);
     }
     add_paused(table, &meaning, query, others);
-    // Nodes that are no neighbours may serve the model.
+    // Non-neighbours may serve the model.
     let is_elsewhere = table.elsewhere().any(|it| meaning.fits(it));
     let is_far = is_elsewhere && ranked.left_out == 0;
     kernel::sometimes!(is_far, "router: no neighbour serves a model that there is");
@@ -460,8 +459,8 @@ fn best_of<'a>(
     })
 }
 
-/// Leaves out providers that would drop parameters which another candidate applies, or which the
-/// provider applies that has the job already. Returns their number.
+/// Removes candidates that would drop parameters supported by another candidate or by the job's
+/// current provider. Returns how many it removed.
 fn keep_capable(
     fit: &mut Vec<Candidate<'_>>,
     table: &Table,
@@ -491,7 +490,7 @@ fn keep_capable(
     })
 }
 
-/// A server behind a node reports no token ids, and nobody knows which controls it applies.
+/// An upstream server reports no token ids, and its support for controls is unknown.
 fn level_of(report: &Report, advert: &ModelAdvert) -> JobLevel {
     match advert.compute.resumable {
         true => report.level,
@@ -499,8 +498,8 @@ fn level_of(report: &Report, advert: &ModelAdvert) -> JobLevel {
     }
 }
 
-/// Makes sure that `others` names a paused provider of the model, if there is one. A request that
-/// has reached a limit elsewhere need not wait until midnight then.
+/// Ensures that `others` includes a paused provider of the model, if any, so that a request that
+/// hit a daily limit elsewhere is not told to wait until midnight.
 fn add_paused(table: &Table, meaning: &Meaning<'_>, query: &Query, others: &mut Vec<Other>) {
     let is_meant = |model: &ModelId| match meaning {
         Meaning::Model(meant) => model == meant,
@@ -518,21 +517,22 @@ fn add_paused(table: &Table, meaning: &Meaning<'_>, query: &Query, others: &mut 
     }
 }
 
-/// Why nobody serves the model: this node may have had to leave the network where it was served.
+/// Why the model has no provider. This node may have lost its membership of the network that served
+/// it.
 fn unknown(table: &Table, meaning: &Meaning<'_>, query: &Query) -> NoRoute {
-    // A model that is not served any more has lost its name.
+    // A model that is not served has no entry in the name table, so compare names directly.
     let is_meant = |it: &ModelAdvert| meaning.fits(it) || *it.name == *query.model;
     let left = table.left.network_of(is_meant);
     let is_removed = || table.lately.iter().any(|(_, advert)| meaning.fits(advert));
     match left.or_else(|| table.left_alone()) {
         Some(network) => NoRoute::NotMember(network.clone()),
-        // Of those that left a moment ago, none may come back.
+        // The model's recent providers are all gone for good.
         None if is_removed() => NoRoute::Removed,
         None => NoRoute::UnknownModel,
     }
 }
 
-/// Which model a question means, as far as that is known.
+/// The model that a query refers to, if known.
 pub(crate) fn meant(table: &Table, query: &Query) -> Option<ModelId> {
     match Meaning::of(table, query) {
         Meaning::Model(model) => Some(model),
@@ -545,11 +545,11 @@ pub(crate) fn meant(table: &Table, query: &Query) -> Option<ModelId> {
     }
 }
 
-/// What the text of a question means.
+/// The interpretation of a query's model name.
 pub(crate) enum Meaning<'a> {
-    /// The one that it names; once a request has begun with a model, only that one.
+    /// A specific model. Once a request has started, it is pinned to that model.
     Model(ModelId),
-    /// No model has such a name: those of this family and mode.
+    /// No model has this name, so match by family and mode.
     Lineage(&'a str),
 }
 
@@ -573,28 +573,27 @@ impl<'a> Meaning<'a> {
     }
 }
 
-/// Adds the requests that others are likely to have sent since the last reports: for each of this
-/// node's as many as there were before. Otherwise all nodes would choose the provider whose report
-/// was the best, until its next one.
+/// Estimates the jobs that other nodes sent since the last reports, by scaling this node's
+/// unreported jobs by the observed ratio. Otherwise all nodes would pick the provider with the best
+/// report until its next one.
 fn count_others(fit: &mut [Candidate<'_>]) {
-    // What this node's own devices report is never old, and no peer counts for more than it can
-    // compute.
+    // Local reports are never stale, and a peer's jobs count only up to its slots.
     let peers = || fit.iter().filter(|it| it.remote);
     let reported: u64 = peers().map(|it| (it.jobs - it.sent).min(it.slots)).sum();
     let own: u64 = peers().map(|it| it.own_jobs.saturating_sub(it.sent)).sum();
     let others = (reported / own.max(1)).clamp(1, OTHERS_COUNTED) - 1;
-    // A conversation goes on where it was read, whatever others choose meanwhile.
+    // A conversation stays with its cache, regardless of other nodes' choices.
     let may_herd = |it: &&mut Candidate<'_>| it.remote && it.has_read.is_none();
     for it in fit.iter_mut().filter(may_herd) {
         it.jobs += it.sent * others;
     }
 }
 
-/// Works out how long the answer takes at each, and marks those where it takes clearly longer.
+/// Estimates each candidate's time to answer, and marks those that are clearly slower.
 fn compare_times(fit: &mut [Candidate<'_>], query: &Query) {
     let measured = fit.iter().filter_map(|it| it.pace);
     let fastest = measured.reduce(|one, other| Pace {
-        // Zero is unknown: another provider may never have read a long prompt.
+        // Zero means unknown: a provider may never have prefilled a long prompt.
         prompt: match (one.prompt, other.prompt) {
             (0, known) | (known, 0) => known,
             (one, other) => one.min(other),
@@ -606,26 +605,26 @@ fn compare_times(fit: &mut [Candidate<'_>], query: &Query) {
         return;
     };
     let reader = fit.iter().find_map(|it| it.has_read.zip(it.pace));
-    // One that nobody has measured counts as fast, so that it gets requests and is.
+    // Assume that an unmeasured provider is fast, so that it gets requests and is measured.
     for it in &mut *fit {
         let mut pace = it.pace.unwrap_or(fastest);
         if pace.prompt == 0 {
             pace.prompt = fastest.prompt;
         }
-        // A long conversation has slowed its provider's answers, and would slow any other's too.
+        // A long context has slowed its provider's decoding, and would slow any other's too.
         if let Some((tokens, slowed)) = reader {
             let at_length = pace.answer.saturating_mul(1 + tokens / WRITING_DOUBLES);
             pace.answer = slowed.answer.clamp(pace.answer, at_length);
         }
         it.time = it.expect(pace, query);
-        // Nobody knows how long the answers before it are. It may wait as long again.
+        // The answers ahead in the queue have unknown length, so expect to wait as long again.
         let waits = query.waits_at.filter(|(at, _)| it.is_at(*at));
         it.time = it.time.max(waits.map_or(0, |(_, waited)| waited.0));
     }
     let least = fit.iter().map(|it| it.time).min().unwrap_or_default();
     for it in fit {
-        // A moved conversation is read again, and takes the place of others in a cache.
-        // Where its next question waits, it has time for that.
+        // Moving a conversation repeats its prefill and evicts other cache entries. That is
+        // acceptable if its next turn is queued anyway.
         let waits = query.waits_at.is_some_and(|(at, _)| it.is_at(at));
         let most = match it.has_read.is_some() && !waits {
             true => least.saturating_mul(3),
@@ -660,7 +659,7 @@ fn candidate<'a>(
         jobs: provider.jobs(now),
         own_jobs: provider.own_jobs(now),
         sent: provider.sent(now),
-        // Of a limited one, a second job is refused.
+        // A limited provider refuses a second job.
         slots: match provider.report.accepting {
             Accepting::Limited => 1,
             Accepting::Available | Accepting::Busy => provider.slots(),
@@ -673,26 +672,27 @@ fn candidate<'a>(
     }
 }
 
-/// The fewest slots of a device that computes all its requests together. A device with fewer gives
-/// each slot a part of itself.
+/// The minimum slot count of a device that batches all its requests. A device with fewer is
+/// partitioned among its slots.
 const SHARED_FROM: u64 = 32;
-/// The tokens of an answer whose length nobody knows: some paragraphs.
+/// Assumed answer length in tokens: a few paragraphs.
 const USUAL_ANSWER: u32 = 256;
-/// How long a model takes from a disk into memory: some gigabytes.
+/// Assumed time in microseconds to load a model of several gigabytes from disk.
 const USUAL_LOADING: u64 = 15_000_000;
-/// How long a long prompt takes to reach another provider and be turned into tokens there.
+/// Assumed time in microseconds to transfer a long prompt to another provider and tokenise it.
 const USUAL_MOVE: u64 = 2_000_000;
-/// Microseconds for a prompt token at a provider that nobody has measured. It may be as slow as the
-/// current one, so it takes over only from one that reads fewer than two tokens a second.
+/// Assumed microseconds per prompt token for an unmeasured provider. It may be as slow as the
+/// current one, so it only takes over from one that prefills under two tokens per second.
 const UNMEASURED_PROMPT: u64 = 250_000;
-/// The context at which a processor writes half as fast, with a small model.
+/// The context length at which a small model decodes at half speed on a CPU.
 const WRITING_DOUBLES: u32 = 1_024;
-/// Nobody notices so many microseconds.
+/// Time differences below this many microseconds are ignored.
 const UNNOTICED: u64 = 20_000;
-/// A pool with more nodes that ask at the same moment is rare, and a wrong guess costs little.
+/// Cap on the assumed number of concurrent requesters. More is rare, and a wrong guess costs
+/// little.
 const OTHERS_COUNTED: u64 = 32;
-/// Traits that come before the load that all nodes read: those that are equal in them are drawn
-/// from.
+/// The number of criteria before the shared load reports. Ties on these are broken by a random
+/// draw.
 const ROUGHLY: usize = 9;
-/// What a client is told to wait when every provider is full: about one short answer.
+/// Retry delay for clients when every provider is full: about one short answer.
 const RETRY_AFTER_MS: u32 = 1_000;

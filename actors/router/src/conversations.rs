@@ -1,26 +1,26 @@
-//! Which provider has read which conversation: it reads only what is new of the next turn.
+//! Cache affinity: tracks each conversation's provider, which only needs to prefill the new turn.
 
 use messages::ModelId;
 use messages::router::{Kept, Via};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Where the last turns of conversations went, as far as requests of this node are concerned.
+/// The providers of recent conversation turns, for this node's requests only.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Conversations {
     readers: BTreeMap<u64, Reader>,
-    /// The oldest first.
+    /// Oldest first.
     order: VecDeque<u64>,
 }
 
-/// Who has read a conversation up to a turn.
+/// The provider that has a conversation cached up to a given turn.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Reader {
     pub(crate) via: Via,
     pub(crate) model: ModelId,
-    /// About how many tokens that was.
+    /// The approximate number of cached tokens.
     pub(crate) tokens: u32,
-    /// Set once the turn is over, if another provider can copy its cache.
+    /// Set once the turn ends, if another provider can copy the cache.
     pub(crate) kept: Option<Kept>,
 }
 
@@ -35,7 +35,7 @@ impl From<Kept> for Reader {
     }
 }
 
-/// The mark under which the standby of a turn is remembered.
+/// The key under which a turn's standby is stored.
 pub(crate) fn of_standby(turn: Option<u64>) -> Option<u64> {
     turn.map(|mark| !mark)
 }
@@ -45,7 +45,7 @@ impl Conversations {
         self.readers.get(&turn?).copied()
     }
 
-    /// A turn goes to this provider.
+    /// Records a turn's provider.
     pub(crate) fn remember(&mut self, turn: Option<u64>, reader: Reader) {
         let Some(turn) = turn else {
             return;
@@ -67,5 +67,5 @@ impl Conversations {
     }
 }
 
-/// More than the providers of a few networks keep in memory.
+/// More turns than the providers of a few networks can keep cached.
 pub(crate) const TURNS_MAX: usize = 4_096;

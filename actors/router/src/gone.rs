@@ -1,12 +1,12 @@
 //! Models whose providers are gone.
 //!
-//! A node that is cut off from its last provider, or replaces it by the next one, has none for a
-//! moment. A request for the model then waits for a provider, as where one is silent, and is not
-//! told that there is no such model. The model keeps its name for as long: a request for it gets no
-//! other model of that name. Nobody waits for a provider that is no member any more.
+//! A node briefly has no provider when it loses its last one or switches to another. Requests then
+//! wait, as for a silent provider, instead of failing with an unknown model. The model keeps its
+//! name meanwhile, so that requests do not resolve to a different model. Requests do not wait for a
+//! provider whose membership has ended.
 //!
-//! In a network that this node is no member of any more, providers do not come back. A request for
-//! a model that was served there does not wait, and names the network to its client.
+//! Providers never return in a network that this node has left. A request for a model served there
+//! fails immediately, with an error that names the network.
 
 use crate::names::{Names, Standing};
 use messages::limits::{MODELS_MAX, NAME_BYTES_MAX};
@@ -15,19 +15,19 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::slice::from_ref;
 
-/// The networks, and what their members served.
+/// The networks that this node has left, and the models served there.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Left(BTreeMap<NetworkId, Network>);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Network {
     name: Label<NAME_BYTES_MAX>,
-    /// At most [`MODELS_MAX`]: the names that this node's clients ask for.
+    /// At most [`MODELS_MAX`]: the names that this node's clients request.
     served: Vec<ModelAdvert>,
 }
 
 impl Left {
-    /// The membership of a network is over. True where that is new.
+    /// Records that membership of a network has ended. Returns whether this is new.
     pub(crate) fn add(&mut self, network: NetworkId, name: Label<NAME_BYTES_MAX>) -> bool {
         let is_new = !self.0.contains_key(&network);
         let served = Vec::new();
@@ -35,12 +35,12 @@ impl Left {
         is_new
     }
 
-    /// This node is a member again. True where it was none.
+    /// Records that membership is restored. Returns whether it had ended.
     pub(crate) fn remove(&mut self, network: NetworkId) -> bool {
         self.0.remove(&network).is_some()
     }
 
-    /// These were served in a network that this node had to leave.
+    /// Records models that were served in a network that this node has left.
     pub(crate) fn remember(&mut self, network: NetworkId, models: &[ModelAdvert]) {
         let Some(Network { served, .. }) = self.0.get_mut(&network) else {
             return;
@@ -52,7 +52,7 @@ impl Left {
         }
     }
 
-    /// Models are served in a network, or here: no other network is the reason if they are missed.
+    /// Forgets these models in other networks, since they are now served in `network` or locally.
     pub(crate) fn forget(&mut self, network: Option<NetworkId>, models: &[ModelAdvert]) {
         let others = self.0.iter_mut().filter(|(of, _)| Some(**of) != network);
         for (_, of) in others {
@@ -65,7 +65,7 @@ impl Left {
         network.is_some_and(|network| self.0.contains_key(&network))
     }
 
-    /// The name of a network where such a model was served.
+    /// The name of a network that served a matching model.
     pub(crate) fn network_of(
         &self,
         is_meant: impl Fn(&ModelAdvert) -> bool,
@@ -75,14 +75,14 @@ impl Left {
         found.map(|of| &of.name)
     }
 
-    /// The name of a network of which no model is remembered.
+    /// The name of a network with no remembered models.
     pub(crate) fn unremembered(&self) -> Option<&Label<NAME_BYTES_MAX>> {
         let found = self.0.values().find(|of| of.served.is_empty());
         found.map(|of| &of.name)
     }
 }
 
-/// The models of providers that are gone, the oldest first.
+/// The models of recently lost providers, oldest first.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Lately {
     gone: VecDeque<Gone>,
@@ -95,17 +95,17 @@ struct Gone {
     advert: ModelAdvert,
 }
 
-/// What is known of a provider that is gone.
+/// The origin of a lost provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Whence {
-    /// Its network; a device of this node has none.
+    /// The provider's network; `None` for a local device.
     pub(crate) network: Option<NetworkId>,
-    /// Whether it may come back: it is still a member.
+    /// Whether the provider is still a member, and so may return.
     pub(crate) may_return: bool,
 }
 
 impl Lately {
-    /// These are served by one provider fewer.
+    /// Records the models of a lost provider.
     pub(crate) fn remember(
         &mut self,
         now: Mono,
@@ -132,7 +132,7 @@ impl Lately {
         }
     }
 
-    /// Forgets those whose time is over. True where there was one.
+    /// Removes expired entries. Returns whether there were any.
     pub(crate) fn forget(&mut self, now: Mono, names: &mut Names) -> bool {
         let before = self.gone.len();
         while let Some(gone) = self.gone.pop_front_if(|gone| gone.until <= now) {
@@ -145,13 +145,13 @@ impl Lately {
         self.gone.front().map(|gone| gone.until)
     }
 
-    /// What was served a moment ago, and by whom.
+    /// The recently served models and their origins.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Whence, &ModelAdvert)> {
         self.gone.iter().map(|gone| (gone.whence, &gone.advert))
     }
 }
 
-/// As long as a request looks for a provider.
+/// Matches the timeout of a request's provider search.
 const GONE_MEMORY: Micros = Micros::from_secs(3);
-/// Models of a few providers that leave at once: if there are more, the first are forgotten sooner.
+/// Enough for several providers leaving at once. Beyond this, the oldest entries are evicted early.
 const GONE_MAX: usize = 256;

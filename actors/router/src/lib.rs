@@ -1,27 +1,27 @@
-//! Router: the choice of a provider.
+//! Router: selects a provider for each request.
 //!
 //! # Role
-//! Keeps what sessions and workers report about the providers of models, and answers each request
-//! with one of them and the reason in words. There is one per node. It sees no prompt and no token.
+//! Tracks the providers that sessions and workers report, and answers each query with a provider
+//! and a readable reason. There is one router per node. It never sees prompts or tokens.
 //!
-//! Where models share a name, the one with the smallest id keeps it and each other one is called
-//! `NAME@DIGITS`, here and on every node that knows the same adverts (`names.rs`).
+//! If models share a name, the smallest id keeps it and the others become `NAME@DIGITS`. Nodes with
+//! the same adverts agree on these names (`names.rs`).
 //!
-//! It expects of each provider how long the answer takes there: by the pace that its node has
-//! measured, the prompt that is new to it, the line, and the way. Where that is clearly longer than
-//! elsewhere, nobody is sent. Of the others, one that has read the conversation comes first, then
-//! this node, then the one with the fewest requests of this node. The load that all nodes read
-//! alike only decides between two that are drawn (`choose.rs`).
+//! It estimates each provider's completion time from measured speed, uncached prompt length, queue
+//! depth and round-trip time, and skips clearly slower ones. Among the rest it prefers one with the
+//! conversation cached, then this node, then the one with the fewest requests from this node.
+//! Reported load is the same for all nodes, so it only decides between two random candidates
+//! (`choose.rs`).
 //!
-//! A request for `auto` first gets a model (`auto.rs`), and then a provider like any other. It
-//! never goes to a network that its question does not list, not even after a failure.
+//! An `auto` request is first resolved to a model (`auto.rs`), then routed as usual. It never goes
+//! to a network outside its query's list, even after a failure.
 //!
-//! A provider that would drop some of a request's parameters is chosen only if no other can be. A
-//! choice carries the model's defaults for the name that the client has used (`preset.rs`).
+//! A provider that would drop some of a request's parameters is a last resort. A choice carries the
+//! model's defaults for the name that the client used (`preset.rs`).
 //!
-//! The models of a sleeping member stay listed. If no computer that is awake can take a request,
-//! the waker is told, and the request is told to wait (`sleepers.rs`). So is an answer that has
-//! lost its provider, but it wakes no computer that has worked on it.
+//! A sleeping member's models stay listed. If no online computer can serve a request, the router
+//! notifies the waker and the request waits (`sleepers.rs`). So does a response that lost its
+//! provider, but it never wakes a computer that already worked on it.
 //!
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from
@@ -30,17 +30,16 @@
 //! routed to its provider until the next incarnation reports.
 //!
 //! # Output
-//! `Proxy::Routed` for each question, exactly one; `Gateway::Models` and the Models fact when the
-//! list of models changes, before the answers of the same step. A question about a prompt that is
-//! being read is the exception: it gets an answer only if a provider would finish clearly sooner.
-//! So is one for a standby, which gets only an idle computer that has the model in memory.
+//! Exactly one `Proxy::Routed` per query. When the model list changes, `Gateway::Models` and the
+//! Models fact precede that step's replies. Two kinds of query may get no reply: one sent during
+//! prefill is answered only if another provider would finish clearly sooner, and one for a standby
+//! only if an idle computer has the model loaded.
 //!
-//! A router is *gathering* for the first 500 ms of its incarnation, while sessions and workers
-//! resend what it knew, and *routing* after that. In the table, "models" stands for both messages
-//! of the list, where it was sent before or has changed; "·" stands for nothing, "later" for a step
-//! that this one plans. Each effect is listed once, where it first occurs. A session or a worker is
-//! absent where it ended by itself or cannot be started, a reader of the list where it does not
-//! run.
+//! The router is *gathering* for the first 500 ms of an incarnation, while sessions and workers
+//! resend their state, and *routing* after that. In the table, "models" means both model list
+//! messages (if the list was already sent or has changed), "·" means no effect, and "later" marks a
+//! scheduled step. Each effect is listed once, at its first occurrence. A session or worker is
+//! absent if it exited normally or cannot start; a subscriber is absent if it is not running.
 //!
 //! | input               | gathering           | routing             |
 //! |---------------------|---------------------|---------------------|
@@ -80,19 +79,19 @@
 //! | Deadline            | no route            | watch, models       |
 //!
 //! # Invariants
-//! Nothing is routed to a peer that has no fresh inbound traffic or leaves the pings of running
-//! jobs unanswered, to a provider that the question excludes, or to another model than it pins. A
-//! name means one model. At most [`PROVIDERS_MAX`] providers and [`WAITING_MAX`] waiting questions.
-//! Equal tables and equal draws give equal choices.
+//! Nothing is routed to a peer that has no recent inbound traffic or ignores the pings of running
+//! jobs, to a provider that the query excludes, or to a model other than the pinned one. A name
+//! resolves to one model. There are at most [`PROVIDERS_MAX`] providers and [`WAITING_MAX`] pending
+//! queries. The same table and random draws yield the same choice.
 //!
 //! # Failure
-//! None of its own. A question that no provider fits is answered with the reason. A returned list
-//! of models is sent again, after a second to a reader without room, otherwise when its reader is
-//! back. Other returned messages need nothing: a request that is gone asks no more.
+//! The router itself does not fail. A query with no eligible provider is answered with the reason.
+//! A returned model list is resent after a second if the subscriber's mailbox was full, otherwise
+//! when the subscriber is back. Other returned messages are dropped, since their request has ended.
 //!
 //! # After restart
-//! The router begins empty. Sessions, workers and rosters see it go down and report again what they
-//! know. Requests ask lost questions again.
+//! The router starts empty. Sessions, workers and rosters see it go down and resend their state.
+//! Requests retry lost queries.
 
 mod auto;
 mod choose;
@@ -118,29 +117,29 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use table::Table;
 
-/// Providers in the table: the members of a few networks, and devices.
+/// Maximum number of providers: enough for the members of a few networks plus local devices.
 pub const PROVIDERS_MAX: usize = 32_768;
-/// Questions that may wait for the end of the gathering: the requests of a busy half second.
+/// Maximum number of queries queued while gathering: half a second of heavy traffic.
 pub const WAITING_MAX: usize = 1_024;
 
-/// Chooses providers. See the crate's page.
+/// Selects providers. See the crate documentation.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Router {
     entropy: Entropy,
     table: Table,
     named: Named,
-    /// When this incarnation began.
+    /// Start time of this incarnation.
     born: Option<Mono>,
-    /// Questions that no provider fits yet, in order.
+    /// Queries with no eligible provider yet, oldest first.
     waiting: VecDeque<Query>,
-    /// The list of models as its readers have it.
+    /// The last model list sent to subscribers.
     told: Option<List<ModelAdvert, LISTED_MAX>>,
-    /// The table's edition of it.
+    /// The table edition that `told` was built from.
     told_edition: u64,
 }
 
 impl Router {
-    /// A router that knows nobody.
+    /// Creates a router with no providers.
     #[must_use]
     pub fn new(ctx: Ctx) -> Self {
         Self {
@@ -154,7 +153,7 @@ impl Router {
         }
     }
 
-    /// The instant at which it stops waiting for reports.
+    /// When the gathering phase ends.
     fn gathered_at(&self) -> Option<Mono> {
         self.born.map(|born| born + GATHERING)
     }
@@ -164,14 +163,14 @@ impl Router {
     }
 
     fn on_route(&mut self, now: Mono, query: Query, out: &mut Outbox) {
-        // A request asks for one provider at a time: its newer question replaces the older one.
+        // A request has one query in flight at a time, so the new one replaces the old.
         if query.standby_for.is_none() {
             self.waiting.retain(|older| older.request != query.request);
         }
         self.choose_for(now, query, out);
     }
 
-    /// Answers a question, or keeps it while reports may still come.
+    /// Answers a query, or queues it while reports may still arrive.
     fn choose_for(&mut self, now: Mono, query: Query, out: &mut Outbox) {
         if query.standby_for.is_some() && self.table.standby.is_empty() {
             return;
@@ -179,7 +178,7 @@ impl Router {
         let mut others = Vec::new();
         let verdict = choose(&mut self.table, &mut self.entropy, now, &query, &mut others);
         if verdict.is_err() && (query.prefill.is_some() || query.standby_for.is_some()) {
-            // The request has a provider, and is not waiting for an answer.
+            // The request already has a provider and is not waiting for a reply.
             return;
         }
         let waits = verdict.is_err() && self.is_gathering(now);
@@ -195,7 +194,7 @@ impl Router {
         }
     }
 
-    /// Answers a question. Where no provider fits, the rosters are told which model is wanted.
+    /// Answers a query. If no provider is eligible, asks the rosters to find the model.
     fn answer(
         &self,
         now: Mono,
@@ -249,8 +248,7 @@ impl Router {
         }
     }
 
-    /// After the table changed. Answers the waiting questions that a provider fits, and after the
-    /// gathering all of them.
+    /// Retries pending queries after a table change. Once gathering ends, all are answered.
     fn on_change(&mut self, now: Mono, out: &mut Outbox) {
         self.tell_models(now, out);
         for query in std::mem::take(&mut self.waiting) {
@@ -268,7 +266,7 @@ impl Router {
         self.told_edition = edition;
         let names = &self.table.names;
         let models = List::truncated(names.models().into_iter().chain(names.coming().cloned()));
-        // An empty list in the first moments means only that nobody has reported yet.
+        // While gathering, an empty list only means that no provider has reported yet.
         let premature = models.is_empty() && self.is_gathering(now) && self.told.is_none();
         if premature || self.told.as_ref() == Some(&models) {
             return;
@@ -282,7 +280,7 @@ impl Router {
     fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
         kernel::sometimes!(why.is_crash(), "router: a provider's reporter crashes");
         let changed = match why.is_crash() {
-            // Until its next incarnation reports, its models are known, but without a provider.
+            // Its models stay known but unroutable until the next incarnation reports.
             true => self.table.silence_reporter(who, out),
             false => self.table.remove_reporter(who, now, true),
         };
@@ -440,10 +438,9 @@ fn tell_reader(reader: Address, models: &List<ModelAdvert, LISTED_MAX>, out: &mu
     });
 }
 
-/// Who is told the list of models.
+/// Subscribers to the model list.
 const READERS: [Address; 2] = [Address::Gateway, Address::Observer];
-/// What sessions and workers need to resend their state to a new incarnation, with a slow step in
-/// between.
+/// Time for sessions and workers to resend their state after a restart, allowing for one slow step.
 const GATHERING: Micros = Micros::from_millis(500);
 
 #[cfg(test)]

@@ -1,17 +1,17 @@
-//! Which model a name means, and which models a client may name.
+//! Model name resolution, and the model list shown to clients.
 //!
-//! A name is only a label: files with different weights may have the same one. Every node applies
-//! one rule to the adverts that it knows, and so a name means one model. Of the models that share a
-//! name the smallest [`ModelId`] keeps it. Each other one is called `NAME@DIGITS`, after the first
-//! characters of its printed id. Every model can be asked for in that way, also the one that keeps
-//! the plain name: the answer is the same on a node that knows fewer of them.
+//! A name is only a label: files with different weights may share one. Every node applies the same
+//! rule to its known adverts, so a name resolves to one model. The smallest [`ModelId`] keeps a
+//! shared name. The others become `NAME@DIGITS`, using a prefix of the printed id. This form also
+//! works for the model that keeps the plain name, and resolves the same on a node that knows fewer
+//! models.
 //!
-//! Where two models of one name begin with the same digits, the smaller id keeps the short form,
-//! and the other one is called by all its digits. A name that leaves no room for digits is cut, and
-//! then has all of them too: the whole id finds the model without the name.
+//! If two models also share the id prefix, the smaller id keeps the short form and the other uses
+//! its full id. A name too long for the suffix is truncated and also gets the full id, which
+//! identifies the model by itself.
 //!
-//! Adverts are counted: a mesh of many nodes serves few models, and most updates of its nodes
-//! change none.
+//! Adverts are reference-counted: a large mesh serves few models, and most node updates change none
+//! of them.
 
 use messages::limits::{LISTED_MAX, NAME_BYTES_MAX};
 use messages::{Digest, Label, List, ModelAdvert, ModelId};
@@ -19,26 +19,25 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// What people call a model.
+/// A model's display name.
 pub(crate) type Name = Label<NAME_BYTES_MAX>;
 
 /// The adverts of all providers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Names {
-    /// How many there are of each model under each name. The smallest id comes first, and withdrawn
-    /// models come last, so that a name is found without a scan.
+    /// Advert count per name and model. Smaller ids sort first and withdrawn models last, so
+    /// resolving a name needs no scan.
     adverts: BTreeMap<(Name, Standing, ModelId), usize>,
-    /// Those that clients are shown, or will be once they are read, and how many providers have
-    /// each.
+    /// Adverts shown to clients, now or once loaded, with their provider counts.
     listed: BTreeMap<Rank, (ModelAdvert, usize)>,
-    /// Another number after each change of what names mean, or of what is listed.
+    /// Incremented whenever name resolution or the list changes.
     pub(crate) edition: u64,
 }
 
-/// Names in order, then ids; of one model this node's own advert comes first.
+/// Sort key: by name, then id, with a model's local advert first.
 type Rank = (Name, ModelId, Place, Variant);
 
-/// What differs between the adverts of one model. Those with details come first.
+/// Distinguishes adverts of the same model. Adverts with details sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Variant {
     lacks_details: bool,
@@ -53,18 +52,18 @@ pub(crate) enum Place {
     Remote,
 }
 
-/// Whether an advert still holds.
+/// Whether an advert is still valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Standing {
-    /// Its author has published nothing else since.
+    /// Its author has not superseded it.
     Current,
-    /// Its node is there and does not serve the model. A name means such a model only where no
-    /// current one has that name: a node that joins later does not know it.
+    /// The node is up but does not serve the model. A name resolves to such a model only if no
+    /// current model has it, because nodes that join later never see this advert.
     Withdrawn,
 }
 
 impl Names {
-    /// One more provider has these. Clients are shown them where it has a place in the list.
+    /// Adds one provider's adverts. They are listed for clients only if `place` is set.
     pub(crate) fn add(&mut self, standing: Standing, place: Option<Place>, of: &[ModelAdvert]) {
         for advert in of {
             let count = self.adverts.entry(key(standing, advert)).or_default();
@@ -79,7 +78,7 @@ impl Names {
         }
     }
 
-    /// One provider fewer has these, which were added in the same way.
+    /// Removes one provider's adverts. The arguments must match those passed to `add`.
     pub(crate) fn remove(&mut self, standing: Standing, place: Option<Place>, of: &[ModelAdvert]) {
         for advert in of {
             if let Entry::Occupied(mut known) = self.adverts.entry(key(standing, advert)) {
@@ -100,13 +99,13 @@ impl Names {
         }
     }
 
-    /// Each model by the name that means it, in order, with the longest context that a provider has
-    /// for it, and with sight or diarization if one has that: such requests go there. If there are
-    /// too many, some that only peers serve are left out, first those without their plain name.
+    /// Lists models sorted by resolved name. Each shows the longest context of any provider, and
+    /// vision or diarization if any supports it, since such requests are routed there. If there are
+    /// too many, remote models are dropped, starting with those that lack their plain name.
     pub(crate) fn models(&self) -> List<ModelAdvert, LISTED_MAX> {
         let mut last: Option<(&Name, ModelId)> = None;
         let mut listed: Vec<(Place, bool, &ModelAdvert, _)> = Vec::new();
-        // Programs wait in the list for a model, and then ask at once.
+        // Clients poll the list for a model and send requests as soon as it appears.
         let there = self.listed.iter();
         let there = there.filter(|(_, (advert, _))| !advert.compute.is_coming());
         for ((name, model, place, _), (advert, _)) in there {
@@ -123,7 +122,7 @@ impl Names {
                 *sees |= advert.lineage.sees;
                 *diarizes |= advert.lineage.diarizes;
                 *context = advert.context.max(*context);
-                // Some provider has it in memory, or at least is awake.
+                // Prefer a provider that has the model loaded, or is at least awake.
                 let is_readier = advert.compute.is_loaded() || known.compute.is_asleep();
                 if !known.compute.is_loaded() && is_readier {
                     *known = advert;
@@ -144,20 +143,19 @@ impl Names {
             };
         let mut models: Vec<ModelAdvert> = listed.into_iter().map(named).collect();
         models.sort_by(|one, other| one.name.cmp(&other.name));
-        // Two long names of one model may be cut to the same one.
+        // Two long names of one model may truncate to the same string.
         models.dedup_by(|one, other| one.name == other.name);
         List::truncated(models)
     }
 
-    /// The models that providers read for the first time.
+    /// Models that providers are loading for the first time.
     pub(crate) fn coming(&self) -> impl Iterator<Item = &ModelAdvert> {
         let adverts = self.listed.values().map(|(advert, _)| advert);
         adverts.filter(|advert| advert.compute.is_coming())
     }
 
-    /// The one model that this text means: a printed id, also behind a name; a name with digits; or
-    /// a plain name. Digits come first, so that no file can take the name of another model by being
-    /// called like it.
+    /// Resolves a printed id (optionally after a name), a name with digits, or a plain name. Digits
+    /// take precedence, so a file cannot hijack another model by imitating its name.
     pub(crate) fn model(&self, text: &str) -> Option<ModelId> {
         let parts = text.rsplit_once(SEPARATOR);
         let id = parts.map_or(text, |(_, digits)| digits).parse().ok();
@@ -165,7 +163,7 @@ impl Names {
             .or_else(|| self.smallest(text, ModelId([0; 32]), ""))
     }
 
-    /// The name by which clients find the model of this advert, the shortest that means it.
+    /// The shortest name that resolves to this advert's model.
     pub(crate) fn of(&self, advert: &ModelAdvert) -> Name {
         let short = || joined(&advert.name, &advert.model.short());
         let means_it = |name: &Name| self.model(name) == Some(advert.model);
@@ -184,7 +182,7 @@ impl Names {
         self.smallest(name, least, digits)
     }
 
-    /// The smallest id of this name that begins with these digits; `least` is the first that could.
+    /// The smallest id with this name and digit prefix. `least` is the search's lower bound.
     fn smallest(&self, name: &str, least: ModelId, digits: &str) -> Option<ModelId> {
         let name = Name::try_from(name).ok()?;
         let first = |standing| {
@@ -211,18 +209,18 @@ fn rank(place: Place, advert: &ModelAdvert) -> Rank {
     (advert.name.clone(), advert.model, place, variant)
 }
 
-/// The name, cut where both have no room, and the digits, which are never cut.
+/// Joins a name and digits, truncating only the name if they do not fit.
 fn joined(name: &str, digits: &str) -> Name {
     let room = NAME_BYTES_MAX - SEPARATOR.len_utf8() - digits.len();
     let name = &name[..name.floor_char_boundary(room)];
     Label::truncated(&format!("{name}{SEPARATOR}{digits}"))
 }
 
-/// Stands between a name and digits, as in the names of container images. It needs no escape in the
-/// path of a URL, as `/`, `#` and `?` do, and `:` stands between a family and a mode.
+/// Separates a name from its digits, as in container image names. Unlike `/`, `#` and `?`, it needs
+/// no escaping in a URL path, and `:` already separates family and mode.
 const SEPARATOR: char = '@';
-/// Digits of [`ModelId::short`], as logs show them: 50 bits, so that of a thousand models of one
-/// name two begin alike once in two billion meshes.
+/// Length of [`ModelId::short`], as shown in logs. With 50 bits, a thousand models of the same name
+/// collide in one of two billion meshes.
 const DIGITS: usize = 10;
-/// Digits of a whole id without its checksum.
+/// Length of a full id, excluding its checksum.
 const ID_DIGITS: usize = 52;

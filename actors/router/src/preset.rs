@@ -1,22 +1,22 @@
-//! The defaults of a request. They follow the name that the client has used, whichever provider of
-//! the same weights answers.
+//! Request defaults. They depend on the model name that the client used, not on which provider
+//! serves the weights.
 
 use crate::table::Table;
 use messages::preset::Preset;
 use messages::router::{Query, Via};
 use messages::{JobLevel, ModelAdvert, ModelId};
 
-/// The preset for a query that goes to this provider of this model.
+/// The preset for a query routed to the given provider and model.
 ///
-/// This node's own adverts decide first, even that there is none, and then the provider's. Other
-/// members count only for a name that neither has, and if the client allows any computer.
+/// Local adverts take precedence, even without a preset, then the chosen provider's. Other members
+/// count only if neither has the name and the client allows any computer.
 pub(crate) fn of(table: &Table, query: &Query, chosen: Via, model: ModelId) -> Preset {
     let adverts = |is_meant: fn(Via, Via) -> bool| {
         let all = table
             .providers
             .iter()
             .filter(move |(via, _)| is_meant(**via, chosen));
-        // Earlier releases announce no presets.
+        // Older releases do not advertise presets.
         let all = all.filter(|(_, it)| it.report.level >= JobLevel::Controls);
         all.flat_map(|(_, it)| it.report.models.iter())
     };
@@ -34,7 +34,7 @@ pub(crate) fn of(table: &Table, query: &Query, chosen: Via, model: ModelId) -> P
     named.map(|it| preset(it)).or(of_file).unwrap_or_default()
 }
 
-/// Whether a query has an advert's name, alone or before `@` and digits.
+/// Whether the query uses the advert's name, with or without an `@` suffix.
 fn is_named(advert: &ModelAdvert, query: &Query) -> bool {
     let rest = query.model.strip_prefix(&*advert.name);
     query.auto.is_none() && rest.is_some_and(|it| it.is_empty() || it.starts_with('@'))

@@ -1,5 +1,5 @@
-//! Who has room when a provider is full: this node names others to the members whose jobs it
-//! refuses, and remembers whom full providers name to it.
+//! Referrals to providers with spare capacity. This node sends them to members whose jobs it
+//! rejects, and caches those that it receives from full providers.
 
 use crate::table::{Provider, Table};
 use kernel::Entropy;
@@ -9,7 +9,7 @@ use messages::{Accepting, List, Micros, ModelId, Mono, NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// What full providers named lately, oldest first.
+/// Recent referrals from full providers, oldest first.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Named(VecDeque<(Mono, NetworkId, Room)>);
 
@@ -24,7 +24,7 @@ impl Named {
         self.0.push_back((now, network, room));
     }
 
-    /// The members of a network that were named for a model.
+    /// The members recently recommended for a model in a network.
     pub(crate) fn of(
         &self,
         now: Mono,
@@ -42,8 +42,8 @@ impl Named {
 }
 
 impl Table {
-    /// The networks in which this node is connected to a member, each with some of its other
-    /// members there that can take a job for a model at once.
+    /// For each network in which `member` is connected, samples other members that can start a job
+    /// for `model` immediately.
     pub(crate) fn room_for(
         &self,
         now: Mono,
@@ -67,7 +67,8 @@ impl Table {
                     free.push(*node);
                 }
             }
-            // All whom this node refuses in one moment would otherwise go to the same one.
+            // Sample randomly, or members rejected at the same time would all pick the same
+            // provider.
             let mut nodes = Vec::new();
             while nodes.len() < ROOM_MAX && !free.is_empty() {
                 let drawn = entropy.below(free.len() as u64);
@@ -83,7 +84,7 @@ impl Table {
 }
 
 impl Provider {
-    /// Whether a job of any member would begin at once.
+    /// Whether a job from any member would start immediately.
     fn has_room(&self, now: Mono, model: ModelId) -> bool {
         let is_open = self.report.is_fresh() && self.report.accepting == Accepting::Available;
         let mut models = self.report.models.iter();
@@ -91,7 +92,7 @@ impl Provider {
     }
 }
 
-/// How long it counts that a member was named: its room may be taken soon.
+/// Lifetime of a referral. It is short because free slots fill quickly.
 const ROOM_LASTS: Micros = Micros::from_secs(1);
-/// Models for which members are remembered at once.
+/// Maximum number of models with a cached referral.
 const NAMED_MAX: usize = 32;

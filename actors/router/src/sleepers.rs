@@ -1,4 +1,4 @@
-//! Members that can be woken. Their models are listed, but no request is routed to one that sleeps.
+//! Sleeping members that can be woken. Their models are listed but not routable.
 
 use crate::choose::{Meaning, bar};
 use crate::names::{Place, Standing};
@@ -9,7 +9,7 @@ use messages::{Compute, List, ModelAdvert};
 
 impl Table {
     pub(crate) fn set_sleepers(&mut self, mut sleepers: Vec<Sleeper>) {
-        // Models of computers that are awake take their names first.
+        // Models on online computers take precedence for names.
         let (standing, place) = (Standing::Withdrawn, Some(Place::Remote));
         for sleeper in &mut sleepers {
             sleeper
@@ -23,8 +23,8 @@ impl Table {
         }
     }
 
-    /// The computer to wake for a request that has no route. It is the same one each time,
-    /// until that one is late.
+    /// Picks the computer to wake for an unroutable request. The choice is stable until that
+    /// computer is overdue.
     pub(crate) fn sleeper_for(&self, query: &Query, why: &NoRoute) -> Option<&Sleeper> {
         let Wake::AllBut(spared) = &query.wake else {
             return None;
@@ -53,8 +53,8 @@ impl Table {
         best.map(|(sleeper, _)| sleeper)
     }
 
-    /// Whether a computer that is awake may yet take the request, although it has just refused it
-    /// or is no neighbour.
+    /// Whether an online computer could still serve the request, even if it just rejected it or is
+    /// not a neighbour.
     fn has_awake(&self, query: &Query, fits: impl Fn(&ModelAdvert) -> bool) -> bool {
         let unbarred = Query {
             exclude: List::new(),
@@ -78,7 +78,7 @@ impl Table {
 
 fn can_take(query: &Query, sleeper: &Sleeper, advert: &ModelAdvert) -> bool {
     let via = Via::Peer(sleeper.network, sleeper.node);
-    // Its release is known only once it is awake.
+    // Its version is unknown until it wakes.
     query.allows(via, advert, messages::JobLevel::Scopes)
         && query.media.is_none_or(|it| advert.lineage.takes(it))
         && advert.context > query.context_above

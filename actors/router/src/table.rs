@@ -1,4 +1,4 @@
-//! What sessions and workers reported about the providers.
+//! Provider state as reported by sessions and workers.
 
 use crate::PROVIDERS_MAX;
 use crate::conversations::Conversations;
@@ -15,24 +15,24 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All providers, by the way to them.
+/// All providers, keyed by route.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Table {
     pub(crate) providers: BTreeMap<Via, Provider>,
-    /// All their models by name, also of those that left, and the list for clients.
+    /// Name index and client-facing list. The index includes departed providers' models.
     pub(crate) names: Names,
-    /// The models of providers that left.
+    /// Models of recently departed providers.
     pub(crate) lately: Lately,
     /// The models of members that are not neighbours, by network.
     offered: BTreeMap<NetworkId, List<ModelAdvert, LISTED_MAX>>,
-    /// The networks with more members than neighbours.
+    /// Networks in which some members are not neighbours.
     parts: BTreeSet<NetworkId>,
     pub(crate) conversations: Conversations,
     /// The networks in which requests may have a standby.
     pub(crate) standby: BTreeSet<NetworkId>,
     /// Whether the owner needs this computer.
     pub(crate) is_held: bool,
-    /// The networks that this node is no member of any more.
+    /// Networks that this node has had to leave.
     pub(crate) left: Left,
     /// The members that can be woken.
     pub(crate) sleepers: Vec<messages::waker::Sleeper>,
@@ -42,12 +42,11 @@ pub(crate) struct Table {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Provider {
     pub(crate) report: Report,
-    /// Requests sent there since it last reported its load: a burst is not all sent to one
-    /// provider.
+    /// Requests routed here since the last load report. Spreads bursts across providers.
     chosen: u32,
-    /// Jobs of ours that the reported load may include.
+    /// Jobs from this node that the reported load may include.
     reported: u32,
-    /// Since when.
+    /// When the load and `reported` were last refreshed.
     told_at: Mono,
     /// When the last request was sent.
     chosen_at: Mono,
@@ -58,31 +57,31 @@ pub(crate) struct Provider {
 /// The last report about a provider.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// Whether it answers: only then is it chosen.
+    /// Responsiveness of the provider. It is chosen only while it responds.
     pub(crate) contact: Contact,
-    /// Whether its node answers, even if it offers no model now.
+    /// Whether the node responds, even if it currently offers no models.
     pub(crate) is_reachable: bool,
-    /// What it serves; while its engine is away, what it served.
+    /// The models served, or the last known models while the engine is down.
     pub(crate) models: List<ModelAdvert, MODELS_MAX>,
-    /// What it would serve if its owner let members use it.
+    /// Models that the owner is not currently sharing with members.
     pub(crate) withheld: Vec<messages::ModelId>,
-    /// How fast it computes them.
+    /// Measured speed per model.
     paces: Paces,
-    /// Whether it serves them or served them.
+    /// Whether `models` is current or withdrawn.
     pub(crate) standing: Standing,
-    /// Whether its owner lets members use it, or have one job at a time.
+    /// Whether the owner allows jobs from members, possibly only one at a time.
     pub(crate) accepting: Accepting,
-    /// Which jobs it takes.
+    /// The job feature level that it supports.
     pub(crate) level: JobLevel,
     load: Load,
-    /// Jobs of ours that its session counts.
+    /// This node's jobs in flight, as counted by the session.
     in_flight: u32,
     /// Round-trip time; zero on this node.
     pub(crate) rtt: Micros,
 }
 
 impl Table {
-    /// Sets whether a network has providers that are no neighbours.
+    /// Records whether a network has providers that are not neighbours.
     pub(crate) fn set_part(&mut self, network: NetworkId, is_part: bool) {
         match is_part {
             true => self.parts.insert(network),
@@ -90,20 +89,19 @@ impl Table {
         };
     }
 
-    /// Whether there may be providers besides those that are known.
+    /// Whether there may be providers missing from the table.
     pub(crate) fn is_part(&self) -> bool {
         !self.parts.is_empty()
     }
 
-    /// Sets the models of a network's members that are not neighbours. True where they have
-    /// changed.
+    /// Sets the models offered by non-neighbours in a network. Returns true if they changed.
     pub(crate) fn set_offered(
         &mut self,
         network: NetworkId,
         models: List<ModelAdvert, LISTED_MAX>,
     ) -> bool {
         let before = self.offered.remove(&network).unwrap_or_default();
-        // Models that neighbours serve take their names first, whatever records of others contain.
+        // Models served by neighbours take precedence for names, whatever other records claim.
         let (standing, place) = (Standing::Withdrawn, Some(Place::Remote));
         self.names.remove(standing, place, &before);
         self.names.add(standing, place, &models);
@@ -114,9 +112,8 @@ impl Table {
         is_new
     }
 
-    /// Sets whether this node's membership of a network is over; `name` is what users call the
-    /// network, and `known` what its members serve besides the neighbours. True where that has
-    /// changed.
+    /// Records whether this node has left a network. `name` is its display name, and `known` lists
+    /// the models of its non-neighbours. Returns true if the membership changed.
     pub(crate) fn set_left(
         &mut self,
         network: NetworkId,
@@ -138,7 +135,7 @@ impl Table {
         is_new
     }
 
-    /// Those of some models that no provider outside this network serves.
+    /// Keeps the models that no provider outside this network serves.
     fn only_in<'a>(
         &self,
         only: NetworkId,
@@ -152,8 +149,8 @@ impl Table {
         its.cloned().collect()
     }
 
-    /// The network that this node had to leave, where no model is known at all: a node that has
-    /// restarted since does not remember what was served there.
+    /// The network that this node had to leave, if no models are known at all. After a restart the
+    /// node does not remember which models were served there.
     pub(crate) fn left_alone(&self) -> Option<&Label<NAME_BYTES_MAX>> {
         let mut providers = self.providers.values();
         let serves = providers.any(|provider| !provider.report.models.is_empty());
@@ -161,7 +158,7 @@ impl Table {
         self.left.unremembered().filter(|_| is_alone)
     }
 
-    /// Models that no provider in the table serves now: it left a moment ago, or is no neighbour.
+    /// Models offered by recently departed providers or by non-neighbours.
     pub(crate) fn elsewhere(&self) -> impl Iterator<Item = &ModelAdvert> {
         let may_return = |of: &Whence| of.may_return && !self.left.contains(of.network);
         let lately = self.lately.iter().filter(move |(of, _)| may_return(of));
@@ -169,17 +166,17 @@ impl Table {
         lately.map(|(_, advert)| advert).chain(offered)
     }
 
-    /// The networks in which this node knows of models.
+    /// Networks with known providers or offered models.
     pub(crate) fn networks(&self) -> BTreeSet<NetworkId> {
         let spoken = self.providers.keys().filter_map(|via| network(*via));
         spoken.chain(self.offered.keys().copied()).collect()
     }
 
-    /// A session reports. True where a provider may be chosen, or listed, that was not before.
+    /// Applies a session's report. Returns true if routing or the model list may have changed.
     pub(crate) fn set_peer(&mut self, now: Mono, state: PeerState, out: &mut Outbox) -> bool {
         let via = Via::Peer(state.network, state.peer);
         let mut models = state.models.into_vec();
-        // A released node does not say where its upstream server runs.
+        // Older releases do not report where their upstream server runs.
         for advert in models.iter_mut().filter(|_| state.level < JobLevel::Scopes) {
             advert.details.is_forwarded = !advert.compute.resumable;
         }
@@ -199,7 +196,7 @@ impl Table {
         self.set(now, via, report, out)
     }
 
-    /// A worker reports. True where a provider may be chosen, or listed, that was not before.
+    /// Applies a worker's report. Returns true if routing or the model list may have changed.
     pub(crate) fn set_local(
         &mut self,
         now: Mono,
@@ -230,7 +227,7 @@ impl Table {
                 kernel::sometimes!(true, "router: the table is full");
                 return false;
             }
-            // A reporter that dies without a message must not leave its provider behind.
+            // Watch the reporter so that its crash leaves no stale provider.
             out.watch(reporter(via));
         }
         let in_flight = report.in_flight;
@@ -261,7 +258,7 @@ impl Table {
                 .remember(now, whence, &withdrawn, &mut self.names);
         }
         if report.models.is_empty() {
-            // Its engine is away. A request for what it served may wait a moment for it.
+            // The engine is down. Keep its models so that requests can wait briefly for it.
             kernel::sometimes!(true, "router: a provider's engine is away");
             report.models = provider.report.models.clone();
             report.standing = Standing::Withdrawn;
@@ -270,7 +267,7 @@ impl Table {
         let was_full = provider.is_full(Mono(0));
         let old = std::mem::replace(&mut provider.report, report);
         provider.chosen = 0;
-        // A load that has not changed for so long is one of now.
+        // A load unchanged for `LOAD_AGE` counts as current.
         let is_new = old.load != provider.report.load || now.since(provider.told_at) > LOAD_AGE;
         if is_new {
             (provider.reported, provider.told_at) = (in_flight, now);
@@ -289,7 +286,7 @@ impl Table {
         changed || has_room || is_heard
     }
 
-    /// Drops a provider that could not be chosen anyway.
+    /// Evicts a silent provider, which could not be chosen anyway.
     fn make_room(&mut self, out: &mut Outbox) -> bool {
         let is_silent = |_: &Via, provider: &mut Provider| !provider.report.is_fresh();
         let silent = self.providers.extract_if(.., is_silent).next();
@@ -302,8 +299,7 @@ impl Table {
         true
     }
 
-    /// Routes nothing to the provider that this actor reports on until it reports again. True where
-    /// there is one.
+    /// Stops routing to this actor's provider until it reports again. Returns true if one exists.
     pub(crate) fn silence_reporter(&mut self, who: Address, out: &mut Outbox) -> bool {
         let Some(via) = self.spoken_for(who) else {
             return false;
@@ -318,8 +314,7 @@ impl Table {
         true
     }
 
-    /// Forgets the provider that this actor reported on, which may come back. True where there was
-    /// one.
+    /// Removes this actor's provider. Returns true if one existed.
     pub(crate) fn remove_reporter(&mut self, who: Address, now: Mono, may_return: bool) -> bool {
         let via = self.spoken_for(who);
         let removed = via.and_then(|via| self.providers.remove_entry(&via));
@@ -349,13 +344,13 @@ impl Table {
             let via = Via::Peer(network, peer);
             return self.providers.contains_key(&via).then_some(via);
         }
-        // This node's devices come before all peers.
+        // Local devices sort before all peers.
         let vias = self.providers.keys().copied();
         let mut devices = vias.take_while(|via| matches!(via, Via::Local(..)));
         devices.find(|via| reporter(*via) == who)
     }
 
-    /// A request goes there.
+    /// Records that a request was routed to this provider.
     pub(crate) fn remember_choice(&mut self, via: Via, now: Mono) {
         if let Some(provider) = self.providers.get_mut(&via) {
             provider.chosen = provider.chosen_lately(now).saturating_add(1);
@@ -363,7 +358,7 @@ impl Table {
         }
     }
 
-    /// A request has left this provider, perhaps because it failed there.
+    /// Records that a request left this provider, and whether it failed there.
     pub(crate) fn forget_choice(&mut self, now: Mono, via: Via, has_failed: bool) {
         if let Some(provider) = self.providers.get_mut(&via) {
             provider.chosen = provider.chosen.saturating_sub(1);
@@ -375,30 +370,30 @@ impl Table {
 }
 
 impl Provider {
-    /// Jobs that are there or on their way. Its reported load includes jobs of ours that it knows,
-    /// so the larger of both counts is taken, not their sum.
+    /// Jobs running, queued or in transit. The reported load already includes some of this node's
+    /// jobs, so take the larger count rather than the sum.
     pub(crate) fn jobs(&self, now: Mono) -> u64 {
         let load = self.report.load;
         let reported = u64::from(load.active) + u64::from(load.queued);
         reported.max(u64::from(self.reported)) + self.sent(now)
     }
 
-    /// Requests of this node that the reported load does not include.
+    /// Requests from this node that the reported load does not include yet.
     pub(crate) fn sent(&self, now: Mono) -> u64 {
         let in_flight = self.report.in_flight.saturating_sub(self.reported);
         u64::from(in_flight) + u64::from(self.chosen_lately(now))
     }
 
-    /// Requests of this node that are there or on their way.
+    /// Requests from this node that are running, queued or in transit.
     pub(crate) fn own_jobs(&self, now: Mono) -> u64 {
         u64::from(self.report.in_flight) + u64::from(self.chosen_lately(now))
     }
 
-    /// How fast it computes a model, if that is known.
+    /// The provider's speed for a model, if known.
     pub(crate) fn pace(&self, model: ModelId) -> Option<Pace> {
         let mut paces = self.report.paces.iter();
         let known = paces.find(|(of, pace)| *of == model && pace.answer > 0);
-        // A member that tells absurd numbers gets no more requests than a very fast one.
+        // Clamp, so that bogus figures attract no more requests than a very fast provider.
         known.map(|(_, pace)| Pace {
             prompt: pace.prompt.min(TOKEN_MAX),
             answer: pace.answer.clamp(TOKEN_MIN, TOKEN_MAX),
@@ -406,13 +401,13 @@ impl Provider {
         })
     }
 
-    /// Jobs that may decode at once. A provider that has not reported its load has one slot: what
-    /// is advertised is a hint, and the worker itself answers Busy.
+    /// Concurrent decode slots. Assumes one until the load is reported: the figure is only a hint,
+    /// and a full worker replies Busy.
     pub(crate) fn slots(&self) -> u64 {
         u64::from(self.report.load.slots).max(1)
     }
 
-    /// Whether another job would be turned away. One that has not reported its load is tried.
+    /// Whether another job would be rejected. False until the provider reports its load.
     pub(crate) fn is_full(&self, now: Mono) -> bool {
         let load = self.report.load;
         load != Load::default() && self.jobs(now) >= self.slots() + u64::from(load.queue_max)
@@ -423,7 +418,7 @@ impl Provider {
         ago.is_some_and(|ago| ago < FAILURE_MEMORY)
     }
 
-    /// Requests that were sent there since its last report.
+    /// Requests recently routed here since the last report.
     fn chosen_lately(&self, now: Mono) -> u32 {
         match now.since(self.chosen_at) < CHOICE_MEMORY {
             true => self.chosen,
@@ -433,12 +428,12 @@ impl Provider {
 }
 
 impl Report {
-    /// Whether it may be chosen at all.
+    /// Whether the provider is a routing candidate at all.
     pub(crate) fn is_fresh(&self) -> bool {
         self.contact != Contact::Silent
     }
 
-    /// Where the list for clients has its models, unless it is silent.
+    /// Whether its models are listed as local or remote. `None` if it is silent.
     fn place(&self, via: Via) -> Option<Place> {
         let place = match via {
             Via::Local(..) => Place::Here,
@@ -456,7 +451,7 @@ const fn reporter(via: Via) -> Address {
     }
 }
 
-/// The network in which a provider is met; a device of this node has none.
+/// The provider's network, or `None` for a local device.
 const fn network(via: Via) -> Option<NetworkId> {
     match via {
         Via::Peer(network, _) => Some(network),
@@ -464,13 +459,12 @@ const fn network(via: Via) -> Option<NetworkId> {
     }
 }
 
-/// How old the load may be that a peer reports: it reports each change within less.
+/// Maximum staleness of a peer's load: peers report every change within this time.
 const LOAD_AGE: Micros = Micros::from_millis(500);
-/// Microseconds for a token: more than any device computes a second, and less than anybody waits
-/// for.
+/// Per-token time bounds in microseconds: faster than any device, slower than anyone would wait.
 const TOKEN_MIN: u32 = 200;
 const TOKEN_MAX: u32 = 60_000_000;
-/// How long a failure counts against a provider: a restarted engine has served others by then.
+/// How long a failure penalises a provider. A restarted engine is serving again by then.
 const FAILURE_MEMORY: Micros = Micros::from_secs(10);
-/// How long a choice counts without a report of the provider's load: sessions report each 100 ms.
+/// How long a routed request counts as load without a report. Sessions report every 100 ms.
 const CHOICE_MEMORY: Micros = Micros::from_millis(500);

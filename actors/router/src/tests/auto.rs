@@ -1,4 +1,4 @@
-//! Which model answers a request for `auto`.
+//! Model selection for `auto` requests.
 
 use super::{NETWORK, Rig, advert, gone, load, local, peer, peer_via, query};
 use messages::router::{Auto, NoRoute, PeerState, Query, Turn};
@@ -6,7 +6,7 @@ use messages::{Lineage, List, MediaKind, ModelAdvert, ModelId, NetworkId};
 
 const COMMUNITY: NetworkId = NetworkId([8; 32]);
 
-/// A model with so many billion weights, which is also its digest.
+/// A model with `billions` billion parameters. That number is also its digest.
 fn model(name: &str, billions: u8, context: u32) -> ModelAdvert {
     let mut advert = advert(name, billions, "a");
     advert.context = context;
@@ -38,7 +38,7 @@ fn name_for(rig: &mut Rig, query: Query) -> String {
 }
 
 #[test]
-fn the_largest_model_that_takes_the_request_answers() {
+fn picks_largest_capable_model() {
     let mut rig = Rig::routing();
     let (mut seeing, mut calling) = (model("seeing", 2, 4_096), model("calling", 4, 4_096));
     seeing.lineage = seeing.lineage.seeing(true);
@@ -53,14 +53,14 @@ fn the_largest_model_that_takes_the_request_answers() {
     assert_eq!(name_for(&mut rig, with_tools), "calling");
     let media = Some(MediaKind::Picture);
     assert_eq!(name_for(&mut rig, Query { media, ..auto() }), "seeing");
-    // Where no context is long enough, the longest one refuses.
+    // If no context is long enough, the model with the longest one rejects the request.
     for prompt in [4_000, 100_000] {
         assert_eq!(name_for(&mut rig, Query { prompt, ..auto() }), "long");
     }
 }
 
 #[test]
-fn a_conversation_keeps_its_model_until_that_cannot_answer() {
+fn conversation_keeps_its_model_while_available() {
     let turn = |n: u64| Query {
         turn: Turn {
             before: n.checked_sub(1),
@@ -84,7 +84,7 @@ fn a_conversation_keeps_its_model_until_that_cannot_answer() {
 }
 
 #[test]
-fn a_network_that_was_not_chosen_gets_no_request_even_after_a_failure() {
+fn never_fails_over_to_unselected_network() {
     let mut rig = Rig::routing();
     let shared = model("shared", 2, 4_096);
     let offered = [model("auto", 70, 4_096), shared.clone()];
@@ -101,7 +101,7 @@ fn a_network_that_was_not_chosen_gets_no_request_even_after_a_failure() {
 }
 
 #[test]
-fn only_a_model_of_this_computer_can_have_the_name() {
+fn only_local_model_can_be_named_auto() {
     let mut rig = Rig::routing();
     rig.report(peer(
         1,
@@ -113,7 +113,7 @@ fn only_a_model_of_this_computer_can_have_the_name() {
 }
 
 #[test]
-fn a_model_without_details_has_the_size_in_its_name() {
+fn infers_size_from_name_without_details() {
     let mut rig = Rig::routing();
     rig.report(peer(1, &[model("known", 4, 4_096)]));
     for (n, name, wins) in [(5, "gemma3:1b", false), (6, "Qwen3.6-35B-A3B-Q4_K_M", true)] {

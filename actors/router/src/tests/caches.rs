@@ -1,4 +1,4 @@
-//! Where a conversation's cache is, and who may stand by for its answer.
+//! Cache location tracking and standby selection.
 
 use super::*;
 use messages::router::{Kept, Turn};
@@ -22,7 +22,7 @@ fn turn(n: u64) -> Query {
     }
 }
 
-/// The standby for peer 1, if the router names one.
+/// The standby that the router picks for peer 1, if any.
 fn standby(rig: &mut Rig, query: Query) -> Option<Via> {
     let standby_for = Some(peer_via(1));
     let did = rig.ask(Query {
@@ -34,7 +34,7 @@ fn standby(rig: &mut Rig, query: Query) -> Option<Via> {
 }
 
 #[test]
-fn the_next_turn_learns_of_a_cache_while_its_computer_answers() {
+fn next_turn_gets_cache_location_while_reachable() {
     let mut rig = Rig::routing();
     let paused = PeerState {
         accepting: Accepting::Busy,
@@ -52,7 +52,7 @@ fn the_next_turn_learns_of_a_cache_while_its_computer_answers() {
 }
 
 #[test]
-fn a_standby_is_another_idle_computer_of_a_network_with_the_setting() {
+fn standby_requires_idle_peer_and_network_opt_in() {
     let mut rig = Rig::routing();
     rig.report(peer(1, &m()));
     rig.report(peer(2, &m()));
@@ -67,7 +67,7 @@ fn a_standby_is_another_idle_computer_of_a_network_with_the_setting() {
 }
 
 #[test]
-fn a_conversation_keeps_its_standby_and_turns_to_it_when_its_provider_is_gone() {
+fn conversation_keeps_standby_and_fails_over_to_it() {
     let mut rig = Rig::routing();
     (1..=9).for_each(|n| drop(rig.report(peer(n, &m()))));
     rig.tell(Input::Standby(NETWORK, true));
@@ -81,7 +81,7 @@ fn a_conversation_keeps_its_standby_and_turns_to_it_when_its_provider_is_gone() 
 }
 
 #[test]
-fn no_second_standby_is_named_while_the_first_one_finishes_its_round() {
+fn no_second_standby_while_first_is_busy() {
     let mut rig = Rig::routing();
     (1..=3).for_each(|n| drop(rig.report(peer(n, &m()))));
     rig.tell(Input::Standby(NETWORK, true));
@@ -94,7 +94,7 @@ fn no_second_standby_is_named_while_the_first_one_finishes_its_round() {
 }
 
 #[test]
-fn the_askers_own_computer_stands_by_unless_it_is_paused() {
+fn local_device_is_standby_unless_paused() {
     let mut rig = Rig::routing();
     rig.report(peer(1, &m()));
     rig.tell(local(0, &m(), load(0, 0)));

@@ -1,4 +1,4 @@
-//! Which provider it chooses, and why.
+//! Provider selection and the reasons given for it.
 
 use super::{
     NETWORK, Rig, advert, busy, gone, load, local, local_via, m, no_room, node, offered, peer,
@@ -15,7 +15,7 @@ use messages::{
     NodeId, Pace, peer_session, roster,
 };
 
-/// A router past its first moments that knows these peers.
+/// A router in the routing phase with these peers.
 fn knowing(peers: impl IntoIterator<Item = PeerState>) -> Rig {
     let mut rig = Rig::routing();
     for state in peers {
@@ -45,7 +45,7 @@ fn lost(via: Via, why: Loss) -> Input {
     }
 }
 
-/// The one choice, and that its reason holds these words.
+/// Asserts that the query is routed to `via` with a reason containing `why`.
 #[track_caller]
 fn check(rig: &mut Rig, query: Query, via: Via, why: &str) {
     let choice = rig.route(query).unwrap();
@@ -55,7 +55,7 @@ fn check(rig: &mut Rig, query: Query, via: Via, why: &str) {
 }
 
 #[test]
-fn a_pinned_model_is_the_only_one() {
+fn routes_only_to_pinned_model() {
     let mut rig = knowing([1, 2].map(|n| peer(n, &[of_kin("m", n, "tiny", "chat")])));
     for (n, name) in (0..8).zip(["m", "tiny:chat"].into_iter().cycle()) {
         let choice = rig.route(pinned(2, query(n, name))).unwrap();
@@ -66,9 +66,9 @@ fn a_pinned_model_is_the_only_one() {
 }
 
 #[test]
-fn this_node_comes_first_unless_a_peer_serves_a_request_sooner() {
+fn prefers_local_unless_peer_is_sooner() {
     let (here, there) = (local_via(0), peer_via(1));
-    // A device that computes all its jobs together.
+    // A device that batches all its jobs.
     let shared = |active| Load {
         slots: 32,
         ..load(active, 0)
@@ -79,13 +79,13 @@ fn this_node_comes_first_unless_a_peer_serves_a_request_sooner() {
     };
     for (own, of_peer, via, why) in [
         (load(3, 0), load(0, 0), here, "local first"),
-        // Nothing waits here while a peer has a free slot.
+        // A job does not queue locally while a peer has a free slot.
         (load(4, 0), load(0, 0), there, "least wait, 0 jobs"),
-        // Where it waits everywhere, a line that is longer by all slots counts, and then the place.
+        // If all slots are busy, local wins unless its queue is longer by a full batch.
         (load(4, 1), load(4, 1), here, "local first"),
         (load(4, 1), load(4, 0), here, "local first"),
         (long(4), long(0), there, "least wait"),
-        // An idle peer is better than this node with several jobs.
+        // An idle peer beats a local device with several jobs.
         (shared(0), shared(0), here, "local first"),
         (shared(1), shared(0), here, "local first"),
         (shared(2), shared(0), there, "least load"),
@@ -97,7 +97,7 @@ fn this_node_comes_first_unless_a_peer_serves_a_request_sooner() {
 }
 
 #[test]
-fn the_better_of_two_peers_is_chosen_and_the_reason_says_why() {
+fn picks_better_peer_and_reports_reason() {
     let near = PeerState {
         rtt: Micros::from_millis(3),
         ..peer(1, &m())
@@ -119,9 +119,9 @@ fn the_better_of_two_peers_is_chosen_and_the_reason_says_why() {
         (near, peer(2, &m()), "nearest, 3 ms away"),
         (busy(1, of_16_slots), busy(2, load(1, 0)), least_load),
         (busy(1, load(3, 0)), limited(2), "its owner sets no limit"),
-        // A second job would be refused.
+        // A second job would be rejected.
         (busy(1, load(3, 0)), at_work, "least wait, 3 jobs"),
-        // One that never spoke of its load is tried.
+        // A peer that has not reported its load is still tried.
         (busy(1, Load::default()), peer(2, &[]), "the only provider"),
         (limited(1), peer(2, &[]), "the only provider"),
     ] {
@@ -131,7 +131,7 @@ fn the_better_of_two_peers_is_chosen_and_the_reason_says_why() {
 }
 
 #[test]
-fn a_model_in_memory_comes_before_one_that_has_to_be_loaded() {
+fn prefers_provider_with_model_loaded() {
     let resting = |n| {
         let mut models = m();
         models[0].compute = Compute::NOT_LOADED;
@@ -149,7 +149,7 @@ fn a_model_in_memory_comes_before_one_that_has_to_be_loaded() {
 }
 
 #[test]
-fn what_this_node_serves_is_listed_however_much_peers_do() {
+fn local_models_survive_list_truncation() {
     let models = |n: u8| (0..64).map(move |m| advert(&format!("a{n}{m}"), n, "a"));
     let mut rig = knowing((1..6).map(|n| peer(n, &models(n).collect::<Vec<_>>())));
     rig.tell(local(0, &[advert("z", 99, "a")], load(0, 0)));
@@ -160,7 +160,7 @@ fn what_this_node_serves_is_listed_however_much_peers_do() {
 }
 
 #[test]
-fn the_same_compute_comes_before_this_node_and_others_still_do() {
+fn resume_prefers_same_compute_but_falls_back() {
     let mut rig = knowing([peer(1, &m())]);
     rig.tell(local(0, &[advert("m", 1, "b")], load(0, 0)));
     let prefers = |n| Query {
@@ -173,14 +173,14 @@ fn the_same_compute_comes_before_this_node_and_others_still_do() {
     };
     let why = "computes what the first provider did";
     check(&mut rig, resumed.clone(), peer_via(1), why);
-    // Without tokens to resume from, there is nothing to be equal to.
+    // Matching compute only matters when resuming from tokens.
     check(&mut rig, prefers(2), local_via(0), "local first");
     let left = without([1], resumed);
     check(&mut rig, left, local_via(0), "the only provider");
 }
 
 #[test]
-fn a_provider_that_cannot_go_on_or_has_too_little_context_is_none() {
+fn skips_non_resumable_and_short_context_providers() {
     let mut rig = knowing([peer(1, &[advert("m", 1, "plain")])]);
     for (resumable, context_above, is_fit) in [
         (false, 0, true),
@@ -203,7 +203,7 @@ fn a_provider_that_cannot_go_on_or_has_too_little_context_is_none() {
 }
 
 #[test]
-fn a_job_with_options_goes_to_who_takes_them() {
+fn requires_provider_with_sufficient_job_level() {
     let older = || PeerState {
         level: messages::JobLevel::Options,
         ..peer(1, &m())
@@ -217,13 +217,13 @@ fn a_job_with_options_goes_to_who_takes_them() {
     assert_eq!(rig.route(query(2, "m")).unwrap().via, peer_via(1));
     let mut rig = knowing([older(), busy(2, load(3, 0))]);
     assert_eq!(rig.route(asks()).unwrap().via, peer_via(2));
-    // One that is silent may come back.
+    // The silent peer may come back.
     let mut rig = knowing([older(), silent(peer(2, &m()))]);
     assert_eq!(rig.route(asks()).unwrap_err(), NoRoute::NoneLeft);
 }
 
 #[test]
-fn a_picture_goes_to_who_sees_it() {
+fn routes_images_to_vision_provider() {
     let mut seeing = advert("m", 1, "cpu");
     seeing.lineage.sees = true;
     let asks = |kind| Query {
@@ -242,7 +242,7 @@ fn a_picture_goes_to_who_sees_it() {
 }
 
 #[test]
-fn a_request_for_speakers_goes_to_who_tells_them_apart() {
+fn routes_diarization_to_capable_provider() {
     let mut able = advert("m", 1, "cpu");
     able.lineage.diarizes = true;
     let far = PeerState {
@@ -262,7 +262,7 @@ fn not_member() -> NoRoute {
 }
 
 #[test]
-fn a_network_that_this_node_had_to_leave_is_named_to_those_who_ask_for_its_models() {
+fn reports_lost_membership_for_that_networks_models() {
     let left = offered(&[], Some("friends"));
     for steps in [[gone(1), left.clone()], [left, gone(1)]] {
         let mut rig = knowing([peer(1, &m())]);
@@ -282,7 +282,7 @@ fn a_network_that_this_node_had_to_leave_is_named_to_those_who_ask_for_its_model
 }
 
 #[test]
-fn nobody_waits_for_a_provider_that_was_removed() {
+fn does_not_wait_for_removed_provider() {
     let mut rig = knowing([peer(1, &m()), peer(2, &m())]);
     rig.tell(removed(1));
     assert!(rig.route(query(1, "m")).is_ok(), "another one serves it");
@@ -300,7 +300,7 @@ fn nobody_waits_for_a_provider_that_was_removed() {
 }
 
 #[test]
-fn after_a_restart_a_node_without_models_names_the_network_that_it_had_to_leave() {
+fn reports_lost_membership_when_no_models_are_known() {
     let mut rig = knowing([]);
     rig.tell(offered(&[], Some("friends")));
     assert_eq!(rig.route(query(1, "m")), Err(not_member()));
@@ -309,7 +309,7 @@ fn after_a_restart_a_node_without_models_names_the_network_that_it_had_to_leave(
 }
 
 #[test]
-fn a_model_that_another_network_serves_too_may_come_back_there() {
+fn does_not_blame_lost_membership_for_shared_model() {
     let network = NetworkId([9; 32]);
     let elsewhere = PeerState {
         network,
@@ -332,13 +332,13 @@ fn a_model_that_another_network_serves_too_may_come_back_there() {
         });
         rig.at(60_000);
         assert_eq!(rig.route(query(1, "m")), Err(NoRoute::UnknownModel));
-        // No neighbour ever served this one.
+        // No neighbour ever served this model.
         assert_eq!(rig.route(query(2, "far")), Err(not_member()));
     }
 }
 
 #[test]
-fn a_provider_that_failed_is_avoided_for_ten_seconds_but_is_better_than_none() {
+fn deprioritises_failed_provider_for_ten_seconds() {
     let mut rig = knowing([peer(1, &m())]);
     rig.tell(local(0, &m(), load(0, 0)));
     rig.tell(lost(local_via(0), Loss::Failed));
@@ -352,7 +352,7 @@ fn a_provider_that_failed_is_avoided_for_ten_seconds_but_is_better_than_none() {
 }
 
 #[test]
-fn ties_are_drawn_every_provider_gets_some_and_equal_seeds_choose_equally() {
+fn breaks_ties_randomly_and_reproducibly() {
     let drawn = |seed| {
         let mut rig = Rig::seeded(seed);
         for n in 1..=3 {
@@ -368,7 +368,7 @@ fn ties_are_drawn_every_provider_gets_some_and_equal_seeds_choose_equally() {
 }
 
 #[test]
-fn a_burst_is_spread_before_anybody_reports_its_load() {
+fn spreads_burst_before_load_reports_arrive() {
     let mut rig = knowing((1..=4).map(|n| peer(n, &m())));
     let mut counts = [0; 5];
     for n in 0..16 {
@@ -378,13 +378,13 @@ fn a_burst_is_spread_before_anybody_reports_its_load() {
 }
 
 #[test]
-fn choices_that_come_to_nothing_do_not_fill_a_provider() {
+fn abandoned_requests_do_not_count_as_load() {
     let mut rig = knowing([peer(1, &m())]);
     for n in 0..100 {
         rig.route(query(n, "m")).unwrap();
         rig.tell(lost(peer_via(1), Loss::Busy(0)));
     }
-    // A provider without new reports is asked again soon, whatever was sent there.
+    // Routed requests soon stop counting as load, even without a new report.
     for n in 100..108 {
         rig.route(query(n, "m")).unwrap();
     }
@@ -395,8 +395,8 @@ fn choices_that_come_to_nothing_do_not_fill_a_provider() {
 }
 
 #[test]
-fn full_providers_are_busy_and_our_own_jobs_count_once() {
-    // One that is silent changes nothing.
+fn reports_busy_without_double_counting_own_jobs() {
+    // The silent peer does not affect the result.
     let mut rig = knowing([busy(1, load(4, 4)), silent(peer(2, &m()))]);
     let retry_after_ms = 1_000;
     let full = Err(NoRoute::Busy { retry_after_ms });
@@ -405,7 +405,7 @@ fn full_providers_are_busy_and_our_own_jobs_count_once() {
         in_flight,
         ..busy(1, load)
     };
-    // All five jobs that it reports are ours.
+    // All five reported jobs are ours.
     rig.report(ours(load(4, 1), 5));
     assert!(rig.route(query(2, "m")).is_ok());
     rig.report(ours(load(0, 0), 8));
@@ -413,7 +413,7 @@ fn full_providers_are_busy_and_our_own_jobs_count_once() {
 }
 
 #[test]
-fn the_answer_goes_to_the_asker_under_its_try() {
+fn reply_carries_request_id_and_attempt() {
     let mut rig = knowing([peer(1, &m())]);
     let mut asked = query(3, "m");
     asked.attempt = 5;
@@ -425,7 +425,7 @@ fn the_answer_goes_to_the_asker_under_its_try() {
 }
 
 #[test]
-fn the_answer_says_why_others_were_not_chosen() {
+fn reply_explains_skipped_providers() {
     let slow = PeerState {
         rtt: Micros::from_millis(90),
         ..peer(1, &m())
@@ -463,7 +463,7 @@ fn the_answer_says_why_others_were_not_chosen() {
 }
 
 #[test]
-fn what_nobody_at_hand_can_serve_is_wanted_of_every_network() {
+fn searches_all_networks_for_unavailable_model() {
     let other = NetworkId([8; 32]);
     let elsewhere = PeerState {
         network: other,
@@ -487,7 +487,7 @@ fn what_nobody_at_hand_can_serve_is_wanted_of_every_network() {
     }
 }
 
-/// Whom a member of the network is told when its job finds no room here.
+/// The referrals sent to a member whose job this node rejects as busy.
 fn told_of_room(rig: &mut Rig, origin: u8) -> Vec<NodeId> {
     let told = kernel::told!(
         rig.tell(no_room(origin)),
@@ -499,7 +499,7 @@ fn told_of_room(rig: &mut Rig, origin: u8) -> Vec<NodeId> {
 }
 
 #[test]
-fn a_member_that_finds_no_room_is_told_who_has() {
+fn refers_rejected_member_to_free_providers() {
     let busy = |it: PeerState, active| PeerState {
         load: load(active, 0),
         ..it
@@ -533,7 +533,7 @@ fn a_member_that_finds_no_room_is_told_who_has() {
 }
 
 #[test]
-fn whom_a_full_provider_names_is_wanted_for_a_moment() {
+fn passes_referrals_to_roster_until_expiry() {
     let mut rig = knowing([silent(peer(1, &m()))]);
     let ask = |rig: &mut Rig, number| -> Vec<NodeId> {
         let named = kernel::told!(
@@ -554,7 +554,7 @@ fn whom_a_full_provider_names_is_wanted_for_a_moment() {
 }
 
 #[test]
-fn a_job_that_waits_moves_only_where_a_slot_is_free_and_not_for_nothing() {
+fn queued_job_moves_only_to_better_free_slot() {
     let for_millis = |at, millis| Query {
         waits_at: Some((at, Micros::from_millis(millis))),
         ..query(1, "m")
@@ -579,13 +579,13 @@ fn a_job_that_waits_moves_only_where_a_slot_is_free_and_not_for_nothing() {
     rig.report(with(2, 1, 2));
     check(&mut rig, waits(peer_via(1)), peer_via(2), "least wait");
     rig.at(60_000);
-    // This job is the only one that waits, and a slot is free by now.
+    // This is the only queued job, and a slot has become free.
     rig.report(with(1, 2, 2));
     assert_eq!(rig.route(waits(peer_via(1))), stays);
-    // The same node, met in another network.
+    // The same node, reached through another network.
     let again = Via::Peer(NetworkId([8; 32]), node(2));
     assert_eq!(rig.route(waits(again)), stays);
-    // A conversation leaves the one that has read it, too.
+    // A queued job even leaves the provider that has its conversation cached.
     let mut rig = knowing([paced(1, 20, 0, load(0, 0))]);
     let turn = |n: u64, it| Query {
         turn: Turn {
@@ -604,13 +604,13 @@ fn a_job_that_waits_moves_only_where_a_slot_is_free_and_not_for_nothing() {
     rig.report(paced(2, 20, 0, load(0, 0)));
     let asked = turn(1, waits(peer_via(1)));
     check(&mut rig, asked, peer_via(2), "fastest");
-    // A much slower one would take longer than the queue.
+    // Waiting in the queue is faster than moving to a much slower provider.
     let mut rig = knowing([paced(1, 20, 0, load(3, 0)), paced(2, 900, 0, load(0, 0))]);
     assert_eq!(rig.route(waits(peer_via(1))), stays);
 }
 
 #[test]
-fn rosters_hear_whether_a_wanted_model_is_served_and_has_no_room() {
+fn wanted_message_distinguishes_full_from_unserved() {
     let full = PeerState {
         load: Load {
             queue_max: 0,
@@ -636,7 +636,7 @@ fn of_kin(name: &str, digest: u8, family: &str, mode: &str) -> ModelAdvert {
 }
 
 #[test]
-fn a_model_is_found_by_its_family_and_mode() {
+fn resolves_model_by_family_and_mode() {
     let small = of_kin("tiny-q4", 1, "tiny", "chat");
     let code = of_kin("tiny-code", 2, "tiny", "code");
     let mut rig = knowing([peer(1, &[small, code])]);
@@ -651,7 +651,7 @@ fn a_model_is_found_by_its_family_and_mode() {
 }
 
 #[test]
-fn a_name_that_looks_like_a_family_and_a_mode_is_the_name_it_is() {
+fn exact_name_beats_family_and_mode() {
     let by_name = advert("tiny:chat", 1, "a");
     let by_kin = of_kin("other", 2, "tiny", "chat");
     let mut rig = knowing([peer(1, &[by_kin]), peer(2, &[by_name])]);
@@ -662,13 +662,13 @@ fn a_name_that_looks_like_a_family_and_a_mode_is_the_name_it_is() {
 }
 
 #[test]
-fn the_reason_counts_providers_that_were_left_out() {
+fn reason_counts_excluded_providers() {
     let mut rig = knowing((1..=3).map(|n| peer(n, &m())));
     let two_failed = without([1, 2], query(1, "m"));
     check(&mut rig, two_failed, peer_via(3), "that fits; 2 left out");
 }
 
-/// A peer that takes so many milliseconds for a token, and with each other answer this many more.
+/// A peer that takes `answer` ms per token, plus `other` ms per concurrent job.
 fn paced(n: u8, answer: u32, other: u32, load: Load) -> PeerState {
     let pace = Pace {
         prompt: 1_000,
@@ -682,7 +682,7 @@ fn paced(n: u8, answer: u32, other: u32, load: Load) -> PeerState {
 }
 
 #[test]
-fn the_fastest_answer_counts_with_the_line_and_the_prompt() {
+fn time_estimate_includes_queue_and_prefill() {
     let fast = |load| paced(1, 10, 5, load);
     for (fast, other, via, why) in [
         (
@@ -691,14 +691,14 @@ fn the_fastest_answer_counts_with_the_line_and_the_prompt() {
             1,
             "fastest, about 2570 ms",
         ),
-        // Three others more than double its time.
+        // Three concurrent jobs more than double its time.
         (fast(load(3, 0)), paced(2, 20, 0, load(0, 0)), 2, "fastest"),
-        // It has no slot, and is faster all the same.
+        // It has no free slot but is still faster.
         (fast(load(4, 0)), paced(2, 200, 0, load(0, 0)), 1, "fastest"),
         (fast(load(4, 3)), paced(2, 40, 0, load(0, 0)), 2, "fastest"),
-        // An older release tells nothing: it gets requests as a fast one does.
+        // An older release reports no speed and is treated as fast.
         (fast(load(1, 0)), busy(2, load(0, 0)), 2, "fastest"),
-        // A tenth is no reason.
+        // A 10 % difference is ignored.
         (fast(load(0, 0)), paced(2, 11, 5, load(1, 0)), 1, "fastest"),
         (
             paced(1, 11, 0, load(0, 0)),
@@ -713,7 +713,7 @@ fn the_fastest_answer_counts_with_the_line_and_the_prompt() {
     let mut rig = knowing([paced(1, 100, 0, load(0, 0))]);
     rig.tell(local(0, &m(), load(0, 0)));
     check(&mut rig, query(1, "m"), local_via(0), "local first");
-    // This one has read nothing of a long text, and its answer is short.
+    // A long, uncached prompt with a short response.
     let slow_reader = PeerState {
         paces: List::truncated([(
             m()[0].model,
@@ -736,7 +736,7 @@ fn the_fastest_answer_counts_with_the_line_and_the_prompt() {
 }
 
 #[test]
-fn who_has_never_read_a_long_prompt_gets_no_more_of_them_than_others() {
+fn unmeasured_prefill_speed_is_no_advantage() {
     let of_prompt = |n, prompt| {
         let mut state = paced(n, 20, 0, load(0, 0));
         let pace = Pace {
@@ -761,7 +761,7 @@ fn who_has_never_read_a_long_prompt_gets_no_more_of_them_than_others() {
 }
 
 #[test]
-fn a_conversation_goes_on_with_who_has_read_it_unless_that_takes_three_times_as_long() {
+fn keeps_cache_affinity_unless_three_times_slower() {
     let turn = |n: u64| Query {
         turn: Turn {
             before: n.checked_sub(1),
@@ -783,12 +783,12 @@ fn a_conversation_goes_on_with_who_has_read_it_unless_that_takes_three_times_as_
     }
     rig.report(with(3));
     assert_ne!(rig.route(turn(10)).unwrap().via, home);
-    // From now on another one has read it.
+    // Another provider now has the conversation cached.
     for state in idle() {
         rig.report(state);
     }
     assert_ne!(rig.route(turn(11)).unwrap().via, home);
-    // The router forgets old ones.
+    // The router evicts old conversations.
     for n in 0..5_000 {
         let other = Turn {
             before: None,
@@ -807,7 +807,7 @@ fn a_conversation_goes_on_with_who_has_read_it_unless_that_takes_three_times_as_
 }
 
 #[test]
-fn absurd_numbers_of_a_member_harm_no_other() {
+fn bogus_peer_metrics_do_not_disrupt_routing() {
     let many = Load {
         active: u32::MAX,
         queued: u32::MAX,
@@ -846,8 +846,8 @@ fn absurd_numbers_of_a_member_harm_no_other() {
 }
 
 #[test]
-fn what_others_are_likely_to_send_counts_until_the_next_report() {
-    // One in six of these jobs is this node's.
+fn extrapolates_other_nodes_load_between_reports() {
+    // One in six of these jobs is from this node.
     let state = |n, active| PeerState {
         in_flight: 1,
         ..paced(
@@ -862,20 +862,20 @@ fn what_others_are_likely_to_send_counts_until_the_next_report() {
     };
     let mut rig = knowing([state(1, 5), state(2, 6)]);
     check(&mut rig, query(1, "m"), peer_via(1), "least load");
-    // By now there are as many as with the other one.
+    // The estimated loads are now equal.
     check(&mut rig, query(2, "m"), peer_via(2), "fastest");
 }
 
 #[test]
-fn requests_of_this_node_are_part_of_a_load_that_does_not_change() {
+fn unchanged_load_is_assumed_to_include_own_jobs() {
     let ours = |n, in_flight| PeerState {
         in_flight,
         ..busy(n, load(2, 0))
     };
     let jobs = |rig: &Rig| rig.on.actor.table.providers[&peer_via(1)].jobs(rig.on.now.mono);
-    // A router that restarts hears of all at once.
+    // After a restart, the first report covers all jobs.
     assert_eq!(jobs(&knowing([ours(1, 2)])), 2);
-    // One job has ended while this node sent another: the load is as it was.
+    // One job ended as this node sent another, so the load is unchanged.
     let mut rig = knowing([ours(1, 1)]);
     rig.report(ours(1, 2));
     assert_eq!(jobs(&rig), 3, "it may be on its way");
@@ -885,7 +885,7 @@ fn requests_of_this_node_are_part_of_a_load_that_does_not_change() {
 }
 
 #[test]
-fn a_client_gets_the_computer_that_it_wants_or_none() {
+fn honours_node_filter_without_fallback() {
     let wants = |wish: &str| Query {
         wish: Some(wish.parse().unwrap()),
         ..query(1, "m")
@@ -905,7 +905,7 @@ fn a_client_gets_the_computer_that_it_wants_or_none() {
     );
     rig.at(60_000);
     assert_eq!(rig.route(wants(&id)), Err(NoRoute::Unwanted));
-    // In a larger network it may be no neighbour: the roster looks for it.
+    // In a larger network it may not be a neighbour, so the roster searches for it.
     rig.tell(Input::Offered {
         network: NETWORK,
         models: List::new(),
@@ -924,14 +924,14 @@ fn a_client_gets_the_computer_that_it_wants_or_none() {
 }
 
 #[test]
-fn a_prompt_that_is_being_read_moves_only_if_it_would_finish_in_half_the_time() {
+fn moves_prefill_only_if_twice_as_fast() {
     let (idle, unmeasured) = (paced(2, 20, 0, load(0, 0)), peer(2, &m()));
     for (other, read, pace, seen, moves) in [
         (&idle, 0, 1_000, None, false),
         (&idle, 0, 2_000, None, false),
         (&idle, 0, 3_000, None, true),
         (&idle, 9_000, 3_000, None, false),
-        // It was slower for this request than it claims to be.
+        // It was slower on this request than advertised.
         (&idle, 0, 3_000, Some(2_000), false),
         (&paced(2, 20, 0, load(1, 0)), 0, 3_000, None, false),
         (&paced(2, 500, 0, load(0, 0)), 0, 3_000, None, false),
@@ -955,7 +955,7 @@ fn a_prompt_that_is_being_read_moves_only_if_it_would_finish_in_half_the_time() 
 }
 
 #[test]
-fn a_later_turn_does_not_return_to_a_provider_that_had_lost_its_cache() {
+fn does_not_return_to_provider_after_cache_miss() {
     let mut rig = knowing([paced(1, 20, 0, load(0, 0))]);
     let turn = |before, this| Query {
         turn: Turn { before, this },
@@ -979,7 +979,7 @@ fn a_later_turn_does_not_return_to_a_provider_that_had_lost_its_cache() {
 }
 
 #[test]
-fn a_provider_that_would_drop_parameters_is_chosen_only_if_no_other_can_be() {
+fn provider_dropping_parameters_is_last_resort() {
     let level = messages::JobLevel::Controls;
     let new = PeerState {
         level,
@@ -1000,7 +1000,7 @@ fn a_provider_that_would_drop_parameters_is_chosen_only_if_no_other_can_be() {
 }
 
 #[test]
-fn a_preset_follows_its_name_to_every_provider_of_the_weights() {
+fn named_preset_applies_on_any_provider() {
     let mut preset = messages::preset::Preset::default();
     (preset.of_file).set(messages::preset::Parameter::Temperature, 0.5);
     preset.system = "Arr.".into();
@@ -1016,7 +1016,7 @@ fn a_preset_follows_its_name_to_every_provider_of_the_weights() {
         .unwrap();
     assert_eq!((elsewhere.via, &elsewhere.preset), (peer_via(2), &preset));
     assert_eq!(rig.route(query(2, "m")).unwrap().preset, preset.unnamed());
-    // No member can give this node's own model a system prompt.
+    // A peer cannot add a system prompt to a local model.
     rig.tell(local(0, &[advert("pirate", 1, "a")], load(0, 0)));
     assert!(
         rig.route(query(3, "pirate"))
@@ -1028,7 +1028,7 @@ fn a_preset_follows_its_name_to_every_provider_of_the_weights() {
 }
 
 #[test]
-fn a_list_of_computers_rules_out_other_providers_and_helpers() {
+fn audience_restricts_providers_and_helpers() {
     let only = |nodes: &[u8]| Query {
         audience: messages::Audience::only(nodes.iter().map(|n| node(*n))),
         ..query(1, "m")

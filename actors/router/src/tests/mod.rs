@@ -1,4 +1,4 @@
-//! What every cell of the page's table promises, and the tools of the other tests.
+//! Shared test helpers, and a check of the documented transition table.
 
 mod auto;
 mod caches;
@@ -32,7 +32,7 @@ pub(super) const fn local_via(device: u16) -> Via {
     Via::Local(node(0), DeviceId(device))
 }
 
-/// A model of this name, whose digest is made of `digest`, on an engine called `compute`.
+/// An advert whose model id is `digest` repeated, on an engine named `compute`.
 pub(super) fn advert(name: &str, digest: u8, compute: &str) -> ModelAdvert {
     ModelAdvert {
         model: ModelId([digest; 32]),
@@ -56,7 +56,7 @@ pub(super) const fn load(active: u32, queued: u32) -> Load {
     }
 }
 
-/// A fresh and idle peer that serves these.
+/// A responsive, idle peer serving `models`.
 pub(super) fn peer(n: u8, models: &[ModelAdvert]) -> PeerState {
     PeerState {
         network: NETWORK,
@@ -73,12 +73,12 @@ pub(super) fn peer(n: u8, models: &[ModelAdvert]) -> PeerState {
     }
 }
 
-/// The model that most requests ask for.
+/// The default test model.
 pub(super) fn m() -> [ModelAdvert; 1] {
     [advert("m", 1, "a")]
 }
 
-/// A peer that serves it, and has this load.
+/// A peer serving the default model under `load`.
 pub(super) fn busy(n: u8, load: Load) -> PeerState {
     PeerState {
         load,
@@ -101,7 +101,7 @@ pub(super) const fn gone(n: u8) -> Input {
     }
 }
 
-/// A peer that is no member any more.
+/// Reports the removal of a peer from the network.
 pub(super) const fn removed(n: u8) -> Input {
     Input::PeerGone {
         network: NETWORK,
@@ -121,7 +121,7 @@ pub(super) fn local(device: u16, models: &[ModelAdvert], load: Load) -> Input {
     }
 }
 
-/// The first question of request `n`.
+/// The first query of request `n`.
 pub(super) fn query(n: u64, model: &str) -> Query {
     Query::first(RequestId { boot: 1, n }, model)
 }
@@ -129,12 +129,12 @@ pub(super) fn query(n: u64, model: &str) -> Query {
 /// A router with a clock.
 pub(super) struct Rig {
     pub(super) on: kernel::Bench<Router>,
-    /// The rows of the page for what it was told last.
+    /// The table rows that match the last input.
     rows: &'static [&'static str],
 }
 
 impl Rig {
-    /// Started at zero, without any input.
+    /// A router started at time zero, with no input yet.
     pub(super) fn new() -> Self {
         Self::seeded(1)
     }
@@ -150,14 +150,14 @@ impl Rig {
         rig
     }
 
-    /// A router that is past its first moments.
+    /// A router that has finished gathering.
     pub(super) fn routing() -> Self {
         let mut rig = Self::new();
         rig.at(1_000);
         rig
     }
 
-    /// Goes to an instant, taking the deadlines on the way.
+    /// Advances the clock to `millis`, firing deadlines on the way.
     pub(super) fn at(&mut self, millis: u64) -> Vec<Effect> {
         let end = Mono(millis * 1_000);
         let mut effects = Vec::new();
@@ -189,7 +189,7 @@ impl Rig {
         self.signal(Signal::down(who, why))
     }
 
-    /// Asks, and takes the one answer.
+    /// Sends a query and returns its single reply.
     pub(super) fn route(&mut self, query: Query) -> Result<Choice, NoRoute> {
         let effects = self.ask(query);
         let is_answer = |effect: &&Effect| name(effect) != "wanted";
@@ -202,7 +202,7 @@ impl Rig {
     }
 }
 
-/// The effects in the words of the page's table.
+/// Formats effects as a cell of the documented table.
 pub(super) fn names(effects: &[Effect]) -> String {
     let mut words: Vec<&str> = Vec::new();
     for word in effects.iter().map(name) {
@@ -258,7 +258,7 @@ kernel::page_rows!(rows_of_signal, SIGNALLED, Signal {
     Signal::Returned { .. } => ["List returned", "Another returned"],
 });
 
-/// A job of this member finds no room here.
+/// Reports that this node had no capacity for a job from `origin`.
 pub(super) fn no_room(origin: u8) -> Input {
     Input::NoRoom {
         origin: node(origin),
@@ -266,7 +266,7 @@ pub(super) fn no_room(origin: u8) -> Input {
     }
 }
 
-/// These nodes have room for jobs of model 1.
+/// A referral to `nodes` for model 1.
 pub(super) fn room(nodes: &[u8]) -> Room {
     Room {
         model: ModelId([1; 32]),
@@ -274,8 +274,8 @@ pub(super) fn room(nodes: &[u8]) -> Room {
     }
 }
 
-/// What a roster reports of members that are no neighbours, in a network that this node had to
-/// leave if it has a name here.
+/// A roster's report of non-neighbours' models. `left` names the network if this node had to leave
+/// it.
 pub(super) fn offered(models: &[ModelAdvert], left: Option<&str>) -> Input {
     Input::Offered {
         network: NETWORK,
@@ -285,8 +285,8 @@ pub(super) fn offered(models: &[ModelAdvert], left: Option<&str>) -> Input {
     }
 }
 
-/// A router in a phase. It knows a peer with "far", a device with "near", and a question for
-/// "other" that no provider fits yet; where it is past gathering, its gateway is absent.
+/// A router in `phase`, with a peer serving "far", a device serving "near" and an unroutable query
+/// for "other". In the routing phase its gateway is absent.
 fn in_phase(phase: &str) -> Rig {
     let mut rig = Rig::new();
     rig.report(peer(1, &[advert("far", 1, "a")]));
@@ -378,14 +378,14 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
     }
 }
 
-/// The inputs that only set a deadline, and the milliseconds until it is due.
+/// Inputs that only set a deadline, with its delay in milliseconds.
 const LATER: [(&str, u64); 3] = [
     ("Gateway is absent", 250),
     ("Observer is absent", 250),
     ("List returned", 1_000),
 ];
 
-/// What an input does in a phase, in the words of the page.
+/// The effects of an input in a phase, formatted as a table cell.
 fn cell(phase: &str, input: &str) -> String {
     let mut rig = in_phase(phase);
     let did = names(&give(&mut rig, input));
@@ -401,7 +401,7 @@ fn cell(phase: &str, input: &str) -> String {
 }
 
 #[test]
-fn every_cell_of_the_page_holds() {
+fn documented_transitions_match_behaviour() {
     let all = [TOLD, SIGNALLED, &["Deadline"]].concat();
     let phases = ["gathering", "routing"];
     kernel::check_page(include_str!("../lib.rs"), &phases, &all, |at, input| {

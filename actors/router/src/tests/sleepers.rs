@@ -1,4 +1,4 @@
-//! Which request wakes a computer.
+//! Waking sleeping computers on demand.
 
 use super::*;
 use messages::router::{Auto, Wake};
@@ -15,7 +15,7 @@ pub(super) fn asleep(number: u8, models: &[ModelAdvert]) -> Input {
     }])
 }
 
-/// A router that is past gathering, and knows that node 5 can be woken for "big".
+/// A router in the routing phase, where node 5 is asleep and serves "big".
 fn rig() -> Rig {
     let mut rig = Rig::new();
     rig.at(600);
@@ -23,7 +23,7 @@ fn rig() -> Rig {
     rig
 }
 
-/// Whether the question wakes node 5. The request is told so if, and only if, it does.
+/// Whether the query wakes node 5. Also asserts that the reply agrees.
 fn wakes(rig: &mut Rig, query: Query) -> bool {
     let effects = rig.ask(query);
     let wanted = kernel::told!(&effects, Message::Waker(waker::Input::Wanted(_, it)) => *it).next();
@@ -36,7 +36,7 @@ fn wakes(rig: &mut Rig, query: Query) -> bool {
 }
 
 #[test]
-fn a_model_is_listed_as_asleep_only_while_no_computer_that_is_awake_has_it() {
+fn lists_model_as_asleep_only_without_online_provider() {
     let mut rig = rig();
     let listed = |rig: &Rig| {
         let models = rig.on.actor.table.names.models();
@@ -59,7 +59,7 @@ fn a_model_is_listed_as_asleep_only_while_no_computer_that_is_awake_has_it() {
 }
 
 #[test]
-fn a_request_wakes_a_computer_only_if_that_one_could_take_it() {
+fn wakes_only_eligible_computers() {
     let (mut rig, big) = (rig(), || query(1, "big"));
     let auto = |networks| {
         Some(Auto {
@@ -109,7 +109,7 @@ fn a_request_wakes_a_computer_only_if_that_one_could_take_it() {
 }
 
 #[test]
-fn nobody_is_woken_while_a_computer_that_is_awake_may_still_answer() {
+fn does_not_wake_while_online_provider_may_serve() {
     let mut rig = rig();
     rig.report(peer(1, &[advert("big", 4, "a")]));
     let exclude = List::truncated([peer_via(1)]);
@@ -121,7 +121,7 @@ fn nobody_is_woken_while_a_computer_that_is_awake_may_still_answer() {
         }
     ));
     rig.tell(gone(1));
-    // Its engine restarts, but the computer answers.
+    // Its engine is restarting, but the node still responds.
     rig.report(peer(5, &[]));
     assert!(!wakes(&mut rig, query(2, "big")));
     rig.report(PeerState {

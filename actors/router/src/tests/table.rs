@@ -1,5 +1,4 @@
-//! What it knows of models: it learns, forgets and lists them, and a name means one of them,
-//! whichever provider serves it.
+//! Tracking and listing models, and resolving each name to one model across providers.
 
 use super::{
     NETWORK, Rig, advert, busy, gone, load, local, local_via, m, names, node, peer, peer_via,
@@ -12,27 +11,27 @@ use messages::ports::gateway::Command;
 use messages::router::{Contact, Input, NoRoute, Outcome, PeerState, Query};
 use messages::{Address, Compute, DeviceId, List, Message, ModelAdvert, ModelId, RequestId};
 
-/// Names, and the first byte of each model's id.
+/// Each model's name and the first byte of its id.
 fn rows(models: &[ModelAdvert]) -> Vec<(String, u8)> {
     let row = |advert: &ModelAdvert| (advert.name.to_string(), advert.model.0[0]);
     models.iter().map(row).collect()
 }
 
-/// The list that clients are shown.
+/// The model list shown to clients.
 fn listed(rig: &Rig) -> Vec<(String, u8)> {
     rows(&rig.on.actor.table.names.models())
 }
 
-/// A name with the first digits of the id that is made of this byte.
+/// Builds `NAME@DIGITS` for the model whose id is `id` repeated.
 fn with_digits(name: &str, id: u8) -> String {
     format!("{name}@{}", ModelId([id; 32]).short())
 }
 
-/// The first byte of the model that a client gets by this name, in several draws.
+/// Routes `name` several times, asserts that the results agree, and returns the id's first byte.
 fn served(rig: &mut Rig, name: &str) -> Result<u8, NoRoute> {
     let mut ask = |n| {
         let choice = rig.route(query(n, name))?;
-        // It ends before the next one begins: none is turned away for want of room.
+        // Finish each request before the next so that the provider never fills up.
         rig.tell(Input::Outcome {
             via: choice.via,
             result: Outcome::Served,
@@ -45,7 +44,7 @@ fn served(rig: &mut Rig, name: &str) -> Result<u8, NoRoute> {
     answers[0].clone()
 }
 
-/// Two peers that serve different models of one name, the smaller id at peer 1.
+/// Two peers serving different models under one name. Peer 1 has the smaller id.
 fn namesakes() -> Rig {
     let mut rig = Rig::routing();
     rig.report(peer(2, &[advert("m", 5, "a")]));
@@ -54,13 +53,13 @@ fn namesakes() -> Rig {
 }
 
 #[test]
-fn models_of_one_name_are_listed_and_served_each_by_its_own() {
+fn disambiguates_models_with_same_name() {
     let mut rig = namesakes();
     let other = with_digits("m", 5);
     assert_eq!(listed(&rig), [("m".to_owned(), 3), (other.clone(), 5)]);
     assert_eq!(served(&mut rig, "m"), Ok(3));
     assert_eq!(served(&mut rig, &other), Ok(5));
-    // With its digits the first one is found too, as on a node that knows a smaller one.
+    // The suffixed name works too, as it would on a node that knows a smaller id.
     assert_eq!(served(&mut rig, &with_digits("m", 3)), Ok(3));
     for unknown in [with_digits("m", 7), with_digits("n", 5), "M".to_owned()] {
         assert_eq!(served(&mut rig, &unknown), Err(NoRoute::UnknownModel));
@@ -68,7 +67,7 @@ fn models_of_one_name_are_listed_and_served_each_by_its_own() {
 }
 
 #[test]
-fn the_plain_name_means_the_same_model_where_the_other_is_served_here() {
+fn name_resolution_does_not_favour_local_model() {
     let mut rig = namesakes();
     rig.tell(local(0, &[advert("m", 5, "a")], load(0, 0)));
     assert_eq!(rig.route(query(1, "m")).unwrap().via, peer_via(1));
@@ -77,7 +76,7 @@ fn the_plain_name_means_the_same_model_where_the_other_is_served_here() {
 }
 
 #[test]
-fn nodes_that_know_the_same_adverts_use_the_same_names() {
+fn names_are_independent_of_advert_order() {
     let models = [7, 2, 9, 4].map(|id| advert("m", id, "a"));
     let mut lists = Vec::new();
     for first in 0..models.len() {
@@ -98,7 +97,7 @@ fn nodes_that_know_the_same_adverts_use_the_same_names() {
 }
 
 #[test]
-fn no_other_model_stands_in_for_one_that_is_busy_silent_or_left_out() {
+fn never_substitutes_model_with_same_name() {
     let mut rig = namesakes();
     let m = [advert("m", 3, "a")];
     let without = Query {
@@ -113,14 +112,14 @@ fn no_other_model_stands_in_for_one_that_is_busy_silent_or_left_out() {
     rig.report(full);
     assert!(matches!(served(&mut rig, "m"), Err(NoRoute::Busy { .. })));
     rig.report(silent(peer(1, &m)));
-    // Its session ends where it stays silent.
+    // The name stays reserved until the silent peer's session ends.
     rig.at(9_000);
     assert_eq!(served(&mut rig, "m"), Err(NoRoute::NoneLeft));
     assert_eq!(listed(&rig), [(with_digits("m", 5), 5)]);
 }
 
 #[test]
-fn a_name_is_free_three_seconds_after_its_model_is_served_no_more() {
+fn releases_name_three_seconds_after_model_leaves() {
     let ways: [fn(&mut Rig); 3] = [
         |rig| drop(rig.report(peer(1, &[]))),
         |rig| drop(rig.report(peer(1, &[advert("n", 1, "a")]))),
@@ -137,7 +136,7 @@ fn a_name_is_free_three_seconds_after_its_model_is_served_no_more() {
         assert!(listed(&rig).contains(&("m".to_owned(), 5)));
         assert_eq!(served(&mut rig, "m"), Ok(5));
         assert_eq!(served(&mut rig, &with_digits("m", 5)), Ok(5));
-        // A provider that serves the smaller id again takes it back; after that it is free again.
+        // The smaller id reclaims the name when served again, and releases it when it leaves.
         rig.report(peer(1, &[advert("m", 3, "a")]));
         assert_eq!(served(&mut rig, "m"), Ok(3));
         rig.tell(gone(1));
@@ -147,7 +146,7 @@ fn a_name_is_free_three_seconds_after_its_model_is_served_no_more() {
 }
 
 #[test]
-fn a_model_keeps_its_name_while_its_session_restarts_and_no_longer() {
+fn reserves_name_only_during_session_restart() {
     let mut rig = namesakes();
     let session = Address::Session(NETWORK, node(1));
     rig.down(session, Exit::Killed);
@@ -157,7 +156,7 @@ fn a_model_keeps_its_name_while_its_session_restarts_and_no_longer() {
 }
 
 #[test]
-fn ids_that_begin_alike_are_told_apart_by_all_their_digits() {
+fn uses_full_id_on_prefix_collision() {
     let mut rig = Rig::routing();
     let models = [0, 1, 2].map(|last| {
         let mut model = advert("m", 5, "a");
@@ -182,9 +181,9 @@ fn ids_that_begin_alike_are_told_apart_by_all_their_digits() {
 }
 
 #[test]
-fn a_long_name_is_cut_and_its_digits_are_not() {
+fn truncates_long_name_but_not_digits() {
     let mut rig = Rig::routing();
-    // Two bytes each: a cut may not split one.
+    // Two-byte characters, which truncation must not split.
     let name = "\u{e4}".repeat(NAME_BYTES_MAX / 2);
     let models = [3, 5, 7].map(|id| advert(&name, id, "a"));
     rig.report(peer(1, &models));
@@ -199,7 +198,7 @@ fn a_long_name_is_cut_and_its_digits_are_not() {
 }
 
 #[test]
-fn a_file_that_is_called_like_another_model_does_not_take_its_name() {
+fn file_name_cannot_hijack_suffixed_name() {
     let mut rig = namesakes();
     let taken = with_digits("m", 5);
     rig.report(peer(3, &[advert(&taken, 1, "a")]));
@@ -211,7 +210,7 @@ fn a_file_that_is_called_like_another_model_does_not_take_its_name() {
 }
 
 #[test]
-fn a_model_with_two_names_is_found_by_both_at_all_its_providers() {
+fn alias_routes_to_any_provider_of_model() {
     let mut rig = Rig::routing();
     rig.report(peer(1, &[advert("one", 3, "a")]));
     let other = PeerState {
@@ -224,7 +223,7 @@ fn a_model_with_two_names_is_found_by_both_at_all_its_providers() {
 }
 
 #[test]
-fn of_too_many_models_those_with_a_plain_name_are_listed_first() {
+fn truncated_list_keeps_plain_names_first() {
     let mut rig = Rig::routing();
     let peers = LISTED_MAX / MODELS_MAX;
     for number in 0..peers {
@@ -238,7 +237,7 @@ fn of_too_many_models_those_with_a_plain_name_are_listed_first() {
     assert!(listed.iter().all(|(name, _)| name.len() == 3), "{listed:?}");
 }
 
-/// The list that the gateway was told.
+/// The model list sent to the gateway.
 fn told(effects: &[Effect]) -> Option<Vec<(String, u8)>> {
     let mut told = kernel::told!(effects, Message::Gateway(Command::Models(models)) => models);
     told.next().map(|models| rows(models))
@@ -249,7 +248,7 @@ fn row(name: &str, digest: u8) -> (String, u8) {
 }
 
 #[test]
-fn a_waiting_question_is_answered_when_a_full_provider_has_room() {
+fn answers_pending_query_when_capacity_frees_up() {
     let mut rig = Rig::new();
     rig.report(busy(1, load(4, 4)));
     assert_eq!(names(&rig.ask(query(1, "m"))), "·");
@@ -257,7 +256,7 @@ fn a_waiting_question_is_answered_when_a_full_provider_has_room() {
 }
 
 #[test]
-fn a_request_that_asks_again_is_answered_once() {
+fn answers_repeated_query_once() {
     let mut rig = Rig::new();
     rig.ask(query(1, "m"));
     rig.ask(query(1, "m"));
@@ -266,7 +265,7 @@ fn a_request_that_asks_again_is_answered_once() {
 }
 
 #[test]
-fn more_questions_than_may_wait_are_answered_at_once() {
+fn answers_immediately_when_query_queue_is_full() {
     let mut rig = Rig::new();
     for n in 0..1_024 {
         assert_eq!(names(&rig.ask(query(n, "m"))), "·");
@@ -275,7 +274,7 @@ fn more_questions_than_may_wait_are_answered_at_once() {
 }
 
 #[test]
-fn each_model_is_listed_once_by_its_name_in_order() {
+fn model_list_is_sorted_and_deduplicated() {
     let mut rig = Rig::routing();
     let both = [advert("b", 4, "a"), advert("a", 1, "a")];
     let effects = rig.report(peer(1, &both));
@@ -285,13 +284,13 @@ fn each_model_is_listed_once_by_its_name_in_order() {
     let second = format!("a@{}", ModelId([2; 32]).short());
     let expected = vec![row("a", 1), row(&second, 2), row("b", 4)];
     assert_eq!(told(&effects), Some(expected));
-    // The printed id finds a model too.
+    // A printed id also resolves to its model.
     let by_digest = query(1, &ModelId([2; 32]).to_string());
     assert_eq!(rig.route(by_digest).unwrap().advert.model, ModelId([2; 32]));
 }
 
 #[test]
-fn a_model_that_is_being_loaded_can_be_asked_for_and_the_gateway_alone_hears_of_it() {
+fn loading_model_is_routable_and_sent_only_to_gateway() {
     let mut rig = Rig::routing();
     for compute in [Compute::coming(0), Compute::coming(30), m()[0].compute] {
         let mut models = m();
@@ -306,13 +305,13 @@ fn a_model_that_is_being_loaded_can_be_asked_for_and_the_gateway_alone_hears_of_
         let listed = models.iter().filter(|_| compute.is_loaded()).cloned();
         let listed = messages::observer::Fact::Models(messages::List::truncated(listed));
         assert_eq!(**facts.next().unwrap(), listed);
-        // The provider says when to ask again.
+        // The request is routed anyway: the provider supplies the retry delay.
         assert_eq!(rig.route(query(1, "m")).unwrap().via, peer_via(1));
     }
 }
 
 #[test]
-fn a_model_is_listed_with_the_longest_context_that_a_provider_has() {
+fn lists_longest_context_across_providers() {
     let mut rig = Rig::routing();
     let short = ModelAdvert {
         context: 300,
@@ -326,7 +325,7 @@ fn a_model_is_listed_with_the_longest_context_that_a_provider_has() {
 }
 
 #[test]
-fn a_list_that_did_not_change_is_not_sent() {
+fn does_not_resend_unchanged_list() {
     let mut rig = Rig::routing();
     assert_eq!(names(&rig.report(peer(1, &m()))), "watch, models");
     assert_eq!(names(&rig.report(peer(2, &m()))), "watch");
@@ -335,7 +334,7 @@ fn a_list_that_did_not_change_is_not_sent() {
 }
 
 #[test]
-fn a_provider_that_does_not_answer_is_not_chosen_and_is_listed_unless_it_is_silent() {
+fn skips_quiet_provider_and_delists_silent_one() {
     for (contact, list) in [(Contact::Quiet, None), (Contact::Silent, Some(vec![]))] {
         let mut rig = Rig::routing();
         rig.report(peer(1, &m()));
@@ -351,7 +350,7 @@ fn a_provider_that_does_not_answer_is_not_chosen_and_is_listed_unless_it_is_sile
 }
 
 #[test]
-fn what_left_is_remembered_within_bounds() {
+fn departed_model_history_is_bounded() {
     let mut rig = Rig::routing();
     for n in 0..20 {
         let models: Vec<_> = (0..30)
@@ -362,13 +361,13 @@ fn what_left_is_remembered_within_bounds() {
     }
     let left = rig.route(query(1, "19-29")).unwrap_err();
     assert_eq!(left, NoRoute::NoneLeft);
-    // Of so many the first are forgotten.
+    // The oldest entries are evicted.
     let first = rig.route(query(2, "0-0")).unwrap_err();
     assert_eq!(first, NoRoute::UnknownModel);
 }
 
 #[test]
-fn a_provider_whose_reporter_dies_is_no_ghost() {
+fn reporter_crash_leaves_no_stale_provider() {
     let mut rig = Rig::routing();
     rig.report(peer(1, &m()));
     rig.tell(local(0, &m(), load(0, 0)));
@@ -376,7 +375,7 @@ fn a_provider_whose_reporter_dies_is_no_ghost() {
     let session = Address::Session(NETWORK, node(1));
     let effects = rig.down(session, Exit::Panicked("by a test".to_owned()));
     assert_eq!(told(&effects), Some(vec![]));
-    // Both may be back in a moment, and are watched for that.
+    // Both may restart soon, so they stay watched.
     assert_eq!(rig.route(query(1, "m")).unwrap_err(), NoRoute::NoneLeft);
     rig.down(session, Exit::NoActor);
     rig.down(
@@ -384,12 +383,12 @@ fn a_provider_whose_reporter_dies_is_no_ghost() {
         Exit::StartFailed("spent".to_owned()),
     );
     assert_eq!(rig.route(query(2, "m")).unwrap_err(), NoRoute::UnknownModel);
-    // A late message of a dead session is watched like any first one: its Down follows at once.
+    // A late report from a dead session sets up a new watch, which fires Down immediately.
     assert_eq!(names(&rig.report(peer(1, &m()))), "watch, models");
 }
 
 #[test]
-fn a_device_whose_engine_is_away_serves_nothing_and_is_remembered() {
+fn remembers_models_while_engine_is_down() {
     let mut rig = Rig::routing();
     rig.tell(local(0, &m(), load(0, 0)));
     assert_eq!(told(&rig.tell(local(0, &[], load(0, 0)))), Some(vec![]));
@@ -399,7 +398,7 @@ fn a_device_whose_engine_is_away_serves_nothing_and_is_remembered() {
 }
 
 #[test]
-fn a_full_table_gives_up_a_silent_provider_and_takes_no_other() {
+fn full_table_evicts_only_silent_providers() {
     let mut rig = Rig::routing();
     let numbered = |n: usize| {
         let mut state = peer(1, &m());
@@ -422,7 +421,7 @@ fn a_full_table_gives_up_a_silent_provider_and_takes_no_other() {
 }
 
 #[test]
-fn an_empty_list_is_told_only_after_the_first_moments() {
+fn sends_empty_list_only_after_gathering() {
     let mut rig = Rig::new();
     assert_eq!(names(&rig.at(499)), "·");
     assert_eq!(told(&rig.at(500)), Some(vec![]));
