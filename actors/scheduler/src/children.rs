@@ -1,4 +1,4 @@
-//! Starts and ends processes, and follows their reports.
+//! Starts and stops model processes, and handles their reports.
 
 use crate::Scheduler;
 use crate::model::{Model, Split, State};
@@ -9,14 +9,13 @@ use messages::ports::engine::Event;
 use messages::ports::processes::{Cause, Command, Exit, Report};
 use messages::{Micros, ModelId, Mono, Now, Wall};
 
-/// How long running answers hold up a model that the user loads. Longer ones continue on another
-/// node.
+/// How long running jobs may delay a user-requested load. Longer jobs resume on another node.
 const ANSWERS_WAIT: Micros = Micros::from_secs(60);
 const UNLOADED: &str = "a model is being loaded or unloaded";
 const OUT_OF_TURN: &str = "the engine's process sent an unexpected reply";
 
 impl Scheduler {
-    /// Starts the next process, and stops those that are to end.
+    /// Starts the next process and stops any that are due to exit.
     pub(crate) fn review(&mut self, now: Now, out: &mut Outbox) {
         for model in &mut self.models.all {
             if matches!(model.state, State::Retrying(at) if at <= now.mono) {
@@ -70,7 +69,7 @@ impl Scheduler {
             .map_or(0, |since| now.mono.since(since).0);
         let left = idle_max.map(|max| max.0.saturating_sub(idle));
         let unloads_at = left.map(|left| Wall(now.wall.0.saturating_add(left)));
-        // Each change is a report, so it is noted to the second.
+        // Every change triggers a report, so ignore changes under a second.
         if unloads_at
             .zip(child.unloads_at)
             .is_none_or(|(new, old)| new.0.abs_diff(old.0) >= 1_000_000)
@@ -118,7 +117,8 @@ impl Scheduler {
 
     pub(crate) fn on_report(&mut self, now: Mono, id: ModelId, report: Report, out: &mut Outbox) {
         if let Report::Job(Event::Cache(event)) = report {
-            // Another thread sends pieces, so they do not show that the engine's loop runs.
+            // Cache pieces come from another thread, so they do not prove that the engine loop is
+            // alive.
             return self.jobs.on_cache_event(id, event);
         }
         let Some(model) = self.models.get_mut(id) else {
@@ -162,7 +162,7 @@ impl Scheduler {
         self.jobs.on_sign(now, id);
     }
 
-    /// The worker is told that the device has failed, which ends its jobs.
+    /// Marks the model as waiting for a helper. The worker sees a device failure and ends its jobs.
     fn on_no_helper(&mut self, now: Mono, id: ModelId, why: String) {
         let Some(model) = self.models.get_mut(id) else {
             return;

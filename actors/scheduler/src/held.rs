@@ -1,24 +1,24 @@
-//! Jobs whose models have no child yet, and jobs that let those go first.
+//! Queue for jobs whose model has no process yet, or is draining to make room for another.
 
 use messages::{Job, JobId, Micros, ModelId, Mono};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The jobs that are held back from the processes.
+/// Jobs not yet dispatched to a process.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Held {
-    /// The models that have children.
+    /// Models that have a process.
     open: BTreeSet<ModelId>,
-    /// Those of them that are to make room.
+    /// Models selected for eviction.
     leaving: Vec<ModelId>,
-    /// Each job with the time of its arrival, the oldest first.
+    /// Held jobs with their arrival times, oldest first.
     jobs: VecDeque<(Mono, Box<Job>)>,
-    /// When a job last waited in vain for each model.
+    /// When a job last timed out waiting for each model.
     in_vain: BTreeMap<ModelId, Mono>,
 }
 
 impl Held {
-    /// Returns a job that its child may begin now, and keeps any other.
+    /// Returns the job if its process can start it now, and holds it otherwise.
     pub(crate) fn admit(&mut self, now: Mono, job: Box<Job>) -> Option<Box<Job>> {
         if self.takes(now, job.model) {
             return Some(job);
@@ -27,8 +27,8 @@ impl Held {
         None
     }
 
-    /// Whether a job for this model is refused at once, because another one has just waited in
-    /// vain. Its node asks again at once, and would hold up the running models all over.
+    /// Whether to reject jobs for this model because one just timed out waiting for it. Its node
+    /// would retry immediately and stall the running models again.
     pub(crate) fn refuses(&self, now: Mono, model: ModelId) -> bool {
         let is_recent = |at: &Mono| now.since(*at) < PAUSE;
         !self.open.contains(&model) && self.in_vain.get(&model).is_some_and(is_recent)
@@ -38,43 +38,43 @@ impl Held {
         self.jobs.retain(|(_, held)| held.id != job);
     }
 
-    /// A child begins. Returns its jobs.
+    /// Registers a new process and returns the jobs held for it.
     pub(crate) fn open(&mut self, model: ModelId) -> Vec<Job> {
         self.open.insert(model);
         self.take(|_, job| job.model == model)
     }
 
-    /// A child takes no more jobs, and its memory will be free.
+    /// Unregisters a process that is exiting and will free its memory.
     pub(crate) fn close(&mut self, model: ModelId) {
         self.open.remove(&model);
         self.forget_waits();
     }
 
-    /// What jobs have waited for in vain is over, so the next one may wait again.
+    /// Clears recorded timeouts once their cause is gone, so that new jobs may wait again.
     pub(crate) fn forget_waits(&mut self) {
         self.in_vain.clear();
     }
 
-    /// Returns the jobs that need not let another model go first any more.
+    /// Sets the models to evict and returns the held jobs that can now start.
     pub(crate) fn release(&mut self, now: Mono, leaving: Vec<ModelId>) -> Vec<Job> {
         self.leaving = leaving;
         let open = Vec::from_iter(self.open.iter().copied().filter(|it| self.takes(now, *it)));
         self.take(|_, job| open.contains(&job.model))
     }
 
-    /// Returns the jobs that have waited too long.
+    /// Removes and returns the jobs that timed out.
     pub(crate) fn expire(&mut self, now: Mono) -> Vec<Job> {
         let late = self.take(|since, _| now.since(since) >= WAIT_MAX);
         self.in_vain.extend(late.iter().map(|job| (job.model, now)));
         late
     }
 
-    /// Returns the jobs whose models the engine does not offer.
+    /// Removes and returns the jobs whose model is not offered.
     pub(crate) fn without_model(&mut self, is_offered: impl Fn(ModelId) -> bool) -> Vec<Job> {
         self.take(|_, job| !is_offered(job.model))
     }
 
-    /// The models without a child that jobs wait for, that of the oldest job first.
+    /// Models that held jobs need but that have no process, ordered by oldest job.
     pub(crate) fn missing(&self) -> Vec<ModelId> {
         let all = self.jobs.iter().map(|(_, job)| job.model);
         all.filter(|it| !self.open.contains(it)).collect()
@@ -84,8 +84,7 @@ impl Held {
         self.jobs.len()
     }
 
-    /// Whether a model's child gets new jobs. One that always has a request would otherwise never
-    /// make room.
+    /// Whether a model accepts new jobs. Without draining, a busy model could never be evicted.
     fn takes(&self, now: Mono, model: ModelId) -> bool {
         let mut jobs = self.jobs.iter();
         let oldest = jobs.find(|(_, job)| !self.open.contains(&job.model));
@@ -101,12 +100,11 @@ impl Held {
     }
 }
 
-/// How long the models in memory take new jobs while another model is wanted: about the time that a
-/// change of models takes.
+/// How long loaded models keep accepting jobs while another waits: about one model swap.
 const GRACE: Micros = Micros::from_secs(10);
-/// How long a job waits for running answers: a long one on a processor. No answer is cut for it.
+/// How long a job waits for running jobs, which it never preempts: one long response on a CPU.
 const WAIT_MAX: Micros = Micros::from_secs(180);
-/// Longer than a request looks for a provider that is not busy.
+/// Longer than a request's search for a free provider.
 const PAUSE: Micros = Micros::from_secs(60);
 
 #[cfg(test)]
@@ -123,7 +121,7 @@ mod tests {
         jobs.iter().map(|job| job.id.request.n).collect()
     }
 
-    /// Children with the models A and C. Job 1 waits for B, which A is to make room for.
+    /// Models A and C are loaded. Job 1 waits for B, and A is selected for eviction.
     fn waiting() -> Held {
         let mut held = Held::default();
         held.open(A);
@@ -134,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_model_takes_new_jobs_for_a_while_and_then_lets_the_other_one_go_first() {
+    fn busy_model_drains_after_grace_period() {
         let mut held = waiting();
         assert!(held.admit(START + Micros(GRACE.0 - 1), job(2, A)).is_some());
         let late = START + GRACE;
@@ -149,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_go_on_when_the_one_that_they_waited_for_is_given_up() {
+    fn releases_jobs_when_blocking_job_is_cancelled() {
         let late = START + GRACE;
         let mut held = waiting();
         held.admit(late, job(2, A));
@@ -159,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn no_job_waits_for_ever_or_for_a_model_that_is_gone() {
+    fn drops_jobs_on_timeout_or_missing_model() {
         let mut held = waiting();
         held.admit(START + GRACE, job(2, A));
         assert_eq!(held.expire(START + Micros(WAIT_MAX.0 - 1)), []);
@@ -171,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_that_ends_gets_no_job() {
+    fn holds_jobs_for_exiting_process() {
         let mut held = Held::default();
         held.open(A);
         held.close(A);

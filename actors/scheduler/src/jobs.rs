@@ -1,5 +1,4 @@
-//! The jobs of a device: which child has each one, what each child owes, and what the worker is
-//! told of them.
+//! Tracks a device's jobs: their child processes, outstanding replies and events for the worker.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -16,12 +15,12 @@ use messages::{Job, JobId, Label, Micros, ModelId, Mono, Refusal};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time between two beacons for a job that waits for a process: well below the time after which
-/// its request suspects this provider.
+/// Beacon interval for jobs waiting on a process. Well below the time after which a request
+/// suspects its provider.
 const BEACON_EVERY: Micros = Micros::from_millis(200);
-/// The maximum number of jobs of one device: the worker's slots are far fewer.
+/// Maximum jobs per device. The worker has far fewer slots.
 const JOBS_MAX: usize = 4_096;
-/// For a job that has waited too long for memory, or that a worker sends beyond its slots.
+/// Rejection for a job that timed out waiting for memory or exceeds the worker's slots.
 const BUSY: Refusal = Refusal::Busy {
     retry_after_ms: 1_000,
 };
@@ -29,28 +28,28 @@ const BUSY: Refusal = Refusal::Busy {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Jobs {
     children: BTreeMap<ModelId, Child>,
-    /// The model of each job that a child has.
+    /// The model of each dispatched job.
     running: BTreeMap<JobId, ModelId>,
     held: Held,
     steps: Steps,
     turns: Turns,
-    /// The number of signs that a model is being loaded, for requests that wait for it.
+    /// Load progress counter, sent in beacons to waiting requests.
     moves: u64,
     moved: Mono,
-    /// What the worker and the children are sent next.
+    /// Pending output for the worker and the children.
     events: Vec<Event>,
     pub(crate) feeds: Vec<(ModelId, Feed)>,
 }
 
-/// The work of a process that takes jobs.
+/// Job state of one child process.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Child {
-    /// Jobs whose Begin it has not answered.
+    /// Jobs whose `Begin` is still unanswered.
     beginning: BTreeSet<JobId>,
     watchdog: Watchdog,
-    /// When its last job ended, or its model was loaded. `None` while it loads.
+    /// When its last job ended or its model finished loading. `None` while loading.
     used: Option<Mono>,
-    /// Whether it was told that other children have jobs.
+    /// The last `Shares` value sent: whether other children also have jobs.
     shares: bool,
 }
 
@@ -60,7 +59,7 @@ impl Child {
     }
 }
 
-/// A process has sent something that nobody asked for.
+/// A process sent an unsolicited reply.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct OutOfTurn;
 
@@ -77,7 +76,7 @@ impl Jobs {
         self.children.contains_key(&model)
     }
 
-    /// Passes a job to its child, or holds it.
+    /// Dispatches a job to its child, or holds it.
     pub(crate) fn begin(&mut self, now: Mono, job: Box<Job>) {
         self.end(now, job.id);
         if self.running.is_empty() {
@@ -105,7 +104,6 @@ impl Jobs {
         self.steps.ask(jobs);
     }
 
-    /// Forgets a job.
     pub(crate) fn end(&mut self, now: Mono, job: JobId) {
         self.held.remove(job);
         self.steps.forget(job);
@@ -118,7 +116,7 @@ impl Jobs {
         }
     }
 
-    /// The worker is gone with its jobs.
+    /// Drops all jobs after the worker is lost.
     pub(crate) fn end_all(&mut self, now: Mono) {
         self.steps.forget_asked();
         self.held.without_model(|_| false);
@@ -131,7 +129,7 @@ impl Jobs {
         self.events.push(Event::Rejected { job, why });
     }
 
-    /// A child is ordered, and gets the jobs that have waited for it.
+    /// Registers a starting child and dispatches the jobs held for it.
     pub(crate) fn open(&mut self, now: Mono, model: ModelId) {
         self.children.insert(model, Child::default());
         let jobs = self.held.open(model);
@@ -150,14 +148,14 @@ impl Jobs {
             .and_modify(|it| it.used = it.used.or(Some(now)));
     }
 
-    /// A child has reported something, and that has been handled.
+    /// Updates a child's watchdog. Call this after handling its report.
     pub(crate) fn on_sign(&mut self, now: Mono, model: ModelId) {
         if let Some(child) = self.children.get_mut(&model) {
             child.watchdog.on_sign(now, child.owes(&self.steps, model));
         }
     }
 
-    /// Ends a child. Its jobs fail for this reason.
+    /// Removes a child and fails its jobs with `why`.
     pub(crate) fn close(&mut self, model: ModelId, why: &str) {
         let Some(child) = self.children.remove(&model) else {
             return;
@@ -175,14 +173,14 @@ impl Jobs {
         }
     }
 
-    /// Forwards an event of a child if it answers a request. Fails if nobody requested it.
+    /// Forwards a child's reply to the worker. Fails if the event is unsolicited.
     pub(crate) fn on_event(
         &mut self,
         now: Mono,
         model: ModelId,
         event: Event,
     ) -> Result<(), OutOfTurn> {
-        // An answer about a job that has ended meanwhile is late, not wrong.
+        // A reply for a job that has already ended is not an error.
         let Some(child) = self.children.get_mut(&model) else {
             return Ok(());
         };
@@ -210,7 +208,7 @@ impl Jobs {
         if let Event::Stepped(parts) = event {
             return self.steps.on_stepped(model, parts);
         }
-        // The worker's open step may wait for another child, which knows nothing of this job.
+        // The worker's pending step may be blocked on another child, and does not include this job.
         if matches!(event, Event::Began { .. }) && child.shares {
             self.steps.wake_worker();
         }
@@ -218,21 +216,21 @@ impl Jobs {
         Ok(())
     }
 
-    /// Forwards an event about a model's caches. The disk has them even if there is no child.
+    /// Forwards a cache event. Caches live on disk, so the model need not have a child.
     pub(crate) fn on_cache_event(&mut self, model: ModelId, event: cache::Event) {
         if (event.job()).is_none_or(|job| self.running.get(&job) == Some(&model)) {
             self.events.push(Event::Cache(event));
         }
     }
 
-    /// A model's child is to end, so its answers are asked to move.
+    /// Asks the jobs of a model that is about to unload to migrate.
     pub(crate) fn on_unloading(&mut self, model: ModelId) {
         if self.has_jobs(model) {
             self.events.push(Event::Unloading(model));
         }
     }
 
-    /// A child asks for its turn, or has used it.
+    /// Records that a child wants a turn or has finished one.
     pub(crate) fn on_turn(&mut self, model: ModelId, is_wanted: bool) {
         match is_wanted && self.children.contains_key(&model) {
             true => self.turns.ask(model),
@@ -240,12 +238,12 @@ impl Jobs {
         }
     }
 
-    /// The models that held jobs wait for, that of the oldest job first.
+    /// Models that held jobs are waiting for, ordered by oldest job.
     pub(crate) fn wanted(&self) -> Vec<ModelId> {
         self.held.missing()
     }
 
-    /// Refuses the held jobs that no child will get.
+    /// Rejects held jobs that timed out or whose model is gone.
     pub(crate) fn expire(&mut self, now: Mono, is_offered: impl Fn(ModelId) -> bool) {
         for job in self.held.without_model(is_offered) {
             self.reject(job.id, Refusal::NoModel);
@@ -255,8 +253,8 @@ impl Jobs {
         }
     }
 
-    /// Passes on the held jobs that may go on, and tells the others that they are not forgotten.
-    /// The `leaving` models are to make room for them.
+    /// Dispatches held jobs that can start and sends a beacon for the rest if one is due. `leaving`
+    /// lists the models being evicted for them.
     pub(crate) fn release(&mut self, now: Mono, leaving: Vec<ModelId>) {
         let released = self.held.release(now, leaving);
         self.pass_on(now, released);
@@ -265,7 +263,7 @@ impl Jobs {
         }
     }
 
-    /// A model is being loaded, or will be: the jobs that wait for it are told that it moves.
+    /// Sends a progress beacon to jobs waiting for a model to load.
     pub(crate) fn moves(&mut self, now: Mono) {
         self.moved = now;
         self.moves += 1;
@@ -278,7 +276,7 @@ impl Jobs {
         self.running.values().any(|of| *of == model)
     }
 
-    /// Jobs whose process does not run yet get their beacons from here.
+    /// When the next beacon is due for jobs whose process is not running yet.
     fn next_beacon(&self) -> Option<Mono> {
         let is_awaited = |it: &Child| {
             it.used.is_none() && it.watchdog == Watchdog::Off && !it.beginning.is_empty()
@@ -287,7 +285,7 @@ impl Jobs {
             .then(|| self.moved + BEACON_EVERY)
     }
 
-    /// Since when a loaded child has had no job.
+    /// When a loaded child became idle.
     pub(crate) fn idle_since(&self, model: ModelId) -> Option<Mono> {
         self.children
             .get(&model)?
@@ -295,7 +293,7 @@ impl Jobs {
             .filter(|_| !self.has_jobs(model))
     }
 
-    /// The children that have owed a sign of life for so long.
+    /// Children that have been unresponsive for `silence_max`.
     pub(crate) fn frozen(&self, now: Mono, silence_max: Micros) -> Vec<ModelId> {
         let is_frozen = |it: &Child| match it.watchdog {
             Watchdog::Expecting(since) => since + silence_max <= now,
@@ -320,10 +318,11 @@ impl Jobs {
         ])
     }
 
-    /// Adds what is due to `feeds`, and returns what the worker is to be told.
+    /// Queues due commands in `feeds` and returns the events for the worker.
     pub(crate) fn flush(&mut self, now: Mono) -> Vec<Event> {
         let busy: BTreeSet<ModelId> = self.running.values().copied().collect();
-        // First, or a child that has just answered would be asked for its slow jobs alone.
+        // Answer the worker first, or a child that just replied would be stepped for its slow jobs
+        // only.
         let stepped = self.steps.for_worker(&self.running, not_ready);
         self.events.extend(stepped.map(Event::Stepped));
         let mut steps = self.steps.for_children(&self.running);

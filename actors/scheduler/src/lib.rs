@@ -1,9 +1,9 @@
-//! Scheduler: which models of a device are in memory, and which of them computes.
+//! Scheduler: decides which models are loaded on a device and which one runs.
 //!
 //! # Role
-//! Each model in memory has a process of its own. The scheduler loads, evicts and unloads models,
-//! passes the worker's jobs to their processes, gives those turns, and replaces one that freezes.
-//! To the worker it is the engine. The engine's driver only starts, feeds and ends processes.
+//! Each loaded model has its own process. The scheduler loads, evicts and unloads models,
+//! dispatches the worker's jobs, time-slices the processes and replaces frozen ones. The worker
+//! sees it as the engine. The engine driver only starts, feeds and stops processes.
 //!
 //! # Inputs
 //! `scheduler::Input`: the worker's commands, the library's orders, and from the driver the plan
@@ -11,10 +11,10 @@
 //! came back.
 //!
 //! # Output
-//! To the driver `processes::Command`, to the worker `engine::Event`, and to the observer the state
-//! of each model.
+//! `processes::Command` to the driver, `engine::Event` to the worker, and model states to the
+//! observer.
 //!
-//! Each model is in one state. A resting model is offered, and an unfit one is not.
+//! Model state transitions. A `Resting` model is offered; an `Unfit` one is not.
 //!
 //! | input     | in state | next state |
 //! |-----------|----------|------------|
@@ -28,21 +28,21 @@
 //! | user load | Unfit    | Starting   |
 //! | no plan   | Starting | Retrying   |
 //!
-//! A model that waits for memory, or for another one to load, is `Queued` before it starts.
+//! A model is `Queued` while it waits for memory or for another model to load.
 //!
 //! # Invariants
-//! A model has at most one process, and at most one process loads at a time. Its memory counts
-//! until it has exited. No answer is cut for another request; for a model that the user loads,
-//! answers get a minute. A job waits at most three minutes for memory. A process that stops
-//! answering is killed after the plan's `silence_max`, or five seconds later if it was idle.
+//! A model has at most one process, and only one process loads at a time. A process's memory counts
+//! as used until it exits. Requests never preempt running jobs; a user-requested load gives them
+//! one minute. A job waits at most three minutes for memory. An unresponsive process is killed
+//! after the plan's `silence_max`, plus five seconds if it was idle.
 //!
 //! # Failure
-//! A lost process fails its own jobs, and its model loads again at the next request. If it was the
-//! only one, the driver is restarted instead, which loads the models again at the supervisor's
-//! pace. The scheduler itself fails if the driver has no room for a message.
+//! When a process dies, only its jobs fail, and the next request reloads its model. If it was the
+//! only process, the driver restarts instead and reloads the models with the supervisor's backoff.
+//! The scheduler itself fails if the driver's mailbox is full.
 //!
 //! # After restart
-//! The driver ends all processes and sends the plan again. The worker has given its jobs up.
+//! The driver stops all processes and resends the plan. The worker has abandoned its jobs.
 
 mod children;
 mod held;
@@ -70,7 +70,7 @@ use models::Models;
 use offer::{Offer, Phase};
 use serde::{Deserialize, Serialize};
 
-/// The models and processes of one device. See the crate's page.
+/// Manages one device's models and processes. See the crate documentation.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Scheduler {
     device: DeviceId,
@@ -80,15 +80,15 @@ pub struct Scheduler {
     models: Models,
     jobs: Jobs,
     offer: Offer,
-    /// What the observer and the driver were told last.
+    /// The last model facts sent to the observer and job count sent to the driver.
     reported: (Vec<ModelFact>, usize),
     /// The `unloads_at` of those facts. Their encoding omits it, so a recording would lose it.
     unloads: Vec<Option<Wall>>,
-    /// Until then, no input of a running answer needs a look at the models.
+    /// Until this time, token events skip the model review.
     reviewed_until: Mono,
 }
 
-/// The connection to the driver. Events with another token are of an earlier one.
+/// The connection to the driver. Events with a different token are stale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Link {
     Down,
@@ -97,7 +97,7 @@ enum Link {
 }
 
 impl Scheduler {
-    /// A scheduler that has not started.
+    /// Creates a scheduler with no models.
     #[must_use]
     pub fn new(seed: Seed, ctx: Ctx) -> Self {
         Self {
@@ -163,7 +163,7 @@ impl Scheduler {
         }
     }
 
-    /// The driver's incarnation ends, and with it all processes and jobs.
+    /// Drops all processes and jobs when the driver's incarnation ends.
     fn lose_driver(&mut self, why: &str, out: &mut Outbox) {
         (self.driver, self.jobs, self.offer) = (Link::Down, Jobs::default(), Offer::default());
         self.reported.1 = 0;
@@ -176,7 +176,7 @@ impl Scheduler {
         );
     }
 
-    /// Decides what follows from an input, and tells everybody.
+    /// Applies pending state changes and notifies the worker, observer and driver.
     fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.reviewed_until = now.mono + REVIEW_AFTER;
         let is_up = matches!(self.driver, Link::Up(_));
@@ -208,7 +208,7 @@ impl Scheduler {
     }
 }
 
-/// Whether an input comes with each token or piece, and changes no model's state.
+/// Whether this is a per-token or per-piece input, which cannot change a model's state.
 const fn is_routine(input: &Input) -> bool {
     use engine::Event::{Beacon, Cache, Preview, Progress, Stepped};
     use processes::Report::{Alive, Job, TurnOver, WantsTurn};
@@ -266,7 +266,7 @@ impl Machine for Scheduler {
                     message.to()
                 )));
             }
-            // A lost driver is reported as down. A worker that misses an answer attaches again.
+            // A lost driver is reported through Down. A worker that misses a reply reattaches.
             Signal::Down { .. } | Signal::Returned { .. } => {}
         }
         self.settle(now, out);
@@ -349,5 +349,5 @@ impl Machine for Scheduler {
     }
 }
 
-/// Users see to the second when a model unloads, and a running answer moves that time.
+/// The unload time is shown to the second, and running jobs keep postponing it.
 const REVIEW_AFTER: Micros = Micros::from_secs(1);

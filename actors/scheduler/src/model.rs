@@ -1,4 +1,4 @@
-//! The life cycle of one model.
+//! The lifecycle of one model.
 
 use messages::observer::ModelState;
 use messages::ports::processes::{Cause, Exit, Loaded, ModelSpec, Policy};
@@ -9,71 +9,70 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Model {
     pub(crate) spec: ModelSpec,
     pub(crate) state: State,
-    /// False once it has left the plan. It is forgotten when its process has ended.
+    /// False once removed from the plan. The model is dropped when its process exits.
     pub(crate) is_planned: bool,
-    /// The context with which it is offered while it is not in memory, if it is offered then.
+    /// The context length to advertise while unloaded, or `None` if it is not advertised then.
     pub(crate) offered_context: Option<u32>,
-    /// Its user waits for it. The number orders such models.
+    /// Set while a user-requested load is pending. The value orders such loads.
     pub(crate) wished: Option<u64>,
-    /// A client wants it unloaded at the next idle moment.
+    /// A client asked to unload it as soon as it is idle.
     pub(crate) is_released: bool,
-    /// What the splitter has last said of it.
+    /// The splitter's latest status for this model.
     pub(crate) split: Option<Split>,
     pub(crate) history: History,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum State {
-    /// It is not offered: it has failed or was unloaded, for this reason.
+    /// Not offered because it failed or was unloaded, with the reason.
     Unfit(ModelState, String),
-    /// Its next request loads it.
+    /// Loads on the next request.
     Resting,
-    /// It is loaded as soon as it has room.
+    /// Loads as soon as memory is available.
     Queued,
-    /// It is queued again at this time.
+    /// Requeued at this time.
     Retrying(Mono),
-    /// Its process was ordered. A split model looks for helpers first.
+    /// Its process has been requested. A split model looks for helpers first.
     Starting(Child),
-    /// Its process runs, and has read so many thousandths once it has begun.
+    /// Its process is running. Holds the progress in thousandths once loading has begun.
     Loading(Child, Option<u16>),
     Ready(Child, Box<Loaded>),
-    /// Its process takes no jobs, but has this memory until it exits. The next state has no
-    /// process.
+    /// Its process accepts no jobs but holds `bytes` until it exits. `next` has no process.
     Stopping {
         bytes: u64,
         next: Box<Self>,
     },
 }
 
-/// A process that takes jobs.
+/// A process that accepts jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Child {
-    /// The models that it has left room for.
+    /// The models that it left memory for.
     pub(crate) planned_with: Vec<ModelId>,
-    /// Whether its files or its GPUs are not those of the plan any more.
+    /// Whether its files or GPUs differ from the current plan.
     pub(crate) is_outdated: bool,
-    /// When it is stopped even if answers are running.
+    /// Deadline for stopping it even if jobs are running.
     pub(crate) cut_at: Option<Mono>,
-    /// When users are told that it unloads.
+    /// The unload time shown to users.
     pub(crate) unloads_at: Option<Wall>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Split {
-    /// What goes where, or why there is no helper.
+    /// Describes the layer placement, or why there is no helper.
     pub(crate) text: String,
-    /// The last such reason. Members see it until a process runs again.
+    /// The last reason for having no helper. Shown to members until a process runs again.
     pub(crate) waits: Option<String>,
 }
 
-/// What earlier requests and processes have shown.
+/// State carried over from earlier requests and processes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct History {
-    /// Greater for a later request, and 0 before the first.
+    /// Logical time of the last request, or 0 if there was none.
     pub(crate) used: u64,
-    /// Members wait a moment for such a model when its process is lost.
+    /// Whether it was ever loaded. If so, members wait briefly for it when its process is lost.
     pub(crate) was_loaded: bool,
-    /// Its process has died once while it was loaded for a request.
+    /// Its process has already died once during an on-demand load.
     is_suspect: bool,
     pub(crate) draft_failed: bool,
     pub(crate) projector_failed: bool,
@@ -122,7 +121,7 @@ impl Model {
         Some(loaded)
     }
 
-    /// The memory of its process, if it has one. That is not known before it has loaded.
+    /// Memory used by its process, if any. Zero until the model has loaded.
     pub(crate) fn taken(&self) -> Option<u64> {
         match &self.state {
             State::Unfit(..) | State::Resting | State::Queued | State::Retrying(_) => None,
@@ -145,19 +144,19 @@ impl Model {
         }
     }
 
-    /// Whether a job may name it.
+    /// Whether jobs may request this model.
     pub(crate) fn is_offered(&self) -> bool {
         self.is_planned && !matches!(self.settled(), State::Unfit(..))
     }
 
-    /// How long it stays in memory without a job; `None` if it stays for good.
+    /// Idle timeout before unloading, or `None` to stay loaded indefinitely.
     pub(crate) fn idle_max(&self) -> Option<Micros> {
         self.is_released
             .then_some(Micros::ZERO)
             .or(self.spec.keep_loaded)
     }
 
-    /// Takes its entry of the next plan. `clock` orders wishes and requests.
+    /// Applies this model's entry in a new plan. `clock` orders user loads and requests.
     pub(crate) fn follow(&mut self, spec: ModelSpec, clock: u64) {
         let changes = spec.changes;
         let was_planned = std::mem::replace(&mut self.is_planned, true);
@@ -169,7 +168,7 @@ impl Model {
         self.spec = spec;
         self.history.projector_failed &= !changes.projector;
         self.history.draft_failed &= !is_changed && !is_wanted;
-        // A release is for the present process. It must not end the next one as soon as that loads.
+        // A release applies only to the current process. It must not unload the next one.
         let releases = |time| time == Micros::ZERO && self.child().is_some();
         self.is_released = (changes.keep_alive).map_or(self.is_released && !is_wanted, releases);
         if let Some(child) = self.child_mut() {
@@ -188,7 +187,7 @@ impl Model {
         }
     }
 
-    /// Gives it the state with which its policy begins. A process that may stay keeps running.
+    /// Resets to the policy's initial state. A process that the policy allows keeps running.
     pub(crate) fn reset(&mut self) {
         (self.offered_context, self.wished, self.split) = (None, None, None);
         self.history.is_suspect = false;
@@ -204,13 +203,13 @@ impl Model {
         }
     }
 
-    /// It has no room now, and waits for a request.
+    /// Defers loading until the next request.
     pub(crate) fn rest(&mut self) {
         (self.offered_context, self.wished) = (Some(self.spec.context_alone), None);
         self.enter(State::Resting);
     }
 
-    /// Ends its process. It stays on offer, and is loaded again at once if it `comes_back`.
+    /// Stops its process. The model stays offered, and reloads immediately if `comes_back`.
     pub(crate) fn stop(&mut self, comes_back: bool) {
         self.offered_context = self.loaded().map(|it| it.context).or(self.offered_context);
         self.is_released = false;
@@ -230,16 +229,16 @@ impl Model {
         }
     }
 
-    /// Its process has ended, and its memory is free.
+    /// Handles the exit of its process, which frees its memory.
     pub(crate) fn on_exited(&mut self, now: Mono, exit: &Exit) {
         match exit.cause {
             _ if self.is_stopping() => {}
             Cause::HelpersLost => self.enter(State::Queued),
             Cause::NoPlan => self.enter(State::Retrying(now + PLAN_AGAIN)),
-            // It waits for a request, which may not end the next process.
+            // Reload on the next request, which may not crash the new process.
             _ if self.loaded().is_some() => self.stop(false),
             Cause::Unservable => self.leave_out(ModelState::Failed, &exit.advice),
-            // Another process would fail in the same way.
+            // A new process would fail the same way.
             Cause::Sandbox if !self.is_reading() => {
                 self.leave_out(ModelState::Failed, &exit.advice)
             }
@@ -253,13 +252,13 @@ impl Model {
         self.state = self.settled().clone();
     }
 
-    /// Whether its process has begun to read it, so that a crash may be the model's fault.
+    /// Whether the process has started loading weights, so a crash may be the model's fault.
     pub(crate) const fn is_reading(&self) -> bool {
         matches!(self.state, State::Loading(_, Some(_)))
     }
 
-    /// A model that has been in memory is tried again at its next request, when there may be room.
-    /// If it kills its process, it gets one more try.
+    /// Handles a failed load. A model that loaded before is retried on its next request, when
+    /// memory may be free. After a crash it gets only one retry.
     fn on_not_loaded(&mut self, exit: &Exit) {
         let history = &mut self.history;
         let is_for_request = self.wished.is_none() && self.offered_context.is_some();
@@ -280,7 +279,7 @@ impl Model {
         self.enter(State::Unfit(state, why.to_owned()));
     }
 
-    /// Goes to a state without a process, by way of `Stopping` if it has one.
+    /// Enters a state without a process, via `Stopping` if one is running.
     fn enter(&mut self, next: State) {
         self.state = match self.taken() {
             Some(bytes) => State::Stopping {
@@ -292,9 +291,9 @@ impl Model {
     }
 }
 
-/// When the splitter is asked again after it has given up without a plan.
+/// Retry delay after the splitter fails to find a plan.
 const PLAN_AGAIN: Micros = Micros::from_secs(10);
 const UNLOADED: &str = "it was unloaded on request";
-/// The computer would do nothing but read its disk.
+/// Loading such a model would make the computer thrash.
 const TOO_LARGE: &str =
     "it needs more memory than is free. To load it anyway, run `mesh-node models load`";

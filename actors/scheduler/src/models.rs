@@ -1,4 +1,4 @@
-//! Which model is loaded next, and which ones make room for it.
+//! Decides which model to load next and which to evict for it.
 
 use crate::model::{Child, Model, State};
 use messages::ModelId;
@@ -9,24 +9,24 @@ use std::cmp::Reverse;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Models {
-    /// Those of the plan in its order, then those that only have a process left.
+    /// Planned models in plan order, then unplanned ones that still have a process.
     pub(crate) all: Vec<Model>,
     /// The last plan, without its models.
     pub(crate) plan: Plan,
-    /// The choice holds: requests for a leaving model would otherwise make another one the oldest.
+    /// Kept across reviews, or requests for an evicted model would change the LRU victim.
     eviction: Option<Eviction>,
-    /// Counts requests and plans.
+    /// Logical clock, advanced by each request and plan.
     clock: u64,
 }
 
-/// Models that make room for another one.
+/// Models to evict so that another can load.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Eviction {
     wanted: ModelId,
     pub(crate) leaving: Vec<ModelId>,
-    /// Whether they are loaded again, with less memory.
+    /// Whether they are reloaded afterwards with less memory.
     pub(crate) come_back: bool,
-    /// Whether a user has asked for the model, and not a request.
+    /// Whether a user triggered the load, rather than a request.
     pub(crate) is_wished: bool,
 }
 
@@ -67,7 +67,7 @@ impl Models {
         }
     }
 
-    /// Takes the next plan. Nobody waits for the models of the first one in particular.
+    /// Applies a new plan. Models in the first plan do not count as user-requested.
     pub(crate) fn follow(&mut self, mut plan: Plan, is_first: bool) {
         self.clock += 1;
         let mut old = std::mem::take(&mut self.all);
@@ -101,7 +101,7 @@ impl Models {
         self.all.retain(|it| it.is_planned || it.taken().is_some());
     }
 
-    /// All processes have ended with their driver.
+    /// Resets all models, since their processes died with the driver.
     pub(crate) fn on_driver_lost(&mut self) {
         for model in &mut self.all {
             model.state = State::Queued;
@@ -111,9 +111,9 @@ impl Models {
         self.forget_unplanned();
     }
 
-    /// Chooses the next model to load. Those that their user loads come first, then those that jobs
-    /// have `asked` for, then those that were used last. Those without room rest. One is loaded at
-    /// a time, because only then is the free memory known.
+    /// Picks the next model to load: user-requested first, then those in `asked`, then the most
+    /// recently used. Models that do not fit become `Resting`. Loads run one at a time, because
+    /// free memory is unknown during a load.
     pub(crate) fn next(&mut self, asked: &[ModelId]) -> Next {
         let eviction = self.eviction.take();
         // This includes a process that was stopped before it had loaded.
@@ -133,7 +133,8 @@ impl Models {
             .filter(|it| !together.contains(&it.id()))
             .for_each(Model::rest);
         if self.plan.budget.kind == MemoryKind::Main {
-            // Small models are ready soon. On GPUs the order decides who gets memory first.
+            // Load small models first, as they are quick. On GPUs the order decides who gets
+            // memory.
             together
                 .sort_by_key(|id| (!first.contains(id), self.footprint(*id).map(|it| it.bytes)));
         }
@@ -150,7 +151,7 @@ impl Models {
         }
     }
 
-    /// The models that somebody waits for, and that could be started.
+    /// Startable models that a user or a job is waiting for.
     fn urgent(&self, asked: &[ModelId]) -> Vec<ModelId> {
         let mut all = Vec::from_iter(self.all.iter().filter(|it| it.wished.is_some()));
         all.sort_by_key(|it| it.wished);
@@ -183,10 +184,10 @@ impl Models {
         }
     }
 
-    /// The models that memory is planned for: those in it first, then by their last use.
+    /// Models to budget memory for: loaded ones first, then the most recently used.
     fn by_use(&self) -> Vec<ModelId> {
-        // A download that nobody has asked for takes no memory from the others. What the user has
-        // unloaded stays in the plan if it fits, so that its memory stays free.
+        // A download that was never requested reserves no memory. A model that the user unloaded
+        // keeps its reservation if it fits.
         let mut all = Vec::from_iter(self.planned().filter(|it| {
             let is_wanted = it.is_offered() && *it.settled() != State::Resting;
             !it.spec.is_on_demand || it.history.used > 0 || is_wanted
@@ -201,12 +202,12 @@ impl Models {
         all.into_iter().map(Model::id).collect()
     }
 
-    /// The models that have to leave before this one has room, and whether they come back. `None`
-    /// if it has room, and an empty list if it only waits for a process to end.
+    /// The models to evict for this one, and whether they are reloaded afterwards. `None` if it
+    /// fits, and an empty list if it only has to wait for a process to exit.
     fn in_the_way(&self, id: ModelId) -> Option<(Vec<ModelId>, bool)> {
         let (model, taken) = (self.footprint(id)?, self.taken());
         if self.plan.is_split && !taken.is_empty() {
-            // The splitter has one run for each device.
+            // The splitter supports one run per device.
             return Some((self.running().map(Model::id).collect(), false));
         }
         let are_together = self.holds(self.running().map(Model::id).chain([id]));

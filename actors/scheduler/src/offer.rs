@@ -1,4 +1,4 @@
-//! What the worker is told about the device. It hears each change once.
+//! The device status reported to the worker. Each change is sent once.
 
 use crate::model::{Model, State};
 use crate::models::Models;
@@ -6,14 +6,14 @@ use messages::ports::engine::Event;
 use messages::{Label, List, ModelAdvert, NetworkId};
 use serde::{Deserialize, Serialize};
 
-/// Whether the device takes jobs.
+/// Whether the device accepts jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
-    /// It loads its first model.
+    /// The first model is loading.
     #[default]
     Starting,
     Ready,
-    /// It has no model that it can serve.
+    /// No model can be served.
     Refused,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    /// The answer to `Attach`, as far as it is known.
+    /// The reply to `Attach`, based on the current state.
     pub(crate) fn all(&self) -> Vec<Event> {
         let network = self.network.map(Event::Network).into_iter();
         network
@@ -37,7 +37,7 @@ impl Offer {
             .collect()
     }
 
-    /// Returns what is new to the worker.
+    /// Returns the events that the worker has not seen yet.
     pub(crate) fn update(&mut self, models: &Models) -> Vec<Event> {
         let Some((phase, events)) = self.judge(models) else {
             return Vec::new();
@@ -51,7 +51,7 @@ impl Offer {
         if is_same && coming == self.coming {
             return Vec::new();
         }
-        // Ready withdraws the models that were coming.
+        // `Ready` clears the worker's list of loading models.
         let mut news = if is_same && !coming.is_empty() {
             Vec::new()
         } else {
@@ -62,7 +62,7 @@ impl Offer {
         news
     }
 
-    /// The next phase; `None` if the worker is left with what it knows.
+    /// Computes the next phase, or `None` to leave the worker's view unchanged.
     fn judge(&self, models: &Models) -> Option<(Phase, Vec<Event>)> {
         let any = |such: fn(&Model) -> bool| models.all.iter().any(such);
         let all_rest = models
@@ -80,7 +80,7 @@ impl Offer {
         } else if self.phase == Phase::Ready || all_rest || any(|it| it.loaded().is_some()) {
             Some((Phase::Ready, models.offer()))
         } else {
-            // A split model that was refused is not coming until it has a helper.
+            // A refused split model is not announced as loading until it has a helper.
             let stays = models.plan.is_split && self.phase == Phase::Refused;
             let is_loading = any(|it| matches!(it.state, State::Loading(..)));
             (!stays || is_loading).then_some((Phase::Starting, Vec::new()))

@@ -1,4 +1,4 @@
-//! What members and users are told about the models.
+//! Model status for members and users.
 
 use crate::model::{Model, State};
 use crate::models::Models;
@@ -26,13 +26,13 @@ impl Models {
             .collect()
     }
 
-    /// The events that tell the worker what is served.
+    /// Events that tell the worker which models are served.
     pub(crate) fn offer(&self) -> Vec<Event> {
         let mut adverts = Vec::from_iter(
             self.planned()
                 .flat_map(|it| it.adverts().into_iter().enumerate()),
         );
-        // If there are too many, second names are left out, but no model is.
+        // If there are too many adverts, drop aliases rather than models.
         adverts.sort_by_key(|(name, advert)| (*name > 0, !advert.compute.is_loaded()));
         let models = List::truncated(adverts.into_iter().map(|(_, advert)| advert));
         let note = Some(Label::truncated(&self.note())).filter(|it| !it.is_empty());
@@ -42,7 +42,7 @@ impl Models {
             .collect()
     }
 
-    /// Where the models run. Restrictions come first.
+    /// Describes where the models run, listing restricted ones first.
     fn note(&self) -> String {
         let mut places = Vec::from_iter(
             self.planned()
@@ -58,12 +58,12 @@ impl Models {
         shortened(lines)
     }
 
-    /// The models that are being read for the first time, or will be.
+    /// Models that are loading, or queued to load, for the first time.
     pub(crate) fn coming(&self) -> Vec<ModelAdvert> {
         let is_new =
             |it: &&Model| it.is_offered() && it.offered_context.is_none() && !it.history.was_loaded;
         let adverts = self.planned().filter(is_new).flat_map(|model| {
-            // Each change is a record for every member, so there are ten at most.
+            // Every change is gossiped to all members, so report at most ten steps.
             let tenths = (model.permille().unwrap_or(0) / 100).min(9);
             let compute = Compute::coming(u8::try_from(tenths * 10).unwrap_or_default());
             model.spec.adverts.iter().map(move |it| ModelAdvert {
@@ -74,7 +74,7 @@ impl Models {
         adverts.collect()
     }
 
-    /// The split model that has no helper: the reason, and its record.
+    /// The reason and advert of a split model that is waiting for a helper.
     pub(crate) fn waiting(&self) -> Option<(String, ModelAdvert)> {
         let model = self
             .planned()
@@ -85,7 +85,7 @@ impl Models {
         Some((format!("{} is not served: {why}", model.spec.name), advert))
     }
 
-    /// Models that are not served come first: users look for them if not all can be shown.
+    /// Lists unserved models first, so that users still see them if the list is truncated.
     pub(crate) fn facts(&self) -> Vec<ModelFact> {
         let fact = |name: &str, state, text: &str, unloads_at| ModelFact {
             name: Label::truncated(name),
@@ -150,7 +150,7 @@ impl Model {
         }
     }
 
-    /// Its records, if it is in memory or a request loads it.
+    /// The model's adverts, if it is loaded or loads on demand.
     fn adverts(&self) -> Vec<ModelAdvert> {
         let Some(context) = self.loaded().map(|it| it.context).or(self.offered_context) else {
             return Vec::new();
@@ -173,7 +173,7 @@ impl Model {
     }
 }
 
-/// As many of the lines as fit, and the number of missing ones.
+/// Joins as many lines as fit and appends the number omitted.
 fn shortened(mut lines: Vec<String>) -> String {
     let all = lines.len();
     loop {
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_without_room_for_all_says_how_many_are_missing() {
+    fn truncated_note_counts_omitted_lines() {
         let line = |n: usize| format!("model-{n} on the processor, context 4096");
         let few: Vec<String> = (0..3).map(line).collect();
         assert_eq!(shortened(few.clone()), few.join("; "));

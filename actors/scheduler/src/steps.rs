@@ -1,7 +1,7 @@
-//! Spreads the worker's steps over the children, and gathers their results.
+//! Fans the worker's steps out to the children and collects the results.
 //!
-//! The worker has one step open, for the jobs of all models. It is answered as soon as any of them
-//! has a result, so no answer waits for a slower model.
+//! The worker has one step pending, covering the jobs of all models. It completes as soon as any
+//! job has a result, so a slow model never delays the others.
 
 use crate::jobs::OutOfTurn;
 use messages::ports::engine::{Drawn, Stepped};
@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Steps {
-    /// The jobs of the worker's open step.
+    /// The jobs in the worker's pending step.
     asked: Option<Vec<JobId>>,
-    /// The step that each child owes, and whether each job's result is still wanted.
+    /// Each child's outstanding step, and whether each job's result is still wanted.
     owed: BTreeMap<ModelId, Vec<(JobId, bool)>>,
-    /// What the worker has not got yet.
+    /// Results not yet delivered to the worker.
     results: BTreeMap<JobId, Drawn>,
-    /// Whether the worker is answered without a result, so that its next step can name a new job.
+    /// Whether to reply even without a result, so that the next step can include a new job.
     is_due: bool,
 }
 
@@ -26,7 +26,7 @@ impl Steps {
         self.asked = Some(jobs);
     }
 
-    /// The worker that has asked is gone.
+    /// Discards the pending step and results after the worker is lost.
     pub(crate) fn forget_asked(&mut self) {
         (self.asked, self.is_due) = (None, false);
         self.results.clear();
@@ -40,12 +40,12 @@ impl Steps {
         self.owed.contains_key(&model)
     }
 
-    /// A child that owes nothing is sent a step without jobs.
+    /// Records an empty step sent to probe an idle child.
     pub(crate) fn probe(&mut self, model: ModelId) {
         self.owed.insert(model, Vec::new());
     }
 
-    /// Takes a child's answer. Fails if it was asked for something else.
+    /// Records a child's reply. Fails if it does not match the outstanding step.
     pub(crate) fn on_stepped(
         &mut self,
         model: ModelId,
@@ -55,7 +55,7 @@ impl Steps {
         if !parts.iter().map(|it| it.job).eq(owed.iter().map(|it| it.0)) {
             return Err(OutOfTurn);
         }
-        // A child also answers for the sake of a job that no step has named.
+        // A child may reply early so that the next step can include a new job.
         self.is_due |= !owed.is_empty();
         for (part, (_, is_wanted)) in parts.into_iter().zip(owed) {
             if is_wanted && part.drawn != Drawn::Later {
@@ -65,21 +65,21 @@ impl Steps {
         Ok(())
     }
 
-    /// A job has ended: a result that is on its way is not for a later job with its id.
+    /// Drops an ended job, so that an in-flight result cannot reach a later job with the same id.
     pub(crate) fn forget(&mut self, job: JobId) {
         self.results.remove(&job);
         let parts = self.owed.values_mut().flatten();
         parts.for_each(|(id, is_wanted)| *is_wanted &= *id != job);
     }
 
-    /// A child is gone, and these jobs fail at their next step.
+    /// Removes a child. Its `jobs` fail at their next step.
     pub(crate) fn on_closed(&mut self, model: ModelId, jobs: &[JobId], why: &Refusal) {
         self.owed.remove(&model);
         let failed = jobs.iter().map(|job| (*job, Drawn::Failed(why.clone())));
         self.results.extend(failed);
     }
 
-    /// The steps for the children that owe none. `running` has the model of each job.
+    /// Builds steps for children with none outstanding. `running` maps jobs to models.
     pub(crate) fn for_children(
         &mut self,
         running: &BTreeMap<JobId, ModelId>,
@@ -97,7 +97,7 @@ impl Steps {
         steps
     }
 
-    /// The answer to the worker's step, if it is due. A job that no child has gets `unknown`.
+    /// Builds the reply to the worker's step if due. Jobs without a child fail with `unknown`.
     pub(crate) fn for_worker(
         &mut self,
         running: &BTreeMap<JobId, ModelId>,

@@ -1,4 +1,4 @@
-//! The scheduler with a driver that the test plays. Model `n` has the id `[n; 32]`.
+//! Scheduler tests with a mock driver. Model `n` has the id `[n; 32]`.
 
 mod exits;
 mod memory;
@@ -17,7 +17,7 @@ const fn model(n: u8) -> ModelId {
     ModelId([n; 32])
 }
 
-/// A GPU of 15 GiB, and models with so many gibibytes of weights.
+/// A plan for a 15 GiB GPU, with model weight sizes given in GiB.
 fn plan(weights: &[u64]) -> Plan {
     let spec = |(n, gib): (u8, &u64)| ModelSpec {
         id: model(n),
@@ -56,10 +56,10 @@ struct Rig {
     on: Bench<Scheduler>,
     plan: Plan,
     token: Token,
-    /// What the driver has not done yet, and what the worker was told.
+    /// Pending driver commands, and the events sent to the worker.
     orders: Vec<Command>,
     events: Vec<Event>,
-    /// What each process takes beside its weights.
+    /// Bytes that each process uses beyond its weights.
     cache: u64,
     sees: bool,
     has_draft: bool,
@@ -94,7 +94,7 @@ impl Rig {
         rig
     }
 
-    /// The same once all that has room is loaded.
+    /// Like `new`, with every model that fits already loaded.
     fn ready(weights: &[u64], on_demand: &[usize]) -> Self {
         let mut rig = Self::new(weights, on_demand);
         rig.run();
@@ -167,7 +167,7 @@ impl Rig {
         );
     }
 
-    /// Starts and stops processes until nothing is left to do. Returns the models that it loaded.
+    /// Executes driver commands until none remain. Returns the models loaded.
     fn run(&mut self) -> Vec<u8> {
         let mut loaded = Vec::new();
         while !self.orders.is_empty() {
@@ -207,7 +207,7 @@ impl Rig {
         );
     }
 
-    /// Begins the job with the model's number.
+    /// Begins job `n` on model `n`.
     fn begin(&mut self, n: u8) {
         self.command(engine::Command::Begin(job(n.into(), model(n))));
     }
@@ -216,7 +216,7 @@ impl Rig {
         self.command(engine::Command::End(id(n.into())));
     }
 
-    /// A whole request. Returns the models that were loaded for it.
+    /// Runs a complete request. Returns the models loaded for it.
     fn ask(&mut self, n: u8) -> Vec<u8> {
         self.begin(n);
         let loaded = self.run();
@@ -256,7 +256,7 @@ impl Rig {
 }
 
 #[test]
-fn the_table_of_the_page_is_the_life_of_one_model() {
+fn documented_transitions_match_behaviour() {
     let mut rig = Rig::new(&[4], &[0]);
     let rows = include_str!("lib.rs")
         .lines()
@@ -284,7 +284,7 @@ fn the_table_of_the_page_is_the_life_of_one_model() {
 }
 
 #[test]
-fn each_model_has_its_own_status_and_only_new_ones_are_announced_as_coming() {
+fn reports_per_model_status_and_first_load_progress() {
     let mut rig = Rig::new(&[1, 1, 1, 1], &[]);
     rig.change(|plan| {
         plan.unserved
@@ -327,7 +327,7 @@ fn each_model_has_its_own_status_and_only_new_ones_are_announced_as_coming() {
 }
 
 #[test]
-fn a_model_whose_projector_did_not_load_rests_without_vision_until_it_has_another() {
+fn failed_projector_disables_vision_until_replaced() {
     let mut rig = Rig::ready(&[4], &[]);
     let sees = |rig: &mut Rig| {
         rig.release(0);
@@ -345,7 +345,7 @@ fn a_model_whose_projector_did_not_load_rests_without_vision_until_it_has_anothe
 }
 
 #[test]
-fn releasing_a_model_that_is_not_in_memory_does_not_unload_it_later() {
+fn releasing_unloaded_model_has_no_later_effect() {
     let mut rig = Rig::ready(&[4], &[]);
     rig.release(0);
     rig.release(0);

@@ -1,17 +1,17 @@
-//! Which child computes, while several of a device have jobs.
+//! Time-slices a device among the children that have jobs.
 
 use messages::{Micros, ModelId, Mono};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// After this time the next child computes too: no answer waits longer for another model's picture,
-/// or for a child that hangs.
+/// After this long the next child starts anyway, which bounds the delay caused by another model's
+/// image or a hung child.
 const TURN_MAX: Micros = Micros::from_millis(400);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Turns {
     waiting: VecDeque<ModelId>,
-    /// The child that computes, and since when.
+    /// The running child and the start of its turn.
     holder: Option<(ModelId, Mono)>,
 }
 
@@ -22,19 +22,19 @@ impl Turns {
         }
     }
 
-    /// A child has used its turn, or is gone.
+    /// Removes a child that finished its turn or exited.
     pub(crate) fn leave(&mut self, model: ModelId) {
         self.holder.take_if(|(holder, _)| *holder == model);
         self.waiting.retain(|it| *it != model);
     }
 
-    /// When the next child computes although the current one has not finished.
+    /// When the current turn times out, if another child is waiting.
     pub(crate) fn ends(&self) -> Option<Mono> {
         let holder = self.holder.filter(|_| !self.waiting.is_empty());
         holder.map(|(_, since)| since + TURN_MAX)
     }
 
-    /// The child whose turn begins now.
+    /// Starts the next turn if one is due, and returns its child.
     pub(crate) fn next(&mut self, now: Mono) -> Option<ModelId> {
         self.holder
             .take_if(|(_, since)| now.since(*since) >= TURN_MAX);

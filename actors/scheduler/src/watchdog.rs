@@ -1,22 +1,22 @@
-//! Finds a process that has frozen, whether it has jobs or not.
+//! Detects frozen processes, whether busy or idle.
 //!
-//! Silence counts from the first unanswered command. Only the process can end it: a job that is
-//! given up does not, or each new request would start the count again.
+//! The timeout runs from the first unanswered command, and only the process can reset it. If
+//! cancelling a job did, each new request would restart the timer.
 
 use messages::{Micros, Mono};
 use serde::{Deserialize, Serialize};
 
-/// How often an idle process is asked for a sign of life. It wakes for microseconds.
+/// Liveness probe interval for an idle process. A probe wakes it for microseconds.
 pub(crate) const PROBE_EVERY: Micros = Micros::from_secs(5);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Watchdog {
-    /// The process does not run yet, or is being killed.
+    /// The process is not running yet or is being killed.
     #[default]
     Off,
-    /// It has owed nothing since this time.
+    /// No reply has been outstanding since this time.
     Idle(Mono),
-    /// It has owed a sign of life since this time.
+    /// A reply has been outstanding since this time.
     Expecting(Mono),
 }
 
@@ -37,8 +37,8 @@ impl Watchdog {
         }
     }
 
-    /// Whether a process without an open command needs a probe. It may skip a cancelled job without
-    /// a word, so that alone proves nothing.
+    /// Whether a process with no outstanding command needs a probe. It may skip a cancelled job
+    /// without replying, so silence alone proves nothing.
     pub(crate) fn needs_probe(self, now: Mono) -> bool {
         match self {
             Self::Off => false,

@@ -1,4 +1,4 @@
-//! Two children under one worker. The crate `llama` has the same with real processes.
+//! Two children sharing one worker. The `llama` crate covers this with real processes.
 
 use super::*;
 use messages::ports::engine::{Drawn, Stepped};
@@ -45,7 +45,7 @@ pub(crate) fn began(job: u64) -> Event {
 struct Device(Jobs);
 
 impl Device {
-    /// Job 1 runs at A, and the worker waits for its next token.
+    /// Job 1 is running on A, and the worker is waiting for its next token.
     fn new() -> Self {
         let mut jobs = Jobs::default();
         for model in [A, B] {
@@ -61,7 +61,7 @@ impl Device {
         device
     }
 
-    /// The same with job 2 at B.
+    /// Like `new`, with job 2 running on B.
     fn with_two() -> Self {
         let mut device = Self::new();
         device.0.begin(NOW, job(2, B));
@@ -105,14 +105,14 @@ impl Device {
 }
 
 #[test]
-fn no_answer_waits_for_a_slower_model_and_no_result_is_lost() {
+fn slow_model_neither_blocks_others_nor_loses_results() {
     let mut device = Device::with_two();
     assert_eq!(
         device.hears(B, stepped([(2, END)])),
         [stepped([(1, Drawn::Later), (2, END)])]
     );
     assert_eq!(device.hears(A, stepped([(1, END)])), []);
-    // The client of job 1 takes nothing for a while.
+    // Job 1's client stalls for a while.
     assert_eq!(device.asks(&[2]), [stepped([(2, Drawn::Later)])]);
     assert_eq!(
         device.asks(&[1, 2]),
@@ -121,7 +121,7 @@ fn no_answer_waits_for_a_slower_model_and_no_result_is_lost() {
 }
 
 #[test]
-fn a_lost_child_fails_its_own_jobs_alone() {
+fn lost_child_fails_only_its_own_jobs() {
     let mut device = Device::with_two();
     device.0.begin(NOW, job(3, B));
     device.0.close(B, "it died");
@@ -138,7 +138,7 @@ fn a_lost_child_fails_its_own_jobs_alone() {
 }
 
 #[test]
-fn a_late_result_is_not_taken_for_a_job_that_has_begun_again() {
+fn ignores_stale_result_for_restarted_job() {
     let mut device = Device::new();
     device.0.begin(NOW, job(1, A));
     assert_eq!(
@@ -148,7 +148,7 @@ fn a_late_result_is_not_taken_for_a_job_that_has_begun_again() {
 }
 
 #[test]
-fn a_child_says_nothing_about_another_ones_jobs() {
+fn child_cannot_report_on_another_childs_jobs() {
     let mut device = Device::with_two();
     let (job, why) = (id(1), Refusal::NoModel);
     assert_eq!(device.hears(B, Event::Rejected { job, why }), []);
@@ -161,7 +161,7 @@ fn a_child_says_nothing_about_another_ones_jobs() {
 }
 
 #[test]
-fn children_compute_in_turns_and_none_waits_long_for_one_that_hangs() {
+fn children_take_turns_with_timeout() {
     let mut device = Device::with_two();
     let mut turn = |changes: &[(ModelId, bool)], millis| {
         changes
@@ -177,7 +177,7 @@ fn children_compute_in_turns_and_none_waits_long_for_one_that_hangs() {
 }
 
 #[test]
-fn a_child_is_not_left_waiting_for_a_long_prompt_while_another_of_its_jobs_has_tokens() {
+fn long_prefill_does_not_stall_decode_in_same_child() {
     let mut device = Device::new();
     device.0.begin(NOW, job(2, A));
     device.hears(A, stepped([(1, Drawn::Later)]));
@@ -189,7 +189,7 @@ fn a_child_is_not_left_waiting_for_a_long_prompt_while_another_of_its_jobs_has_t
 }
 
 #[test]
-fn a_model_is_refused_at_once_only_until_the_answers_in_its_way_have_ended() {
+fn stops_rejecting_model_once_blocking_jobs_end() {
     let (Device(mut jobs), absent) = (Device::new(), ModelId([3; 32]));
     jobs.begin(NOW, job(2, absent));
     let late = NOW + Micros::from_secs(180);

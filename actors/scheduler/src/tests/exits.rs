@@ -7,7 +7,7 @@ const fn is_kill(order: &Command) -> bool {
 }
 
 #[test]
-fn requests_that_give_up_do_not_keep_a_frozen_model_alive() {
+fn cancelled_requests_do_not_reset_watchdog() {
     let mut rig = Rig::ready(&[4], &[]);
     for _ in 0..5 {
         assert!(!rig.has_ordered(is_kill));
@@ -22,7 +22,7 @@ fn requests_that_give_up_do_not_keep_a_frozen_model_alive() {
 }
 
 #[test]
-fn an_idle_model_stays_for_as_long_as_it_answers_probes() {
+fn idle_model_survives_while_answering_probes() {
     let mut rig = Rig::ready(&[4], &[]);
     rig.events.clear();
     for _ in 0..10 {
@@ -41,7 +41,7 @@ fn an_idle_model_stays_for_as_long_as_it_answers_probes() {
 }
 
 #[test]
-fn a_model_that_fails_with_its_draft_is_tried_without_it() {
+fn retries_failed_load_without_drafter() {
     let mut rig = Rig::new(&[4], &[]);
     let drafts = |it: &Command| matches!(it, Command::Start(start) if start.may_draft);
     for has_draft in [true, false] {
@@ -61,7 +61,7 @@ fn dies_reading(rig: &mut Rig, n: u8) {
 }
 
 #[test]
-fn only_a_model_that_was_in_memory_before_is_tried_again_at_its_next_request() {
+fn retries_on_demand_only_if_model_loaded_before() {
     let mut rig = Rig::ready(&[4, 4], &[1]);
     rig.release(0);
     for n in [0, 0, 1] {
@@ -79,7 +79,7 @@ fn only_a_model_that_was_in_memory_before_is_tried_again_at_its_next_request() {
 }
 
 #[test]
-fn a_sandbox_that_cannot_start_is_not_tried_again() {
+fn does_not_retry_sandbox_failure() {
     let mut rig = Rig::new(&[4], &[]);
     rig.has_draft = true;
     rig.exit(0, Cause::Sandbox);
@@ -91,7 +91,7 @@ fn a_sandbox_that_cannot_start_is_not_tried_again() {
 }
 
 #[test]
-fn a_split_model_waits_for_helpers_without_a_watchdog_and_is_refused_meanwhile() {
+fn split_model_awaits_helpers_without_watchdog() {
     let mut rig = Rig::ready(&[4], &[]);
     rig.change(|plan| plan.is_split = true);
     rig.begin(0);
@@ -113,7 +113,7 @@ fn a_split_model_waits_for_helpers_without_a_watchdog_and_is_refused_meanwhile()
 }
 
 #[test]
-fn a_report_for_an_earlier_scheduler_is_ignored() {
+fn ignores_report_with_stale_token() {
     let mut rig = Rig::ready(&[4], &[]);
     rig.token = Token(0);
     rig.exit(0, Cause::Killed);
@@ -121,7 +121,7 @@ fn a_report_for_an_earlier_scheduler_is_ignored() {
 }
 
 #[test]
-fn a_driver_that_cannot_start_is_named_to_users_and_to_a_new_worker() {
+fn reports_driver_start_failure_to_users_and_worker() {
     let mut rig = Rig::ready(&[4], &[]);
     let (who, why) = (
         Address::Engine(DeviceId(0)),

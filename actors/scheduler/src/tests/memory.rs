@@ -1,9 +1,9 @@
-//! Which models are in memory.
+//! Model loading and eviction.
 
 use super::*;
 
 #[test]
-fn the_model_that_was_not_used_for_longest_makes_room_and_the_others_stay() {
+fn evicts_only_least_recently_used_model() {
     let mut rig = Rig::new(&[6, 6, 6], &[]);
     assert_eq!(rig.run(), [0, 1]);
     rig.ask(1);
@@ -13,7 +13,7 @@ fn the_model_that_was_not_used_for_longest_makes_room_and_the_others_stay() {
 }
 
 #[test]
-fn a_download_takes_no_memory_until_somebody_asks_for_it() {
+fn download_uses_no_memory_until_requested() {
     let mut rig = Rig::new(&[4, 4], &[1]);
     assert!(rig.has_ordered(|it| matches!(it, Command::Start(start) if start.together.len() == 1)));
     assert_eq!(rig.run(), [0]);
@@ -21,7 +21,7 @@ fn a_download_takes_no_memory_until_somebody_asks_for_it() {
 }
 
 #[test]
-fn no_request_loads_a_download_that_is_larger_than_the_memory() {
+fn rejects_request_for_oversized_download() {
     let mut rig = Rig::ready(&[4], &[]);
     let large = ModelSpec {
         policy: Policy::TooLarge,
@@ -36,7 +36,7 @@ fn no_request_loads_a_download_that_is_larger_than_the_memory() {
 }
 
 #[test]
-fn a_model_that_has_filled_the_gpu_is_loaded_again_once_but_not_for_a_small_one() {
+fn reloads_gpu_filling_model_only_for_large_newcomer() {
     let mut rig = Rig::new(&[4, 0, 4], &[1, 2]);
     rig.cache = 11 << 30;
     assert_eq!(rig.run(), [0]);
@@ -46,7 +46,7 @@ fn a_model_that_has_filled_the_gpu_is_loaded_again_once_but_not_for_a_small_one(
 }
 
 #[test]
-fn after_an_idle_time_nothing_runs_and_nothing_is_due_until_a_request_comes() {
+fn idle_timeout_leaves_no_processes_or_deadlines() {
     let mut rig = Rig::ready(&[4, 4], &[]);
     rig.change(|plan| {
         plan.models
@@ -66,7 +66,7 @@ fn after_an_idle_time_nothing_runs_and_nothing_is_due_until_a_request_comes() {
 }
 
 #[test]
-fn no_change_of_another_model_ends_a_process() {
+fn process_survives_changes_to_other_models() {
     let mut rig = Rig::ready(&[4], &[]);
     let mut follow = |policies: &[Policy], wished: Option<usize>| {
         rig.change(|next| {
@@ -95,7 +95,7 @@ fn no_change_of_another_model_ends_a_process() {
 }
 
 #[test]
-fn a_model_that_its_user_loads_waits_a_minute_for_answers_and_then_for_the_memory() {
+fn user_load_drains_for_one_minute_then_awaits_exit() {
     let mut rig = Rig::ready(&[10, 10], &[]);
     rig.begin(0);
     rig.wish(1);
@@ -110,7 +110,7 @@ fn a_model_that_its_user_loads_waits_a_minute_for_answers_and_then_for_the_memor
 }
 
 #[test]
-fn requests_for_a_leaving_model_do_not_make_another_one_leave() {
+fn new_requests_do_not_change_eviction_victim() {
     let mut rig = Rig::ready(&[6, 6, 6], &[]);
     for n in [0, 1, 2, 0, 1, 0] {
         rig.begin(n);
@@ -126,7 +126,7 @@ fn requests_for_a_leaving_model_do_not_make_another_one_leave() {
 }
 
 #[test]
-fn a_model_with_new_files_finishes_its_answers_and_loads_again() {
+fn drains_and_reloads_when_files_change() {
     let mut rig = Rig::ready(&[4], &[]);
     rig.begin(0);
     rig.change(|plan| plan.models[0].changes.files = true);
@@ -136,7 +136,7 @@ fn a_model_with_new_files_finishes_its_answers_and_loads_again() {
 }
 
 #[test]
-fn a_model_that_returns_with_new_files_during_its_last_answer_loads_again() {
+fn reloads_model_readded_while_draining() {
     let mut rig = Rig::ready(&[4], &[]);
     let mut spec = rig.plan.models[0].clone();
     spec.changes.files = true;
@@ -148,7 +148,7 @@ fn a_model_that_returns_with_new_files_during_its_last_answer_loads_again() {
 }
 
 #[test]
-fn memory_stays_free_for_an_unloaded_model_but_not_for_an_unloaded_download() {
+fn reserves_memory_for_unloaded_model_not_download() {
     let mut rig = Rig::ready(&[4, 4, 4], &[0, 2]);
     rig.change(|plan| {
         plan.models[1..]
@@ -164,7 +164,7 @@ fn memory_stays_free_for_an_unloaded_model_but_not_for_an_unloaded_download() {
 }
 
 #[test]
-fn no_model_makes_room_for_one_whose_file_is_gone() {
+fn does_not_evict_for_model_with_missing_file() {
     let mut rig = Rig::ready(&[10, 10], &[]);
     rig.plan.models[1].file_error = Some("it is missing".to_owned());
     rig.wish(1);
@@ -172,7 +172,7 @@ fn no_model_makes_room_for_one_whose_file_is_gone() {
 }
 
 #[test]
-fn the_next_split_model_starts_only_after_the_last_one_has_ended() {
+fn runs_one_split_model_at_a_time() {
     let mut rig = Rig::ready(&[1], &[]);
     rig.begin(0);
     rig.change(|next| (next.is_split, next.models) = (true, plan(&[1, 1]).models.split_off(1)));
@@ -182,7 +182,7 @@ fn the_next_split_model_starts_only_after_the_last_one_has_ended() {
 }
 
 #[test]
-fn the_answers_of_a_model_that_has_to_leave_are_asked_to_move_once() {
+fn asks_jobs_to_migrate_once_on_eviction() {
     let mut rig = Rig::ready(&[10, 10], &[]);
     rig.begin(0);
     let asked = |rig: &Rig| {
