@@ -1,7 +1,7 @@
-//! Finds out who lends memory, and with whom a model would fit that is too large for this computer.
+//! Finds members that lend memory, and suggests helpers for models too large for this computer.
 //!
-//! It asks each connected member what it has, one at a time. An offer does not depend on the model,
-//! so one question serves all models.
+//! It queries connected members one at a time. Offers do not depend on the model, so one query
+//! covers all models.
 
 use crate::step::Step;
 use messages::group::{Group, NODES_MAX, Overview, Pool};
@@ -15,31 +15,31 @@ use serde::{Deserialize, Serialize};
 use split::{Helper, Planner};
 use std::collections::BTreeMap;
 
-/// A computer with GPUs asks their drivers for an offer.
+/// Offer timeout. A computer with GPUs has to query their drivers first.
 const OFFER_WAIT: Micros = Micros::from_secs(10);
-/// When a member is asked again, because its free memory changes.
+/// Polling interval per member, since free memory changes.
 const ASK_AGAIN: Micros = Micros::from_secs(300);
-/// The same while the user looks: somebody may be turning the lending on.
+/// Polling interval during a survey, when someone may be enabling lending.
 const ASK_SOON: Micros = Micros::from_secs(5);
-/// How long a survey goes on after the user has last asked for it. One that has lasted longer, as
-/// on a page that was left open, asks each member only this often.
+/// How long a survey runs after the user's last request. Also the polling interval of a
+/// long-running survey, such as on a page left open.
 const SURVEY: Micros = Micros::from_secs(30);
-/// The first wait after a refusal, which a node gives while it starts. It doubles.
+/// Initial backoff after a refusal, which is normal while a node starts. Doubles each time.
 const RETRY: Micros = Micros::from_secs(2);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Advisor {
-    /// Bytes that this computer has for a model.
+    /// Bytes available for a model on this computer.
     pub(crate) room: u64,
     models: Vec<Oversized>,
-    /// When the user's survey has begun, and when it ends.
+    /// Start and end of the user's survey.
     survey: Option<(Mono, Mono)>,
     /// The connected members of each network. Communities come last.
     networks: Vec<(NetworkId, Vec<NodeId>)>,
     /// `None` until the networks have reported.
     members: Option<BTreeMap<NodeId, Member>>,
     question: Option<Question>,
-    /// The last advice for each model, by its name.
+    /// The last advice given, by model name.
     given: BTreeMap<String, String>,
     is_outdated: bool,
 }
@@ -48,20 +48,20 @@ pub(crate) struct Advisor {
 struct Member {
     name: String,
     memory: Option<Memory>,
-    /// Questions in a row that brought no offer.
+    /// Consecutive queries that returned no offer.
     failures: u32,
-    /// Whether it has version 2 of the protocol.
+    /// Whether it supports protocol version 2.
     is_v2: bool,
-    /// The architectures that it has announced.
+    /// The architectures that it supports.
     architectures: Vec<String>,
-    /// When it last answered or failed to, and how long it is left alone after that.
+    /// When the last query ended, and the delay before the next.
     asked: Option<(Mono, Micros)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Memory {
     Lent(Offer),
-    /// So many bytes, once its user has run `lend-memory`.
+    /// Bytes that it could lend if its user ran `lend-memory`.
     NotLent(u64),
 }
 
@@ -123,7 +123,7 @@ impl Advisor {
         }
     }
 
-    /// As many such members as a group has: those who lend first, and then those with most memory.
+    /// Up to a group's worth of matching members: lenders first, then by memory, descending.
     fn largest(&self, nodes: &[NodeId], such: impl Fn(&Member) -> bool) -> Vec<(NodeId, &Member)> {
         let all = nodes
             .iter()
@@ -140,7 +140,7 @@ impl Advisor {
         (self.models, self.is_outdated) = (models, true);
     }
 
-    /// The store may have missed the advice.
+    /// Schedules the advice to be resent, in case the store missed it.
     pub(crate) fn repeat(&mut self) {
         self.given.clear();
         self.is_outdated = true;
@@ -162,7 +162,7 @@ impl Advisor {
         (self.members, self.is_outdated) = (Some(members), true);
     }
 
-    /// The networks are not followed any more.
+    /// Clears member state after unsubscribing from the networks.
     pub(crate) fn forget_members(&mut self, step: &mut Step<'_>) {
         self.finish(None, step);
         (self.members, self.networks) = (None, Vec::new());
@@ -208,19 +208,19 @@ impl Advisor {
         }
     }
 
-    /// A model that members can be asked about.
+    /// The first oversized model that can be split.
     fn splittable(&self) -> Option<&Oversized> {
         self.models.iter().find(|it| it.costs.is_ok())
     }
 
-    /// The member whose turn is next, and when.
+    /// The next member to query, and when.
     fn next(&self) -> Option<(Mono, NodeId)> {
         let most = match self.survey {
             Some((began, end)) if end.since(began) < SURVEY + SURVEY => ASK_SOON,
             Some(_) => SURVEY,
             None => self.splittable().map(|_| ASK_AGAIN)?,
         };
-        // A new survey trusts no earlier answer: its user may just have turned the lending on.
+        // A new survey ignores earlier replies, since a user may have just enabled lending.
         let began = self.survey.map_or(Mono(0), |(began, _)| began);
         let asked = |it: &Member| it.asked.filter(|(at, _)| *at >= began);
         let at = |it: &Member| asked(it).map_or(Mono(0), |(at, wait)| at + wait.min(most));
@@ -237,7 +237,7 @@ impl Advisor {
             .min()
     }
 
-    /// Runs what is due.
+    /// Handles timeouts, starts the next query and updates the advice.
     pub(crate) fn advance(&mut self, step: &mut Step<'_>) {
         if self
             .question
@@ -251,7 +251,7 @@ impl Advisor {
             && let Some((_, peer)) = self.next().filter(|(at, _)| *at <= step.now)
         {
             let ask = ToHelper::Ask(Ask {
-                // A helper ends the loan of a model when its owner asks about it again.
+                // Naming a real model would make the helper end its existing loan for it.
                 model: Ask::NO_MODEL,
                 name: Label::truncated(self.splittable().map_or("", |model| &model.name)),
                 sample: None,
@@ -269,7 +269,7 @@ impl Advisor {
         self.advise(step);
     }
 
-    /// Advises once each member was asked.
+    /// Updates the advice once every member has been queried.
     fn advise(&mut self, step: &mut Step<'_>) {
         let Some(members) = self.members.as_ref().filter(|_| self.is_outdated) else {
             return;
@@ -309,7 +309,7 @@ impl Advisor {
     }
 }
 
-/// Those of these members that a plan would take.
+/// The members that the planner would choose as helpers.
 fn helpers_for<'a>(model: &Oversized, all: &[(NodeId, &'a Member)]) -> Option<Vec<&'a Member>> {
     let requirements = Requirements {
         context: model.context,
@@ -318,7 +318,7 @@ fn helpers_for<'a>(model: &Oversized, all: &[(NodeId, &'a Member)]) -> Option<Ve
         exact: false,
         snapshots: 0,
     };
-    // Only a computer that lends memory shows its version.
+    // Only lenders report their version.
     let is_v2 = |member: &Member| member.is_v2 || !member.lends();
     let knows = |member: &&Member| {
         let needed = model.needs_announced.as_ref();

@@ -1,4 +1,4 @@
-//! Which members may help with a model.
+//! Determines which members are eligible to help with a model.
 
 use messages::group::Group;
 use messages::ports::split_store::Pin;
@@ -6,29 +6,29 @@ use messages::{Names, NetworkId, NetworkView, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// A connected computer that may be asked.
+/// A connected computer that is eligible to help.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Candidate {
     pub(crate) node: NodeId,
-    /// What users call it.
+    /// Display name.
     pub(crate) name: String,
-    /// Whether the owner's user has named it. Others stand by.
+    /// Whether the user named it as a helper. Other candidates are fallbacks.
     pub(crate) is_named: bool,
-    /// Whether it may be sent its stage: the user has named it, or shares files with it.
+    /// Whether it may download its stage: the user named it or shares files with it.
     pub(crate) may_fetch: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Lookup {
-    /// The network that they are all in.
+    /// The network that all candidates belong to.
     pub(crate) network: Option<NetworkId>,
-    /// The connected computers that the names mean, then those that may stand by for them.
+    /// Connected computers: named ones first, then fallbacks.
     pub(crate) candidates: Vec<Candidate>,
-    /// All computers that may help, absent ones too.
+    /// All eligible computers, including offline ones.
     pub(crate) allowed: BTreeSet<NodeId>,
 }
 
-/// The members of a group, and the reason to give while none of them is connected.
+/// The members of a group, and the message to show while none is connected.
 pub(crate) fn of_group(
     group: Option<&Group>,
     networks: &[NetworkView],
@@ -52,9 +52,9 @@ pub(crate) fn of_group(
     (lookup, why)
 }
 
-/// The computers that the user has named in the network of the first one, in that order, and then
-/// its other members. A helper sees the tokens of all requests, so no closed network stands by. A
-/// node whose user lends nothing at the moment shares no files.
+/// Lists the named computers in the first pin's network, in order, then its other members. Closed
+/// networks supply no fallbacks, because a helper sees every request's tokens. A paused node shares
+/// no files.
 pub(crate) fn lookup(
     pins: &[Pin],
     networks: &[NetworkView],
@@ -96,7 +96,7 @@ mod tests {
     use crate::fixtures::{CLUB, FAMILY, member, networks};
 
     #[test]
-    fn those_who_are_named_come_first_and_only_the_network_of_the_first_stands_by() {
+    fn ranks_named_first_with_fallbacks_from_same_network() {
         let mut family = [(2, "carla"), (3, "ben"), (4, "dora")].map(|(id, it)| member(id, it, ""));
         family[2].is_here = false;
         // Ben is in both networks.

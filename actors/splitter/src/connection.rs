@@ -1,4 +1,4 @@
-//! The connection to one helper, and the stage that it fetches.
+//! The connection to one helper, including the transfer of its stage.
 
 use crate::search::Loss;
 use crate::step::Step;
@@ -9,9 +9,9 @@ use messages::wire::stage::{PIECE_BYTES, Stage, ToHelper};
 use messages::{Micros, ModelId, Mono, NodeId, Token};
 use serde::{Deserialize, Serialize};
 
-/// Chunks of a stage that wait in the transport: one is written while the next one is read.
+/// Stage chunks queued in the transport: one is sent while the next is read.
 const CHUNKS_AHEAD: usize = 2;
-/// A disk that has spun down is back by then. The helper's silence would not show one that hangs.
+/// Read timeout, long enough for a disk to spin up. Heartbeats would not reveal a hung disk.
 const READ_WAIT: Micros = Micros::from_secs(60);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -22,9 +22,9 @@ pub(crate) struct Connection {
     unsent: usize,
     /// The stage that the helper was told to load.
     stage: Option<Stage>,
-    /// The next byte of its file, while the helper fetches that.
+    /// Next offset in the stage file during a transfer.
     offset: Option<u64>,
-    /// When the store's answer is given up: the length of the file, or a chunk of it.
+    /// Deadline for the store's reply to a length or chunk request.
     read_by: Option<Mono>,
 }
 
@@ -41,13 +41,13 @@ impl Connection {
     }
 
     pub(crate) fn send(&mut self, frames: Vec<ToHelper>, step: &mut Step<'_>) {
-        // Whatever waits is a sign of life too.
+        // Skip the heartbeat if other frames are queued, since they also show liveness.
         if frames != [ToHelper::Alive] || self.unsent == 0 {
             self.send_all(frames, step);
         }
     }
 
-    /// Has the helper load a stage, once the length of its file is known.
+    /// Requests the stage's file length, then tells the helper to load the stage.
     pub(crate) fn load(&mut self, stage: Stage, step: &mut Step<'_>) {
         (self.stage, self.read_by) = (Some(stage), Some(step.now + READ_WAIT));
         step.store(split_store::Command::Length {

@@ -1,4 +1,4 @@
-//! The group that the user has agreed to, and its file `group.json`.
+//! The group that the user approved, persisted in `group.json`.
 
 use crate::step::Step;
 use messages::group::{Group, NODES_MAX};
@@ -8,15 +8,15 @@ use messages::splitter::Model;
 use messages::{Label, Micros, Mono, QueryId, Token};
 use serde::{Deserialize, Serialize};
 
-/// On a full disk the group holds in memory, and the write is repeated.
+/// Retry delay for a failed write, such as on a full disk. The group still applies in memory.
 const RETRY: Micros = Micros::from_secs(5);
-/// A name on the hub has 193 bytes at most, and that of a file 255.
+/// Hub names are at most 193 bytes, and file names at most 255.
 const NAME_BYTES_MAX: usize = 255;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Consent {
     group: Option<Group>,
-    /// The last write, until it is confirmed.
+    /// The last write, if unconfirmed.
     unsaved: Option<Write>,
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct Consent {
 struct Write {
     token: Token,
     retry_at: Mono,
-    /// Who waits for it.
+    /// The query waiting for this write.
     query: Option<QueryId>,
 }
 
@@ -33,19 +33,19 @@ impl Consent {
         self.group.as_ref()
     }
 
-    /// The group, if it was agreed for this model. An engine may still run that of an earlier one.
+    /// The group, if approved for this model. An engine may still run an earlier group's model.
     pub(crate) fn group_for(&self, model: &Model) -> Option<&Group> {
         (self.group()).filter(|group| group.is_for(&model.name, model.repo.as_deref()))
     }
 
-    /// A store that has restarted may have missed the last change.
+    /// Keeps any unsaved change, which a restarted store may have missed.
     pub(crate) fn on_loaded(&mut self, stored: Option<Group>) {
         if self.unsaved.is_none() {
             self.group = stored;
         }
     }
 
-    /// A consent for a repository is for the first model that comes from it, and for no later one.
+    /// Binds a repository-wide consent to the first model from that repository.
     pub(crate) fn on_begin(&mut self, model: &Model, step: &mut Step<'_>) {
         let is_first =
             |it: &&mut Group| model.repo.as_ref().is_some_and(|repo| it.is_for_repo(repo));
@@ -60,7 +60,7 @@ impl Consent {
         }
     }
 
-    /// The change is in force at once, and is answered after its write.
+    /// Applies the change immediately and replies after the write.
     pub(crate) fn agree(&mut self, query: QueryId, group: Option<Group>, step: &mut Step<'_>) {
         let is_valid = |it: &Group| {
             (1..=NODES_MAX).contains(&it.nodes.len())

@@ -1,4 +1,4 @@
-//! The model and the members of the tests.
+//! Test models, members and networks.
 
 use messages::splitter::{Costs, Layer, Model, Requirements};
 use messages::wire::stage::{Offer, Sample};
@@ -11,7 +11,7 @@ pub(crate) const FAMILY: NetworkId = NetworkId([1; 32]);
 pub(crate) const CLUB: NetworkId = NetworkId([2; 32]);
 const GIB: u64 = 1 << 30;
 
-/// Forty layers of a gibibyte, with rows of two numbers.
+/// A model with forty 1 GiB layers and a row width of two.
 pub(crate) fn model(with: &str) -> Model {
     let layer = Layer {
         bytes: GIB,
@@ -50,7 +50,7 @@ pub(crate) fn model(with: &str) -> Model {
     }
 }
 
-/// So many gibibytes, of which it computes a hundred a second.
+/// An offer of `gibibytes` GiB at a speed of 100 GiB/s.
 pub(crate) const fn offer(gibibytes: u64) -> Offer {
     Offer {
         room: gibibytes * GIB,
@@ -60,7 +60,7 @@ pub(crate) const fn offer(gibibytes: u64) -> Offer {
     }
 }
 
-/// A connected member with an invitation of its own.
+/// A connected member with its own invitation.
 pub(crate) fn member(id: u8, person: &str, computer: &str) -> MemberFact {
     MemberFact {
         node: NodeId([id; 32]),
@@ -76,7 +76,7 @@ pub(crate) fn member(id: u8, person: &str, computer: &str) -> MemberFact {
     }
 }
 
-/// An open network of this node's own, with these other members.
+/// An open network owned by this node, with `others` as members.
 pub(crate) fn network(id: NetworkId, others: &[MemberFact]) -> NetworkView {
     let all = [&[member(0, "anna", "pc")], others].concat();
     NetworkView {

@@ -1,21 +1,20 @@
-//! Splitter: who helps with this node's split models.
+//! Splitter: finds and manages helpers for this node's split models.
 //!
 //! # Role
-//! For each split model it measures the computers, plans the stages, has helpers load them, and
-//! replaces a helper that is lost. It takes the engine's passes through the stages, and checks the
-//! replies. It is the only writer of what the names in `with` stand for, and of the group that the
-//! user has agreed to. For a model that is too large, and for a user who asks, it finds out who
-//! has room.
+//! For each split model it measures the computers, plans the stages, assigns them to helpers and
+//! replaces lost helpers. It pipelines the engine's passes through the stages and validates the
+//! replies. It is the sole writer of the resolved `with` names and of the user's approved group. It
+//! also surveys members' free memory, for oversized models or on request.
 //!
 //! # Inputs
-//! `splitter::Input`: runs and passes from engines, events of connections from the transport, its
-//! store's events, networks from the observer, the pause from the lender. `Down` of each of them.
-//! Requests from the control socket.
+//! `splitter::Input`: runs and passes from engines, connection events from the transport, store
+//! events, networks from the observer and the pause state from the lender. `Down` for each of
+//! these. Requests from the control socket.
 //!
 //! # Output
-//! To an engine: why it waits, one plan, each change of the helpers, one reply to each pass, and
-//! `Alone` when nobody is left. To the transport: frames. To its store: measurements, reads of
-//! stages, the names, the group, and advice.
+//! To an engine: the reason for waiting, one plan, each helper change, one reply per pass, and
+//! `Alone` when no helper is left. To the transport: frames. To its store: measurements, stage
+//! reads, names, the group and advice.
 //!
 //! | input         | in phase          | next phase |
 //! |---------------|-------------------|------------|
@@ -25,20 +24,19 @@
 //! | end           | searching, helped | idle       |
 //!
 //! # Invariants
-//! The helpers of a run are all in one network. A group's model is sent only to the group, and any
-//! other one only to named computers and the members of their open network; both only until the
-//! observer reports otherwise. A pass goes only to helpers in its audience: any other one is
-//! replaced first. A model has ten connections at most, and each has two chunks of a stage in
-//! memory at most. Without a split, an oversized model or a survey it follows no network and has no
-//! deadline.
+//! All helpers of a run are in one network. A group's model is sent only to that group; any other
+//! model only to named computers and members of their open network. Both follow the observer's
+//! latest membership report. A pass goes only to helpers in its audience; any others are replaced
+//! first. A model has at most ten connections, each buffering at most two stage chunks. With no
+//! split, oversized model or survey, the splitter follows no network and has no deadline.
 //!
 //! # Failure
-//! None of its own. Without the transport each helper is lost, and is asked again. Without the
-//! observer or the lender it keeps what they have told it last.
+//! The splitter itself does not fail. If the transport goes down, all helpers are lost and then
+//! retried. If the observer or lender goes down, their last reports stay in effect.
 //!
 //! # After restart
-//! Its connections are closed. Each engine begins again with its plan and its waiting passes, so
-//! its answers go on once helpers have loaded the stages.
+//! Its connections are closed. Each engine resends its plan and pending passes, so responses resume
+//! once helpers have loaded the stages.
 
 mod advisor;
 mod candidates;
@@ -73,7 +71,7 @@ use split_model::{Split, to_engine};
 use std::collections::{BTreeMap, BTreeSet};
 use step::Step;
 
-/// The split models of a node.
+/// Manages a node's split models.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Splitter {
     state: State,
@@ -83,29 +81,29 @@ pub struct Splitter {
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct State {
     splits: BTreeMap<DeviceId, Split>,
-    /// Runs whose engines have missed an update. They are told that the run is over.
+    /// Runs whose engine missed an update and must be told that the run is over.
     broken: BTreeMap<DeviceId, Token>,
     names: NameFile,
     consent: Consent,
     advisor: Advisor,
-    /// The networks that must have reported before any member is looked up.
+    /// Networks that must report before any member lookup.
     expected: BTreeSet<NetworkId>,
-    /// `None` while it does not follow them.
+    /// `None` while not subscribed to the networks.
     networks: Option<Vec<NetworkView>>,
     is_held: bool,
-    /// Whether the members are to be looked up again at the end of this step.
+    /// Whether to repeat the member lookup at the end of this step.
     is_outdated: bool,
 }
 
 const RECONNECTS: &str = "mesh-node is reconnecting";
 
 impl Splitter {
-    /// A splitter without a model.
+    /// Creates a splitter with no models.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         let state = State {
             expected: seed.networks.into_iter().collect(),
-            // Until the lender has reported.
+            // Assume paused until the lender reports.
             is_held: true,
             ..State::default()
         };
@@ -143,7 +141,7 @@ impl State {
             Input::Store(event) => self.on_store(*event, step),
             Input::Network(view) => {
                 if let Some(networks) = &mut self.networks {
-                    // A network that is joined later must not hold up the removal of a helper.
+                    // A network joined later must not delay the removal of a helper.
                     if networks.is_empty() {
                         self.expected.extend(&view.all);
                     }
@@ -194,7 +192,7 @@ impl State {
         } else if self.advisor.link() == Some(link) {
             self.advisor.on_link(&event, step);
         } else if !is_last {
-            // Its `Close` may have been lost.
+            // An earlier `Close` may have been lost.
             return step.close(link);
         }
         if is_frame {
@@ -278,7 +276,7 @@ impl State {
                 self.on_link(link, Event::Closed(RECONNECTS.to_owned()), step);
             }
         } else if let Message::Engine(device, engine::Command::Split(token, _)) = message {
-            // An engine that has missed a reply would wait for it for good.
+            // An engine that missed a reply would wait forever.
             if self.split_of(Run { device, token }).is_some() {
                 self.end(device, step);
             }
@@ -290,7 +288,7 @@ impl State {
         }
     }
 
-    /// Ends each step.
+    /// Runs at the end of every step.
     fn advance(&mut self, step: &mut Step<'_>) {
         let is_name_due = self.name_due().is_some_and(|at| at <= step.now);
         if std::mem::take(&mut self.is_outdated) || is_name_due {
@@ -306,7 +304,7 @@ impl State {
         self.follow(!self.splits.is_empty() || self.advisor.is_needed(), step);
     }
 
-    /// Follows the networks only while they matter: a view of a community has a thousand members.
+    /// Subscribes to the networks only when needed, as a community's view has a thousand members.
     fn follow(&mut self, is_needed: bool, step: &mut Step<'_>) {
         if is_needed && self.networks.is_none() {
             self.networks = Some(Vec::new());
@@ -326,7 +324,7 @@ impl State {
         due.min()
     }
 
-    /// Tells each model who may help, once all networks have reported.
+    /// Updates each model's candidates once all networks have reported.
     fn look_up(&mut self, step: &mut Step<'_>) {
         let has = |all: &[NetworkView], id: &NetworkId| all.iter().any(|it| it.id == *id);
         let is_complete = |all: &&[NetworkView]| self.expected.iter().all(|id| has(all, id));

@@ -1,4 +1,4 @@
-//! Keeps the file `helpers.json` up to date with the names.
+//! Persists resolved helper names in `helpers.json`.
 
 use crate::names::HelperNames;
 use crate::step::Step;
@@ -6,14 +6,14 @@ use messages::ports::split_store::{Command, Resolutions};
 use messages::{Micros, Mono, Token};
 use serde::{Deserialize, Serialize};
 
-/// On a full disk the names hold in memory, and the write is repeated.
+/// Retry delay for a failed write, such as on a full disk. The names still apply in memory.
 const RETRY: Micros = Micros::from_secs(5);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct NameFile {
     /// `None` until the file is read.
     names: Option<HelperNames>,
-    /// The last write, until it is confirmed.
+    /// The last write, if unconfirmed.
     unsaved: Option<Write>,
 }
 
@@ -24,7 +24,7 @@ struct Write {
 }
 
 impl NameFile {
-    /// A store that has restarted reads the file again, which may be behind by then.
+    /// Only the first load counts: a restarted store rereads the file, which may be stale.
     pub(crate) fn on_loaded(&mut self, stored: Result<Resolutions, String>) {
         self.names.get_or_insert_with(|| HelperNames::new(stored));
     }

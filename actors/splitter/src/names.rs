@@ -1,8 +1,8 @@
-//! Whom the names in `with` stand for: the file `helpers.json` of the home.
+//! Resolves the names in `with` to computers. Results are stored in the home's `helpers.json`.
 //!
-//! A member chooses the name of its computer, and whoever may invite chooses the name of a person.
-//! So a name is resolved once, among the members of all networks, absent ones too. The resolution
-//! is kept, a refusal as well: nobody becomes a helper by taking a name later.
+//! Members choose their computer's name, and inviters choose a person's name. A name is therefore
+//! resolved only once, against the members of all networks, including offline ones. The result is
+//! stored even if it is a refusal, so nobody can become a helper by claiming a name later.
 
 #[cfg(test)]
 mod tests;
@@ -14,21 +14,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct HelperNames {
-    /// An error if the file cannot be read: no name counts then.
+    /// An error if the file is unreadable, in which case no name resolves.
     resolutions: Result<Resolutions, String>,
     is_changed: bool,
     pending: BTreeMap<String, Pending>,
-    /// The first name that each computer was seen with, while a name is pending.
+    /// Each computer's first observed name, kept while a resolution is pending.
     first_seen: BTreeMap<NodeId, Name>,
-    /// What the user is told of each name in use.
+    /// The status shown to the user for each name in use.
     shown: BTreeMap<String, Shown>,
 }
 
-/// What a new name would stand for.
+/// The tentative resolution of a new name.
 #[derive(Debug, Serialize, Deserialize)]
 struct Pending {
     resolution: Resolution,
-    /// When that is final, unless it changes. `None` while a network's members are not known.
+    /// When it becomes final if unchanged. `None` while a network's members are unknown.
     final_at: Option<Mono>,
 }
 
@@ -49,7 +49,7 @@ impl HelperNames {
         }
     }
 
-    /// The pins of those of these names that stand for somebody, in their order.
+    /// Resolves `named` in order and returns the pins of the names that match.
     pub(crate) fn resolve(
         &mut self,
         now: Mono,
@@ -86,13 +86,13 @@ impl HelperNames {
         pins
     }
 
-    /// When the first of these names is to be resolved again, although nothing has changed.
+    /// The earliest time at which one of these pending names becomes final.
     pub(crate) fn due(&self, named: &[String]) -> Option<Mono> {
         let pending = named.iter().filter_map(|it| self.pending.get(&fold(it)));
         pending.filter_map(|it| it.final_at).min()
     }
 
-    /// Forgets the matches that are not final: nobody has watched whether they stayed the same.
+    /// Discards pending matches, since they may have changed while unobserved.
     pub(crate) fn restart_pending(&mut self) {
         self.pending.clear();
     }
@@ -106,7 +106,7 @@ impl HelperNames {
         self.resolutions.clone().unwrap_or_default()
     }
 
-    /// `None` until the members have been known for long enough to decide.
+    /// `None` until membership has been known for long enough to decide.
     fn resolution(
         &mut self,
         now: Mono,
@@ -116,10 +116,10 @@ impl HelperNames {
     ) -> Option<Resolution> {
         let is_left = |pin: &Pin| networks.iter().all(|network| network.id != pin.network);
         let resolution = match (self.resolutions.as_ref().ok()?.get(text), text.parse()) {
-            // The same computers may be in a network that has taken the place of the old one.
+            // The same computers may be in a network that replaced the old one.
             (Some(Resolution::Pinned(pin)), _) if is_left(pin) => by_ids(networks, &pin.nodes)?,
             (Some(known), _) => return Some(known.clone()),
-            // Nobody can take a whole id, so its computer may join at any time.
+            // A full id cannot be spoofed, so its computer may join at any time.
             (None, Ok(id)) => by_ids(networks, &[id])?,
             (None, Err(_)) => self.settle(now, text, networks, names)?,
         };
@@ -144,7 +144,7 @@ impl HelperNames {
             let first = self.first_seen.entry(member.node);
             first.or_insert_with(|| member.computer.clone());
         }
-        // A computer that is renamed meanwhile counts under its first name.
+        // A computer renamed in the meantime is matched by its first name.
         let is_meant = |member: &MemberFact| {
             let first = self.first_seen.get(&member.node);
             let computer = first.unwrap_or(&member.computer);
@@ -182,7 +182,7 @@ impl HelperNames {
         self.shown.values().map(|it| it.sentence.clone()).collect()
     }
 
-    /// Why none of these names stands for anybody, if that is so.
+    /// If none of these names resolves, returns the reason.
     pub(crate) fn why_unresolved(&self, named: &[String]) -> Option<String> {
         let shown = Vec::from_iter(named.iter().filter_map(|text| self.shown.get(&fold(text))));
         let first = shown
@@ -192,7 +192,7 @@ impl HelperNames {
     }
 }
 
-/// False while this node has joined a network, but has not met any member yet.
+/// False if this node has joined the network but not yet seen any member.
 fn is_known(network: &NetworkView) -> bool {
     network.standing.is_own || network.standing.is_refused || !network.others().is_empty()
 }
@@ -201,8 +201,8 @@ fn fold(text: &str) -> String {
     text.trim().to_lowercase()
 }
 
-/// Whether a text is a member's person, its computer, both of them, or the beginning of its id. No
-/// kind goes before another, because anybody who may invite can choose each of the names.
+/// Whether `text` matches a member's person name, computer name, both, or id prefix. None takes
+/// precedence, because any inviter can choose each of these names.
 fn bears(text: &str, member: &MemberFact, computer: &Name) -> bool {
     let (person, computer) = (member.person.folded(), computer.folded());
     *person == *text
@@ -215,8 +215,8 @@ fn is_id(text: &str, node: NodeId) -> bool {
     text.len() >= ID_LEAST && node.to_string().starts_with(text)
 }
 
-/// Whether a pin is in a closed network, although this node has an open one with members. The user
-/// may well mean a computer that has not joined the open one yet.
+/// Whether a pin is in a closed network although this node has an open one with members. The user
+/// may mean a computer that has not joined the open one yet.
 fn is_outsider(pin: &Pin, networks: &[NetworkView]) -> bool {
     let mut open = networks
         .iter()
@@ -229,8 +229,8 @@ fn by_ids(networks: &[NetworkView], nodes: &[NodeId]) -> Option<Resolution> {
     matches!(resolution, Resolution::Pinned(_)).then_some(resolution)
 }
 
-/// One computer, or the computers of a person who joined by one invitation. If these are in several
-/// networks, the smallest open one counts: its members may stand by.
+/// Resolves to one computer, or to one person's computers that share an invitation. If they are in
+/// several networks, picks the smallest open one, whose members become fallbacks.
 fn choose(
     networks: &[NetworkView],
     is_meant: impl Fn(&MemberFact) -> bool,
@@ -289,13 +289,13 @@ fn describe(
     }
 }
 
-/// Letters of an id that no name is likely to be the beginning of.
+/// Minimum id prefix length, so that a name is unlikely to match by accident.
 const ID_LEAST: usize = 6;
-/// How long a match must stay the same: a node that has just joined is still hearing of members.
+/// How long a match must be stable. A newly joined node is still discovering members.
 const SETTLED_AFTER: Micros = Micros::from_secs(2);
-/// The same for no match. It is longer, because a mistake costs the user an edit.
+/// How long a name must stay unmatched. Longer, because the user must undo a wrong result.
 const UNKNOWN_AFTER: Micros = Micros::from_secs(15);
-/// Names that are kept. Beyond this number, only those in use stay.
+/// Maximum stored resolutions. Beyond this, unused names are dropped.
 const RESOLUTIONS_MAX: usize = 256;
-/// Computers in one sentence of the status.
+/// Maximum computers listed in one status message.
 const SHOWN_MAX: usize = 4;

@@ -1,12 +1,12 @@
-//! The helpers of one model: who is asked, who gets which layers, and when one is given up.
+//! Helper search for one model: queries candidates, assigns layers and drops failed helpers.
 //!
-//! While layers lack a helper, it asks up to ten computers at once what they offer (`peer`), and
-//! chooses among them (`choice`). Once all stages are loaded it lets the others go, and the
-//! engine's passes go through the stages (`pipeline`).
+//! While any layers lack a helper, it requests offers from up to ten computers at once (`peer`) and
+//! chooses among them (`choice`). Once all stages are loaded, it disconnects the spares and runs
+//! the engine's passes through the stages (`pipeline`).
 //!
-//! After a loss the waiting passes begin again at the first stage. The helpers have then read
-//! nothing and reply `Behind`, so the engine replays its sequences. It gets the rows of a pass only
-//! when they are complete, so it never notices which helpers have computed them.
+//! After a helper is lost, pending passes restart at the first stage. The helpers' caches are then
+//! empty and they reply `Behind`, so the engine replays its sequences. The engine only receives
+//! complete results, so it cannot tell which helpers computed them.
 
 mod choice;
 mod loss;
@@ -33,21 +33,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Input {
-    /// These computers may be asked now, the preferred ones first.
+    /// The computers that can be queried now, in order of preference.
     Candidates(Vec<Candidate>),
-    /// Only these computers may help, connected or not. Any other helper is dropped.
+    /// The eligible computers, connected or not. Any other helper is dropped.
     Allowed(BTreeSet<NodeId>),
-    /// Why none of the user's names stands for a computer; `None` once one does.
+    /// Why none of the user's names resolves, or `None` once one does.
     Unresolved(Option<String>),
-    /// The owner has so many bytes of memory now. It counts until there is a plan.
+    /// The owner's free memory in bytes. Only relevant until there is a plan.
     Room(u64),
-    /// A computer has sent a frame.
+    /// A frame arrived from a computer.
     Frame(NodeId, FromHelper),
-    /// A computer is lost for a reason that no frame shows.
+    /// A computer was lost for a reason not carried in a frame.
     Lost(NodeId, Loss),
-    /// The owner's engine waits for the reply to this.
+    /// A pass from the owner's engine, which awaits the reply.
     Pass(Pass),
-    /// The time that [`Search::due`] has named is there.
+    /// The deadline from [`Search::due`] has passed.
     Tick,
 }
 
@@ -55,58 +55,58 @@ pub(crate) enum Input {
 pub(crate) enum Effect {
     /// Connects to a computer.
     Open(NodeId),
-    /// Sends it frames.
+    /// Sends frames to a computer.
     Send(NodeId, Vec<ToHelper>),
-    /// Has it load this stage.
+    /// Tells a computer to load a stage.
     Load(NodeId, Stage),
-    /// Sends it the stage's file from this byte on.
+    /// Sends the stage file, starting at this offset.
     SendFile(NodeId, u64),
-    /// Ends its connection. No frame of it follows.
+    /// Closes the connection. No further frames arrive from it.
     Close(NodeId),
-    /// A computer does not help. The text has its name and the reason.
+    /// A computer cannot help. The text gives its name and the reason.
     Lost(String),
-    /// Loads the owner's layers. It comes once.
+    /// Tells the owner to load its layers. Emitted once.
     Planned(Planned),
     /// All helpers have loaded their stages.
     Helped {
         helpers: Vec<Helper>,
         digest: Digest,
     },
-    /// Gives the engine the reply to its oldest pass.
+    /// Delivers the reply to the engine's oldest pass.
     Reply(Computed),
-    /// There is no plan yet, for this reason.
+    /// The reason why there is no plan yet.
     Waits(String),
-    /// Nobody is left, for this reason. The search is over.
+    /// Ends the search because no helper is left, with the reason.
     Alone(String),
 }
 
-/// Finds helpers for one model, and others when one is lost.
+/// Finds helpers for one model and replaces lost ones.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Search {
     model: Model,
     own: Offer,
     unresolved: Option<String>,
     candidates: Vec<Candidate>,
-    /// Why each of the candidates did not help when it was asked last.
+    /// Each candidate's most recent failure.
     failures: BTreeMap<NodeId, Failure>,
-    /// The computers that it is connected to: helpers, and those that it may choose.
+    /// Connected computers: helpers and prospective helpers.
     peers: BTreeMap<NodeId, Peer>,
     pipeline: Pipeline,
-    /// Who may get the passes that are waiting.
+    /// The computers allowed to receive the pending passes.
     audience: Audience,
-    /// Since when the helpers have been of no use.
+    /// When the current outage began, or `None` while the helpers are working.
     alone_since: Option<Mono>,
-    /// When a helper was last lost that had not just been given its stage.
+    /// When a helper was last lost, ignoring newly assigned replacements.
     gap_since: Mono,
-    /// The candidates whose file of the model's name has turned out to be another one.
+    /// Candidates whose file has the model's name but different contents.
     lacking: BTreeSet<NodeId>,
-    /// No helper fetches a stage before this time: a lost one may be back in a moment.
+    /// Stage transfers wait until this time, in case the lost helper returns.
     fetch_at: Mono,
-    /// Since when there is something new to choose from.
+    /// When the options first changed since the last choice.
     news_since: Option<Mono>,
-    /// Why the last offers were not enough.
+    /// Why the last offers were insufficient.
     shortage: Option<(NodeId, String)>,
-    /// The reason that was given last for having no plan.
+    /// The last reported reason for having no plan.
     waits: Option<String>,
     /// The time of the last step.
     now: Mono,
@@ -116,15 +116,15 @@ pub(crate) struct Search {
 struct Failure {
     name: String,
     loss: Loss,
-    /// Whether it has a stage's file or some of it, which makes it worth asking often.
+    /// Whether it has some or all of a stage file, and so is worth retrying often.
     has_helped: bool,
     at: Mono,
-    /// When it may be asked again.
+    /// Earliest retry time.
     until: Mono,
 }
 
 impl Search {
-    /// A search by an owner that has this much itself.
+    /// Creates a search. `own` describes the owner's resources.
     pub(crate) fn new(now: Mono, model: Model, own: Offer) -> Self {
         Self {
             pipeline: Pipeline::new(model.costs.width, model.requirements.slots),
@@ -165,7 +165,7 @@ impl Search {
         if !self.is_settled() {
             self.survey(&mut out);
             self.choose(&mut out);
-            // The choice may have made room.
+            // Choosing may have freed connection slots.
             self.survey(&mut out);
         }
         self.run(&mut out);
@@ -175,7 +175,7 @@ impl Search {
         out
     }
 
-    /// When a `Tick` changes something next.
+    /// When the next `Tick` is needed.
     pub(crate) fn due(&self) -> Option<Mono> {
         let after = |wait| self.alone_since.map(|since| since + wait);
         let give_up = after(PAUSE_MAX).filter(|_| self.model.has_served);
@@ -187,7 +187,7 @@ impl Search {
                 Some(self.fetch_at),
                 self.choose_at(),
             ]);
-            // The reason of a computer that has left is shown until the second of these times.
+            // A disconnected computer's failure is shown until the second of these times.
             let retries = (self.failures.values()).flat_map(|it| [it.until, it.at + RETRY_LATER]);
             waits.extend(retries.map(Some));
         }
@@ -226,8 +226,8 @@ impl Search {
         }
     }
 
-    /// The reasons of computers that have left are of use for a while. One that has come back is
-    /// worth asking at once.
+    /// Failures of disconnected computers are kept for a while. A reconnected computer is retried
+    /// immediately.
     fn set_candidates(&mut self, candidates: Vec<Candidate>) {
         let has = |all: &[Candidate], node: NodeId| all.iter().any(|it| it.node == node);
         let before = std::mem::replace(&mut self.candidates, candidates);
@@ -290,7 +290,7 @@ impl Search {
         peers.map(|(node, _)| *node).collect()
     }
 
-    /// The peers that have a stage, in the order of their layers.
+    /// Peers with a stage, in layer order.
     fn helpers(&self) -> Vec<(&Peer, Span)> {
         let helpers = self.peers.values();
         let mut helpers = Vec::from_iter(helpers.filter_map(|it| Some((it, it.stage?.span))));
@@ -298,19 +298,19 @@ impl Search {
         helpers
     }
 
-    /// Whether each layer has a helper.
+    /// Whether every layer has a helper.
     fn is_covered(&self) -> bool {
         let stages = self.peers.values().filter_map(|peer| peer.stage);
         let layers: u32 = stages.map(|stage| stage.span.layers).sum();
         (self.model.plan).is_some_and(|plan| plan.stage.span.layers == layers)
     }
 
-    /// Whether no other computer could be of use.
+    /// Whether all layers are covered and no helper needs replacing.
     fn is_settled(&self) -> bool {
         self.is_covered() && !self.peers.values().any(|it| self.is_replaceable(it))
     }
 
-    /// Whether a helper keeps answers waiting, so that another one may be faster.
+    /// Whether a helper is stalling responses, so that a replacement may be faster.
     fn is_replaceable(&self, helper: &Peer) -> bool {
         helper.is_suspect || self.model.has_served && helper.is_fetching()
     }
@@ -319,18 +319,18 @@ impl Search {
         self.news_since.get_or_insert(self.now);
     }
 
-    /// For how long the helpers have been of no use.
+    /// Duration of the current outage.
     fn alone(&self) -> Micros {
         self.now.since(self.alone_since.unwrap_or(self.now))
     }
 
-    /// Whether answers have waited long enough for a helper that has failed.
+    /// Whether the wait for a failed helper has timed out.
     fn is_out_of_time(&self) -> bool {
         let is_late = self.now.since(self.gap_since) >= ALONE_MAX;
         self.model.plan.is_some() && !self.is_covered() && is_late
     }
 
-    /// Asks further candidates: those that have not failed, then those that did so longest ago.
+    /// Queries more candidates: those without failures first, then by oldest failure.
     fn survey(&mut self, out: &mut Vec<Effect>) {
         let is_anyones_turn = self.model.plan.is_some() || self.alone() >= NAMED_FIRST;
         let is_rested = |it: &Failure| {
@@ -349,7 +349,7 @@ impl Search {
         }
     }
 
-    /// Asks a computer for its offer. With a stage, it loads that once it has answered.
+    /// Requests an offer. If `stage` is set, the computer loads it after replying.
     fn open(&mut self, who: Candidate, stage: Option<Stage>, out: &mut Vec<Effect>) {
         let ask = ToHelper::Ask(Ask {
             model: self.model.id,
@@ -360,18 +360,18 @@ impl Search {
         self.peers.insert(who.node, Peer::new(self.now, who, stage));
     }
 
-    /// Ends a connection. If it was a helper's, the passes wait for the next chain.
+    /// Closes a connection. If it was a helper's, passes wait until the chain is rebuilt.
     fn close(&mut self, node: NodeId, out: &mut Vec<Effect>) -> Option<Peer> {
         let peer = self.peers.remove(&node)?;
         out.push(Effect::Close(node));
         if peer.stage.is_some() {
             self.pipeline.stop(node);
-            // One that fails each time it has loaded must not keep answers waiting.
+            // A helper that fails after every load must not keep extending the timeout.
             if self.alone_since.is_none() || self.now.since(peer.assigned) >= ALONE_MAX {
                 self.gap_since = self.now;
             }
             if self.alone_since.is_none() {
-                // What others said while the chain was whole may have changed.
+                // Failures recorded before this outage may be stale.
                 self.failures.clear();
                 self.alone_since = Some(self.now);
                 self.fetch_at = peer.heard + FETCH_AFTER;
@@ -409,7 +409,7 @@ impl Search {
         self.failures.insert(node, failure);
     }
 
-    /// Sends the files and the passes whose time has come.
+    /// Sends pending stage files and passes, and delivers finished replies.
     fn run(&mut self, out: &mut Vec<Effect>) {
         if self.now >= self.fetch_at {
             self.peers.values_mut().for_each(|it| it.send_file(out));
@@ -443,7 +443,7 @@ impl Search {
             return;
         };
         let digest = match digests[..] {
-            // Released owners compare theirs with it.
+            // Keep a single helper's digest unchanged, since older releases compare against it.
             [only] => only,
             _ => Digest::of(
                 "mesh-node stages v1",
@@ -461,12 +461,12 @@ impl Search {
         self.pipeline.start(order);
         let is_awaited = self.pipeline.is_awaited();
         sometimes!(is_awaited, "splitter: a helper takes an answer over");
-        // With a pass, they are of use once they have replied.
+        // If a pass is pending, the outage ends only with its reply.
         self.alone_since = self.alone_since.filter(|_| is_awaited);
         self.model.has_served |= self.alone_since.is_none();
     }
 
-    /// Says why layers lack a helper, once nobody is left who could change that.
+    /// Reports why layers lack a helper, once no offers are outstanding.
     fn report(&mut self, out: &mut Vec<Effect>) {
         if self.news_since.is_some() || self.peers.values().any(Peer::is_pending) {
             return;
@@ -484,7 +484,7 @@ impl Search {
         }
     }
 
-    /// The reasons of the computers that the user has named, or that lend memory.
+    /// Summarises the failures of named computers and lenders.
     fn why_alone(&self) -> String {
         let candidate = |node: &NodeId| self.candidates.iter().find(|it| it.node == *node);
         let is_shown = |(node, failure): &(&NodeId, &Failure)| match candidate(node) {
@@ -497,7 +497,7 @@ impl Search {
         let shortage = self.shortage.clone();
         let shortage = shortage.filter(|(node, _)| self.peers.contains_key(node));
         let mut reasons = Vec::from_iter(BTreeMap::from_iter(shown.chain(shortage)).into_values());
-        // Askers are told the first one, which should not depend on random ids.
+        // Requesters see the first reason, so the order must not depend on random ids.
         reasons.sort();
         if reasons.is_empty() {
             let absent = || format!("{} is not connected", self.model.with.join(" or "));
@@ -519,13 +519,13 @@ impl Search {
     }
 }
 
-/// How long answers wait for a lost helper to come back, once all others have been asked.
+/// How long responses wait for a lost helper to return, once all others have been tried.
 const ALONE_MAX: Micros = Micros::from_secs(10);
-/// How long they wait for a helper that gets ready: it reads 20 GB from a disk or a cable. After
-/// that they go on at other providers, and the model loads from the beginning.
+/// How long responses wait for a helper to load: enough for 20 GB from disk or a wired network.
+/// After that they resume on other providers, and the model reloads from scratch.
 const PAUSE_MAX: Micros = Micros::from_secs(300);
-/// How long the named computers have to connect before others are asked.
+/// How long named computers have to connect before fallbacks are queried.
 const NAMED_FIRST: Micros = Micros::from_secs(10);
-/// How long after a lost helper's last frame another one begins to fetch its stage. A helper whose
-/// engine has crashed is back by then.
+/// Delay from a lost helper's last frame until a replacement fetches its stage. Long enough for a
+/// crashed helper engine to restart.
 const FETCH_AFTER: Micros = peer::SUSPECT_AFTER;

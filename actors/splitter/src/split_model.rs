@@ -1,4 +1,4 @@
-//! One split model: it measures this computer, and turns the decisions of its search into messages.
+//! Drives one split model: measures this computer and turns search effects into messages.
 
 use crate::candidates::Lookup;
 use crate::connection::Connection;
@@ -14,21 +14,21 @@ use serde::{Deserialize, Serialize};
 use split::size;
 use std::collections::BTreeMap;
 
-/// How often the free memory is measured until there is a plan. With GPUs that starts a process.
+/// Interval for measuring free memory until there is a plan. With GPUs this spawns a process.
 const MEASURE_EVERY: Micros = Micros::from_secs(10);
-/// The store's own limits end a measurement earlier, so one that takes longer is lost.
+/// Exceeds the store's own timeouts, so a measurement that takes this long has been lost.
 const MEASURE_WAIT: Micros = Micros::from_secs(600);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Split {
     pub(crate) run: Run,
     phase: Phase,
-    /// The network of its helpers, which its engine has been told.
+    /// The helpers' network, as last reported to the engine.
     network: Option<NetworkId>,
     connections: BTreeMap<NodeId, Connection>,
     /// The measurement in progress.
     measurement: Option<Token>,
-    /// When the next one begins; `None` once there is a plan.
+    /// When the next measurement starts, or `None` once there is a plan.
     measure_at: Option<Mono>,
 }
 
@@ -36,13 +36,13 @@ pub(crate) struct Split {
 enum Phase {
     Measuring(Box<Model>),
     Searching(Box<Search>),
-    /// The engine was told that nobody is left.
+    /// The engine has been told that no helper is left.
     Over,
 }
 
 impl Split {
     pub(crate) fn new(now: Mono, run: Run, model: Box<Model>) -> Self {
-        // The engine has loaded its layers if there is a plan, so the free memory means nothing.
+        // With a plan, the engine has already loaded its layers, so free memory is irrelevant.
         let measure_at = model.plan.is_none().then_some(now);
         Self {
             run,
@@ -87,7 +87,7 @@ impl Split {
         connections.map(|(peer, _)| *peer).collect()
     }
 
-    /// Has these connections act, and loses the helpers of those that fail.
+    /// Runs `act` on matching connections and drops the helpers for which it fails.
     fn on_each(
         &mut self,
         such: impl Fn(&Connection) -> bool,
@@ -105,7 +105,7 @@ impl Split {
         self.measurement == Some(token)
     }
 
-    /// Ends the connections, which frees the helpers' memory.
+    /// Closes all connections, which frees the helpers' memory.
     pub(crate) fn release(&mut self, step: &mut Step<'_>) {
         for connection in std::mem::take(&mut self.connections).into_values() {
             step.close(connection.link);
@@ -120,7 +120,7 @@ impl Split {
         if let Some(network) = lookup.network.filter(|it| Some(*it) != self.network) {
             let has_plan = self.model().is_some_and(|model| model.plan.is_some());
             if self.network.replace(network).is_some() && has_plan {
-                // New helpers would be sent the texts of the earlier network.
+                // New helpers would otherwise receive the old network's prompts.
                 return self.give_up("it is moving to another network".to_owned(), step);
             }
             self.tell(Update::Network(network), step);
@@ -148,7 +148,7 @@ impl Split {
         }
     }
 
-    /// The transport has lost all connections.
+    /// Drops all helpers after the transport has lost its connections.
     pub(crate) fn on_links_lost(&mut self, why: &str, step: &mut Step<'_>) {
         self.on_each(|_| true, step, |_, _| Err(Loss::Closed(why.to_owned())));
     }
@@ -163,7 +163,7 @@ impl Split {
         self.on_each(|it| it.link == link, step, act);
     }
 
-    /// Loses the helpers for which the store owes an answer by this time.
+    /// Drops helpers whose pending store read is due by `by`.
     fn fail_reads(&mut self, by: Mono, why: &str, step: &mut Step<'_>) {
         let is_owed = |it: &Connection| it.read_by().is_some_and(|at| at <= by);
         self.on_each(is_owed, step, |_, _| Err(Loss::Unreadable(why.to_owned())));
@@ -188,7 +188,7 @@ impl Split {
         self.tell(Update::Waits(why), step);
     }
 
-    /// The store has lost what it was asked.
+    /// Handles the loss of all pending store requests.
     pub(crate) fn on_store_lost(&mut self, step: &mut Step<'_>) {
         if self.measurement.take().is_some() {
             self.measure_at = self.measure_at.map(|_| step.now + Micros::from_secs(1));
@@ -208,7 +208,7 @@ impl Split {
             .min()
     }
 
-    /// Runs what is due.
+    /// Handles expired deadlines.
     pub(crate) fn advance(&mut self, step: &mut Step<'_>) {
         let now = step.now;
         let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now);

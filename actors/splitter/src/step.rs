@@ -1,4 +1,4 @@
-//! What the parts of the splitter share during one step.
+//! Context shared by the splitter's components during one step.
 
 use kernel::Outbox;
 use messages::ports::control;
@@ -8,7 +8,7 @@ use messages::{Message, Mono, NodeId, QueryId, Token};
 
 pub(crate) struct Step<'a> {
     pub(crate) now: Mono,
-    /// The last token. No two incarnations use the same ones.
+    /// The last token issued. Tokens are unique across incarnations.
     pub(crate) minted: &'a mut u64,
     pub(crate) out: &'a mut Outbox,
 }

@@ -1,5 +1,5 @@
-//! The splitter between its engine, its store and the transport. `search` tests the choice of a
-//! helper, and the simulator runs both ends together.
+//! Tests the splitter's messages to its engine, store and transport. `search` tests helper
+//! selection, and the simulator tests both ends together.
 
 use super::*;
 use crate::fixtures::{CLUB, FAMILY, member, model, network, offer};
@@ -15,7 +15,7 @@ const RUN: Run = Run {
     token: Token(1),
 };
 
-/// Keeps all that the splitter has sent.
+/// Records every message that the splitter sends.
 struct Rig {
     bench: Bench<Splitter>,
     sent: Vec<Message>,
@@ -61,7 +61,7 @@ impl Rig {
         self.tell(Input::Network(network(id, others).into()))
     }
 
-    /// The last connection, and its peer.
+    /// The most recent connection and its peer.
     fn connection(&self) -> Option<(Token, NodeId)> {
         self.sent.iter().rev().find_map(|message| {
             let Message::Transport(transport::Command::Stage(Command::Connect(link, peer))) =
@@ -78,7 +78,7 @@ impl Rig {
         self.tell(Input::Link(link, event))
     }
 
-    /// An engine goes on with the plan of an earlier splitter.
+    /// Begins a run with an existing plan, as after a splitter restart.
     fn resume(&mut self, with: &str) {
         let mut model = model(with);
         let stage = Stage {
@@ -94,7 +94,7 @@ impl Rig {
         self.tell(Input::Begin(RUN, model.into()));
     }
 
-    /// Ben is connected, and has asked for his stage.
+    /// A rig in which Ben is connected and has requested his stage.
     fn fetching() -> Self {
         let mut rig = Self::new(&[FAMILY]);
         rig.resume(&BEN.to_string());
@@ -123,7 +123,7 @@ impl Rig {
 }
 
 #[test]
-fn a_name_is_resolved_once_all_networks_have_reported_and_is_saved_until_that_succeeds() {
+fn resolves_after_all_networks_report_and_retries_save() {
     let mut rig = Rig::new(&[FAMILY, CLUB]);
     assert_eq!(rig.bench.deadline(), None);
     rig.resume("ben");
@@ -145,7 +145,7 @@ fn a_name_is_resolved_once_all_networks_have_reported_and_is_saved_until_that_su
 }
 
 #[test]
-fn a_stage_is_read_no_faster_than_it_is_sent() {
+fn stage_reads_respect_backpressure() {
     let mut rig = Rig::fetching();
     let (link, _) = rig.connection().unwrap();
     let reads = |rig: &Rig| rig.count(|it| matches!(it, Message::SplitStore(Store::Read { .. })));
@@ -160,7 +160,7 @@ fn a_stage_is_read_no_faster_than_it_is_sent() {
 }
 
 #[test]
-fn a_helper_is_dropped_when_it_is_removed_or_its_engine_is_down() {
+fn drops_helper_on_removal_or_engine_crash() {
     let mut rig = Rig::fetching();
     rig.meet(FAMILY, &[]);
     assert!(rig.is_closed());
@@ -175,7 +175,7 @@ fn a_helper_is_dropped_when_it_is_removed_or_its_engine_is_down() {
 }
 
 #[test]
-fn a_pause_ends_the_transfer_of_a_stage_to_a_helper_that_is_not_named() {
+fn pause_aborts_transfer_to_unnamed_helper() {
     let mut rig = Rig::new(&[FAMILY]);
     rig.resume(&BEN.to_string());
     let mut family = [member(3, "ben", "pc"), member(4, "dora", "mac")];
@@ -188,7 +188,7 @@ fn a_pause_ends_the_transfer_of_a_stage_to_a_helper_that_is_not_named() {
 }
 
 #[test]
-fn an_engine_that_has_missed_an_update_is_told_that_its_run_is_over() {
+fn ends_run_when_engine_misses_update() {
     let mut rig = Rig::fetching();
     let missed = to_engine(RUN, Update::Lost(String::new()));
     rig.returned(missed, ReturnReason::Busy);
@@ -204,7 +204,7 @@ fn an_engine_that_has_missed_an_update_is_told_that_its_run_is_over() {
 }
 
 #[test]
-fn the_advice_names_who_has_room_and_a_member_that_has_refused_is_asked_again() {
+fn retries_refusing_member_and_updates_advice() {
     let mut rig = Rig::new(&[FAMILY]);
     let big = model("");
     rig.store(Stored::Oversized(vec![Oversized {
@@ -242,7 +242,7 @@ fn the_advice_names_who_has_room_and_a_member_that_has_refused_is_asked_again() 
 }
 
 #[test]
-fn a_pin_does_not_move_while_a_network_that_was_joined_later_is_loading() {
+fn keeps_pin_while_newly_joined_network_loads() {
     let splitter = Splitter::new(
         Seed {
             networks: vec![FAMILY],
@@ -271,7 +271,7 @@ fn a_pin_does_not_move_while_a_network_that_was_joined_later_is_loading() {
 }
 
 #[test]
-fn a_helper_is_not_judged_silent_for_the_time_that_this_computer_has_stood_still() {
+fn local_stall_does_not_count_as_helper_silence() {
     let mut rig = Rig::fetching();
     rig.bench.pass(Micros::from_secs(9));
     rig.link(Event::Sent);
@@ -281,7 +281,7 @@ fn a_helper_is_not_judged_silent_for_the_time_that_this_computer_has_stood_still
 }
 
 #[test]
-fn the_page_has_each_change_of_phase() {
+fn documented_transitions_match_behaviour() {
     fn loaded(rig: &mut Rig) {
         rig.link(Event::Frame(FromHelper::Loaded(messages::Digest([0; 32]))));
     }
@@ -342,7 +342,7 @@ impl Rig {
         *it
     }
 
-    /// The group's engine goes on with a plan for the family.
+    /// A rig whose engine resumes a group's plan in the family network.
     fn of_group(nodes: &[u8]) -> Self {
         let mut rig = Self::new(&[FAMILY, CLUB]);
         rig.store(Stored::Group(Some(group_of("big", FAMILY, nodes)), 0));
@@ -367,10 +367,10 @@ impl Rig {
 }
 
 #[test]
-fn nobody_outside_a_group_is_asked_and_who_is_taken_out_of_it_is_dropped() {
+fn uses_only_group_members_while_consent_holds() {
     let mut rig = Rig::of_group(&[3, 5]);
     assert_eq!((rig.connections(), rig.connection().unwrap().1), (1, BEN));
-    // The engine has not let go of its model yet.
+    // The engine has not unloaded its model yet.
     rig.request(group::Request::Agree(Some(group_of(
         "other",
         FAMILY,
@@ -382,7 +382,7 @@ fn nobody_outside_a_group_is_asked_and_who_is_taken_out_of_it_is_dropped() {
 }
 
 #[test]
-fn a_consent_for_a_repository_ends_with_its_first_model() {
+fn repository_consent_binds_to_first_model() {
     let (mut rig, mut model) = (Rig::new(&[FAMILY]), model(""));
     rig.store(Stored::Group(Some(group_of("Org/Big", FAMILY, &[3])), 0));
     (model.with, model.repo) = (Vec::new(), Some("org/big".to_owned()));
@@ -391,7 +391,7 @@ fn a_consent_for_a_repository_ends_with_its_first_model() {
 }
 
 #[test]
-fn a_run_ends_when_its_group_moves_to_another_network() {
+fn ends_run_when_group_changes_network() {
     let mut rig = Rig::of_group(&[3]);
     let told = rig.request(group::Request::Agree(Some(group_of("big", CLUB, &[3, 5]))));
     assert!(told.contains(&to_engine(
@@ -402,7 +402,7 @@ fn a_run_ends_when_its_group_moves_to_another_network() {
 }
 
 #[test]
-fn a_group_is_answered_after_its_write_which_is_repeated_on_a_full_disk() {
+fn replies_after_group_write_and_retries_on_full_disk() {
     let (mut rig, group) = (Rig::new(&[FAMILY]), group_of("big", FAMILY, &[3]));
     let mut told = rig.request(group::Request::Agree(Some(group.clone())));
     for (is_durable, expected) in [(false, Some(control::Answer::Unsaved)), (true, None)] {
@@ -427,7 +427,7 @@ fn a_group_is_answered_after_its_write_which_is_repeated_on_a_full_disk() {
 }
 
 #[test]
-fn a_survey_lists_only_lenders_by_their_networks_and_ends_by_itself() {
+fn survey_lists_lenders_per_network_and_expires() {
     let mut rig = Rig::new(&[FAMILY, CLUB]);
     assert!(!rig.overview().is_complete);
     rig.meet(FAMILY, &[member(3, "ben", ""), member(4, "dora", "")]);

@@ -2,7 +2,7 @@ use super::*;
 use crate::fixtures::{CLUB, FAMILY, member, networks};
 use std::cell::RefCell;
 
-/// The file of a home.
+/// An in-memory `helpers.json`.
 #[derive(Default)]
 struct Home(RefCell<Resolutions>);
 
@@ -12,7 +12,7 @@ impl Home {
     }
 }
 
-/// The computers that a name stands for during these seconds.
+/// Resolves `text` once per second over `secs` and returns the final matches.
 fn during(
     names: &mut HelperNames,
     secs: std::ops::Range<u64>,
@@ -27,7 +27,7 @@ fn during(
     nodes.map(|node| node.0[0]).collect()
 }
 
-/// The same for a node that starts in this home and runs for a while.
+/// Simulates a node that starts from `home` and resolves `text` for 20 seconds.
 fn after_start(home: &Home, text: &str, family: &[MemberFact], club: &[MemberFact]) -> Vec<u8> {
     let mut names = home.open();
     let nodes = during(&mut names, 0..20, text, &networks(family, club));
@@ -38,7 +38,7 @@ fn after_start(home: &Home, text: &str, family: &[MemberFact], club: &[MemberFac
 }
 
 #[test]
-fn a_name_keeps_its_computer_whoever_takes_it_later() {
+fn pinned_name_cannot_be_hijacked() {
     let home = Home::default();
     let family = [member(3, "Ben", "desktop")];
     let id = NodeId([3; 32]);
@@ -56,7 +56,7 @@ fn a_name_keeps_its_computer_whoever_takes_it_later() {
 }
 
 #[test]
-fn a_name_that_an_absent_member_has_too_is_refused_for_good() {
+fn name_shared_with_offline_member_stays_ambiguous() {
     let mut family = [member(3, "ben", "desktop")];
     family[0].is_here = false;
     for (text, person, computer) in [
@@ -72,7 +72,7 @@ fn a_name_that_an_absent_member_has_too_is_refused_for_good() {
 }
 
 #[test]
-fn a_name_that_nobody_had_goes_to_nobody_who_takes_it_but_a_whole_id_may_join_later() {
+fn unknown_name_stays_unknown_but_full_id_resolves_later() {
     let home = Home::default();
     let [before, after] = ["pc", "desktop"].map(|computer| [member(5, "eve", computer)]);
     let mut names = home.open();
@@ -89,7 +89,7 @@ fn a_name_that_nobody_had_goes_to_nobody_who_takes_it_but_a_whole_id_may_join_la
 }
 
 #[test]
-fn a_person_is_all_computers_of_one_invitation() {
+fn person_resolves_to_computers_sharing_invitation() {
     let mut family = [member(3, "ben", "pc"), member(4, "ben", "mac")];
     assert_eq!(after_start(&Home::default(), "ben", &family, &[]), [0; 0]);
     family[1].basis = family[0].basis;
@@ -97,7 +97,7 @@ fn a_person_is_all_computers_of_one_invitation() {
 }
 
 #[test]
-fn no_name_is_resolved_while_a_network_is_unknown_or_the_file_is_damaged() {
+fn unknown_network_or_corrupt_file_blocks_resolution() {
     let (home, club) = (Home::default(), [member(5, "eve", "desktop")]);
     let (mut names, mut all) = (home.open(), networks(&[], &club));
     all[0].standing.is_own = false;
@@ -114,7 +114,7 @@ fn no_name_is_resolved_while_a_network_is_unknown_or_the_file_is_damaged() {
 }
 
 #[test]
-fn a_closed_network_supplies_a_helper_only_by_its_id_or_if_there_is_no_other() {
+fn uses_closed_network_only_by_id_or_as_last_resort() {
     let family = [
         member(3, "ben", "pc"),
         member(4, "dora", "mac"),
@@ -136,7 +136,7 @@ fn a_closed_network_supplies_a_helper_only_by_its_id_or_if_there_is_no_other() {
 }
 
 #[test]
-fn a_pin_follows_its_computer_only_when_this_node_has_left_its_network() {
+fn pin_changes_network_only_after_leaving() {
     let (home, ben) = (Home::default(), [member(3, "ben", "pc")]);
     after_start(&home, "ben", &ben, &[]);
     let (mut names, all) = (home.open(), networks(&[], &ben));

@@ -1,4 +1,4 @@
-//! Chooses among the offers: the first plan, and who takes the layers of a lost helper.
+//! Chooses among offers, for the initial plan and to replace lost helpers.
 
 use super::peer::Peer;
 use super::{Effect, Loss, Search};
@@ -8,17 +8,17 @@ use messages::wire::stage::{Span, Stage};
 use messages::{Micros, Mono, NodeId};
 use split::{Helper, Planner, Share, Shortage, size, state_cache};
 
-/// How long the first plan waits for further offers: a computer measures its speed for it.
+/// How long the initial plan waits for more offers, since each computer runs a benchmark.
 const PLAN_WAIT: Micros = Micros::from_secs(15);
-/// The same while answers are waiting.
+/// How long a repair waits for more offers. Responses are stalled meanwhile.
 const REPAIR_WAIT: Micros = Micros::from_millis(400);
-/// The speed that all replacements count with, because there is no time to measure.
+/// Speed assumed for all replacements, since there is no time to measure.
 const ANY_SPEED: u64 = 10 << 30;
 
-/// The stage that each of these computers is to compute.
+/// The stage assigned to each computer.
 type Layout = Vec<(NodeId, Stage)>;
 
-/// Computers with their terms, the preferred ones first.
+/// Computers and their terms, in order of preference.
 #[derive(Default)]
 struct Offers {
     nodes: Vec<NodeId>,
@@ -33,13 +33,13 @@ impl Offers {
 }
 
 impl Search {
-    /// When it chooses although some offers are missing.
+    /// The deadline for choosing even if offers are outstanding.
     pub(super) fn choose_at(&self) -> Option<Mono> {
         let wait = self.model.plan.map_or(PLAN_WAIT, |_| REPAIR_WAIT);
         self.news_since.map(|since| since + wait)
     }
 
-    /// Gives the layers that lack a helper to those who have made offers.
+    /// Assigns uncovered layers to computers that have made offers.
     pub(super) fn choose(&mut self, out: &mut Vec<Effect>) {
         let Some(at) = self.choose_at() else { return };
         let is_complete = at <= self.now || !self.peers.values().any(Peer::is_pending);
@@ -57,7 +57,7 @@ impl Search {
         }
     }
 
-    /// Lets the spares go that no chain could use, if other candidates have not been asked.
+    /// Disconnects spares too small for any chain, if other candidates are still untried.
     fn make_room(&mut self, out: &mut Vec<Effect>) {
         let is_known = |node| self.peers.contains_key(node) || self.failures.contains_key(node);
         if self.candidates.iter().all(|it| is_known(&it.node)) {
@@ -97,7 +97,7 @@ impl Search {
         offers
     }
 
-    /// Plans with the named computers, or else with all.
+    /// Plans with the named computers, falling back to all candidates.
     fn plan(&mut self, out: &mut Vec<Effect>) {
         let planner = Planner(&self.model.costs);
         let plan = |it: &Offers| planner.plan(self.model.requirements, self.own, &it.terms);
@@ -122,8 +122,8 @@ impl Search {
         self.adopt(offers.layout(&shares), out);
     }
 
-    /// Replaces the helpers that are lost or keep answers waiting. Returns false if it should try
-    /// again later without any news.
+    /// Replaces lost or stalling helpers. Returns false to be retried later even if nothing
+    /// changes.
     fn repair(&mut self, all: Stage, is_complete: bool, out: &mut Vec<Effect>) -> bool {
         let quick = self.fill_gaps(all, |peer| !self.is_replaceable(peer), false);
         let layout = match quick {
@@ -131,7 +131,7 @@ impl Search {
             None if !is_complete => return false,
             None => self.fill_gaps(all, |peer| !peer.is_suspect, true),
         };
-        // Helpers that are well give up their stages only for one that is surely gone.
+        // Reassign healthy helpers only once the lost one has had time to return.
         let layout = match layout {
             Some(layout) => Some(layout),
             None if self.is_covered() => return true,
@@ -144,7 +144,7 @@ impl Search {
         true
     }
 
-    /// The stages of the helpers that stay, and spares for the layers between them.
+    /// Keeps the remaining helpers' stages and fills the gaps with spares.
     fn fill_gaps(
         &self,
         all: Stage,
@@ -170,7 +170,7 @@ impl Search {
         Some(layout)
     }
 
-    /// All layers among the remaining helpers and the spares.
+    /// Repartitions all layers across the remaining helpers and the spares.
     fn divide_anew(&mut self, all: Stage) -> Option<Layout> {
         let offers = self.offers(|peer| !peer.is_pending() && !peer.is_suspect);
         let planner = Planner(&self.model.costs);
@@ -200,7 +200,7 @@ impl Search {
             match self.peers.get_mut(&node) {
                 Some(peer) if peer.stage.is_none() => peer.load(self.now, stage, out),
                 Some(peer) if peer.stage != Some(stage) => {
-                    // A connection has one stage, and its memory is free when it ends.
+                    // A connection carries one stage. Reconnect to free the old stage's memory.
                     if let Some(peer) = self.close(node, out) {
                         self.open(peer.who, Some(stage), out);
                     }

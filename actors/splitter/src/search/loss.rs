@@ -1,27 +1,27 @@
-//! Why a computer does not help.
+//! Reasons for dropping a helper or candidate.
 
 use messages::Micros;
 use serde::{Deserialize, Serialize};
 use split::size;
 use std::fmt;
 
-/// Shown as a clause that follows the computer's name.
+/// Displayed as a clause after the computer's name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Loss {
-    /// The transport's reason.
+    /// The transport closed the connection, with its reason.
     Closed(String),
-    /// The helper's own reason.
+    /// The helper refused, with its reason.
     Refused(String),
-    /// The reason why this computer cannot read the stage's file.
+    /// This computer cannot read the stage file.
     Unreadable(String),
     NotLent,
     NotAllowed,
     NotShared,
-    /// It lacks version 2 of the protocol, or the model's architecture.
+    /// It does not support protocol version 2 or the model's architecture.
     TooOld,
-    /// It has done nothing wrong, but its offer is old or another one is better.
+    /// Not a failure: its offer is stale or a better one exists.
     Outdated,
-    /// Seven others have more memory, and a further candidate needs its place.
+    /// Seven others have more memory, and another candidate needs its connection slot.
     Smallest,
     Silent,
     Slow,
@@ -34,20 +34,20 @@ pub(crate) enum Loss {
     },
 }
 
-/// When a named computer is asked again: its user may be typing the command that allows it.
+/// Retry delay for a named computer, whose user may be about to enable lending.
 const RETRY_SOON: Micros = Micros::from_secs(2);
-/// When any other is, and one that lacks memory.
+/// Retry delay for other computers, and for those short of memory.
 pub(super) const RETRY_LATER: Micros = Micros::from_secs(20);
-/// When a helper is that answers wait for: a part of it may have restarted.
+/// Retry delay for a helper that responses are waiting on. One of its actors may have restarted.
 pub(super) const RETRY_AT_ONCE: Micros = Micros::from_millis(300);
 
 impl Loss {
-    /// Whether it is no news for the user.
+    /// Whether this reason is not worth showing to the user.
     pub(super) const fn is_harmless(&self) -> bool {
         matches!(self, Self::Outdated | Self::Smallest)
     }
 
-    /// How long a helper that is wanted is left alone after this.
+    /// Backoff before retrying a preferred helper after this loss.
     pub(super) const fn rest(&self) -> Micros {
         match self {
             Self::Outdated => Micros::ZERO,

@@ -1,11 +1,11 @@
-//! The conversation with one computer.
+//! Protocol state for one helper or candidate.
 //!
 //! ```text
 //! Asking ─Offer─▶ Measuring ─Echo─▶ Offered ─it gets a stage─▶ Loading ─Loaded─▶ Ready
 //!    └──────── once there is a plan ────▲
 //! ```
 //!
-//! In each phase it is lost if it refuses, sends a frame out of turn, or is silent.
+//! In any phase, the peer is lost if it refuses, sends an unexpected frame or goes silent.
 
 use super::loss::RETRY_LATER;
 use super::{Effect, Loss};
@@ -20,50 +20,50 @@ use split::{ALIVE_EVERY, Helper, Planner};
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Peer {
     pub(super) who: Candidate,
-    /// What it is to compute.
+    /// Its assigned stage.
     pub(super) stage: Option<Stage>,
-    /// Whether it is a helper that has been silent for so long that another one would be taken.
+    /// Whether this helper has been silent for long enough to be replaced.
     pub(super) is_suspect: bool,
     pub(super) heard: Mono,
-    /// When it was given its stage.
+    /// When its stage was assigned.
     pub(super) assigned: Mono,
     phase: Phase,
     offer: Offer,
     holdings: Option<Holdings>,
     /// Whether it has announced the architecture that the model needs.
     has_announced: bool,
-    /// The shortest time that a row has taken.
+    /// The shortest measured round trip for one row.
     trip: Micros,
     told: Mono,
-    /// When it was sent the question that it has not answered.
+    /// When the outstanding request was sent.
     asked: Option<Mono>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
     Asking,
-    /// With the number of echoes so far.
+    /// Holds the number of echoes received.
     Measuring(u32),
-    /// Since this time.
+    /// Holds the time of the offer.
     Offered(Mono),
     Loading(File),
     Ready(Digest),
 }
 
-/// The file of a stage that is loading.
+/// Transfer state of the stage file during loading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum File {
     NotAskedFor,
-    /// From this byte on.
+    /// Requested from this offset.
     AskedFor(u64),
     Sent,
 }
 
-/// What a frame means for the search.
+/// The outcome of a frame, for the search to act on.
 pub(super) enum News {
     None,
     Offer,
-    /// It lacks the file of its stage.
+    /// The peer does not have its stage file.
     Fetch,
     Reply(Reply),
 }
@@ -87,12 +87,12 @@ impl Peer {
         }
     }
 
-    /// Whether its offer has yet to come.
+    /// Whether its offer is still outstanding.
     pub(super) const fn is_pending(&self) -> bool {
         matches!(self.phase, Phase::Asking | Phase::Measuring(_))
     }
 
-    /// Whether it has made an offer, and has no stage.
+    /// Whether it has made an offer but has no stage.
     pub(super) const fn is_spare(&self) -> bool {
         matches!(self.phase, Phase::Offered(_))
     }
@@ -101,7 +101,7 @@ impl Peer {
         matches!(self.phase, Phase::Loading(File::AskedFor(_) | File::Sent))
     }
 
-    /// What its results depend on, once its stage is loaded.
+    /// Its compute digest, once its stage is loaded.
     pub(super) const fn digest(&self) -> Option<Digest> {
         match self.phase {
             Phase::Ready(digest) => Some(digest),
@@ -109,7 +109,7 @@ impl Peer {
         }
     }
 
-    /// What it has for a plan.
+    /// Its resources, as input to the planner.
     pub(super) fn terms(&self) -> Helper {
         let (mut offer, mut holdings) = (self.offer, self.holdings);
         if let Some(Stage { span, .. }) = self.stage.filter(|_| self.digest().is_some()) {
@@ -142,7 +142,7 @@ impl Peer {
         }
     }
 
-    /// Gives it a sign of life. Returns whether it has just become suspect.
+    /// Checks timeouts and sends a heartbeat if due. Returns true if it just became suspect.
     pub(super) fn watch(&mut self, now: Mono, out: &mut Vec<Effect>) -> Result<bool, Loss> {
         if now.since(self.told) >= STALLED {
             self.heard = now;
@@ -215,7 +215,7 @@ impl Peer {
         Ok(News::None)
     }
 
-    /// Has a row sent over the path a few times, if a plan is to be made.
+    /// Measures the round trip with a few row-sized echoes, unless a plan already exists.
     fn measure(
         &mut self,
         now: Mono,
@@ -251,7 +251,7 @@ impl Peer {
         out.push(Effect::Load(self.who.node, stage));
     }
 
-    /// Sends the file that it has asked for, if any.
+    /// Sends the stage file if it was requested.
     pub(super) fn send_file(&mut self, out: &mut Vec<Effect>) {
         if let Phase::Loading(File::AskedFor(from)) = self.phase {
             self.phase = Phase::Loading(File::Sent);
@@ -269,18 +269,16 @@ impl Peer {
     }
 }
 
-/// A helper that misses four signs of life is replaced, if another computer can take its stage.
+/// A helper that misses four heartbeats is replaced if another computer can take its stage.
 pub(super) const SUSPECT_AFTER: Micros = Micros::from_secs(2);
-/// A computer that sends nothing for this long is lost in any case: longer than a wireless network
-/// stalls.
+/// A peer silent for this long is always dropped. Longer than a typical Wi-Fi stall.
 pub(super) const SILENCE_MAX: Micros = Micros::from_secs(4);
-/// A sign of life that is this late means that this computer has stood still. The helper's frames
-/// may be waiting behind the tick.
+/// A heartbeat sent this late means that this computer stalled, so the helper's frames may be
+/// queued behind the tick.
 const STALLED: Micros = Micros::from_millis(1_500);
-/// How long a living helper may take for an answer: it reads a file of 100 GB for its digest, or an
-/// old processor reads a batch.
+/// Reply timeout for a live helper: enough to hash a 100 GB file or prefill a batch on an old CPU.
 const ANSWER_MAX: Micros = Micros::from_secs(900);
-/// How long it may take to get and load its stage: 40 GB at 10 Mbit/s. It goes on where it was cut.
+/// Timeout for fetching and loading a stage: 40 GB at 10 Mbit/s. Interrupted transfers resume.
 const LOAD_MAX: Micros = Micros::from_secs(9 * 3_600);
-/// The first packets of a connection are slower than later ones.
+/// Several samples are needed because a connection's first packets are slower.
 const ECHOES: u32 = 6;

@@ -1,8 +1,8 @@
-//! The way of the engine's passes through the stages. Each stage computes one pass at a time, and
-//! takes the next one while the following stage has its rows.
+//! Pipelines the engine's passes through the stages. Each stage computes one pass at a time, and
+//! starts the next while the following stage processes its output.
 //!
-//! All rows return to the owner between two stages. So helpers need no path to each other, and the
-//! owner checks each result.
+//! Rows return to the owner between stages, so helpers need no direct connections and the owner
+//! validates every result.
 
 use super::Loss;
 use bytes::Bytes;
@@ -16,36 +16,36 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) struct Pipeline {
     row_bytes: usize,
     slots: u32,
-    /// The helpers in the order of their layers. Empty while one is missing.
+    /// Helpers in layer order. Empty while one is missing.
     order: Vec<NodeId>,
-    /// The helpers that have been sent a call.
+    /// State of each helper that has been sent a call.
     lanes: BTreeMap<NodeId, Lane>,
-    /// The passes that the engine waits for, the oldest first.
+    /// Passes in flight, oldest first.
     flights: VecDeque<Flight>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Lane {
     reply: Option<Incoming>,
-    /// Whether it has read passes that begin again. Their changes must not be made twice.
+    /// Whether it may have applied passes that were restarted. Changes must not be applied twice.
     needs_reset: bool,
 }
 
-/// The reply that a helper owes.
+/// A helper's outstanding reply.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Incoming {
     rows: Vec<u8>,
     expected: usize,
-    /// Whether a pass waits for it.
+    /// Whether a pass is waiting for it.
     is_wanted: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Flight {
     pass: Pass,
-    /// The number of stages that it has passed.
+    /// The number of stages completed.
     passed: usize,
-    /// The result of the last of them. After a failure, later stages get only the changes.
+    /// The latest stage's result. After a failure, later stages receive only the cache changes.
     result: Computed,
 }
 
@@ -59,7 +59,7 @@ impl Flight {
         }
     }
 
-    /// What its next stage is sent.
+    /// The input for its next stage.
     fn next(&self, is_last: bool) -> Pass {
         let mut pass = self.pass.clone();
         pass.rows = self.result.rows.clone();
@@ -102,7 +102,7 @@ impl Pipeline {
         self.order = order;
     }
 
-    /// A helper is gone. All passes begin again with the next chain.
+    /// Removes a lost helper. All passes restart once the chain is rebuilt.
     pub(super) fn stop(&mut self, gone: NodeId) {
         self.order.clear();
         self.lanes.remove(&gone);
@@ -114,7 +114,7 @@ impl Pipeline {
         self.flights = passes.map(Flight::new).collect();
     }
 
-    /// The frames for each stage that is free and has work.
+    /// Returns the frames to send to each idle stage that has work.
     pub(super) fn take_calls(&mut self) -> Vec<(NodeId, Vec<ToHelper>)> {
         let mut calls = Vec::new();
         for (at, node) in self.order.iter().enumerate() {
@@ -137,7 +137,7 @@ impl Pipeline {
         calls
     }
 
-    /// Takes a part of a helper's reply. Returns whether the reply is complete.
+    /// Handles part of a helper's reply. Returns true if the reply is complete.
     pub(super) fn on_reply(&mut self, node: NodeId, part: Reply) -> Result<bool, Loss> {
         let lane = self.lanes.get_mut(&node).ok_or(Loss::OutOfTurn)?;
         let incoming = lane.reply.as_mut().ok_or(Loss::OutOfTurn)?;
@@ -156,7 +156,7 @@ impl Pipeline {
         Ok(true)
     }
 
-    /// The result of the oldest pass, once it has passed all stages.
+    /// Takes the oldest pass's result if it has completed all stages.
     pub(super) fn take_reply(&mut self) -> Option<Computed> {
         let is_through = |it: &mut Flight| it.passed > 0 && it.passed == self.order.len();
         self.flights.pop_front_if(is_through).map(|it| it.result)
@@ -164,7 +164,7 @@ impl Pipeline {
 }
 
 impl Incoming {
-    /// Returns the result once the rows are complete, and fit to be computed with.
+    /// Returns the result once all rows have arrived and are finite.
     fn add(&mut self, part: Reply) -> Result<Option<Computed>, Loss> {
         match &part {
             Reply::Rows(bytes) if self.rows.len() + bytes.len() <= self.expected => {
@@ -187,7 +187,7 @@ impl Incoming {
     }
 }
 
-/// Empties all sequences.
+/// A pass that clears all sequences.
 fn reset(slots: u32) -> Pass {
     let slots = (0..).take(slots as usize);
     Pass::from(Call {

@@ -1,4 +1,4 @@
-//! What happens to an answer when helpers fail.
+//! Generation under helper failures.
 
 use super::world::{Health, SLOTS, World};
 use super::{Effect, Input};
@@ -26,7 +26,7 @@ fn last_digest(rows: &[u8]) -> u32 {
     f32::from_le_bytes(rows[rows.len() - 8..][..4].try_into().unwrap()) as u32
 }
 
-/// An answer to a prompt of seven batches, of which so many are sent ahead.
+/// Generates a response to a seven-batch prompt, sending `ahead` batches in advance.
 fn answer_ahead(world: &mut World, ahead: usize) -> Result<Vec<u32>, String> {
     let mut mirror = Mirror::new(SLOTS, true, true);
     let (mut tokens, mut read) = (Vec::from_iter(0..700), 0);
@@ -46,7 +46,7 @@ fn answer_ahead(world: &mut World, ahead: usize) -> Result<Vec<u32>, String> {
     Ok(tokens)
 }
 
-/// `fault` comes before each reply, with its number.
+/// Generates a response, calling `fault` with the index of each reply before it arrives.
 fn answer(
     world: &mut World,
     fault: impl FnMut(&mut World, usize) + 'static,
@@ -59,7 +59,7 @@ fn unbroken() -> Vec<u32> {
     answer_ahead(&mut World::of_two(&[Well]), 0).unwrap()
 }
 
-/// A computer gets this health before the reply of this number.
+/// A fault that sets the health of `victim` before reply `at`.
 fn strike(victim: usize, health: Health, at: usize) -> impl FnMut(&mut World, usize) {
     move |world, reply| {
         if reply == at {
@@ -77,7 +77,7 @@ fn waits(world: &mut World) -> String {
     })
 }
 
-/// Computers with so many gibibytes, of which so many are named, beside an owner with six.
+/// An owner with 6 GiB and helpers with `rooms` GiB each. The first `named` helpers are named.
 fn household(rooms: &[u64], named: u8) -> World {
     let mut world = World::new(&vec![Well; rooms.len()], offer(6), |model| {
         (model.requirements.context, model.requirements.slots) = (2_048, 4);
@@ -90,11 +90,11 @@ fn household(rooms: &[u64], named: u8) -> World {
     world
 }
 
-/// They hold exactly the 35 layers that the owner cannot.
+/// Helper sizes that fit exactly the 35 layers that the owner cannot hold.
 const SEVEN: [u64; 7] = [9, 4, 6, 5, 8, 3, 7];
 
 #[test]
-fn the_answer_is_the_same_whenever_and_however_its_helper_fails() {
+fn output_is_unchanged_by_any_helper_failure() {
     let expected = unbroken();
     let not_a_number = Replies(&[0xFF; 8]);
     for health in [
@@ -115,7 +115,7 @@ fn the_answer_is_the_same_whenever_and_however_its_helper_fails() {
 }
 
 #[test]
-fn any_of_seven_uneven_helpers_may_be_lost_at_any_token() {
+fn survives_loss_of_any_of_seven_helpers_given_spare() {
     let expected = unbroken();
     for (victim, at) in (0..7).flat_map(|victim| (1..TOKENS + 5).map(move |at| (victim, at))) {
         let health = [Killed, Frozen][at % 2];
@@ -132,7 +132,7 @@ fn any_of_seven_uneven_helpers_may_be_lost_at_any_token() {
 }
 
 #[test]
-fn several_replace_one_and_the_rest_share_what_a_spare_cannot_hold() {
+fn repartitions_when_no_single_spare_fits() {
     for (rooms, helpers) in [
         (&[20, 20, 11, 11][..], &[1, 2, 3][..]),
         (&[30, 30, 12], &[1, 2]),
@@ -144,7 +144,7 @@ fn several_replace_one_and_the_rest_share_what_a_spare_cannot_hold() {
 }
 
 #[test]
-fn the_stages_read_the_pieces_of_a_prompt_at_the_same_time() {
+fn pipelines_prefill_across_stages() {
     let steps = |ahead| {
         let mut world = household(&[14, 14, 14], 3);
         world.compute = Micros::from_secs(1);
@@ -155,7 +155,7 @@ fn the_stages_read_the_pieces_of_a_prompt_at_the_same_time() {
 }
 
 #[test]
-fn a_released_helper_has_the_first_stage_unless_the_model_needs_more_of_it() {
+fn v1_helper_gets_first_stage_unless_model_needs_v2() {
     let mut world = household(&[20, 20], 2);
     world.cut(1, "it restarts");
     world.computers[1].health = Released;
@@ -172,7 +172,7 @@ fn a_released_helper_has_the_first_stage_unless_the_model_needs_more_of_it() {
 }
 
 #[test]
-fn a_later_architecture_goes_only_to_a_helper_that_announces_it() {
+fn new_architecture_requires_announced_support() {
     let world = |health, architecture: &str| {
         let needs = Some(architecture.to_owned());
         let mut world = World::new(&[health], offer(32), |it| {
@@ -189,7 +189,7 @@ fn a_later_architecture_goes_only_to_a_helper_that_announces_it() {
 }
 
 #[test]
-fn a_frozen_helper_costs_two_seconds_and_a_killed_one_less() {
+fn failover_takes_two_seconds_if_frozen_less_if_killed() {
     for (health, seconds) in [(Killed, 0), (Frozen, 2)] {
         let mut world = World::of_two(&[Well, Well]);
         answer(&mut world, strike(0, health, 9)).unwrap();
@@ -198,7 +198,7 @@ fn a_frozen_helper_costs_two_seconds_and_a_killed_one_less() {
 }
 
 #[test]
-fn the_second_helper_may_die_while_it_reads_the_text_again() {
+fn survives_replacement_crash_during_replay() {
     for at in 10..14 {
         let mut world = World::of_two(&[Well, Well, Well]);
         let answer = answer(&mut world, move |world, reply| {
@@ -210,7 +210,7 @@ fn the_second_helper_may_die_while_it_reads_the_text_again() {
     }
 }
 
-/// The connection to a helper breaks before these replies, and the helper stays well.
+/// A fault that drops a healthy helper's connection before each reply in `at`.
 fn hiccups(at: &'static [usize]) -> impl FnMut(&mut World, usize) {
     move |world, reply| {
         if at.contains(&reply) {
@@ -220,7 +220,7 @@ fn hiccups(at: &'static [usize]) -> impl FnMut(&mut World, usize) {
 }
 
 #[test]
-fn a_helper_that_comes_back_goes_on_whether_it_is_named_or_not() {
+fn named_or_fallback_helper_resumes_after_reconnect() {
     for helpers in [&[Well][..], &[Killed, Well]] {
         let answer = answer(&mut World::of_two(helpers), hiccups(&[9, 20]));
         assert_eq!(answer, Ok(unbroken()));
@@ -228,7 +228,7 @@ fn a_helper_that_comes_back_goes_on_whether_it_is_named_or_not() {
 }
 
 #[test]
-fn a_stage_is_fetched_in_the_middle_of_an_answer_only_if_nobody_has_it() {
+fn fetches_stage_mid_response_only_as_last_resort() {
     let lacking = |seconds| {
         let mut world = World::of_two(&[Well, Well]);
         world.until(|effect| matches!(effect, Effect::Helped { .. }).then_some(()));
@@ -260,7 +260,7 @@ fn a_stage_is_fetched_in_the_middle_of_an_answer_only_if_nobody_has_it() {
 }
 
 #[test]
-fn a_helper_that_is_back_takes_over_from_one_that_still_fetches() {
+fn recovered_helper_preempts_fetching_replacement() {
     let mut world = World::of_two(&[Well, Well]);
     world.computers[1].holdings.has_model = false;
     let mut mirror = Mirror::new(SLOTS, true, true);
@@ -276,7 +276,7 @@ fn a_helper_that_is_back_takes_over_from_one_that_still_fetches() {
 }
 
 #[test]
-fn a_replacement_whose_connection_breaks_after_a_long_fetch_is_asked_again() {
+fn retries_replacement_disconnected_during_long_fetch() {
     let (mut world, mut mirror) = (World::of_two(&[Well, Well]), Mirror::new(SLOTS, true, true));
     mirror.read(&batch(0, 0, &[1]), &mut world).unwrap();
     (world.computers[0].health, world.fetch) = (Killed, Micros::from_secs(60));
@@ -288,7 +288,7 @@ fn a_replacement_whose_connection_breaks_after_a_long_fetch_is_asked_again() {
 }
 
 #[test]
-fn two_spares_whose_files_are_wrong_do_not_keep_replacing_each_other() {
+fn does_not_flap_between_spares_with_wrong_files() {
     let mut world = World::of_two(&[Well, Mistaken, Mistaken]);
     world.until(|effect| matches!(effect, Effect::Helped { .. }).then_some(()));
     (world.computers.iter_mut()).for_each(|it| it.holdings.has_model = false);
@@ -298,7 +298,7 @@ fn two_spares_whose_files_are_wrong_do_not_keep_replacing_each_other() {
 }
 
 #[test]
-fn ten_small_computers_do_not_hide_a_large_one() {
+fn small_candidates_do_not_crowd_out_large_one() {
     let mut world = World::of_two(&[Well; 15]);
     (world.computers[1..14].iter_mut()).for_each(|it| it.offer = offer(1));
     assert_eq!(answer(&mut world, strike(0, Killed, 9)), Ok(unbroken()));
@@ -306,7 +306,7 @@ fn ten_small_computers_do_not_hide_a_large_one() {
 }
 
 #[test]
-fn the_plan_follows_the_memory_that_the_owner_has_by_then() {
+fn plans_with_latest_owner_memory() {
     let mut world = World::of_two(&[Well]);
     world.tell(Input::Room(1));
     assert!(waits(&mut world).contains("this computer has 1 MiB, but its part"));
@@ -315,7 +315,7 @@ fn the_plan_follows_the_memory_that_the_owner_has_by_then() {
 }
 
 #[test]
-fn reasons_are_in_the_order_of_names_and_not_of_ids() {
+fn sorts_failure_reasons_by_name() {
     let mut computers = [NotLending; 11];
     (computers[0], computers[2], computers[10]) = (Well, Older, Older);
     let why = answer(&mut World::of_two(&computers), strike(0, Killed, 9)).unwrap_err();
@@ -323,7 +323,7 @@ fn reasons_are_in_the_order_of_names_and_not_of_ids() {
 }
 
 #[test]
-fn with_nobody_left_there_is_one_reason_after_ten_seconds() {
+fn gives_up_after_ten_seconds_without_helpers() {
     let mut world = World::of_two(&[Well, Well, Older, NotLending]);
     world.computers[1].offer = offer(8);
     let why = answer(&mut world, strike(0, Killed, 9)).unwrap_err();
@@ -334,13 +334,13 @@ fn with_nobody_left_there_is_one_reason_after_ten_seconds() {
 }
 
 #[test]
-fn a_helper_that_loads_and_fails_each_call_is_given_up() {
+fn gives_up_on_helper_that_fails_every_call() {
     let why = answer(&mut World::of_two(&[Replies(&[])]), |_, _| {}).unwrap_err();
     assert!(why.ends_with("pc0: it returned the wrong number of rows"));
 }
 
 #[test]
-fn a_slow_path_loses_no_helper_and_counts_in_the_plan() {
+fn tolerates_high_latency_and_includes_it_in_plan() {
     let mut world = World::of_two(&[Well, Well]);
     world.delay = Micros::from_secs(3);
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
@@ -355,7 +355,7 @@ fn a_slow_path_loses_no_helper_and_counts_in_the_plan() {
 }
 
 #[test]
-fn the_owner_says_what_it_waits_for_and_goes_on_when_that_comes() {
+fn reports_wait_reason_and_proceeds_when_resolved() {
     let mut world = World::of_two(&[Killed]);
     assert_eq!(
         waits(&mut world),
@@ -367,7 +367,7 @@ fn the_owner_says_what_it_waits_for_and_goes_on_when_that_comes() {
     world.computers[0].health = NotLending;
     assert!(waits(&mut world).contains("`mesh-node lend-memory SIZE` on that computer"));
     (world.computers[0].health, world.computers[0].offer) = (Well, offer(4));
-    // Ten layers, each with four exact caches of the shortest context.
+    // Ten layers, each with four exact KV caches at the minimum context.
     let expected = "waiting for a helper: pc0: it can lend 4.0 GiB, but its part needs 10.7 GiB";
     assert_eq!(waits(&mut world), expected);
     world.computers[0].offer = offer(32);
@@ -375,15 +375,16 @@ fn the_owner_says_what_it_waits_for_and_goes_on_when_that_comes() {
 }
 
 #[test]
-fn others_stand_by_until_the_named_helper_has_had_time_to_connect() {
+fn waits_for_named_helper_before_using_fallbacks() {
     let mut world = World::of_two(&[Killed, Well]);
     world.until(|effect| matches!(effect, Effect::Planned(..)).then_some(()));
     assert_eq!(world.now.0 / 1_000_000, 10);
 }
 
-/// Random work on all sequences, some of it sent ahead, with three helpers that forget at random.
+/// Runs random operations on all sequences, some pipelined, while three helpers randomly lose
+/// state.
 #[test]
-fn helpers_that_forget_compute_the_rows_of_ones_that_do_not() {
+fn random_state_loss_does_not_change_results() {
     for seed in 0..200_u64 {
         let mut state = seed;
         let mut below = |end: usize| {
@@ -400,7 +401,7 @@ fn helpers_that_forget_compute_the_rows_of_ones_that_do_not() {
             let [slot, from] = [at, other].map(|it| u16::try_from(it).unwrap());
             let count = below(texts[other].len() + 1);
             let narrow = |count: usize| u32::try_from(count).unwrap();
-            // Mostly those that were sent ahead.
+            // The tokens usually match those sent ahead.
             let (length, shift) = (texts[at].len(), below(8) / 7);
             let ids = Vec::from_iter((0..=below(40)).map(|it| narrow(length + it + shift)));
             match below(12) {
@@ -436,7 +437,7 @@ fn helpers_that_forget_compute_the_rows_of_ones_that_do_not() {
 }
 
 #[test]
-fn neither_changes_nor_replays_are_without_end() {
+fn changes_and_replays_are_bounded() {
     struct Forgetful;
     impl Chain for Forgetful {
         fn send(&mut self, _: Pass) {}
@@ -460,7 +461,7 @@ fn neither_changes_nor_replays_are_without_end() {
 }
 
 #[test]
-fn a_state_that_a_later_helper_has_forgotten_costs_other_sequences_nothing() {
+fn lost_snapshot_does_not_replay_other_sequences() {
     let mut world = World::new(&[Well; 3], offer(13), |it| it.requirements.exact = false);
     world.named = 3;
     world.meet();
@@ -480,7 +481,7 @@ fn a_state_that_a_later_helper_has_forgotten_costs_other_sequences_nothing() {
 }
 
 #[test]
-fn a_sequence_that_a_helper_may_have_overrun_is_not_copied_there() {
+fn does_not_copy_possibly_overrun_sequence() {
     struct Recorder(Vec<Change>, Reply);
     impl Chain for Recorder {
         fn send(&mut self, pass: Pass) {
@@ -516,7 +517,7 @@ fn a_sequence_that_a_helper_may_have_overrun_is_not_copied_there() {
 }
 
 #[test]
-fn an_audience_applies_from_a_jobs_first_step_until_the_engine_has_read_its_end() {
+fn audience_applies_from_first_step_until_end_is_handled() {
     use messages::ports::engine::{Command, Event};
     let id = messages::JobId {
         origin: messages::NodeId([9; 32]),
@@ -539,7 +540,7 @@ fn an_audience_applies_from_a_jobs_first_step_until_the_engine_has_read_its_end(
 }
 
 #[test]
-fn a_pass_that_has_been_answered_restricts_no_later_helper() {
+fn completed_pass_does_not_restrict_later_helpers() {
     let mut world = World::of_two(&[Well, Well]);
     let call = messages::wire::stage::Call {
         tokens: List::truncated(batch(0, 0, &[5])),

@@ -1,6 +1,6 @@
-//! An owner and its helpers in virtual time. A row has two numbers. The first is a digest of all
-//! tokens of its sequence and of the batches that they were read in, so any lost, repeated or stale
-//! token changes all later rows. The second counts the layers that it has passed.
+//! Simulates an owner and its helpers in virtual time. Each row has two values. The first hashes
+//! the sequence's tokens and batch boundaries, so any lost, repeated or stale token changes all
+//! later rows. The second counts the layers applied.
 
 use super::{Effect, Input, Loss, Search};
 use crate::candidates::Candidate;
@@ -18,31 +18,31 @@ const TICK: Micros = Micros::from_millis(250);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Health {
     Well,
-    /// It has version 1 of the protocol.
+    /// Supports only protocol version 1.
     Released,
-    /// Its connection ends.
+    /// Its connection closes.
     Killed,
-    /// It sends nothing.
+    /// Sends nothing.
     Frozen,
-    /// It does not know the protocol.
+    /// Does not support the protocol.
     Older,
     NotLending,
-    /// It says that it has the model, but its file is another one.
+    /// Claims to have the model, but its file differs.
     Mistaken,
-    /// It is alive, and never replies to a call.
+    /// Stays alive but never replies to a call.
     Idle,
-    /// It replies so to each call.
+    /// Replies to every call with these bytes.
     Replies(&'static [u8]),
 }
 
-/// The caches of a helper: for each token, the digest so far.
+/// A helper's mock KV caches: the running digest at each token.
 #[derive(Debug, Default)]
 pub(super) struct Caches {
     slots: [Vec<u32>; SLOTS],
     pub(super) saved: BTreeMap<u64, Vec<u32>>,
-    /// The tokens that it has read.
+    /// The number of tokens processed.
     pub(super) read: usize,
-    /// Whether batches count.
+    /// Whether batch boundaries affect the digest.
     exact: bool,
     pub(super) span: Span,
 }
@@ -118,27 +118,27 @@ pub(super) struct World {
     pub(super) now: Mono,
     search: Search,
     pub(super) computers: Vec<Computer>,
-    /// So many of the first are named by the user.
+    /// The number of computers, from the first, that the user has named.
     pub(super) named: u8,
-    /// The time that each frame of a helper takes, one after the other.
+    /// Latency of each helper frame. Frames are delivered sequentially.
     pub(super) delay: Micros,
-    /// The time in which a helper computes a call.
+    /// A helper's compute time per call.
     pub(super) compute: Micros,
-    /// The time that a stage's file takes.
+    /// Transfer time of a stage file.
     pub(super) fetch: Micros,
-    /// Whether helpers that are not named may fetch it.
+    /// Whether unnamed helpers may fetch stage files.
     pub(super) shares: bool,
-    /// It comes before each reply, with its number.
+    /// Called with the index of each reply before it arrives.
     pub(super) fault: Option<Fault>,
     replies: usize,
-    /// The effects that are not for a helper.
+    /// Effects not addressed to a helper.
     pub(super) seen: Vec<Effect>,
-    /// Why nobody is left.
+    /// The reason why the search gave up.
     pub(super) alone: Option<String>,
 }
 
 impl World {
-    /// The model is changed by `edit`. The first helper lacks it, and the others have it.
+    /// `edit` customises the model. Every helper except the first has the model file.
     pub(super) fn new(helpers: &[Health], own: Offer, edit: impl Fn(&mut Model)) -> Self {
         let mut model = model("pc0");
         model.requirements.exact = true;
@@ -168,14 +168,14 @@ impl World {
         }
     }
 
-    /// One helper is enough.
+    /// A world in which the owner needs only one helper.
     pub(super) fn of_two(helpers: &[Health]) -> Self {
         let mut world = Self::new(helpers, offer(32), |_| {});
         world.meet();
         world
     }
 
-    /// The helpers that are not killed connect to the owner.
+    /// Connects all helpers that are not killed.
     pub(super) fn meet(&mut self) {
         let alive = (0..).zip(&self.computers);
         let alive = alive.filter(|(_, it)| it.health != Health::Killed);
@@ -194,13 +194,13 @@ impl World {
             .collect()
     }
 
-    /// The connection to a computer breaks.
+    /// Drops the connection to a computer.
     pub(super) fn cut(&mut self, at: usize, why: &str) {
         let node = NodeId([u8::try_from(at).unwrap(); 32]);
         self.tell(Input::Lost(node, Loss::Closed(why.to_owned())));
     }
 
-    /// Runs until there is such an effect, for an hour at most, and takes it.
+    /// Runs for up to an hour until a matching effect occurs, and removes it.
     pub(super) fn until<T>(&mut self, such: impl Fn(&Effect) -> Option<T>) -> T {
         let end = self.now + Micros::from_secs(3_600);
         loop {
@@ -371,7 +371,7 @@ impl Chain for World {
         self.tell(Input::Pass(pass));
     }
 
-    /// `Full` once nobody is left.
+    /// Returns `Full` once the search has given up.
     fn receive(&mut self) -> Computed {
         if let Some(mut fault) = self.fault.take() {
             fault(self, self.replies);
