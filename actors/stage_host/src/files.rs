@@ -1,7 +1,7 @@
-//! Whose stages are on the disk, and when they are deleted.
+//! Tracks which owners have stages on disk, and schedules their deletion.
 //!
-//! The stages of an owner go once it is out of a network that it shared with this node, or this
-//! node is. All go when the user lends no memory any more.
+//! An owner's stages are deleted when it or this node leaves a network that they shared. All stages
+//! are deleted when the user stops lending memory.
 
 use kernel::{Outbox, sometimes};
 use messages::ports::stage_runner::Command;
@@ -9,9 +9,9 @@ use messages::{Message, Micros, Mono, NetworkId, NetworkView, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Windows keeps a file until the process that uses it has ended.
+/// Initial retry delay. Windows cannot delete a file until the process using it exits.
 const RETRY: Micros = Micros::from_secs(2);
-/// A file that cannot be deleted at all is tried this often.
+/// Maximum backoff for a file that cannot be deleted.
 const RETRY_MAX: Micros = Micros::from_secs(600);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ impl Files {
         self.owners.is_empty()
     }
 
-    /// The runner has listed the folder.
+    /// Reconciles with the runner's directory listing.
     pub(crate) fn on_listed(&mut self, stored: &BTreeSet<NodeId>) {
         self.removing.retain(|owner| stored.contains(owner));
         for owner in stored.difference(&self.removing) {
@@ -40,17 +40,17 @@ impl Files {
         }
     }
 
-    /// A stage of this owner is being written.
+    /// Records that a stage is being written for this owner.
     pub(crate) fn add(&mut self, owner: NodeId) {
         self.owners.entry(owner).or_default();
     }
 
-    /// Whether a deletion could still hit a new stage of this owner.
+    /// Whether a pending deletion could still remove a new stage from this owner.
     pub(crate) fn is_removing(&self, owner: NodeId) -> bool {
         self.removing.contains(&owner)
     }
 
-    /// Returns the owners whose stages are deleted now. `networks` are all of this node's.
+    /// Returns the owners whose stages are now being deleted. `networks` must be complete.
     pub(crate) fn review(
         &mut self,
         now: Mono,
@@ -62,7 +62,7 @@ impl Files {
             let has_owner = |it: &&NetworkView| it.others().iter().any(|it| it.node == *owner);
             let shared = networks.iter().filter(is_in).filter(has_owner);
             let was = std::mem::replace(before, shared.map(|it| it.id).collect());
-            // The roster of a large network lists a new member up to a second after its admission.
+            // In a large network, the roster can lag a member's admission by up to a second.
             before.is_empty() && !has_loan(*owner) || !was.is_subset(before)
         };
         let left = Vec::from_iter(self.owners.extract_if(.., has_left).map(|(owner, _)| owner));

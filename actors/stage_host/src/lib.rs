@@ -1,18 +1,18 @@
-//! StageHost: the stages that this node computes for members' split models.
+//! StageHost: runs stages of other members' split models on this node.
 //!
 //! # Role
-//! The only writer of the loans of memory. For each owner that connects it offers what the user
-//! lends, gets the stage, has it loaded, passes calls on, and gives the memory back. It deletes the
-//! stages of owners that are no members any more. Its runner has the files and the processes.
+//! The sole writer of memory loans. For each owner that connects, it offers the memory that the
+//! user lends, fetches and loads the stage, forwards calls and finally frees the memory. It deletes
+//! the stages of former members. Its runner manages the files and processes.
 //!
 //! # Inputs
-//! `stage_host::Input`: connections and their events from the transport, its runner's events,
-//! networks from the observer, terms from the lender. `Down` of each of them. Queries.
+//! `stage_host::Input`: connections and their events from the transport, runner events, networks
+//! from the observer and terms from the lender. `Down` for each of these. Queries.
 //!
 //! # Output
-//! To the transport: frames, a sign of life twice a second, and a reason before each close. To the
-//! lender: the tokens of each owner, once a second. To its runner: the operations of each loan, in
-//! this order.
+//! To the transport: frames, two heartbeats per second and a reason before each close. To the
+//! lender: each owner's token counts, once per second. To the runner: each loan's operations, in
+//! this order:
 //!
 //! ```text
 //! Inspect ▶ Measure ▶ Find ▶ Open, Append… ▶ Check ▶ Load ▶ Call… ▶ End
@@ -26,18 +26,17 @@
 //! | runner down       | idle, helping | starting   |
 //!
 //! # Invariants
-//! No stage loads beyond the user's limit, and memory counts until its process has ended. A pause,
-//! a lower limit or a closed network ends the loans in the step that learns of it. A loan holds
-//! sixteen frames and the rows of one call at most. Without a loan or a stored stage it follows no
-//! network.
+//! No stage loads beyond the user's limit, and memory counts as lent until its process exits. A
+//! pause, a lower limit or a closed network ends the loans within the same step. A loan buffers at
+//! most sixteen frames and one call's rows. With no loans or stored stages, it follows no network.
 //!
 //! # Failure
-//! None of its own. Without its runner or the transport all loans end. Until the lender and the
-//! observer have reported, owners wait for eight seconds and are then refused.
+//! The stage host itself does not fail. If the runner or transport goes down, all loans end. Until
+//! the lender and observer have reported, owners are refused after waiting eight seconds.
 //!
 //! # After restart
-//! Its connections are closed, and it lends nothing until the earlier processes have ended. Owners
-//! connect again, and find their stages on the disk.
+//! Its connections are closed, and it lends nothing until the old processes have exited. Owners
+//! reconnect and reuse their stages on disk.
 
 mod files;
 mod loan;
@@ -64,28 +63,28 @@ use refusal::Refusal;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The transport has 32 connections, and as many loans may wait for their memory to be freed.
+/// The transport's 32 connections, plus as many closed loans waiting for their memory to be freed.
 const LOANS_MAX: usize = 64;
-/// A report for each token would cost the lender more than the token costs here.
+/// Usage is batched because a report per token would cost more than computing the token.
 const REPORT_EVERY: Micros = Micros::from_secs(1);
 
-/// The loans of a node.
+/// Manages a node's memory loans.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct StageHost {
     loans: BTreeMap<Token, Loan>,
     files: Files,
     /// `None` until the lender has reported.
     terms: Option<Terms>,
-    /// The networks that must have reported before any stage is deleted.
+    /// Networks that must report before any stage is deleted.
     expected: BTreeSet<NetworkId>,
-    /// `None` while it does not follow them.
+    /// `None` while not subscribed to the networks.
     networks: Option<Vec<NetworkView>>,
-    /// The last `Reset` of the runner, and whether it was answered.
+    /// Token of the last `Reset` sent to the runner, and whether it was answered.
     reset: Token,
     is_ready: bool,
-    /// The last measurement.
+    /// The last speed measurement.
     speed: Option<Speed>,
-    /// When the lender was last told of the work.
+    /// When usage was last reported to the lender.
     reported: Mono,
 }
 
@@ -96,7 +95,7 @@ struct Speed {
 }
 
 impl StageHost {
-    /// A stage host that lends nothing yet.
+    /// Creates a stage host with no loans.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         Self {
@@ -165,7 +164,7 @@ impl StageHost {
                 if let Err(why) = loan.on_frame(now, frame, out) {
                     loan.refuse(&why, out);
                 } else if is_ask {
-                    // The owner has given the earlier connection up, and needs its memory.
+                    // The owner has abandoned its earlier connection and needs that memory.
                     let (owner, model) = (loan.owner, loan.model());
                     let earlier = self.loans.range_mut(..link).map(|(_, it)| it);
                     for earlier in earlier.filter(|it| it.owner == owner && it.model() == model) {
@@ -173,7 +172,7 @@ impl StageHost {
                     }
                 }
             }
-            // Its `Close` may have been lost.
+            // An earlier `Close` may have been lost.
             (stage_link::Event::Frame(_), None) => {
                 out.tell(stage_link::Command::Close(Link(End::Helper, link)).into());
             }
@@ -199,7 +198,7 @@ impl StageHost {
     }
 
     fn on_outcome(&mut self, now: Mono, link: Token, outcome: Outcome, out: &mut Outbox) {
-        // An owner that asks about no model wants to know what it could have in place of its loans.
+        // In a survey (no model), the owner's own loans count as available memory.
         let survey = self
             .loans
             .get(&link)
@@ -221,7 +220,7 @@ impl StageHost {
                 bytes_per_second: *speed,
             });
         }
-        // On Windows a stage of this node's own file is written too.
+        // On Windows, even a stage from a local model file is written to disk.
         let may_write = matches!(outcome, Outcome::Found(_));
         if let Err(why) = loan.on_outcome(now, outcome, budget, out) {
             loan.refuse(&why, out);
@@ -244,7 +243,7 @@ impl StageHost {
         }
     }
 
-    /// Bytes of all loans, of those that are ending too.
+    /// Total bytes lent, including loans that are ending.
     fn lent(&self) -> u64 {
         self.loans.values().map(|loan| loan.bytes).sum()
     }
@@ -260,7 +259,7 @@ impl StageHost {
         }
     }
 
-    /// Whether the user lends to the owner of a loan now; `None` while that is not known.
+    /// Whether lending to this loan's owner is currently allowed, or `None` if not yet known.
     fn is_allowed(&self, loan: &Loan) -> Option<bool> {
         if self.terms?.is_held {
             return Some(false);
@@ -271,7 +270,7 @@ impl StageHost {
         (is_open || views.len() == loan.networks.len()).then_some(is_open)
     }
 
-    /// Whether a waiting loan is to be admitted now.
+    /// Whether to admit a waiting loan now. Fails if the loan must be refused.
     fn judge(&self, now: Mono, loan: &Loan) -> Result<bool, Refusal> {
         let is_allowed = self.is_allowed(loan);
         if is_allowed == Some(false) && loan.phase != Phase::Connected {
@@ -292,7 +291,7 @@ impl StageHost {
         }
     }
 
-    /// Makes the offers whose speed is known, and begins the next measurement.
+    /// Sends offers whose speed is known and starts the next measurement.
     fn measure(&mut self, now: Mono, out: &mut Outbox) {
         let is_measuring = |loan: &Loan| matches!(loan.phase, Phase::Measuring(_));
         let mut is_busy = self.loans.values().any(is_measuring);
@@ -308,7 +307,7 @@ impl StageHost {
         }
     }
 
-    /// Tells the lender of the work. The signs of life wake this actor often enough.
+    /// Reports usage to the lender. Heartbeats wake this actor often enough for that.
     fn report(&mut self, now: Mono, out: &mut Outbox) {
         let is_due = now.since(self.reported) >= REPORT_EVERY;
         for loan in self.loans.values_mut().filter(|it| is_due || !it.is_open()) {
@@ -331,7 +330,7 @@ impl StageHost {
         }
     }
 
-    /// The next `Reset` frees the memory of all loans, and nothing is lent before its answer.
+    /// Drops admitted loans. The next `Reset` frees their memory; lending resumes after its reply.
     fn lose_runner(&mut self, out: &mut Outbox) {
         self.is_ready = false;
         for (_, mut loan) in self.loans.extract_if(.., |_, loan| loan.is_admitted()) {
@@ -350,7 +349,7 @@ impl StageHost {
         }
     }
 
-    /// Ends each step.
+    /// Runs at the end of every step.
     fn advance(&mut self, time: Now, out: &mut Outbox) {
         let now = time.mono;
         let open = self.loans.iter().filter(|(_, loan)| loan.is_open());
@@ -372,7 +371,7 @@ impl StageHost {
             self.files.remove_all(now);
         }
         self.files.advance(now, out);
-        // It follows the networks only while they matter: a community has a thousand members.
+        // Subscribe to the networks only when needed, as a community has a thousand members.
         let is_needed = !self.loans.is_empty() || !self.files.is_empty();
         if is_needed && self.networks.is_none() {
             self.networks = Some(Vec::new());

@@ -1,4 +1,4 @@
-//! One connection of an owner, and the memory that is lent to it.
+//! A loan: one owner's connection and the memory lent to it.
 
 use crate::refusal::Refusal;
 use bytes::Bytes;
@@ -16,14 +16,14 @@ use messages::{Label, List, Message, Micros, ModelId, Mono, NetworkId, NodeId, T
 use serde::{Deserialize, Serialize};
 use split::{ALIVE_EVERY, Planner, state_cache};
 
-/// After this the memory is free again. The owner has given this helper up long before.
+/// A silent owner's memory is freed after this. Far longer than the owner's own timeout.
 const OWNER_SILENCE: Micros = Micros::from_secs(15);
-/// What the system may take to free the memory of a large stage, on a GPU too. Memory that is not
-/// free by then is not offered.
+/// Time allowed for the system to free a large stage, including on a GPU. Memory still in use after
+/// that is not offered.
 const FREE_WAIT: Micros = Micros::from_secs(8);
-/// The embeddings of the largest vocabulary, at 16 bits a number.
+/// Size of the largest vocabulary's embedding table at 16-bit precision.
 const TABLE_MAX: u64 = 4 << 30;
-/// The tensors of a stage outside its layers: a norm, and two tables of 256 rows at most.
+/// Limit for a stage's non-layer tensors: a norm and two tables of at most 256 rows.
 const HEAD_MAX: u64 = 33 << 20;
 static ZEROS: [u8; PIECE_BYTES] = [0; PIECE_BYTES];
 
@@ -36,22 +36,22 @@ pub(crate) struct Loan {
     ask: Option<Ask>,
     pub(crate) phase: Phase,
     offer: Offer,
-    /// The version of the protocol on its connection.
+    /// The connection's protocol version.
     version: u8,
     holdings: Holdings,
-    /// What has arrived of the next call's input.
+    /// The input received so far for the next call.
     input: Input,
-    /// They count until the runner reports that they are free.
+    /// Bytes lent. They count until the runner reports them freed.
     pub(crate) bytes: u64,
-    /// The layers that they hold.
+    /// The layers loaded.
     span: Span,
-    /// The work that the lender has not been told of.
+    /// Usage not yet reported to the lender.
     pub(crate) used: Used,
     heard: Mono,
     told: Mono,
     /// Batches that the transport has not written yet.
     unsent: usize,
-    /// Pieces that the runner has not written yet. Their frames are not confirmed until then.
+    /// Pieces that the runner has not written yet. Their frames are acknowledged only then.
     unwritten: usize,
 }
 
@@ -59,39 +59,39 @@ pub(crate) struct Loan {
 struct Input {
     rows: Vec<u8>,
     picture: Option<Box<Picture>>,
-    /// Bytes of the rows of the largest call.
+    /// Maximum size of one call's rows, in bytes.
     most: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
     Connected,
-    /// It has asked, and waits for its verdict until this time.
+    /// `Ask` was received, and admission is pending until this deadline.
     Waiting(Mono),
     Inspecting,
-    /// One measurement runs at a time.
+    /// Waiting to be measured. Only one measurement runs at a time.
     Queued(Sample),
     Measuring(Sample),
     Offered,
     Finding(Stage),
     Opening(Stage),
-    /// With the bytes of the file that have arrived.
+    /// Holds the number of file bytes received.
     Fetching(Stage, u64),
     Checking(Stage),
     Loading,
     Ready,
     Computing,
-    /// The connection is closed, and the runner frees the memory.
+    /// The connection is closed and the runner is freeing the memory.
     Ending,
     Over,
 }
 
-/// The memory of this computer, as one loan sees it.
+/// The lending budget that applies to one loan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budget {
-    /// What the user lends to all members together.
+    /// The user's limit across all members.
     pub(crate) limit: Option<u64>,
-    /// What is lent now.
+    /// Bytes currently lent.
     pub(crate) lent: u64,
 }
 
@@ -127,7 +127,7 @@ impl Loan {
         self.ask.as_ref().map(|ask| ask.model)
     }
 
-    /// What users are shown of it, while it holds memory.
+    /// The user-facing summary, while the loan holds memory.
     pub(crate) fn shown(&self) -> Option<group::Loan> {
         let ask = self
             .ask
@@ -141,7 +141,7 @@ impl Loan {
         })
     }
 
-    /// A helper sees no requests. A token that comes alone in its sequence counts as written.
+    /// Counts usage. A helper sees no requests, so a sequence's lone token counts as decode.
     fn count(&mut self, pass: &Pass) {
         let parts = pass.call.tokens.chunk_by(|one, next| one.slot == next.slot);
         let written = parts.filter(|part| part.len() == 1).count();
@@ -156,7 +156,7 @@ impl Loan {
         !matches!(self.phase, Phase::Ending | Phase::Over)
     }
 
-    /// Whether the runner knows it.
+    /// Whether the runner knows about this loan.
     pub(crate) const fn is_admitted(&self) -> bool {
         !matches!(
             self.phase,
@@ -225,7 +225,7 @@ impl Loan {
                 self.unwritten += 1;
                 return Ok(());
             }
-            // Each reply may have tens of megabytes, which no limit counts.
+            // A reply can be tens of megabytes, which no memory limit accounts for.
             (ToHelper::Call(_), _) if self.unsent > 1 => return Err(Refusal::NotReading),
             (ToHelper::Call(call), Phase::Ready) => {
                 let pass = Pass {
@@ -250,7 +250,7 @@ impl Loan {
     }
 
     fn find(&mut self, stage: Stage, out: &mut Outbox) -> Result<(), Refusal> {
-        // The embeddings take no memory, and never more than the layers.
+        // Embeddings are not loaded into memory, and are never larger than the layers.
         let most = self.offer.room.saturating_mul(2).saturating_add(TABLE_MAX);
         let is_sized = (1..=SLOTS_MAX).contains(&(stage.slots as usize))
             && (1..=CONTEXT_MAX).contains(&stage.context)
@@ -289,7 +289,7 @@ impl Loan {
                 self.send(now, vec![FromHelper::Fetch(there)], out);
             }
             (Outcome::Written, Phase::Fetching(stage, received)) => {
-                // A slow disk holds the owner up, which is no silence.
+                // Backpressure from a slow disk does not count as owner silence.
                 (self.unwritten, self.heard) = (self.unwritten.saturating_sub(1), now);
                 self.confirm(out);
                 if self.unwritten == 0 && received == stage.bytes {
@@ -330,7 +330,7 @@ impl Loan {
         }
     }
 
-    /// Judges a stage by its own header, whatever its owner has said of it.
+    /// Validates a stage against its own header, not the owner's claims, and loads it.
     fn load(
         &mut self,
         stage: Stage,
@@ -338,7 +338,7 @@ impl Loan {
         budget: Budget,
         out: &mut Outbox,
     ) -> Result<(), Refusal> {
-        // Its file numbers the layers from 0.
+        // The stage file numbers its layers from 0.
         let span = Span::between(0, stage.span.layers);
         let needed = Planner(costs).helper(Stage { span, ..stage }, self.offer.is_gpu);
         let is_stage = costs.layers.len() == span.layers as usize
@@ -347,7 +347,7 @@ impl Loan {
             return Err(Refusal::TooLarge);
         }
         let state_cache = state_cache(self.offer, needed);
-        // With GPUs the states are in main memory, which the limit is not about.
+        // With GPUs, the state cache is in main memory, which the limit does not cover.
         let bytes = needed + if self.offer.is_gpu { 0 } else { state_cache };
         if budget.lent.saturating_add(bytes) > budget.limit.unwrap_or(0) {
             sometimes!(true, "stage host: two owners want the same memory");
@@ -373,7 +373,7 @@ impl Loan {
         all.into_iter().flatten().min().filter(|_| self.is_open())
     }
 
-    /// Watches the owner, and gives it a sign of life.
+    /// Checks the owner's liveness and sends a heartbeat if due.
     pub(crate) fn keep_alive(&mut self, now: Mono, out: &mut Outbox) -> Result<(), Refusal> {
         if self.silent_at().is_some_and(|at| at <= now) {
             sometimes!(true, "stage host: an owner falls silent");
@@ -393,7 +393,7 @@ impl Loan {
         self.end(Some(FromHelper::Refused(why)), out);
     }
 
-    /// Closes the connection after a last frame, and has the runner free the memory.
+    /// Sends an optional last frame, closes the connection and tells the runner to free the memory.
     pub(crate) fn end(&mut self, last: Option<FromHelper>, out: &mut Outbox) {
         if !self.is_open() {
             return;

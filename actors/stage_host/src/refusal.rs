@@ -1,11 +1,11 @@
-//! Why a loan ends.
+//! Reasons for refusing or ending a loan.
 
 use std::fmt;
 
-/// Shown to the owner as a clause that follows this computer's name.
+/// Shown to the owner as a clause after this computer's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The runner's reason.
+    /// The runner failed, with its reason.
     Failed(String),
     NotNow,
     TakenBack,

@@ -1,4 +1,4 @@
-//! The stage host with owners that keep the rules, and with owners that do not.
+//! Stage host tests with well-behaved and misbehaving owners.
 
 use super::*;
 use kernel::{Bench, Effect, Harness};
@@ -14,9 +14,9 @@ use messages::{
 const GIB: u64 = 1 << 30;
 const FAMILY: NetworkId = NetworkId([1; 32]);
 const ANNA: NodeId = NodeId([1; 32]);
-/// The connection of an owner that has version 2.
+/// Link id of an owner that speaks protocol version 2.
 const SECOND: u64 = 77;
-/// The connection of an owner that has version 1.
+/// Link id of an owner that speaks protocol version 1.
 const RELEASED: u64 = 99;
 const STAGE: Stage = Stage {
     span: Span::between(8, 12),
@@ -27,7 +27,7 @@ const STAGE: Stage = Stage {
     bytes: 10,
 };
 
-/// Keeps all that the stage host has sent.
+/// Records every message that the stage host sends.
 struct Rig {
     bench: Bench<StageHost>,
     sent: Vec<Message>,
@@ -100,7 +100,7 @@ fn costs(layers: usize) -> Costs {
 }
 
 impl Rig {
-    /// Its user lends six gibibytes.
+    /// A stage host that lends 6 GiB.
     fn new(stored: &[NodeId]) -> Self {
         let networks = vec![FAMILY];
         let host = StageHost::new(Seed { networks }, Ctx::seeded(1));
@@ -169,7 +169,7 @@ impl Rig {
         self.outcome(link, Outcome::Loaded(Digest([0; 32])));
     }
 
-    /// The last frame that a connection was sent.
+    /// The last frame sent on a connection.
     fn last(&self, link: u64) -> Option<FromHelper> {
         self.sent.iter().rev().find_map(|message| {
             let Message::Transport(transport::Command::Stage(Command::ToOwner(to, frames))) =
@@ -203,7 +203,7 @@ impl Rig {
 }
 
 #[test]
-fn a_loan_ends_in_the_step_that_learns_of_a_change() {
+fn ends_loan_immediately_on_policy_change() {
     for (change, why) in [
         (terms(true, 6), Refusal::NotNow),
         (terms(false, 2), Refusal::TakenBack),
@@ -229,7 +229,7 @@ fn a_loan_ends_in_the_step_that_learns_of_a_change() {
 }
 
 #[test]
-fn a_new_connection_waits_for_the_memory_of_the_one_that_it_replaces() {
+fn reconnect_waits_for_old_loan_to_be_freed() {
     let mut rig = Rig::new(&[]);
     rig.offer(1, 1);
     rig.load(1, costs(4));
@@ -241,7 +241,7 @@ fn a_new_connection_waits_for_the_memory_of_the_one_that_it_replaces() {
 }
 
 #[test]
-fn the_same_memory_is_offered_twice_and_lent_once() {
+fn offers_memory_twice_but_lends_it_once() {
     let mut rig = Rig::new(&[]);
     for link in [1, 2] {
         rig.offer(link.into(), link);
@@ -252,7 +252,7 @@ fn the_same_memory_is_offered_twice_and_lent_once() {
 }
 
 #[test]
-fn an_owner_that_breaks_the_rules_is_refused() {
+fn refuses_protocol_violations() {
     type Act = fn(&mut Rig);
     let cases: [(Act, Refusal); 6] = [
         (
@@ -294,7 +294,7 @@ fn an_owner_that_breaks_the_rules_is_refused() {
 }
 
 #[test]
-fn a_slow_disk_holds_the_owner_up_and_is_no_silence() {
+fn slow_disk_applies_backpressure_without_timeout() {
     let mut rig = Rig::new(&[]);
     rig.offer(1, 1);
     rig.fetch(1);
@@ -309,7 +309,7 @@ fn a_slow_disk_holds_the_owner_up_and_is_no_silence() {
 }
 
 #[test]
-fn nobody_is_served_until_the_network_and_the_runner_have_reported() {
+fn refuses_until_network_and_runner_report() {
     for has_runner in [true, false] {
         let mut rig = Rig::new(&[]);
         rig.ask(1, 1);
@@ -324,7 +324,7 @@ fn nobody_is_served_until_the_network_and_the_runner_have_reported() {
 }
 
 #[test]
-fn the_stages_of_a_former_member_are_deleted_until_they_are_gone() {
+fn retries_deleting_former_members_stages() {
     let mut rig = Rig::new(&[ANNA]);
     assert_eq!(rig.tell(view(true, true)), []);
     let remove = Message::StageRunner(Runner::Remove([ANNA].into()));
@@ -336,7 +336,7 @@ fn the_stages_of_a_former_member_are_deleted_until_they_are_gone() {
 }
 
 #[test]
-fn no_stage_is_deleted_while_a_network_is_loading_or_its_new_member_is_not_listed() {
+fn keeps_stages_while_membership_is_incomplete() {
     let (mut rig, mut loading) = (Rig::new(&[ANNA]), view(true, false));
     if let Input::Network(view) = &mut loading {
         view.all.push(NetworkId([2; 32]));
@@ -350,7 +350,7 @@ fn no_stage_is_deleted_while_a_network_is_loading_or_its_new_member_is_not_liste
 }
 
 #[test]
-fn replies_do_not_pile_up_for_an_owner_that_does_not_read() {
+fn refuses_owner_that_does_not_read_replies() {
     let mut rig = Rig::new(&[]);
     rig.offer(1, 1);
     rig.load(1, costs(4));
@@ -359,7 +359,7 @@ fn replies_do_not_pile_up_for_an_owner_that_does_not_read() {
 }
 
 #[test]
-fn the_page_has_each_change_of_phase() {
+fn documented_transitions_match_behaviour() {
     fn load(rig: &mut Rig) {
         let link = rig.bench.actor.loans.len() as u64 + 1;
         rig.offer(link, u8::try_from(link).unwrap());
@@ -394,7 +394,7 @@ fn the_page_has_each_change_of_phase() {
 }
 
 #[test]
-fn stages_outlast_a_pause_and_go_when_the_user_lends_no_memory() {
+fn deletes_stages_when_lending_stops_not_on_pause() {
     let mut rig = Rig::new(&[ANNA]);
     rig.tell(view(true, true));
     let remove = Message::StageRunner(Runner::Remove([ANNA].into()));
@@ -404,7 +404,7 @@ fn stages_outlast_a_pause_and_go_when_the_user_lends_no_memory() {
 }
 
 #[test]
-fn a_released_owner_gets_no_frame_of_version_2() {
+fn offer_frames_match_protocol_version() {
     let mut rig = Rig::new(&[]);
     rig.offer(RELEASED, 1);
     rig.offer(1, 2);
@@ -428,7 +428,7 @@ fn a_released_owner_gets_no_frame_of_version_2() {
 }
 
 #[test]
-fn the_rows_before_a_call_go_with_it_and_are_bounded() {
+fn buffers_bounded_rows_for_next_call() {
     let mut rig = Rig::new(&[]);
     rig.offer(1, 1);
     rig.load(1, costs(4));
@@ -449,7 +449,7 @@ fn the_rows_before_a_call_go_with_it_and_are_bounded() {
 }
 
 #[test]
-fn a_loan_is_shown_and_counted_and_its_owner_may_plan_with_its_memory() {
+fn loan_is_listed_metered_and_offered_in_survey() {
     let mut rig = Rig::new(&[]);
     rig.offer(1, 1);
     rig.load(1, costs(4));
