@@ -1,17 +1,17 @@
-//! Steward: changes of membership that take several steps.
+//! Steward: carries out multi-step membership changes.
 //!
 //! # Role
-//! Removes members, hands a network over and names co-owners. Each such change gives new tickets
-//! to some members and then revokes old ones, by queries to the network's roster. The steward is
-//! the only writer of the table of unfinished changes. It also decides when a community that does
-//! not let this node in is asked again.
+//! Removes members, transfers networks and appoints co-owners. Each change issues new tickets to
+//! some members and then revokes the old ones, through queries to the network's roster. The steward
+//! is the sole writer of the table of unfinished changes. It also schedules readmission attempts
+//! when a community refuses this node.
 //!
 //! # Inputs
-//! `steward::Input`: changes from the control socket, answers of rosters and of the store, networks
-//! from the observer. `Down` of the observer.
+//! `steward::Input`: changes from the control socket, replies from rosters and the store, and
+//! networks from the observer. `Down` for the observer.
 //!
 //! # Output
-//! One answer for each change, and `Readmit`, to the control socket. Each change takes these steps.
+//! To the control socket: one reply per change, and `Readmit`. Each change follows these steps:
 //!
 //! ```text
 //! store the row ▶ Invite, Renew… ▶ wait until they are taken ▶ TicketRevoke… ▶ delete the row
@@ -24,17 +24,17 @@
 //! | last row is deleted  | changing | idle       |
 //!
 //! # Invariants
-//! Nothing is revoked before each member who stays was offered its ticket. A row is deleted only
-//! when its revocations are durable or refused. A full disk delays no revocation. A replacement
-//! ticket has no more rights, and no later expiry, than the one that it replaces.
+//! Nothing is revoked until every remaining member has been offered its new ticket. A row is
+//! deleted only once its revocations are durable or refused. A full disk never delays a revocation.
+//! A replacement ticket never has more rights or a later expiry than the original.
 //!
 //! # Failure
-//! None of its own. A query or a write without an answer is repeated. If the roster refuses a new
-//! ticket while the user waits, the change ends before anything is revoked.
+//! The steward itself does not fail. Unanswered queries and writes are retried. If the roster
+//! refuses a new ticket while the user is waiting, the change aborts before revoking anything.
 //!
 //! # After restart
-//! It reads the unfinished changes, waits up to 15 s for the members who stay, and goes on. Nobody
-//! waits for the answer then, so members who got no ticket are named in the log.
+//! It loads unfinished changes, waits up to 15 s for the remaining members, and resumes. No caller
+//! is waiting by then, so members left without a ticket are logged.
 
 mod progress;
 mod readmission;
@@ -55,27 +55,27 @@ use readmission::Readmission;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Changes underway: as many as the control socket has connections.
+/// Maximum concurrent changes, equal to the control socket's connection limit.
 const CHANGES_MAX: usize = 32;
-/// The wait for the store's rows before it is asked again.
+/// Retry timeout for loading rows from the store.
 const LOAD_WAIT: Micros = Micros::from_secs(5);
 
-/// The changes of membership of one node.
+/// Manages one node's membership changes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Steward {
-    /// By the name of their rows.
+    /// Keyed by row name.
     changes: BTreeMap<Bytes, Progress>,
     networks: BTreeMap<NetworkId, Network>,
-    /// The names of this incarnation's rows begin with these bytes.
+    /// Prefix of the row names created by this incarnation.
     prefix: Vec<u8>,
-    /// The last number of a query, a write or a row.
+    /// The last id issued for a query, write or row.
     last: Token,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Network {
     view: Option<NetworkView>,
-    /// When the store is asked for its rows; `None` once it has answered.
+    /// When to request the rows from the store, or `None` once loaded.
     load_at: Option<Mono>,
     readmission: Readmission,
 }
@@ -91,7 +91,7 @@ impl Default for Network {
 }
 
 impl Steward {
-    /// A steward that has read nothing yet.
+    /// Creates a steward with no changes loaded.
     #[must_use]
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         let networks = seed.networks.into_iter();
@@ -150,7 +150,7 @@ impl Steward {
         for (key, value) in rows.into_iter().filter(is_earlier) {
             sometimes!(true, "steward: an interrupted change goes on");
             let change = messages::read_whole(&value).filter(|it: &Change| it.network == id);
-            // A damaged row is an empty change, which deletes it.
+            // Treat a corrupt row as an empty change, which deletes the row.
             let change = change.unwrap_or(Change {
                 network: id,
                 renewals: messages::List::new(),
@@ -161,7 +161,7 @@ impl Steward {
         }
     }
 
-    /// Ends each step.
+    /// Runs at the end of every step.
     fn advance(&mut self, now: Mono, out: &mut Outbox) {
         for (id, network) in &mut self.networks {
             if network.load_at.is_some_and(|at| at <= now) {

@@ -1,4 +1,4 @@
-//! One change, from its row in the database to the deletion of that row.
+//! State machine for one change, from storing its row to deleting it.
 
 use bytes::Bytes;
 use kernel::{Outbox, sometimes};
@@ -13,19 +13,19 @@ use messages::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A query or a write without an answer is repeated after this, then after twice as long each time.
+/// Initial retry timeout for an unanswered query or write. Doubles on each attempt.
 const ANSWER_WAIT: Micros = Micros::from_secs(5);
-/// The same for a roster that starts or is busy.
+/// Initial backoff when the roster is starting or busy.
 const LATER: Micros = Micros::from_millis(250);
 const RETRY_MAX: Micros = Micros::from_secs(60);
-/// A new ticket is given up after so many such tries, in eight seconds. A revocation never is.
+/// Attempts per new ticket, taking about eight seconds. Revocations are retried forever.
 const TICKET_TRIES: u32 = 6;
-/// Three round trips over a relay, and a report of a large network.
+/// Time for members to accept: three relayed round trips plus a large network's report.
 const TAKE_WAIT: Micros = Micros::from_secs(4);
-/// A node that has restarted has met its members by then, through a relay too.
+/// Time for a restarted node to reconnect to its members, even through a relay.
 const MEETING: Micros = Micros::from_secs(15);
 
-/// The time, the numbers and the outbox of one step.
+/// The clock, token counter and outbox for one step.
 pub(crate) struct Step<'a> {
     now: Mono,
     last: &'a mut Token,
@@ -45,24 +45,24 @@ impl<'a> Step<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
-    /// After a restart: the members who stay connect again.
+    /// Waiting for the remaining members to reconnect after a restart.
     Meeting,
     Storing,
-    /// The roster makes a ticket for the next renewal.
+    /// The roster is issuing a ticket for the next renewal.
     Inviting,
-    /// The roster sends this ticket to its member.
+    /// The roster is sending this ticket to its member.
     Offering(String),
-    /// Members take their tickets.
+    /// Waiting for members to accept their tickets.
     Confirming,
-    /// The roster revokes the first of the tickets that are left.
+    /// The roster is revoking the next ticket.
     Revoking,
-    /// The revocations that are left are in force, and wait for the disk.
+    /// The remaining revocations are in effect but not yet durable.
     Unsaved,
     Deleting,
     Over,
 }
 
-/// A ticket that was sent, and the place of its member among the renewals.
+/// A sent ticket and the index of its renewal.
 #[derive(Debug, Serialize, Deserialize)]
 struct Offered {
     at: usize,
@@ -73,22 +73,22 @@ struct Offered {
 pub(crate) struct Progress {
     row: Bytes,
     change: Change,
-    /// The command that waits; `None` after a restart.
+    /// The query awaiting the result, or `None` after a restart.
     asker: Option<QueryId>,
-    /// False once the store has refused the row.
+    /// False once the store has failed to write the row.
     may_be_stored: bool,
     is_reported: bool,
     phase: Phase,
-    /// Names the query or the write of this phase. A repetition keeps it, so any answer counts.
+    /// Identifies this phase's query or write. Retries reuse it, so a reply to any attempt counts.
     token: Token,
-    /// When the phase ends, or its query is repeated.
+    /// When the phase times out or its query is retried.
     due: Mono,
     tries: u32,
     renewed: Vec<Renewed>,
     offered: Vec<Offered>,
-    /// The members who took their tickets before the restart. A second one would outlast a removal.
+    /// Members that accepted a ticket before the restart. A second ticket would survive a removal.
     taken_before: Vec<NodeId>,
-    /// The revocations that the roster has yet to answer, the next one last.
+    /// Pending revocations, in reverse order.
     left: Vec<TicketKey>,
     unsaved: Vec<TicketKey>,
     error: Option<Error>,
@@ -136,7 +136,7 @@ impl Progress {
         self.phase == Phase::Over
     }
 
-    /// The query or the write whose answer it waits for.
+    /// The token of the query or write in flight.
     pub(crate) const fn awaited(&self) -> Option<Token> {
         match self.phase {
             Phase::Storing
@@ -161,7 +161,7 @@ impl Progress {
 
     pub(crate) fn on_written(&mut self, is_durable: bool, step: &mut Step<'_>) {
         if self.phase == Phase::Storing {
-            // A full disk must not keep anybody in the network.
+            // A full disk must not block a removal.
             self.may_be_stored = is_durable;
             self.renew_next(step);
         } else if self.phase == Phase::Deleting {
@@ -216,7 +216,7 @@ impl Progress {
         }
     }
 
-    /// A member counts as away until a report shows it with its new ticket.
+    /// Marks the member as away until a report shows it with its new ticket.
     fn on_away(&mut self, text: String, step: &mut Step<'_>) {
         self.renewed.push(Renewed::Away(text));
         self.renew_next(step);
@@ -228,7 +228,7 @@ impl Progress {
             self.renewed.push(Renewed::Failed(error));
             return self.renew_next(step);
         }
-        // The user can correct the cause and ask again, and nobody who stays is shut out meanwhile.
+        // Abort. The user can fix the cause and retry, and no remaining member is locked out.
         self.error = Some(error);
         self.enter(Phase::Deleting, step);
     }
@@ -247,8 +247,8 @@ impl Progress {
 
     fn begin_to_revoke(&mut self, step: &mut Step<'_>) {
         if !self.change.renewals.is_empty() && !self.left.is_empty() {
-            // The store keeps its order, so this is durable before any revocation. After a crash
-            // the rest then follows at once.
+            // Writes are ordered, so this is durable before any revocation. After a crash, the
+            // revocations then resume immediately.
             let rest = Change {
                 renewals: List::new(),
                 ..self.change.clone()
@@ -270,7 +270,7 @@ impl Progress {
         }
     }
 
-    /// Takes the steps that the time and the network's members allow.
+    /// Advances as far as the time and current membership allow.
     pub(crate) fn advance(&mut self, view: Option<&NetworkView>, step: &mut Step<'_>) {
         let member = |node: NodeId| -> Option<&MemberFact> {
             view?.others().iter().find(|it| it.node == node)
@@ -319,10 +319,10 @@ impl Progress {
         }
     }
 
-    /// Whether a member has another ticket than when the change began, and one that outlasts it.
+    /// Whether a member has switched to a ticket that will survive this change.
     fn has_taken(&self, renewal: &Renewal, member: &MemberFact) -> bool {
         let (basis, mut revoked) = (member.basis, self.change.revocations.iter());
-        // A successor is no ticket of the steward: it ends with the guest's host.
+        // A successor ticket does not count, since it ends with the guest's host.
         basis.own != renewal.held
             && basis.origin.is_none()
             && !revoked.any(|it| basis.depends_on(*it))
@@ -333,7 +333,7 @@ impl Progress {
         self.send(step);
     }
 
-    /// Sends the query or the write of its phase.
+    /// Sends the current phase's query or write.
     fn send(&mut self, step: &mut Step<'_>) {
         self.due = step.now + ANSWER_WAIT.doubled(self.tries, RETRY_MAX);
         self.tries = self.tries.saturating_add(1);
@@ -345,7 +345,7 @@ impl Progress {
                 person: renewal.person.clone(),
                 expires: renewal.expires,
                 offer: match renewal.offer {
-                    // Earlier releases ask for this in a removal, also in rows that they left.
+                    // Older releases use this for removals, including in rows that they stored.
                     Offer::Usual => Offer::Replacement(renewal.node),
                     Offer::Controller | Offer::CoOwner | Offer::Replacement(_) => renewal.offer,
                 },
@@ -375,7 +375,7 @@ impl Progress {
         }));
     }
 
-    /// Tells the user the result, once.
+    /// Reports the result to the user, at most once.
     fn report(&mut self, step: &mut Step<'_>) {
         if std::mem::replace(&mut self.is_reported, true) {
             return;

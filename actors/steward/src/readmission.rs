@@ -1,17 +1,17 @@
-//! When a community that does not let this node in is asked again. Its operator may have added the
-//! node's user again, or have given the user another ticket.
+//! Retry schedule for rejoining a community that refuses this node. Its operator may have re-added
+//! the user or issued a new ticket.
 
 use messages::{Micros, Mono, Standing};
 use serde::{Deserialize, Serialize};
 
-/// An operator corrects a mistake within minutes, so the first tries are close together.
+/// Retry often at first, since operators fix mistakes within minutes.
 const OFTEN: Micros = Micros::from_secs(5);
 const TRIES_OFTEN: u32 = 60;
 const SELDOM: Micros = Micros::from_secs(60);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Readmission {
-    /// The next try; `None` while the node is in.
+    /// The next attempt, or `None` while the node is admitted.
     due: Option<Mono>,
     tries: u32,
 }
@@ -30,7 +30,7 @@ impl Readmission {
         self.due
     }
 
-    /// Whether the relay is to be asked now.
+    /// Whether to ask the relay now. If so, schedules the next attempt.
     pub(crate) fn take_due(&mut self, now: Mono) -> bool {
         let is_due = self.due.is_some_and(|due| due <= now);
         if is_due {

@@ -1,4 +1,4 @@
-//! The steward with a roster and a store that answer, refuse or stay silent.
+//! Steward tests with a mock roster and store that reply, refuse or time out.
 
 use super::*;
 use kernel::{Bench, Effect, Exit, Harness, ReturnReason};
@@ -15,10 +15,10 @@ const DORA: NodeId = NodeId([4; 32]);
 const OLD: TicketKey = TicketKey([5; 32]);
 const QUERY: QueryId = QueryId(7);
 
-/// What a test compares of the steward's messages.
+/// A steward message, simplified for assertions.
 #[derive(Clone, Debug, PartialEq)]
 enum Seen {
-    /// A row with so many renewals.
+    /// A row write, with its number of renewals.
     Write(usize),
     Delete,
     Load,
@@ -26,7 +26,7 @@ enum Seen {
     Renew,
     Revoke,
     Answer(steward::Answer),
-    /// The members whom the log names.
+    /// The members logged as having no ticket.
     Log(Vec<NodeId>),
     Readmit,
     Follow,
@@ -34,7 +34,7 @@ enum Seen {
 
 struct Rig {
     bench: Bench<Steward>,
-    /// The last query to the roster, and the last write.
+    /// The last roster query and the last write's token.
     asked: Option<Message>,
     written: Token,
 }
@@ -75,7 +75,7 @@ impl Rig {
         rig
     }
 
-    /// A steward that has begun to remove somebody whose guest Dora stays.
+    /// A steward that has started removing a member whose guest, Dora, stays.
     fn removing() -> Self {
         let mut rig = Self::new();
         rig.tell(Input::Loaded(HOME, Vec::new()));
@@ -194,7 +194,7 @@ fn made() -> RosterAnswer {
     RosterAnswer::Ticket(ticket().to_string())
 }
 
-/// The network, in which Dora is connected by this ticket.
+/// A network view in which Dora is connected with the ticket `own`.
 fn view(own: TicketKey, standing: Standing) -> Input {
     let member = |node| MemberFact {
         node,
@@ -237,7 +237,7 @@ fn refused() -> Error {
 }
 
 #[test]
-fn a_removal_is_stored_then_renews_then_revokes_and_is_answered_last() {
+fn removal_stores_renews_revokes_then_replies() {
     let mut rig = Rig::removing();
     assert_eq!(rig.commit(), [Seen::Invite]);
     assert_eq!(rig.roster(made()), [Seen::Renew]);
@@ -251,7 +251,7 @@ fn a_removal_is_stored_then_renews_then_revokes_and_is_answered_last() {
 }
 
 #[test]
-fn a_member_that_is_away_or_takes_no_ticket_holds_nothing_up_and_gets_a_code() {
+fn unresponsive_member_gets_code_and_does_not_block() {
     for (answer, wait) in [
         (RosterAnswer::Failed(refused()), 0),
         (RosterAnswer::Done, 4),
@@ -273,7 +273,7 @@ fn a_member_that_is_away_or_takes_no_ticket_holds_nothing_up_and_gets_a_code() {
 }
 
 #[test]
-fn a_full_disk_delays_no_revocation_and_the_change_lasts_until_that_is_durable() {
+fn revokes_on_full_disk_and_retries_until_durable() {
     let mut rig = Rig::removing();
     assert_eq!(rig.tell(Input::CommitFailed(rig.written)), [Seen::Invite]);
     let no_ticket = rig.roster(RosterAnswer::Failed(Error::NotWritten));
@@ -293,7 +293,7 @@ fn a_full_disk_delays_no_revocation_and_the_change_lasts_until_that_is_durable()
 }
 
 #[test]
-fn a_refused_ticket_ends_a_removal_that_its_user_waits_for_but_no_resumed_one() {
+fn refused_ticket_aborts_removal_unless_resumed() {
     let mut rig = Rig::removing();
     rig.commit();
     assert_eq!(rig.roster(RosterAnswer::Failed(refused())), [Seen::Delete]);
@@ -309,7 +309,7 @@ fn a_refused_ticket_ends_a_removal_that_its_user_waits_for_but_no_resumed_one() 
 }
 
 #[test]
-fn a_resumed_removal_waits_fifteen_seconds_for_those_who_stay_and_not_at_all_without_any() {
+fn resumed_removal_waits_only_for_remaining_members() {
     let mut rig = Rig::new();
     rig.tell(unfinished(&removal()));
     assert_eq!(rig.tell(unfinished(&removal())), []);
@@ -325,7 +325,7 @@ fn a_resumed_removal_waits_fifteen_seconds_for_those_who_stay_and_not_at_all_wit
 }
 
 #[test]
-fn what_has_no_answer_is_repeated_and_a_silent_store_holds_nothing_up() {
+fn retries_requests_without_blocking_on_store() {
     let mut rig = Rig::removing();
     assert_eq!(rig.next_deadline(), [Seen::Invite]);
     assert_eq!(rig.next_deadline(), [Seen::Invite]);
@@ -342,7 +342,7 @@ fn what_has_no_answer_is_repeated_and_a_silent_store_holds_nothing_up() {
 }
 
 #[test]
-fn a_roster_that_stays_busy_is_given_up_before_the_command_stops_waiting() {
+fn gives_up_on_busy_roster_before_command_timeout() {
     let mut rig = Rig::removing();
     let (begun, later) = (
         rig.bench.now.mono,
@@ -357,7 +357,7 @@ fn a_roster_that_stays_busy_is_given_up_before_the_command_stops_waiting() {
 }
 
 #[test]
-fn a_change_too_many_is_refused_and_a_row_of_its_own_is_not_begun_twice() {
+fn limits_changes_and_does_not_resume_own_rows() {
     let mut rig = Rig::new();
     for _ in 0..CHANGES_MAX {
         rig.tell(Input::Change(QUERY, removal().into()));
@@ -373,7 +373,7 @@ fn a_change_too_many_is_refused_and_a_row_of_its_own_is_not_begun_twice() {
 }
 
 #[test]
-fn a_community_that_keeps_this_node_out_is_asked_often_then_each_minute_until_it_is_in() {
+fn retries_readmission_with_backoff_until_admitted() {
     let mut rig = Rig::new();
     rig.tell(Input::Loaded(HOME, Vec::new()));
     let mut asked = |is_labelled, is_refused, has_sessions, secs| {
@@ -397,7 +397,7 @@ fn a_community_that_keeps_this_node_out_is_asked_often_then_each_minute_until_it
 }
 
 #[test]
-fn its_page_has_its_transitions() {
+fn documented_transitions_match_behaviour() {
     type Act = fn(&mut Rig);
     let begin: Act = |rig| drop(rig.tell(Input::Change(QUERY, removal().into())));
     let finish: Act = |rig| {
@@ -425,7 +425,7 @@ fn its_page_has_its_transitions() {
 }
 
 #[test]
-fn a_failed_change_whose_row_stays_on_the_disk_says_that_it_may_yet_be_carried_out() {
+fn warns_when_failed_change_cannot_be_deleted() {
     for is_stored in [true, false] {
         let mut rig = Rig::removing();
         let first = [Input::CommitFailed, Input::Committed][usize::from(is_stored)];
@@ -439,7 +439,7 @@ fn a_failed_change_whose_row_stays_on_the_disk_says_that_it_may_yet_be_carried_o
 }
 
 #[test]
-fn a_member_that_took_its_ticket_before_the_crash_gets_no_second_one() {
+fn does_not_reissue_ticket_accepted_before_crash() {
     let mut rig = Rig::new();
     rig.tell(unfinished(&removal()));
     let seen = rig.tell(view(ticket().key(), Standing::default()));
