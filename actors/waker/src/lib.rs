@@ -1,22 +1,21 @@
-//! Waker: wakes the computer that has a model.
+//! Waker: wakes sleeping computers that serve a requested model.
 //!
 //! # Role
-//! Knows which members can be woken, and has them woken while a request waits. It also publishes
-//! this computer's network cards, so that members can wake it or ask it to wake others. There is
-//! one per node. Whether a request needs a sleeping computer is the router's decision.
+//! Tracks which members can be woken, and wakes them while a request waits. It also publishes this
+//! computer's network cards, so that members can wake it or ask it to wake others. There is one per
+//! node. The router decides whether a request needs a sleeping computer.
 //!
 //! # Inputs
-//! `waker::Input`: the members from the observer, the owner's switch from the lender, the cards
-//! from the driver, and wishes from the router and from sessions. `Down` of all but the sessions,
-//! and of the catalog publishers.
+//! `waker::Input`: members from the observer, the owner's wake setting from the lender, network
+//! cards from the driver, and wake requests from the router and sessions. `Down` for all of these
+//! except sessions, and for the catalog publishers.
 //!
 //! # Output
-//! To the router, the members that can be woken, and which of them are late, so that it tries
-//! others first. To the observer, the absent ones; to the publishers, the cards.
+//! To the router: the wakeable members and which are overdue, so that it tries others first. To the
+//! observer: the offline ones. To the publishers: the cards.
 //!
-//! Each round of a wake sends a magic packet on each local network that this computer shares with
-//! the sleeper, and has the roster dial it. For a request of this node, it also asks two connected
-//! members on the sleeper's local network.
+//! Each round of a wake sends a magic packet on every LAN shared with the sleeper and tells the
+//! roster to dial it. For a local request, it also asks two connected members on the sleeper's LAN.
 //!
 //! | input                     | a member that is | becomes         |
 //! |---------------------------|------------------|-----------------|
@@ -29,16 +28,16 @@
 //! | Network: no neighbour     | asleep           | out of reach    |
 //!
 //! # Invariants
-//! Only the hardware address comes from the sleeper's record: a packet goes to a subnet of this
-//! computer's own cards. A member is woken only if this node's own copy of its record allows that,
-//! whoever asks. A record has this computer's hardware address only while its owner's switch is on.
+//! Only the MAC address comes from the sleeper's record: packets go only to this computer's own
+//! subnets. A member is woken only if the local copy of its record allows it, regardless of who
+//! asks. This computer publishes its MAC address only while the owner has waking enabled.
 //!
 //! # Failure
-//! None of its own. A lost packet or question is repeated in the next round.
+//! The waker itself does not fail. Lost packets and requests are resent in the next round.
 //!
 //! # After restart
-//! It asks for the members and the switch again. Requests that still wait begin new wakes, and
-//! members that did not wake are offered again.
+//! It requests the members and the wake setting again. Pending requests start new wakes, and
+//! members that failed to wake are offered again.
 
 mod sleepers;
 #[cfg(test)]
@@ -57,18 +56,18 @@ use serde::{Deserialize, Serialize};
 use sleepers::Sleepers;
 use std::collections::BTreeMap;
 
-/// Wakes computers. See the crate's page.
+/// Wakes sleeping computers. See the crate documentation.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Waker {
     sleepers: Sleepers,
-    /// `None` until the lender has told.
+    /// `None` until the lender has reported.
     is_wakeable: Option<bool>,
     addrs: Addrs,
-    /// `None` until the driver has told.
+    /// `None` until the driver has reported.
     cards: Option<Cards>,
-    /// When the cards are read again: a new router may leave all addresses as they were.
+    /// When to reread the cards. A new LAN router may not change any local address.
     read_at: Option<Mono>,
-    /// What each actor was told last; nothing if that is not known.
+    /// The last value sent to each actor, or `None` if it must be resent.
     published: BTreeMap<NetworkId, Option<Cards>>,
     offered: Option<Vec<Sleeper>>,
     shown: Option<Vec<SleeperFact>>,
@@ -98,7 +97,7 @@ impl Waker {
 
     fn on_cards(&mut self, cards: &Cards) {
         let known = self.cards.take().unwrap_or_default();
-        // The system forgets the router's address while no packet goes there.
+        // The OS forgets the LAN router's address when there is no traffic to it.
         let router_of = |card: &Card| known.iter().find(|it| it.subnet == card.subnet)?.router;
         let cards = cards.iter().map(|card| Card {
             router: card.router.or_else(|| router_of(card)),
@@ -107,7 +106,7 @@ impl Waker {
         self.cards = Some(List::truncated(cards));
     }
 
-    /// Ends each step: takes the rounds that are due, and tells others what has changed.
+    /// Runs at the end of every step: sends due wake rounds and publishes changes.
     fn settle(&mut self, now: Mono, out: &mut Outbox) {
         let own = self.cards.clone().unwrap_or_default();
         self.sleepers.advance(now, &own, out);
@@ -125,7 +124,7 @@ impl Waker {
                 fact,
             )));
         }
-        // What an earlier incarnation has published holds until both are known.
+        // Keep the last incarnation's record until both the cards and the setting are known.
         let cards = match (&self.cards, self.is_wakeable) {
             (Some(cards), Some(true)) => cards.clone(),
             (Some(cards), Some(false)) => Card::without_macs(cards),
@@ -151,7 +150,7 @@ impl Machine for Waker {
             Input::Cards(cards) => self.on_cards(&cards),
             Input::Wanted(network, node) | Input::Asked(network, node) => {
                 let own = self.cards.as_deref().unwrap_or_default();
-                // Each waiting request repeats its wish twice a second.
+                // Each waiting request repeats this input twice a second.
                 if !self.sleepers.want(now, (network, node), is_own, own) {
                     return Ok(());
                 }
@@ -232,5 +231,5 @@ const WATCHED: [Address; 4] = [
     Address::Router,
     Address::Observer,
 ];
-/// A computer rarely goes to sleep within a minute of getting a new router.
+/// A computer rarely sleeps within a minute of its LAN router changing.
 const READ_AGAIN: Micros = Micros::from_secs(60);

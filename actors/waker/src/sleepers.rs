@@ -1,4 +1,4 @@
-//! The members that can be woken, and the wakes that are underway.
+//! Wakeable members and wakes in progress.
 
 use kernel::{Deadline, Outbox};
 use messages::lan::{Card, Mac, Place, Subnet};
@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Sleepers {
-    /// The members of each network that publish cards.
+    /// Members that publish network cards, by network.
     networks: BTreeMap<NetworkId, Vec<Place>>,
     wakes: BTreeMap<NodeId, Wake>,
-    /// Wakes in a row after which a member did not come.
+    /// Consecutive failed wakes per member.
     failures: BTreeMap<NodeId, u32>,
     budgets: BTreeMap<NodeId, Budget>,
 }
@@ -23,12 +23,12 @@ struct Wake {
     network: NetworkId,
     next_round: Mono,
     until: Mono,
-    /// When a request of this node last waited for it. Only then are other members asked, so that
-    /// questions do not circle.
+    /// When a local request last needed it. Only local requests ask other members, to prevent
+    /// loops.
     wanted: Option<Mono>,
 }
 
-/// The wakes of one member in the hour since the first of them.
+/// Rate limit for one member: wakes in the hour since the first one.
 #[derive(Debug, Serialize, Deserialize)]
 struct Budget {
     wakes: u32,
@@ -50,7 +50,7 @@ impl Sleepers {
         });
     }
 
-    /// A request waits for a member. Returns whether a wake begins.
+    /// Records that a request needs a member. Returns true if this starts a wake.
     pub(crate) fn want(
         &mut self,
         now: Mono,
@@ -64,7 +64,7 @@ impl Sleepers {
             return false;
         }
         let may_wake = self.wakeable(network, node).is_some_and(|it| {
-            // A member that cannot reach an awake computer keeps asking for it.
+            // A member partitioned from an awake computer keeps requesting wakes for it.
             let can_help = || !it.is_here && packets(own, it).next().is_some();
             self.state(network, it, own) == Sleep::Asleep && (is_own || can_help())
         });
@@ -88,7 +88,7 @@ impl Sleepers {
         may_wake
     }
 
-    /// Takes the rounds that are due, and ends the wakes that are over.
+    /// Sends due rounds and ends finished wakes.
     pub(crate) fn advance(&mut self, now: Mono, own: &[Card], out: &mut Outbox) {
         self.budgets.retain(|_, budget| now < budget.until);
         let due = Vec::from_iter(self.wakes.extract_if(.., |_, wake| wake.next_round <= now));
@@ -96,7 +96,7 @@ impl Sleepers {
             let Some(sleeper) = self.wakeable(wake.network, node) else {
                 continue;
             };
-            // A session outlives its peer's sleep by some seconds.
+            // A session stays up for a few seconds after its peer falls asleep.
             let is_first = wake.next_round + WAKE_MAX == wake.until;
             let is_wanted = wake.wanted.is_some_and(|at| now < at + ROUND);
             if sleeper.is_here && !is_first && (!is_wanted || wake.until <= now) {
@@ -127,7 +127,7 @@ impl Sleepers {
                 peer_session::Input::Wake(peer),
             ));
         }
-        // The sleeper takes longer to notice that its connections have ended.
+        // Dial it, because the sleeper is slower to notice that its connections are dead.
         out.tell(Message::Roster(
             network,
             roster::Input::Seek { peer, at: None },
@@ -139,7 +139,7 @@ impl Sleepers {
         members.find(|it| it.node == node && !it.wakes_for.is_empty())
     }
 
-    /// The connected members whose broadcasts reach a sleeper.
+    /// Connected members whose broadcasts reach the sleeper.
     fn neighbours(&self, network: NetworkId, sleeper: &Place) -> impl Iterator<Item = NodeId> {
         let members = self.networks.get(&network).into_iter().flatten();
         let others = members.filter(|it| it.is_here && it.node != sleeper.node);
@@ -179,8 +179,8 @@ impl Sleepers {
         wakeable.map(move |(network, it)| (network, it, self.state(network, it, own)))
     }
 
-    /// The members that a request may wake. Connected ones are among them, because the router is
-    /// the first to notice that one has fallen silent.
+    /// Members that a request may wake. Includes connected ones, because the router is the first to
+    /// notice when one goes silent.
     pub(crate) fn offered(&self, own: &[Card]) -> Vec<Sleeper> {
         let all = self.all(own);
         let offered = all.filter(|(.., state)| matches!(state, Sleep::Asleep | Sleep::Waking));
@@ -196,7 +196,7 @@ impl Sleepers {
 
     fn is_late(&self, node: NodeId) -> bool {
         let is_slow = |wake: &Wake| wake.next_round + WAKE_MAX >= wake.until + LATE + ROUND;
-        // One that has failed before gets another chance while others are slow.
+        // A member that failed before gets another chance while others are slow.
         let is_doubted = || self.failures.contains_key(&node) && !self.wakes.values().any(is_slow);
         self.wakes.get(&node).map_or_else(is_doubted, is_slow)
     }
@@ -232,7 +232,7 @@ impl Sleepers {
     }
 }
 
-/// The magic packets by which a computer with these cards reaches a sleeper.
+/// The magic packets that a computer with `cards` can send to the sleeper.
 fn packets(cards: &[Card], sleeper: &Place) -> impl Iterator<Item = (Subnet, Mac)> {
     sleeper.cards.iter().filter_map(|its| {
         let near = cards.iter().find(|card| card.shares_lan(its))?;
@@ -240,17 +240,17 @@ fn packets(cards: &[Card], sleeper: &Place) -> impl Iterator<Item = (Subnet, Mac
     })
 }
 
-/// A card may miss a packet while its computer is still falling asleep.
+/// Resend interval. A card may miss a packet while its computer is still suspending.
 const ROUND: Micros = Micros::from_secs(5);
-/// A computer returns from sleep within seconds, and from hibernation in about a minute. So a
-/// request that tries another after this time can still wait for that one.
+/// When a wake counts as overdue. Resuming takes seconds from sleep and about a minute from
+/// hibernation, so a request still has time to wait for a second computer.
 const LATE: Micros = Micros::from_secs(20);
-/// A wake outlasts the request that began it, so that one request wakes a computer only once.
+/// A wake outlasts the request that started it, so each request wakes a computer only once.
 const WAKE_MAX: Micros = Micros(WAKE_WAIT.0 + ROUND.0);
-/// One of them may have just fallen asleep itself.
+/// Members asked to relay a wake. One of them may have just fallen asleep itself.
 const ASKED_MAX: usize = 2;
-/// One failure may be a cable or an update. After two, the computer is off or cannot be woken.
+/// One failure may be a loose cable or an update. Two mean that it is off or cannot be woken.
 const FAILURES_MAX: u32 = 2;
-/// Windows sleeps again two minutes after the network has woken it.
+/// Wakes per hour. Windows goes back to sleep two minutes after a network wake.
 const WAKES_MAX: u32 = 30;
 const HOUR: Micros = Micros::from_secs(3_600);

@@ -1,4 +1,4 @@
-//! The waker of node 0. Node 1 is the tower; all homes have the same subnet.
+//! Tests for the waker on node 0. Node 1 is the tower, and all homes use the same subnet.
 
 use super::*;
 use kernel::{Bench, Effect, Exit, Harness, scripted, told};
@@ -45,7 +45,7 @@ fn network(members: &[Place]) -> Input {
     )
 }
 
-/// Node 0 is in home 0.
+/// A waker for node 0, which is in home 0.
 fn waker(members: &[Place]) -> Bench<Waker> {
     let mut bench = Bench::new(Waker::default(), Wall(1 << 50));
     bench.start();
@@ -76,7 +76,7 @@ fn state(bench: &Bench<Waker>) -> (Option<Sleep>, bool) {
 }
 
 #[test]
-fn a_wake_sends_a_packet_every_five_seconds_until_the_computer_is_back() {
+fn resends_packet_every_five_seconds_until_awake() {
     let mut bench = waker(&[member(1, 0, false)]);
     assert_eq!(state(&bench), (Some(Sleep::Asleep), true));
     assert_eq!(packets(&bench.tell(WANTED)), [(SUBNET, Mac([1; 6]))]);
@@ -89,7 +89,7 @@ fn a_wake_sends_a_packet_every_five_seconds_until_the_computer_is_back() {
 }
 
 #[test]
-fn a_computer_is_late_after_twenty_seconds_and_until_it_is_seen() {
+fn sleeper_is_late_from_twenty_seconds_until_seen() {
     let mut bench = waker(&[member(1, 0, false)]);
     let is_late = |bench: &Bench<Waker>| bench.actor.offered.as_ref().unwrap()[0].is_late;
     bench.tell(WANTED);
@@ -104,7 +104,7 @@ fn a_computer_is_late_after_twenty_seconds_and_until_it_is_seen() {
 }
 
 #[test]
-fn a_computer_that_has_failed_before_is_tried_once_another_is_late() {
+fn retries_failed_sleeper_when_another_is_late() {
     let other = Place {
         wakes_for: vec![scripted::advert()],
         ..member(2, 0, false)
@@ -124,7 +124,7 @@ fn a_computer_that_has_failed_before_is_tried_once_another_is_late() {
 }
 
 #[test]
-fn a_computer_in_another_home_is_woken_by_two_members_there() {
+fn wakes_remote_sleeper_via_two_lan_peers() {
     let others = [
         member(2, 0, true),
         member(3, 1, false),
@@ -145,7 +145,7 @@ fn a_computer_in_another_home_is_woken_by_two_members_there() {
 }
 
 #[test]
-fn a_member_that_is_asked_goes_by_its_own_copy_of_the_record() {
+fn checks_relayed_wake_against_local_record() {
     let mut bench = waker(&[member(1, 0, false), member(2, 0, true)]);
     let effects = bench.tell(ASKED);
     assert_eq!((packets(&effects).len(), asked(&effects)), (1, Vec::new()));
@@ -161,7 +161,7 @@ fn a_member_that_is_asked_goes_by_its_own_copy_of_the_record() {
 }
 
 #[test]
-fn after_two_wakes_in_vain_a_computer_is_not_offered_until_it_is_seen() {
+fn withdraws_sleeper_after_two_failed_wakes() {
     let mut bench = waker(&[member(1, 0, false)]);
     for expected in [
         (Some(Sleep::Asleep), true),
@@ -179,7 +179,7 @@ fn after_two_wakes_in_vain_a_computer_is_not_offered_until_it_is_seen() {
 }
 
 #[test]
-fn a_computer_is_woken_thirty_times_in_an_hour() {
+fn limits_wakes_to_thirty_per_hour() {
     let mut bench = waker(&[member(1, 0, false)]);
     let mut woken = 0;
     for _ in 0..40 {
@@ -197,7 +197,7 @@ fn a_computer_is_woken_thirty_times_in_an_hour() {
 }
 
 #[test]
-fn a_member_that_cannot_reach_an_awake_computer_uses_up_no_wakes() {
+fn requests_for_awake_computer_use_no_budget() {
     let mut bench = waker(&[member(1, 0, true)]);
     for _ in 0..100 {
         bench.tell(ASKED);
@@ -208,7 +208,7 @@ fn a_member_that_cannot_reach_an_awake_computer_uses_up_no_wakes() {
 }
 
 #[test]
-fn members_learn_the_hardware_address_only_while_the_switch_is_on() {
+fn publishes_mac_only_while_waking_is_enabled() {
     let published = |effects: Vec<Effect>| {
         told!(effects, Message::Publisher(_, catalog_publisher::Input::Cards(it)) => it).next()
     };
