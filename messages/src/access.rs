@@ -1,4 +1,4 @@
-//! Messages to the actor that knows who may use and manage this computer.
+//! Messages to the actor that tracks who may use and manage this computer.
 
 mod clients;
 
@@ -15,29 +15,29 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// How long a login link works: it is opened at once, or read from one screen to the next.
+/// Lifetime of a login link: long enough to copy it from one screen to another.
 pub const LINK_TIME: Micros = Micros::from_secs(300);
 
-/// The digest of each API key that has a name.
+/// API key digests, by key name.
 pub type NamedKeys = BTreeMap<Name, Digest>;
-/// A membership that a computer has had since it got a grant: the network, person and tickets.
+/// A membership held by a computer since its grant: the network, person and tickets.
 pub type Membership = (NetworkId, Name, Basis);
-/// The content of the file `admins`.
+/// The contents of the `admins` file.
 pub type Grants = BTreeMap<(NodeId, Right), Binding>;
 
-/// What another computer may do here.
+/// An access level granted to another computer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Right {
-    /// It may look into this one.
+    /// May inspect this computer.
     Viewer,
-    /// It may also act, and read the chats that began here.
+    /// May also make changes, and read the chats started on this computer.
     Operator,
-    /// It may manage models, and pause this one.
+    /// May manage models and pause this computer.
     Manager,
 }
 
 impl Right {
-    /// Its name in commands and files.
+    /// The name used in commands and files.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -48,122 +48,122 @@ impl Right {
     }
 }
 
-/// What a grant rests on.
+/// The memberships that a grant is tied to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Binding {
-    /// An earlier release has written it, or a person by hand.
+    /// The grant was written by an earlier release, or by hand.
     Unknown,
-    /// These memberships. Without any it waits for its computer's first.
+    /// Tied to these memberships. If empty, the grant waits for the computer's first one.
     Memberships(Vec<Membership>),
-    /// Its membership may have ended. It gives no access until it is granted again.
+    /// The membership may have ended. Access is denied until it is granted again.
     Suspended,
 }
 
-/// Everybody who has access.
+/// The access control table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
-    /// Whether the settings name an API key. No actor has its digest, because it may be guessable.
+    /// Whether an API key is configured. It may be guessable, so no actor holds its digest.
     pub has_api_key: bool,
-    /// Unknown until the lender has read its rules.
+    /// `None` until the lender has loaded its rules.
     pub keys: Option<NamedKeys>,
-    /// The setting `proxy-keys`, which arrives with the keys.
+    /// The `proxy-keys` setting, delivered with the keys.
     pub proxy_keys: Option<bool>,
     /// Browsers, phones and guests.
     pub clients: Clients,
-    /// The grants that are in force.
+    /// Active grants.
     pub grants: Grants,
-    /// Those that give no access at present.
+    /// Suspended grants.
     pub suspended: Grants,
 }
 
-/// A line of the table, as users see it.
+/// A table row, formatted for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Row {
-    /// What revokes it, such as `key:editor`.
+    /// The id for revoking this entry, such as `key:editor`.
     pub id: String,
-    /// Who has access.
+    /// The party that has access.
     pub who: String,
-    /// What they may do.
+    /// The permitted actions.
     pub rights: String,
-    /// When that ends by itself.
+    /// The expiry time, if any.
     pub until: Option<Wall>,
-    /// What else it ends with.
+    /// Any other condition that ends the access.
     pub basis: String,
-    /// Whether it gives no access at present.
+    /// Whether the access is suspended.
     pub suspended: bool,
 }
 
-/// A question or a change.
+/// A query or an update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Answer once the table is up to date.
+    /// Reply once the table is up to date.
     Read,
-    /// Let this link log one browser in.
+    /// Register a single-use browser login link.
     NewLink(Digest),
     /// Log a browser in with this key.
     LogIn {
-        /// The link that it has opened. The node's own user needs none.
+        /// The login link that was opened. Not required for the node's own user.
         link: Option<Digest>,
-        /// Its new key.
+        /// The browser's new key.
         key: Digest,
     },
-    /// Log the browser out whose key has this [`Digest::short`].
+    /// Log out the browser whose key has this [`Digest::short`].
     LogOut(u64),
-    /// Let guests in by this link and at this port, or end that.
+    /// Enable guest access with this link and port, or disable it.
     Guests(Option<(Link, u16)>),
-    /// Let this code log one phone in at this port. It may manage for so long.
+    /// Register a single-use phone login code, with its port and management duration.
     NewCode(Link, u16, Micros),
     /// Log a phone in.
     AddPhone {
-        /// The code on the screen, which works once.
+        /// The single-use code shown on screen.
         code: Digest,
-        /// The key that it replaces.
+        /// The key to replace.
         earlier: Option<Digest>,
-        /// Its new key.
+        /// The phone's new key.
         key: Digest,
-        /// What its browser says it is.
+        /// The device name reported by the browser.
         name: Name,
     },
-    /// Let a phone manage for so long from now on.
+    /// Give a phone management rights for this duration, starting now.
     Manage(u64, Micros),
-    /// Log a phone out, or all of them.
+    /// Log out one phone, or all phones.
     RemovePhone(Option<u64>),
 }
 
-/// The answer to a request. The table has been published before it.
+/// The response to a request, sent after the table is published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// It is in force, and on the disk if it belongs there.
+    /// Applied, and persisted if the change is persistent.
     Done,
-    /// It is in force, but its write has failed for this reason and is retried.
+    /// Applied, but the write failed with this error and will be retried.
     Unsaved(String),
-    /// There is no such link, phone or browser, or no room for another.
+    /// The link, phone or browser does not exist, or the limit is reached.
     Refused,
-    /// The actor is starting, or too many requests wait for the disk.
+    /// The actor is starting, or too many requests are waiting for disk writes.
     Busy,
 }
 
 /// A message to the actor. All but `Keys` and `Network` come from its driver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// A request, and the name of its answer.
+    /// A request and its correlation id.
     Request(QueryId, Box<Request>),
     /// This phone has made a request.
     Used(u64),
-    /// The clients of the last table or else of the disk, and whether there is an API key.
+    /// The clients from the last table, or else from disk, and whether an API key is set.
     Loaded(Box<Clients>, bool),
-    /// The file of grants, as it is now.
+    /// The current contents of the grants file.
     Grants(Grants),
-    /// A write has ended.
+    /// A write has completed.
     Saved(Token, Result<(), String>),
-    /// From the lender, whose rules hold them with their limits, and the setting `proxy-keys`.
+    /// From the lender, which stores the keys with their limits; also the `proxy-keys` setting.
     Keys(NamedKeys, Option<bool>),
     /// From the observer.
     Network(Box<NetworkView>),
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         if let Self::Network(view) = self {

@@ -1,5 +1,4 @@
-//! What a console is shown besides the snapshot: the work of the actors, the way of requests, and
-//! the log.
+//! Console data besides the snapshot: actor statistics, request traces and the log.
 
 use crate::bounded::{Label, List};
 use crate::limits::{LOG_LINE_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX};
@@ -9,172 +8,170 @@ use crate::{Address, DeviceId, EndReason, Micros, NodeId, Refusal, RequestId, Wa
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// How many events a console has read since the node's boot.
+/// The number of events a console has read since the node booted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
-    /// Steps of requests.
+    /// Request steps.
     pub steps: u64,
-    /// Lines of the log.
+    /// Log lines.
     pub lines: u64,
 }
 
-/// The events after a cursor. A node keeps the newest: a slow console misses others, and is told
-/// how many.
+/// The events after a cursor. The node keeps only the newest, and reports how many a slow console
+/// missed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page<T> {
-    /// The events, the oldest first.
+    /// The events, oldest first.
     pub events: Vec<T>,
-    /// Where the next page begins.
+    /// The cursor for the next page.
     pub next: u64,
-    /// Events after the cursor that the node does not have any more.
+    /// The number of events after the cursor that were already discarded.
     pub missed: u64,
 }
 
-/// The work of one actor since it started.
+/// Statistics for one actor since it started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActorWork {
-    /// Which actor.
+    /// The actor's address.
     pub address: Address,
-    /// Messages and signals that wait in its mailbox.
+    /// Messages and signals queued in its mailbox.
     pub waiting: u64,
-    /// Messages and signals that it took.
+    /// Messages and signals handled.
     pub handled: u64,
-    /// The longest time that one of them took, of those while a console is attached.
+    /// The longest handling time, measured only while a console is attached.
     pub slowest: Micros,
     /// When an earlier incarnation last failed, and why.
     pub failure: Option<(Wall, Label<REASON_BYTES_MAX>)>,
-    /// What it is like inside; nothing before a console has looked for a moment, and for some
-    /// drivers.
+    /// The internal state. `None` for some drivers, and until shortly after a console attaches.
     pub inside: Option<Inside>,
 }
 
-/// Figures of one actor: twice as many as any has.
+/// Maximum facts per actor: twice the most that any actor reports.
 const FACTS_MAX: usize = 24;
 
-/// An actor's state, as it shows it: never the text of a user, never a key.
+/// An actor's self-reported state. Never contains user text or keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inside {
-    /// The phase that it is in.
+    /// The current phase.
     pub phase: Label<NAME_BYTES_MAX>,
-    /// Its figures, by name.
+    /// Named values.
     pub facts: List<(Label<NAME_BYTES_MAX>, Label<REASON_BYTES_MAX>), FACTS_MAX>,
 }
 
-/// One step of a request on its way through this node.
+/// One step in a request's trace on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestStep {
-    /// When.
+    /// The time of the step.
     pub at: Wall,
-    /// The request's id. It has the same id on every node that it passes.
+    /// The request id, which is the same on every node.
     pub request: RequestId,
-    /// The node whose client asked; nothing where it is this one.
+    /// The originating node, or `None` for a local request.
     pub origin: Option<NodeId>,
-    /// What happened.
+    /// The event.
     pub step: Step,
 }
 
-/// What happens to a request. Nothing of it is what was asked or answered.
+/// A request lifecycle event. Never contains the prompt or the response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// A client of this node asks.
+    /// A local client sent the request.
     Received {
-        /// The model, as the client names it.
+        /// The model name given by the client.
         model: Label<NAME_BYTES_MAX>,
     },
     /// The router chose a provider.
     Routed {
-        /// For which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// Which node.
+        /// The chosen node.
         provider: NodeId,
-        /// Why this one.
+        /// The reason for the choice.
         why: Why,
         /// Providers that were not chosen.
         others: List<Other, OTHERS_MAX>,
     },
     /// The router found no provider.
     NotRouted {
-        /// For which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// Why.
+        /// The reason.
         why: NoRoute,
         /// Providers that cannot serve it now.
         others: List<Other, OTHERS_MAX>,
     },
-    /// A peer is asked to compute it.
+    /// The request was sent to a peer.
     Sent {
-        /// In which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// Which peer.
+        /// The peer.
         provider: NodeId,
-        /// Tokens that an earlier provider computed: the peer resumes after them.
+        /// Tokens generated by an earlier provider. The peer resumes after them.
         tokens: u64,
     },
-    /// A device of this node computes it.
+    /// The request runs on a local device.
     Computed {
-        /// In which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// Which device.
+        /// The device.
         device: DeviceId,
-        /// The peer whose client asked; nothing where it is a client of this node.
+        /// The originating peer, or `None` for a local client.
         origin: Option<NodeId>,
-        /// Tokens that an earlier provider computed.
+        /// Tokens generated by an earlier provider.
         tokens: u64,
     },
-    /// A provider did not finish it.
+    /// A provider failed to finish the request.
     Lost {
-        /// Which node.
+        /// The provider.
         provider: NodeId,
-        /// Why.
+        /// The reason.
         why: Loss,
     },
-    /// The client has the first text.
+    /// The first text was sent to the client.
     FirstText,
     /// The answer is complete.
     Finished {
-        /// Why it ended.
+        /// The finish reason.
         reason: EndReason,
-        /// Tokens of the answer.
+        /// The number of completion tokens.
         tokens: u32,
-        /// Providers that computed them.
+        /// The number of providers that generated them.
         providers: u32,
     },
-    /// The client got an error.
+    /// The client received an error.
     Failed {
-        /// Why.
+        /// The error.
         why: Failure,
     },
-    /// This node does not compute it for a peer.
+    /// This node rejected a peer's request.
     Refused {
-        /// Why.
+        /// The reason.
         why: Refusal,
     },
-    /// Nobody waits for it any more.
+    /// The request was cancelled because its output is not needed.
     Abandoned,
-    /// The same as [`Self::Routed`] where providers have been measured.
+    /// Like [`Self::Routed`], with a time estimate from measured provider speeds.
     RoutedWithTime {
-        /// For which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// Which node.
+        /// The chosen node.
         provider: NodeId,
-        /// Why this one.
+        /// The reason for the choice.
         why: Why,
         /// How long the whole answer is expected to take.
         time: Micros,
         /// Providers that were not chosen.
         others: List<Other, OTHERS_MAX>,
     },
-    /// It is answered without some of the client's fields. Consoles before version 0.5 cannot
-    /// decode this step.
+    /// Some request fields were ignored. Consoles before version 0.5 cannot decode this step.
     Ignored {
-        /// Their names.
+        /// The field names.
         names: Label<REASON_BYTES_MAX>,
     },
 }
 
 impl Activity {
-    /// The same for consoles of release `d298d8a`: they cannot read an answer that has a reason
-    /// which they do not know.
+    /// Downgrades for consoles of release `d298d8a`, which cannot decode a response that contains
+    /// an unknown reason.
     #[must_use]
     pub fn in_first_words(&self) -> Self {
         let mut activity = self.clone();
@@ -188,12 +185,12 @@ impl Activity {
 /// One line of the node's log.
 pub type LogLine = Label<LOG_LINE_BYTES_MAX>;
 
-/// What a console is shown besides the snapshot.
+/// Console data besides the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Activity {
-    /// The actors that run, requests in progress excepted.
+    /// Running actors, excluding in-flight requests.
     pub actors: Vec<ActorWork>,
-    /// The way of requests.
+    /// Request trace events.
     pub steps: Page<RequestStep>,
     /// The log.
     pub log: Page<LogLine>,
@@ -210,7 +207,7 @@ impl<T> Default for Page<T> {
 }
 
 impl Step {
-    /// One or two words, as the log has them.
+    /// The step's short name, as used in the log.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -233,7 +230,7 @@ impl Step {
         }
     }
 
-    /// Gives the reasons about sleeping computers as ones that consoles without a waker know.
+    /// Maps sleep-related reasons to equivalents for consoles that predate the waker.
     pub fn forget_sleep(&mut self) {
         if let Self::NotRouted {
             why: why @ NoRoute::Asleep(_),
@@ -249,8 +246,8 @@ impl Step {
         }
     }
 
-    /// Gives each reason that came after release `d298d8a` as one that is known there, and leaves
-    /// out providers without such a one.
+    /// Maps reasons added after release `d298d8a` to older ones, and drops providers whose reason
+    /// has no equivalent.
     fn use_first_words(&mut self) {
         self.forget_sleep();
         if let Self::RoutedWithTime {
@@ -304,7 +301,7 @@ impl Step {
         }
     }
 
-    /// The other node that has a part in it.
+    /// The node that this step refers to, if any.
     #[must_use]
     pub const fn node(&self) -> Option<NodeId> {
         match self {
@@ -336,7 +333,7 @@ impl Step {
         &[]
     }
 
-    /// Whether nothing follows on this node.
+    /// Whether this is the request's final step on this node.
     #[must_use]
     pub const fn is_last(&self) -> bool {
         match self {
@@ -357,7 +354,7 @@ impl Step {
     }
 }
 
-/// What a user reads beside the step's name: the reason, or how much.
+/// The detail shown beside the step's name: a reason or a count.
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -367,7 +364,7 @@ impl fmt::Display for Step {
             Self::RoutedWithTime { why, time, .. } => {
                 write!(f, "{why}")?;
                 if let Because::Fast(_) = why.because {
-                    // It says the time itself.
+                    // This reason already includes the time.
                     return Ok(());
                 }
                 write!(f, "; an answer in about {} ms", time.0 / 1_000)
@@ -401,7 +398,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// Providers that were not chosen for a reason that release `d298d8a` knows.
+/// Keeps only the providers whose rejection reason release `d298d8a` can decode.
 fn known_at_first(others: &List<Other, OTHERS_MAX>) -> List<Other, OTHERS_MAX> {
     let is_known = |other: &&Other| {
         !matches!(
@@ -421,7 +418,7 @@ mod tests {
     use serde::Serialize;
     use serde::de::DeserializeOwned;
 
-    /// A value of each variant, by the numbers that they have in an answer.
+    /// One value of each variant, in discriminant order.
     fn each<T: DeserializeOwned>() -> Vec<T> {
         let value = |number| postcard::from_bytes(&[number, 0, 0, 0]).ok();
         (0..=u8::MAX).map_while(value).collect()
@@ -434,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_choice_says_the_expected_time_once() {
+    fn routed_step_shows_expected_time_once() {
         let said = |because| {
             let why = Why {
                 is_peer: true,
@@ -459,10 +456,10 @@ mod tests {
         );
     }
 
-    /// Release `d298d8a` knows 9 reasons of a choice, 18 against others, 5 of no choice, 15 of a
-    /// loss and 4 to give up.
+    /// Release `d298d8a` has 9 `Because`, 18 `WhyNot`, 5 `NoRoute`, 15 `Loss` and 4 `GaveUp`
+    /// variants.
     #[test]
-    fn the_first_consoles_know_every_reason_that_they_are_given() {
+    fn oldest_consoles_receive_only_known_reasons() {
         let provider = NodeId([1; 32]);
         let others = |why| List::truncated([Other { provider, why }]);
         let told = |mut step: Step| {

@@ -1,26 +1,25 @@
-//! The name of an application actor: the one that a program has registered, followed by the keys
-//! of children.
+//! Application actor names: a registered name, followed by any child keys.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-/// A registered name fits a column of the console.
+/// Short enough to fit a console column.
 const ROOT_BYTES_MAX: usize = 32;
-/// A child's whole name makes an address no larger than that of a session.
+/// Keeps a child's address no larger than a session's.
 const BYTES_MAX: usize = 64;
 
-/// Lowercase letters, digits, `-`, `_` and `.`, so it is safe to show anywhere. A registered name
-/// has 1 to 32 of them. A child's name is `PARENT/KEY`, and has up to 64 in all.
+/// Lowercase letters, digits, `-`, `_` and `.`, so it is safe to display anywhere. A registered
+/// name has 1 to 32 characters. A child's name is `PARENT/KEY`, up to 64 characters in total.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ActorName {
     bytes: [u8; BYTES_MAX],
     len: u8,
-    /// The length of the registered name at its start.
+    /// The length of the registered-name prefix.
     root_len: u8,
 }
 
-/// A text cannot be an actor's name.
+/// The string is not a valid actor name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "an actor's name must have 1 to 32 characters from a-z, 0-9, `-`, `_` and `.`; a child's key \
@@ -29,7 +28,7 @@ pub struct ActorName {
 pub struct InvalidName;
 
 impl ActorName {
-    /// The program that embeds the node, when it sends messages through its handle.
+    /// The sender name of the embedding program when it uses its handle.
     pub const HANDLE: Self = match Self::new("handle") {
         Ok(name) => name,
         Err(InvalidName) => unreachable!(),
@@ -41,7 +40,7 @@ impl ActorName {
         root_len: 0,
     };
 
-    /// Checks a name that a program registers.
+    /// Validates a name for registration.
     ///
     /// # Errors
     /// [`InvalidName`].
@@ -68,7 +67,7 @@ impl ActorName {
         self.append(key, BYTES_MAX)
     }
 
-    /// Checks a name and the keys that follow it.
+    /// Validates and joins a registered name and its child keys.
     pub(crate) fn from_parts<'a>(
         mut parts: impl Iterator<Item = &'a str>,
     ) -> Result<Self, InvalidName> {
@@ -98,19 +97,19 @@ impl ActorName {
         matches!(self.bytes, [b'h', b'a', b'n', b'd', b'l', b'e', 0, ..])
     }
 
-    /// Whether another actor has spawned it.
+    /// Whether the actor was spawned by another actor.
     #[must_use]
     pub const fn is_child(&self) -> bool {
         self.len > self.root_len
     }
 
-    /// The registered actor that it is, or descends from.
+    /// The registered ancestor, or the name itself if it is not a child.
     #[must_use]
     pub fn root(self) -> Self {
         self.truncated(self.root_len)
     }
 
-    /// The actor that has spawned it.
+    /// The name of the parent, if any.
     #[must_use]
     pub fn parent(self) -> Option<Self> {
         let is_slash = |at: &u8| self.bytes[usize::from(*at)] == b'/';
@@ -118,7 +117,7 @@ impl ActorName {
         Some(self.truncated(slash))
     }
 
-    /// The key by which its parent has spawned it.
+    /// The key under which the parent spawned this actor.
     #[must_use]
     pub fn key(&self) -> Option<&str> {
         self.as_str().rsplit_once('/').map(|(_, key)| key)
@@ -136,7 +135,7 @@ impl ActorName {
     }
 }
 
-/// Word by word, because the kernel's hasher reads only the last word of a slice.
+/// Hashes word by word, because the kernel's hasher reads only the last word of a slice.
 impl Hash for ActorName {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let words = self.bytes.as_chunks().0.iter();
@@ -189,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_short_names_are_made_or_decoded() {
+    fn validates_names_on_creation_and_decoding() {
         let decode = |text: &str| crate::read_whole(&postcard::to_stdvec(text).unwrap());
         for good in ["a", "queue-2.worker_1", "handler", &"x".repeat(32)] {
             let name = ActorName::new(good).unwrap();
@@ -213,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_childs_name_leads_back_to_its_parent_and_its_root() {
+    fn child_name_resolves_parent_and_root() {
         let root = ActorName::new("rooms").unwrap();
         let room = root.child("lobby").unwrap();
         let seat = room.child("7").unwrap();

@@ -1,6 +1,5 @@
-//! The actors and drivers of a node, each declared once: its address, what it is told, its
-//! supervisor, its mailbox and its restarts. `runtime/core/tree` builds the actors, for both
-//! worlds.
+//! Declares each actor and driver of a node: its address, input type, supervisor, mailbox and
+//! restart policy. `runtime/core/tree` builds the actors for both production and simulation.
 
 #[macro_use]
 mod declare;
@@ -31,7 +30,7 @@ actors! {
         restart_costs: "all peers connect again",
         ..driver("Transport", Branch::Transport, OF_PEERS)
     };
-    /// One end of a job stream: a leaf of the transport, reached without passing through it.
+    /// One end of a job stream: a leaf of the transport that is addressed directly.
     Stream(stream: StreamId), "stream": stream::Command => Profile {
         stops: 4,
         restart: Restart::Temporary,
@@ -43,7 +42,7 @@ actors! {
         restart_costs: "it reads its models again",
         ..driver("Engine", Branch::Inference, OF_JOBS)
     };
-    /// The jobs of one device.
+    /// Runs the jobs of one device.
     Worker(device: DeviceId), "worker": inference_worker::Input =>
         machine("InferenceWorker", Branch::Inference, OF_JOBS);
     /// Membership of one network.
@@ -58,12 +57,12 @@ actors! {
         restart: Restart::Transient,
         ..machine("PeerSession", Branch::Sessions(network), OF_SESSION)
     };
-    /// The choice of a provider for each request.
+    /// Chooses a provider for each request.
     Router, "router": router::Input => Profile {
         is_private: false,
         ..machine("Router", Branch::Gateway, OF_JOBS)
     };
-    /// One request, from its arrival to the end of its answer.
+    /// Handles one request, from arrival to the end of the response.
     Proxy(request: RequestId), "request": request_proxy::Input => Profile {
         stops: 0,
         restart: Restart::Temporary,
@@ -80,70 +79,70 @@ actors! {
         stops: 0,
         ..driver("ControlSocket", Branch::Gateway, OF_NODE)
     };
-    /// The node's snapshot.
+    /// Maintains the node's snapshot.
     Observer, "observer": observer::Input => Profile {
         stops: 4,
         is_private: false,
         ..machine("Observer", Branch::Node, OF_PEERS)
     };
-    /// What this node offers to one network.
+    /// Publishes this node's offers to one network.
     Publisher(network: NetworkId), "publisher": catalog_publisher::Input => Profile {
         is_private: false,
         ..machine("CatalogPublisher", Branch::Network(network), OF_NODE)
     };
-    /// Calls of members of one network that have lost each other.
+    /// Signalling between members of one network that have lost contact.
     Signaler(network: NetworkId), "signaler": relay_signaler::Input =>
         machine("RelaySignaler", Branch::Network(network), OF_NODE);
-    /// The connections to one network's relays of Nostr.
+    /// The connections to one network's Nostr relays.
     Nostr(network: NetworkId), "nostr": nostr::Command =>
         driver("NostrClient", Branch::Network(network), OF_NODE);
-    /// Who may use this computer, and what each account has used.
+    /// Enforces lending rules and tracks usage per account.
     Lender, "lender": lender::Input => Profile {
-        // After the gateway and the transport, which report to it.
+        // Stops after the gateway and the transport, which report to it.
         stops: 4,
         restart_costs: "up to five seconds of usage are not counted",
         ..machine("Lender", Branch::Node, OF_CLIENTS)
     };
-    /// The files of the rules and the usage.
+    /// Stores the lending rules and usage.
     LendingStore, "lending-store": lending_store::Command => Profile {
         stops: LAST_STOP,
         ..driver("LendingStore", Branch::Store, OF_NODE)
     };
-    /// Measures whether somebody uses this computer.
+    /// Detects whether this computer is in use.
     IdleProbe, "idle-probe": idle_probe::Command => driver("IdleProbe", Branch::Node, OF_NODE);
-    /// Which models this node has and serves.
+    /// Tracks the models that this node stores and serves.
     Library, "library": library::Input => Profile {
         restart_costs: "commands that load or unload a model may have to be repeated",
         ..machine("Library", Branch::Node, OF_CLIENTS)
     };
-    /// Model files, the file `served`, and the engines' configurations.
+    /// Model files, the `served` file and engine configurations.
     ModelStore, "model-store": model_store::Command => driver("ModelStore", Branch::Node, OF_NODE);
-    /// Which models are being fetched, and from whom.
+    /// Tracks model downloads and their sources.
     Downloader, "downloader": downloader::Input => machine("Downloader", Branch::Node, OF_NODE);
-    /// The hub, and the files of downloads.
+    /// Accesses the hub and writes downloaded files.
     Fetcher, "fetcher": fetcher::Command => driver("Fetcher", Branch::Node, OF_NODE);
-    /// Who helps with this node's split models.
+    /// Assigns helpers to this node's split models.
     Splitter, "splitter": splitter::Input => Profile {
         restart_costs: "helpers load their stages again",
         ..machine("Splitter", Branch::Node, OF_PEERS)
     };
-    /// The names of helpers, and the stages that they fetch.
+    /// Stores helper names and the stages that helpers fetch.
     SplitStore, "split-store": split_store::Command => driver("SplitStore", Branch::Node, OF_NODE);
     /// The stages that this node computes for members.
     StageHost, "stage-host": stage_host::Input => Profile {
         restart_costs: "the owners of split models connect again",
         ..machine("StageHost", Branch::Node, OF_PEERS)
     };
-    /// The files and the processes of those stages.
+    /// The files and processes of hosted stages.
     StageRunner, "stage-runner": stage_runner::Command => Profile {
         restart_costs: "the owners of split models connect again",
         ..driver("StageRunner", Branch::Node, OF_NODE)
     };
-    /// Changes of membership that take several steps.
+    /// Carries out multi-step membership changes.
     Steward, "steward": steward::Input => machine("Steward", Branch::Node, OF_NODE);
-    /// The node's readiness, when members were last seen, and the log's lines about networks.
+    /// Tracks node readiness and members' last-seen times, and logs network events.
     Monitor, "monitor": monitor::Command => driver("Monitor", Branch::Node, OF_NODE);
-    /// Carries the messages of application actors, on this node and to members.
+    /// Routes application actors' messages, locally and to members.
     Exchange, "exchange": exchange::Input => Profile {
         restart_costs: "application actors lose the messages that are on their way",
         ..machine("Exchange", Branch::Node, OF_EXCHANGE)
@@ -156,39 +155,39 @@ actors! {
         restart_costs: "it loses what it has not saved",
         ..machine("Application", Branch::Apps, OF_APP)
     };
-    /// Which models of a device are in memory, and which of them computes.
+    /// Decides which of a device's models are loaded, and which one runs.
     Scheduler(device: DeviceId), "scheduler": scheduler::Input => Profile {
         restart_costs: "its engine reads its models again",
         ..machine("Scheduler", Branch::Inference, OF_JOBS)
     };
-    /// Who may use and manage this computer, and until when.
+    /// Tracks who may use and manage this computer, and until when.
     Access, "access": access::Input => Profile {
         restart_costs: "clients with a key wait for a moment",
         ..machine("Access", Branch::Node, OF_CLIENTS)
     };
-    /// The files of phones, guests and grants, and the table that requests are checked against.
+    /// Stores phones, guests and grants, and holds the table that authorises requests.
     AccessStore, "access-store": access_store::Command => Profile {
         restart_costs: "clients with a key wait for a moment",
         ..driver("AccessStore", Branch::Node, OF_CLIENTS)
     };
-    /// Wakes the computer that has a model.
+    /// Wakes a sleeping computer that has a requested model.
     Waker, "waker": waker::Input => Profile {
         restart_costs: "it forgets which computers did not wake",
         ..machine("Waker", Branch::Node, OF_PEERS)
     };
-    /// Finds lost members on the local network, and this node's public address.
+    /// Discovers lost members on the local network, and this node's public address.
     Locator, "locator": locator::Input => machine("Locator", Branch::Node, OF_PEERS);
-    /// Network cards, broadcasts and STUN.
+    /// Network interfaces, broadcasts and STUN.
     Lan, "lan": lan::Command => driver("Lan", Branch::Node, OF_NODE);
 }
 
 impl Address {
-    /// The types of address that version 0.3 knows. Earlier releases name no other.
+    /// The number of address types in version 0.3. Earlier releases use no others.
     pub const RELEASED_TYPES: u8 = 16;
-    /// Earlier programs cannot decode the name of a child, so it counts as a type with this number.
+    /// Older releases cannot decode child names, so children count as a separate address type.
     const CHILD_TYPE: u8 = AddressType::Lan as u8 + 1;
 
-    /// The name of the actor, if an application actor has spawned it.
+    /// The actor's name, if it was spawned by an application actor.
     #[must_use]
     pub const fn as_child(self) -> Option<ActorName> {
         if let Self::App(name) = self
@@ -200,30 +199,30 @@ impl Address {
     }
 }
 
-/// What holds for all actors of a type.
+/// Properties shared by all actors of a type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// The type, as the sources name it.
+    /// The type's name in the source code.
     pub kind: &'static str,
     /// The supervisor that starts the actor.
     pub supervisor: Branch,
-    /// When it is started again.
+    /// The restart policy.
     pub restart: Restart,
-    /// Whether it owns something foreign. Otherwise it is a machine, which the simulator runs too.
+    /// Whether the actor does I/O. Otherwise it is a machine, which also runs in the simulator.
     pub is_driver: bool,
-    /// How much may wait in its mailbox.
+    /// The mailbox limits.
     pub mailbox: MailboxLimits,
-    /// The shortest healthy incarnation: after one, the whole budget of restarts is there again.
+    /// The uptime after which an incarnation counts as healthy and the restart budget resets.
     pub healthy: Micros,
-    /// When it stops with its node: the lowest first.
+    /// The position in the shutdown order, lowest first.
     pub stops: u8,
-    /// Whether it is given prompts, answers, or what the secrets of tickets follow from.
+    /// Whether the actor receives prompts, responses or key material for ticket secrets.
     pub is_private: bool,
-    /// What its restart costs users besides a moment.
+    /// The user-visible impact of a restart, apart from a brief delay.
     pub restart_costs: &'static str,
 }
 
-/// When an actor is started again.
+/// An actor's restart policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Restart {
     /// Always, unless it was stopped.
@@ -234,24 +233,24 @@ pub enum Restart {
     Temporary,
 }
 
-/// The limits of one mailbox. A step takes microseconds, so a mailbox holds what arrives during one
-/// slow step of its neighbours, not a backlog.
+/// The limits of one mailbox. Steps take microseconds, so a mailbox is sized for what arrives
+/// during one slow step of another actor, not for a backlog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MailboxLimits {
-    /// Messages of all classes. Data is rejected beyond it.
+    /// The message limit across all classes. Data messages are rejected above it.
     pub messages: usize,
-    /// Room above `messages` that only Control and Coalesce may take.
+    /// Extra capacity above `messages`, reserved for Control and Coalesce messages.
     pub reserve: usize,
-    /// Bytes of data messages.
+    /// The byte limit for data messages.
     pub data_bytes: usize,
-    /// Bytes of frames, which come from a peer.
+    /// The byte limit for frames from peers.
     pub frame_bytes: usize,
 }
 
 /// A supervisor: an inner node of the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Branch {
-    /// The root. It never dies of a child.
+    /// The root. A child's failure never terminates it.
     Node,
     /// Database and identity.
     Store,
@@ -269,7 +268,7 @@ pub enum Branch {
     Requests,
     /// Application actors.
     Apps,
-    /// The actors that those have spawned. A burst of spawns delays no other actor's restart.
+    /// Children of application actors. Separate, so that a burst of spawns delays no other restart.
     Children,
 }
 
@@ -291,7 +290,7 @@ impl fmt::Display for Branch {
 }
 
 impl Branch {
-    /// The branch above it; the root has none.
+    /// The parent branch, or `None` for the root.
     #[must_use]
     pub const fn parent(self) -> Option<Self> {
         match self {
@@ -309,34 +308,33 @@ impl Branch {
     }
 }
 
-/// The last of [`Profile::stops`].
+/// The highest value of [`Profile::stops`].
 pub const LAST_STOP: u8 = 5;
 
-/// An incarnation of this length was healthy: its end is a new problem. It is longer than the
-/// longest wait before a restart: a child that dies while its neighbour waits for one is not
-/// healthy.
+/// The uptime after which a failure counts as a new problem. It exceeds the maximum restart
+/// backoff, so a child that fails while a sibling is backing off does not count as healthy.
 const HEALTHY: Micros = Micros::from_secs(5);
-/// The same for an engine: reading a large model takes minutes, and an engine whose model cannot be
-/// read dies only after that.
+/// The healthy uptime for engines. A large model takes minutes to load, and a failing load may
+/// crash the engine only at the end.
 const HEALTHY_ENGINE: Micros = Micros::from_secs(600);
 
-/// One message per open request or job of the node at once.
+/// One queued message per in-flight request or job on the node.
 const OF_JOBS: MailboxLimits = mailbox(8_192, 8_192, 64 << 20);
-/// Five messages of each of 4,096 requests that begin and end during one stall.
+/// Five messages for each of 4,096 requests that start and finish during one stall.
 const OF_CLIENTS: MailboxLimits = mailbox(20_480, 8_192, 64 << 20);
-/// One message per peer, link or stream at once.
+/// One queued message per peer, link or stream.
 const OF_PEERS: MailboxLimits = mailbox(4_096, 4_096, 32 << 20);
-/// One message per job of one peer, both ways, and as many frames; twenty of the largest prompts.
+/// One message and one frame per job of a peer in each direction; twenty maximum-size prompts.
 const OF_SESSION: MailboxLimits = mailbox(4 * JOBS_PER_PEER_MAX, 1_024, 32 << 20);
-/// The neighbours report changes of this node alone.
+/// Senders report only changes local to this node.
 const OF_NODE: MailboxLimits = mailbox(1_024, 1_024, 32 << 20);
-/// One stream: a second of tokens at any speed, because its writer is told Full long before.
+/// One stream. Holds a second of tokens at any speed, since backpressure starts long before.
 const OF_STREAM: MailboxLimits = mailbox(512, 64, 4 << 20);
 /// The reserve holds the windows of the actor streams of all 1,024 connections.
 const OF_EXCHANGE: MailboxLimits = mailbox(16_384, 16_384, 64 << 20);
-/// Sixteen messages from each of 256 neighbours; the reserve has a report on every node.
+/// Sixteen messages from each of 256 neighbours. The reserve holds one report per node.
 const OF_APP: MailboxLimits = mailbox(4_096, 4_096, 16 << 20);
-/// Frames about records from all neighbours together. What is rejected is synced again.
+/// Record frames from all neighbours combined. Rejected frames are recovered by sync.
 const OF_RECORDS: MailboxLimits = MailboxLimits {
     frame_bytes: 16 * FRAMES_WAITING_BYTES_MAX,
     ..OF_PEERS

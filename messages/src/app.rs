@@ -1,4 +1,4 @@
-//! Messages to an application actor: one that the program which embeds the node has registered.
+//! Messages to an application actor, which is registered by the program that embeds the node.
 
 use crate::ports::store::Item;
 use crate::wire::latest::actors::{Body, Directory, Envelope, Payload, Rejection};
@@ -7,44 +7,44 @@ use crate::{NetworkView, NodeId, Restart, Text, Token, exchange};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// What an application actor is built from, besides the program's own constructor.
+/// An application actor's startup parameters, besides the program's own constructor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// Its name.
+    /// The actor's name.
     pub name: ActorName,
     /// This node.
     pub me: NodeId,
     /// The network in which it sends and receives.
     pub network: NetworkId,
-    /// If it is in all networks instead: those that the node had at its start.
+    /// For an actor that runs in all networks: the node's networks when it started.
     pub all_networks: Option<Vec<NetworkId>>,
     /// The name in this node's ticket for that network.
     pub person: Name,
-    /// Whether members can send to it. Replies reach it in any case.
+    /// Whether members can send to the actor. Replies are always delivered.
     pub is_shared: bool,
-    /// Whether it is a function that may block, and so runs on a thread.
+    /// Whether the actor is a blocking function, which runs on a thread.
     pub is_driver: bool,
-    /// Whether members can send to the children that it spawns itself.
+    /// Whether members can send to the actor's direct children.
     pub shares_children: bool,
-    /// Nothing unless another actor has spawned it.
+    /// `None` unless the actor was spawned by another.
     pub spawned: Option<Spawned>,
 }
 
-/// What a parent has chosen for a child.
+/// The parameters with which a parent spawned a child.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spawned {
-    /// Tells it from other children that have had its key.
+    /// Distinguishes the child from others that have had the same key.
     pub id: u64,
-    /// The name of its Rust type.
+    /// The child's Rust type name.
     pub kind: Cow<'static, str>,
-    /// The state with which each incarnation begins.
+    /// The initial state of each incarnation.
     pub state: Payload,
-    /// When it is started again.
+    /// The restart policy.
     pub restart: Restart,
 }
 
 impl Seed {
-    /// Whether it sends and receives in this network.
+    /// Whether the actor participates in this network.
     #[must_use]
     pub fn is_in(&self, network: NetworkId) -> bool {
         self.all_networks.is_some() || self.network == network
@@ -54,18 +54,18 @@ impl Seed {
 /// A message to an application actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the exchange: a message of another actor.
+    /// From the exchange: a message from another actor.
     Deliver {
-        /// The sender's node, as TLS proved.
+        /// The sender's node, authenticated by TLS.
         node: NodeId,
         /// The name in that node's signed ticket.
         person: Name,
         /// The message.
         envelope: Box<Envelope>,
     },
-    /// From the exchange: the actors of a node, or nothing if the node cannot be reached.
+    /// From the exchange: a node's actors, or `None` if the node is unreachable.
     Node(NodeId, Option<NodeActors>),
-    /// From the exchange: the incarnation of this number has been told of all nodes.
+    /// From the exchange: all nodes have been reported to this incarnation.
     Attached(u64),
     /// From the store: the actor's rows.
     Loaded(Vec<Item>),
@@ -73,53 +73,52 @@ pub enum Input {
     Committed(Token),
     /// From the store: a write has failed.
     CommitFailed(Token),
-    /// From the gateway: a model's whole answer to the chat with this id.
+    /// From the gateway: the complete response to the chat with this id.
     Answer(u64, Result<Text, ModelError>),
     /// From the observer, to the handle and to actors that watch the members.
     Network(Box<NetworkView>),
-    /// From the exchange: the end of actors that it has watched or sent to, if no report covers
-    /// them.
+    /// From the exchange: watched or messaged actors are down, and no node report covers them.
     Down(Vec<(NodeId, ActorName, Loss)>),
-    /// From the exchange: the answer to the `Flush` with this id.
+    /// From the exchange: the reply to the `Flush` with this id.
     Flushed(u64),
-    /// From the exchange: a step for this id, from an actor or a driver of this node.
+    /// From the exchange: a step for this id, sent by a local actor or driver.
     Step(ActorName, u64, Step),
-    /// From the gateway: more of a streamed chat. Further events wait for `ContinueChat`.
+    /// From the gateway: the next events of a streaming chat. Later ones wait for `ContinueChat`.
     ChatEvents(u64, Vec<ChatEvent>),
 }
 
 /// Why an actor cannot be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Loss {
-    /// A tell to it was rejected. Its monitor stays.
+    /// A tell was rejected. The monitor remains active.
     TellRejected(Rejection),
     /// No monitor could be set up, and nothing was sent.
     Rejected(Rejection),
-    /// It did not run when it was watched. It may have started in time for a message.
+    /// The actor was not running when the watch began. A message may still have reached it.
     Absent,
-    /// Its incarnation has ended.
+    /// The actor's incarnation has ended.
     Ended,
-    /// The stream to its node has ended.
+    /// The stream to the actor's node has closed.
     NodeLost,
 }
 
-/// A step of an ask of an asynchronous driver, or of a child's life.
+/// A lifecycle event of a child, or of an ask to an asynchronous driver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// From the driver: it watches the asker from now on. One that has restarted meanwhile cancels.
+    /// From the driver: it is watching the asker. An asker that has since restarted cancels.
     Begun,
-    /// From the driver: an item of its stream. It waits for `Next`.
+    /// From the driver: a stream item. The driver then waits for `Next`.
     Item(Payload),
-    /// From the asker: it has taken the item.
+    /// From the asker: the item was consumed.
     Next,
-    /// From the asker: it has given the ask up.
+    /// From the asker: the ask is cancelled.
     Cancel,
-    /// From a parent: the child with this id is to end.
+    /// From a parent: stop the child with this id.
     Stop,
 }
 
 impl Step {
-    /// The message that sends it.
+    /// Wraps the step in a message to the exchange.
     #[must_use]
     pub const fn between(self, from: ActorName, to: ActorName, id: u64) -> Message {
         let step = self;
@@ -130,14 +129,14 @@ impl Step {
 /// The actors that can be reached on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeActors {
-    /// Changes with the stream to the node: messages may have been lost in between.
+    /// Changes whenever the stream to the node is replaced, which may lose messages.
     pub epoch: Token,
     /// The actors.
     pub actors: Directory,
 }
 
 impl Input {
-    /// Its delivery class. Whatever a peer can repeat at will is limited in bytes or coalesced.
+    /// The delivery class. Messages that a peer can repeat at will are byte-limited or coalesced.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

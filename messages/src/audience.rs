@@ -1,11 +1,11 @@
-//! Who may see a request. Everything that derives from a request inherits its audience.
+//! Request visibility. Everything derived from a request inherits its audience.
 
 use crate::router::Via;
 use crate::{JobLevel, List, ModelAdvert, NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The computers that a job can name: four times as many as one person can link.
+/// Maximum computers in a job's scope: four times the limit on linked computers.
 pub const SCOPE_MAX: usize = 64;
 
 /// The computers that may see a request. By default, any member may.
@@ -16,25 +16,25 @@ pub struct Audience(Option<Box<Limits>>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Limits {
     computers: Option<BTreeSet<NodeId>>,
-    /// Those of `computers` that may pass the request to an upstream server elsewhere.
+    /// The subset of `computers` that may forward the request to an external upstream server.
     forwarders: BTreeSet<NodeId>,
-    /// The networks through which it may leave the asker.
+    /// The networks over which the request may be sent.
     networks: Option<BTreeSet<NetworkId>>,
 }
 
-/// What a provider is told about the use of a job.
+/// The restrictions sent to a provider with a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
     /// The only computers that may see the job; `None` if any may.
     pub computers: Option<List<NodeId, SCOPE_MAX>>,
-    /// Whether such a job may go to an upstream server on another computer.
+    /// Whether a restricted job may be forwarded to an upstream server on another computer.
     pub may_forward: bool,
-    /// Whether the job embeds a passage for a question, which is counted separately.
+    /// Whether the job embeds a passage for retrieval, which is accounted separately.
     pub is_passage: bool,
 }
 
 impl Audience {
-    /// These computers and no other.
+    /// Restricts the audience to these computers.
     pub fn only(computers: impl IntoIterator<Item = NodeId>) -> Self {
         Self(Some(Box::new(Limits {
             computers: Some(computers.into_iter().collect()),
@@ -42,7 +42,7 @@ impl Audience {
         })))
     }
 
-    /// The asker, and the members of these networks.
+    /// Restricts the audience to the requester and the members of these networks.
     pub fn within(networks: impl IntoIterator<Item = NetworkId>) -> Self {
         Self(Some(Box::new(Limits {
             networks: Some(networks.into_iter().collect()),
@@ -50,14 +50,14 @@ impl Audience {
         })))
     }
 
-    /// Those whom all of these include.
+    /// The intersection of these audiences.
     pub fn common<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut common = Self::default();
         all.into_iter().for_each(|it| _ = common.narrow(it));
         common
     }
 
-    /// Adds the upstream servers behind these computers, wherever those run.
+    /// Also allows these computers' upstream servers, wherever they run.
     pub fn with_upstreams_of(mut self, computers: impl IntoIterator<Item = NodeId>) -> Self {
         if let Some(limits) = &mut self.0 {
             limits.forwarders.extend(computers);
@@ -65,13 +65,13 @@ impl Audience {
         self
     }
 
-    /// Whether it leaves out nobody.
+    /// Whether the audience is unrestricted.
     #[must_use]
     pub const fn is_anyone(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Its computers, if it lists them.
+    /// The allowed computers, if restricted to a list.
     #[must_use]
     pub fn computers(&self) -> Option<&BTreeSet<NodeId>> {
         self.0.as_ref()?.computers.as_ref()
@@ -100,8 +100,9 @@ impl Audience {
             }
     }
 
-    /// Whether a provider of this level may serve the request with this model. A released one
-    /// replaces a lost helper with any other, so its split models take no restricted request.
+    /// Whether a provider at this level may serve the request with this model. Older providers
+    /// replace a lost helper with any member, so their split models cannot serve restricted
+    /// requests.
     #[must_use]
     pub fn includes_offer(&self, via: Via, advert: &ModelAdvert, level: JobLevel) -> bool {
         let helpers = &advert.details.split.helpers;
@@ -117,7 +118,7 @@ impl Audience {
         listed.is_none_or(|it| it.forwarders.contains(&node))
     }
 
-    /// Keeps only what both include. Returns whether that is less than before.
+    /// Intersects with `other`. Returns whether the audience shrank.
     pub fn narrow(&mut self, other: &Self) -> bool {
         let Some(theirs) = &other.0 else {
             return false;
@@ -135,7 +136,7 @@ impl Audience {
         is_less
     }
 
-    /// The scope of a job for this provider. Of a long list, it keeps those that the job needs.
+    /// The scope of a job for this provider. A truncated list keeps the provider and its helpers.
     #[must_use]
     pub fn scope(&self, provider: NodeId, advert: &ModelAdvert) -> Scope {
         let is_needed = |it: &NodeId| *it == provider || advert.details.split.helpers.contains(it);
@@ -168,7 +169,7 @@ impl Scope {
         listed.map_or_else(Audience::default, |it| Audience::only(it.iter().copied()))
     }
 
-    /// Whether the provider's own model passes the job to nobody outside it.
+    /// Whether this model keeps the job within the scope, counting helpers and upstream servers.
     #[must_use]
     pub fn allows(&self, advert: &ModelAdvert) -> bool {
         self.computers.as_ref().is_none_or(|all| {
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offer_counts_with_all_that_its_provider_could_pass_the_request_to() {
+    fn offer_check_covers_helpers_and_upstreams() {
         let (own, anyone) = (Audience::only([NODES[0], NODES[1]]), Audience::default());
         for (advert, level, is_included) in [
             (advert(&[], false), JobLevel::Plain, true),
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn narrowing_never_adds_anybody() {
+    fn narrowing_never_widens_audience() {
         let forwarding = Audience::only(NODES).with_upstreams_of([NODES[1]]);
         let mut audience = Audience::default();
         assert!(audience.narrow(&forwarding) && audience == forwarding);
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scope_without_room_for_all_keeps_the_helpers() {
+    fn truncated_scope_keeps_helpers() {
         let (last, all) = (NodeId([255; 32]), (0..=255).map(|n| NodeId([n; 32])));
         let split = advert(&[last], false);
         assert!(Audience::only(all).scope(NODES[0], &split).allows(&split));

@@ -2,7 +2,7 @@
 
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
 
-/// Characters of checksum behind an id: 25 bits, one typing error in 33 million passes.
+/// Checksum characters appended to an id: 25 bits, so one typo in 33 million goes undetected.
 const CHECKSUM_CHARS: usize = 5;
 
 /// The lowercase base32 of `bytes`.
@@ -12,27 +12,27 @@ pub(crate) fn encode(bytes: &[u8]) -> String {
     text
 }
 
-/// The bytes of a base32 text in either case, or nothing where it is not one.
+/// Decodes base32 in either case. Returns `None` if the text is invalid.
 pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
     BASE32.decode(text.as_bytes()).ok()
 }
 
-/// The letters and digits of a pasted text, without the characters that mails and chats add;
-/// nothing where there are more than `max`.
+/// Strips non-alphanumeric characters, which email and chat clients add to pasted text. Returns
+/// `None` if more than `max` remain.
 pub(crate) fn pasted(text: &str, max: usize) -> Option<String> {
     let kept = text.chars().filter(|letter| letter.is_alphanumeric());
     let kept: String = kept.take(max + 1).collect();
     (kept.len() <= max).then_some(kept)
 }
 
-/// The base32 of `bytes`, then its checksum.
+/// Encodes `bytes` as base32 and appends a checksum.
 pub(crate) fn encode_checked(bytes: &[u8]) -> String {
     let mut text = encode(bytes);
     text.push_str(&checksum(bytes));
     text
 }
 
-/// The bytes before the checksum, or nothing where text or checksum is wrong.
+/// Decodes checksummed base32. Returns `None` if the encoding or checksum is invalid.
 pub(crate) fn decode_checked(text: &str) -> Option<Vec<u8>> {
     let at = text.len().checked_sub(CHECKSUM_CHARS)?;
     if !text.is_char_boundary(at) {

@@ -1,4 +1,4 @@
-//! Lists and texts that are bounded while they are decoded, before anything is allocated for them.
+//! Bounded lists and strings. Limits are enforced during decoding, before allocation.
 
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -6,13 +6,13 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-/// A list or text is longer than its limit.
+/// A list or string exceeds its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{len} elements where at most {max} are allowed")]
 pub struct TooLong {
-    /// What was given.
+    /// The actual length.
     pub len: usize,
-    /// What is allowed.
+    /// The maximum length.
     pub max: usize,
 }
 
@@ -20,7 +20,7 @@ impl TooLong {
     /// Checks a length.
     ///
     /// # Errors
-    /// It is over `max`.
+    /// The length exceeds `max`.
     pub(crate) const fn check(len: usize, max: usize) -> Result<(), Self> {
         if len > max {
             return Err(Self { len, max });
@@ -126,12 +126,12 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for ListVisitor<T,
     }
 }
 
-/// A short text of at most `MAX` bytes: a name, a reason. Never a prompt.
+/// A string of at most `MAX` bytes, such as a name or a reason. Never a prompt.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Label<const MAX: usize>(String);
 
 impl<const MAX: usize> Label<MAX> {
-    /// `text`, cut at the last character that fits.
+    /// Truncates `text` to fit, at a character boundary.
     #[must_use]
     pub fn truncated(text: &str) -> Self {
         let mut end = text.len().min(MAX);

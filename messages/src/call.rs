@@ -1,5 +1,5 @@
-//! Calls: how a member tells another one where it is reached, if no packet arrives at the addresses
-//! that it knows. Relays of Nostr deliver them, encrypted for their receiver.
+//! Calls carry a member's addresses to a peer that is unreachable at its known addresses. They are
+//! encrypted for the recipient and delivered through Nostr relays.
 
 use crate::bounded::List;
 use crate::limits::ADDRS_MAX;
@@ -13,42 +13,42 @@ use std::net::SocketAddr;
 #[cfg(test)]
 mod tests;
 
-/// The first byte of its text.
+/// The version byte of an encoded call.
 const VERSION: u8 = 5;
-/// The same for a call with an introduction.
+/// The version byte of a call with an introduction.
 const INTRODUCING: u8 = 6;
 
-/// One call of a node. Later ones are greater, so a call that comes again is noticed.
+/// Identifies a node's call. Ids increase, so replays can be detected.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Attempt {
-    /// The number of the caller's boot.
+    /// The caller's boot number.
     pub boot: u64,
-    /// Counted over the calls of that boot.
+    /// The call's sequence number within that boot.
     pub n: u64,
 }
 
-/// What one member tells another.
+/// A signalling message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
-    /// The network of both.
+    /// The network that both belong to.
     pub network: NetworkId,
-    /// Who calls.
+    /// The caller.
     pub from: NodeId,
-    /// Who is called: several nodes of one user may have one key of Nostr.
+    /// The callee. Needed because a user's nodes may share one Nostr key.
     pub to: NodeId,
-    /// Which call it is; an answer repeats it.
+    /// The call's id, echoed in the answer.
     pub attempt: Attempt,
     /// Whether this is the answer to a call.
     pub answers: bool,
-    /// Where the caller listens.
+    /// The caller's listen addresses.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
-    /// The caller's record and credential, if it joins and the other cannot know it yet.
+    /// The caller's record and credential, if it is joining and still unknown to the callee.
     pub introduction: Option<Box<Introduction>>,
 }
 
-/// The fields that every form has.
+/// The fields common to both versions.
 type Plain = (
     NetworkId,
     NodeId,
@@ -59,7 +59,7 @@ type Plain = (
 );
 
 impl Call {
-    /// Reads its text; nothing where it is another one.
+    /// Parses an encoded call. Returns `None` for any other text.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let Some((network, from, to, attempt, answers, addrs)) = from_text::<Plain>(VERSION, text)

@@ -1,4 +1,4 @@
-//! Messages to the catalog publisher of a network.
+//! Messages to a network's catalog publisher.
 
 use crate::bounded::{Label, List};
 use crate::limits::{
@@ -12,84 +12,84 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// What a catalog publisher is built from.
+/// A catalog publisher's startup parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
     /// The network.
     pub network: NetworkId,
     /// The devices whose workers report what this node serves.
     pub devices: Vec<DeviceId>,
-    /// What it publishes about its program and its machine.
+    /// The software and hardware description to publish.
     pub machine: Machine,
 }
 
-/// What a node publishes about its program and its machine.
+/// A node's published software and hardware description.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     /// The program's version.
     pub app_version: Label<NAME_BYTES_MAX>,
-    /// Processor, memory, GPUs, one line each, the most telling first.
+    /// CPU, memory and GPUs, one line each, most significant first.
     pub hardware: List<Label<NAME_BYTES_MAX>, HARDWARE_MAX>,
-    /// What the program can do beyond the protocol's version.
+    /// Optional features supported beyond the protocol version.
     pub features: List<Label<NAME_BYTES_MAX>, FEATURES_MAX>,
-    /// The megabytes of main memory that models may use, if that is known.
+    /// RAM available to models in megabytes, if known.
     pub ram_mb: Option<u32>,
-    /// The same on all GPUs together.
+    /// Total VRAM available to models in megabytes, if known.
     pub vram_mb: Option<u32>,
 }
 
 /// A message to a catalog publisher.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From a worker: what a device serves.
+    /// From a worker: the models that a device serves.
     Models {
         /// The device.
         device: DeviceId,
-        /// What it serves.
+        /// The served models.
         models: List<ModelAdvert, MODELS_MAX>,
     },
-    /// From a worker: how fast a device computes its models.
+    /// From a worker: the measured speeds of a device's models.
     Paces {
         /// The device.
         device: DeviceId,
-        /// The pace of each measured one.
+        /// The speed of each measured model.
         paces: Paces,
     },
-    /// From a worker: how busy a device is.
+    /// From a worker: a device's load.
     Load {
         /// The device.
         device: DeviceId,
-        /// How busy.
+        /// The current load.
         load: Load,
     },
     /// From the gossip store: whether the owner lets members use this node.
     Accepting(Accepting),
-    /// From the roster: where this node is reached.
+    /// From the roster: how to reach this node.
     Reached {
-        /// Where it listens.
+        /// The listen addresses.
         addrs: List<SocketAddr, ADDRS_MAX>,
-        /// The relays that it names, as the network's owner.
+        /// The relays that this node publishes as the network's owner.
         relays: List<Relay, RELAYS_MAX>,
-        /// The key by which others call it through the network's relays of Nostr.
+        /// The key for calling this node through the network's Nostr relays.
         nostr: Option<NostrKey>,
     },
-    /// From the roster: what this computer and the network are called.
+    /// From the roster: the names of this computer and the network.
     Names(Name, Title),
-    /// From the lender: why the owner lends nothing now, in any network, and how many requests of
-    /// members the owner takes at once.
+    /// From the lender: why lending is suspended in all networks, and the limit on concurrent
+    /// member requests.
     Held(Option<Hold>, Option<u32>),
-    /// From the relay signaler, which has started: it reports what this node serves.
+    /// From the relay signaler on startup: asks for the models that this node serves.
     Signaler,
-    /// The node leaves: its offers are withdrawn.
+    /// The node is leaving: withdraw its offers.
     Leave,
-    /// From the control socket: this node leaves the network for good.
+    /// From the control socket: this node is leaving the network permanently.
     Depart,
-    /// From the waker: the cards that members may know of.
+    /// From the waker: the network cards that may be published to members.
     Cards(crate::lan::Cards),
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

@@ -4,16 +4,16 @@ use crate::Label;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// All that a manager may ask of another computer. Models are given by name, never by a path. This
-/// crosses the wire, so new variants come last.
+/// Remote management actions. Models are identified by name, never by path. This is a wire type, so
+/// append new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Manage {
-    /// Read its models, its downloads, and whether it is paused.
+    /// Show the models, the downloads, and whether the computer is paused.
     Show,
     /// Download a model from the hub or from a member.
     Get(String),
-    /// Stop a download, or take it off the list.
+    /// Stop a download, or remove it from the list.
     Dismiss(String),
     /// Load a model.
     Load(String),
@@ -37,7 +37,7 @@ pub enum Manage {
 pub const TASKS_FEATURE: &str = "tasks";
 
 impl Manage {
-    /// What it changes, for the log.
+    /// Describes the change for the log.
     #[must_use]
     pub fn in_words(&self) -> Option<String> {
         Some(match self {

@@ -1,33 +1,33 @@
-//! Conversations of the chat page, which a node keeps for its user.
+//! Chat page conversations, which a node stores for its user.
 
 use crate::Wall;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A conversation without what was said.
+/// A conversation's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conversation {
-    /// Its id: sixteen hexadecimal digits.
+    /// The id: sixteen hex digits.
     pub id: String,
-    /// How its first question begins.
+    /// The start of the first question.
     pub title: String,
-    /// When somebody last spoke.
+    /// The time of the last message.
     pub updated: Wall,
 }
 
-/// What one side said.
+/// One message in a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Turn {
-    /// Who.
+    /// The speaker.
     pub role: Speaker,
-    /// What.
+    /// The message text.
     pub content: String,
-    /// The model, and the node on which it began.
+    /// The model, and the node that started the answer.
     #[serde(default)]
     pub by: String,
 }
 
-/// A side of a conversation.
+/// A participant in a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Speaker {

@@ -1,4 +1,4 @@
-//! How a message is delivered to an actor that has much to do, or none at the moment.
+//! Delivery rules for messages to overloaded or restarting actors.
 
 use crate::{ActorName, Address, DeviceId, ModelId, NetworkId, NodeId, observer};
 use serde::{Deserialize, Serialize};
@@ -8,21 +8,21 @@ use serde::{Deserialize, Serialize};
 pub enum Class {
     /// Never shed while the mailbox's reserve lasts; parks while the actor restarts.
     Control,
-    /// A newer one of the same key replaces it; parks while the actor restarts.
+    /// Replaced by a newer message with the same key; parks while the actor restarts.
     Coalesce(Coalesce),
-    /// A peer's frame, counted by these bytes; rejected when there is no room, and parks while the
-    /// actor restarts.
+    /// A peer's frame of this size; rejected if the mailbox is full; parks while the actor
+    /// restarts.
     Frame(usize),
-    /// Counted by these bytes; refused as Busy when there is no room, and while the actor restarts.
+    /// Data of this size; rejected as Busy if the mailbox is full or the actor is restarting.
     Data(usize),
 }
 
-/// What makes one message the successor of another to the same address.
+/// The coalescing key: a message replaces a queued one with the same key and address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Coalesce {
-    /// What a peer can serve, and its state.
+    /// A peer's offers and state.
     Peer(NetworkId, NodeId),
-    /// What a device can serve, and its state.
+    /// A device's offers and state.
     Device(DeviceId),
     /// A fact for the snapshot.
     Fact(observer::FactKey),
@@ -42,10 +42,10 @@ pub enum Coalesce {
     Actor(NodeId, ActorName),
 }
 
-/// A message was handed to an actor of another kind.
+/// A message was delivered to the wrong kind of actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a message to {to} reached an actor of another kind")]
 pub struct WrongActor {
-    /// The address of the message.
+    /// The message's destination.
     pub to: Address,
 }

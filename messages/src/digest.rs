@@ -8,9 +8,8 @@ use std::fmt;
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
-    /// The digest of `parts` under `context`. Every part is preceded by its length, so that
-    /// different lists of parts have different digests; the context keeps the digests of different
-    /// uses apart.
+    /// Hashes `parts` under `context`. Each part is length-prefixed, so different lists have
+    /// different digests. The context provides domain separation.
     #[must_use]
     pub fn of(context: &str, parts: &[&[u8]]) -> Self {
         let mut hasher = Hasher::new(context);
@@ -20,7 +19,7 @@ impl Digest {
         hasher.finish()
     }
 
-    /// The first eight bytes as a number, for short marks in output.
+    /// The first eight bytes as an integer, for use as a short id in output.
     #[must_use]
     pub const fn short(self) -> u64 {
         let b = self.0;
@@ -40,12 +39,12 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// A digest that is being computed.
+/// An incremental hasher.
 #[derive(Clone, Debug)]
 pub struct Hasher(blake3::Hasher);
 
 impl Hasher {
-    /// An empty digest under `context`.
+    /// Creates a hasher for `context`.
     #[must_use]
     pub fn new(context: &str) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -54,13 +53,13 @@ impl Hasher {
         Self(hasher)
     }
 
-    /// Adds one part, preceded by its length.
+    /// Adds one length-prefixed part.
     pub fn part(&mut self, part: &[u8]) {
         self.0.update(&(part.len() as u64).to_le_bytes());
         self.0.update(part);
     }
 
-    /// The digest of what was added so far.
+    /// The digest of the parts added so far.
     #[must_use]
     pub fn finish(&self) -> Digest {
         Digest(*self.0.finalize().as_bytes())

@@ -1,4 +1,4 @@
-//! Messages to the downloader, and its answers.
+//! Messages to the downloader, and its responses.
 
 use crate::limits::REASON_BYTES_MAX;
 use crate::model_name::{HubName, Pick, is_spelling_of};
@@ -11,60 +11,60 @@ use crate::{Digest, Label, Micros, ModelId, NodeId, QueryId, Token};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// More downloads at once share one line, and none arrives sooner.
+/// Maximum concurrent downloads. More would only compete for the same bandwidth.
 pub const DOWNLOADS_MAX: usize = 8;
-/// The address of a file on a hub.
+/// Long enough for the URL of a file on a hub.
 pub const ASKED_BYTES_MAX: usize = 1_024;
 /// A request is answered within this time.
 pub const ANSWER_WAIT: Micros = Micros::from_secs(5);
-/// More members at once would not be faster.
+/// Downloading from more members in parallel would not be faster.
 const PROVIDERS_MAX: usize = 8;
-/// A node has met its neighbours by then.
+/// Time for a starting node to connect to its neighbours.
 const MEETING: Micros = Micros::from_secs(5);
 
-/// A message to the downloader. All are control messages: it limits the pieces that it asks for.
+/// A message to the downloader. All are control messages, since it bounds its in-flight pieces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the gateway. It is answered once.
+    /// From the gateway. Gets exactly one response.
     Request(QueryId, Request),
     /// From the fetcher.
     Fetcher(Box<Event>),
-    /// From the observer: who serves the model of this job.
+    /// From the observer: the providers of this job's model.
     Providers(Token, Providers),
-    /// From the transport: a member's answer.
+    /// From the transport: a member's response.
     Member(Box<Question>, MemberAnswer),
 }
 
-/// What users ask of the downloader. A download is known by what its user has written.
+/// A user request to the downloader. Downloads are keyed by the text that the user entered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Get a model, unless that is under way. What an earlier attempt has left is kept.
+    /// Start a download unless it is already running. Reuses data from earlier attempts.
     Start(String),
-    /// End a download, and take it off the list. Its files stay.
+    /// Stop a download and remove it from the list, keeping its files.
     Forget(String),
     /// List the downloads.
     List,
 }
 
-/// The downloader's answer.
+/// The downloader's response.
 pub type Answer = Result<Downloads, Error>;
 
 /// The list of downloads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Downloads {
-    /// Sorted by what was asked for.
+    /// Sorted by the requested name.
     pub all: Vec<Status>,
-    /// Whether a restart would miss a change of the list. Its write is tried again.
+    /// Whether the list has changes that a restart would lose. The write will be retried.
     pub is_unsaved: bool,
 }
 
-/// Why a request is refused.
+/// Why a request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
     /// The text is empty, too long, or has control characters.
     #[error("enter a model's name, or the address of its page")]
     InvalidName,
-    /// No further download can run.
+    /// The concurrent download limit is reached.
     #[error("{DOWNLOADS_MAX} downloads are already running. Wait for one to finish, or stop one")]
     TooMany,
     /// Too many requests are waiting, or a part of the node is restarting.
@@ -75,35 +75,35 @@ pub enum Error {
 /// One download.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// What its user has written.
+    /// The text that the user entered.
     pub asked: String,
-    /// Nothing until its files are known.
+    /// `None` until the files are resolved.
     pub progress: Option<Progress>,
-    /// What its user should know about its sources.
+    /// Notes for the user about the download's sources.
     pub notes: Vec<String>,
-    /// Nothing while it runs.
+    /// The outcome, or `None` while running.
     pub end: Option<Result<Downloaded, Failure>>,
 }
 
-/// How far a download is.
+/// A download's progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// What is fetched.
+    /// The download's display name.
     pub title: String,
-    /// What its user should know about the file.
+    /// A warning for the user about the file.
     pub warning: Option<String>,
-    /// How many members have it.
+    /// The number of members that have the model.
     pub members: usize,
-    /// Bytes that are on the disk.
+    /// Bytes on disk so far.
     pub done: u64,
-    /// Bytes of all files.
+    /// The total size of all files.
     pub bytes: u64,
-    /// The mean speed, without what was there already.
+    /// The average speed, excluding data that was already on disk.
     pub bytes_per_second: u64,
 }
 
 impl Progress {
-    /// How long the rest takes at this speed.
+    /// The estimated time remaining at the current speed.
     #[must_use]
     pub fn seconds_left(&self) -> Option<u64> {
         let left = self.bytes.saturating_sub(self.done);
@@ -111,34 +111,34 @@ impl Progress {
     }
 }
 
-/// A model that is on this disk.
+/// A downloaded model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Downloaded {
-    /// Its name for users.
+    /// The display name.
     pub name: String,
-    /// Its first file.
+    /// The path of the first file.
     pub path: String,
 }
 
-/// Why a download has ended without its model. What has arrived stays, unless it is damaged.
+/// Why a download failed. Partial data is kept unless it is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Failure {
-    /// The name is no repository's, and nobody has such a model.
+    /// The name is not a repository, and no member has such a model.
     #[error(
         "no member serves {0}, and it is not on this computer. To download a model, enter its \
          name as ORG/NAME"
     )]
     Unknown(String),
-    /// No file can be chosen: there is none, none fits, or the name means several.
+    /// No file can be selected: none exists, none fits, or the name is ambiguous.
     #[error("{0}")]
     NoChoice(String),
-    /// The hub refuses, or cannot be reached.
+    /// The hub rejected the request or is unreachable.
     #[error("{0}")]
     Hub(String),
-    /// The disk is full, or fails.
+    /// The disk is full or has failed.
     #[error("{0}")]
     Disk(String),
-    /// No member names the files of a model.
+    /// No member returned the model's file list.
     #[error("{name} cannot be copied: {why}")]
     NotShared {
         /// The model.
@@ -149,22 +149,22 @@ pub enum Failure {
     /// The members have stopped sending this file.
     #[error("no member can send the rest of {0} right now. Start the download again to resume it")]
     MembersLost(String),
-    /// The hub never reaches the end of this file.
+    /// The hub repeatedly failed to send all of this file.
     #[error("the server did not send all of {0}. Try again later")]
     Incomplete(String),
-    /// This file differs from the hub's digest.
+    /// This file does not match the hub's digest.
     #[error("{0} was damaged in transit, or has just changed. Start the download again")]
     Damaged(String),
-    /// The files of members are not the model of this name.
+    /// The files received from members do not match the named model.
     #[error("the files that members sent do not match {0}")]
     WrongModel(String),
-    /// The fetcher has crashed again and again, or hangs.
+    /// The fetcher crashed repeatedly or hung.
     #[error("the download was interrupted. Start it again to resume it")]
     Interrupted,
-    /// Even the smallest model of a repository is too large, but computers could run it together.
+    /// Even the repository's smallest model is too large, but it could be split across computers.
     #[error("{why}")]
     TooLarge {
-        /// For users.
+        /// The message for the user.
         why: String,
         /// The repository.
         repo: String,
@@ -173,18 +173,18 @@ pub enum Failure {
     },
 }
 
-/// Which model of the members is wanted.
+/// A query for a model served by members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
-    /// Its name, in any spelling.
+    /// The model's name, in any spelling.
     pub name: String,
-    /// Or any model whose name fits this repository's.
+    /// Also matches any model whose name corresponds to this repository.
     pub of_hub: Option<HubName>,
 }
 
 impl Wanted {
     fn matches(&self, name: &str) -> bool {
-        // An unfinished copy is listed by the name of its file.
+        // A partial copy is listed under its file name.
         let as_file = name.replace(|c| NOT_IN_FILE_NAMES.contains(c), "-");
         [name, &as_file]
             .iter()
@@ -193,7 +193,7 @@ impl Wanted {
     }
 }
 
-/// Members publish no repositories, so a model's name has to tell.
+/// Members do not publish repositories, so match on the model's name.
 fn is_of(name: &str, of: &HubName) -> bool {
     let lower = name.to_ascii_lowercase();
     let repo = of.repo.rsplit('/').next().unwrap_or(&of.repo);
@@ -206,30 +206,30 @@ fn is_of(name: &str, of: &HubName) -> bool {
         }
 }
 
-/// Who serves a wanted model.
+/// The providers of a requested model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Providers {
-    /// These connected members.
+    /// These connected members serve it.
     Found(Served),
-    /// Nobody.
+    /// No member serves it.
     Nobody,
-    /// Nobody yet: the node has just started, and has met its members after this time.
+    /// The node has just started and is still connecting to members. Retry after this delay.
     NotYet(Micros),
 }
 
-/// A model, and members who serve it.
+/// A model and the members that serve it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Served {
-    /// Its name.
+    /// The model's name.
     pub name: String,
-    /// Its id.
+    /// The model's id.
     pub model: ModelId,
     /// The members.
     pub nodes: Vec<NodeId>,
 }
 
 impl Providers {
-    /// Those of the first wanted model that a node knows a provider of.
+    /// Finds the providers of the first matching model that has any.
     #[must_use]
     pub fn of(wanted: &Wanted, snapshot: &Snapshot) -> Self {
         for advert in snapshot.models().filter(|it| wanted.matches(&it.name)) {
@@ -254,27 +254,27 @@ impl Providers {
     }
 }
 
-/// A download's question to a member. Its answer repeats it.
+/// A download's request to a member, echoed in the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     /// The download's job.
     pub job: Token,
     /// The member.
     pub peer: NodeId,
-    /// What is asked.
+    /// The request.
     pub about: FileQuestion,
 }
 
-/// A member's answer, with the digest of a piece: computing that is too slow for a machine's step.
+/// A member's response. Pieces arrive already hashed, as hashing is too slow for a machine's step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberAnswer {
-    /// The member refuses, or cannot be reached.
+    /// The member refused or is unreachable.
     Refused(Label<REASON_BYTES_MAX>),
     /// The model's files, in order.
     Files(Vec<FileRow>),
-    /// The digests of pieces, in order.
+    /// The piece digests, in order.
     Digests(Vec<Digest>),
-    /// A piece, and the digest of these bytes.
+    /// A piece and its digest.
     Piece(Bytes, Digest),
 }
 

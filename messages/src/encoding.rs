@@ -1,9 +1,9 @@
-//! The encoding of everything that is sent or stored.
+//! The serialisation format for the wire and for storage.
 
 use serde::de::DeserializeOwned;
 
-/// Reads exactly one value in the encoding of postcard; nothing where the bytes are another, or
-/// more follow: a node that passed them on would pass on a value of any length.
+/// Decodes exactly one postcard value. Returns `None` for invalid or trailing bytes, since a node
+/// that relayed trailing bytes would relay values of unbounded size.
 #[must_use]
 pub fn read_whole<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     match postcard::take_from_bytes(bytes) {

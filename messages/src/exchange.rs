@@ -1,52 +1,52 @@
-//! Messages to the exchange, which carries the messages of application actors.
+//! Messages to the exchange, which routes application actors' messages.
 
 use crate::ports::actor_stream::{Event, Stream};
 use crate::wire::latest::actors::Envelope;
 use crate::{ActorName, Class, LinkId, Name, NetworkId, NodeId, app};
 use serde::{Deserialize, Serialize};
 
-/// What the exchange is built from.
+/// The exchange's startup parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
     /// This node.
     pub me: NodeId,
-    /// Its application actors, and the handle if it has one.
+    /// The node's application actors, including the handle if there is one.
     pub actors: Vec<app::Seed>,
 }
 
 /// A message to the exchange.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// From an application actor, as it starts and after the exchange has restarted. It is told of
-    /// each node, and then `Attached`.
+    /// From an application actor, on startup and after the exchange restarts. The exchange replies
+    /// with a report for each node, then `Attached`.
     Attach {
         /// The actor.
         name: ActorName,
-        /// The number of its incarnation.
+        /// The actor's incarnation number.
         incarnation: u64,
     },
-    /// From an application actor: the messages of one step, each with the node that it is for.
+    /// From an application actor: the messages from one step, each with its destination node.
     Send(Vec<(NodeId, Envelope)>),
-    /// From an application actor: asks for one `app::Input::Down`. This is for targets that the
-    /// watcher's reports do not cover: those that are children, and all if the watcher is one.
+    /// From an application actor: requests one `app::Input::Down`. Used when node reports do not
+    /// cover the target, which is when the target or the watcher is a child.
     Watch {
-        /// The actor that watches.
+        /// The watching actor.
         watcher: ActorName,
         /// The target's node.
         node: NodeId,
         /// The target.
         target: ActorName,
     },
-    /// From an application actor: asks for `app::Input::Flushed` with this id, behind all that the
-    /// exchange has received for it so far.
+    /// From an application actor: requests `app::Input::Flushed` with this id, ordered after all
+    /// messages that the exchange has received for the actor so far.
     Flush(ActorName, u64),
-    /// Between two actors or drivers of this node, in order with their messages.
+    /// A step between two local actors or drivers, ordered with their messages.
     Step {
         /// The sender.
         from: ActorName,
         /// The receiver.
         to: ActorName,
-        /// The ask or the child that it is about.
+        /// The id of the ask or child.
         id: u64,
         /// The step.
         step: app::Step,
@@ -57,26 +57,26 @@ pub enum Input {
         network: NetworkId,
         /// The peer.
         peer: NodeId,
-        /// Nothing unless both sides admit each other.
+        /// `None` unless both sides have admitted each other.
         admitted: Option<Admitted>,
     },
     /// From the transport.
     Stream(Stream, Event),
 }
 
-/// A peer that has passed the gate.
+/// An admitted peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admitted {
     /// The connection in use.
     pub link: LinkId,
-    /// The name in its signed ticket.
+    /// The name in the peer's signed ticket.
     pub person: Name,
-    /// Whether it has announced `Hello::CHILDREN`.
+    /// Whether the peer announced `Hello::CHILDREN`.
     pub knows_children: bool,
 }
 
 impl Input {
-    /// Its delivery class. A stream's window limits its events.
+    /// The delivery class. Stream events are bounded by the stream's window.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

@@ -1,4 +1,4 @@
-//! Messages to the gossip store of a network.
+//! Messages to a network's gossip store.
 
 use crate::bounded::{Label, List};
 use crate::limits::{NAME_BYTES_MAX, TRUSTED_MAX};
@@ -14,108 +14,106 @@ use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a gossip store is built from.
+/// A gossip store's startup parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
     /// The network.
     pub network: NetworkId,
     /// This node.
     pub me: NodeId,
-    /// Whether opt-in records are exchanged, until a setting changes that.
+    /// Whether opt-in records are exchanged by default.
     pub shares: bool,
 }
 
 /// A record that this node publishes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fact {
-    /// Who may hold it.
+    /// Determines which nodes may store the record.
     pub class: RecordClass,
-    /// What it is about.
+    /// The record kind.
     pub kind: Kind,
-    /// Which of this node's of this kind.
+    /// The id among this node's records of this kind.
     pub id: Label<NAME_BYTES_MAX>,
-    /// The value; nothing where the record is withdrawn.
+    /// The value, or `None` to withdraw the record.
     pub value: Option<Bytes>,
-    /// The record's stamp is greater than this, so that it is newer than the records that it
-    /// replaces.
+    /// An exclusive lower bound on the stamp, so that the record supersedes those it replaces.
     pub after: Stamp,
-    /// The expected stamp of this node's current record under this id, 0 for no record: where the
-    /// stamp differs, the answer to a user is [`Changed`](crate::ports::control::Answer::Changed).
+    /// The expected stamp of this node's current record with this id, or 0 if there is none. On a
+    /// mismatch the user gets [`Changed`](crate::ports::control::Answer::Changed).
     pub expects: Option<Stamp>,
 }
 
-/// The error for a user whose edit was overtaken by others each time.
+/// The error shown when every retry of an edit conflicts with a concurrent change.
 pub const CHANGED: &str = "Something else changed this in the meantime. Try again.";
 
-/// A user's request to the gossip store of a network.
+/// A user request to a network's gossip store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminRequest {
-    /// Reads the settings, and the records of this kind that are in force and used here. Answered
-    /// by `Shared`.
+    /// Reads the settings and this kind's records in effect on this node. Answered by `Shared`.
     Read(Kind),
-    /// Publishes these records, durably: all of them or none. Answered by `Done` or `Refused`.
+    /// Publishes these records atomically and durably. Answered by `Done` or `Refused`.
     Publish(Vec<Fact>),
-    /// Changes settings, durably: all of them or none. Answered by `Done` or `Refused`.
+    /// Changes settings atomically and durably. Answered by `Done` or `Refused`.
     Set(Vec<Setting>),
 }
 
-/// A setting of a network on this node.
+/// A per-network setting on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Setting {
     /// Whether this node sends opt-in records and accepts those of others.
     AutoGossip(bool),
-    /// Whose prompts and permissions this node uses.
+    /// The authors whose prompts and permissions this node uses.
     Trusted(Trusted),
-    /// Which prompt of one id this node uses.
+    /// How to choose between prompts with the same id.
     Prompts(PromptPolicy),
     /// Whether members may use this node.
     Accepting(Accepting),
-    /// Whether members may copy the models that this node serves. Unless it is set, they may.
+    /// Whether members may copy the models that this node serves. Allowed by default.
     ShareFiles(bool),
-    /// Whether this node's requests for the model `auto` may go to members. Unless it is set, they
-    /// may, except in a community.
+    /// Whether requests for the `auto` model may be routed to members. Allowed by default, except
+    /// in a community.
     Auto(bool),
-    /// Whether an idle member may keep up with this node's long conversations. Unless it is set,
-    /// none may.
+    /// Whether an idle member may act as standby for this node's long conversations. Off by
+    /// default.
     Standby(bool),
 }
 
-/// Whose prompts and permissions this node uses, besides its own.
+/// The other authors whose prompts and permissions this node uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trusted {
-    /// Those of all members.
+    /// All members.
     #[default]
     All,
-    /// Those of these nodes.
+    /// Only these nodes.
     Only(List<NodeId, TRUSTED_MAX>),
 }
 
-/// Which prompt of one id this node uses.
+/// How to choose between prompts with the same id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PromptPolicy {
-    /// The newest one of a trusted author.
+    /// The newest prompt from a trusted author.
     #[default]
     Newest,
-    /// This node's own; the newest where it has none.
+    /// This node's own prompt, falling back to the newest.
     Own,
 }
 
-/// The settings of a network on this node.
+/// This node's settings for one network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// Whether opt-in records are exchanged.
     pub auto_gossip: bool,
-    /// Whose prompts and permissions this node uses.
+    /// The authors whose prompts and permissions this node uses.
     pub trusted: Trusted,
-    /// Which prompt of one id this node uses.
+    /// How to choose between prompts with the same id.
     pub prompts: PromptPolicy,
     /// Whether members may use this node.
     pub accepting: Accepting,
 }
 
 impl Settings {
-    /// Whether the node `me` uses the records of this author.
+    /// Whether node `me` trusts this author's records.
     #[must_use]
     pub fn trusts(&self, me: NodeId, author: NodeId) -> bool {
         author == me
@@ -133,21 +131,19 @@ pub struct Shared {
     pub me: NodeId,
     /// The network.
     pub network: NetworkId,
-    /// Its settings.
+    /// This node's settings for the network.
     pub settings: Settings,
-    /// A record with a later stamp is from the future: among the records of several authors under
-    /// one id, it ranks as older than all that are not.
+    /// Records stamped after this are future-dated. When several authors use one id, such records
+    /// rank below all others.
     pub horizon: Stamp,
     /// The records of the requested kind, by this node and the trusted authors.
     pub records: Vec<SignedRecord>,
-    /// How many records are left out because there are too many: the oldest ones of the authors
-    /// with the most.
+    /// The number of records omitted for size. The most prolific authors' oldest records go first.
     pub left_out: u64,
 }
 
-/// The stamp that an edit has to exceed, among the stamps under an id: the newest that is not from
-/// the future, or else the newest of a clock that is some hours ahead. A record that is stamped for
-/// a later day blocks no edit until then.
+/// The stamp that an edit must exceed: the newest under the id that is not future-dated, or else
+/// the newest that is at most a day ahead. Records dated further ahead do not block edits.
 #[must_use]
 pub fn to_outdo(horizon: Stamp, stamps: impl Iterator<Item = Stamp>) -> Stamp {
     let last = horizon.0.saturating_add(OUTDONE_AHEAD_MAX);
@@ -156,13 +152,13 @@ pub fn to_outdo(horizon: Stamp, stamps: impl Iterator<Item = Stamp>) -> Stamp {
     newest.unwrap_or_default()
 }
 
-/// The error of a clock that is set to a wrong time zone, and a margin, in microseconds.
+/// Clock skew from a wrong time zone plus a margin, in microseconds.
 const OUTDONE_AHEAD_MAX: u64 = 24 * 60 * 60 * 1_000_000;
 
 /// A message to a gossip store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the store: what is durable.
+    /// From the store: the persisted rows.
     Loaded(Vec<Item>),
     /// From the store: a write is durable.
     Committed(Token),
@@ -172,11 +168,11 @@ pub enum Input {
     Members(Vec<(NodeId, Option<TicketKey>)>),
     /// From the roster: a new member, or one whose ticket changed.
     Member(NodeId, Option<TicketKey>),
-    /// From the roster: this peer is not a member any more.
+    /// From the roster: this peer has ceased to be a member.
     NotMember(NodeId),
-    /// From the roster: it evicted this member, whose membership this credential still proves.
+    /// From the roster: this member was evicted from it, but the credential is still valid.
     Evicted(NodeId, Credential),
-    /// From the roster: these credentials are valid, although it does not keep these members.
+    /// From the roster: these credentials are valid, although it does not store these members.
     Confirmed(Vec<(NodeId, Credential)>),
     /// From the roster: the credentials that this neighbour sent for these authors are invalid.
     NotConfirmed {
@@ -185,47 +181,44 @@ pub enum Input {
         /// The authors.
         authors: Vec<NodeId>,
     },
-    /// From the roster: these tickets are revoked, and with them the membership of all who joined
-    /// by one.
+    /// From the roster: these tickets are revoked, which removes everyone who joined with them.
     Revoked(Vec<TicketKey>),
     /// From a session: both sides have admitted each other.
     Active(NodeId),
     /// From a session, after [`Self::Active`]: the peer takes part in broadcast trees.
     InTree(NodeId),
-    /// From a session: it ended.
+    /// From a session: the session ended.
     Gone(NodeId),
-    /// From an active session: a message of the peer about records.
+    /// From an active session: a gossip message from the peer.
     Heard(NodeId, Box<Gossip>),
     /// From the lender: records that this node publishes.
     Publish(Vec<Fact>),
-    /// From the catalog publisher: all that this node offers to members. Earlier offers that are
-    /// not among them are withdrawn.
+    /// From the catalog publisher: this node's complete set of offers. Any others are withdrawn.
     Offer(Vec<Fact>),
-    /// From the catalog publisher, as it starts: it asks whether the owner lets members use this
-    /// node.
+    /// From the catalog publisher on startup: asks whether members may use this node.
     Attach,
-    /// From the observer: tell it what members are allowed, now and at each change.
+    /// From the observer: subscribes to what members are allowed to do.
     Observe,
-    /// From the catalog publisher: the node leaves, and its offers are withdrawn.
+    /// From the catalog publisher: the node is leaving, so withdraw its offers.
     Withdraw,
-    /// From a user, by the control socket or the management API.
+    /// From a user, through the control socket or the management API.
     Admin {
-        /// Names the answer.
+        /// The correlation id.
         query: QueryId,
-        /// Where it goes.
+        /// The recipient of the response.
         asker: Asker,
-        /// What is asked.
+        /// The request.
         request: Box<AdminRequest>,
     },
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {
             Self::Heard(_, gossip) => Class::Frame(gossip.weight()),
-            // Credentials from a peer use none of the capacity that this node's own messages need.
+            // Peer credentials must not use the capacity reserved for this node's own messages.
             Self::Confirmed(confirmed) => Class::Data(confirmed.len() * 1024),
             Self::NotConfirmed { authors, .. } => Class::Data(authors.len() * 64),
             Self::Loaded(_)
@@ -249,7 +242,7 @@ impl Input {
     }
 }
 
-/// The row of a setting. A network may have some before its actors begin.
+/// The database row for a setting. Rows may be written before the network's actors start.
 #[must_use]
 pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<bytes::Bytes>) {
     let name = match setting {

@@ -1,85 +1,85 @@
-//! Running a model together: whom this node's user has agreed to, and who could take part.
+//! Running a model together: the computers that the user has approved, and the candidates.
 
 use crate::wire::stage::Span;
 use crate::{NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The computers of a group: seven helpers, and three that stand by.
+/// Maximum group size: seven helpers and three standbys.
 pub const NODES_MAX: usize = 10;
 
-/// The user's consent that these computers compute a model, and so read its prompts.
+/// The user's consent for these computers to run a model, and therefore to see its prompts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// The model's name, or the repository from which it is to be downloaded.
+    /// The model's name, or the repository to download it from.
     pub model: String,
     /// The only network in which the model is offered.
     pub network: NetworkId,
-    /// The members that may help. No other one ever does.
+    /// The only members that may be helpers.
     pub nodes: Vec<NodeId>,
-    /// The largest file that they and this computer had room for then. It guides a download.
+    /// The largest model file that fitted the group when it was formed. Guides the download.
     pub holds: u64,
 }
 
 impl Group {
-    /// Whether it was agreed for the model of this name, which came from this repository.
+    /// Whether the group is for this model, matched by name or repository.
     #[must_use]
     pub fn is_for(&self, name: &str, repo: Option<&str>) -> bool {
         self.model == name || repo.is_some_and(|repo| self.is_for_repo(repo))
     }
 
-    /// Whether it was agreed before a download from this repository.
+    /// Whether the group was formed for a download from this repository.
     #[must_use]
     pub fn is_for_repo(&self, repo: &str) -> bool {
         self.model.eq_ignore_ascii_case(repo)
     }
 }
 
-/// What users ask of the splitter. It crosses the control socket, so new variants come last.
+/// A user request to the splitter. Sent over the control socket, so append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Report the [`Overview`].
     Show,
-    /// The same, and keep asking the members for their memory for a while.
+    /// Like `Show`, and also poll members for their available memory for a while.
     Survey,
-    /// Replace the group, or end it.
+    /// Replace or dissolve the group.
     Agree(Option<Group>),
 }
 
-/// What a node knows of split models.
+/// A node's view of split models.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overview {
-    /// Bytes that this computer has for a model.
+    /// Bytes available for a model on this computer.
     pub room: u64,
-    /// Whether each connected member has been asked lately.
+    /// Whether every connected member was queried recently.
     pub is_complete: bool,
-    /// What its user has agreed to.
+    /// The group that the user has approved.
     pub group: Option<Group>,
-    /// The networks in which somebody lends memory, the preferred one first.
+    /// The networks in which members lend memory, preferred network first.
     pub pools: Vec<Pool>,
-    /// What it computes for others.
+    /// The stages hosted for other members.
     pub loans: Vec<Loan>,
 }
 
-/// The memory that the connected members of one network lend.
+/// The memory lent by the connected members of one network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
     /// The network.
     pub network: NetworkId,
-    /// Each of them with its bytes, the largest first.
+    /// Each lender with the bytes it offers, largest first.
     pub lenders: Vec<(NodeId, u64)>,
-    /// This computer's oversized models that they have room for.
+    /// Local models that are too large for this computer but fit with the pool.
     pub models: Vec<String>,
 }
 
-/// A stage that this computer holds for a member.
+/// A stage that this computer hosts for a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loan {
     /// The member.
     pub owner: NodeId,
-    /// What that member calls the model.
+    /// The member's name for the model.
     pub model: String,
-    /// Its layers.
+    /// The stage's layers.
     pub span: Span,
-    /// The memory that it takes.
+    /// The stage's memory use.
     pub bytes: u64,
 }

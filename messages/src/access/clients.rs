@@ -1,4 +1,4 @@
-//! Browsers, phones and guests. They are known by the digests of their keys.
+//! Browsers, phones and guests, identified by their key digests.
 
 use crate::{Digest, Micros, Mono, Name, NodeId, Wall};
 use serde::{Deserialize, Serialize};
@@ -7,26 +7,26 @@ use std::net::Ipv4Addr;
 
 /// A phone that is unused for this long has probably been replaced or lost.
 pub const UNUSED_MAX: Micros = Micros::from_secs(30 * 86_400);
-/// The right to manage is short, because the phone's traffic is not encrypted.
+/// Management rights are short-lived because phone traffic is not encrypted.
 pub const MANAGES_MAX: Micros = Micros::from_secs(86_400);
-/// One person's phones and tablets, with room for browsers that have lost their login.
+/// Enough for one person's phones and tablets, plus browsers that have lost their login.
 pub const PHONES_MAX: usize = 16;
-/// A phone's last use is recorded this precisely, so that a request does not cost a write.
+/// Granularity of a phone's last-used time, to avoid a write per request.
 pub const USE_STEP: Micros = Micros::from_secs(600);
 
 /// A network to which this computer is attached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalNetwork {
-    /// This computer's address there.
+    /// This computer's address on the network.
     pub address: Ipv4Addr,
-    /// The length of the subnet's prefix, in bits.
+    /// The subnet prefix length, in bits.
     pub prefix: u8,
-    /// The hardware address of its router, if the system knows one.
+    /// The router's MAC address, if known.
     pub router: Option<[u8; 6]>,
 }
 
 impl LocalNetwork {
-    /// Homes and cafés often use the same subnet, so the router has to be the same too.
+    /// Homes and cafés often use the same subnet, so the router must match too.
     fn is_still(&self, now: &Self) -> bool {
         self.prefix == now.prefix
             && self.contains(now.address)
@@ -40,91 +40,91 @@ impl LocalNetwork {
     }
 }
 
-/// A link that works for a while, in the networks where it was made.
+/// An expiring link, valid only on the networks where it was created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
-    /// Of its secret.
+    /// The digest of the link's secret.
     pub digest: Digest,
-    /// Its end.
+    /// The expiry time.
     pub until: Wall,
-    /// Where it works.
+    /// The networks on which the link is valid.
     pub networks: Vec<LocalNetwork>,
 }
 
 impl Link {
-    /// Whether it is the link with this digest, and still works.
+    /// Whether the digest matches and the link has not expired.
     #[must_use]
     pub fn opens(&self, now: Wall, given: Digest) -> bool {
         now < self.until && self.digest == given
     }
 }
 
-/// A phone of this computer's user.
+/// A phone that belongs to this computer's user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Phone {
-    /// Its number in the list.
+    /// The phone's number in the list.
     pub id: u64,
-    /// What its browser says it is.
+    /// The device name reported by the browser.
     pub name: Name,
-    /// Of its key.
+    /// The digest of the phone's key.
     pub digest: Digest,
-    /// Its last request.
+    /// The time of the last request.
     pub used: Wall,
-    /// After that it only chats.
+    /// When management rights expire. The phone can still chat afterwards.
     pub manages_until: Wall,
-    /// Where it may connect.
+    /// The networks from which the phone may connect.
     pub networks: Vec<LocalNetwork>,
 }
 
 impl Phone {
-    /// A clock that is set back does not make the right last longer than a day.
+    /// Whether the phone may manage. Setting the clock back cannot extend this beyond a day.
     #[must_use]
     pub fn manages(&self, now: Wall) -> bool {
         now < self.manages_until && self.manages_until.since(now) <= MANAGES_MAX
     }
 
-    /// When it is logged out, unless it is used before.
+    /// When the login expires unless the phone is used again.
     #[must_use]
     pub const fn ends(&self) -> Wall {
         after(self.used, UNUSED_MAX)
     }
 }
 
-/// Who may connect from the local network: the content of `visitors.json`.
+/// Clients allowed on the local network, as stored in `visitors.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Visitors {
-    /// A restore can give the folder to another node, whose chats these phones must not read.
+    /// A restore can move the folder to another node, whose chats these phones must not read.
     pub node: Option<NodeId>,
-    /// Bookmarks and a browser's storage depend on the ports, so they stay.
+    /// The guest port. Kept stable because bookmarks and browser storage depend on it.
     pub guest_port: u16,
-    /// The same for phones.
+    /// The phone port, kept stable for the same reason.
     pub phone_port: u16,
     /// The chat link.
     pub guests: Option<Link>,
     /// The phones that are logged in.
     pub phones: Vec<Phone>,
-    /// The last phone's number.
+    /// The most recently assigned phone id.
     pub phones_made: u64,
 }
 
-/// All who have logged in or may do so. Only `visitors` outlasts the node's run.
+/// All logged-in clients and pending logins. Only `visitors` survives a node restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clients {
     /// Phones and guests.
     pub visitors: Visitors,
-    /// The code on the screen, and how long its phone may manage.
+    /// The login code shown on screen, and how long its phone may manage.
     pub code: Option<(Link, Micros)>,
-    /// The links that log a browser in, each with its end.
+    /// Browser login links, with their expiry times.
     pub links: Vec<(Digest, Mono)>,
-    /// The browsers that are logged in, the oldest first.
+    /// Logged-in browsers, oldest first.
     pub browsers: Vec<Digest>,
-    /// How many were logged out on request.
+    /// The number of explicit logouts.
     pub logouts: u64,
 }
 
 impl Clients {
-    /// When something ends next; nothing if nobody may connect.
+    /// The next expiry time, or `None` if no visitor may connect.
     #[must_use]
     pub fn next_end(&self) -> Option<Wall> {
         let links = self
@@ -136,13 +136,13 @@ impl Clients {
         links.map(|it| it.until).chain(phones).min()
     }
 
-    /// The addresses at which the guests' port is open, while the computer is in these networks.
+    /// The addresses on which to open the guest port, given the current networks.
     #[must_use]
     pub fn for_guests(&self, present: &[LocalNetwork]) -> BTreeSet<Ipv4Addr> {
         addresses(self.visitors.guests.iter().map(|it| &*it.networks), present)
     }
 
-    /// The same for the phones' port.
+    /// The addresses on which to open the phone port.
     #[must_use]
     pub fn for_phones(&self, present: &[LocalNetwork]) -> BTreeSet<Ipv4Addr> {
         let code = self.code.iter().map(|(it, _)| &*it.networks);
@@ -150,8 +150,8 @@ impl Clients {
         addresses(code.chain(phones), present)
     }
 
-    /// Whether a client is nearby: in a private range, as in homes and VPNs, or in the subnet of a
-    /// link. A computer with a public address must not serve its ports to the internet.
+    /// Whether a client is nearby: in a private range (home networks, VPNs) or in a link's subnet.
+    /// A computer with a public address must not expose these ports to the internet.
     #[must_use]
     pub fn may_connect(&self, client: Ipv4Addr) -> bool {
         let links = self
@@ -179,18 +179,18 @@ impl Clients {
     }
 }
 
-/// The time of day after a while.
+/// Adds a duration to a wall-clock time, saturating.
 #[must_use]
 pub const fn after(now: Wall, time: Micros) -> Wall {
     Wall(now.0.saturating_add(time.0))
 }
 
-/// The user can try a link on this computer too, so an open port is also on loopback.
+/// Includes loopback whenever the port is open, so the user can test a link locally.
 fn addresses<'a>(
     made_in: impl Iterator<Item = &'a [LocalNetwork]>,
     present: &[LocalNetwork],
 ) -> BTreeSet<Ipv4Addr> {
-    // The bridges of containers look the same everywhere, so a network with a router decides.
+    // Container bridges look alike everywhere, so only networks with a router identify the site.
     let is_there = |then: &&[LocalNetwork]| {
         let mut routed = then.iter().filter(|it| it.router.is_some()).peekable();
         routed.peek().is_none() || routed.any(|it| present.iter().any(|now| it.is_still(now)))

@@ -1,4 +1,4 @@
-//! How an actor is declared, and what follows from that.
+//! The macro that declares actors and generates their address and message types.
 
 use crate::ports::{
     control, engine, fetcher, idle_probe, lending_store, model_store, nostr, split_store,
@@ -9,7 +9,7 @@ use std::fmt::Display;
 
 /// An id in an address.
 pub(super) trait Part {
-    /// What users see.
+    /// The id as displayed to users.
     fn shown(&self) -> impl Display;
 }
 
@@ -33,9 +33,8 @@ parts! {
     ActorName: |name| *name;
 }
 
-/// Commands that all have one delivery class. Other types say it for each message.
+/// Commands with a single delivery class. Other types choose the class per message.
 pub(super) trait Uniform {
-    /// The class.
     fn class(&self) -> Class {
         Class::Control
     }
@@ -55,8 +54,8 @@ impl Uniform for nostr::Command {}
 impl Uniform for split_store::Command {}
 impl Uniform for stage_runner::Command {}
 
-/// Declares actors, in the order of their addresses: `Name(id: Type), "name": what it is told =>
-/// its profile;`. Addresses and messages are stored and sent, so a new one is the last.
+/// Declares actors in address order: `Name(id: Type), "name": input type => profile;`. Addresses
+/// and messages are serialised, so append new actors at the end.
 macro_rules! actors {
     ($(
         $(#[$doc:meta])*
@@ -74,16 +73,16 @@ macro_rules! actors {
             $($(#[$doc])* $actor($($($of,)+)? $told),)+
         }
 
-        /// The types of address, in the order of their numbers on a wire.
+        /// Address types, in wire order.
         enum AddressType {
             $($actor,)+
         }
 
         impl Address {
-            /// How many types of address this program knows.
+            /// The number of address types in this release.
             pub const TYPES: u8 = [$($name),+].len() as u8 + 1;
 
-            /// Whether a program that knows only the first `types` can decode this address.
+            /// Whether a release that supports only the first `types` can decode this address.
             #[must_use]
             pub const fn is_among(self, types: u8) -> bool {
                 let own = match self {
@@ -95,7 +94,7 @@ macro_rules! actors {
                 }
             }
 
-            /// What the actor at this address is.
+            /// The profile of the actor at this address.
             #[must_use]
             pub const fn profile(self) -> Profile {
                 match self {
@@ -120,7 +119,7 @@ macro_rules! actors {
         }
 
         impl Message {
-            /// Its address.
+            /// The destination address.
             #[must_use]
             pub const fn to(&self) -> Address {
                 match self {
@@ -128,7 +127,7 @@ macro_rules! actors {
                 }
             }
 
-            /// Its delivery class.
+            /// The delivery class.
             #[must_use]
             pub fn class(&self) -> Class {
                 match self {

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_list_holds_no_more_than_its_limit() {
+fn list_enforces_limit() {
     type Three = List<u8, 3>;
     assert_eq!(Three::truncated(0..9).to_vec(), [0, 1, 2]);
     assert_eq!(
@@ -19,14 +19,14 @@ fn a_list_holds_no_more_than_its_limit() {
 }
 
 #[test]
-fn a_label_is_cut_at_a_whole_character() {
+fn label_truncates_at_char_boundary() {
     assert_eq!(&*Label::<5>::truncated("café!"), "café");
     assert_eq!(&*Label::<4>::truncated("café!"), "caf");
     assert_eq!(&*Label::<0>::truncated("é"), "");
 }
 
 #[test]
-fn a_label_holds_no_more_than_its_limit() {
+fn label_enforces_limit() {
     assert_eq!(
         Label::<3>::try_from("abcd"),
         Err(TooLong { len: 4, max: 3 })

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_call_is_read_as_it_was_written() {
+fn call_round_trips() {
     let call = Call {
         network: NetworkId([1; 32]),
         from: NodeId([2; 32]),
@@ -17,12 +17,12 @@ fn a_call_is_read_as_it_was_written() {
     assert_eq!(call.addrs.len(), ADDRS_MAX);
     let text = call.to_string();
     assert_eq!(Call::parse(&text), Some(call));
-    // NIP-44 has room for 64 KiB.
+    // NIP-44 allows up to 64 KiB.
     assert!(text.len() < 1_024, "{}", text.len());
 }
 
 #[test]
-fn every_other_text_is_none() {
+fn rejects_non_call_text() {
     let pass = crate::Pass::default().to_string();
     for text in ["", "hello", "{\"v\":1}", &pass, &pass.to_uppercase()] {
         assert_eq!(Call::parse(text), None, "{text}");
