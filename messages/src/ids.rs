@@ -1,4 +1,4 @@
-//! Identifiers. Each is a type of its own; comparisons are on bytes or numbers, never on text.
+//! Identifier newtypes. They are compared as bytes or numbers, never as text.
 
 use crate::base32;
 use data_encoding::HEXLOWER_PERMISSIVE;
@@ -7,18 +7,18 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-/// Why a text is not an id.
+/// An error from parsing an id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// Neither 64 hex digits, nor 52 base32 characters, nor 57 with their checksum.
+    /// The length is not 64 (hex), 52 (base32) or 57 (base32 with checksum).
     #[error("expected 57 base32 characters (or 52 without the checksum, or 64 hex digits)")]
     Shape,
-    /// The right length, but a wrong character or a wrong checksum.
+    /// The length is valid, but a character or the checksum is wrong.
     #[error("the id has a wrong character or a wrong checksum: copy it again")]
     Checksum,
 }
 
-/// Compares the bytes, eight at a time: ids are the keys of every table of addresses.
+/// Compares eight bytes at a time for speed, since ids are the keys of every address table.
 #[inline]
 fn cmp_32(one: &[u8; 32], other: &[u8; 32]) -> Ordering {
     let (one, _) = one.as_chunks::<8>();
@@ -91,7 +91,7 @@ bytes_id! {
     NetworkId
 }
 bytes_id! {
-    /// A model: the digest of its weights and of all that changes its output but the sampling.
+    /// A model: the digest of its weights and everything else that affects output, except sampling.
     ModelId
 }
 bytes_id! {
@@ -99,8 +99,7 @@ bytes_id! {
     TicketKey
 }
 bytes_id! {
-    /// A public key of Nostr, by which relays deliver calls to a node: the x coordinate of a point
-    /// on secp256k1.
+    /// The Nostr public key to which relays deliver a node's calls: a secp256k1 x coordinate.
     NostrKey
 }
 
@@ -117,17 +116,17 @@ fn parse_32(text: &str) -> Result<[u8; 32], IdError> {
         .ok_or(IdError::Checksum)
 }
 
-/// One client request. Unique on its node for ever: the boot counter is durable.
+/// One client request. Never reused on a node, because the boot counter is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
-    /// The boot of the node that minted it.
+    /// The boot number of the originating node.
     pub boot: u64,
-    /// Counted from 1 in that boot.
+    /// The sequence number within that boot, starting at 1.
     pub n: u64,
 }
 
 impl RequestId {
-    /// The id of its span in a trace: the low halves of both numbers.
+    /// The request's trace span id: the low 32 bits of both numbers.
     #[must_use]
     pub const fn span(self) -> u64 {
         self.boot << 32 | self.n & 0xffff_ffff
@@ -152,15 +151,15 @@ macro_rules! counter_id {
 }
 
 counter_id! {
-    /// One QUIC connection at one end of it. Minted by the transport; never reused in a boot.
+    /// The local id of a QUIC connection. Assigned by the transport; never reused within a boot.
     LinkId
 }
 counter_id! {
-    /// One job stream at one end of it. Minted by the transport; never reused in a boot.
+    /// The local id of a job stream. Assigned by the transport; never reused within a boot.
     StreamId
 }
 counter_id! {
-    /// Correlates a question with its answer inside one node.
+    /// Correlates a request with its response within one node.
     QueryId
 }
 counter_id! {
@@ -175,19 +174,19 @@ counter_id! {
 pub struct DeviceId(pub u16);
 
 impl DeviceId {
-    /// The device of the model that a [`Group`](crate::group::Group) runs. No worker can be added
-    /// later, so it exists from the start; it is left out of all reports while it has no model.
+    /// The device for the model that a [`Group`](crate::group::Group) runs. It always exists,
+    /// because workers cannot be added later, but is omitted from reports while it has no model.
     pub const GROUP: Self = Self(499);
 }
 
-/// One attempt at one request, as the worker knows it.
+/// Identifies one attempt of a request at the worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JobId {
-    /// The node whose client asked.
+    /// The node that received the client's request.
     pub origin: NodeId,
-    /// That node's request.
+    /// The request's id on that node.
     pub request: RequestId,
-    /// The attempt, counted from 1.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Messages to the worker of a device.
+//! Messages to a device's worker.
 
 use crate::ports::engine;
 use crate::request_proxy::Flow;
@@ -7,25 +7,25 @@ use crate::{Address, Class, DeviceId, Job, Message, NetworkId, NodeId, RequestId
 use crate::{ports::stream, request_proxy, wire::latest::JobReply};
 use serde::{Deserialize, Serialize};
 
-/// What a worker is built from.
+/// A worker's startup parameters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
     /// This node.
     pub me: NodeId,
     /// The device.
     pub device: DeviceId,
-    /// Jobs that may decode at once.
+    /// Maximum concurrently decoding jobs.
     pub slots: u32,
-    /// Jobs that may wait; one more is refused as Busy.
+    /// Maximum queued jobs. Further jobs are rejected as Busy.
     pub queue_max: u32,
-    /// Jobs of one origin node that may decode or wait; one more is refused as Busy.
+    /// Maximum running or queued jobs per origin node. Further jobs are rejected as Busy.
     pub per_origin_max: u32,
-    /// Whether a scheduler stands between the worker and the engine's driver.
+    /// Whether a scheduler sits between the worker and the engine driver.
     pub has_scheduler: bool,
 }
 
 impl Seed {
-    /// The actor that takes the worker's commands.
+    /// The actor that receives the worker's engine commands.
     #[must_use]
     pub const fn engine(&self) -> Address {
         match self.has_scheduler {
@@ -38,72 +38,72 @@ impl Seed {
 /// A message to a worker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From a session (for a peer) or a request (of this node): run this job.
+    /// From a peer's session or a local request: run this job.
     Job {
-        /// Where the replies go.
+        /// The destination for replies.
         sink: Sink,
         /// The job.
         job: Box<Job>,
-        /// Whether the owner lets members run only one job at a time, and queue none.
+        /// Whether the owner limits members to one job at a time, with no queueing.
         limited: bool,
-        /// The network through which a peer has sent it.
+        /// The network on which a peer's job arrived.
         network: Option<NetworkId>,
     },
-    /// From a sink: its buffer is full, or has room again.
+    /// From a sink: its buffer is full or has drained.
     Sink {
         /// The sink.
         sink: Sink,
         /// Full or ready.
         flow: Flow,
     },
-    /// From a request of this node: its attempt is over. (A peer resets its stream.)
+    /// From a local request: cancel the attempt. A peer resets its stream instead.
     Cancel {
-        /// The sink that needs no more replies.
+        /// The sink of the cancelled job.
         sink: Sink,
         /// The attempt.
         attempt: u32,
     },
-    /// From a catalog publisher: report to it what this device serves, now and on change.
+    /// From a catalog publisher: subscribes to the models that this device serves.
     Attach(NetworkId),
     /// From the engine.
     Engine(engine::Event),
-    /// From the node: it leaves. Running jobs end, waiting and new ones are refused.
+    /// The node is shutting down: running jobs end, and queued and new ones are rejected.
     Drain,
-    /// From a request of this node, at each multiple of [`READ_EVERY`]: it has read so many tokens.
+    /// From a local request, every [`READ_EVERY`] tokens: acknowledges the tokens consumed.
     Read {
         /// The sink.
         sink: Sink,
-        /// The tokens, resumed ones included.
+        /// The token count, including resumed tokens.
         tokens: u32,
     },
-    /// From a request of this node, or from the session with its asker: a node may copy a cache.
+    /// From a local request or the requester's session: a node may copy a KV cache.
     Permit {
-        /// That session. The permit ends with it.
+        /// The requester's session. The permit expires when it closes.
         session: Option<(NetworkId, NodeId)>,
         /// The permit.
         permit: Box<cache::Permit>,
     },
-    /// From the transport: an admitted peer asks for a cache.
+    /// From the transport: an admitted peer requests a KV cache.
     Asked(NodeId, cache::Question),
-    /// From the transport: a peer's answer to this worker's question.
+    /// From the transport: a peer's response to this worker's cache request.
     Answered(NodeId, cache::Question, cache::Answer),
 }
 
-/// A request of this node reports its progress after so many tokens. The worker sends at most twice
-/// as many ahead, which is half of what the request's mailbox holds.
+/// The number of tokens between a local request's acknowledgements. The worker sends at most twice
+/// this many ahead, which is half the request's mailbox capacity.
 pub const READ_EVERY: u32 = 128;
 
-/// Where a job's replies go.
+/// The destination for a job's replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Sink {
-    /// To a peer.
+    /// A stream to a peer.
     Stream(StreamId),
-    /// To a request of this node.
+    /// A local request.
     Proxy(RequestId),
 }
 
 impl Sink {
-    /// Its address: when that actor goes down, the job is cancelled.
+    /// The sink's address. The job is cancelled if that actor exits.
     #[must_use]
     pub const fn address(self) -> Address {
         match self {
@@ -112,7 +112,7 @@ impl Sink {
         }
     }
 
-    /// The message that carries a reply there.
+    /// Wraps a reply in a message to the sink.
     #[must_use]
     pub const fn reply(self, reply: JobReply) -> Message {
         match self {
@@ -123,13 +123,13 @@ impl Sink {
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {
             Self::Job { job, .. } => Class::Data(crate::peer_session::job_weight(job)),
             Self::Permit { .. } | Self::Asked(..) => Class::Data(256),
-            // The worker's own window limits the bytes of answers.
+            // Response bytes are already bounded by the worker's window.
             Self::Answered(..)
             | Self::Sink { .. }
             | Self::Read { .. }

@@ -1,4 +1,4 @@
-//! What the name of a grant says: whose ticket it is, and what its holder is to the network.
+//! Metadata encoded in a grant's name: the ticket's holder and their role in the network.
 //!
 //! Released nodes verify grants and know no other fields, so all of it is in the signed name: the
 //! person, then U+001F, a letter, and for a successor its [`Origin`] in base32. A replacement
@@ -9,35 +9,35 @@ use crate::{Credential, Digest, Grant, Label, Name, NodeId, TicketKey, base32};
 use serde::{Deserialize, Serialize};
 
 const SEPARATOR: char = '\u{1f}';
-/// Bytes of a controller's ticket that an origin has room for: nobody finds another with the same.
+/// The prefix of a controller's ticket key stored in an origin. Long enough to resist forgery.
 const HOST_BYTES: usize = 12;
 
-/// How a ticket came to be.
+/// How a ticket was created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
     /// By `ticket new`.
     Plain,
-    /// By `invite`: an owner gives a guest with such a ticket a successor.
+    /// By `invite`. An owner issues a successor to a guest with such a ticket.
     Invited,
-    /// An owner made it for a controller's guest, who may invite with it.
+    /// By an owner, for a controller's guest, who can then invite others.
     Successor(Origin),
-    /// Its holder has the network's key too.
+    /// For a holder that also has the network's key.
     CoOwner,
-    /// The node that began the network made it for itself.
+    /// By the network's founder, for itself.
     Founder,
 }
 
-/// The tickets that a successor stands for. It ends with either.
+/// The tickets that a successor derives from. It ends when either of them does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// The key by which a revocation names the guest's ticket.
+    /// The key that identifies the guest's ticket in a revocation.
     pub guest: TicketKey,
-    /// The beginning of the ticket of the controller who invited the guest.
+    /// A prefix of the inviting controller's ticket key.
     host: [u8; HOST_BYTES],
 }
 
 impl Origin {
-    /// The origin of a successor for a guest.
+    /// The origin for this guest's successor.
     #[must_use]
     pub fn of(guest: &Credential) -> Option<Self> {
         Some(Self {
@@ -46,7 +46,7 @@ impl Origin {
         })
     }
 
-    /// The first and the last key that the controller's ticket can have.
+    /// The lowest and highest possible keys of the controller's ticket.
     #[must_use]
     pub fn hosts(&self) -> [TicketKey; 2] {
         [0, u8::MAX].map(|rest| {
@@ -56,20 +56,20 @@ impl Origin {
         })
     }
 
-    /// Whether the successor ends with this ticket.
+    /// Whether revoking this ticket also ends the successor.
     #[must_use]
     pub fn depends_on(&self, ticket: TicketKey) -> bool {
         self.guest == ticket || ticket.0.starts_with(&self.host)
     }
 }
 
-/// The membership that a replacement ticket continues: a digest of the computer and its old ticket.
-/// So the removed computer, which had the same ticket, cannot pass for the one that stayed.
+/// The membership that a replacement ticket continues: a digest of the node id and its old ticket.
+/// This stops a removed computer with the same ticket from impersonating the remaining one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Predecessor(Digest);
 
 impl Predecessor {
-    /// This computer's membership by this ticket.
+    /// Identifies this node's membership under this ticket.
     #[must_use]
     pub fn new(node: NodeId, ticket: TicketKey) -> Self {
         Self(Digest::of(
@@ -78,7 +78,7 @@ impl Predecessor {
         ))
     }
 
-    /// The name of the replacement's grant. Its mark is `Invited` or `Plain`.
+    /// The grant name for the replacement, marked `Invited` or `Plain`.
     #[must_use]
     pub fn name(self, person: &Name, is_invited: bool) -> Label<NAME_BYTES_MAX> {
         let (person, digest) = (plain_name(person), base32::encode(&self.0.0));
@@ -88,13 +88,13 @@ impl Predecessor {
 }
 
 impl Mark {
-    /// Whether the ticket stems from `invite`, which gives more rights than `ticket new`.
+    /// Whether the ticket came from `invite`, which gives more rights than `ticket new`.
     #[must_use]
     pub const fn is_invited(self) -> bool {
         matches!(self, Self::Invited | Self::Successor(_))
     }
 
-    /// The name of a grant with this mark.
+    /// Builds a grant name with this mark.
     #[must_use]
     pub fn name(self, person: &str) -> Label<NAME_BYTES_MAX> {
         let person = plain_name(person);
@@ -110,7 +110,7 @@ impl Mark {
         Label::truncated(&format!("{}{SEPARATOR}{mark}", Name::new(person)))
     }
 
-    /// The mark in the name of a grant.
+    /// Parses the mark from a grant name.
     #[must_use]
     pub fn of(name: &str) -> Self {
         let origin = |text: &str| {
@@ -128,7 +128,7 @@ impl Mark {
         }
     }
 
-    /// What a successor stands for.
+    /// The origin, if this is a successor.
     #[must_use]
     pub const fn origin(self) -> Option<Origin> {
         match self {
@@ -138,20 +138,20 @@ impl Mark {
     }
 }
 
-/// The name of a grant without its mark.
+/// Strips the mark from a grant name.
 #[must_use]
 pub fn plain_name(name: &str) -> &str {
     name.split(SEPARATOR).next().unwrap_or_default()
 }
 
 impl Grant {
-    /// How its ticket came to be, as its issuer says.
+    /// How the ticket was created, according to its issuer.
     #[must_use]
     pub fn mark(&self) -> Mark {
         Mark::of(&self.name)
     }
 
-    /// The membership that its ticket replaces, as its issuer says.
+    /// The membership that the ticket replaces, according to its issuer.
     #[must_use]
     pub fn predecessor(&self) -> Option<Predecessor> {
         let bytes = base32::decode(self.name.split(SEPARATOR).nth(2)?)?;
@@ -159,29 +159,29 @@ impl Grant {
     }
 }
 
-/// What a member may do, from the least to the most.
+/// A member's rank, from least to most privileged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Rank {
-    /// A controller invited it, and it cannot invite.
+    /// Invited by a controller. Cannot invite.
     Guest,
-    /// An owner invited it, and it cannot invite.
+    /// Invited by an owner. Cannot invite.
     Member,
-    /// It invites, and removes those whom it invited.
+    /// Can invite members and remove its own invitees.
     Controller,
-    /// It has the network's key.
+    /// Holds the network's key.
     CoOwner,
-    /// It began the network.
+    /// Created the network.
     Founder,
 }
 
 impl Rank {
-    /// Whether it may do all that the network's key allows.
+    /// Whether this rank has full owner rights.
     #[must_use]
     pub const fn is_owner(self) -> bool {
         matches!(self, Self::CoOwner | Self::Founder)
     }
 
-    /// As users read it.
+    /// The display name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -194,19 +194,19 @@ impl Rank {
     }
 }
 
-/// The tickets that a membership ends with.
+/// The tickets that a membership depends on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Basis {
-    /// The member's own.
+    /// The member's own ticket.
     pub own: Option<TicketKey>,
-    /// The one that an owner signed: the member's own, or its controller's.
+    /// The owner-signed ticket: the member's own or its controller's.
     pub by_owner: Option<TicketKey>,
-    /// What that one stands for, if it is a successor.
+    /// The origin of the owner-signed ticket, if it is a successor.
     pub origin: Option<Origin>,
 }
 
 impl Basis {
-    /// Whether the membership ends with this ticket.
+    /// Whether revoking this ticket ends the membership.
     #[must_use]
     pub fn depends_on(&self, ticket: TicketKey) -> bool {
         [self.own, self.by_owner].contains(&Some(ticket))
@@ -215,7 +215,7 @@ impl Basis {
 }
 
 impl Credential {
-    /// The person whom its ticket was made for. A code has none.
+    /// The person that the ticket was issued to. Empty for a code.
     #[must_use]
     pub fn person(&self) -> Name {
         let name = self.joined().map(|it| plain_name(&it.grant.grant.name));
@@ -226,7 +226,7 @@ impl Credential {
         Name::new(name.filter(|name| !is_code(name)).unwrap_or_default())
     }
 
-    /// How its ticket came to be. A controller may write any mark, so only `Invited` counts there.
+    /// How the ticket was created. Controllers can write any mark, so only their `Invited` counts.
     #[must_use]
     pub fn mark(&self) -> Mark {
         let mark = self.joined().map(|joined| joined.grant.grant.mark());
@@ -234,7 +234,7 @@ impl Credential {
         mark.filter(counts).unwrap_or(Mark::Plain)
     }
 
-    /// What its holder may do.
+    /// The holder's rank.
     #[must_use]
     pub fn rank(&self) -> Rank {
         match (self, self.mark()) {
@@ -246,13 +246,13 @@ impl Credential {
         }
     }
 
-    /// What the owner's ticket on which it depends stands for, if that is a successor.
+    /// The origin of the underlying owner-signed ticket, if it is a successor.
     #[must_use]
     pub fn origin(&self) -> Option<Origin> {
         self.by_owner()?.grant.grant.mark().origin()
     }
 
-    /// The tickets that it ends with.
+    /// The tickets that this credential depends on.
     #[must_use]
     pub fn basis(&self) -> Basis {
         Basis {
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_is_read_back_beside_the_longest_name_and_no_name_can_imitate_one() {
+    fn marks_round_trip_and_cannot_be_forged_by_names() {
         let origin = Origin {
             guest: TicketKey([1; 32]),
             host: [2; HOST_BYTES],

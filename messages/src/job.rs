@@ -22,7 +22,7 @@ use bytes::Bytes;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// One entry of a model's vocabulary.
+/// An index into a model's vocabulary.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -31,9 +31,9 @@ pub struct TokenId(pub u32);
 /// One generated token: its id, and the bytes that it adds to the text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenPiece {
-    /// A later provider resumes from these ids.
+    /// The token id, from which a later provider can resume.
     pub id: TokenId,
-    /// Any bytes, at most [`TOKEN_BYTES_MAX`]: a character may be spread over several tokens.
+    /// Raw bytes, at most [`TOKEN_BYTES_MAX`]. A character may span several tokens.
     #[serde(deserialize_with = "token_bytes")]
     pub bytes: Bytes,
 }
@@ -47,9 +47,9 @@ fn token_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::E
 /// Consecutive tokens of one attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenBatch {
-    /// The attempt that they belong to.
+    /// The attempt number.
     pub attempt: u32,
-    /// The position of the first one, counted from 0 over the whole answer, resumed part included.
+    /// The first token's zero-based position in the whole answer, including resumed tokens.
     pub first: u32,
     /// The tokens at `first`, `first + 1`, …
     pub tokens: List<TokenPiece, BATCH_TOKENS_MAX>,
@@ -58,17 +58,17 @@ pub struct TokenBatch {
 /// The role of a message's author.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// Instructions of the operator (`system`, `developer`).
+    /// Operator instructions (`system`, `developer`).
     System,
     /// The user.
     User,
     /// The model.
     Assistant,
-    /// The result of a tool.
+    /// A tool result.
     Tool,
 }
 
-/// One message of a chat.
+/// One chat message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChatMessage {
     /// The author's role.
@@ -77,18 +77,18 @@ pub struct ChatMessage {
     pub content: Text,
 }
 
-/// The input of a model.
+/// A model's input.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Prompt {
     /// Messages for the model's chat template.
     Chat(List<ChatMessage, MESSAGES_MAX>),
-    /// Text that the model continues as it stands.
+    /// Raw text for the model to continue.
     Raw(Text),
-    /// A query and a document, for a model that scores how well they match.
+    /// A query and a document, for a reranking model.
     Pair {
-        /// What is searched for.
+        /// The search query.
         query: Text,
-        /// What was found.
+        /// The candidate document.
         document: Text,
     },
     /// Code with a gap that the model fills.
@@ -96,7 +96,7 @@ pub enum Prompt {
 }
 
 impl Prompt {
-    /// The user's texts in it.
+    /// All user-supplied text in the prompt.
     #[must_use]
     pub fn texts(&self) -> Vec<&Text> {
         match self {
@@ -107,7 +107,7 @@ impl Prompt {
         }
     }
 
-    /// The bytes of user text in it.
+    /// The total length of the user-supplied text, in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
@@ -118,20 +118,20 @@ impl Prompt {
         }
     }
 
-    /// How many tokens it is likely to have: in most languages, one for four bytes.
+    /// Estimates the token count at four bytes per token, which suits most languages.
     #[must_use]
     pub fn estimated_tokens(&self) -> u32 {
         u32::try_from(self.len() / 4).unwrap_or(u32::MAX)
     }
 
-    /// Whether it holds no text at all.
+    /// Whether the prompt contains no text.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Rejects a prompt over the limit: no frame has room to resume such a job at another provider.
+/// Rejects an oversized prompt, because resuming its job elsewhere would not fit in a frame.
 pub(crate) fn bounded_prompt<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Prompt, D::Error> {
@@ -140,24 +140,23 @@ pub(crate) fn bounded_prompt<'de, D: Deserializer<'de>>(
     Ok(prompt)
 }
 
-/// How tokens are drawn. Fractions are in millionths, so that equality is exact.
+/// Sampling parameters. Fractions are in millionths, so that equality is exact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sampling {
-    /// 0 takes the likeliest token; 1,000,000 is the model's own distribution; at most 2,000,000.
+    /// 0 is greedy, 1,000,000 is the model's own distribution, and the maximum is 2,000,000.
     pub temperature_e6: u32,
-    /// Keep the likeliest tokens up to this mass; 1,000,000 keeps all.
+    /// The cumulative probability for nucleus sampling; 1,000,000 keeps all tokens.
     pub top_p_e6: u32,
-    /// With the position, the only source of randomness: position `k` draws the same on any
-    /// machine.
+    /// Randomness depends only on the seed and position, so draws are the same on every machine.
     pub seed: u64,
 }
 
-/// One attempt at one request, as it is sent to a worker.
+/// One attempt of a request, as sent to a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     /// The request and the attempt.
     pub id: JobId,
-    /// The trace of the request, under a span of this attempt's own, which tells attempts apart.
+    /// The request's trace context, with a separate span for each attempt.
     pub trace: TraceContext,
     /// The model, by digest.
     pub model: ModelId,
@@ -166,22 +165,22 @@ pub struct Job {
     pub prompt: Prompt,
     /// The wall time that the chat template may show; the same in every attempt.
     pub template_time: Wall,
-    /// How tokens are drawn.
+    /// The sampling parameters.
     pub sampling: Sampling,
-    /// Tokens of the answer at most, resumed ones included; absent: up to the context's end.
+    /// Maximum tokens to generate, including resumed ones. `None` means until the context is full.
     pub max_tokens: Option<u32>,
     /// The tokens already received, in order from position 0.
     pub resume: List<TokenId, TOKENS_MAX>,
     /// The prompt digest that the first provider reported; absent on the first attempt.
     pub expect: Option<Digest>,
-    /// Salts prefix reuse: jobs of different tenants share no cache. The provider's session binds
-    /// it to the peer that asks.
+    /// Salts the prefix cache, so that tenants never share it. The provider's session binds it to
+    /// the requesting peer.
     pub tenant: Digest,
-    /// Further options of the answer.
+    /// Additional generation options.
     pub options: Options,
 }
 
-/// Tells whether two providers give byte-identical results: they do where the digests are equal.
+/// Providers with equal compute digests produce byte-identical results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compute {
     /// Weights, engine build, backend and batch-invariant settings.
@@ -191,13 +190,13 @@ pub struct Compute {
 }
 
 impl Compute {
-    /// That of a model that no engine has in memory: its first request loads it.
+    /// Marks a model that is not loaded. Its first request loads it.
     pub const NOT_LOADED: Self = Self {
         digest: Digest([0; 32]),
         resumable: true,
     };
 
-    /// That of a model whose computer sleeps. It is only listed: no record and no route has it.
+    /// Marks a model on a sleeping computer. Used only in listings, never in records or routes.
     pub const ASLEEP: Self = Self {
         digest: Digest([0xfe; 32]),
         resumable: true,
@@ -209,8 +208,8 @@ impl Compute {
         *self == Self::ASLEEP
     }
 
-    /// That of a model that an engine reads for the first time, and has read so many percent of.
-    /// Clients do not find the model in lists yet, and who asks for it hears when to ask again.
+    /// Marks a model that is loading for the first time, with its progress in percent. It is not
+    /// listed yet, and clients that request it are told when to retry.
     #[must_use]
     pub fn coming(percent: u8) -> Self {
         let mut digest = [0xff; 32];
@@ -221,14 +220,14 @@ impl Compute {
         }
     }
 
-    /// How much of the model is read, if an engine reads it for the first time.
+    /// The load progress in percent, if the model is loading for the first time.
     #[must_use]
     pub fn percent_read(&self) -> Option<u8> {
         let percent = self.digest.0[31];
         (*self == Self::coming(percent)).then_some(percent)
     }
 
-    /// Whether an engine reads the model for the first time.
+    /// Whether the model is loading for the first time.
     #[must_use]
     pub fn is_coming(&self) -> bool {
         self.percent_read().is_some()
@@ -241,57 +240,57 @@ impl Compute {
     }
 }
 
-/// Why a worker does not take a job, or gives it up, as the log and consoles of its node say it.
+/// Why a worker rejects or aborts a job. The messages appear in its node's log and consoles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// The worker is full. Another provider may have room, and this one after the given time.
+    /// The worker is at capacity. Try another provider, or retry after the given delay.
     #[error("this node takes no more jobs at the moment")]
     Busy {
-        /// Milliseconds after which a slot is likely.
+        /// Estimated milliseconds until a slot is free.
         retry_after_ms: u32,
     },
-    /// This node does not serve that model (any more).
+    /// This node does not serve the model.
     #[error("the model is not served here")]
     NoModel,
-    /// Prompt and answer do not fit. A machine with more memory may have room for them.
+    /// The prompt and answer exceed the context. They may fit on a machine with more memory.
     #[error("too long for the model")]
     ContextExceeded {
-        /// The model's context in tokens.
+        /// The context length in tokens.
         context: u32,
-        /// The prompt in tokens.
+        /// The prompt length in tokens.
         prompt: u32,
     },
-    /// The prompt has other tokens here than at the first provider.
+    /// The prompt tokenises differently here than at the first provider.
     #[error("the prompt has other tokens here")]
     PromptMismatch,
-    /// The request asks for what this engine cannot do. The reason is for the client.
+    /// The engine does not support the request. The reason is passed to the client.
     #[error("the engine cannot do what is asked")]
     Unsupported(Label<REASON_BYTES_MAX>),
     /// The sender is not an admitted member.
     #[error("the peer is not an admitted member")]
     NotAdmitted,
-    /// The engine failed or restarted under the job. Another attempt may succeed.
+    /// The engine failed or restarted during the job. A retry may succeed.
     #[error("the engine failed: {0}")]
     EngineFailed(Label<REASON_BYTES_MAX>),
     /// The consumer read nothing for too long.
     #[error("the peer has stopped reading the answer")]
     TooSlow,
-    /// The node is leaving: ask another.
+    /// The node is shutting down. Try another provider.
     #[error("this node is leaving")]
     Draining,
 }
 
-/// What a daily limit counts.
+/// The quantity that a daily limit applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Counted {
     /// Requests.
     Requests,
-    /// Tokens of prompts and of answers.
+    /// Prompt and completion tokens.
     Tokens,
 }
 
 impl Counted {
-    /// The name of the limit, as commands have it.
+    /// The limit's name in commands.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -301,36 +300,36 @@ impl Counted {
     }
 }
 
-/// A daily limit that is reached.
+/// A daily limit has been reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{who} has reached the limit of {most} {}", counted.name())]
 pub struct DailyLimit {
-    /// The person or the key.
+    /// The person or API key.
     pub who: Name,
-    /// What it counts.
+    /// The limited quantity.
     pub counted: Counted,
-    /// How many a day.
+    /// The daily maximum.
     pub most: u64,
     /// The time until the next day begins.
     pub retry_after_secs: u32,
 }
 
-/// Why an answer ended by itself.
+/// Why generation finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndReason {
-    /// The model ended it, or a stop string did.
+    /// The model stopped, or a stop string matched.
     Stop,
-    /// `max_tokens` or the end of the context.
+    /// `max_tokens` or the context limit was reached.
     Length,
 }
 
-/// Tokens spent.
+/// Token usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Tokens of the rendered prompt.
+    /// Tokens in the rendered prompt.
     pub prompt: u32,
-    /// Tokens of the answer.
+    /// Generated tokens.
     pub completion: u32,
-    /// Tokens of the prompt that its provider had read for an earlier request.
+    /// Prompt tokens served from the provider's KV cache.
     pub cached: u32,
 }

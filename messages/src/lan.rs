@@ -1,11 +1,11 @@
-//! Where members are on their local networks: what the locator and the waker work with.
+//! Members' locations on their local networks, used by the locator and the waker.
 
 use crate::limits::{ADDRS_MAX, CARDS_MAX};
 use crate::{List, ModelAdvert, Name, NodeId, Relay};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// Where a node listens.
+/// A node's listen addresses.
 pub type Addrs = List<SocketAddr, ADDRS_MAX>;
 /// The network cards of one computer.
 pub type Cards = List<Card, CARDS_MAX>;
@@ -13,25 +13,25 @@ pub type Cards = List<Card, CARDS_MAX>;
 /// An IPv4 subnet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subnet {
-    /// Its first address.
+    /// The network address.
     pub network: Ipv4Addr,
-    /// The length of its prefix.
+    /// The prefix length in bits.
     pub prefix: u8,
 }
 
-/// A hardware address.
+/// A MAC address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mac(pub [u8; 6]);
 
 /// A network card on which a node listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Card {
-    /// Its subnet. Many homes have the same one.
+    /// The card's subnet. Many homes use the same one.
     pub subnet: Subnet,
-    /// A digest of the router's hardware address, which tells such homes apart. The whole address
-    /// would reveal where the home is.
+    /// A short digest of the router's MAC address, to distinguish such homes. The full address
+    /// would reveal the home's location.
     pub router: Option<[u8; 2]>,
-    /// Its own address. A record has it only if the owner lets members wake the computer.
+    /// The card's MAC address. Published only if the owner lets members wake the computer.
     pub mac: Option<Mac>,
 }
 
@@ -43,36 +43,36 @@ impl Card {
         self.subnet == other.subnet && routers.is_none_or(|(one, two)| one == two)
     }
 
-    /// The same cards without their hardware addresses.
+    /// Copies the cards without their MAC addresses.
     #[must_use]
     pub fn without_macs(cards: &[Self]) -> Cards {
         List::truncated(cards.iter().map(|card| Self { mac: None, ..*card }))
     }
 }
 
-/// What a roster knows about the whereabouts of its members. It is empty for a community, whose
-/// relay knows where everybody is.
+/// The roster's view of where its members are. Empty for a community, whose relay can reach every
+/// member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Places {
-    /// Where this node listens.
+    /// This node's listen addresses.
     pub addrs: Addrs,
     /// The network's STUN servers.
     pub stun: Vec<Relay>,
-    /// The other members: those that are connected, then those that have been.
+    /// The other members: connected ones first, then those seen earlier.
     pub members: Vec<Place>,
 }
 
-/// A member, as its signed record describes it.
+/// A member, as described by its signed record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// Its id.
+    /// The member's id.
     pub node: NodeId,
-    /// What users call the computer.
+    /// The computer's display name.
     pub name: Name,
-    /// Whether it has a session with this node.
+    /// Whether the member has a session with this node.
     pub is_here: bool,
-    /// Its cards. Only a node that publishes some reads the frame `Wake`.
+    /// The member's network cards. Only nodes that publish cards support the `Wake` frame.
     pub cards: Cards,
-    /// The models that it may be woken for. There are none if it is paused, closed or stopped.
+    /// The models that the member may be woken for. Empty if it is paused, closed or stopped.
     pub wakes_for: Vec<ModelAdvert>,
 }

@@ -15,52 +15,52 @@ use std::collections::BTreeMap;
 /// A message to the lender.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the gateway or a stream: may this work begin? The answer is a [`Verdict`]. A denial may
-    /// follow a grant until the first report.
+    /// From the gateway or a stream: an admission request, answered with a [`Verdict`]. Admitted
+    /// work may still be denied until its first report.
     Admit(Box<Admit>),
-    /// From the gateway, a stream or the stage host: what work has used since its last report.
+    /// From the gateway, a stream or the stage host: usage since the last report.
     Report(Box<Report>),
-    /// From the gateway or a stream: the work has ended without a last report.
+    /// From the gateway or a stream: the work ended without a final report.
     Close(Work),
-    /// From the gateway: the models that clients can name.
+    /// From the gateway: the models available to clients.
     Models(Vec<Model>),
-    /// From a publisher: tell it whether the owner lends, now and at each change.
+    /// From a publisher: subscribes to the lending state.
     Attach(NetworkId),
-    /// From the splitter: the same.
+    /// From the splitter: subscribes to the lending state.
     AttachSplitter,
-    /// From the stage host: tell it the terms, now and at each change.
+    /// From the stage host: subscribes to the lending terms.
     AttachStageHost,
-    /// From the actor for access: tell it the named keys, now and at each change.
+    /// From the access actor: subscribes to the named keys.
     AttachAccess,
-    /// From the control socket. The answer is a [`Status`].
+    /// From the control socket. Answered with a [`Status`].
     Admin {
-        /// Names the answer.
+        /// The correlation id.
         query: QueryId,
-        /// Changes of the rules. They apply to the stored rules, which a user may have edited.
+        /// Rule changes. Applied on top of the stored rules, which a user may have edited.
         changes: Vec<Change>,
-        /// Whether the usage is to be stored before the answer.
+        /// Whether to persist usage before responding.
         saves_usage: bool,
     },
-    /// From the store: the answer to a load.
+    /// From the store: the result of a load.
     Loaded(Box<Loaded>),
-    /// From the store: the answer to a save.
+    /// From the store: the result of a save.
     Saved(Box<Saved>),
     /// From the idle probe.
     Sample(Sample),
-    /// From the node, which stops: store everything now.
+    /// From the node on shutdown: persist everything now.
     Flush,
-    /// From a gossip store that has any: the records behind network-wide limits.
+    /// From a gossip store: its records for network-wide limits, if it has any.
     Records(Box<Records>),
-    /// From the observer, which the lender follows once a network has a limit.
+    /// From the observer. The lender subscribes once a network has a limit.
     Network(Box<NetworkView>),
-    /// From the waker: tell it its switch, now and at each change.
+    /// From the waker: subscribes to the `wake` setting.
     AttachWaker,
-    /// From the locator: the same.
+    /// From the locator: subscribes to the `local-search` setting.
     AttachLocator,
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
@@ -85,149 +85,148 @@ impl Input {
     }
 }
 
-/// Whether some work may begin.
+/// An admission decision.
 pub type Verdict = Result<(), Box<Denial>>;
 
-/// Work that is counted, named by where it entered the node.
+/// A unit of metered work, identified by where it entered the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Work {
     /// A member's job.
     Job(StreamId),
     /// A client's request.
     Request(RequestId),
-    /// The stages of members' models. They are only reported: lending memory is their admission.
+    /// Stages hosted for members. Reported but never admitted: lending memory already permits them.
     Stages,
 }
 
-/// Work that wants to begin.
+/// An admission request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admit {
-    /// Which work.
+    /// The work to admit.
     pub work: Work,
-    /// Who pays for it.
+    /// The account to charge.
     pub account: Account,
-    /// The network in which a member has asked.
+    /// The network on which a member's request arrived.
     pub network: Option<NetworkId>,
-    /// Its model, if `demand` is not bounded by that model's context yet.
+    /// The model, if `demand` is not yet capped to its context length.
     pub model: Option<ModelId>,
-    /// The most that it can take.
+    /// An upper bound on the work's token usage.
     pub demand: Demand,
-    /// Whether it waits while other work of its account has reserved the rest of a limit.
+    /// Whether to wait if the account's other work has reserved the remaining quota.
     pub may_wait: bool,
-    /// The answer of a member's job. Another computer may have counted it already.
+    /// The answer id of a member's job, which another computer may already have counted.
     pub answer: Option<AnswerId>,
 }
 
-/// Identifies an answer at each computer that works on it. It reveals nothing of the text.
+/// Identifies an answer across all computers that work on it, without revealing its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AnswerId(pub u64);
 
-/// How far a member's answer is.
+/// A milestone in a member's answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Milestone {
-    /// This computer has accepted it.
+    /// This computer accepted the request.
     Begun(AnswerId),
-    /// This computer has written its last token.
+    /// This computer generated the final token.
     Finished(AnswerId),
 }
 
-/// A batch of usage. It names its account, so a lender that has restarted still counts it.
+/// A usage report. It includes the account, so it still counts after the lender restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Which work.
+    /// The work being reported.
     pub work: Work,
-    /// Who pays for it.
+    /// The account to charge.
     pub account: Account,
-    /// The network in which a member has asked.
+    /// The network on which a member's request arrived.
     pub network: Option<NetworkId>,
-    /// Its model.
+    /// The model used.
     pub model: ModelId,
-    /// The other computer: the one that sent a job, or the one that serves a request.
+    /// The other computer: a job's sender or a request's provider.
     pub node: NodeId,
-    /// The first report counts the request itself.
+    /// The usage. The first report also counts the request itself.
     pub used: Used,
     /// Whether the work has ended.
     pub is_last: bool,
-    /// Set in the first report about a member's answer, and in the one that completes it.
+    /// Set in the first report for a member's answer, and in the report that completes it.
     pub milestone: Option<Milestone>,
-    /// Whether the work embeds a passage for a question.
+    /// Whether the work embeds a passage for retrieval.
     pub is_passage: bool,
 }
 
-/// Records of the kinds `Limit` and `Usage`.
+/// `Limit` and `Usage` records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Records {
-    /// Their network.
+    /// The network.
     pub network: NetworkId,
     /// This node.
     pub me: NodeId,
-    /// Whether these replace all earlier ones. Otherwise they are the ones that have changed.
+    /// Whether this is a full snapshot rather than a delta.
     pub is_all: bool,
-    /// Each register with its value; `None` where it is gone.
+    /// Each register with its value, or `None` if deleted.
     pub values: Vec<(Register, Option<Bytes>)>,
 }
 
-/// The kind, the author and the id of a record.
+/// A record's kind, author and id.
 pub type Register = (Kind, NodeId, Label<NAME_BYTES_MAX>);
 
-/// The limits that hold for a whole network, and how much of them is used.
+/// A network's shared limits and current usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NetworkLimits {
-    /// For each person who has no other.
+    /// The default limit per person.
     pub everybody: Limit,
-    /// By names in lower case.
+    /// Individual limits, by lowercase name.
     pub persons: BTreeMap<Name, Limit>,
-    /// What all computers together have served each person with a limit today.
+    /// Today's usage across all computers, for each person with a limit.
     pub used: BTreeMap<Name, Used>,
     /// When an owner last changed a limit.
     pub chosen: Wall,
 }
 
-/// What the lender knows of a model.
+/// The lender's view of a model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Model {
-    /// Which model.
+    /// The model's id.
     pub id: ModelId,
-    /// Its name in the usage.
+    /// The name shown in usage reports.
     pub name: String,
-    /// Its longest context, which bounds an answer without `max_tokens`.
+    /// The maximum context length, which bounds an answer without `max_tokens`.
     pub context: u32,
 }
 
-/// The rules in force.
+/// The current rules and their state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// The rules.
     pub rules: Rules,
-    /// Whether they are not stored yet, so that a restart of the node would undo a change.
+    /// Whether there are unsaved changes that a node restart would lose.
     pub is_unsaved: bool,
-    /// Whether `when_idle` lends nothing because the idle time cannot be measured.
+    /// Whether `when_idle` blocks lending because idle time cannot be measured.
     pub is_idle_unknown: bool,
     /// The networks that have network-wide limits.
     pub networks: Vec<(NetworkId, NetworkLimits)>,
 }
 
-/// The rules of a running node, and what follows from them now. The control socket sends it as
-/// JSON.
+/// A running node's rules and their current effect. Sent as JSON over the control socket.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct RulesInForce {
     /// The rules.
     pub rules: Rules,
-    /// Whether they could not be stored yet, so that a restart would undo a change.
+    /// Whether there are unsaved changes that a restart would lose.
     pub is_unsaved: bool,
-    /// Whether `when-idle` lends nothing because the idle time cannot be measured.
+    /// Whether `when-idle` blocks lending because idle time cannot be measured.
     pub is_idle_unknown: bool,
-    /// A sentence for each name in `with`: whom it stands for, or why for nobody.
+    /// One sentence per name in `with`: what it resolves to, or why it does not resolve.
     pub helpers: Vec<String>,
     /// The networks that have network-wide limits.
     pub networks: Vec<(NetworkId, NetworkLimits)>,
 }
 
 impl RulesInForce {
-    /// Joins the answers of the lender and the splitter.
+    /// Combines the responses of the lender and the splitter.
     #[must_use]
     pub fn new(status: Status, helpers: Vec<String>) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! The data of lending: the owner's rules, usage, and the reasons for a refusal.
+//! Lending types: the owner's rules, usage and denial reasons.
 
 mod demand;
 mod rules;
@@ -11,19 +11,19 @@ pub use usage::{Account, Day, Hours, Row, Used};
 use crate::DailyLimit;
 use serde::{Deserialize, Serialize};
 
-/// Why a request is not served now.
+/// Why a request was denied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denial {
-    /// The owner lends nothing at the moment.
+    /// Lending is paused.
     Paused,
-    /// Its key was revoked.
+    /// The request's API key was revoked.
     KeyRevoked,
-    /// A daily limit is used up.
+    /// A daily limit is exhausted.
     Limit(DailyLimit),
-    /// Requests in progress may use up the rest of a limit. It can be tried again when one ends.
+    /// In-flight requests have reserved the remaining quota. Retry when one finishes.
     Reserved,
-    /// The rules are not known at the moment, so nothing is lent.
+    /// The rules are unavailable, so all lending is denied.
     Unavailable,
-    /// Members have as many requests here as the owner takes at once.
+    /// The owner's limit on concurrent member requests is reached.
     Full,
 }

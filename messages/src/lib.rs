@@ -1,4 +1,4 @@
-//! Everything that crosses a mailbox or a wire, as plain data.
+//! Plain data types for all actor messages and wire formats.
 //!
 //! Nothing here performs I/O, reads a clock or draws a number. A [`Message`] goes to one actor; its
 //! [`Address`] is derived from it. The bytes between peers live in [`wire`]; the messages to an

@@ -1,4 +1,4 @@
-//! Messages to the library, and its answers.
+//! Messages to the library, and its responses.
 
 mod inventory;
 
@@ -9,10 +9,10 @@ use crate::ports::model_store::Event;
 use crate::{Class, DeviceId, Micros, ModelId, QueryId};
 use serde::{Deserialize, Serialize};
 
-/// What a library is built from.
+/// The library's startup parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The address of the user's hub, with which a model's name may begin.
+    /// The URL of the user's hub, which may prefix a model name.
     pub hub: String,
     /// The devices that have a scheduler.
     pub devices: Vec<DeviceId>,
@@ -21,23 +21,23 @@ pub struct Seed {
 /// A message to the library.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the control socket or the gateway. It is answered once.
+    /// From the control socket or the gateway. Gets exactly one response.
     Request {
-        /// Names the answer.
+        /// The correlation id.
         query: QueryId,
-        /// Where the answer goes.
+        /// The recipient of the response.
         asker: Asker,
-        /// What is asked.
+        /// The request.
         request: Request,
     },
     /// From the model store.
     Store(Box<Event>),
-    /// From the downloader: a model of this name has arrived in the home.
+    /// From the downloader: this model was downloaded to the home directory.
     Downloaded(String),
 }
 
 impl Input {
-    /// Its delivery class. Any client can cause a request, so those never displace the store's.
+    /// The delivery class. Any client can trigger requests, so they must not displace store events.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
@@ -50,22 +50,22 @@ impl Input {
     }
 }
 
-/// What users ask of the library. It crosses the control socket, so new variants come last.
+/// A user request to the library. Sent over the control socket, so append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Serve a model, now and after a restart. The text is a name, or a reference to any file.
+    /// Serve a model, now and after restarts. Takes a name or a reference to any file.
     Load(String),
-    /// Take a model out of memory and out of the lists. The text is a name or a path.
+    /// Unload a model and remove it from listings. Takes a name or a path.
     Unload(String),
-    /// Look in the home for a model of this name, and offer it. Deleted models are forgotten.
+    /// Search the home directory for this model and offer it. Also drops deleted models.
     Offer(String),
-    /// Resolve a name among the known models. This reads no file.
+    /// Resolve a name among the known models, without disk access.
     Find(String),
-    /// Keep a model in memory for this long after its last request. Zero holds once.
+    /// Keep a model loaded for this long after its last request. Zero applies only once.
     KeepLoaded {
-        /// Its name.
+        /// The model's name.
         model: String,
-        /// How long.
+        /// The idle timeout.
         time: Micros,
     },
     /// List the known models.
@@ -74,46 +74,46 @@ pub enum Request {
     Measure,
 }
 
-/// What the library has done.
+/// The result of a successful request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The change is in force and stored.
+    /// The change is applied and persisted.
     Done,
-    /// The change is in force, but its write failed and is tried again.
+    /// The change is applied, but its write failed and will be retried.
     Unsaved,
-    /// The model that a name means.
+    /// The model that the name resolves to.
     Found {
-        /// Its own name.
+        /// The canonical name.
         name: String,
-        /// Its id.
+        /// The model's id.
         id: ModelId,
     },
-    /// The model is new, and is offered once its file is checked.
+    /// The model is new, and will be offered once its file is verified.
     Offered,
-    /// The time is set.
+    /// The idle timeout is set.
     Kept,
     /// The known models.
     Models(Vec<ModelInfo>),
 }
 
-/// Why the library has not done what was asked.
+/// Why a library request failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
     /// No model has this name.
     #[error("this computer has no model named {0}. Run `mesh-node status` to list its models")]
     NotFound(String),
-    /// Different files have this name.
+    /// Several different files have this name.
     #[error("{name} matches several models. Choose one of them: {}", choices.join(", "))]
     Ambiguous {
         /// The name.
         name: String,
-        /// A name for each that means no other.
+        /// An unambiguous name for each match.
         choices: Vec<String>,
     },
-    /// The file is missing, damaged or no model. The text names it.
+    /// The file is missing, corrupt or not a model. The message names the file.
     #[error("{0}")]
     Unreadable(String),
-    /// No device can serve the model. The text says why.
+    /// No device can serve the model. The message gives the reason.
     #[error("{0}")]
     Unservable(String),
     /// The model needs a device that has no worker.
@@ -122,13 +122,13 @@ pub enum Error {
          config.toml, and restart mesh-node."
     )]
     NeedsRestart,
-    /// The request takes longer than its asker waits. The library continues with it.
+    /// The request outlasted the response deadline, and continues in the background.
     #[error("mesh-node is still working on {0}. Run `mesh-node status` to see the result.")]
     Pending(String),
-    /// A later request has unloaded the model.
+    /// A later request unloaded the model.
     #[error("{0} was unloaded while its file was being checked.")]
     Cancelled(String),
-    /// The node knows as many models as it can.
+    /// The node's model limit is reached.
     #[error(
         "This computer has too many models. Remove some with `mesh-node rm`, and restart \
         mesh-node."
@@ -142,8 +142,8 @@ pub enum Error {
     NoEngine,
 }
 
-/// The library's answer.
+/// The library's response.
 pub type Answer = Result<Reply, Error>;
 
-/// A request is answered within this time, if only as [`Error::Pending`]. Askers wait longer.
+/// The response deadline, after which the library returns [`Error::Pending`]. Callers wait longer.
 pub const ANSWER_WAIT: Micros = Micros::from_secs(12);

@@ -1,116 +1,116 @@
-//! The limits that both ends of a mailbox or a wire must agree on, each with its reason.
+//! Limits that senders and receivers must agree on, each with its rationale.
 
-/// A control frame: a Hello, a verdict, a handful of records. 64 KiB holds 30 records of 2 KiB.
+/// Maximum size of a control frame, such as a Hello or a verdict. Holds 30 records of 2 KiB.
 pub const CONTROL_FRAME_BYTES_MAX: usize = 64 * 1024;
-/// A job as it is asked for. Any job within the limits fits, also when it is resumed at the end of
-/// the longest answer: the sum is asserted below.
+/// Maximum size of a job frame. Any valid job fits, even when resumed at the end of the longest
+/// answer; this is asserted below.
 pub const JOB_FRAME_BYTES_MAX: usize = 1792 * 1024;
-/// The same without options, as nodes of the first release take it.
+/// Maximum size of a job frame without options, as accepted by the first release.
 pub const PLAIN_JOB_FRAME_BYTES_MAX: usize = 1664 * 1024;
-/// A reply: the largest batch of tokens, which the sum below fits in.
+/// Maximum size of a reply frame. Fits the largest token batch, as asserted below.
 pub const REPLY_FRAME_BYTES_MAX: usize = 272 * 1024;
-/// All messages of one prompt together: a context of [`TOKENS_MAX`] at seven bytes a token.
+/// Maximum total prompt size: a context of [`TOKENS_MAX`] at seven bytes per token.
 pub const PROMPT_BYTES_MAX: usize = 960 * 1024;
-/// Messages of one chat: longer ones exceed every context we serve.
+/// Maximum messages per chat. Longer chats exceed every supported context.
 pub const MESSAGES_MAX: usize = 4096;
-/// Other files in the prompt of a code completion. Editors send 16 to 64 excerpts.
+/// Maximum extra files in a code completion prompt. Editors send 16 to 64 excerpts.
 pub const INFILL_FILES_MAX: usize = 256;
-/// Tokens of one request, and so of a resume log: the largest context in common use.
+/// Maximum tokens per request, and so per resume log: the largest context in common use.
 pub const TOKENS_MAX: usize = 131_072;
-/// Tokens of one frame: a decode step yields one per job; a re-sent backlog is cut at this.
+/// Maximum tokens per frame. A decode step yields one per job; a resent backlog is split.
 pub const BATCH_TOKENS_MAX: usize = 256;
-/// Bytes of one token: the longest in published vocabularies is under 300.
+/// Maximum bytes per token. The longest in published vocabularies is under 300.
 pub const TOKEN_BYTES_MAX: usize = 1024;
-/// Bytes of one piece of a tool call's preview: seconds of the fastest engine's output.
+/// Maximum bytes per tool call preview chunk: seconds of the fastest engine's output.
 pub const PREVIEW_BYTES_MAX: usize = 16 * 1024;
-/// Stop strings of one request: OpenAI's API allows 4; role-play apps send dozens.
+/// Maximum stop strings per request. OpenAI's API allows 4; role-play apps send dozens.
 pub const STOPS_MAX: usize = 128;
-/// Bytes of a control token's name in a stop string: published ones have under 40.
+/// Maximum length of a control token in a stop string. Published ones are under 40 bytes.
 pub const STOP_TOKEN_BYTES_MAX: usize = 64;
-/// Sequence breakers of the DRY sampler: clients send four, and the names of their characters.
+/// Maximum DRY sequence breakers. Clients send four, plus their characters' names.
 pub const BREAKERS_MAX: usize = 128;
-/// Bytes of one of them: llama.cpp cuts them to this length.
+/// Maximum bytes per sequence breaker. llama.cpp truncates them to this length.
 pub const BREAKER_BYTES_MAX: usize = 40;
-/// Bytes of a model's preset: a system prompt of 8,000 tokens.
+/// Maximum size of a model preset: enough for a system prompt of 8,000 tokens.
 pub const PRESET_BYTES_MAX: usize = 32 * 1024;
-/// Bytes of one stop string.
+/// Maximum bytes per stop string.
 pub const STOP_BYTES_MAX: usize = 256;
-/// Bytes of a schema or grammar that an answer must match: fifty tools with all their parameters.
-/// A job's form, the schema beside it and its deferred tools share this limit.
+/// Maximum size of an output schema or grammar: enough for fifty tools with their parameters.
+/// Shared by a job's constraint, its additional schema and its deferred tools.
 pub const FORM_BYTES_MAX: usize = 128 * 1024;
-/// Bytes of the variables that a request sets in a chat template: published ones know under ten.
+/// Maximum size of a request's chat template variables. Published templates use under ten.
 pub const VARIABLES_BYTES_MAX: usize = 4 * 1024;
-/// Tokens whose likelihood a request changes: OpenAI's API allows 300.
+/// Maximum logit biases per request. OpenAI's API allows 300.
 pub const BIASES_MAX: usize = 300;
-/// Pictures of one job: at some hundred tokens each, more fill every usual context.
+/// Maximum images per job. At a few hundred tokens each, more would fill a typical context.
 pub const ATTACHMENTS_MAX: usize = 64;
-/// Bytes of a job's files together: an hour of sound as phones record it, or plain at 16 kHz.
+/// Maximum attachment bytes per job: an hour of phone-recorded or raw 16 kHz audio.
 pub const MEDIA_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// Bytes of a language's code or name: the longest that Whisper knows has 14.
+/// Maximum length of a language code or name. Whisper's longest is 14 bytes.
 pub const LANGUAGE_BYTES_MAX: usize = 16;
-/// Models one node advertises.
+/// Maximum models advertised per node.
 pub const MODELS_MAX: usize = 64;
-/// Models of one engine that users are shown: those that it serves, and as many that it cannot.
+/// Maximum models shown per engine: those it serves, plus as many that it cannot.
 pub const ENGINE_MODELS_MAX: usize = 2 * MODELS_MAX;
-/// Models of a mesh that clients are shown: those of four nodes that serve as many as they may.
+/// Maximum models listed to clients: enough for four nodes at their limit.
 pub const LISTED_MAX: usize = 256;
-/// Addresses one node advertises: interfaces times address families, reflected ones included.
+/// Maximum advertised addresses: interfaces times address families, including reflexive ones.
 pub const ADDRS_MAX: usize = 16;
-/// Bytes of a name (model, network, ticket).
+/// Maximum bytes in a model, network or ticket name.
 pub const NAME_BYTES_MAX: usize = 128;
-/// Lines on a node's hardware: a processor, its memory, and as many GPUs as a large machine has.
+/// Maximum hardware description lines: CPU, memory and the GPUs of a large machine.
 pub const HARDWARE_MAX: usize = 16;
-/// Features of a program that a node names.
+/// Maximum features advertised per node.
 pub const FEATURES_MAX: usize = 32;
-/// Bytes of a model's family or mode: published ones have under 32.
+/// Maximum length of a model's family or mode. Published ones are under 32 bytes.
 pub const LINEAGE_BYTES_MAX: usize = 48;
-/// Bytes of a reason shown to a user.
+/// Maximum bytes in a reason shown to a user.
 pub const REASON_BYTES_MAX: usize = 256;
-/// Bytes of a line of the log that a console shows: longer ones are rare, and cut.
+/// Maximum bytes per log line in a console. Longer lines are rare and are truncated.
 pub const LOG_LINE_BYTES_MAX: usize = 1024;
-/// Members of one network that a node remembers; a mesh of this design holds 10,000.
+/// Maximum members tracked per network. The design targets meshes of 10,000.
 pub const MEMBERS_MAX: usize = 16_384;
-/// Members that are shown as dialled and not reached: users look into the first few.
+/// Maximum members listed as unreachable. Users only investigate the first few.
 pub const UNREACHED_MAX: usize = 16;
-/// Records in one Introductions frame: 32 records of at most 1.9 KiB fit a control frame.
+/// Maximum records per Introductions frame: 32 of at most 1.9 KiB fit a control frame.
 pub const INTRODUCTIONS_MAX: usize = 32;
-/// Bytes of one record's value: a prompt of a page. A node keeps 4,096 of one author, 16 MiB.
+/// Maximum size of a record value: a one-page prompt. A node stores 4,096 per author, or 16 MiB.
 pub const RECORD_BYTES_MAX: usize = 4096;
-/// Bytes of a capabilities record's value: 32 of them fit a frame.
+/// Maximum size of a capabilities record's value, so that 32 fit in a frame.
 pub const CAPABILITIES_BYTES_MAX: usize = 1024;
-/// Bytes of one text of a shared prompt; all of it together is a record.
+/// Maximum bytes per text of a shared prompt. The whole prompt must fit in one record.
 pub const PROMPT_TEXT_BYTES_MAX: usize = 3072;
-/// Commands of a tool that are always accepted.
+/// Maximum auto-approved commands per tool.
 pub const COMMANDS_MAX: usize = 32;
-/// Bytes of one of them.
+/// Maximum bytes per auto-approved command.
 pub const COMMAND_BYTES_MAX: usize = 512;
-/// Members that a network's prompts and permissions are taken from, where not all are trusted.
+/// Maximum entries in a network's list of trusted prompt and permission authors.
 pub const TRUSTED_MAX: usize = 64;
-/// Job streams that one peer may hold open at a worker's node: a gateway's thousand clients over
-/// one hop. The transport's windows and queues limit the cost of each.
+/// Maximum open job streams per peer: enough for a gateway with a thousand clients. The transport's
+/// windows and queues bound the cost of each.
 pub const JOBS_PER_PEER_MAX: usize = 1024;
-/// Bytes of control frames that wait in one session's mailbox: sixteen of the largest. An honest
-/// peer sends 128 KiB of members every 20 ms at most.
+/// Maximum control frame bytes queued per session: sixteen full frames. An honest peer sends at
+/// most 128 KiB of member records every 20 ms.
 pub const FRAMES_WAITING_BYTES_MAX: usize = 1024 * 1024;
-/// Networks that one node carries: each costs a digest per incoming stream, and a roster.
+/// Maximum networks per node. Each costs a roster, and a digest per incoming stream.
 pub const NETWORKS_MAX: usize = 64;
-/// Relays of one network: one nearby on each of a few continents. Its members look for each other
-/// at all of them.
+/// Maximum relays per network: enough to cover a few continents. Members look for each other on all
+/// of them.
 pub const RELAYS_MAX: usize = 4;
-/// Bytes of a relay's address: the longest of a common provider has 60.
+/// Maximum length of a relay URL. The longest from a common provider is 60 bytes.
 pub const RELAY_URL_BYTES_MAX: usize = 96;
-/// Memberships that one pass to a relay proves. One of them is enough to be served.
+/// Maximum memberships in one relay pass. Any one of them grants access.
 pub const PASS_MEMBERS_MAX: usize = 16;
-/// Revoked tickets that one pass names; more take several.
+/// Maximum revoked tickets per pass. Longer lists are split across passes.
 pub const PASS_REVOCATIONS_MAX: usize = 16;
-/// Peers that may be in the handshake at once, per network: each costs a session and a deadline.
+/// Maximum concurrent handshakes per network. Each costs a session and a deadline.
 pub const HANDSHAKES_MAX: usize = 64;
 
-/// The longest form of a `u32` in a frame.
+/// The maximum encoded size of a `u32`.
 const NUMBER_BYTES_MAX: usize = 5;
-/// What a job holds besides messages and tokens: ids, digests, numbers.
+/// A job's overhead besides messages and tokens: ids, digests and numbers.
 const JOB_REST_BYTES: usize = 1024;
-/// A job without options.
+/// The maximum size of a job without options.
 const PLAIN_JOB_BYTES_MAX: usize = PROMPT_BYTES_MAX
     + MESSAGES_MAX * (1 + NUMBER_BYTES_MAX)
     + TOKENS_MAX * NUMBER_BYTES_MAX
@@ -133,16 +133,16 @@ const _: () = assert!(
         <= REPLY_FRAME_BYTES_MAX,
     "a batch of tokens could not be sent"
 );
-/// How far a stamp may be ahead of the local wall clock without being from the future, in
-/// microseconds: clocks that nobody sets differ by less.
+/// Tolerated clock skew in microseconds, above typical drift. Stamps further ahead of the local
+/// wall clock are future-dated.
 pub const AHEAD_MAX: u64 = 5 * 60 * 1_000_000;
-/// Members of one network that users are shown by name: a status with all of them has 200 kB.
+/// Maximum members shown by name per network. A full status is then 200 kB.
 pub const NAMED_MAX: usize = 1_024;
-/// Network cards in a record: a cable, Wi-Fi, and two more.
+/// Maximum network cards per record: Ethernet, Wi-Fi and two more.
 pub const CARDS_MAX: usize = 4;
-/// The members of a network that the locator and the waker know of: a neighbourhood.
+/// Maximum members per network tracked by the locator and the waker: one neighbourhood.
 pub const PLACES_MAX: usize = 256;
-/// Children of one application actor. Idle ones take about 1.1 GB.
+/// Maximum children per application actor. This many idle children use about 1.1 GB.
 pub const CHILDREN_MAX: usize = 100_000;
-/// Children of all application actors of a node, and their children.
+/// Maximum descendants of all application actors on a node.
 pub const CHILDREN_OF_NODE_MAX: usize = 2 * CHILDREN_MAX;

@@ -10,38 +10,38 @@ use std::net::{Ipv4Addr, SocketAddr};
 pub enum Input {
     /// From the observer.
     Network(NetworkId, Box<Places>),
-    /// From the lender: the setting `local-search`; `None` if nobody has chosen.
+    /// From the lender: the `local-search` setting, or `None` if unset.
     Search(Option<bool>),
-    /// From the driver: an authentic beacon.
+    /// From the driver: an authenticated beacon.
     Heard {
-        /// Its sender.
+        /// The sender.
         peer: NodeId,
-        /// Where the sender listens.
+        /// The sender's listen address.
         addr: SocketAddr,
-        /// Whether it answers a beacon of this node.
+        /// Whether this is a reply to this node's beacon.
         is_answer: bool,
     },
     /// From the driver: the result of a probe.
     Probed(Mapping),
 }
 
-/// What this computer's router does with outgoing UDP, as a STUN server sees it.
+/// The NAT's mapping behaviour for outgoing UDP, as seen by a STUN server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mapping {
     /// No server answered.
     Unanswered,
-    /// Packets leave from this address, with the port that they had.
+    /// The NAT preserves source ports, and has this public address.
     KeepsPorts(Ipv4Addr),
-    /// They get another port, which this node cannot predict.
+    /// The NAT assigns unpredictable source ports.
     ChangesPorts,
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
-            // Anybody on the local network can repeat a beacon.
+            // Anyone on the local network can replay a beacon.
             Self::Heard { .. } => Class::Data(64),
             Self::Network(..) | Self::Search(_) | Self::Probed(_) => Class::Control,
         }

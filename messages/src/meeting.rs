@@ -1,7 +1,7 @@
-//! How a node that joins by a code finds, at a relay, the member that offers a ticket for it.
+//! Rendezvous at a relay between a node that joins by code and the member that offers the ticket.
 //!
-//! A client shows a relay one text when it connects, and a relay that refuses the connection gives
-//! a reason. Question and answer are these two texts.
+//! The query is sent as the client's token when it connects to the relay. The response is the
+//! reason that the relay gives for refusing the connection.
 
 use crate::bounded::{Label, List};
 use crate::relay::{from_text, to_text};
@@ -12,16 +12,16 @@ use std::fmt;
 #[cfg(test)]
 mod tests;
 
-/// The first byte of the text. It differs from that of a pass.
+/// The version byte, distinct from that of a pass.
 const VERSION: u8 = 2;
-/// Digits of a code that are public.
+/// The number of digits in a code that are public.
 pub const PUBLIC_DIGITS: usize = 2;
-/// Members that one answer names: a joining node tries no more of them.
+/// Maximum members per response, and so the most that a joining node tries.
 pub const OFFERS_NAMED_MAX: usize = 3;
-/// How the relay's answer begins.
+/// The prefix of the relay's response.
 const FOUND: &str = "offered by";
 
-/// A question to a relay about a code.
+/// A rendezvous query to a relay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Meeting {
     /// A member offers a ticket for a code.
@@ -30,10 +30,10 @@ pub enum Meeting {
         digits: Label<PUBLIC_DIGITS>,
         /// The member.
         node: NodeId,
-        /// The proof of its membership.
+        /// The member's proof of membership.
         credential: Credential,
     },
-    /// A node that has a code looks for that member, and then connects to it.
+    /// A joining node looks up the offering member in order to connect to it.
     Seek {
         /// The code's first digits.
         digits: Label<PUBLIC_DIGITS>,
@@ -41,20 +41,20 @@ pub enum Meeting {
 }
 
 impl Meeting {
-    /// Reads a question; `None` for every other text.
+    /// Parses a query. Returns `None` for any other text.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         from_text(VERSION, text)
     }
 
-    /// The relay's answer: the members that offer a ticket.
+    /// Formats the relay's response, which lists the offering members.
     #[must_use]
     pub fn found(nodes: &[NodeId]) -> String {
         let nodes = nodes.iter().take(OFFERS_NAMED_MAX);
         nodes.fold(FOUND.to_owned(), |text, node| format!("{text} {node}"))
     }
 
-    /// The members that an answer names; none for every other reason.
+    /// Parses the members from a response. Empty for any other refusal reason.
     #[must_use]
     pub fn read_found(reason: &str) -> List<NodeId, OFFERS_NAMED_MAX> {
         let nodes = reason.strip_prefix(FOUND).unwrap_or_default();

@@ -12,7 +12,7 @@ fn hex_of(id: NodeId) -> String {
 }
 
 #[test]
-fn every_form_of_an_id_is_accepted_in_either_case() {
+fn parses_all_formats_case_insensitively() {
     let printed = id().to_string();
     assert_eq!(printed.len(), 57);
     assert_eq!(printed, printed.to_lowercase());
@@ -31,14 +31,14 @@ fn extreme_ids_print_and_parse() {
 }
 
 #[test]
-fn the_printed_form_stays_what_it_is() {
+fn display_format_is_stable() {
     let printed = NodeId([0; 32]).to_string();
     assert_eq!(printed[..52], "a".repeat(52));
     assert_eq!(&printed[52..], "x4vsf");
 }
 
 #[test]
-fn a_mistyped_character_is_found_by_the_checksum() {
+fn checksum_detects_typos() {
     let printed = id().to_string();
     for at in 0..printed.len() {
         for other in "abcdefghijklmnopqrstuvwxyz234567018=é".chars() {
@@ -52,7 +52,7 @@ fn a_mistyped_character_is_found_by_the_checksum() {
 }
 
 #[test]
-fn other_lengths_are_no_ids() {
+fn rejects_invalid_lengths() {
     let long = id().to_string() + &hex_of(id());
     for len in (0..=long.len()).filter(|len| ![52, 57, 64].contains(len)) {
         assert_eq!(long[..len].parse::<NodeId>(), Err(IdError::Shape), "{len}");
@@ -60,19 +60,19 @@ fn other_lengths_are_no_ids() {
 }
 
 #[test]
-fn wrong_characters_are_refused() {
+fn rejects_invalid_characters() {
     let bad = |text: String| assert_eq!(text.parse::<NodeId>(), Err(IdError::Checksum), "{text}");
     bad("0".repeat(52));
     bad("g".repeat(64));
     bad("+1".repeat(32));
     bad("é".repeat(26));
     bad("é".repeat(32));
-    // The last character has four bits too many: they must be zero.
+    // The last character has four padding bits, which must be zero.
     bad("a".repeat(51) + "b");
 }
 
 #[test]
-fn ids_of_different_kinds_print_alike_and_short_forms_are_prefixes() {
+fn formats_full_short_and_debug_ids() {
     let (node, network) = (id(), NetworkId(id().0));
     assert_eq!(node.to_string(), network.to_string());
     assert!(node.to_string().starts_with(&node.short()));
@@ -81,7 +81,7 @@ fn ids_of_different_kinds_print_alike_and_short_forms_are_prefixes() {
 }
 
 #[test]
-fn a_requests_span_has_the_low_halves_of_its_numbers() {
+fn span_id_packs_low_32_bits() {
     for (boot, n, span) in [
         (3, 14, 0x3_0000_000e),
         (1 << 32 | 5, 7 << 32 | 6, 0x5_0000_0006),
@@ -93,7 +93,7 @@ fn a_requests_span_has_the_low_halves_of_its_numbers() {
 }
 
 #[test]
-fn ids_are_in_the_order_of_their_bytes() {
+fn ids_sort_in_byte_order() {
     for at in 0..32 {
         for (one, other) in [(0, 1), (1, 255), (127, 128), (7, 7)] {
             let (mut low, mut high) = ([9; 32], [9; 32]);

@@ -1,4 +1,4 @@
-//! The options that came with version 0.5. A provider that lacks them still answers without them.
+//! Options added in version 0.5. Providers without support for them still serve the job.
 
 use super::bounded;
 use crate::limits::{
@@ -9,10 +9,10 @@ use crate::tools::TOOLS_CLOSE;
 use crate::{Job, Label, List, Prompt, Text};
 use serde::{Deserialize, Serialize};
 
-/// Each one depends only on the job and the tokens so far, so any provider can resume with it.
+/// These options depend only on the job and the tokens so far, so any provider can resume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Controls {
-    /// How many recent tokens the repeat penalty covers; absent: [`Self::REPEAT_LAST_N`].
+    /// The repeat penalty's window in tokens. Defaults to [`Self::REPEAT_LAST_N`].
     pub repeat_last_n: Option<u32>,
     /// Penalises tokens that would extend a repeated sequence.
     pub dry: Option<Dry>,
@@ -20,12 +20,12 @@ pub struct Controls {
     pub xtc: Xtc,
     /// The number of reasoning tokens after which the reasoning is closed.
     pub reasoning_budget: Option<u32>,
-    /// Control tokens whose names are written into the answer, so that a stop string can match.
+    /// Control tokens that are rendered as text in the answer, so that stop strings can match them.
     pub stop_tokens: List<Label<STOP_TOKEN_BYTES_MAX>, STOPS_MAX>,
-    /// The JSON schema of an answer that calls no tool.
+    /// The JSON schema for an answer without tool calls.
     #[serde(deserialize_with = "bounded::<_, FORM_BYTES_MAX>")]
     pub schema: Text,
-    /// Callable tools that a later message describes instead of the first one, as lines of JSON.
+    /// Callable tools described in a later message rather than the first, as JSON lines.
     #[serde(deserialize_with = "bounded::<_, FORM_BYTES_MAX>")]
     pub deferred_tools: Text,
 }
@@ -38,20 +38,20 @@ pub struct Dry {
     pub multiplier_e6: u32,
     /// In millionths.
     pub base_e6: u32,
-    /// Shorter repeats are free.
+    /// Shorter repeats are not penalised.
     pub allowed_length: u32,
     /// How many recent tokens are searched.
     pub last_n: u32,
-    /// No repeat reaches across one of these texts.
+    /// Sequence breakers: repeats are not matched across these strings.
     pub breakers: List<Label<BREAKER_BYTES_MAX>, BREAKERS_MAX>,
 }
 
-/// The XTC sampler. Of the tokens above a threshold, only the least likely one stays.
+/// The XTC sampler. Removes all tokens above a threshold except the least likely one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Xtc {
-    /// The share of positions at which it applies, in millionths.
+    /// The probability of applying it at each position, in millionths.
     pub probability_e6: u32,
-    /// A token's probability, in millionths.
+    /// The token probability threshold, in millionths.
     pub threshold_e6: u32,
 }
 
@@ -66,7 +66,7 @@ impl Default for Xtc {
 }
 
 impl Xtc {
-    /// Whether it can exclude anything: two tokens cannot both be above one half.
+    /// Whether XTC can have any effect. Two tokens cannot both exceed a threshold above one half.
     #[must_use]
     pub const fn is_on(self) -> bool {
         self.probability_e6 > 0 && self.threshold_e6 <= 500_000
@@ -77,14 +77,14 @@ impl Controls {
     /// llama.cpp's default.
     pub const REPEAT_LAST_N: u32 = 64;
 
-    /// Sets the repeat penalty's window. A negative one is the whole context.
+    /// Sets the repeat penalty's window. A negative value means the whole context.
     pub fn set_repeat_last_n(&mut self, tokens: i64) {
         let tokens = u32::try_from(tokens).unwrap_or(u32::MAX);
         self.repeat_last_n = Some(tokens).filter(|it| *it != Self::REPEAT_LAST_N);
     }
 
-    /// Notes what looks like a control token in these stop strings, such as `<|im_end|>` or
-    /// `[INST]`. Only the provider knows the vocabulary.
+    /// Collects likely control tokens, such as `<|im_end|>` or `[INST]`, from the stop strings.
+    /// This is a heuristic, since only the provider has the vocabulary.
     pub fn find_stop_tokens<'a>(&mut self, stops: impl IntoIterator<Item = &'a str>) {
         let mut names = Vec::new();
         for stop in stops {
@@ -100,7 +100,7 @@ impl Controls {
 }
 
 impl Job {
-    /// Describes the deferred tools with the others, for a provider that knows only those.
+    /// Merges deferred tools into the main tool list, for providers that do not support deferral.
     pub fn describe_deferred_tools(&mut self) {
         let lines = std::mem::take(&mut self.options.controls.deferred_tools);
         let fits = self.prompt.len() + lines.len() <= PROMPT_BYTES_MAX;
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn control_tokens_are_found_anywhere_in_stop_strings() {
+    fn finds_control_tokens_anywhere_in_stop_strings() {
         let mut controls = Controls::default();
         let long = format!("<{}>", "x".repeat(STOP_TOKEN_BYTES_MAX));
         let stops = [

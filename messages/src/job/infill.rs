@@ -1,4 +1,4 @@
-//! The prompt for a completion in the middle of code.
+//! Fill-in-the-middle prompts for code completion.
 
 use crate::Text;
 use crate::bounded::List;
@@ -12,26 +12,26 @@ pub struct Infill {
     pub prefix: Text,
     /// The code after the gap.
     pub suffix: Text,
-    /// The part of the gap that is already written: the answer continues it.
+    /// The already written start of the gap, which the answer continues.
     pub middle: Text,
-    /// Other files that the model may look at, the most important one last.
+    /// Extra context files, most important last.
     pub files: List<SourceFile, INFILL_FILES_MAX>,
-    /// The length to which an earlier provider of this answer has cut the prompt. The next one cuts
-    /// it alike, although its context may differ.
+    /// The length to which an earlier provider truncated the prompt. The next provider uses the
+    /// same length, even if its context size differs.
     pub tokens: Option<u32>,
 }
 
 /// A file, or an excerpt of one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceFile {
-    /// Its path.
+    /// The file's path.
     pub name: Text,
-    /// Its code.
+    /// The file's contents.
     pub text: Text,
 }
 
 impl Infill {
-    /// All its texts.
+    /// All text in the prompt.
     pub fn texts(&self) -> impl Iterator<Item = &Text> {
         let files = self.files.iter().flat_map(|file| [&file.name, &file.text]);
         files.chain([&self.prefix, &self.middle, &self.suffix])

@@ -1,8 +1,8 @@
-//! The pictures of a chat, or the recording whose words are wanted.
+//! Job attachments: the images in a chat, or audio to transcribe.
 //!
-//! No message encodes their bytes: these follow a job on its stream, and on the pipe to an engine.
-//! A chat names each picture by a mark in a message's text, so everything that cuts, compares or
-//! renders texts keeps pictures in their places.
+//! Attachment bytes are not serialised in messages. They follow the job on its stream and on the
+//! engine's pipe. A chat refers to each image by a marker in the message text, so images keep their
+//! positions when text is truncated, compared or rendered.
 
 use crate::bounded::{Label, List};
 use crate::limits::{ATTACHMENTS_MAX, LANGUAGE_BYTES_MAX, MEDIA_BYTES_MAX};
@@ -12,27 +12,27 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What a model takes besides text.
+/// A kind of non-text input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MediaKind {
-    /// Pictures in a chat.
+    /// Images in a chat.
     Picture,
-    /// A recording of speech.
+    /// Recorded speech.
     Sound,
-    /// A recording whose speakers are to be told apart. Earlier releases cannot read this, and
-    /// advertise no model that takes it.
+    /// Audio for speaker diarisation. Earlier releases cannot decode this variant, and advertise no
+    /// model that accepts it.
     Speakers,
 }
 
 impl MediaKind {
-    /// Whether it is a recording.
+    /// Whether this is audio.
     #[must_use]
     pub const fn is_sound(self) -> bool {
         matches!(self, Self::Sound | Self::Speakers)
     }
 }
 
-/// One file, as its sender has it.
+/// One attached file, as provided by the sender.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
     kind: MediaKind,
@@ -42,36 +42,36 @@ pub struct Attachment {
     bytes: Bytes,
 }
 
-/// All that a job has besides text.
+/// A job's non-text input.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Media {
-    /// The pictures, or one recording.
+    /// The images, or one recording.
     pub files: List<Attachment, ATTACHMENTS_MAX>,
-    /// The recording's language, as in ISO 639; empty: the model finds it.
+    /// The recording's ISO 639 language code, or empty to detect it automatically.
     pub language: Label<LANGUAGE_BYTES_MAX>,
-    /// Whether the recording's words are wanted in English.
+    /// Whether to translate the speech into English.
     pub translates: bool,
 }
 
-/// A part of a message's text.
+/// A segment of a message's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage<'a> {
-    /// What somebody wrote.
+    /// Plain text.
     Words(&'a str),
-    /// The place of a picture.
+    /// The position of an image.
     Picture(&'a Attachment),
 }
 
-/// The bytes that follow a job are not the files that it names.
+/// The bytes that follow a job do not match its attachments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the data does not match the request's files")]
 pub struct OtherBytes;
 
 impl Attachment {
-    /// What a model reads in place of a picture that it is not shown.
+    /// The placeholder for an image that is not passed to the model.
     pub const UNSEEN: &'static str = "[a picture that you cannot see]";
 
-    /// A file with these bytes.
+    /// Creates an attachment from these bytes.
     #[must_use]
     pub fn new(kind: MediaKind, bytes: Bytes) -> Self {
         Self {
@@ -88,13 +88,13 @@ impl Attachment {
         self.digest
     }
 
-    /// Its bytes; none between a job's decoding and [`Media::fill`].
+    /// The contents. Empty between decoding the job and [`Media::fill`].
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The text that stands for it in a message.
+    /// The marker that represents this attachment in a message.
     #[must_use]
     pub fn mark(&self) -> String {
         format!("{MARK_OPEN}{}]", HEXLOWER.encode(self.key()))
@@ -106,14 +106,14 @@ impl Attachment {
 }
 
 impl fmt::Debug for Attachment {
-    /// Without the bytes, which are a user's, and many.
+    /// Omits the bytes, which are large and private.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}({} bytes)", self.kind, self.length)
     }
 }
 
 impl Media {
-    /// These files, and nothing else.
+    /// Media with these files and default options.
     pub fn of(files: impl IntoIterator<Item = Attachment>) -> Self {
         Self {
             files: List::truncated(files),
@@ -121,32 +121,32 @@ impl Media {
         }
     }
 
-    /// What a model must take; nothing if there is only text.
+    /// The input kind that the model must support, or `None` for text only.
     #[must_use]
     pub fn kind(&self) -> Option<MediaKind> {
         self.files.first().map(|file| file.kind)
     }
 
-    /// The length of all files.
+    /// The total size of the files in bytes.
     #[must_use]
     pub fn length(&self) -> usize {
         let lengths = self.files.iter().map(|file| file.length as usize);
         lengths.fold(0, usize::saturating_add)
     }
 
-    /// Whether a job may have it: pictures or one recording, within [`MEDIA_BYTES_MAX`].
+    /// Whether the media are images or a single recording, within [`MEDIA_BYTES_MAX`].
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let are_pictures = self.files.iter().all(|it| it.kind == MediaKind::Picture);
         (are_pictures || self.files.len() == 1) && self.length() <= MEDIA_BYTES_MAX
     }
 
-    /// The bytes of its files, in their order.
+    /// The contents of each file, in order.
     pub fn contents(&self) -> impl Iterator<Item = &Bytes> {
         self.files.iter().map(Attachment::bytes)
     }
 
-    /// Gives each file its part of what followed the job.
+    /// Splits the bytes that followed the job among the files, verifying each digest.
     ///
     /// # Errors
     /// [`OtherBytes`].
@@ -163,7 +163,7 @@ impl Media {
         Ok(())
     }
 
-    /// Cuts a text at the marks of its pictures. Any other mark is words.
+    /// Splits text at the markers of these images. Unknown markers are treated as text.
     #[must_use]
     pub fn passages<'a>(&'a self, text: &'a str) -> Vec<Passage<'a>> {
         let (mut passages, mut from) = (Vec::new(), 0);
@@ -179,7 +179,7 @@ impl Media {
         passages
     }
 
-    /// Whether a text has the mark of one of its pictures.
+    /// Whether the text contains the marker of one of these images.
     #[must_use]
     pub fn is_in(&self, text: &Text) -> bool {
         let text = String::from_utf8_lossy(&text.0);
@@ -187,7 +187,7 @@ impl Media {
         passages.any(|passage| matches!(passage, Passage::Picture(_)))
     }
 
-    /// A chat with words in the places of these pictures.
+    /// Replaces these images in a chat with placeholder text.
     #[must_use]
     pub fn unseen_in(&self, prompt: &Prompt) -> Prompt {
         let Prompt::Chat(messages) = prompt else {
@@ -214,7 +214,7 @@ impl Media {
 }
 
 const MARK_OPEN: &str = "[picture:";
-/// Enough of a digest that nobody finds two pictures with one mark.
+/// A digest prefix long enough to resist marker collisions.
 const KEY_BYTES: usize = 16;
 
 #[cfg(test)]
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_marks_of_a_jobs_own_pictures_cut_a_text() {
+    fn splits_text_only_at_own_image_markers() {
         let (own, other) = (picture("own"), picture("other"));
         let media = Media::of([own.clone()]);
         let words = format!("ä[picture:{}[picture:äöü", other.mark());
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn files_get_their_own_bytes_back_and_no_others() {
+    fn fill_accepts_only_matching_bytes() {
         let sent = Media::of([picture("one"), picture("three")]);
         let encoded = postcard::to_stdvec(&sent).unwrap();
         let mut read: Media = crate::read_whole(&encoded).unwrap();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_comes_alone_and_all_files_share_one_limit() {
+    fn rejects_mixed_media_and_excess_total_size() {
         let sound = Attachment::new(MediaKind::Sound, "said".into());
         assert!(Media::of([sound.clone()]).is_valid());
         assert!(!Media::of([picture("seen"), sound]).is_valid());

@@ -1,4 +1,4 @@
-//! Further options of a request. Nodes of the first release know none of them.
+//! Additional request options. The first release supports none of them.
 
 use crate::bounded::{List, TooLong};
 use crate::limits::{BIASES_MAX, FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
@@ -7,70 +7,70 @@ use crate::{Controls, Media, Prompt, Text, TokenId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// How tokens are weighted before one is drawn, and what the answer consists of.
+/// Logit adjustments applied before sampling, and the output format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Options {
-    /// What the answer consists of.
+    /// The kind of output.
     pub output: Output,
-    /// The format of its text.
+    /// The constraint on the output text.
     pub form: Form,
-    /// Keep this many of the likeliest tokens; 0 keeps all.
+    /// Keeps the `k` most likely tokens; 0 keeps all.
     pub top_k: u32,
-    /// Leave out tokens that are less likely than this fraction of the likeliest one, in
-    /// millionths; absent: the engine's own choice.
+    /// Drops tokens whose probability is below this fraction of the top token's, in millionths.
+    /// `None` uses the engine's default.
     pub min_p_e6: Option<u32>,
-    /// Subtracted from a token's logit for each time that it occurs in the answer, in millionths.
+    /// Subtracted from a token's logit once per occurrence in the answer, in millionths.
     pub frequency_penalty_e6: i32,
     /// Subtracted from the logit of a token that occurs in the answer, in millionths.
     pub presence_penalty_e6: i32,
-    /// The logit of a recent token is divided by this, or multiplied where it is negative, in
-    /// millionths; 0 and 1,000,000 change nothing.
+    /// Divides the positive logits of recent tokens and multiplies negative ones, in millionths. 0
+    /// and 1,000,000 disable it.
     pub repeat_penalty_e6: u32,
     /// Added to the logits of these tokens, in millionths.
     pub biases: List<(TokenId, i32), BIASES_MAX>,
-    /// Variables for the model's chat template, such as whether the model thinks: a JSON object, or
-    /// nothing. At most [`VARIABLES_BYTES_MAX`].
+    /// Chat template variables, such as whether to enable thinking: a JSON object, or empty. At
+    /// most [`VARIABLES_BYTES_MAX`].
     #[serde(deserialize_with = "bounded::<_, VARIABLES_BYTES_MAX>")]
     pub variables: Text,
-    /// Pictures or a recording. Only a provider whose model takes them is asked.
+    /// Images or audio. The job is only routed to providers whose model accepts them.
     pub media: Media,
-    /// What only providers of [`JobLevel::Controls`] apply.
+    /// Options applied only by providers at [`JobLevel::Controls`].
     pub controls: Controls,
-    /// Whether the asking peer has announced that it reads the reply `Usage`. The provider's
-    /// session sets this; no frame carries it.
+    /// Whether the requesting peer supports `Usage` replies. Set by the provider's session, and
+    /// never sent in a frame.
     pub peer_reads_usage: bool,
-    /// The same for the replies `Progress` and `Preview`.
+    /// Whether the requesting peer supports `Progress` and `Preview` replies.
     pub peer_reads_progress: bool,
-    /// The same for the replies `Keeps` and `Copied`.
+    /// Whether the requesting peer supports `Keeps` and `Copied` replies.
     pub peer_moves_caches: bool,
-    /// What only providers of [`JobLevel::Caches`] get.
+    /// Sent only to providers at [`JobLevel::Caches`].
     pub transfer: Transfer,
-    /// Whether the asking peer reads the reply `Helpers`. The provider's session sets this.
+    /// Whether the requesting peer supports `Helpers` replies. Set by the provider's session.
     pub peer_reads_helpers: bool,
-    /// What only providers of [`JobLevel::Scopes`] get.
+    /// Sent only to providers at [`JobLevel::Scopes`].
     pub scope: crate::Scope,
 }
 
-/// Which jobs a node takes. Each level includes those before it.
+/// The job features that a node supports. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum JobLevel {
-    /// Chats and raw texts without options.
+    /// Chat and raw prompts without options.
     #[default]
     Plain,
     /// Jobs with options.
     Options,
-    /// Reranking, infill and the times of words.
+    /// Reranking, infill and word timestamps.
     Tasks,
     /// Jobs with [`Controls`]. No job requires this level, but some prefer it.
     Controls,
-    /// Jobs that follow an answer, or copy a cache.
+    /// Jobs that follow an answer or copy a KV cache.
     Caches,
     /// Jobs with a [`Scope`](crate::Scope). No job requires this level.
     Scopes,
 }
 
 impl JobLevel {
-    /// The lowest level that serves a job.
+    /// The lowest level that can serve a job.
     #[must_use]
     pub fn of(prompt: &Prompt, options: &Options) -> Self {
         if options.transfer.follow.is_some() {
@@ -99,7 +99,7 @@ impl JobLevel {
     }
 }
 
-/// [`Options`] as a frame has them: nodes that know no media read this form.
+/// The wire format of [`Options`], compatible with nodes that do not support media.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Options")]
 pub(crate) struct OptionFields {
@@ -131,46 +131,45 @@ pub(crate) struct OptionFields {
     scope: crate::Scope,
 }
 
-/// What an answer consists of. It is always text, so that another provider can resume it.
+/// The kind of output. It is always encoded as text, so that another provider can resume it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Output {
-    /// What the model writes.
+    /// Generated text.
     #[default]
     Text,
-    /// A line for each token: the token itself, then this many of the likeliest ones, separated by
-    /// blanks. Each is written as its bytes in base64, `:`, and the natural logarithm of its
-    /// probability.
+    /// One line per token: the sampled token, then this many top candidates, separated by spaces.
+    /// Each entry is the token's bytes in base64, `:`, and its natural log probability.
     Scores(u8),
-    /// The embedding vector of the prompt: 32-bit numbers, little endian, in base64.
+    /// The prompt's embedding, as base64-encoded little-endian 32-bit floats.
     Embedding,
-    /// The ids of the prompt's tokens, each on a line.
+    /// The prompt's token ids, one per line.
     Tokens,
-    /// How well the document of a [`Prompt::Pair`] matches its query: one decimal number.
+    /// The relevance score of a [`Prompt::Pair`], as one decimal number.
     Relevance,
-    /// A transcript whose lines have the times of their words.
+    /// A transcript with word timestamps.
     Words,
 }
 
-/// The format of an answer's text, after the model's reasoning. A schema, a grammar or a list of
-/// tools has at most [`FORM_BYTES_MAX`] bytes.
+/// A constraint on the output that follows the model's reasoning. A schema, grammar or tool list is
+/// limited to [`FORM_BYTES_MAX`] bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Form {
-    /// Any text.
+    /// Unconstrained text.
     #[default]
     Free,
     /// JSON that matches a schema.
     Json(#[serde(deserialize_with = "bounded::<_, FORM_BYTES_MAX>")] Text),
-    /// Text that matches a grammar, in the Lark syntax of llguidance.
+    /// Text that matches a grammar in llguidance's Lark syntax.
     Grammar(#[serde(deserialize_with = "bounded::<_, FORM_BYTES_MAX>")] Text),
     /// Tool calls, each as JSON that matches a schema, between `<tool_call>` and `</tool_call>`.
     Calls {
         /// The tools: a JSON array of objects with a `name` and the schema of `parameters`.
         #[serde(deserialize_with = "bounded::<_, FORM_BYTES_MAX>")]
         tools: Text,
-        /// Whether the answer must be a call. Otherwise only a call that the model begins has this
-        /// form.
+        /// Whether a tool call is required. Otherwise the constraint applies once the model starts
+        /// one.
         required: bool,
-        /// Whether there may be several calls.
+        /// Whether multiple calls are allowed.
         several: bool,
     },
 }
@@ -190,9 +189,9 @@ impl Options {
         *self == Self::default()
     }
 
-    /// Whether only a provider that knows options can serve the request. Those that
-    /// [`Self::dropped_at`] names do not count: the prompt describes the form of calls as well, and
-    /// many templates use no variables.
+    /// Whether the request needs a provider that supports options. Ignores those listed by
+    /// [`Self::dropped_at`]: the prompt also describes the tool call format, and many templates use
+    /// no variables.
     #[must_use]
     pub fn are_needed(&self) -> bool {
         let form = match &self.form {
@@ -210,7 +209,7 @@ impl Options {
         !needed.are_none()
     }
 
-    /// The parameters that a provider of this level answers without, by their names for clients.
+    /// The API names of the parameters that a provider at this level ignores.
     #[must_use]
     pub fn dropped_at(&self, level: JobLevel) -> Vec<&'static str> {
         let it = &self.controls;
@@ -238,7 +237,7 @@ impl Options {
         dropped.map(|(name, _)| name).collect()
     }
 
-    /// Whether one of the controls changes the answer.
+    /// Whether any control affects the answer.
     #[must_use]
     pub fn has_controls(&self) -> bool {
         !self.dropped_at(JobLevel::Tasks).is_empty()
@@ -250,8 +249,8 @@ impl Options {
         !matches!(self.repeat_penalty_e6, 0 | 1_000_000)
     }
 
-    /// About how many bytes they take in a queue. The bytes of media are shared, and count against
-    /// a budget of whoever received them.
+    /// The approximate size in bytes, for queue accounting. Media bytes are shared, and count
+    /// against their receiver's budget instead.
     #[must_use]
     pub fn weight(&self) -> usize {
         let form = match &self.form {

@@ -1,40 +1,40 @@
-//! The answer to a recording: a line of text for each segment, so that it travels, and is resumed,
-//! as every other answer.
+//! Transcripts, encoded as one text line per segment so that they stream and resume like any other
+//! answer.
 
 use std::fmt;
 
-/// What was said between two times. Times are hundredths of a second.
+/// A transcript segment. Times are in hundredths of a second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Segment {
-    /// When it begins.
+    /// The start time.
     pub start: u32,
-    /// When it ends: all before is heard.
+    /// The end time. All audio before it has been transcribed.
     pub end: u32,
-    /// The length of the whole recording.
+    /// The duration of the whole recording.
     pub of: u32,
-    /// The language's name in English, in one word.
+    /// The language's English name, as one word.
     pub language: String,
-    /// The mean logarithm of its tokens' probabilities, in thousandths.
+    /// The mean token log probability, in thousandths.
     pub logprob_e3: i32,
-    /// The probability that nobody speaks, in thousandths.
+    /// The no-speech probability, in thousandths.
     pub no_speech_e3: u32,
-    /// The words, in one line, with the blank before them if the language has one. Empty if the
-    /// segment only tells the progress.
+    /// The text on one line, with a leading space if the language uses spaces. Empty if the segment
+    /// only reports progress.
     pub text: String,
-    /// The words of the text in their order, if their times were asked for.
+    /// Word timestamps in order, if requested.
     pub words: Vec<Word>,
-    /// Who says it, if that was asked for: 0 is the first person who speaks.
+    /// The speaker, if requested, numbered from 0 in order of first appearance.
     pub speaker: Option<u8>,
 }
 
 /// One word of a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Word {
-    /// How many bytes of the segment's text it takes, with the blank before it.
+    /// The word's length in bytes, including any leading space.
     pub bytes: usize,
-    /// When it begins.
+    /// The start time.
     pub start: u32,
-    /// When it ends.
+    /// The end time.
     pub end: u32,
 }
 
@@ -50,10 +50,10 @@ impl Word {
 }
 
 impl Segment {
-    /// The prompt tokens that a second of sound counts for.
+    /// The number of prompt tokens charged per second of audio.
     pub const TOKENS_PER_SECOND: u32 = 10;
 
-    /// Reads a line without its end.
+    /// Parses a line without its trailing newline.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
         let mut fields = line.splitn(9, '\t');
@@ -72,7 +72,7 @@ impl Segment {
         })
     }
 
-    /// Each word with its text. It ends at a word that is not a part of the text.
+    /// Pairs each word with its text. Stops at the first word that does not fit the text.
     pub fn timed_words(&self) -> impl Iterator<Item = (&str, Word)> {
         self.words.iter().scan(&*self.text, |rest, word| {
             let (text, after) = rest.split_at_checked(word.bytes)?;
@@ -83,9 +83,9 @@ impl Segment {
 }
 
 impl fmt::Display for Segment {
-    /// Its line, with the end.
+    /// Writes the segment's line, including the newline.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The length stays, because words are given by theirs.
+        // Preserve the byte length, because words are stored as lengths.
         let text = self.text.replace(|it: char| it.is_ascii_control(), " ");
         let (start, end, of, language) = (self.start, self.end, self.of, &self.language);
         let (logprob, no_speech) = (self.logprob_e3, self.no_speech_e3);
@@ -108,7 +108,7 @@ mod tests {
     use super::Segment;
 
     #[test]
-    fn a_segment_is_one_line_whatever_was_said() {
+    fn segment_encodes_as_single_line() {
         let line = "0\t250\t6000\tgerman\t-310\t20\t Grüß Gott";
         let read = Segment::parse(line).unwrap();
         assert_eq!((read.end, read.logprob_e3), (250, -310));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_speaker_comes_last_with_or_without_words() {
+    fn speaker_round_trips_with_and_without_words() {
         for words in ["", "3,10,90"] {
             let line = format!("0\t250\t6000\tgerman\t-310\t20\t Ja\t{words}\t2");
             let read = Segment::parse(&line).unwrap();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_cut_out_of_the_text_and_never_out_of_a_character() {
+    fn timed_words_split_only_at_char_boundaries() {
         let line = "0\t250\t6000\tgerman\t-310\t20\t Grüß Gott\t7,10,90 5,120,240";
         let mut read = Segment::parse(line).unwrap();
         assert_eq!(read.to_string(), format!("{line}\n"));

@@ -1,23 +1,23 @@
-//! An upper bound on the tokens of a request.
+//! An upper bound on a request's token usage.
 
 use crate::limits::TOKENS_MAX;
 use crate::{MediaKind, Options, Output, Prompt};
 use serde::{Deserialize, Serialize};
 
-/// The most tokens that a request can take.
+/// The maximum number of tokens that a request can use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Demand {
-    /// Of its prompt and its answer together.
+    /// Prompt and completion tokens combined.
     pub tokens: u64,
-    /// Of its answer alone.
+    /// Completion tokens only.
     pub answer: u64,
-    /// Of its recording, which is read in many windows, so that the context does not bound it.
+    /// Audio tokens. Audio is processed in windows, so the context length does not bound them.
     pub sound: u64,
 }
 
 impl Demand {
-    /// An upper bound from what is known before a model has read the prompt. `context` is the
-    /// model's longest context, if it is known.
+    /// Computes an upper bound before the prompt is tokenised. `context` is the model's maximum
+    /// context length, if known.
     #[must_use]
     pub fn of(
         prompt: &Prompt,
@@ -32,7 +32,7 @@ impl Demand {
                 max_tokens.map_or(context, u64::from).min(context)
             }
         };
-        // No token is shorter than a byte.
+        // Every token is at least one byte.
         let text = prompt.len() as u64
             + match prompt {
                 Prompt::Chat(all) => TEMPLATE_TOKENS + MARKER_TOKENS * all.len() as u64,
@@ -55,7 +55,7 @@ impl Demand {
         }
     }
 
-    /// The same demand, once the model's longest context is known.
+    /// Caps the demand to the model's maximum context length.
     #[must_use]
     pub fn within(self, context: u32) -> Self {
         let answer = self.answer.min(context.into());
@@ -73,9 +73,9 @@ impl Demand {
 
 /// A chat template may add a system prompt of its own.
 const TEMPLATE_TOKENS: u64 = 512;
-/// The markers around one message.
+/// The special tokens around one message.
 const MARKER_TOKENS: u64 = 8;
-/// The markers around one file of a code completion.
+/// The special tokens around one file in a code completion.
 const INFILL_TOKENS: u64 = 32;
-/// Bytes of sound for each token: a second counts ten tokens, and has 750 bytes at 6 kbit/s.
+/// Audio bytes per token: one second counts as ten tokens, and is 750 bytes at 6 kbit/s.
 const SOUND_BYTES: u64 = 75;

@@ -1,4 +1,4 @@
-//! What the owner of a node has set.
+//! The lending rules set by a node's owner.
 
 use super::{Account, Used};
 use crate::{Counted, Digest, Name};
@@ -6,68 +6,68 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Persons with a limit of their own: a school.
+/// Maximum people with an individual limit: enough for a school.
 pub const PERSONS_MAX: usize = 1_024;
-/// Keys: each request is compared with all of them.
+/// Maximum API keys. Each request is compared against all of them.
 pub const KEYS_MAX: usize = 256;
-/// The highest cap on members' requests at once: no device queues more.
+/// The highest allowed limit on concurrent member requests. No device queues more.
 pub const AT_ONCE_MAX: u32 = 1_024;
 
-/// The rules, as their file has them. They hold in all networks.
+/// The lending rules as stored on disk. They apply to all networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rules {
-    /// Whether members get nothing until the owner resumes.
+    /// Whether lending is paused until the owner resumes it.
     pub is_paused: bool,
-    /// Whether members get nothing while the owner uses the computer.
+    /// Whether to lend only while the computer is idle.
     pub when_idle: bool,
-    /// The limit of each person who has no other.
+    /// The default limit per person.
     pub everybody: Limit,
-    /// The limits of persons, by their names in lower case.
+    /// Individual limits, by lowercase name.
     pub persons: BTreeMap<Name, Limit>,
-    /// The API keys that have a name.
+    /// Named API keys.
     pub keys: BTreeMap<Name, Key>,
-    /// Bytes of memory for parts of the models of members; nothing: it computes no such part.
+    /// Bytes of memory lent for members' split models. `None` disables hosting them.
     pub memory: Option<u64>,
-    /// The most requests of members at once; nothing: as many as the devices take.
+    /// Maximum concurrent member requests. `None` leaves only the devices' own limits.
     pub at_once: Option<u32>,
     /// Whether members may wake this computer for its models.
     pub wake: bool,
-    /// Whether it looks for lost members on the local network. Until somebody chooses, it only
-    /// listens for members that look for it.
+    /// Whether to search the local network for lost members. If unset, the node only listens for
+    /// searches by other members.
     pub local_search: Option<bool>,
-    /// Whether a request that a proxy has forwarded needs a key. Until somebody chooses, it counts
-    /// as local, with a warning.
+    /// Whether requests forwarded by a proxy need a key. If unset, they are treated as local, with
+    /// a warning.
     pub proxy_keys: Option<bool>,
 }
 
-/// An API key that has a name.
+/// A named API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
-    /// The digest of its text, which is kept nowhere.
+    /// The key's digest. The key itself is never stored.
     pub digest: Digest,
-    /// Its limit.
+    /// The key's daily limit.
     pub limit: Limit,
 }
 
 impl Key {
-    /// How the text of such a key begins. Clients send any text where a node wants no key, and one
-    /// that was revoked must not pass for that.
+    /// The prefix of named keys. Clients send placeholder keys to nodes that require none, and a
+    /// revoked key must not be mistaken for a placeholder.
     pub const PREFIX: &str = "mesh-key-";
 }
 
-/// The most that is given in a day; nothing: no limit.
+/// Daily limits. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Limit {
-    /// Requests.
+    /// Maximum requests per day.
     pub requests_per_day: Option<u64>,
-    /// Tokens of prompts and answers.
+    /// Maximum prompt and completion tokens per day.
     pub tokens_per_day: Option<u64>,
 }
 
 impl Limit {
-    /// The first figure that this usage has reached, and its value.
+    /// The first limit that this usage has reached, with its value.
     #[must_use]
     pub fn reached_by(self, used: Used) -> Option<(Counted, u64)> {
         let requests = self.requests_per_day.filter(|most| used.requests >= *most);
@@ -78,14 +78,14 @@ impl Limit {
 }
 
 impl Rules {
-    /// Turns the local search on, unless somebody has made a choice. Returns whether it did.
+    /// Enables local search unless it is already configured. Returns whether the setting changed.
     pub fn begin_local_search(&mut self) -> bool {
         let is_new = self.local_search.is_none();
         self.local_search.get_or_insert(true);
         is_new
     }
 
-    /// The limit that holds for an account.
+    /// The limit that applies to an account.
     #[must_use]
     pub fn limit_of(&self, account: &Account) -> Limit {
         let of_person = |name: &Name| self.persons.get(name).copied().unwrap_or(self.everybody);
@@ -135,7 +135,7 @@ impl Rules {
         all.collect()
     }
 
-    /// Makes one change.
+    /// Applies one change.
     pub fn apply(&mut self, change: Change) {
         match change {
             Change::Paused(is_paused) => self.is_paused = is_paused,
@@ -154,7 +154,7 @@ impl Rules {
     }
 }
 
-/// One change of the [`Rules`], as a command sends it to the running node.
+/// A change to the [`Rules`], sent to the running node by a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// Sets [`Rules::is_paused`].
@@ -165,7 +165,7 @@ pub enum Change {
     Everybody(Limit),
     /// Sets [`Rules::memory`].
     Memory(Option<u64>),
-    /// Sets or removes the limit of a person.
+    /// Sets or removes a person's limit.
     Person(Name, Option<Limit>),
     /// Adds or revokes a key.
     Key(Name, Option<Key>),

@@ -1,35 +1,35 @@
-//! Who has used how much: numbers and names, and no text of a request.
+//! Usage accounting. Holds only counts and names, never request text.
 
 use crate::{ModelId, Name, NodeId, Wall};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Who pays for a request.
+/// The account that a request is charged to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Account {
-    /// A client of this node without a named key.
+    /// A local client without a named key.
     Owner,
     /// A guest of the chat page.
     Guests,
     /// A client with a named key.
     Key(Name),
-    /// A member, by the name in its ticket, in lower case. All without a name are one person.
+    /// A member, by the lowercase name in its ticket. Unnamed members share one account.
     Person(Name),
-    /// Members' split models. A helper does not know who asks them, so no limit counts this.
+    /// Members' split models. A helper does not know the requester, so no limit applies.
     Helping,
 }
 
 impl Account {
-    /// The name under which the guests of a chat link get a limit.
+    /// The name used for setting the limit of chat link guests.
     pub const GUESTS: &str = "guests";
-    /// What reports and errors call them.
+    /// The guests' display name in reports and errors.
     pub const GUESTS_IN_FULL: &str = "chat guests";
-    /// The name that stands for all members whose tickets have none.
+    /// The name shared by all members whose tickets are unnamed.
     pub const UNNAMED: &str = "unnamed";
 
-    /// What it is called.
+    /// The account's display name.
     #[must_use]
     pub fn name(&self) -> Name {
         match self {
@@ -42,21 +42,21 @@ impl Account {
     }
 }
 
-/// A day in UTC, counted from 1970.
+/// A UTC day, counted from the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Day(pub u64);
 
 impl Day {
-    /// The seconds of each.
+    /// Seconds per day.
     pub const SECS: u64 = 86_400;
 
-    /// The day of a moment.
+    /// The day that contains this time.
     #[must_use]
     pub fn of(now: Wall) -> Self {
         Self(now.as_secs() / Self::SECS)
     }
 
-    /// The seconds until it ends.
+    /// The seconds remaining in this day.
     #[must_use]
     pub fn secs_left(self, now: Wall) -> u32 {
         let left = ((self.0 + 1) * Self::SECS).saturating_sub(now.as_secs());
@@ -64,14 +64,14 @@ impl Day {
     }
 }
 
-/// An amount of work.
+/// Usage counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Used {
-    /// Requests that a provider took.
+    /// Requests accepted by a provider.
     pub requests: u64,
-    /// Tokens that it read.
+    /// Prompt tokens.
     pub prompt_tokens: u64,
-    /// Tokens that it wrote.
+    /// Generated tokens.
     pub answer_tokens: u64,
 }
 
@@ -83,13 +83,13 @@ impl Used {
         answer_tokens: 0,
     };
 
-    /// All tokens.
+    /// The total token count.
     #[must_use]
     pub const fn tokens(self) -> u64 {
         self.prompt_tokens.saturating_add(self.answer_tokens)
     }
 
-    /// Adds another amount.
+    /// Adds `more`, saturating on overflow.
     pub const fn add(&mut self, more: Self) {
         self.requests = self.requests.saturating_add(more.requests);
         self.prompt_tokens = self.prompt_tokens.saturating_add(more.prompt_tokens);
@@ -97,19 +97,19 @@ impl Used {
     }
 }
 
-/// What one account used of one model with one other computer.
+/// Usage for one combination of account, model and other computer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    /// Who.
+    /// The account.
     pub account: Account,
-    /// The model and the computer; nothing where the day had too many rows.
+    /// The model and the computer, or `None` if the day's row limit was exceeded.
     pub of: Option<(ModelId, NodeId)>,
-    /// How much.
+    /// The total usage.
     pub used: Used,
-    /// The same by the hours of the day, in UTC.
+    /// The usage per UTC hour.
     #[serde(default)]
     pub hours: Hours,
 }
 
-/// Amounts by the hours of a day.
+/// Usage by hour of the day.
 pub type Hours = BTreeMap<u8, Used>;

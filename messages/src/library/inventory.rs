@@ -1,25 +1,25 @@
-//! The models of a node: the state that only the library changes.
+//! A node's model inventory, which only the library modifies.
 
 use crate::ModelId;
 use crate::model_name::Named;
 use serde::{Deserialize, Serialize};
 
-/// A model's file, as the store has read it.
+/// Metadata of a model file, as read by the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelInfo {
-    /// What `--model` takes for it from any folder: `builtin`, a path, or `NAME=PATH`.
+    /// A `--model` argument that works from any directory: `builtin`, a path, or `NAME=PATH`.
     pub reference: String,
-    /// Its name for users.
+    /// The display name.
     pub name: String,
-    /// The path of its first file, with the links among its folders resolved.
+    /// The path of the first file, with directory symlinks resolved.
     pub path: String,
-    /// The repository from which it was downloaded.
+    /// The source repository.
     pub repo: Option<String>,
-    /// The length of all its files.
+    /// The total size of the model's files.
     pub bytes: u64,
-    /// Its id, which is provisional until the file is checked.
+    /// The model's id, provisional until the file is verified.
     pub id: ModelId,
-    /// Whether its digest is known.
+    /// Whether the file's digest has been computed.
     pub is_checked: bool,
 }
 
@@ -41,42 +41,43 @@ impl Named for ModelInfo {
     }
 }
 
-/// A model that the node knows.
+/// A model in the inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its file.
+    /// The model's file.
     pub file: ModelInfo,
-    /// Whether its first request loads it, and not the start.
+    /// Whether the model loads on its first request rather than at startup.
     pub is_on_demand: bool,
-    /// Whether its user has unloaded it.
+    /// Whether the user has unloaded the model.
     pub is_unloaded: bool,
-    /// Its line in the file `served`. The line is left out while the model is unloaded.
+    /// The model's line in the `served` file, omitted while the model is unloaded.
     pub line: Option<String>,
 }
 
 impl Entry {
-    /// Whether it is forgotten when its file changes. A served model may be in memory, and stays.
+    /// Whether the entry is dropped when its file changes. Served models stay, as they may be
+    /// loaded.
     #[must_use]
     pub const fn follows_its_file(&self) -> bool {
         self.is_unloaded || self.is_on_demand && self.line.is_none()
     }
 }
 
-/// A model that its user has named, and whose file cannot be used.
+/// A user-specified model whose file is unusable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedModel {
-    /// How its user named it.
+    /// The reference that the user gave.
     pub reference: String,
     /// The name that the model would have.
     pub name: String,
     /// The reason.
     pub why: String,
-    /// Its line in the file `served`. It stays there: the file may be on a disk that comes back.
+    /// The model's line in the `served` file. Kept in case its disk is only temporarily absent.
     pub line: Option<String>,
 }
 
 impl FailedModel {
-    /// The failure of a reference that has no line.
+    /// Creates a failure for a reference that is not in the `served` file.
     #[must_use]
     pub fn new(reference: String, why: String) -> Self {
         let name = match reference.split_once('=') {
@@ -103,19 +104,19 @@ impl Named for FailedModel {
     }
 }
 
-/// The models of a node.
+/// A node's models.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
-    /// Counts the changes since the node's start.
+    /// The number of changes since the node started.
     pub version: u64,
-    /// One for each reference, in the order in which they were added.
+    /// One entry per reference, in insertion order.
     pub entries: Vec<Entry>,
     /// The models that the status shows as failed.
     pub failed: Vec<FailedModel>,
 }
 
 impl Inventory {
-    /// The entry of a reference.
+    /// Looks up an entry by reference.
     #[must_use]
     pub fn entry(&self, reference: &str) -> Option<&Entry> {
         let mut entries = self.entries.iter();
@@ -127,14 +128,14 @@ impl Inventory {
         self.entries.iter().map(|entry| &entry.file)
     }
 
-    /// Whether a model is unloaded. Copies share their memory, so all of them have to be.
+    /// Whether all copies of a model are unloaded. Copies share the same memory.
     #[must_use]
     pub fn is_unloaded(&self, id: ModelId) -> bool {
         let mut copies = self.entries.iter().filter(|entry| entry.file.id == id);
         copies.clone().next().is_some() && copies.all(|entry| entry.is_unloaded)
     }
 
-    /// What the file `served` has to contain.
+    /// The lines to write to the `served` file.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let served = self.entries.iter().filter(|entry| !entry.is_unloaded);

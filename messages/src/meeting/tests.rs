@@ -14,7 +14,7 @@ fn questions() -> [Meeting; 2] {
 }
 
 #[test]
-fn a_question_is_read_back_and_is_no_pass() {
+fn query_round_trips_and_is_distinct_from_pass() {
     for question in questions() {
         let text = question.to_string();
         assert_eq!(Meeting::parse(&text), Some(question));
@@ -25,7 +25,7 @@ fn a_question_is_read_back_and_is_no_pass() {
 }
 
 #[test]
-fn an_answer_names_the_members_that_offer() {
+fn response_lists_offering_members() {
     let nodes = [1, 2, 3, 4].map(|of| NodeId([of; 32]));
     let found = Meeting::read_found(&Meeting::found(&nodes));
     assert_eq!(found[..], nodes[..OFFERS_NAMED_MAX]);
