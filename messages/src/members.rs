@@ -1,53 +1,51 @@
-//! The members of a network as users know them: by name.
+//! Network members and their display names.
 
 use crate::limits::{NAMED_MAX, RELAYS_MAX};
 use crate::{Basis, List, Name, NetworkId, NodeId, Predecessor, Rank, Relay, TicketKey, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A network and its members, as its roster knows them.
+/// The roster's view of a network and its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembersFact {
-    /// What the network is called; empty where no member says so.
+    /// The network's name, or empty if no member publishes one.
     pub name: Name,
-    /// Whether this node's invitations let members invite, if it is an owner.
+    /// Whether members invited by this node may invite others. Applies only to owners.
     pub members_invite: bool,
     /// The relays that carry packets.
     pub relays: List<Relay, RELAYS_MAX>,
-    /// This node, then those that are connected, then others.
+    /// This node first, then connected members, then the rest.
     pub members: List<MemberFact, NAMED_MAX>,
-    /// The owners who have left. Released programs decode this type, so this does not cross the
-    /// control socket.
+    /// Owners that have left. Not serialised, because released programs decode this type.
     #[serde(skip)]
     pub departed: Vec<NodeId>,
-    /// When each connected member's ticket was issued, and what it replaces. It does not cross the
-    /// control socket.
+    /// The issue time and predecessor of each connected member's ticket. Not serialised.
     #[serde(skip)]
     pub issued: Vec<(NodeId, Wall, Option<Predecessor>)>,
-    /// When each revoked ticket was revoked. It does not cross the control socket.
+    /// Revoked tickets, with their revocation times. Not serialised.
     #[serde(skip)]
     pub revoked: Vec<(TicketKey, Wall)>,
-    /// Where the members are. It does not cross the control socket.
+    /// The members' network locations. Not serialised.
     #[serde(skip)]
     pub places: Box<crate::lan::Places>,
 }
 
-/// A computer of a network.
+/// A member computer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberFact {
-    /// Its id.
+    /// The node id.
     pub node: NodeId,
-    /// The name in its signed ticket.
+    /// The name in the member's signed ticket.
     pub person: Name,
-    /// What it calls itself.
+    /// The self-reported computer name.
     pub computer: Name,
-    /// What it may do.
+    /// The member's rank.
     pub rank: Rank,
-    /// The tickets that its membership ends with.
+    /// The tickets that the membership depends on.
     pub basis: Basis,
-    /// When that ends by itself.
+    /// When the membership expires.
     pub expires: Option<Wall>,
-    /// Whether it has a session with this node, or is this node.
+    /// Whether the member is connected, or is this node.
     pub is_here: bool,
 }
 
@@ -62,26 +60,26 @@ impl MemberFact {
     }
 }
 
-/// The names of the nodes and networks that one node knows. No two nodes have the same.
+/// Display names of the known nodes and networks. Node names are unique.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
     nodes: BTreeMap<NodeId, String>,
     networks: BTreeMap<NetworkId, String>,
 }
 
-/// Why a text stands for no single node or network.
+/// Why a name does not resolve to exactly one node or network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotFound {
-    /// Nothing fits.
+    /// Nothing matches.
     #[error("no name or id starts with that. `mesh-node status` lists them.")]
     Unknown,
-    /// These fit.
+    /// All of these names match.
     #[error("that matches several names ({}). Enter more of the name.", .0.join(", "))]
     Several(Vec<String>),
 }
 
 impl Names {
-    /// The names in these networks. A node that is in several has the name that says most.
+    /// Collects the names in these networks. A node in several gets its most descriptive name.
     pub fn of<'a>(networks: impl IntoIterator<Item = (NetworkId, &'a MembersFact)>) -> Self {
         let mut names = Self::default();
         for (network, fact) in networks {
@@ -101,32 +99,32 @@ impl Names {
         names
     }
 
-    /// Adds the name that a former member had.
+    /// Adds a former member's name.
     pub fn add_former(&mut self, node: NodeId, name: String) {
         self.nodes.entry(node).or_insert(name);
     }
 
-    /// What a node is called: `carla/laptop`, or the beginning of its id.
+    /// A node's display name, such as `carla/laptop`, or else its short id.
     #[must_use]
     pub fn node(&self, node: NodeId) -> String {
         let known = self.nodes.get(&node).cloned();
         known.unwrap_or_else(|| node.short())
     }
 
-    /// What a network is called, or the beginning of its id.
+    /// A network's name, or else its short id.
     #[must_use]
     pub fn network(&self, network: NetworkId) -> String {
         let known = self.networks.get(&network).cloned();
         known.unwrap_or_else(|| network.short())
     }
 
-    /// All nodes that have a name.
+    /// All named nodes.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &str)> {
         let all = self.nodes.iter().map(|(node, name)| (*node, &**name));
         all.filter(|(node, name)| *name != node.short())
     }
 
-    /// The one of these nodes that a user means by a name, an id, or a beginning of either.
+    /// Resolves a name, an id, or a prefix of either among these nodes.
     ///
     /// # Errors
     /// [`NotFound`].
@@ -139,8 +137,8 @@ impl Names {
         text.parse().or_else(|_| find(text, among.collect()))
     }
 
-    /// The same where a name grants something. A member could take a name that fits better than
-    /// the one that is meant, so only a whole `person/computer` goes before other matches.
+    /// Strict resolution for granting rights. An attacker could pick a name that matches better
+    /// than the intended one, so only a full `person/computer` takes precedence over other matches.
     ///
     /// # Errors
     /// [`NotFound`].
@@ -164,7 +162,7 @@ impl Names {
         }
     }
 
-    /// The same for networks.
+    /// Resolves a name, an id, or a prefix of either among these networks.
     ///
     /// # Errors
     /// [`NotFound`].
@@ -178,7 +176,7 @@ impl Names {
     }
 }
 
-/// Equal names get letters of their ids: four, or ten where somebody has sought the same four.
+/// Appends an id prefix to duplicate names: four characters, or ten if those collide too.
 fn tell_apart<Id: Copy + Ord>(names: &mut BTreeMap<Id, String>, short: fn(&Id) -> String) {
     let mut equal: BTreeMap<String, Vec<Id>> = BTreeMap::new();
     for (id, name) in &*names {
@@ -200,7 +198,7 @@ fn find<Id: Copy + ToString>(text: &str, among: BTreeMap<Id, String>) -> Result<
     let fit = |(id, name): (&Id, &String)| {
         let (name, is_id) = (name.to_lowercase(), id.to_string().starts_with(&text));
         let parts = [&*name].into_iter().chain(name.split(['/', '~']));
-        // A node may call itself as another's id begins: that counts as much as the id.
+        // An id prefix ties with an exact name, since a node could name itself after another's id.
         if is_id && text.len() >= ID_LETTERS || parts.clone().any(|part| part == text) {
             return 2;
         }
@@ -217,9 +215,9 @@ fn find<Id: Copy + ToString>(text: &str, among: BTreeMap<Id, String>) -> Result<
 }
 
 const LETTERS: usize = 4;
-/// So many letters of an id are hardly the beginning of a name.
+/// An id prefix of this length is unlikely to match a name by accident.
 const ID_LETTERS: usize = 6;
-/// Names in an error.
+/// Maximum names listed in an error.
 const SHOWN: usize = 8;
 
 #[cfg(test)]
@@ -244,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_fits_better_takes_no_grant_from_the_member_that_is_meant() {
+    fn closer_name_match_cannot_hijack_grant() {
         let names = names(&[
             (1, "ben", "desktop"),
             (2, "eve", "desk"),
@@ -258,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_names_are_told_apart_and_any_unique_beginning_finds_a_node() {
+    fn disambiguates_duplicates_and_resolves_prefixes() {
         let node = |byte| NodeId([byte; 32]);
         let id = node(1).short();
         let names = names(&[

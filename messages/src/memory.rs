@@ -1,59 +1,59 @@
-//! How the models of a device divide its memory. The scheduler decides by this which models are
-//! loaded together, and the engine's driver how long their contexts are.
+//! Divides a device's memory among its models. The scheduler uses this to choose which models to
+//! load together, and the engine driver to size their contexts.
 
 use serde::{Deserialize, Serialize};
 
-/// The memory in which llama.cpp computes, with a large vocabulary.
+/// The size of llama.cpp's compute buffers for a large vocabulary.
 pub const COMPUTING: u64 = 512 << 20;
-/// Some thousand tokens of a model of a few billion parameters. If even that is not free, the model
-/// fails to load and reports it.
+/// The minimum KV cache: a few thousand tokens for a model with a few billion parameters. If even
+/// this is not free, the load fails with an error.
 const CACHE_LEAST: u64 = 256 << 20;
-/// Models are small beside one that takes so many times their memory: they cost it a few layers on
-/// a GPU, or a part of its context.
+/// A model counts as small next to one that uses this many times its memory. It costs the larger
+/// model only a few GPU layers or part of its context.
 const SMALL_PART: u64 = 8;
 
-/// The memory of a device, in bytes.
+/// A device's memory budget, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Budget {
-    /// The main memory that was free before any model was loaded. If it is unknown, all models fit.
+    /// Free RAM before any model was loaded. If unknown, all models are assumed to fit.
     pub free: Option<u64>,
     /// The user's limit.
     pub limit: Option<u64>,
-    /// Where models are computed.
+    /// The kind of memory that holds the models.
     pub kind: MemoryKind,
 }
 
 /// Where a device keeps its models.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemoryKind {
-    /// In main memory, for the processor.
+    /// RAM, for CPU inference.
     #[default]
     Main,
-    /// In main memory, of which its GPUs can use so much.
+    /// Unified memory, of which the GPUs can use this many bytes.
     Unified(u64),
-    /// In so much memory of its GPUs.
+    /// Dedicated VRAM of this size.
     Dedicated(u64),
 }
 
-/// What a model needs, in bytes.
+/// A model's memory requirements, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Footprint {
-    /// Its files.
+    /// The size of the model's files.
     pub bytes: u64,
-    /// The part of them on the device: with a fixed number of GPU layers, only those.
+    /// The weights on the device. With a fixed GPU layer count, only those layers.
     pub weights: u64,
-    /// Its caches for a usual conversation, or for the context that its user has chosen.
+    /// The KV cache for a typical conversation, or for the user's chosen context length.
     pub usual_cache: u64,
-    /// Its caches for the shortest context.
+    /// The KV cache for the minimum context length.
     pub least_cache: u64,
-    /// Its caches, if they do not depend on the other models.
+    /// The KV cache size, if it is independent of the other models.
     pub fixed_cache: Option<u64>,
-    /// Whether the engine decides how many of its layers the GPUs hold.
+    /// Whether the engine chooses how many layers to offload to the GPUs.
     pub is_fitted: bool,
 }
 
 impl Footprint {
-    /// Its weights and a usual conversation.
+    /// The weights plus the KV cache for a typical conversation.
     #[must_use]
     pub const fn need(&self) -> u64 {
         self.bytes.saturating_add(self.usual_cache)
@@ -64,8 +64,8 @@ fn sum(bytes: impl Iterator<Item = u64>) -> u64 {
     bytes.fold(0, u64::saturating_add)
 }
 
-/// Divides the bytes for caches. A model gets its fixed number, or its shortest context and an
-/// equal part of the rest. If there is less than that, all get the same.
+/// Divides the KV cache budget. Each model gets its fixed size, or else its minimum plus an equal
+/// share of the rest. If the minimums do not fit, the budget is split equally.
 #[must_use]
 pub fn shares(cache_bytes: u64, models: &[Footprint]) -> Vec<u64> {
     let free = cache_bytes.saturating_sub(sum(models.iter().filter_map(|it| it.fixed_cache)));
@@ -81,16 +81,16 @@ pub fn shares(cache_bytes: u64, models: &[Footprint]) -> Vec<u64> {
 }
 
 impl Budget {
-    /// What the weights of these models leave for caches. Of the main memory, other programs keep
-    /// half of that, unless the user has set a limit.
+    /// The memory left for KV caches after these models' weights. Half of the remaining RAM is left
+    /// to other programs, unless the user has set a limit.
     #[must_use]
     pub fn cache_bytes(&self, models: &[Footprint]) -> u64 {
         let weights = sum(models.iter().map(|it| it.weights));
         let is_fixed = !models.iter().all(|it| it.is_fitted);
         let most = match self.kind {
             MemoryKind::Dedicated(room) => return room.saturating_sub(weights),
-            // The engine shortens a context that the GPU cannot hold, but not with a fixed number
-            // of layers, and not for the sake of the models that it loads next.
+            // The engine shrinks a context that does not fit the GPU, but not with a fixed layer
+            // count, and not to leave room for models loaded later.
             MemoryKind::Unified(room) if is_fixed => room.saturating_sub(weights),
             MemoryKind::Unified(room) if models.len() > 1 => {
                 (room.saturating_sub(weights)).max(sum(models.iter().map(|it| it.usual_cache)))
@@ -102,7 +102,7 @@ impl Budget {
             return limit.saturating_sub(files).min(most);
         }
         let left = self.free.unwrap_or(u64::MAX).saturating_sub(files);
-        // A model that is alone gets a usual conversation before others get their half.
+        // A lone model gets a typical context even if other programs then get less than half.
         let usual = match models {
             [only] => only.usual_cache.min(left.saturating_sub(COMPUTING)),
             _ => 0,
@@ -110,8 +110,9 @@ impl Budget {
         (left / 2).max(usual).max(CACHE_LEAST).min(most)
     }
 
-    /// Whether each model has room for a usual conversation. Small models stay beside a large one
-    /// that has less: an embedding model would otherwise cost a chat its model at each search.
+    /// Whether every model has room for a typical conversation. Small models may stay beside a
+    /// large one that does not: otherwise an embedding model would evict the chat model on every
+    /// search.
     #[must_use]
     pub fn holds(&self, models: &[Footprint]) -> bool {
         let (caches, room) = (
@@ -128,7 +129,7 @@ impl Budget {
         !is_over_limit && sum(models.iter().map(Footprint::need)) - largest <= largest / SMALL_PART
     }
 
-    /// The first of these models, and each further one that has room beside those before it.
+    /// Greedily selects the first model and each later one that fits alongside those selected.
     pub fn together<T: PartialEq>(
         &self,
         models: impl IntoIterator<Item = (T, Footprint)>,
@@ -145,14 +146,14 @@ impl Budget {
         chosen
     }
 
-    /// Whether a model has room beside others that have taken these bytes already.
+    /// Whether a model fits alongside others that already use these amounts.
     #[must_use]
     pub fn has_room(&self, model: &Footprint, taken: &[u64]) -> bool {
         let is_small = taken.iter().any(|bytes| model.need() <= bytes / SMALL_PART);
         model.need() <= self.left(taken) || is_small && !self.is_strict()
     }
 
-    /// What processes that have taken these bytes leave for weights and caches.
+    /// The memory left for weights and KV caches after processes that use these amounts.
     #[must_use]
     pub fn left(&self, taken: &[u64]) -> u64 {
         let all = self.free.map_or(u64::MAX, |free| match self.kind {
@@ -163,7 +164,7 @@ impl Budget {
         all.saturating_sub(sum(taken.iter().copied()))
     }
 
-    /// Whether nothing may exceed it. What does not fit on a GPU goes to the processor instead.
+    /// Whether the budget is a hard limit. GPU budgets are not, as overflow falls back to the CPU.
     fn is_strict(&self) -> bool {
         self.kind == MemoryKind::Main && self.limit.is_some()
     }

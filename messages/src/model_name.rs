@@ -1,7 +1,7 @@
-//! Resolves the name of a model. Commands, the library and the gateway all use these rules.
+//! Model name resolution, shared by commands, the library and the gateway.
 //!
-//! A model is meant by its own name in any case, with or without `:latest` or `.gguf`; by
-//! `NAME@ID`; or by its repository, in each spelling of [`HubName`].
+//! A model matches its own name (case-insensitively, with optional `:latest` or `.gguf`),
+//! `NAME@ID`, or its repository in any [`HubName`] format.
 
 mod hub;
 #[cfg(test)]
@@ -11,23 +11,23 @@ pub use hub::{HubName, Pick};
 
 use crate::ModelId;
 
-/// The hub that is used unless the user names another one.
+/// The hub used unless the user configures another.
 pub const DEFAULT_HUB: &str = "https://huggingface.co";
 
-/// A model that a name can mean.
+/// A model that can be looked up by name.
 pub trait Named {
-    /// Its own name.
+    /// The canonical name.
     fn name(&self) -> &str;
 
-    /// Its first file.
+    /// The path of the first file.
     fn path(&self) -> &str;
 
-    /// The repository from which it came: `ORG/NAME`.
+    /// The source repository, as `ORG/NAME`.
     fn repo(&self) -> Option<&str> {
         None
     }
 
-    /// Its id, if that is known.
+    /// The model's id, if known.
     fn id(&self) -> Option<ModelId> {
         None
     }
@@ -38,25 +38,25 @@ pub trait Named {
     }
 }
 
-/// What a repository without a quantisation means if several of its models are there.
+/// How to resolve a repository name without a quantisation when several of its models exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quantization {
-    /// The first one: each of them answers as that model.
+    /// Use the first match, since any of them can serve as that model.
     Any,
-    /// None of them. For commands that unload or delete.
+    /// Require an explicit quantisation. For commands that unload or delete.
     Named,
 }
 
-/// Why a name means no single model.
+/// Why a name does not resolve to exactly one model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unresolved {
-    /// No model has it.
+    /// No model matches.
     NotFound,
-    /// Different models have it. Holds a spelling for each that means no other.
+    /// Several different models match. Holds an unambiguous name for each.
     Ambiguous(Vec<String>),
 }
 
-/// Whether a text is a spelling of this name of a model.
+/// Whether `text` is an accepted spelling of the model name.
 #[must_use]
 pub fn is_spelling_of(text: &str, name: &str) -> bool {
     let text = text.trim();
@@ -65,13 +65,13 @@ pub fn is_spelling_of(text: &str, name: &str) -> bool {
     spellings.iter().any(|it| it.eq_ignore_ascii_case(name))
 }
 
-/// The spelling of a model that no other model of its name has.
+/// Formats `NAME@ID`, which distinguishes models with the same name.
 #[must_use]
 pub fn with_id(name: &str, id: ModelId) -> String {
     format!("{name}@{}", id.short())
 }
 
-/// The one model that a text means. `hub` is the address of the user's hub.
+/// Resolves `text` to exactly one model. `hub` is the URL of the user's hub.
 ///
 /// # Errors
 /// [`Unresolved`].
@@ -97,7 +97,7 @@ pub fn resolve<'a, T: Named>(
     Err(Unresolved::Ambiguous(choices.collect()))
 }
 
-/// All models that a text can mean. The closest kind of match hides the others.
+/// All models that match `text` under the most specific rule that has any matches.
 pub fn matching<'a, T: Named>(
     text: &str,
     hub: &str,
@@ -121,7 +121,7 @@ pub fn matching<'a, T: Named>(
     matches.find(|it| !it.is_empty()).unwrap_or_default()
 }
 
-/// `NAME@ID`, with any beginning of the id.
+/// Matches `NAME@ID`, with any prefix of the id.
 fn has_id(text: &str, model: &impl Named) -> bool {
     let parts = without_suffix(text, ":latest").rsplit_once('@');
     parts.zip(model.id()).is_some_and(|((name, digits), id)| {
@@ -130,7 +130,7 @@ fn has_id(text: &str, model: &impl Named) -> bool {
     })
 }
 
-/// An exact quantisation ends the name: `Q6_K` is not `Q6_K_L`.
+/// An exact quantisation match must end the name: `Q6_K` does not match `Q6_K_L`.
 fn is_of(named: &HubName, model: &impl Named, is_exact: bool) -> bool {
     let repo = model.repo();
     if !repo.is_some_and(|repo| repo.eq_ignore_ascii_case(&named.repo)) {
@@ -148,7 +148,7 @@ fn is_of(named: &HubName, model: &impl Named, is_exact: bool) -> bool {
     }
 }
 
-/// A path is the last resort. Models with an id never need one, so clients are shown none.
+/// Falls back to a path only for models without an id, so clients never see one.
 fn unique_spelling<T: Named>(model: &T, all: &[&T]) -> String {
     let name = model.name();
     let twins = all.iter().filter(|it| it.name() == name);

@@ -1,21 +1,21 @@
-//! What people call a person, a computer, a key or a network.
+//! Display names for people, computers, keys and networks.
 
 use crate::Label;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 use std::ops::Deref;
 
-/// A name that others may have written: at most [`Name::BYTES_MAX`] bytes of letters, digits, `-`,
-/// `_`, `.` and single blanks, with a letter or a digit first. So it has no meaning in a page, a
-/// terminal, a log or a list of names. It may be empty.
+/// A sanitised, possibly empty name: at most [`Name::BYTES_MAX`] bytes of letters, digits, `-`,
+/// `_`, `.` and single spaces, starting with a letter or digit. Even untrusted names are therefore
+/// safe in pages, terminals, logs and lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Name(String);
 
 impl Name {
-    /// A name fits into a ticket's, beside what the ticket makes of its holder.
+    /// Short enough to fit in a ticket's name together with the holder's role.
     pub const BYTES_MAX: usize = BYTES_MAX;
 
-    /// The name in a text: other characters, and those beyond the limit, are left out.
+    /// Sanitises `text` by dropping disallowed characters and truncating to the limit.
     #[must_use]
     pub fn new(text: &str) -> Self {
         let mut name = String::new();
@@ -34,7 +34,7 @@ impl Name {
         Self(name)
     }
 
-    /// The form in which names are compared: `Carla` is `carla`.
+    /// The lowercase form used for comparison, so `Carla` equals `carla`.
     #[must_use]
     pub fn folded(&self) -> Self {
         Self::new(&self.0.to_lowercase())
@@ -42,7 +42,7 @@ impl Name {
 }
 
 const BYTES_MAX: usize = 48;
-/// Hangul's fillers count as letters, and show nothing.
+/// Hangul filler characters are classified as letters but are invisible.
 const INVISIBLE: [char; 4] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}'];
 
 impl From<&str> for Name {
@@ -76,7 +76,7 @@ mod tests {
     use super::Name;
 
     #[test]
-    fn a_name_means_nothing_to_pages_terminals_and_lists() {
+    fn sanitises_markup_escapes_and_separators() {
         for (text, name) in [
             ("  Zoë \t Müller\n", "Zoë Müller"),
             ("李明-2.home", "李明-2.home"),

@@ -1,8 +1,8 @@
-//! How many sessions a node has in one network.
+//! Limits on a node's session count per network.
 
 use serde::{Deserialize, Serialize};
 
-/// The low and the high watermark of a node's sessions in one network.
+/// The low and high watermarks for a node's sessions in one network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "(u16, u16)", into = "(u16, u16)")]
 pub struct Neighbourhood {
@@ -10,13 +10,13 @@ pub struct Neighbourhood {
     high: u16,
 }
 
-/// These numbers make no neighbourhood.
+/// The watermarks are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NeighbourhoodFault {
-    /// It would dial nobody.
+    /// The low watermark is zero, so the node would never dial.
     #[error("a computer must seek at least one neighbour")]
     Nobody,
-    /// New sessions would evict those that other nodes dialled.
+    /// The range is so narrow that new sessions would evict inbound ones.
     #[error(
         "a computer must keep at least four times as many neighbours as it seeks: \
          {}", u32::from(*.low) * 4
@@ -27,7 +27,7 @@ pub enum NeighbourhoodFault {
         /// The high watermark.
         high: u16,
     },
-    /// The transport does not allow so many connections.
+    /// The high watermark exceeds the transport's connection limit.
     #[error("a computer can keep at most {HIGH_WATERMARK_MAX} neighbours")]
     Wide {
         /// The high watermark.
@@ -36,17 +36,17 @@ pub enum NeighbourhoodFault {
 }
 
 impl Neighbourhood {
-    /// The default of the configuration: a mesh of 65 nodes is fully connected, and a mesh of
-    /// 10,000 costs each node 256 sessions at most, a quarter of the transport's connections; so
-    /// pings stay under 60 KB a second.
+    /// The default. A mesh of 65 nodes is fully connected. In a mesh of 10,000, each node has at
+    /// most 256 sessions, a quarter of the transport's connections, which keeps pings under 60
+    /// KB/s.
     pub const DEFAULT: Self = Self { low: 64, high: 256 };
 
-    /// A neighbourhood of these numbers.
+    /// Validates the watermarks.
     ///
     /// # Errors
-    /// If `low` is 0, or `high` under four times that or over [`HIGH_WATERMARK_MAX`]. Each session
-    /// has two ends, so where every node dials `low` others, each has twice that on average; as
-    /// much again is room for new nodes, and for a node that many others know.
+    /// If `low` is 0, or `high` is below four times `low` or above [`HIGH_WATERMARK_MAX`]. When
+    /// every node dials `low` peers, each averages twice that many sessions. Doubling again leaves
+    /// headroom for new and well-known nodes.
     pub const fn new(low: u16, high: u16) -> Result<Self, NeighbourhoodFault> {
         if low == 0 {
             return Err(NeighbourhoodFault::Nobody);
@@ -60,13 +60,13 @@ impl Neighbourhood {
         Ok(Self { low, high })
     }
 
-    /// The low watermark: with fewer sessions a node dials members that it knows of.
+    /// The low watermark. Below it, the node dials known members.
     #[must_use]
     pub const fn low(self) -> usize {
         self.low as usize
     }
 
-    /// The high watermark: with more sessions a node closes some.
+    /// The high watermark. Above it, the node closes sessions.
     #[must_use]
     pub const fn high(self) -> usize {
         self.high as usize
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_neighbourhood_has_room_for_those_that_come() {
+    fn validates_watermarks() {
         use NeighbourhoodFault::{Narrow, Nobody, Wide};
         let of = |low, high| Neighbourhood::new(low, high).map(|_| ());
         assert_eq!(of(1, 4), Ok(()));
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_none_are_an_error() {
+    fn decoding_rejects_invalid_watermarks() {
         let bytes = postcard::to_stdvec(&(3_u16, 11_u16)).unwrap();
         assert!(postcard::from_bytes::<Neighbourhood>(&bytes).is_err());
         let bytes = postcard::to_stdvec(&Neighbourhood::DEFAULT).unwrap();

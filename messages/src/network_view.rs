@@ -1,4 +1,4 @@
-//! What the observer tells the actors that follow this node's networks.
+//! Network state that the observer sends to its subscribers.
 
 use crate::{
     ActorName, Address, MemberFact, MembersFact, Message, NetworkId, app, lender, locator,
@@ -6,54 +6,54 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// One network, as its roster and its gossip store have last reported it.
+/// A network, as last reported by its roster and gossip store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkView {
-    /// Which network.
+    /// The network's id.
     pub id: NetworkId,
-    /// All of this node's networks, those whose rosters are still loading too. A follower's seed
-    /// lacks the ones that were joined after the node's start.
+    /// All of this node's networks, including those whose rosters are still loading. A follower's
+    /// seed lacks networks joined after startup.
     pub all: Vec<NetworkId>,
-    /// Its members, this node first.
+    /// The members, with this node first.
     pub members: MembersFact,
-    /// This node's place in it.
+    /// This node's status in the network.
     pub standing: Standing,
-    /// What this node's user allows its members.
+    /// What this node's user allows members to do.
     pub sharing: Sharing,
 }
 
-/// A node's place in a network.
+/// A node's status in a network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// Whether this node began it.
+    /// Whether this node created the network.
     pub is_own: bool,
-    /// Whether it has a label, as the network of a community has.
+    /// Whether the network has a label, as community networks do.
     pub is_labelled: bool,
-    /// Whether a member has refused this node's ticket.
+    /// Whether a member has rejected this node's ticket.
     pub is_refused: bool,
-    /// Whether a session is active.
+    /// Whether any session is active.
     pub has_sessions: bool,
 }
 
-/// What a node's user allows the members of one network. A pause does not change it.
+/// What a node's user allows one network's members to do. Unaffected by pausing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sharing {
     /// False with `accepting busy`.
     pub is_open: bool,
-    /// The setting `share-files`.
+    /// The `share-files` setting.
     pub shares_files: bool,
-    /// The setting `auto-gossip`.
+    /// The `auto-gossip` setting.
     pub gossips: bool,
 }
 
 impl NetworkView {
-    /// All members but this node.
+    /// All members except this node.
     #[must_use]
     pub fn others(&self) -> &[MemberFact] {
         self.members.members.get(1..).unwrap_or_default()
     }
 
-    /// A node that was refused looks for nobody and wakes nobody.
+    /// Empty for a rejected node, which must not search for or wake members.
     fn into_places(self) -> Box<crate::lan::Places> {
         match self.standing.is_refused {
             true => Box::default(),
@@ -62,31 +62,31 @@ impl NetworkView {
     }
 }
 
-/// An actor that follows the networks.
+/// An actor that subscribes to network views.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Follower {
-    /// It looks for helpers.
+    /// Subscribes to find helpers.
     Splitter,
-    /// It serves the owners of split models.
+    /// Subscribes to serve the owners of split models.
     StageHost,
-    /// It sees members take new tickets, and communities refuse this node.
+    /// Subscribes to detect when members accept new tickets or a community rejects this node.
     Steward,
-    /// It tells the program that embeds the node when members come and go.
+    /// Notifies the embedding program when members connect and disconnect.
     Handle,
-    /// It takes network-wide limits only from owners.
+    /// Subscribes so that it accepts network-wide limits only from owners.
     Lender,
     /// An application actor that watches the members.
     App(ActorName),
-    /// It ends grants with their memberships.
+    /// Subscribes to end grants when their memberships end.
     Access,
-    /// It wakes members.
+    /// Subscribes to wake members.
     Waker,
-    /// It looks for lost members.
+    /// Subscribes to search for lost members.
     Locator,
 }
 
 impl Follower {
-    /// Its address.
+    /// The follower's address.
     #[must_use]
     pub const fn address(self) -> Address {
         match self {
@@ -102,7 +102,7 @@ impl Follower {
         }
     }
 
-    /// The message that gives it a view.
+    /// Wraps a view in a message to this follower.
     #[must_use]
     pub fn message(self, view: NetworkView) -> Message {
         let view = Box::new(view);

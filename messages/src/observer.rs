@@ -1,4 +1,4 @@
-//! What the node's snapshot may be told, and what it answers.
+//! Messages to the observer, and the node snapshot that it maintains.
 
 use crate::bounded::{Label, List};
 use crate::limits::{
@@ -14,40 +14,40 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// What the snapshot may be told.
+/// A message to the observer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From any actor: its state. Replaces what it reported before under the same key.
+    /// From any actor: its current state. Replaces any earlier report with the same key.
     Fact(FactKey, Box<Fact>),
-    /// From any actor: its report under this key is void.
+    /// From any actor: remove the report with this key.
     Forget(FactKey),
-    /// From the switchboard: what became of a supervised child.
+    /// From the switchboard: a supervised child changed state.
     Supervised {
         /// The child.
         address: Address,
-        /// What became of it.
+        /// The new state.
         state: ChildState,
     },
-    /// From the gateway or the control socket: answer with the snapshot.
+    /// From the gateway or the control socket: requests the snapshot.
     Query {
-        /// Names the answer.
+        /// The correlation id.
         query: QueryId,
-        /// Where the answer goes.
+        /// The recipient of the response.
         asker: Asker,
     },
-    /// From the downloader: tell it who serves the model of this job.
+    /// From the downloader: requests the providers of this job's model.
     Providers(crate::Token, Box<crate::downloader::Wanted>),
-    /// From a follower: tell it each network, now and at each change.
+    /// From a follower: subscribes to all network views.
     Follow(Follower),
-    /// From a follower: stop that.
+    /// From a follower: unsubscribes.
     Unfollow(Follower),
-    /// From a gossip store that was asked: what this node's user allows the network's members.
+    /// From a gossip store, on request: what this node's user allows members to do.
     Sharing(NetworkId, Sharing),
-    /// From the monitor: pass on what rosters report, now and at each change.
+    /// From the monitor: subscribes to roster reports.
     Monitor,
 }
 
-/// Who asks for the snapshot.
+/// The sender of a snapshot query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Asker {
     /// The HTTP server.
@@ -56,7 +56,7 @@ pub enum Asker {
     Control,
 }
 
-/// What a fact is about.
+/// The subject of a fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FactKey {
     /// A network.
@@ -65,21 +65,21 @@ pub enum FactKey {
     Peer(NetworkId, NodeId),
     /// A device.
     Device(DeviceId),
-    /// The models that a client may name.
+    /// The models available to clients.
     Models,
     /// The relay that this node is reachable at.
     Relay,
-    /// What an engine made of each model that it was given.
+    /// The state of each of an engine's models.
     Engine(DeviceId),
     /// The members of a network.
     Members(NetworkId),
-    /// The absent members that others may wake.
+    /// Offline members that can be woken.
     Sleepers,
-    /// What a STUN server sees of this node.
+    /// This node's NAT mapping, as seen by a STUN server.
     Mapping,
 }
 
-/// One actor's report on itself.
+/// An actor's status report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fact {
     /// From a roster.
@@ -90,102 +90,101 @@ pub enum Fact {
     Device(DeviceFact),
     /// From the router.
     Models(#[serde(with = "crate::record::brief")] List<ModelAdvert, LISTED_MAX>),
-    /// From the transport, where a network has relays.
+    /// From the transport, if a network has relays.
     Relay(RelayFact),
     /// From an engine.
     Engine(List<ModelFact, ENGINE_MODELS_MAX>),
-    /// From a roster. Released programs cannot read a snapshot that has it.
+    /// From a roster. Released programs cannot decode a snapshot that contains this variant.
     Members(MembersFact),
-    /// From the waker. Nor can they read this one, or the next.
+    /// From the waker. Released programs cannot decode this variant or the next.
     Sleepers(Vec<crate::waker::SleeperFact>),
     /// From the locator, if a network has a STUN server.
     Mapping(crate::locator::Mapping),
 }
 
-/// A network, as its roster sees it.
+/// The roster's view of a network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkFact {
-    /// Its community's name, or else its owner's label.
+    /// The community's name, or else the owner's label.
     pub label: Label<NAME_BYTES_MAX>,
-    /// The node that began it; until a member knows that one, the key that signs its grants.
+    /// The founding node or, until it is known, the key that signs the network's grants.
     pub owner: NodeId,
-    /// Members known, this node included.
+    /// The number of known members, including this node.
     pub members: u32,
-    /// Sessions that are active.
+    /// The number of active sessions.
     pub active: u32,
-    /// Whether members may use this node, by its owner's choice; nothing before that is known.
+    /// Whether the owner lets members use this node. `None` until known.
     pub accepting: Option<Accepting>,
-    /// Where this node listens.
+    /// This node's listen addresses.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
-    /// Why this node cannot join, where it was told; or [`DUPLICATE`].
+    /// The reason given for rejecting this node, if any, or [`DUPLICATE`].
     pub refused: Option<Label<REASON_BYTES_MAX>>,
-    /// Some of the members that it dialled and did not reach.
+    /// A subset of the members that could not be dialled.
     pub unreached: List<Unreached, UNREACHED_MAX>,
 }
 
-/// A member sees a second node with this one's key. Whatever reaches one of them is missing at the
-/// other.
+/// Reported when a member sees two nodes with the same key. Each message reaches only one of them.
 pub const DUPLICATE: &str = "another node runs with this node's identity, on a copy of its home";
 
-/// A member that was dialled and not reached.
+/// A member that could not be dialled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unreached {
-    /// Who.
+    /// The member.
     pub peer: NodeId,
-    /// Why no connection came of the last dial.
+    /// The last dial error.
     pub why: DialError,
 }
 
-/// A peer, as its session sees it.
+/// A session's view of its peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerFact {
     /// The session's phase.
     pub phase: Label<32>,
-    /// Whether inbound traffic is fresh.
+    /// Whether traffic was received recently.
     pub fresh: bool,
-    /// How it is reached.
+    /// The network path to the peer.
     pub path: PathInfo,
-    /// Names of what it serves.
+    /// The names of the models that the peer serves.
     pub models: List<Label<NAME_BYTES_MAX>, MODELS_MAX>,
-    /// Its own report; its models are those above, and where it listens is not repeated.
+    /// The peer's capabilities, without its models (listed above) and addresses.
     pub capabilities: Box<Capabilities>,
-    /// Whether it takes jobs, by its owner's choice and as busy as it is.
+    /// Whether the peer accepts jobs, given its owner's setting and its load.
     pub accepting: Accepting,
     /// Job streams in flight, both ways.
     pub streams: u32,
-    /// Frames dropped because they came before admission.
+    /// Frames dropped because they arrived before admission.
     pub dropped: u64,
-    /// Released programs decode this type, so this does not cross the control socket.
+    /// The peer's inventory. Not serialised, because released programs decode this type.
     #[serde(skip)]
     pub inventory: Box<Inventory>,
-    /// Whether it has read this node's own record. This does not cross the control socket either.
+    /// Whether the peer has received this node's record. Not serialised.
     #[serde(skip)]
     pub is_introduced: bool,
 }
 
-/// What a computer has, whether or not it lends it at the moment.
+/// A computer's resources, whether or not they are currently lent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inventory {
-    /// Its state and size.
+    /// The computer's state and capacity.
     pub condition: Condition,
-    /// Its models.
+    /// The computer's models.
     pub models: Vec<ModelUse>,
 }
 
-/// A model of a computer, and the memory that it takes there.
+/// A model on a computer, with its memory use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelUse {
-    /// Which model.
+    /// The model's id.
     pub model: ModelId,
-    /// Its name.
+    /// The model's name.
     pub name: Label<NAME_BYTES_MAX>,
-    /// Whether it is in memory.
+    /// Whether the model is loaded.
     pub is_loaded: bool,
-    /// The bytes that it takes while it is; 0 if that is not known.
+    /// Memory use when loaded, or 0 if unknown.
     pub memory_bytes: u64,
-    /// The size of its files; 0 if that is not known.
+    /// Total file size, or 0 if unknown.
     pub file_bytes: u64,
-    /// What it can do.
+    /// The model's capabilities.
     pub abilities: Abilities,
 }
 
@@ -211,118 +210,114 @@ impl NetworkFact {
 }
 
 impl PeerFact {
-    /// The phase in which both have admitted each other.
+    /// The phase in which both sides have admitted each other.
     pub const ACTIVE: &str = "active";
 
-    /// Whether both have admitted each other.
+    /// Whether both sides have admitted each other.
     #[must_use]
     pub fn is_active(&self) -> bool {
         &*self.phase == Self::ACTIVE
     }
 }
 
-/// A device, as its worker sees it.
+/// A worker's view of its device.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceFact {
-    /// Whether its engine is ready.
+    /// Whether the engine is ready.
     pub ready: bool,
-    /// Why not; where it is ready, where its models run, and which it cannot serve, and why.
+    /// Why the engine is not ready. If it is: where its models run, and why any are not served.
     pub why_not: Option<Label<REASON_BYTES_MAX>>,
-    /// What it serves.
+    /// The served models.
     #[serde(with = "crate::record::brief")]
     pub models: List<ModelAdvert, MODELS_MAX>,
-    /// How busy it is.
+    /// The current load.
     pub load: Load,
     /// Jobs finished since the worker started.
     pub finished: u64,
 }
 
 impl DeviceFact {
-    /// Why a device is not ready whose engine loads its models.
+    /// The not-ready reason while the engine is loading its models.
     pub const LOADING: &str = "loading";
 
-    /// Whether its engine loads its models.
+    /// Whether the engine is loading its models.
     #[must_use]
     pub fn is_loading(&self) -> bool {
         self.why_not.as_deref() == Some(Self::LOADING)
     }
 }
 
-/// One model of an engine, as its engine sees it.
+/// An engine's view of one of its models.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelFact {
-    /// What its user calls it.
+    /// The user's name for the model.
     pub name: Label<NAME_BYTES_MAX>,
-    /// How far it is.
+    /// The load state.
     pub state: ModelState,
-    /// How much of it is read, where it runs, or why it is not served.
+    /// Load progress, placement, or the reason that the model is not served.
     pub text: Label<REASON_BYTES_MAX>,
-    /// When it leaves the memory unless it is used again; nothing if it stays. Released programs
-    /// decode this type, so it does not cross the control socket.
+    /// When the model will be unloaded if it stays idle, or `None` if never. Not serialised,
+    /// because released programs decode this type.
     #[serde(skip)]
     pub unloads_at: Option<crate::Wall>,
 }
 
 impl ModelFact {
-    /// The words before the computers that have room for the rest of a model.
+    /// The text that precedes the list of computers with room for the rest of a model.
     pub const CAN_RUN_TOGETHER: &str = "it can run together with";
-    /// Part of the text about a model that would run elsewhere, or with a longer context, if there
-    /// were more memory.
+    /// Appears in the text when a model's placement or context length is limited by memory.
     pub const NO_MEMORY: &str = "for lack of memory";
 
-    /// Whether it would run elsewhere, or with a longer context, if there were more memory.
+    /// Whether the model's placement or context length is limited by memory.
     #[must_use]
     pub fn lacks_memory(&self) -> bool {
         self.text.contains(Self::NO_MEMORY)
     }
 }
 
-/// How far a model of an engine is.
+/// A model's load state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ModelState {
-    /// It is read from disk, or waits for that.
+    /// Loading from disk, or queued to load.
     Loading,
-    /// It is in memory.
+    /// In memory.
     Loaded,
-    /// It is not served.
+    /// Cannot be served.
     Failed,
-    /// Its user has unloaded it.
+    /// Unloaded by the user.
     Unloaded,
 }
 
-/// The relay that this node is reachable at, and what it tells of the way there.
+/// This node's relay, and the connectivity information obtained from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayFact {
-    /// Its address.
+    /// The relay's URL.
     pub url: Label<RELAY_URL_BYTES_MAX>,
-    /// Whether this node is connected to it.
+    /// Whether this node is connected to the relay.
     pub connected: bool,
-    /// Why it does not serve this node, where it said so; of one that does, which others do not
-    /// answer.
+    /// The relay's reason for rejecting this node or, if it works, the other relays that are down.
     pub refused: Option<Label<REASON_BYTES_MAX>>,
-    /// From where it sees this node's packets over UDP; nothing where none get through.
+    /// This node's public UDP address as seen by the relay, or `None` if UDP is blocked.
     pub outside: Option<SocketAddr>,
-    /// Whether the router gives each connection an address of its own; nothing where fewer than two
-    /// relays could tell.
+    /// Whether the NAT is symmetric. `None` unless at least two relays have reported an address.
     pub symmetric: Option<bool>,
-    /// By how many seconds this node's clock is ahead of the relay's; nothing before the relay said
-    /// what time it is there.
+    /// Seconds by which this node's clock is ahead of the relay's. `None` until the relay reports
+    /// its time.
     pub ahead: Option<i64>,
 }
 
 impl RelayFact {
-    /// Part of the reason where a relay's certificate is not accepted. Every error of the TLS
-    /// library about one has this word.
+    /// Identifies certificate failures: every such error from the TLS library contains this word.
     pub const CERTIFICATE: &str = "certificate";
 
-    /// Whether its certificate is not accepted.
+    /// Whether the relay's certificate was rejected.
     #[must_use]
     pub fn has_bad_certificate(&self) -> bool {
         let why = self.refused.as_deref();
         why.is_some_and(|why| why.contains(Self::CERTIFICATE))
     }
 
-    /// Why only a relay connects this node with a peer, as far as this node knows.
+    /// The likely reason that a peer is reachable only through a relay.
     #[must_use]
     pub fn why_relayed(relay: Option<&Self>) -> &'static str {
         let known = relay.filter(|relay| relay.connected);
@@ -347,45 +342,45 @@ impl RelayFact {
     }
 }
 
-/// What became of a supervised child.
+/// The state of a supervised child.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChildState {
-    /// It runs.
+    /// The child is running.
     Running {
-        /// Starts since the node's boot.
+        /// The number of starts since the node booted.
         starts: u64,
     },
-    /// It died and will be started again.
+    /// The child failed and will be restarted.
     Restarting {
-        /// What it died of.
+        /// The failure reason.
         why: Label<REASON_BYTES_MAX>,
-        /// When it starts again.
+        /// The scheduled restart time.
         at: Mono,
     },
-    /// It spent its restarts; it is tried again each minute.
+    /// The child exhausted its restart budget and is retried once a minute.
     Failed {
-        /// What it died of.
+        /// The failure reason.
         why: Label<REASON_BYTES_MAX>,
     },
-    /// It ended and is not coming back.
+    /// The child exited and will not be restarted.
     Gone,
 }
 
-/// Everything a console shows, at one moment.
+/// A point-in-time view of the node, as shown by consoles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The wall time of the answer.
+    /// The wall-clock time of the snapshot.
     pub wall: Wall,
     /// Time since boot.
     pub uptime: Mono,
-    /// What actors reported of themselves.
+    /// The actors' status reports.
     pub facts: Vec<(FactKey, Fact)>,
-    /// The supervised children that are not requests or streams.
+    /// Supervised children, excluding requests and streams.
     pub children: Vec<(Address, ChildState)>,
 }
 
 impl Snapshot {
-    /// The networks of this node.
+    /// This node's networks.
     pub fn networks(&self) -> impl Iterator<Item = (NetworkId, &NetworkFact)> {
         self.facts.iter().filter_map(|(key, fact)| {
             if let (FactKey::Network(id), Fact::Network(fact)) = (key, fact) {
@@ -405,20 +400,20 @@ impl Snapshot {
         })
     }
 
-    /// What its networks and their members are called.
+    /// The display names of the networks and their members.
     #[must_use]
     pub fn names(&self) -> Names {
         Names::of(self.members())
     }
 
-    /// Leaves out what released programs cannot read.
+    /// Removes facts that released programs cannot decode.
     pub fn drop_members(&mut self) {
         let is_members = |fact: &Fact| matches!(fact, Fact::Members(_));
         self.facts.retain(|(_, fact)| !is_members(fact));
         self.drop_lan();
     }
 
-    /// Leaves out what programs without a waker and a locator cannot read, or would misread.
+    /// Removes data that releases without a waker and locator cannot decode, or would misread.
     pub fn drop_lan(&mut self) {
         self.facts
             .retain(|(key, _)| !matches!(key, FactKey::Sleepers | FactKey::Mapping));
@@ -430,7 +425,7 @@ impl Snapshot {
         }
     }
 
-    /// The absent members that others may wake.
+    /// Offline members that can be woken.
     pub fn sleepers(&self) -> impl Iterator<Item = &crate::waker::SleeperFact> {
         let lists = self.facts.iter().filter_map(|(_, fact)| {
             if let Fact::Sleepers(sleepers) = fact {
@@ -441,7 +436,7 @@ impl Snapshot {
         lists.flatten()
     }
 
-    /// What a STUN server sees of this node, if one was asked.
+    /// This node's NAT mapping, if a STUN server was queried.
     #[must_use]
     pub fn mapping(&self) -> Option<crate::locator::Mapping> {
         self.facts.iter().find_map(|(_, fact)| {
@@ -452,7 +447,7 @@ impl Snapshot {
         })
     }
 
-    /// Its peers. One that it meets in several networks is there for each.
+    /// This node's peers, with one entry per shared network.
     pub fn peers(&self) -> impl Iterator<Item = (NetworkId, NodeId, &PeerFact)> {
         self.facts.iter().filter_map(|(key, fact)| {
             if let (FactKey::Peer(network, peer), Fact::Peer(fact)) = (key, fact) {
@@ -462,7 +457,7 @@ impl Snapshot {
         })
     }
 
-    /// Its devices.
+    /// This node's devices.
     pub fn devices(&self) -> impl Iterator<Item = (DeviceId, &DeviceFact)> {
         self.facts.iter().filter_map(|(key, fact)| {
             if let (FactKey::Device(id), Fact::Device(fact)) = (key, fact) {
@@ -472,7 +467,7 @@ impl Snapshot {
         })
     }
 
-    /// The models that clients may name.
+    /// The models available to clients.
     pub fn models(&self) -> impl Iterator<Item = &ModelAdvert> {
         let lists = self.facts.iter().filter_map(|(_, fact)| {
             if let Fact::Models(models) = fact {
@@ -483,7 +478,7 @@ impl Snapshot {
         lists.flatten()
     }
 
-    /// The relay that it uses.
+    /// The relay in use.
     #[must_use]
     pub fn relay(&self) -> Option<&RelayFact> {
         self.facts.iter().find_map(|(_, fact)| {
@@ -494,7 +489,7 @@ impl Snapshot {
         })
     }
 
-    /// What the engine of a device made of its models; nothing where it has not reported.
+    /// The state of each model on a device. Empty if its engine has not reported.
     #[must_use]
     pub fn files(&self, device: DeviceId) -> &[ModelFact] {
         let files = self.facts.iter().find_map(|(key, fact)| {
@@ -510,7 +505,7 @@ impl Snapshot {
 }
 
 impl Input {
-    /// What may happen to it.
+    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

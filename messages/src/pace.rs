@@ -1,4 +1,4 @@
-//! How fast a device computes.
+//! Measured inference speed.
 
 use crate::bounded::List;
 use crate::limits::MODELS_MAX;
@@ -6,38 +6,37 @@ use crate::{Micros, ModelId};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// How long a node takes for one token of a model, in microseconds, as it was measured. Zero where
-/// that is not known yet.
+/// A node's measured time per token for a model, in microseconds. Zero if not yet known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Pace {
-    /// For a token of a prompt.
+    /// Prefill time per token.
     pub prompt: u32,
-    /// For a token of an answer while it computes no other one.
+    /// Decode time per token with no other jobs running.
     pub answer: u32,
-    /// What each other answer adds to that.
+    /// Extra decode time per token for each concurrent job.
     pub other: u32,
 }
 
-/// The pace of each model that was measured.
+/// The pace of each measured model.
 pub type Paces = List<(ModelId, Pace), MODELS_MAX>;
 
 impl Pace {
-    /// How long a slow but healthy computer takes to read these positions of a prompt. Two cores
-    /// take 80 ms for a token of a 3B model.
+    /// The time for a slow but healthy computer to prefill these positions. Two cores take 80 ms
+    /// per token for a 3B model.
     #[must_use]
     pub fn slowest(positions: Range<u32>) -> Micros {
         Micros::from_millis(100).times(Self::work(positions, 8_192))
     }
 
-    /// The work of reading these positions of a prompt, in units of its first token. Attention
-    /// makes each token cost more than the last: twice as much at the position `doubling`.
+    /// The cost of prefilling these positions, in units of the first token's cost. Attention makes
+    /// later tokens more expensive: twice as much at position `doubling`.
     #[must_use]
     pub fn work(positions: Range<u32>, doubling: u32) -> u64 {
         let up_to = |end: u32| u64::from(end) + u64::from(end).pow(2) / (2 * u64::from(doubling));
         up_to(positions.end).saturating_sub(up_to(positions.start))
     }
 
-    /// What a job of so many tokens takes beside `others` of them, in microseconds.
+    /// Estimates a job's duration in microseconds, with `others` jobs running concurrently.
     #[must_use]
     pub fn time_of(self, prompt: u32, answer: u32, others: u64) -> u64 {
         let token = u64::from(self.answer).saturating_add(u64::from(self.other) * others);

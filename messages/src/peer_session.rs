@@ -1,4 +1,4 @@
-//! Messages to the session with one peer.
+//! Messages to a peer session.
 
 use crate::bounded::{Label, List};
 use crate::limits::{INTRODUCTIONS_MAX, MODELS_MAX, REASON_BYTES_MAX};
@@ -10,22 +10,22 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What a session is built from.
+/// A session's startup parameters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
     /// The network.
     pub network: NetworkId,
     /// This node.
     pub me: NodeId,
-    /// The number of this node's boot.
+    /// This node's boot number.
     pub boot: u64,
-    /// The peer, as TLS proved.
+    /// The peer, authenticated by TLS.
     pub peer: NodeId,
-    /// The proof of this node's membership.
+    /// This node's proof of membership.
     pub credential: Credential,
-    /// The connection that it begins on.
+    /// The initial connection.
     pub link: LinkId,
-    /// Whether this side dialled it.
+    /// Whether this side dialled the connection.
     pub dialled: bool,
     /// Whether this node has application actors in the network.
     pub has_actors: bool,
@@ -41,50 +41,50 @@ pub enum Input {
         /// Whether this side dialled.
         dialled: bool,
     },
-    /// From the transport: a connection is gone.
+    /// From the transport: a connection was lost.
     LinkDown {
         /// The connection.
         link: LinkId,
-        /// Why.
+        /// The reason.
         why: LinkLoss,
     },
-    /// From the transport: a control frame, decoded and bounded. Where the mailbox has no room for
-    /// one, the transport ends the link for this session: a gap in the stream would be worse.
+    /// From the transport: a decoded, size-checked control frame. If the mailbox is full, the
+    /// transport closes the session's link rather than leave a gap in the stream.
     Frame {
-        /// The connection that it came on.
+        /// The connection that it arrived on.
         link: LinkId,
         /// The frame.
         frame: ControlFrame,
     },
-    /// From the transport: bytes that are no control frame. The control stream is reset.
+    /// From the transport: a malformed control frame. The control stream is reset.
     BadFrame {
-        /// The connection that they came on.
+        /// The connection that it arrived on.
         link: LinkId,
-        /// What is wrong with them.
+        /// The decoding error.
         why: Label<REASON_BYTES_MAX>,
     },
-    /// From the transport: how the peer is reached.
+    /// From the transport: the current path to the peer.
     Path {
         /// The connection.
         link: LinkId,
-        /// How.
+        /// The path.
         path: PathInfo,
-        /// What it has carried.
+        /// The connection's traffic counters.
         traffic: Traffic,
     },
-    /// From the transport: the peer asks for a job. The stream waits until a worker serves it or
-    /// the job is refused.
+    /// From the transport: a job from the peer. Its stream waits until a worker accepts the job or
+    /// it is rejected.
     Inbound {
-        /// This end of its stream.
+        /// The local end of the job's stream.
         stream: StreamId,
         /// The connection.
         link: LinkId,
         /// The job.
         job: Box<Job>,
     },
-    /// From the transport: a job stream that was asked for is open.
+    /// From the transport: the requested job stream is open.
     Opened {
-        /// This end of it.
+        /// The local end of the stream.
         stream: StreamId,
         /// The request.
         request: RequestId,
@@ -97,33 +97,32 @@ pub enum Input {
         request: RequestId,
         /// The attempt.
         attempt: u32,
-        /// Whether the peer's stream limit is the reason. Otherwise the link is gone.
+        /// Whether the peer's stream limit was reached. Otherwise the link is down.
         is_full: bool,
     },
     /// From the roster: the verdict on the peer's credential.
     Verdict(Verdict),
-    /// From the roster: members to name to the peer.
+    /// From the roster: members to introduce to the peer.
     Introduce(List<Introduction, INTRODUCTIONS_MAX>),
-    /// From the roster: a revocation to pass on.
+    /// From the roster: a revocation to forward.
     Revoke(Box<SignedRecord>),
-    /// From the roster: this node's credential. If it is another one, the peer is shown it.
+    /// From the roster: this node's credential. It is sent to the peer if it has changed.
     Credential(Box<Credential>),
-    /// From the roster: another credential for the peer.
+    /// From the roster: a replacement credential for the peer.
     Renew(Box<Credential>),
-    /// From the roster: how busy this node is.
+    /// From the roster: this node's load.
     Load(Load),
-    /// From the roster: what this node serves, and on which device, and whether its owner lets
-    /// members use it.
+    /// From the roster: this node's models with their devices, and whether members may use them.
     Serves(Vec<(ModelId, DeviceId)>, Accepting),
-    /// From the roster: the models that the peer serves by its records. Its capabilities record has
-    /// room for a few only.
+    /// From the roster: the peer's models according to its records. Its capabilities record holds
+    /// only a few.
     Offers(List<ModelAdvert, MODELS_MAX>),
-    /// From the roster: the peer is no member any more.
+    /// From the roster: the peer's membership has ended.
     Cut(Deny),
-    /// From the roster: an address of this node is gone. Peers that it has not dialled cannot
-    /// follow it.
+    /// From the roster: this node lost an address. Connections that the peer dialled cannot
+    /// migrate.
     Moved,
-    /// From the roster: this node has enough neighbours; end, unless the session is in use.
+    /// From the roster: this node has enough neighbours, so close the session unless it is in use.
     Release,
     /// From a request: open a job stream to the peer.
     Open {
@@ -134,46 +133,46 @@ pub enum Input {
     },
     /// From the gossip store: send this to the peer.
     Gossip(Box<Gossip>),
-    /// From the router: who has room for a job of the peer that waits here, or was refused.
+    /// From the router: members with capacity for a job of the peer's that was queued or rejected.
     Room(Room),
-    /// From the node: it leaves.
+    /// The node is shutting down.
     Leave,
-    /// From a request: the peer may give one of its caches to another node.
+    /// From a request: the peer may send one of its KV caches to another node.
     Permit(Box<crate::wire::cache::Permit>),
     /// From the waker: ask the peer to wake this member.
     Wake(NodeId),
 }
 
-/// The roster's answer to a credential.
+/// The roster's verdict on a credential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// A member, until this wall time where one is given.
+    /// The peer is a member.
     Admit {
-        /// When the membership ends by itself.
+        /// When the membership expires, if ever.
         until: Option<Wall>,
     },
-    /// Not a member.
+    /// The peer is not a member.
     Deny(Deny),
-    /// The roster cannot tell yet (it is loading): ask again after a moment.
+    /// The roster is still loading. Retry shortly.
     Unknown,
 }
 
-/// Why a connection is gone.
+/// Why a connection was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LinkLoss {
-    /// The peer closed it.
+    /// Closed by the peer.
     #[error("it closed the connection")]
     ClosedByPeer,
-    /// Nothing arrived for the transport's idle time.
+    /// The transport's idle timeout expired.
     #[error("it stopped responding")]
     TimedOut,
-    /// It was reset, or the transport restarted.
+    /// The connection was reset, or the transport restarted.
     #[error("the connection was reset")]
     Reset,
-    /// This side closed it.
+    /// Closed by this side.
     #[error("this computer closed the connection")]
     ClosedHere,
-    /// The peer sent more than this side had room for, and this side gave the connection up.
+    /// This side dropped the connection because the peer overran its buffers.
     #[error("it sent more than this computer could handle")]
     Overrun,
 }
@@ -183,16 +182,16 @@ pub enum LinkLoss {
 pub enum Ended {
     /// The connection was lost.
     LinkLost(LinkLoss),
-    /// The peer refused us: dialling again with the same credential is pointless where it is final.
+    /// The peer rejected us. If the denial is final, redialling with the same credential is futile.
     DeniedByPeer(Deny),
-    /// We refused the peer.
+    /// We rejected the peer.
     DeniedHere(Deny),
-    /// The peer announced that it leaves.
+    /// The peer announced that it is leaving.
     Left,
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {
@@ -222,7 +221,7 @@ impl Input {
     }
 }
 
-/// About how many bytes a job takes in a queue.
+/// A job's approximate size in bytes, for queue accounting.
 pub(crate) fn job_weight(job: &Job) -> usize {
     512 + job.prompt.len() + job.resume.len() * 4 + job.options.weight()
 }

@@ -1,33 +1,33 @@
-//! What a user may call a model of the hub.
+//! Parses the ways in which users refer to a model on the hub.
 
 use serde::{Deserialize, Serialize};
 
-/// A model of the hub.
+/// A reference to a model on the hub.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HubName {
-    /// Its repository: `ORG/NAME`.
+    /// The repository, as `ORG/NAME`.
     pub repo: String,
-    /// Which of the repository's models.
+    /// The model to select from the repository.
     pub pick: Pick,
 }
 
-/// Which of a repository's models is meant.
+/// Selects one of a repository's models.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pick {
-    /// The best one that this computer can serve.
+    /// The best model that this computer can serve.
     Best,
-    /// The one with this quantisation, or whose name holds this text.
+    /// The model with this quantisation, or whose name contains this text.
     Quant(String),
-    /// The one to which this file belongs.
+    /// The model that this file belongs to.
     File(String),
 }
 
-/// How the hub's addresses begin, after the scheme.
+/// Hub URL prefixes, without the scheme.
 const HOSTS: [&str; 3] = ["huggingface.co/", "hf.co/", "www.huggingface.co/"];
 
 impl HubName {
-    /// Reads `hf://ORG/REPO[:QUANT]`, `hf.co/ORG/REPO[:QUANT]`, `ORG/REPO[:QUANT]`, or the address
-    /// of a page or a file in the browser. `endpoint` is the address of the user's own hub.
+    /// Parses `hf://ORG/REPO[:QUANT]`, `hf.co/ORG/REPO[:QUANT]`, `ORG/REPO[:QUANT]`, or the browser
+    /// URL of a page or file. `endpoint` is the URL of the user's own hub.
     #[must_use]
     pub fn parse(text: &str, endpoint: &str) -> Option<Self> {
         let text = text.trim();
@@ -58,7 +58,7 @@ impl HubName {
     }
 }
 
-/// What follows the hub's address. A name without one has just an organisation and a model.
+/// Strips the hub's URL prefix. Text without one must be just `ORG/NAME`.
 fn without_host(text: &str) -> Option<&str> {
     let lower = text.to_ascii_lowercase();
     let begins = |start: &str| lower.starts_with(start).then(|| &text[start.len()..]);
@@ -77,7 +77,7 @@ fn without_host(text: &str) -> Option<&str> {
     }
 }
 
-/// The file in the rest of an address: `blob/main/FILE`, or the file alone.
+/// Extracts the file from the rest of a URL: `blob/main/FILE`, or just the file.
 fn file_of(rest: &str) -> Option<String> {
     let mut parts = rest.splitn(3, '/');
     let file = match parts.next()? {
@@ -90,7 +90,7 @@ fn file_of(rest: &str) -> Option<String> {
     is_model.then(|| file.replace("%20", " "))
 }
 
-/// Whether the hub allows this as the name of an organisation or a model.
+/// Whether this is a valid organisation or model name on the hub.
 fn is_part(text: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let is_dots = text.chars().all(|c| c == '.');
@@ -104,7 +104,7 @@ mod tests {
     const HUB: &str = "https://huggingface.co";
 
     #[test]
-    fn people_name_a_model_in_many_ways() {
+    fn parses_all_reference_formats() {
         let quant = || Pick::Quant("Q4_K_M".to_owned());
         let file = || Pick::File("Smol-Q8_0.gguf".to_owned());
         for (text, pick) in [
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_model_of_the_hub_is_none() {
+    fn rejects_non_hub_references() {
         for text in [
             "",
             "smollm2",

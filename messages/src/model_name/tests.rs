@@ -19,7 +19,7 @@ fn id_of(text: &str, all: &[ModelInfo]) -> Result<u8, Unresolved> {
 }
 
 #[test]
-fn each_spelling_means_the_same_model() {
+fn all_spellings_resolve_to_same_model() {
     let repo = Some("org/Smol-GGUF");
     let all = [model("Smol-Q6_K_L", repo, 1), model("Smol-Q6_K", repo, 2)];
     for text in [
@@ -49,7 +49,7 @@ fn each_spelling_means_the_same_model() {
 }
 
 #[test]
-fn a_name_of_different_files_is_refused_with_a_spelling_for_each() {
+fn ambiguous_name_lists_unique_alternatives() {
     let all = [
         model("smol", Some("ann/smol"), 1),
         model("smol", Some("ben/smol"), 2),
@@ -64,7 +64,7 @@ fn a_name_of_different_files_is_refused_with_a_spelling_for_each() {
 }
 
 #[test]
-fn copies_and_names_in_another_case_are_not_ambiguous() {
+fn copies_and_exact_case_matches_are_unambiguous() {
     let all = [
         model("smol", Some("ann/smol"), 1),
         model("smol", None, 1),
@@ -76,7 +76,7 @@ fn copies_and_names_in_another_case_are_not_ambiguous() {
 }
 
 #[test]
-fn a_repository_means_any_of_its_models_unless_one_is_to_be_removed() {
+fn bare_repository_is_ambiguous_only_in_strict_mode() {
     let all = [model("a-Q4", Some("o/a"), 1), model("a-Q8", Some("o/a"), 2)];
     let any = resolve("o/a", DEFAULT_HUB, all.iter(), Quantization::Any);
     assert_eq!(any, Ok(&all[0]));
@@ -84,7 +84,7 @@ fn a_repository_means_any_of_its_models_unless_one_is_to_be_removed() {
 }
 
 #[test]
-fn a_missing_file_has_the_name_that_its_model_would_have() {
+fn derives_failed_model_name_from_reference() {
     for (reference, name) in [
         ("./gone-2.5-7b.gguf", "gone-2.5-7b"),
         ("my/tiny:1b=/blobs/sha256-ab", "my/tiny:1b"),

@@ -1,4 +1,4 @@
-//! The driver of the actor for access: its files, and the table that requests are checked against.
+//! The access actor's driver. It owns the access files and the table that authorises requests.
 
 use crate::access::{Answer, Grants, Table, Visitors};
 use crate::{QueryId, Token};
@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 pub enum Command {
     /// Send `Loaded` and `Grants`.
     Load,
-    /// Check requests against this table, until the next one or the actor's end.
+    /// Check requests against this table until it is replaced or the actor exits.
     Publish(Box<Table>),
     /// Write `visitors.json`, and send `Saved`.
     Save(Token, Box<Visitors>),
-    /// Replace the file of grants if it still has the first content. Commands write it too.
+    /// Compare and swap the grants file (expected, new), since commands also write it.
     UpdateGrants(Grants, Grants),
-    /// Pass an answer on.
+    /// Forward a response.
     Answer(QueryId, Answer),
 }

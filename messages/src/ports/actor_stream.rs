@@ -1,4 +1,4 @@
-//! The transport's streams between the exchanges of two nodes.
+//! Transport streams that connect the exchanges of two nodes.
 //!
 //! Both directions have flow control, so actors cannot crowd the transport's mailbox or the
 //! exchange's. Each side may be [`WINDOW`] batches ahead, and confirms [`CONFIRMED`] at once.
@@ -7,11 +7,11 @@ use crate::wire::latest::actors::ActorFrame;
 use crate::{LinkId, Message, NetworkId, NodeId, Token, exchange};
 use serde::{Deserialize, Serialize};
 
-/// Batches of one stream that may be unconfirmed, in each direction.
+/// Maximum unacknowledged batches per stream, in each direction.
 pub const WINDOW: usize = 8;
-/// Batches that one confirmation stands for. One for each would double the steps of a round trip.
+/// Batches per acknowledgement. Acknowledging each one would double the steps per round trip.
 pub const CONFIRMED: usize = WINDOW / 2;
-/// A batch ends with the frame that crosses this size: one window of a QUIC stream.
+/// A batch ends at the first frame that crosses this size, which is one QUIC stream window.
 pub const BATCH_BYTES: usize = 64 * 1024;
 
 /// This node's end of a stream.
@@ -21,53 +21,53 @@ pub struct Stream {
     pub network: NetworkId,
     /// The session's peer.
     pub peer: NodeId,
-    /// Unique in a boot. The exchange picks it if it opens the stream, and else the transport.
+    /// Unique within a boot. Assigned by the exchange for outbound streams, else by the transport.
     pub id: Token,
 }
 
-/// A command of the exchange. A `Write` for an unknown stream is answered by `Closed`.
+/// A command from the exchange. A `Write` to an unknown stream is answered by `Closed`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Open the stream on this link, in place of any other of the session. Frames may follow.
+    /// Open the stream on this link, replacing the session's current one. Frames may follow.
     Open(LinkId),
-    /// The same for a peer that takes wide streams, whose window follows the path.
+    /// Like `Open`, for a peer that supports wide streams, whose window adapts to the path.
     OpenWide(LinkId),
     /// Write a batch.
     Write(Vec<ActorFrame>),
-    /// The exchange takes [`CONFIRMED`] more batches.
+    /// The exchange is ready for [`CONFIRMED`] more batches.
     Read,
     /// Reset the stream.
     Close,
 }
 
-/// What happens to a stream.
+/// A stream event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// An admitted peer has opened it on this link. It replaces any other of the session. Its
-    /// window begins closed, so a peer gains nothing by opening one stream after another.
+    /// An admitted peer opened the stream on this link, replacing the session's current one. The
+    /// window starts closed, so a peer gains nothing by reopening streams.
     Accepted(LinkId),
     /// A batch has arrived.
     Frames(Vec<ActorFrame>),
-    /// [`CONFIRMED`] batches are written.
+    /// [`CONFIRMED`] batches were written.
     Written,
-    /// It has ended, or was never opened.
+    /// The stream has closed, or was never opened.
     Closed,
 }
 
 impl Stream {
-    /// The message that gives the transport a command for it.
+    /// Wraps a command for this stream in a message to the transport.
     #[must_use]
     pub const fn command(self, command: Command) -> Message {
         Message::Transport(super::transport::Command::Actors(self, command))
     }
 
-    /// The message that tells the exchange of an event.
+    /// Wraps an event of this stream in a message to the exchange.
     #[must_use]
     pub const fn event(self, event: Event) -> Message {
         Message::Exchange(exchange::Input::Stream(self, event))
     }
 
-    /// The stream that an event is about. If an event comes back, the stream has a gap and ends.
+    /// The stream that an event belongs to. A bounced event leaves a gap, so the stream is closed.
     #[must_use]
     pub const fn of(message: &Message) -> Option<Self> {
         if let Message::Exchange(exchange::Input::Stream(stream, _)) = message {

@@ -1,81 +1,81 @@
-//! An engine's part in moving the cache of a conversation. The worker decides, and the engine
-//! holds the bytes.
+//! The engine's side of KV cache transfers. The worker makes the decisions, and the engine holds
+//! the data.
 
 use crate::wire::cache::{Need, Offer, Piece, Span};
 use crate::{Digest, JobId, RequestId, Token};
 use serde::{Deserialize, Serialize};
 
-/// A command about the caches of one model.
+/// A command for one model's KV caches.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Take a snapshot of a conversation. Answered by `Offered`.
+    /// Snapshot a conversation's cache. Answered by `Offered`.
     Export(Export),
-    /// Answered by `Piece`, which is empty if the snapshot is gone.
+    /// Read part of a snapshot. Answered by `Piece`, which is empty if the snapshot is gone.
     Read(Token, Span),
-    /// Forget a snapshot.
+    /// Release a snapshot.
     Release(Token),
-    /// Keep a piece of the cache that a job copies. Answered by `Written`.
+    /// Store a piece of the cache that a job is copying. Answered by `Written`.
     Write {
         /// The job.
         job: JobId,
-        /// The size of the whole cache.
+        /// The total size of the cache.
         total: u64,
-        /// The piece's place in it.
+        /// The piece's byte range.
         span: Span,
         /// The piece.
         piece: Piece,
     },
-    /// All pieces are written: check them, and use them. Answered by `Imported`.
+    /// Verify and load the cache once all pieces are written. Answered by `Imported`.
     Import(JobId),
-    /// Forget a job's pieces.
+    /// Discard a job's pieces.
     Discard(JobId),
-    /// Begin to read a job's prompt, without waiting for its cache any longer.
+    /// Stop waiting for the job's cache and start prefill.
     Proceed(JobId),
 }
 
-/// The conversation that a permit names.
+/// The conversation to export, as identified by a permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Export {
-    /// Names the snapshot.
+    /// The snapshot's id.
     pub token: Token,
-    /// Its tenant.
+    /// The conversation's tenant.
     pub tenant: Digest,
-    /// Its last request.
+    /// The conversation's last request.
     pub request: RequestId,
-    /// What the target can use.
+    /// The target's requirements.
     pub need: Need,
 }
 
-/// What an engine reports about caches. One that cannot move them reports none of this.
+/// A cache event from an engine. Engines that cannot transfer caches send none.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Event {
-    /// A job has read enough to be worth a copy.
+    /// The job's cache is large enough to be worth copying.
     Keeps(JobId),
-    /// After `Began` of a job that names a source. The job waits for `Import` or `Proceed`.
+    /// Follows `Began` for a job with a cache source. The job waits for `Import` or `Proceed`.
     Wants(JobId, Option<Wanted>),
-    /// The size of a snapshot; `None` if the conversation is gone, or of no use to the target.
+    /// The snapshot's size, or `None` if the conversation is gone or the target cannot use it.
     Offered(Token, Option<Offer>),
     /// A part of a snapshot.
     Piece(Token, Span, Piece),
-    /// A piece has left the queues.
+    /// A piece was written and has left the queues.
     Written(JobId, Span),
-    /// The job has so many tokens from its copy; 0 if that was damaged or of no use.
+    /// The number of tokens restored from the copy; 0 if it was corrupt or unusable.
     Imported(JobId, u32),
 }
 
-/// What a job can take from a copy.
+/// A job's requirements for a copied cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
-    /// Its format, and the tokens that are cached here.
+    /// The cache format, and the tokens already cached locally.
     pub need: Need,
-    /// All its tokens.
+    /// The job's total token count.
     pub tokens: u32,
-    /// No cache that fits the context is larger.
+    /// The maximum size of a cache that fits the context.
     pub bytes_max: u64,
 }
 
 impl Event {
-    /// The job that it is about, if any.
+    /// The job that the event refers to, if any.
     #[must_use]
     pub const fn job(&self) -> Option<JobId> {
         match self {

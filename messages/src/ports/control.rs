@@ -1,4 +1,4 @@
-//! The control socket: what the command line asks a running node.
+//! The control socket, through which the CLI talks to a running node.
 
 use crate::bounded::{Label, List};
 use crate::gossip_store::Shared;
@@ -9,39 +9,39 @@ use crate::{NetworkId, NodeId, QueryId, TicketKey, Wall, steward};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// What the control socket may be told.
+/// A message to the control socket's driver.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// The answer to a query that it passed on.
+    /// The response to a query that the driver forwarded.
     Answer {
-        /// Which.
+        /// The correlation id.
         query: QueryId,
-        /// The answer.
+        /// The response.
         answer: Box<Answer>,
     },
-    /// From the transport: a connected peer asks what the control socket may be asked. It waits for
+    /// From the transport: a control request from a connected peer, which waits for an
     /// [`Answer`](super::transport::Command::Answer).
     Asked {
-        /// Names the answer.
+        /// The correlation id.
         ask: u64,
-        /// The peer, as its connection proves.
+        /// The peer, authenticated by its connection.
         peer: NodeId,
-        /// The question.
+        /// The encoded request.
         request: Bytes,
     },
-    /// From the roster of a community's owner: it revoked a ticket of this name that it did not
-    /// know, and so removed its holder.
+    /// From a community owner's roster: it revoked an unknown ticket with this name, removing the
+    /// holder.
     Removed(Label<NAME_BYTES_MAX>),
-    /// From the steward: ask the relay of this community for a ticket, and join if it is a new one.
+    /// From the steward: request a ticket from this community's relay, and join if it is new.
     Readmit(NetworkId),
-    /// From the steward, for the log: it has ended a change that was interrupted, or that has left
-    /// members without their new tickets. The user may not be waiting any more.
+    /// From the steward, for the log: it finished a change that was interrupted or that left
+    /// members without new tickets. The user may have stopped waiting.
     Changed {
         /// The network.
         network: NetworkId,
-        /// Whether it was interrupted.
+        /// Whether the change was interrupted.
         is_resumed: bool,
-        /// The members who were to get a new ticket, and have not taken one.
+        /// Members that have not accepted their replacement tickets.
         without_ticket: Vec<NodeId>,
         /// Why a ticket was not revoked.
         error: Option<steward::Error>,
@@ -50,38 +50,38 @@ pub enum Command {
     Measure,
 }
 
-/// An answer for a user.
+/// A response to a user request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Answer {
-    /// The node as it is.
+    /// The node's current state.
     Snapshot(Snapshot),
-    /// A ticket's text.
+    /// An encoded ticket.
     Ticket(String),
     /// The tickets that this node issued.
     Tickets(Vec<TicketRow>),
-    /// What members share.
+    /// The shared records and settings.
     Shared(Box<Shared>),
-    /// Done, durably.
+    /// The change is applied and durable.
     Done,
-    /// Not done.
+    /// The request was rejected.
     Refused(Label<REASON_BYTES_MAX>),
-    /// A code is open, on the local network and at these relays.
+    /// The code is active on the local network and at these relays.
     Offered(List<Label<RELAY_URL_BYTES_MAX>, RELAYS_MAX>),
-    /// Not done: somebody else has changed the same. It is to be read again.
+    /// Rejected because of a concurrent change. Read again and retry.
     Changed,
-    /// A peer's answer to a question for it.
+    /// A peer's response to a remote request.
     Remote(Bytes),
-    /// A peer's answer about the files of a model.
+    /// A peer's response to a model file request.
     File(FileAnswer),
-    /// In force, but not durable yet: the write failed, and is tried again.
+    /// Applied but not yet durable: the write failed and will be retried.
     Unsaved,
-    /// From the lender: the rules in force.
+    /// From the lender: the current rules.
     Rules(Box<Result<crate::lender::Status, super::lending_store::StoreError>>),
     /// From the library.
     Library(Box<crate::library::Answer>),
     /// From the downloader.
     Downloads(Box<crate::downloader::Answer>),
-    /// From the splitter: a sentence for each name in `with`.
+    /// From the splitter: one sentence per name in `with`.
     Helpers(Vec<String>),
     /// From the steward.
     Steward(Box<steward::Answer>),
@@ -94,16 +94,16 @@ pub enum Answer {
 /// One issued ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TicketRow {
-    /// Its key: what `ticket revoke` takes.
+    /// The ticket's key, as accepted by `ticket revoke`.
     pub ticket: TicketKey,
-    /// What it was called.
+    /// The ticket's name.
     pub name: Label<NAME_BYTES_MAX>,
-    /// When it was made.
+    /// The issue time.
     pub issued: Wall,
-    /// When the membership ends.
+    /// When the membership expires.
     pub expires: Option<Wall>,
-    /// Whether it makes controllers.
+    /// Whether its holders become controllers.
     pub controls: bool,
-    /// Whether it was withdrawn.
+    /// Whether the ticket was revoked.
     pub revoked: bool,
 }

@@ -1,4 +1,4 @@
-//! An engine on one device.
+//! Commands and events of a device's inference engine.
 
 use crate::bounded::{Label, List};
 use crate::limits::{MODELS_MAX, REASON_BYTES_MAX};
@@ -11,130 +11,128 @@ use serde::{Deserialize, Serialize};
 /// A command to an engine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Report what is served. Answered by Ready or Failed, now or when it is known. The engine
-    /// forgets every job: a worker that attaches has none.
+    /// Report the served models. Answered by Ready or Failed once known. The engine drops all jobs,
+    /// since a newly attached worker has none.
     Attach,
-    /// Render and read a prompt and the resumed tokens. Answered by Began or Rejected.
+    /// Render and prefill a prompt and any resumed tokens. Answered by Began or Rejected.
     Begin(Box<Job>),
-    /// Draw the next token of these jobs. Answered by Stepped, with one entry for each job, as soon
-    /// as there is a result for one of them.
+    /// Decode the next token of these jobs. Answered by Stepped, with one entry per job, as soon as
+    /// any of them has a result.
     Step(Vec<JobId>),
-    /// Forget this job; no effect where it is unknown.
+    /// Drop this job. Ignored if the job is unknown.
     End(JobId),
-    /// From the splitter, about the run with this token. Only the engine of a split model gets it.
+    /// From the splitter: an update for the run with this token. Only for split model engines.
     Split(crate::Token, crate::splitter::Update),
-    /// From the scheduler. An engine that has one gets no commands from the worker.
+    /// From the scheduler. An engine with a scheduler receives no commands from the worker.
     Processes(super::processes::Command),
-    /// About the caches of a model, which need not be in memory.
+    /// A KV cache command for a model, which need not be loaded.
     Cache(ModelId, super::cache::Command),
 }
 
-/// What an engine reports to its worker.
+/// An event from an engine to its worker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Event {
-    /// A real one-token inference of each model succeeded.
+    /// Every model passed a real one-token inference test.
     Ready {
-        /// What is served.
+        /// The served models.
         models: List<ModelAdvert, MODELS_MAX>,
     },
-    /// The engine cannot serve; it may become Ready later by itself. All jobs are lost.
+    /// The engine cannot serve, and all jobs are lost. It may recover and report Ready later.
     Failed {
-        /// Why, for users.
+        /// The reason shown to users.
         why: Label<REASON_BYTES_MAX>,
     },
-    /// A job's prompt was turned into tokens: it may be stepped.
+    /// A job's prompt was tokenised, and the job can be stepped.
     Began {
         /// The job.
         job: JobId,
-        /// Digest of the prompt's tokens, resumed ones not included.
+        /// The digest of the prompt's tokens, excluding resumed ones.
         prompt: Digest,
-        /// How many tokens the prompt has.
+        /// The number of prompt tokens.
         prompt_tokens: u32,
     },
-    /// A job cannot be done.
+    /// A job was rejected.
     Rejected {
         /// The job.
         job: JobId,
-        /// Why.
+        /// The reason.
         why: Refusal,
     },
-    /// A step is done.
+    /// The results of a step.
     Stepped(Vec<Stepped>),
-    /// The engine's loop makes progress, though nothing else is reported: a long prompt is being
-    /// read.
+    /// A liveness signal while there is nothing else to report, as during a long prefill.
     Beacon {
         /// Chunks of work done since the engine started.
         steps: u64,
     },
-    /// After Ready: where its models run, and which configured models are not served.
+    /// After Ready: where the models run, and which configured models are not served.
     Note {
-        /// For users.
+        /// The text shown to users.
         text: Label<REASON_BYTES_MAX>,
     },
-    /// Before a job's first token: some of its prompt was read for an earlier one.
+    /// Before a job's first token: a prefix of its prompt was already cached.
     Reused {
         /// The job.
         job: JobId,
-        /// How many of the prompt's tokens.
+        /// The number of cached prompt tokens.
         tokens: u32,
     },
-    /// Before a job's last token or its end: the counts of a server whose pieces are not tokens.
+    /// Before a job's last token or end: usage from a server whose chunks are not tokens.
     Usage {
         /// The job.
         job: JobId,
-        /// Its tokens.
+        /// The token counts.
         usage: Usage,
     },
-    /// Models that are being read, or wait for that: none of them is served yet. The next Ready or
-    /// Loading replaces them.
+    /// Models that are loading or queued to load, and not yet served. Replaced by the next Ready or
+    /// Loading.
     Loading {
-        /// As they will be offered, as far as that is known.
+        /// Provisional adverts for the models.
         models: List<ModelAdvert, MODELS_MAX>,
     },
-    /// From now on only this network may use its models, because members of it help to compute
-    /// them.
+    /// Restricts the engine's models to this network, because its members help to run them.
     Network(NetworkId),
-    /// Before Failed: the model that waits for helpers, with the reason in its details, or that
-    /// none does any more. The next Ready or Loading replaces it too.
+    /// Before Failed: the model that is waiting for helpers, with the reason in its details, or
+    /// `None` to clear it. Also replaced by the next Ready or Loading.
     Waiting(Option<Box<ModelAdvert>>),
-    /// Between Began and a job's first token: how much of its prompt has been read.
+    /// Between Began and a job's first token: prefill progress.
     Progress {
         /// The job.
         job: JobId,
-        /// Tokens read so far, including cached and resumed ones.
+        /// Tokens prefilled so far, including cached and resumed ones.
         tokens: u32,
     },
-    /// More of a tool call that the job's tokens hold back until it is complete.
+    /// The next chunk of a tool call whose tokens are held back until it is complete.
     Preview {
         /// The job.
         job: JobId,
         /// The next bytes of the call's JSON, at most [`crate::limits::PREVIEW_BYTES_MAX`].
         text: Text,
     },
-    /// About a cache that moves.
+    /// A KV cache transfer event.
     Cache(super::cache::Event),
     /// A model is being unloaded, so its answers should move to another provider.
     Unloading(ModelId),
 }
 
-/// One job's part of a step.
+/// One job's result in a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stepped {
     /// The job.
     pub job: JobId,
-    /// What it drew.
+    /// The result.
     pub drawn: Drawn,
 }
 
-/// What a step drew for a job.
+/// The result of a decode step for one job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Drawn {
     /// The next token.
     Token(TokenPiece),
-    /// Nothing yet: other jobs were faster. It is to be stepped again.
+    /// No token yet, because other jobs were faster. Step the job again.
     Later,
-    /// The answer is over.
+    /// Generation has finished.
     End(EndReason),
-    /// The job cannot go on.
+    /// The job failed.
     Failed(Refusal),
 }

@@ -1,4 +1,4 @@
-//! The downloader's driver: the hub's HTTP, the files of downloads, and the list of downloads.
+//! The downloader's driver: HTTP requests to the hub, downloaded files, and the download list.
 
 use crate::downloader::{Downloaded, Failure};
 use crate::model_name::HubName;
@@ -6,138 +6,137 @@ use crate::{Micros, ModelId, Token};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A command of the downloader.
+/// A command from the downloader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// End all jobs: they belong to an earlier downloader.
+    /// Cancel all jobs left over from the downloader's previous incarnation.
     Reset,
-    /// Read the list, without the downloads whose files were deleted. Answered by `Loaded`.
+    /// Load the list, omitting downloads whose files were deleted. Answered by `Loaded`.
     Load,
-    /// Replace the list, durably. Answered by `Saved` with this token.
+    /// Durably replace the list. Answered by `Saved` with this token.
     Save(Token, Vec<Unfinished>),
-    /// The next operation of a job. Those of one job run in order.
+    /// Run an operation for a job. Each job's operations run in order.
     Work(Token, Operation),
-    /// End a job, and release its file.
+    /// End a job and release its file.
     End(Token),
 }
 
-/// A download that continues after a restart.
+/// A download to resume after a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unfinished {
-    /// What its user has written.
+    /// The text that the user entered.
     pub asked: String,
-    /// Its first file below the folder of downloads, once that is begun.
+    /// The first file's path relative to the downloads folder, once it has started.
     pub file: Option<String>,
 }
 
-/// One step of a job. Each can also be answered by [`Outcome::Failed`].
+/// One step of a job. Any operation may be answered by [`Outcome::Failed`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
-    /// Find out what a text means. Answered by `Resolved`.
+    /// Resolve the user's text to a model. Answered by `Resolved`.
     Resolve(String),
-    /// Check that the disk has room for these files. The later operations are about them.
+    /// Check that there is disk space for these files. Later operations refer to them.
     Begin(Box<Plan>),
-    /// Lock this file, and read what is there. Answered by `Opened`, `Locked` or `Finished`.
+    /// Lock this file and read any existing data. Answered by `Opened`, `Locked` or `Finished`.
     Open(usize),
-    /// Add what the open file lacks of a piece that begins at this byte. Answered by `Written`.
+    /// Append the missing part of a piece that starts at this offset. Answered by `Written`.
     Append(u64, Bytes),
-    /// Add what one connection to the hub brings. Answered by any `Written`, then `Disconnected`.
+    /// Download over one hub connection. Answered by zero or more `Written`, then `Disconnected`.
     Connect,
-    /// Compare the open file with its digest, and give it its name. Answered by `Finished` or
-    /// `Damaged`.
+    /// Verify the open file's digest and rename it into place. Answered by `Finished` or `Damaged`.
     Finish,
-    /// All files are there. Delete them unless they are this model. Answered by `Complete` or
-    /// `Damaged`.
+    /// Check the complete files against this model id, and delete them on a mismatch. Answered by
+    /// `Complete` or `Damaged`.
     Complete(Option<ModelId>),
 }
 
-/// The files of a download.
+/// The files to download.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What users are shown.
+    /// The title shown to users.
     pub title: String,
-    /// What they should know about the choice.
+    /// A warning for users about the selected files.
     pub warning: Option<String>,
-    /// The hub's repository; nothing if only members have the files.
+    /// The hub repository, or `None` if only members have the files.
     pub repo: Option<String>,
-    /// Where they go, below the folder of downloads.
+    /// The destination, relative to the downloads folder.
     pub folder: String,
     /// The weights in order, then any projector and draft model.
     pub files: Vec<RemoteFile>,
-    /// How many of them are weights.
+    /// The number of weight files.
     pub weights: usize,
 }
 
-/// A file of a repository, or of a member.
+/// A file in a repository or on a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteFile {
-    /// Where it is in the repository.
+    /// The path within the repository.
     pub path: String,
-    /// Its length.
+    /// The size in bytes.
     pub bytes: u64,
-    /// The SHA-256 of its content, in hexadecimal. The hub knows it of all large files.
+    /// The SHA-256 in hex. The hub provides it for all large files.
     pub sha256: Option<String>,
 }
 
-/// The folder among the downloads for copies from members. No organisation has such a name.
+/// The downloads subfolder for copies from members. Cannot clash with an organisation's name.
 pub const MEMBERS_FOLDER: &str = "_members";
 
-/// A message of the fetcher.
+/// An event from the fetcher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// The list.
+    /// The stored download list.
     Loaded(Vec<Unfinished>),
-    /// Whether the list is written.
+    /// Whether the list was saved.
     Saved(Token, bool),
-    /// What came of an operation of this job.
+    /// The outcome of one of this job's operations.
     Worked(Token, Outcome),
 }
 
-/// What came of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// What the text means.
+    /// The resolved model.
     Resolved(Resolved),
-    /// The file is locked for this job, and has so many bytes.
+    /// The file is locked for this job, and has this size.
     Opened(u64),
-    /// Another job or program writes the file, which has so many bytes.
+    /// Another job or process is writing the file, which has this size.
     Locked(u64),
-    /// The open file has so many bytes.
+    /// The open file's new size.
     Written(u64),
-    /// The connection to the hub is over.
+    /// The hub connection has closed.
     Disconnected(Disconnect),
-    /// The file is whole, and has its name.
+    /// The file is complete and renamed into place.
     Finished,
-    /// It is not what it should be, and is deleted.
+    /// Verification failed, and the data was deleted.
     Damaged,
-    /// The model is there.
+    /// The model is fully downloaded.
     Complete(Downloaded),
     /// The job cannot continue.
     Failed(Failure),
 }
 
-/// What a user's text means.
+/// The result of resolving a user's text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Resolved {
-    /// A model that is there already.
+    /// The model is already on disk.
     OnDisk(Downloaded),
-    /// A name that only members can know.
+    /// A bare name, which only members can resolve.
     Name,
-    /// Files of the hub, and what the user should know about that hub.
+    /// Files on the hub, with an optional note for the user about that hub.
     Hub(Box<Plan>, Option<String>),
-    /// A repository that the hub does not list, and why.
+    /// The hub did not list this repository, for the given reason.
     Unlisted(HubName, String),
 }
 
-/// Why a connection to the hub is over.
+/// Why a hub connection closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Disconnect {
-    /// The hub has ended it.
+    /// The hub closed the connection.
     Ended,
-    /// The hub sends no parts of files, or has another version. The file is empty again.
+    /// The hub does not support range requests, or the file changed. The local file was emptied.
     FromTheStart,
-    /// The hub asks for a pause.
+    /// The hub asked for a backoff.
     Busy(Micros, String),
-    /// It was cut, or never came about.
+    /// The connection was dropped or never established.
     Cut(String),
 }

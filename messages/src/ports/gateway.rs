@@ -1,4 +1,4 @@
-//! The HTTP server. Its own events start requests and go to them.
+//! Commands to the HTTP server. Its own events start requests and are sent to them.
 
 use crate::bounded::List;
 use crate::limits::LISTED_MAX;
@@ -13,22 +13,22 @@ use serde::{Deserialize, Serialize};
 /// A command to the HTTP server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// A provider accepted the job: the response may begin.
+    /// A provider accepted the job, so the response can begin.
     Started {
         /// The request.
         request: RequestId,
-        /// The node that serves it.
+        /// The serving node.
         served_by: NodeId,
-        /// The model that serves it.
+        /// The serving model.
         model: Box<ModelAdvert>,
-        /// How many tokens the prompt has.
+        /// The number of prompt tokens.
         prompt_tokens: u32,
     },
-    /// More text: whole characters only.
+    /// The next chunk of text. Never splits a character.
     Delta {
         /// The request.
         request: RequestId,
-        /// Bytes of text sent before it: the next Delta reveals a lost one.
+        /// The chunk's byte offset in the answer, so that a lost Delta can be detected.
         offset: u64,
         /// The text.
         text: Text,
@@ -37,64 +37,65 @@ pub enum Command {
     Finished {
         /// The request.
         request: RequestId,
-        /// Why it ended.
+        /// The finish reason.
         reason: EndReason,
-        /// Tokens spent.
+        /// The token usage.
         usage: Usage,
-        /// Bytes of text sent in all: this reveals a lost last Delta.
+        /// The total bytes of text sent, so that a lost final Delta can be detected.
         total: u64,
-        /// How many providers contributed to the answer, and whether that changed it.
+        /// How many providers contributed, and whether that affected the output.
         resumption: Resumption,
-        /// Which of the request's stops ended it; nothing where none did.
+        /// The index of the stop string that matched, if any.
         stop: Option<u16>,
     },
-    /// The request failed: there is no (more) answer.
+    /// The request failed. No more output follows.
     Failed {
         /// The request.
         request: RequestId,
-        /// Why.
+        /// The reason.
         why: Failure,
     },
-    /// The models that a client may name. The server answers from this list.
-    /// Those that are read for the first time come last, and are for no list.
+    /// The models available to clients, from which the server answers. Models loading for the first
+    /// time come last and are hidden from listings.
     Models(List<ModelAdvert, LISTED_MAX>),
-    /// The answer to a user's request about records, or to a snapshot query.
+    /// The response to a records request or a snapshot query.
     Answer {
-        /// The query that it answers.
+        /// The correlation id.
         query: QueryId,
-        /// The answer.
+        /// The response.
         answer: Box<Answer>,
     },
-    /// Another provider goes on with the answer.
+    /// Another provider has taken over the answer.
     Moved {
         /// The request.
         request: RequestId,
-        /// The node that serves it now.
+        /// The new serving node.
         served_by: NodeId,
     },
-    /// Before `Started` or `Moved`: that provider answers without some parameters.
+    /// Before `Started` or `Moved`: the provider ignores some parameters.
     Ignored {
         /// The request.
         request: RequestId,
-        /// Their names, with commas between them.
+        /// The comma-separated parameter names.
         names: crate::Label<{ crate::limits::REASON_BYTES_MAX }>,
     },
-    /// From the lender: whether a request may begin.
+    /// From the lender: the admission decision for a request.
     Verdict {
         /// The request.
         request: RequestId,
         /// The verdict.
         verdict: crate::lender::Verdict,
     },
-    /// From the lender, once it has its rules: tell it the models.
+    /// From the lender, once its rules are loaded: requests the model list.
     LenderReady,
-    /// From an application actor: ask a model, and send back its whole answer under this id.
+    /// From an application actor: run a chat, and reply with the complete answer under this id.
     Chat(ActorName, u64, Box<Chat>),
-    /// From an application actor: it has given that chat up.
+    /// From an application actor: cancel this chat.
     CancelChat(ActorName, u64),
-    /// News for a client that waits for text. It is answered by `Taken`, like a Delta.
+    /// A status update for a client that is waiting for text. Acknowledged by `Taken`, like a
+    /// Delta.
     Interim(RequestId, Interim),
-    /// These nodes were sent the request, although neither `Started` nor `Moved` names them.
+    /// Nodes that received the request but are not reported by `Started` or `Moved`.
     Seen {
         /// The request.
         request: RequestId,
@@ -103,63 +104,63 @@ pub enum Command {
         /// Whether they are the helpers of a split model.
         are_helpers: bool,
     },
-    /// From an application actor: like `Chat`, with events before the answer.
+    /// From an application actor: like `Chat`, but streams events before the answer.
     StreamChat(ActorName, u64, Box<ChatRequest>),
-    /// From an application actor: it has taken the last events of that chat.
+    /// From an application actor: it is ready for this chat's next events.
     ContinueChat(ActorName, u64),
-    /// From an application actor: from now on, only these may see that chat.
+    /// From an application actor: restrict this chat to the given audience from now on.
     NarrowChat(ActorName, u64, crate::Audience),
-    /// This provider is about to get the request, and would pass it to an upstream server that is
-    /// not known to be its owner's. It is sent only where computers are named early.
+    /// This provider is about to receive the request, and would forward it to an upstream server
+    /// that may belong to a third party. Sent only if the request has `names_early`.
     Forwarded(RequestId, NodeId),
-    /// The provider that has just accepted is a released one, which does not name its helpers. The
-    /// gateway takes them from the list of models.
+    /// The provider that just accepted runs an older release that does not report its helpers. The
+    /// gateway gets them from the model list.
     FollowHelpers(RequestId),
 }
 
-/// What happens while an answer has no new text. The answer is complete without it.
+/// A status update while an answer has no new text. It is not part of the answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Interim {
-    /// The provider is reading the prompt.
+    /// The provider is prefilling the prompt.
     Reading {
-        /// How much of it has been read.
+        /// The prefill progress.
         percent: u8,
-        /// The estimated time for the rest.
+        /// The estimated time remaining.
         left: Option<Micros>,
     },
-    /// More of the JSON of a tool call that later text will contain.
+    /// The next chunk of a tool call's JSON, which later text will contain in full.
     Preview(Text),
-    /// The computer that has the model is being woken. This comes before `Started`.
+    /// The computer that has the model is being woken. Precedes `Started`.
     Waking {
-        /// What users call it.
+        /// The computer's display name.
         name: crate::Name,
-        /// The time until the request gives up.
+        /// The time until the request times out.
         left: Micros,
     },
 }
 
-/// How an answer came together.
+/// Failover statistics for an answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resumption {
-    /// Providers that contributed tokens.
+    /// The number of providers that contributed tokens.
     pub providers: u32,
-    /// Whether the text is what one provider alone would have produced.
+    /// Whether the text is identical to what a single provider would have produced.
     pub exact: bool,
 }
 
-/// Where a Delta stands to the text that was taken before it.
+/// A Delta's position relative to the text already received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// It comes next.
+    /// The Delta directly follows the received text.
     Next,
-    /// All of it was taken before.
+    /// The Delta is a duplicate.
     Repeat,
-    /// Text before it is missing, or it repeats a part and goes on: nothing sends that.
+    /// Earlier text is missing, or the Delta partly overlaps it, which no sender does.
     Gap,
 }
 
 impl Place {
-    /// The place of `len` bytes at `offset`, after `taken` bytes without a gap.
+    /// Classifies `len` bytes at `offset`, given `taken` contiguous bytes received so far.
     #[must_use]
     pub fn of(taken: u64, offset: u64, len: usize) -> Self {
         let end = u64::try_from(len)
@@ -174,7 +175,7 @@ impl Place {
 }
 
 impl Command {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

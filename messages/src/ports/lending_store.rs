@@ -1,101 +1,101 @@
-//! The files of the lender: its rules, and the usage of each day. Commands run in order.
+//! Storage for the lender's rules and daily usage. Commands run in order.
 
 use crate::lending::{Day, Row, Rules};
 use crate::{ModelId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A command of the lender to its store.
+/// A command from the lender to its store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Read the rules, and the usage of these days. The answer is [`Loaded`].
+    /// Load the rules and the usage of these days. Answered by [`Loaded`].
     Load {
-        /// Names the answer.
+        /// The correlation id.
         token: Token,
         /// The days.
         days: Vec<Day>,
     },
-    /// Write. The answer is [`Saved`].
+    /// Persist changes. Answered by [`Saved`].
     Save(Box<Save>),
-    /// The terms have changed. The store passes them on to the part of the node that shares files,
-    /// which has no mailbox.
+    /// The terms have changed. The store forwards them to the file sharing code, which has no
+    /// mailbox.
     Terms(Terms),
 }
 
-/// What the owner lends at the moment, besides answers.
+/// The current terms for lending resources other than inference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// Whether the owner lends nothing.
+    /// Whether all lending is suspended.
     pub is_held: bool,
-    /// Bytes of memory for parts of members' models. `None`: the user has turned that off.
+    /// Bytes of memory lent for members' split models, or `None` if the user has disabled this.
     pub memory: Option<u64>,
 }
 
 impl Terms {
-    /// The terms while the rules are not known. They lend no byte, but keep the stored stages.
+    /// The terms while the rules are unknown: lend nothing, but keep stored stages.
     pub const NOTHING: Self = Self {
         is_held: true,
         memory: Some(0),
     };
 }
 
-/// All rows of one day.
+/// One day's usage rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DayRows {
     /// The day.
     pub day: Day,
-    /// Its rows.
+    /// The day's rows.
     pub rows: Vec<Row>,
 }
 
-/// What is to be written.
+/// A batch of changes to persist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Save {
-    /// Names the answer.
+    /// The correlation id.
     pub token: Token,
-    /// The rules, if they have changed. If the write fails, the store keeps them in memory for the
-    /// next load, so that they outlast a restart of the lender.
+    /// The rules, if changed. If the write fails, the store keeps them in memory for the next load,
+    /// so that they survive a lender restart.
     pub rules: Option<Rules>,
     /// The days that have changed.
     pub days: Vec<DayRows>,
-    /// The names of models.
+    /// Model names by id.
     pub models: BTreeMap<ModelId, String>,
 }
 
-/// What was read.
+/// The result of a load.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loaded {
-    /// Of the command.
+    /// The command's correlation id.
     pub token: Token,
     /// The rules.
     pub rules: Result<Rules, StoreError>,
-    /// Whether they come from the store's memory, because their last write failed.
+    /// Whether the rules came from memory because their last write failed.
     pub is_unsaved: bool,
-    /// Each day that was asked for. A day that cannot be read is empty.
+    /// The requested days. Unreadable days are empty.
     pub days: Vec<DayRows>,
 }
 
-/// How a write went.
+/// The result of a save.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
-    /// Of the command.
+    /// The command's correlation id.
     pub token: Token,
-    /// The write of the rules.
+    /// The result of writing the rules.
     pub rules: Result<(), StoreError>,
-    /// The write of the usage.
+    /// The result of writing the usage.
     pub usage: Result<(), StoreError>,
 }
 
-/// Why the lender's files cannot be used. The texts name the file and the system's error.
+/// A failure to access the lender's files. Messages include the file and the OS error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StoreError {
     /// The rules cannot be read.
     #[error("{0}")]
     Unreadable(String),
-    /// A write has failed.
+    /// A write failed.
     #[error("{0}")]
     Unwritten(String),
-    /// The store is down, or its disk hangs.
+    /// The store is down or its disk is unresponsive.
     #[error("The sharing rules and usage could not be read or saved. Try again in a moment.")]
     Unreachable,
 }
