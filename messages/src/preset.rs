@@ -1,5 +1,5 @@
-//! What a model brings with it for requests that leave things open: the sampling that its file
-//! recommends, and what Ollama keeps for one of its names. It is no part of the model's id.
+//! A model's default request parameters: the sampling settings recommended by its file, and
+//! Ollama's settings for one of its names. Presets do not affect the model's id.
 
 mod records;
 #[cfg(test)]
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// The stop strings of one request.
 pub type Stops = List<Label<STOP_BYTES_MAX>, STOPS_MAX>;
 
-/// Something that both a request and a preset can set. Records carry these numbers.
+/// A parameter that either a request or a preset can set. The discriminants appear in records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "they are the parameters of these names")]
 pub enum Parameter {
@@ -37,7 +37,7 @@ pub enum Parameter {
 }
 
 impl Parameter {
-    /// Those that are numbers, with their names in Ollama's and llama.cpp's APIs.
+    /// The numeric parameters, with their names in the Ollama and llama.cpp APIs.
     pub const NUMBERS: [(Self, &str); 12] = [
         (Self::Temperature, "temperature"),
         (Self::TopP, "top_p"),
@@ -53,7 +53,7 @@ impl Parameter {
         (Self::MaxTokens, "num_predict"),
     ];
 
-    /// Fractions are kept in millionths.
+    /// Fractions are stored in millionths.
     const fn scale(self) -> f64 {
         match matches!(
             self,
@@ -65,36 +65,36 @@ impl Parameter {
     }
 }
 
-/// The parameters that a client has set itself.
+/// The set of parameters that a client specified explicitly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Given(u16);
 
 impl Given {
-    /// Adds one.
+    /// Marks a parameter as specified.
     pub const fn insert(&mut self, parameter: Parameter) {
         self.0 |= 1 << parameter as u16;
     }
 
-    /// Whether the client has set this one.
+    /// Whether the client specified this parameter.
     #[must_use]
     pub const fn contains(self, parameter: Parameter) -> bool {
         self.0 & (1 << parameter as u16) != 0
     }
 }
 
-/// Values by the number of their [`Parameter`]. Numbers of later versions are skipped.
+/// Values keyed by [`Parameter`] discriminant. Unknown ones from later versions are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Values(List<(u8, i64), 32>);
 
 impl Values {
-    /// Sets a value, unless it is no finite number.
+    /// Sets a value, or clears it if `value` is not finite.
     pub fn set(&mut self, parameter: Parameter, value: f64) {
         let new = (parameter as u8, (value * parameter.scale()).round() as i64);
         let others = self.0.iter().copied().filter(|(it, _)| *it != new.0);
         self.0 = List::truncated(others.chain(value.is_finite().then_some(new)));
     }
 
-    /// The values with the names of their parameters.
+    /// The values with their parameter names.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, f64)> {
         let all = Parameter::NUMBERS.into_iter();
         all.filter_map(|(it, name)| Some((name, self.get(it)? as f64 / it.scale())))
@@ -106,30 +106,30 @@ impl Values {
     }
 }
 
-/// The defaults of a model under one of its names.
+/// A model's defaults under one of its names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preset {
-    /// The file's `general.sampling.*`, which hold under every name.
+    /// The file's `general.sampling.*` values, which apply under every name.
     pub of_file: Values,
-    /// The name's own values, which override those.
+    /// Values specific to this name, which override the file's.
     pub of_name: Values,
     /// The name's stop strings.
     pub stops: Stops,
     /// The name's system prompt.
     pub system: Text,
-    /// Messages that precede every chat under the name.
+    /// Messages prepended to every chat under this name.
     pub messages: List<ChatMessage, MESSAGES_MAX>,
 }
 
-/// A preset as an advert has it. Adverts are short, so a long preset has records of its own.
+/// A preset within an advert. Adverts are small, so large presets use separate records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Advertised {
-    /// The model has none.
+    /// The model has no preset.
     #[default]
     None,
-    /// The preset itself.
+    /// The preset, inline.
     Whole(Box<Preset>),
-    /// Its [`Preset::key`].
+    /// The preset's [`Preset::key`].
     Key(u64),
 }
 
@@ -143,7 +143,7 @@ impl From<Preset> for Advertised {
 }
 
 impl Advertised {
-    /// The preset, if it is at hand.
+    /// The preset, if it is inline.
     #[must_use]
     pub fn get(&self) -> Option<&Preset> {
         match self {
@@ -152,7 +152,7 @@ impl Advertised {
         }
     }
 
-    /// Leaves only the key of a preset that has more than so many bytes.
+    /// Replaces the preset with its key if it exceeds `bytes_max`.
     pub fn shorten(&mut self, bytes_max: usize) {
         if let Some(preset) = self.get().filter(|it| it.encode().len() > bytes_max) {
             *self = Self::Key(preset.key());
@@ -161,19 +161,19 @@ impl Advertised {
 }
 
 impl Preset {
-    /// Its bytes in records.
+    /// Encodes the preset for storage in records.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         postcard::to_stdvec(self).unwrap_or_default()
     }
 
-    /// Identifies it among the presets of one provider.
+    /// Identifies the preset among those of one provider.
     #[must_use]
     pub fn key(&self) -> u64 {
         Digest::of("mesh-node preset v1", &[&self.encode()]).short()
     }
 
-    /// The part that holds where a request does not name the model.
+    /// The part that applies when a request does not name the model.
     #[must_use]
     pub fn unnamed(&self) -> Self {
         Self {
@@ -182,7 +182,7 @@ impl Preset {
         }
     }
 
-    /// The lowest level of a provider that applies all of it.
+    /// The lowest provider level that supports the whole preset.
     #[must_use]
     pub fn level(&self) -> JobLevel {
         let mut options = Options::default();
@@ -192,7 +192,8 @@ impl Preset {
         JobLevel::applying(&options)
     }
 
-    /// Fills in what the client has left open. Values come from members, so each is clamped.
+    /// Fills in parameters that the client left unset. Values come from members, so they are
+    /// clamped.
     pub fn fill(&self, seed: &mut Seed) {
         let (given, output) = (seed.given, seed.options.output);
         if let Prompt::Chat(messages) = &mut seed.prompt {
@@ -258,13 +259,13 @@ impl Preset {
         }
     }
 
-    /// A chat that begins with the system prompt, unless it has its own, and then the messages.
+    /// Prepends the preset's system prompt, unless the chat has its own, and the preset's messages.
     fn before(&self, chat: &[ChatMessage], given: Given) -> List<ChatMessage, MESSAGES_MAX> {
         let leading = chat.iter().take_while(|it| it.role == Role::System).count();
         let mut all = chat[..leading].to_vec();
         if !given.contains(Parameter::System) && !self.system.is_empty() {
             let system = self.system.clone();
-            // The description of tools has to stay in the first message.
+            // The tool descriptions must stay in the first message.
             match all.first_mut() {
                 Some(first) if first.content.0.starts_with(TOOLS_OPEN.as_bytes()) => {
                     first.content =
@@ -280,7 +281,7 @@ impl Preset {
             }
         }
         all.extend(self.messages.iter().chain(&chat[leading..]).cloned());
-        // A chat at the limit must not lose its end.
+        // Skip the preset rather than truncate a chat that is at the message limit.
         List::try_from(all).unwrap_or_else(|_| List::truncated(chat.iter().cloned()))
     }
 }
@@ -289,5 +290,5 @@ fn clamp(value: i64, least: u32, most: u32) -> u32 {
     value.clamp(least.into(), most.into()) as u32
 }
 
-/// One, in millionths.
+/// 1.0 in millionths.
 const WHOLE: u32 = 1_000_000;

@@ -1,37 +1,37 @@
-//! Follows an answer's text to tell the model's reasoning from the answer itself. Pure.
+//! A pure, incremental parser that separates a model's reasoning from its answer.
 
 use crate::tools::{THOUGHTS_CLOSE, THOUGHTS_OPEN};
 use serde::{Deserialize, Serialize};
 
-/// Blanks that may come before the reasoning.
+/// Maximum whitespace bytes before the reasoning.
 pub const BLANKS_MAX: usize = 64;
 
-/// Where the text so far ends.
+/// The section that the text so far ends in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Section {
     /// Reasoning may still begin.
     Start {
-        /// The blanks so far.
+        /// Whitespace bytes seen so far.
         blanks: usize,
-        /// The bytes of the opening tag that followed them.
+        /// Bytes of the opening tag matched so far.
         matched: usize,
     },
-    /// In the reasoning, after so many bytes of the closing tag.
+    /// Inside the reasoning, with this many bytes of the closing tag matched.
     Reasoning(usize),
-    /// In the blanks after the reasoning, which no client gets.
+    /// In the whitespace after the reasoning, which is not sent to clients.
     Gap,
     /// In the answer itself.
     Answer,
 }
 
 impl Section {
-    /// Before a chat's first byte.
+    /// The initial state.
     pub const START: Self = Self::Start {
         blanks: 0,
         matched: 0,
     };
 
-    /// The section after one more byte.
+    /// Advances the state by one byte.
     #[must_use]
     pub const fn after(self, byte: u8) -> Self {
         let (open, close) = (THOUGHTS_OPEN.as_bytes(), THOUGHTS_CLOSE.as_bytes());
@@ -49,7 +49,7 @@ impl Section {
                 matched if matched < close.len() => Self::Reasoning(matched),
                 _ => Self::Gap,
             },
-            // The tag's first byte occurs nowhere else in it.
+            // No backtracking is needed: the tag's first byte does not recur in it.
             Self::Reasoning(_) => Self::Reasoning((byte == close[0]) as usize),
             Self::Gap if is_blank => Self::Gap,
             Self::Start { .. } | Self::Gap | Self::Answer => Self::Answer,
@@ -62,7 +62,7 @@ mod tests {
     use super::Section;
 
     #[test]
-    fn reasoning_stands_only_at_the_beginning() {
+    fn recognises_reasoning_only_at_start() {
         for (text, expected) in [
             ("\n<think>a", Section::Reasoning(0)),
             ("<think>a <</th", Section::Reasoning(4)),

@@ -27,13 +27,13 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// Why a record cannot be built or read.
+/// An error from encoding or decoding a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The value would have so many bytes, where the second number is the most.
+    /// The value is too large. Holds the actual and maximum sizes in bytes.
     #[error("a record of {0} bytes, where at most {1} are allowed")]
     TooLarge(usize, usize),
-    /// The bytes are no list of fields.
+    /// The value is not a valid field list.
     #[error("the record's value is not a list of fields")]
     Malformed,
 }
@@ -43,7 +43,7 @@ pub enum RecordError {
 pub struct Signature([u8; 32], [u8; 32]);
 
 impl Signature {
-    /// From the 64 bytes of RFC 8032.
+    /// Converts from the 64-byte RFC 8032 encoding.
     #[must_use]
     pub fn from_bytes(bytes: &[u8; 64]) -> Self {
         let (mut r, mut s) = ([0; 32], [0; 32]);
@@ -52,7 +52,7 @@ impl Signature {
         Self(r, s)
     }
 
-    /// The 64 bytes of RFC 8032.
+    /// Converts to the 64-byte RFC 8032 encoding.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 64] {
         let mut bytes = [0; 64];
@@ -74,38 +74,38 @@ impl fmt::Debug for Signature {
 )]
 pub struct Stamp(pub u64);
 
-/// Who may hold a record. Signed with it.
+/// Determines which nodes may store a record. Covered by the signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RecordClass {
     /// Every member, always.
     Public,
-    /// Members that share, while they share.
+    /// Only members that have sharing enabled.
     OptIn,
 }
 
-/// What a record is about. Unknown kinds are kept and passed on by class.
+/// A record's type. Unknown kinds are stored and forwarded according to their class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Kind(pub u16);
 
 impl Kind {
-    /// What a node can serve and where it is reached: [`Capabilities`].
+    /// A node's models and addresses: [`Capabilities`].
     pub const CAPABILITIES: Self = Self(1);
-    /// A ticket that its owner revoked; the id is the ticket's key.
+    /// A ticket revoked by its owner. The id is the ticket's key.
     pub const REVOCATION: Self = Self(2);
-    /// The sessions that a node keeps, by title.
+    /// A node's stored sessions, by title.
     pub const SESSION_CATALOG: Self = Self(3);
-    /// A system prompt with its name.
+    /// A named system prompt.
     pub const PROMPT: Self = Self(4);
     /// What a tool may do without asking the user.
     pub const TOOL_PERMISSION: Self = Self(5);
-    /// A model that its author serves to members: [`Capabilities`] with that model alone. The id is
+    /// A model that the author serves to members: [`Capabilities`] with only that model. The id is
     /// the model's.
     pub const MODEL: Self = Self(6);
-    /// Where an author that serves models is reached: [`Capabilities`] with its addresses alone.
+    /// A provider's addresses: [`Capabilities`] with only the addresses.
     pub const ADDRESSES: Self = Self(7);
-    /// A daily limit for the whole network: [`SharedLimit`]. Only those of owners count.
+    /// A network-wide daily limit: [`SharedLimit`]. Valid only if published by an owner.
     pub const LIMIT: Self = Self(8);
-    /// What a computer has served a person who has such a limit: [`SharedUsage`].
+    /// A person's usage of one computer, counted against a network-wide limit: [`SharedUsage`].
     pub const USAGE: Self = Self(9);
     /// A part of a model's [`crate::preset::Preset`].
     pub const PRESET: Self = Self(10);
@@ -116,35 +116,34 @@ impl Kind {
         matches!(self, Self::LIMIT | Self::USAGE)
     }
 
-    /// Whether it is a part of what a node offers to members: a provider publishes all of it
-    /// together.
+    /// Whether this kind is part of a provider's offer, whose records are published together.
     #[must_use]
     pub const fn is_offer(self) -> bool {
         matches!(self, Self::MODEL | Self::ADDRESSES | Self::PRESET)
     }
 }
 
-/// One register's content, as its author signs it.
+/// The signed contents of a register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The only network that it is valid in.
+    /// The only network in which the record is valid.
     pub network: NetworkId,
-    /// Who may hold it.
+    /// Determines which nodes may store the record.
     pub class: RecordClass,
-    /// What it is about.
+    /// The record kind.
     pub kind: Kind,
     /// The only writer of this register.
     pub author: NodeId,
-    /// Which of the author's registers of this kind.
+    /// The id among the author's registers of this kind.
     pub id: Label<NAME_BYTES_MAX>,
-    /// Order within the register.
+    /// Orders the records within the register.
     pub stamp: Stamp,
-    /// The value; nothing where it was deleted.
+    /// The value, or `None` for a deletion.
     pub value: Option<Bytes>,
 }
 
 impl Record {
-    /// What the author signs: the context, then every field.
+    /// The bytes to sign: a domain-separated digest of all fields.
     #[must_use]
     pub fn signing_bytes(&self) -> Vec<u8> {
         let value = self.value.as_deref().unwrap_or_default();
@@ -159,22 +158,22 @@ impl Record {
     }
 }
 
-/// A record and its author's signature. Clones share the same memory: a node that sends it to a
-/// hundred neighbours holds it once.
+/// A record with its author's signature. Clones share memory, so sending it to a hundred neighbours
+/// needs only one copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedRecord(Arc<Sealed>);
 
-/// What a [`SignedRecord`] holds.
+/// The contents of a [`SignedRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
     /// The record.
     pub record: Record,
-    /// The author's signature: verifies under `record.author`.
+    /// The signature, made with the key `record.author`.
     pub signature: Signature,
 }
 
 impl SignedRecord {
-    /// A record with this signature, which is not verified here.
+    /// Pairs a record with a signature, without verifying it.
     #[must_use]
     pub fn new(record: Record, signature: Signature) -> Self {
         Self(Arc::new(Sealed { record, signature }))
@@ -189,7 +188,7 @@ impl Deref for SignedRecord {
     }
 }
 
-/// Changes a copy where clones share the record.
+/// Copies the record on write if it is shared.
 impl DerefMut for SignedRecord {
     fn deref_mut(&mut self) -> &mut Sealed {
         Arc::make_mut(&mut self.0)

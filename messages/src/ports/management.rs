@@ -1,5 +1,5 @@
-//! What users ask of a node, and its answers: by commands, by the management API, and by other
-//! nodes. The driver of the control socket carries all of it out.
+//! The management protocol, used by the CLI, the management API and other nodes. The control
+//! socket's driver executes all requests.
 
 use crate::activity::{Activity, Cursor};
 use crate::gossip_store::{AdminRequest, Setting, Shared};
@@ -17,236 +17,236 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The version of this protocol: both ends must be equal. Consoles ask other nodes by it too, which
-/// may be of another release: so requests and responses keep their numbers, and new ones come last.
+/// The protocol version, which must match at both ends. Consoles also use it to query nodes of
+/// other releases, so existing variants keep their numbers and new ones are appended.
 pub const VERSION: u16 = 5;
-/// A request: some values of what is shared at most.
+/// Maximum request size: enough for several shared record values.
 pub const REQUEST_BYTES_MAX: usize = 64 * 1024;
-/// A response: the snapshot of a node with thousands of peers.
+/// Maximum response size: enough for the snapshot of a node with thousands of peers.
 pub const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Why bytes are not a message of this protocol.
+/// An error from encoding or decoding a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    /// Another version of the program is at the other end.
+    /// The other end uses a different protocol version.
     #[error(
         "The running mesh-node uses version {0} of the control protocol, but this command uses \
          version {VERSION}. Use the same mesh-node for both."
     )]
     Version(u16),
-    /// Longer than allowed.
+    /// The message exceeds the size limit.
     #[error("a control message of {0} bytes is too long")]
     TooLong(usize),
-    /// Not a message.
+    /// The bytes are not a valid message.
     #[error("the control message is malformed")]
     Malformed,
 }
 
-/// What a user asks of a node.
+/// A management request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// The node as it is, without the members of its networks.
+    /// Get the node's state, without network members.
     Status,
-    /// Make a ticket.
+    /// Issue a ticket.
     TicketNew {
-        /// For which network; absent: the node's own.
+        /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
-        /// What to call it.
+        /// The ticket's name.
         name: String,
-        /// When the membership that it grants ends.
+        /// When the granted membership expires.
         expires: Option<Wall>,
-        /// Whether it makes controllers, who issue tickets too.
+        /// Whether holders become controllers, who can issue tickets too.
         controls: bool,
     },
     /// List the tickets of a network.
     TicketList {
-        /// The network; absent: the node's own.
+        /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
     },
-    /// End what a ticket grants.
+    /// Revoke a ticket.
     TicketRevoke {
-        /// The network; absent: the node's own.
+        /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
-        /// Which.
+        /// The ticket's key.
         ticket: TicketKey,
     },
-    /// Ask what members share, or change it.
+    /// Read or change shared records and settings.
     Records {
-        /// The network; absent: the node's own.
+        /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
-        /// What is asked.
+        /// The request.
         request: AdminRequest,
     },
-    /// Join the network of a ticket.
+    /// Join a network with a ticket.
     Join {
-        /// The ticket's text.
+        /// The encoded ticket.
         ticket: String,
     },
     /// Stop the node.
     Stop,
-    /// Give a ticket, once, to a node that knows a code: on the local network, or at a relay.
+    /// Offer a ticket once to a node that knows the code, on the local network or at a relay.
     TicketCode {
-        /// Eight digits.
+        /// The eight-digit code.
         code: Label<8>,
-        /// The ticket's text.
+        /// The encoded ticket.
         ticket: String,
     },
-    /// Let the members of this node's own network meet at these relays, where it has none yet.
+    /// Set the relays of this node's own network, if it has none yet.
     RelaysNew {
-        /// Which.
+        /// The relays.
         relays: List<Relay, RELAYS_MAX>,
     },
-    /// The same as `Follow` for consoles that may know fewer reasons of the router.
+    /// Like `Follow`, for older consoles that may not know all routing reasons.
     Watch {
-        /// How far it has read.
+        /// The console's read position.
         after: Cursor,
     },
-    /// End an actor's incarnation, as a crash would: its supervisor starts it again.
+    /// Terminate an actor as if it had crashed, so that its supervisor restarts it.
     Restart {
-        /// Which actor.
+        /// The actor's address.
         actor: Address,
     },
-    /// Ask another node, which has granted it to this one.
+    /// Forward a request to another node that has granted this one access.
     At {
-        /// Which node.
+        /// The target node.
         node: NodeId,
-        /// What is asked, as [`Question`] makes it.
+        /// The request, encoded as a [`Question`].
         question: Question,
     },
-    /// End the session with a peer. Its running jobs may end first, and the two may connect again.
+    /// Close the session with a peer. Running jobs may finish first, and the nodes may reconnect.
     Disconnect {
-        /// In which network.
+        /// The network.
         network: NetworkId,
-        /// Which peer.
+        /// The peer.
         peer: NodeId,
     },
-    /// Record what an actor is given.
+    /// Record an actor's inputs.
     Rewind {
-        /// Which actor, as consoles write it.
+        /// The actor's address, as displayed in consoles.
         actor: Label<NAME_BYTES_MAX>,
-        /// What to do about its recording.
+        /// The recording operation.
         recording: Rewind,
     },
-    /// Let guests on the local network chat, or end that.
+    /// Enable or disable guest chat on the local network.
     Guests {
-        /// For so many seconds; 0 ends it.
+        /// The duration in seconds; 0 disables it.
         valid_secs: u64,
     },
-    /// Take a model of this node out of memory, or load it again.
+    /// Load or unload a local model.
     Load {
-        /// Its name.
+        /// The model's name.
         model: String,
-        /// Whether it is to be in memory.
+        /// True to load, false to unload.
         is_loaded: bool,
     },
-    /// Ask for the conversations of this node's chat page.
+    /// Access the conversations of this node's chat page.
     Conversations(Kept),
-    /// Make a link that logs a browser in to the management port.
+    /// Create a browser login link for the management port.
     Login,
-    /// Offer a model that lies in this node's home: its first request loads it. The node also
-    /// forgets such models whose files are gone.
+    /// Offer a model from this node's home directory, to be loaded on its first request. Also drops
+    /// such models whose files were deleted.
     Want {
-        /// Its name.
+        /// The model's name.
         model: String,
     },
-    /// Keep a model of this node in memory after its last request.
+    /// Keep a local model loaded after its last request.
     KeepLoaded {
-        /// Its name.
+        /// The model's name.
         model: String,
-        /// For so many seconds. Zero holds once.
+        /// The idle timeout in seconds. Zero applies only once.
         secs: u64,
     },
-    /// Ask a member about the files of a model that it serves.
+    /// Query a member for the files of a model that it serves.
     Fetch {
-        /// Which member.
+        /// The member.
         node: NodeId,
-        /// What is asked.
+        /// The query.
         question: FileQuestion,
     },
-    /// Tell whether members may copy the models of this node.
+    /// Get whether members may copy this node's models.
     SharesFiles {
-        /// In which network; absent: the node's own.
+        /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
     },
-    /// The node as it is, and what has happened since the console asked last.
+    /// Get the node's state and its activity since the console's last poll.
     Follow {
-        /// How far it has read.
+        /// The console's read position.
         after: Cursor,
     },
-    /// The node as it is.
+    /// Get the node's state.
     Look,
-    /// Ask the roster of a network.
+    /// Send a request to a network's roster.
     Roster {
         /// The network.
         network: NetworkId,
-        /// What is asked.
+        /// The request.
         request: roster::AdminRequest,
     },
-    /// Read the rules for what the node lends again, and write what was used.
+    /// Reload the lending rules and persist usage.
     Rules,
-    /// Give this computer, and the person who began its own network, other names.
+    /// Rename this computer and the founder of its own network.
     Rename {
-        /// Empty: its host name.
+        /// The computer's name, or empty for the host name.
         computer: Name,
-        /// Empty: none.
+        /// The person's name, or empty for none.
         person: Name,
     },
-    /// Give a connected member the key of a network.
+    /// Send a network's key to a connected member.
     GiveKey {
         /// The network.
         network: NetworkId,
         /// The member.
         node: NodeId,
     },
-    /// From an owner's node: keep the key of a network.
+    /// From an owner's node: store a network's key.
     TakeKey(Secret),
-    /// The rules that are in force, and what follows from them now.
+    /// Get the lending rules and their current effect.
     RulesInForce,
-    /// Change the rules. The text is a JSON array of the crate `lending`'s changes.
+    /// Change the rules. Takes a JSON array of the `lending` crate's changes.
     ChangeRules(String),
-    /// The node as it is, with every actor that the asker can decode. The earlier requests show
-    /// only those of [`Address::RELEASED_TYPES`].
+    /// Get the node's state with every actor that the caller can decode. Older requests return only
+    /// those within [`Address::RELEASED_TYPES`].
     Inspect {
-        /// The asker's [`Address::TYPES`].
+        /// The caller's [`Address::TYPES`].
         types: u8,
-        /// For a console: how far it has read. The answer then has the node's activity too.
+        /// A console's read position. If set, the response also includes the node's activity.
         after: Option<Cursor>,
     },
-    /// A request for the library. Unlike `Load` and `Want`, it is answered with typed errors.
+    /// A library request. Unlike `Load` and `Want`, it returns typed errors.
     Library(library::Request),
-    /// Write the export of the database into the home's cache, as `state-NUMBER`. It may be larger
-    /// than any response.
+    /// Export the database to `state-NUMBER` in the home's cache, since it may exceed the response
+    /// size limit.
     ExportState(u64),
-    /// Give members new tickets, and then revoke old ones. The node completes this after a crash.
+    /// Issue new tickets to members, then revoke old ones. The node resumes this after a crash.
     ChangeMembers(Box<steward::Change>),
-    /// About running a model together.
+    /// A request about running a model together.
     Group(Box<crate::group::Request>),
-    /// From a manager. It goes only to nodes that announce [`MANAGE_FEATURE`].
+    /// From a manager. Sent only to nodes that advertise [`MANAGE_FEATURE`].
     Manage(crate::command::Manage),
-    /// Tell the members of a network that this owner leaves it for good.
+    /// Announce to a network's members that this owner is leaving permanently.
     Depart(NetworkId),
-    /// The networks to which requests for the model `auto` may go.
+    /// List the networks to which requests for the `auto` model may be routed.
     AutoNetworks,
-    /// Ask one of this node's application actors.
+    /// Send an ask to one of this node's application actors.
     Actor(ActorName, Payload),
-    /// The networks that have active peers, all of which have received this node's name.
+    /// List the networks that have active peers, all of which have received this node's name.
     Introduced,
-    /// Who has access to this computer.
+    /// List who has access to this computer.
     Access,
-    /// End the access with this id.
+    /// Revoke the access entry with this id.
     RevokeAccess(String),
-    /// The networks in which this node's requests may have a standby.
+    /// List the networks in which this node's requests may have a standby.
     StandbyNetworks,
-    /// Which connected members lend nothing, and why.
+    /// List the connected members that are not lending, with their reasons.
     Holds,
-    /// The networks that have a STUN server.
+    /// List the networks that have a STUN server.
     StunNetworks,
 }
 
-/// The feature of nodes that know [`Request::Manage`].
+/// The feature advertised by nodes that support [`Request::Manage`].
 pub const MANAGE_FEATURE: &str = "manage";
 
-/// A secret key, which nothing prints.
+/// A secret key, redacted in debug output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(pub [u8; 32]);
 
@@ -257,9 +257,9 @@ impl std::fmt::Debug for Secret {
 }
 
 impl Request {
-    /// The role that another node needs to ask this, and what a user changes by it, in words for
-    /// the log. Without a role it is for this node's own user alone. Without words it only asks, or
-    /// a command says in another place what it did.
+    /// The role that a remote node needs for this request, and a log description of the change. No
+    /// role means that only the local user may send it. No description means that it is read-only
+    /// or is logged elsewhere.
     #[must_use]
     #[expect(clippy::too_many_lines, reason = "an arm for each request")]
     pub fn meaning(&self) -> (Option<Role>, Option<String>) {
@@ -325,7 +325,7 @@ impl Request {
             Self::Stop => (None, "stops mesh-node".to_owned()),
             Self::GiveKey { node, .. } => (None, format!("makes {} a co-owner", node.short())),
             Self::TakeKey(_) => (None, "gives this computer a network's key".to_owned()),
-            // Being a manager is independent of the roles.
+            // Manager rights are independent of roles.
             Self::Manage(action) => return (None, action.in_words()),
             Self::At { .. }
             | Self::Depart(_)
@@ -370,59 +370,59 @@ impl Request {
     }
 }
 
-/// What to do with the conversations of the chat page.
+/// An operation on the chat page's conversations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kept {
-    /// List them.
+    /// List the conversations.
     List,
-    /// Give what was said in the one with this id.
+    /// Get the messages of the conversation with this id.
     Read(String),
-    /// Delete it.
+    /// Delete the conversation with this id.
     Delete(String),
-    /// List them with their folders, and with those on the user's other computers.
+    /// List the conversations with their folders, including those on the user's other computers.
     Overview,
-    /// Put the one with this id into a folder. An empty name takes it out.
+    /// Move the conversation with this id to a folder. An empty name removes it from its folder.
     SetFolder(String, String),
-    /// Give its messages from the one with this number on, as many as fit into an answer.
+    /// Get as many messages as fit in one response, starting at an offset.
     ReadFrom {
         /// The conversation.
         id: String,
-        /// How many messages to leave out.
+        /// The number of messages to skip.
         skip: u32,
-        /// Whether the other branches are meant, and not the current one.
+        /// Whether to read the other branches instead of the current one.
         others: bool,
     },
-    /// The same, but the content of each message is the JSON of its rounds of tool calls.
+    /// Like `ReadFrom`, but each message's content is the JSON of its tool call rounds.
     CallsFrom {
         /// The conversation.
         id: String,
-        /// How many messages to leave out.
+        /// The number of messages to skip.
         skip: u32,
-        /// Whether the other branches are meant, and not the current one.
+        /// Whether to read the other branches instead of the current one.
         others: bool,
     },
 }
 
-/// What to do about the recording of an actor.
+/// An operation on an actor's recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rewind {
-    /// Begin one, with a new incarnation.
+    /// Start recording with a new incarnation.
     Begin {
-        /// Whether it may hold prompts, answers and the secrets of tickets.
+        /// Whether the recording may contain prompts, answers and ticket secrets.
         is_private: bool,
     },
-    /// Give it.
+    /// Return the recording.
     Save,
-    /// End and forget it.
+    /// Stop and discard the recording.
     End,
 }
 
-/// A request for another node, encoded. So none is within another without end.
+/// An encoded request for another node. Keeping it opaque prevents unbounded nesting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question(pub Bytes);
 
 impl Question {
-    /// The question for a request.
+    /// Encodes a request.
     ///
     /// # Errors
     /// [`ProtocolError::TooLong`].
@@ -431,102 +431,102 @@ impl Question {
     }
 }
 
-/// What another node may do here.
+/// A remote node's access level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// It sees what the console shows.
+    /// May view everything that the console shows.
     Viewer,
-    /// It restarts actors, ends sessions, loads models, reads the conversations of the chat page,
-    /// and says whether members may use this node, too.
+    /// May also restart actors, close sessions, load models, read the chat page's conversations,
+    /// and set whether members may use this node.
     Operator,
 }
 
-/// Who answers.
+/// Information about the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
     /// The node.
     pub node: NodeId,
-    /// Its boot.
+    /// The node's boot number.
     pub boot: u64,
     /// The program's version.
     pub version: String,
-    /// Where the API listens.
+    /// The API's listen address.
     pub api: String,
-    /// Where the management port listens.
+    /// The management port's listen address.
     pub console: String,
-    /// Why it cannot serve, as `/readyz` says it; nothing where it can.
+    /// Why the node is not ready, as reported by `/readyz`, or `None` if it is ready.
     pub why_not: Option<String>,
 }
 
-/// What a node answers.
+/// A management response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Response {
-    /// The node as it is.
+    /// The node's current state.
     Status(About, Box<Snapshot>),
-    /// A ticket's text.
+    /// An encoded ticket.
     Ticket(String),
     /// The tickets of a network.
     Tickets(Vec<TicketRow>),
-    /// What members share.
+    /// The shared records and settings.
     Shared(Box<Shared>),
     /// The network that was joined.
     Joined(NetworkId),
-    /// Done, durably.
+    /// The change is applied and durable.
     Done,
-    /// Not done, and why.
+    /// The request was rejected for this reason.
     Refused(String),
-    /// A code is open, on the local network and at these relays.
+    /// The code is active on the local network and at these relays.
     Offered(List<Label<RELAY_URL_BYTES_MAX>, RELAYS_MAX>),
-    /// Not done: somebody else has changed the same. It is to be read again.
+    /// Rejected because of a concurrent change. Read again and retry.
     Changed,
-    /// The node as it is, and what has happened since the console asked last.
+    /// The node's state and its activity since the console's last poll.
     View(About, Box<Snapshot>, Box<Activity>),
-    /// The file of a recording.
+    /// The contents of a recording file.
     Recording(Bytes),
-    /// Guests can chat.
+    /// Guest chat is enabled.
     Guests {
-        /// At this port of every IPv4 address.
+        /// The port, on all IPv4 addresses.
         port: u16,
-        /// With this key.
+        /// The guests' access key.
         key: String,
     },
-    /// The conversations of the chat page, the newest first.
+    /// The chat page's conversations, newest first.
     Conversations(Vec<Conversation>),
-    /// What was said in one.
+    /// A conversation's messages.
     Turns(Vec<Turn>),
-    /// A link, which works once.
+    /// A single-use login link.
     Link(String),
-    /// A member's answer about files.
+    /// A member's response to a file query.
     File(FileAnswer),
-    /// Whether members may copy the models of this node.
+    /// Whether members may copy this node's models.
     SharesFiles(bool),
-    /// In force, but not durable yet: the write failed, and is tried again.
+    /// Applied but not yet durable: the write failed and will be retried.
     Unsaved,
-    /// The rules that are in force, as JSON, so that later releases can add to it.
+    /// The current rules, as JSON so that later releases can add fields.
     RulesInForce(String),
-    /// The library's answer.
+    /// The library's response.
     Library(library::Answer),
-    /// The steward's answer.
+    /// The steward's response.
     MembersChanged(steward::Answer),
-    /// What the node knows of split models.
+    /// The node's view of split models.
     Group(Box<crate::group::Overview>),
-    /// The answer to a manager, as JSON, so that later releases can add to it.
+    /// The response to a manager, as JSON so that later releases can add fields.
     Managed(String),
-    /// The asker may not manage this node.
+    /// The caller may not manage this node.
     NotManager,
-    /// Some of this node's networks.
+    /// The networks that match the request.
     Networks(Vec<NetworkId>),
     /// An application actor's reply.
     Actor(Payload),
-    /// The answer to [`Kept::Overview`], as JSON, so that later releases can add to it.
+    /// The response to [`Kept::Overview`], as JSON so that later releases can add fields.
     Overview(String),
-    /// Who has access.
+    /// The access list.
     Access(Vec<crate::access::Row>),
-    /// The connected members that lend nothing, and why.
+    /// The connected members that are not lending, with their reasons.
     Holds(Vec<(NodeId, crate::Hold)>),
 }
 
-/// A message with its version and length.
+/// Encodes a message, prefixed with its length and the protocol version.
 pub fn encode<T: Serialize>(message: &T, max: usize) -> Result<Vec<u8>, ProtocolError> {
     let head = [0; size_of::<u32>()];
     let bytes = postcard::to_extend(&(VERSION, message), head.to_vec());
@@ -542,7 +542,7 @@ pub fn encode<T: Serialize>(message: &T, max: usize) -> Result<Vec<u8>, Protocol
 }
 
 impl Response {
-    /// What [`encode`] gives, in two parts so that the piece of a file is not copied.
+    /// Like [`encode`], but returns two chunks to avoid copying file data.
     pub fn into_chunks(self) -> Result<[Bytes; 2], ProtocolError> {
         let Self::File(answer) = self else {
             return Ok([encode(&self, RESPONSE_BYTES_MAX)?.into(), Bytes::new()]);
@@ -559,7 +559,7 @@ impl Response {
         ])
     }
 
-    /// What [`decode`] gives. The piece of a file shares these bytes.
+    /// Like [`decode`], but file data shares the buffer of `body`.
     pub fn from_body(body: &Bytes) -> Result<Self, ProtocolError> {
         let Some(answer) = body.strip_prefix(&Self::file_variant()?[..]) else {
             return decode(body);
@@ -568,7 +568,7 @@ impl Response {
         answer.map(Self::File).ok_or(ProtocolError::Malformed)
     }
 
-    /// The bytes of a body before a [`FileAnswer`].
+    /// The body prefix that precedes a [`FileAnswer`].
     fn file_variant() -> Result<Vec<u8>, ProtocolError> {
         let answer = FileAnswer::Piece(Bytes::new());
         let after = crate::wire::files::encode(&answer).len();
@@ -577,7 +577,7 @@ impl Response {
     }
 }
 
-/// The length that a message announces.
+/// Decodes and checks a length prefix.
 pub fn length(bytes: [u8; 4], max: usize) -> Result<usize, ProtocolError> {
     match u32::from_le_bytes(bytes) as usize {
         len if len > max => Err(ProtocolError::TooLong(len)),
@@ -585,7 +585,7 @@ pub fn length(bytes: [u8; 4], max: usize) -> Result<usize, ProtocolError> {
     }
 }
 
-/// The message in a body.
+/// Decodes a message body after checking its version.
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ProtocolError> {
     let (version, rest) =
         postcard::take_from_bytes::<u16>(body).map_err(|_| ProtocolError::Malformed)?;

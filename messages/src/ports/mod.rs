@@ -1,5 +1,4 @@
-//! The commands and the events of drivers: pairs of enums, the same in production and in
-//! simulation.
+//! Driver commands and events, shared by production and simulation.
 
 pub mod access_store;
 pub mod actor_stream;

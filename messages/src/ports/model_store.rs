@@ -1,109 +1,109 @@
-//! The library's driver: model files, the file `served`, and the engines' configurations.
+//! The library's driver: model files, the `served` file and engine configurations.
 
 use crate::library::{Inventory, ModelInfo};
 use crate::model_name::Named;
 use crate::{ModelId, Token};
 use serde::{Deserialize, Serialize};
 
-/// A command of the library. It is answered by one [`Event`] with its token.
+/// A command from the library. Answered by one [`Event`] with the same token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// Names the answer.
+    /// The correlation id.
     pub token: Token,
-    /// What to do.
+    /// The operation to run.
     pub operation: Operation,
 }
 
-/// What the store does. Operations may overtake each other. `Open` voids each earlier `Apply` that
-/// has not begun, and a digest cancels the one before it.
+/// A store operation. Operations may complete out of order. `Open` cancels any earlier `Apply` that
+/// has not started, and each digest cancels the previous one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
-    /// Report the inventory that is in force. It outlives the store and the library.
+    /// Report the active inventory, which survives restarts of the store and the library.
     Open,
-    /// List the models in the home.
+    /// List the models in the home directory.
     Scan,
-    /// Read the headers of a reference, and its digest if that takes only a moment.
+    /// Read a model's headers, and its digest if that is quick.
     Inspect(String),
-    /// Read the headers and the digest of a reference, however long that takes.
+    /// Read a model's headers and compute its digest, however long that takes.
     Digest(String),
-    /// Put the next version of the inventory into force, and write its lines.
+    /// Activate the next version of the inventory, and write the `served` file.
     Apply {
         /// The inventory.
         inventory: Box<Inventory>,
-        /// What it is for.
+        /// The reason for the change.
         purpose: Purpose,
     },
 }
 
-/// Why the inventory changes.
+/// The reason for an inventory change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
-    /// This model is to be in memory. Nothing changes if no device can serve it.
+    /// Load this model. The change is rejected if no device can serve it.
     Load(ModelId),
-    /// This model is to be offered. Nothing changes if no device can serve it.
+    /// Offer this model. The change is rejected if no device can serve it.
     Offer(ModelId),
-    /// Anything else.
+    /// Any other change.
     Update,
 }
 
-/// An answer of the store.
+/// A response from the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Of the command.
+    /// The command's correlation id.
     pub token: Token,
-    /// What came of it.
+    /// The operation's outcome.
     pub outcome: Outcome,
 }
 
-/// What came of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The answer to `Open`.
+    /// The response to `Open`.
     Opened {
-        /// The inventory that is in force.
+        /// The active inventory.
         inventory: Inventory,
-        /// Whether its lines are written.
+        /// Whether the `served` file is up to date.
         is_saved: bool,
     },
-    /// The answer to `Scan`.
+    /// The response to `Scan`.
     Scanned {
-        /// The models in the home.
+        /// The models in the home directory.
         files: Vec<HomeFile>,
-        /// The references of entries that follow their files, which were changed or deleted.
+        /// References of entries to drop because their files were changed or deleted.
         changed: Vec<String>,
     },
-    /// The answer to `Inspect` and `Digest`. An error is a sentence that names the file.
+    /// The response to `Inspect` or `Digest`. Error messages name the file.
     Read(Result<ModelInfo, String>),
-    /// The inventory is in force.
+    /// The inventory was activated.
     Applied {
-        /// Whether its lines are written.
+        /// Whether the `served` file is up to date.
         is_saved: bool,
     },
-    /// The inventory is not in force.
+    /// The inventory was rejected.
     Rejected(Rejection),
 }
 
-/// Why an inventory was not put into force.
+/// Why an inventory was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejection {
-    /// It does not follow the version that is in force.
+    /// Its version does not follow the active one.
     Stale,
-    /// No device can serve the model. The text says why.
+    /// No device can serve the model. The message gives the reason.
     Unservable(String),
     /// The model needs a device that has no worker.
     NeedsRestart,
 }
 
-/// A model in the home, by its file's name alone.
+/// A model in the home directory, identified only by its file name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeFile {
-    /// Its name for users.
+    /// The display name.
     pub name: String,
-    /// The absolute path of its first file, which is its reference too.
+    /// The absolute path of the first file, which is also the model's reference.
     pub path: String,
-    /// The repository from which it was downloaded.
+    /// The source repository.
     pub repo: Option<String>,
-    /// Whether it was downloaded. Such models are offered before anybody asks for them.
+    /// Whether the model was downloaded. Downloads are offered automatically.
     pub is_download: bool,
 }
 

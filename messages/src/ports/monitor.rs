@@ -1,21 +1,20 @@
-//! The monitor: it reports the node's state to the outside, in the log, in `seen.json` and as its
-//! readiness.
+//! The monitor, which exposes the node's state through the log, `seen.json` and readiness.
 
 use crate::observer::{FactKey, NetworkFact};
 use crate::{Class, Coalesce, MembersFact, NetworkId};
 use serde::{Deserialize, Serialize};
 
-/// What the observer tells the monitor.
+/// A report from the observer to the monitor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// The state of a network has changed.
+    /// A network's state has changed.
     Network(NetworkId, Box<NetworkFact>),
-    /// Its members have.
+    /// A network's members have changed.
     Members(NetworkId, Box<MembersFact>),
 }
 
 impl Command {
-    /// Its delivery class: only the latest report matters.
+    /// The delivery class: only the latest report matters.
     #[must_use]
     pub const fn class(&self) -> Class {
         Class::Coalesce(Coalesce::Fact(match self {

@@ -1,5 +1,5 @@
-//! The client of Nostr, which connects to relays. Its events are the
-//! [`crate::relay_signaler::Input`] variants that name it as their sender.
+//! The Nostr relay client. Its events are the [`crate::relay_signaler::Input`] variants that name
+//! it as their sender.
 
 use crate::bounded::{Label, List};
 use crate::limits::{ADDRS_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
@@ -10,44 +10,44 @@ use std::net::SocketAddr;
 /// A command to the client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Stay connected to these relays. They replace those that were named before.
+    /// Stay connected to these relays, replacing the previous set.
     Relays(List<Relay, RELAYS_MAX>),
-    /// Send a call through all relays that are connected. It is lost where none is.
+    /// Send a call through all connected relays. Dropped if none is connected.
     Send {
-        /// The key of its receiver.
+        /// The recipient's key.
         to: NostrKey,
         /// The call.
         call: Box<Call>,
     },
-    /// Tell the relay of the community what this node serves. It is lost where none is connected.
+    /// Report this node's status to the community's relay. Dropped if not connected.
     Report(Box<StatusReport>),
 }
 
-/// What a node reports to the relay of its community.
+/// A node's status report to its community's relay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReport {
     /// The node.
     pub node: NodeId,
-    /// Where it listens.
+    /// The node's listen addresses.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
-    /// What it serves.
+    /// The served models.
     pub models: ServedModels,
-    /// How much it lends.
+    /// The resources that the node lends.
     pub lent: Lent,
 }
 
-/// The names of models that a node serves to members, each with its tokens of context.
+/// The names and context lengths of the models that a node serves to members.
 pub type ServedModels = List<(Label<NAME_BYTES_MAX>, u32), MODELS_MAX>;
 
-/// A computer, and the most that it lends to members.
+/// The maximum resources that a computer lends to members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lent {
-    /// What the computer calls itself.
+    /// The computer's self-reported name.
     pub name: Name,
-    /// Requests that it computes at once.
+    /// Maximum concurrent requests.
     pub at_once: u32,
-    /// Megabytes of main memory.
+    /// RAM in megabytes.
     pub ram_mb: Option<u32>,
-    /// Megabytes on its GPUs.
+    /// VRAM in megabytes.
     pub vram_mb: Option<u32>,
 }

@@ -1,44 +1,44 @@
-//! The processes of a device, one for each model in memory. The scheduler decides, and the engine's
-//! driver starts, feeds and ends them.
+//! A device's engine processes, one per loaded model. The scheduler makes the decisions, and the
+//! engine driver starts, feeds and stops the processes.
 
 use super::engine;
 use crate::memory::{Budget, Footprint};
 use crate::{Compute, Job, JobId, Micros, ModelAdvert, ModelId, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
 
-/// A command of the scheduler.
+/// A command from the scheduler.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// End all processes. Once their memory is free, send the plan, and again at each change.
+    /// Stop all processes. Once their memory is freed, send the plan, and resend it on each change.
     Attach(Token),
     /// Start a model's process. Its last report is `Exited`.
     Start(Box<Start>),
-    /// Pass this to a model's process.
+    /// Forward this input to a model's process.
     Feed(ModelId, Feed),
-    /// The answer to [`Report::Paused`].
+    /// The response to [`Report::Paused`].
     Resume(ModelId),
-    /// Let a process save its conversations, and end it.
+    /// Stop a process after it has saved its conversations.
     Stop(ModelId),
-    /// End a process at once. It exits as [`Cause::Faulty`], with this reason.
+    /// Kill a process immediately. It exits as [`Cause::Faulty`] with this reason.
     Kill(ModelId, String),
-    /// Fail for this reason, so that the supervisor paces and counts the restarts.
+    /// Fail with this reason, so that the supervisor applies its backoff and restart budget.
     Restart(String),
-    /// The device has so many jobs. The idle probe must not mistake them for the owner's work.
+    /// The device's job count, so that the idle probe does not mistake jobs for owner activity.
     Jobs(usize),
     /// Send a plan whose [`Changes`] include this order.
     Plan(crate::scheduler::Order),
 }
 
-/// How a process is started.
+/// Parameters for starting a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
-    /// Its model.
+    /// The model to load.
     pub model: ModelId,
-    /// The models that divide the memory, this one included.
+    /// The models that share the memory, including this one.
     pub together: Vec<ModelId>,
-    /// The bytes that each running process has taken.
+    /// The memory used by each running process, in bytes.
     pub taken: Vec<u64>,
-    /// Whether it may load a draft model or an MTP head.
+    /// Whether the process may load a draft model or an MTP head.
     pub may_draft: bool,
     /// Whether a missing or changed file makes the model [`Cause::Unservable`].
     pub checks_files: bool,
@@ -49,185 +49,186 @@ pub struct Start {
 pub enum Feed {
     /// As [`engine::Command::Begin`].
     Begin(Box<Job>),
-    /// As [`engine::Command::Step`]. Without jobs it only asks for a sign of life.
+    /// As [`engine::Command::Step`]. With no jobs, it acts as a liveness probe.
     Step(Vec<JobId>),
     /// As [`engine::Command::End`].
     End(JobId),
-    /// Whether other models have jobs. If so, it computes only when it has the turn.
+    /// Whether other models have jobs. If so, the process computes only during its turn.
     Shares(bool),
-    /// It may run one computation.
+    /// Grants the process one turn to compute.
     Turn,
-    /// As [`engine::Command::Cache`]. Without a process, the disk may still have the conversation.
+    /// As [`engine::Command::Cache`]. The conversation may be on disk even if no process is
+    /// running.
     Cache(super::cache::Command),
 }
 
-/// An event of the driver.
+/// An event from the driver.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Event {
-    /// What the device is to serve.
+    /// The models that the device should serve.
     Plan(Box<Plan>),
-    /// News of a model's process.
+    /// A report about a model's process.
     Child(ModelId, Report),
 }
 
-/// The models of a device, and its memory.
+/// A device's models and memory budget.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// In the order in which they get memory.
+    /// The models, in order of priority for memory.
     pub models: Vec<ModelSpec>,
     /// The name of each configured model that cannot be served, and the reason.
     pub unserved: Vec<(String, String)>,
-    /// The memory.
+    /// The memory budget.
     pub budget: Budget,
-    /// The percentage of the files that is digested. Nothing is served until that has ended.
+    /// File hashing progress in percent. Nothing is served until it completes.
     pub checking: Option<u64>,
-    /// Whether helpers compute a part of its one model.
+    /// Whether the device's single model is split across helpers.
     pub is_split: bool,
-    /// Whether its GPUs differ from those of the last plan.
+    /// Whether the GPUs have changed since the last plan.
     pub has_new_gpus: bool,
-    /// How long a process may owe an answer without a sign of life.
+    /// How long a process may stay silent while a response is pending.
     pub silence_max: Micros,
     /// Why no process can be started at all.
     pub obstacle: Option<String>,
 }
 
-/// One model of a plan.
+/// One model in a plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ModelSpec {
-    /// Its id.
+    /// The model's id.
     pub id: ModelId,
-    /// Its first name.
+    /// The model's primary name.
     pub name: String,
-    /// One for each name, with its longest context and all that its files promise.
+    /// One advert per name, with the maximum context and the capabilities that the files declare.
     pub adverts: Vec<ModelAdvert>,
-    /// What the status adds to its state.
+    /// Notes appended to the model's status.
     pub remarks: Vec<String>,
-    /// What it needs.
+    /// The memory requirements.
     pub footprint: Footprint,
-    /// Its context if it has the device to itself.
+    /// The context length if this is the only model on the device.
     pub context_alone: u32,
-    /// When it is loaded.
+    /// When to load the model.
     pub policy: Policy,
-    /// Whether it is a download that nobody has loaded. Memory is not kept free for those.
+    /// Whether this is a download that nobody has loaded. No memory is reserved for such models.
     pub is_on_demand: bool,
-    /// What is wrong with its files. They are checked when it is new, changed or asked for.
+    /// Any problem with the files, which are checked when the model is added, changed or requested.
     pub file_error: Option<String>,
-    /// How long it stays in memory after its last request; `None` if it stays for good.
+    /// The idle timeout after the last request, or `None` to stay loaded.
     pub keep_loaded: Option<Micros>,
-    /// What has happened to it since the last plan.
+    /// Changes since the last plan.
     pub changes: Changes,
 }
 
 /// When a model is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Policy {
-    /// At once, if it has room.
+    /// Immediately, if it fits.
     Eager,
-    /// At its first request.
+    /// On the first request.
     OnDemand,
-    /// Not for a request: it is a download that exceeds the whole memory.
+    /// Never on demand: the download is larger than the device's total memory.
     TooLarge,
-    /// Never: its user has unloaded it.
+    /// Never: the user has unloaded it.
     Unloaded,
 }
 
-/// What has happened to a model between two plans.
+/// Changes to a model between two plans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changes {
-    /// It is read from other files.
+    /// The model's files have changed.
     pub files: bool,
-    /// It has another projector.
+    /// The projector has changed.
     pub projector: bool,
-    /// Its user has asked to load it.
+    /// The user has requested a load.
     pub load: bool,
     /// A client has set `keep_alive`. Zero applies once, at the next idle moment.
     pub keep_alive: Option<Micros>,
 }
 
-/// What a process reports, or the driver about it.
+/// A report from or about a process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Report {
-    /// It runs, and owes signs of life until it is loaded.
+    /// The process has started, and must signal liveness until it has loaded.
     Spawned,
-    /// So many thousandths of its model are in memory.
+    /// Load progress, in thousandths.
     Loading(u16),
-    /// It has computed a token. A split model repeats this when its helpers change.
+    /// The process has computed a token. A split model repeats this when its helpers change.
     Loaded(Box<Loaded>),
     /// An event for the worker. The process is untrusted, so it may be any event.
     Job(engine::Event),
-    /// It has something to compute.
+    /// The process has work to do.
     WantsTurn,
-    /// It has used its turn.
+    /// The process has finished its turn.
     TurnOver,
-    /// It is writing a conversation to the disk.
+    /// A liveness signal while the process writes a conversation to disk.
     Alive,
-    /// The driver reads no more of its frames until `Resume`, so it cannot flood the scheduler.
+    /// Backpressure: the driver reads no more frames from the process until `Resume`.
     Paused,
     /// Only this network may use the split model.
     Network(NetworkId),
-    /// The split model has a plan, which this text describes.
+    /// The split model has a plan, described by this text.
     Planned(String),
     /// The split model has no helper, for this reason.
     NoHelper(String),
-    /// It has ended, and its memory is free.
+    /// The process has exited and its memory is freed.
     Exited(Box<Exit>),
 }
 
-/// A model in memory.
+/// A loaded model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loaded {
-    /// The most that its process takes of the device's memory.
+    /// An upper bound on the process's use of device memory.
     pub bytes: u64,
-    /// The tokens of a request with its answer.
+    /// The context length per request, including the answer.
     pub context: u32,
-    /// What its results depend on.
+    /// The compute digest.
     pub compute: Compute,
-    /// Whether its projector has loaded.
+    /// Whether the vision projector is loaded.
     pub sees: bool,
-    /// Whether its speaker model has loaded.
+    /// Whether the speaker diarisation model is loaded.
     pub diarizes: bool,
-    /// The bytes that users are shown: all, and those on GPUs.
+    /// Memory use shown to users, in bytes: total and on GPUs.
     pub shown_bytes: (u64, u64),
-    /// The computers that have some of its layers.
+    /// The computers that host some of the layers.
     pub helpers: Vec<NodeId>,
-    /// Where it runs, for users.
+    /// Where the model runs, as shown to users.
     pub place: String,
-    /// Whether memory limits its context or its layers on the GPU.
+    /// Whether memory limits the context length or the number of GPU layers.
     pub is_restricted: bool,
 }
 
-/// How a process has ended.
+/// Details of a process exit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {
-    /// What the scheduler decides by.
+    /// The cause, which determines the scheduler's response.
     pub cause: Cause,
-    /// The reason, for the clients of its jobs.
+    /// The reason given to clients with jobs in the process.
     pub why: String,
-    /// The reason with advice, for the owner of a model that does not load.
+    /// The reason plus advice, shown to the owner if the model fails to load.
     pub advice: String,
-    /// Whether it was given a draft model or an MTP head.
+    /// Whether the process had a draft model or an MTP head.
     pub had_draft: bool,
 }
 
-/// Why a process has ended.
+/// Why a process exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
-    /// It was told to stop.
+    /// It was stopped on request.
     Stopped,
-    /// llama.cpp returned an error for its model.
+    /// llama.cpp returned an error for the model.
     Refused,
-    /// No process can serve the model: its file has changed, or it cannot be split.
+    /// The model cannot be served: its file has changed, or it cannot be split.
     Unservable,
-    /// Its sandbox could not be set up, or blocked a system call.
+    /// The sandbox failed to start or blocked a system call.
     Sandbox,
-    /// Something else killed it: usually the system, for lack of memory.
+    /// It was killed externally, usually by the OS for lack of memory.
     Killed,
-    /// It aborted, or exited by itself.
+    /// It aborted or exited unexpectedly.
     Crashed,
-    /// It hung, or broke the protocol.
+    /// It hung or violated the protocol.
     Faulty,
-    /// Its helpers are gone.
+    /// Its helpers were lost.
     HelpersLost,
-    /// The splitter gave up before it had a plan.
+    /// The splitter gave up without finding a plan.
     NoPlan,
 }

@@ -1,5 +1,5 @@
-//! The splitter's driver: the files `helpers.json` and `group.json`, measurements of this computer,
-//! and the stages that helpers fetch.
+//! The splitter's driver. It stores `helpers.json` and `group.json`, benchmarks this computer, and
+//! reads the stages that helpers fetch.
 
 use crate::group::Group;
 use crate::splitter::Costs;
@@ -9,30 +9,30 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes of a stage that are read at once.
+/// The read size for stage files.
 pub const CHUNK_BYTES: usize = 1 << 20;
 
-/// A command of the splitter.
+/// A command from the splitter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Answer with `Loaded` and `Group`, and report `Oversized` now and at each change.
+    /// Reply with `Loaded` and `Group`, and subscribe to `Oversized`.
     Load,
-    /// Write the names. Loads and saves run in order.
+    /// Save the name resolutions. Loads and saves run in order.
     Save(Token, Resolutions),
-    /// Have the engines follow this group, and write it. It is answered with `Saved`.
+    /// Apply this group to the engines and save it. Answered by `Saved`.
     SaveGroup(Token, Option<Group>),
-    /// Measure the memory that this computer has for a model, and its speed if there is a sample.
+    /// Measure the memory available for a model, and the speed if a sample is given.
     Measure {
-        /// Names the answer.
+        /// The correlation id.
         token: Token,
-        /// The model's name, whose settings count.
+        /// The name of the model whose settings apply.
         model: String,
-        /// What the speed is measured with.
+        /// The sample to benchmark with.
         sample: Option<Sample>,
     },
-    /// Find the length of a stage's file.
+    /// Get the size of a stage's file.
     Length {
-        /// Names the answer.
+        /// The correlation id.
         token: Token,
         /// The model.
         model: ModelId,
@@ -41,79 +41,79 @@ pub enum Command {
     },
     /// Read up to [`CHUNK_BYTES`] of a stage's file.
     Read {
-        /// Names the answer.
+        /// The correlation id.
         token: Token,
         /// The model.
         model: ModelId,
         /// The layers of the stage.
         span: Span,
-        /// The first byte.
+        /// The byte offset to read from.
         offset: u64,
     },
     /// Add advice to the status of an oversized model.
     Advise {
         /// The model's name.
         model: String,
-        /// Who has room for the rest.
+        /// The advice, which names computers with room for the rest of the model.
         advice: String,
     },
 }
 
-/// What the store reports. Errors are the system's, for users.
+/// An event from the store. Errors are OS messages, shown to users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// The stored names.
+    /// The stored name resolutions.
     Loaded(Result<Resolutions, String>),
-    /// The group that the engines follow, and the bytes that this computer has for a model.
+    /// The active group, and the bytes available for a model on this computer.
     Group(Option<Group>, u64),
     /// Whether a save is durable.
     Saved(Token, bool),
-    /// The answer to `Measure`. The speed is 0 if even the sample does not fit.
+    /// The response to `Measure`. The speed is 0 if even the sample does not fit.
     Measured(Token, Result<Offer, String>),
-    /// The answer to `Length`.
+    /// The response to `Length`.
     Length(Token, Result<u64, String>),
-    /// The answer to `Read`.
+    /// The response to `Read`.
     Read(Token, Result<Bytes, String>),
-    /// The models that are not split, and that this computer had no room for at its start.
+    /// Unsplit models that did not fit this computer at startup.
     Oversized(Vec<Oversized>),
 }
 
 /// A model that is too large for this computer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Oversized {
-    /// Its name.
+    /// The model's name.
     pub name: String,
-    /// Whether helpers of version 1 cannot compute it.
+    /// Whether the model is unsupported by version 1 helpers.
     pub needs_v2: bool,
-    /// Its architecture, if only helpers that announce it can compute it.
+    /// The architecture, if helpers must advertise support for it.
     pub needs_announced: Option<String>,
-    /// What its parts cost, or why it cannot be split.
+    /// The cost of the model's parts, or why it cannot be split.
     pub costs: Result<Costs, String>,
-    /// The longest context that it was trained for.
+    /// The maximum context length that the model was trained for.
     pub context: u32,
-    /// What this computer has for it.
+    /// The resources that this computer has for the model.
     pub own: Offer,
 }
 
-/// What each name in `with` stands for, by the name in lower case.
+/// The resolution of each name in `with`, by lowercase name.
 pub type Resolutions = BTreeMap<String, Resolution>;
 
-/// What a name was found to stand for.
+/// The result of resolving a name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Resolution {
-    /// These computers.
+    /// The name is pinned to these computers.
     Pinned(Pin),
-    /// Nobody, because it fitted all of these.
+    /// Unresolved, because the name matched all of these nodes.
     Ambiguous(BTreeSet<NodeId>),
-    /// Nobody, because no member had it.
+    /// Unresolved, because no member has the name.
     Unknown,
 }
 
-/// The computers that a name stands for.
+/// The computers that a name is pinned to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pin {
-    /// The network whose members may stand by for them.
+    /// The network whose members may act as standbys for them.
     pub network: NetworkId,
     /// The computers.
     pub nodes: Vec<NodeId>,

@@ -1,23 +1,23 @@
-//! The transport's connections between the owner of a split model and its helpers.
+//! Transport connections between a split model's owner and its helpers.
 //!
-//! Both directions have flow control. The transport delivers [`WINDOW`] frames of a connection, and
-//! one more for each `Read`. It confirms each batch of frames that it has written with `Sent`.
+//! Both directions are flow-controlled. The transport delivers [`WINDOW`] frames per connection,
+//! plus one for each `Read`. It acknowledges each written batch with `Sent`.
 
 use crate::wire::stage::{FromHelper, ToHelper};
 use crate::{Message, NodeId, Token, splitter, stage_host};
 use serde::{Deserialize, Serialize};
 
-/// Frames of one connection that an actor may hold: a mebibyte.
+/// Maximum unprocessed frames per connection: one mebibyte.
 pub const WINDOW: usize = 16;
-/// Batches that may wait to be written. A peer that lets more pile up loses its connection.
+/// Maximum batches queued for writing. The connection to a slower peer is closed.
 pub const UNSENT_MAX: usize = 16;
 
 /// This node's end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum End {
-    /// The splitter has opened it, and has named it.
+    /// The splitter opened the connection and assigned its id.
     Owner,
-    /// The stage host serves it, and the transport has named it.
+    /// The stage host serves the connection, and the transport assigned its id.
     Helper,
 }
 
@@ -25,36 +25,36 @@ pub enum End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Link(pub End, pub Token);
 
-/// A command of the splitter or the stage host. One for an unknown connection has no effect.
+/// A command from the splitter or the stage host. Ignored if the connection is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Connect to a peer that has a session with this node. Frames may follow at once.
+    /// Connect to a peer that has a session with this node. Frames may follow immediately.
     Connect(Token, NodeId),
-    /// Write a batch of frames.
+    /// Send a batch of frames to the helper.
     ToHelper(Token, Vec<ToHelper>),
-    /// The same at the other end.
+    /// Send a batch of frames to the owner.
     ToOwner(Token, Vec<FromHelper>),
-    /// The actor is done with one frame.
+    /// The actor has processed one frame.
     Read(Link),
-    /// End a connection. A helper's last frames are written first, because they give the reason.
+    /// Close a connection. A helper's pending frames are flushed first, as they carry the reason.
     Close(Link),
-    /// The actor of this end has started: end the connections of its earlier incarnations.
+    /// This end's actor has started: close the connections of its earlier incarnations.
     Reset(End),
 }
 
-/// What happens to a connection whose peer sends frames of the type `F`.
+/// An event on a connection whose peer sends frames of type `F`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event<F> {
     /// A frame has arrived.
     Frame(F),
-    /// The oldest batch is written.
+    /// The oldest batch was written.
     Sent,
-    /// The connection has ended or was never made, for this reason.
+    /// The connection closed or could not be established, for this reason.
     Closed(String),
 }
 
 impl Link {
-    /// The message that tells its actor that it has ended.
+    /// The message that notifies the connection's actor of its closure.
     #[must_use]
     pub fn closed(self, why: &str) -> Message {
         let (Self(end, link), why) = (self, why.to_owned());
@@ -64,8 +64,8 @@ impl Link {
         }
     }
 
-    /// The connection that a message of the transport is about. If that message comes back, its
-    /// actor has missed an event, so the connection must end.
+    /// The connection that a transport message refers to. If the message bounces, the actor has
+    /// missed an event, so the connection must be closed.
     #[must_use]
     pub const fn of(message: &Message) -> Option<Self> {
         if let Message::Splitter(splitter::Input::Link(link, _)) = message {
@@ -82,7 +82,7 @@ impl Link {
 }
 
 impl Command {
-    /// The connection that it is about.
+    /// The connection that the command refers to.
     #[must_use]
     pub const fn link(&self) -> Option<Link> {
         match self {

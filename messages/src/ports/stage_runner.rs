@@ -1,4 +1,4 @@
-//! The stage host's driver: the folder `stages`, and one engine process for each loan.
+//! The stage host's driver: the `stages` folder, and one engine process per loan.
 
 use crate::splitter::{Computed, Costs, Pass};
 use crate::wire::stage::{Ask, Holdings, Offer, Sample, Stage};
@@ -7,78 +7,78 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// A command of the stage host.
+/// A command from the stage host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// End all loans. The answer is `Ready`, once their memory is free.
+    /// End all loans. Answered by `Ready` once their memory is freed.
     Reset(Token),
-    /// Delete the stages that were fetched from these nodes. The answer is `Stored`.
+    /// Delete the stages fetched from these nodes. Answered by `Stored`.
     Remove(BTreeSet<NodeId>),
-    /// The operations of a loan run in order, and each has one [`Outcome`].
+    /// Run an operation. A loan's operations run in order, and each has one [`Outcome`].
     Work(Token, Operation),
-    /// End a loan. The answer is `Ended`, once its memory is free.
+    /// End a loan. Answered by `Ended` once its memory is freed.
     End(Token),
 }
 
 /// One step of a loan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
-    /// Begins the loan: report what this computer has.
+    /// Start the loan by reporting this computer's resources.
     Inspect(NodeId, Box<Ask>),
-    /// Measure the speed, within so many bytes of memory.
+    /// Benchmark the speed, using at most this many bytes of memory.
     Measure(Sample, u64),
-    /// Look for the stage in the folder, and then in this node's own files of the model.
+    /// Look for the stage in the folder, then in this node's own copy of the model.
     Find(Stage),
-    /// Open the file into which the stage is fetched.
+    /// Open the destination file for fetching the stage.
     Open,
-    /// Write its next bytes. With the last ones the file gets its name.
+    /// Append the next bytes. The final append renames the file into place.
     Append(Bytes),
-    /// Read the stage's own header.
+    /// Read the stage file's header.
     Check,
     /// Start the process.
     Load {
-        /// Bytes for the states of ended requests.
+        /// The cache size in bytes for the states of finished requests.
         state_cache: u64,
-        /// Bytes of the whole loan, for the log.
+        /// The loan's total size in bytes, for the log.
         bytes: u64,
     },
-    /// Compute.
+    /// Run a forward pass.
     Call(Pass),
 }
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The free memory, and what need not be fetched. The speed is not measured.
+    /// The free memory and the data already available locally. Speed is not measured.
     Inspected(Offer, Holdings),
-    /// Bytes of weights a second.
+    /// The speed, in bytes of weights per second.
     Measured(u64),
     /// Whether the stage is on this computer.
     Found(bool),
-    /// So many bytes are there from an earlier connection.
+    /// The number of bytes already fetched over an earlier connection.
     Opened(u64),
-    /// A piece is written.
+    /// A piece was written.
     Written,
-    /// What the stage costs by its header.
+    /// The stage's cost according to its header.
     Checked(Costs),
-    /// The stage is in memory. Identical results depend on the digest.
+    /// The stage is loaded. Equal digests give identical results.
     Loaded(Digest),
     /// The reply to a call.
     Computed(Computed),
-    /// The operation has failed, or the process has ended by itself. The text is a clause that
-    /// follows this computer's name.
+    /// The operation failed, or the process exited unexpectedly. The text is a clause to append to
+    /// this computer's name.
     Failed(String),
 }
 
-/// What the runner reports.
+/// An event from the runner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// The answer to `Reset`, with the nodes whose stages are on the disk.
+    /// The response to `Reset`, listing the nodes whose stages are on disk.
     Ready(Token, BTreeSet<NodeId>),
-    /// The nodes whose stages are left after a removal.
+    /// The nodes whose stages remain after a removal.
     Stored(BTreeSet<NodeId>),
-    /// An outcome of a loan.
+    /// The outcome of one of a loan's operations.
     Worked(Token, Outcome),
-    /// The memory of a loan is free.
+    /// A loan's memory has been freed.
     Ended(Token),
 }

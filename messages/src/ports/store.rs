@@ -1,4 +1,4 @@
-//! The database: keys, values, and one promise. What was `Committed` survives a power cut.
+//! The key-value database. A write reported as `Committed` survives power loss.
 
 use crate::{ActorName, Address, Class, Message, NetworkId, Token};
 use crate::{app, gossip_store, roster, steward};
@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 pub struct Key {
     /// The network.
     pub network: NetworkId,
-    /// Which of its tables.
+    /// The table.
     pub table: Table,
-    /// Which row; at most [`Table::row_bytes_max`] bytes.
+    /// The row key, at most [`Table::row_bytes_max`] bytes.
     pub row: Bytes,
 }
 
@@ -29,25 +29,25 @@ pub enum Table {
     Stamps,
     /// Records, by register.
     Records,
-    /// Authors of records that the roster does not keep, by node id: each with its credential.
+    /// Credentials of record authors that the roster does not store, by node id.
     Authors,
     /// A user's settings for a network, by name.
     Settings,
-    /// What the roster was told to keep, by name, each behind the time of its last change.
+    /// The roster's settings, by name. Each value starts with the time of its last change.
     Choices,
-    /// Changes of membership that are not complete yet, each a [`steward::Change`].
+    /// Unfinished membership changes, each a [`steward::Change`].
     Changes,
     /// What application actors have saved, under [`NO_NETWORK`]: see [`app_key`].
     Apps,
 }
 
-/// The rows of application actors belong to no network, and stay when the node leaves one.
+/// The network id for application actors' rows, which persist when the node leaves a network.
 pub const NO_NETWORK: NetworkId = NetworkId([0; 32]);
-/// Bytes of a key under which an application actor saves a value: room for two ids as text.
+/// Maximum length of an application actor's storage key: enough for two ids as text.
 pub const APP_KEY_BYTES_MAX: usize = 128;
 
 impl Table {
-    /// The longest name of a row.
+    /// The maximum length of a row key.
     #[must_use]
     pub const fn row_bytes_max(self) -> usize {
         match matches!(self, Self::Apps) {
@@ -57,9 +57,9 @@ impl Table {
     }
 }
 
-/// The row `name/key` of an application actor. The one with the empty key is empty, and marks that
-/// the actor or one of its children has written to this database. A child's name has `:` for `/`
-/// here, because its parent's keys may contain `/` too.
+/// The row `name/key` of an application actor. An empty row with an empty key marks that the actor
+/// or one of its children has written to this database. In a child's name, `/` is replaced by `:`,
+/// because the parent's keys may also contain `/`.
 #[must_use]
 pub fn app_key(name: ActorName, key: &str) -> Key {
     Key {
@@ -70,7 +70,7 @@ pub fn app_key(name: ActorName, key: &str) -> Key {
 }
 
 impl Key {
-    /// The reverse of [`app_key`].
+    /// The inverse of [`app_key`].
     #[must_use]
     pub fn of_app(&self) -> Option<(ActorName, &str)> {
         let row = (self.table == Table::Apps).then_some(&self.row)?;
@@ -82,21 +82,21 @@ impl Key {
 /// A key and its value.
 pub type Item = (Key, Bytes);
 
-/// An actor that keeps rows in the database. Each has tables of its own.
+/// An actor that stores rows in the database. Each has its own tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Asker {
-    /// The membership of a network.
+    /// A network's roster.
     Roster(NetworkId),
-    /// The records of a network.
+    /// A network's gossip store.
     GossipStore(NetworkId),
-    /// The unfinished changes of a network.
+    /// The steward, for a network's unfinished changes.
     Steward(NetworkId),
     /// An application actor.
     App(ActorName),
 }
 
 impl Asker {
-    /// All actors that keep rows of a network.
+    /// All actors that store rows for a network.
     #[must_use]
     pub const fn all(network: NetworkId) -> [Self; 3] {
         [
@@ -106,7 +106,7 @@ impl Asker {
         ]
     }
 
-    /// Its network.
+    /// The network that the actor's rows belong to.
     #[must_use]
     pub const fn network(self) -> NetworkId {
         match self {
@@ -115,7 +115,7 @@ impl Asker {
         }
     }
 
-    /// Whether a row of its network belongs to this actor.
+    /// Whether this actor owns the row, which must be in its network.
     #[must_use]
     pub fn owns(self, key: &Key) -> bool {
         match key.table {
@@ -130,7 +130,7 @@ impl Asker {
         }
     }
 
-    /// The actor that is answered.
+    /// The address to send responses to.
     #[must_use]
     pub const fn address(self) -> Address {
         match self {
@@ -145,29 +145,29 @@ impl Asker {
 /// A command to the database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Load everything that the asker keeps.
+    /// Load all of the sender's rows.
     Load(Asker),
-    /// Apply all of these writes or none, in order with other commits. Answered by `Committed` or
+    /// Apply these writes atomically, in order with other commits. Answered by `Committed` or
     /// `CommitFailed`.
     Commit {
-        /// The asker.
+        /// The sender.
         asker: Asker,
-        /// Names the answer.
+        /// The correlation id.
         token: Token,
-        /// A value, or nothing to delete.
+        /// Each key with its new value, or `None` to delete it.
         writes: Vec<(Key, Option<Bytes>)>,
     },
 }
 
 impl Command {
-    /// Whether the child of an application actor has sent it. There may be very many of those.
+    /// Whether the sender is an application actor's child. Children can be very numerous.
     #[must_use]
     pub const fn is_of_child(&self) -> bool {
         let (Self::Load(asker) | Self::Commit { asker, .. }) = self;
         asker.address().as_child().is_some()
     }
 
-    /// Its delivery class. Children leave the mailbox's reserve to the node's own actors.
+    /// The delivery class. Children cannot use the mailbox reserve, which is for the node's actors.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self.is_of_child() {
@@ -177,7 +177,7 @@ impl Command {
     }
 }
 
-/// The message that answers a Load.
+/// Builds the response to a Load.
 #[must_use]
 pub const fn loaded(asker: Asker, items: Vec<Item>) -> Message {
     match asker {
@@ -190,7 +190,7 @@ pub const fn loaded(asker: Asker, items: Vec<Item>) -> Message {
     }
 }
 
-/// The message that answers a Commit.
+/// Builds the response to a Commit.
 #[must_use]
 pub const fn committed(asker: Asker, token: Token, durable: bool) -> Message {
     match (asker, durable) {

@@ -1,8 +1,7 @@
-//! One end of a job stream: a leaf that messages reach without passing through the transport.
+//! One end of a job stream: a leaf that receives messages directly, bypassing the transport.
 //!
-//! It watches its owner (the request that asked, the worker that serves): when the owner goes down,
-//! the stream is reset. When the stream ends for any reason the leaf goes down, and its watchers
-//! are told.
+//! The stream watches its owner (the request or the worker) and is reset if the owner exits. When
+//! the stream ends for any reason, the leaf exits and its watchers are notified.
 
 use crate::request_proxy::Flow;
 use crate::wire::latest::JobReply;
@@ -12,23 +11,23 @@ use serde::{Deserialize, Serialize};
 /// A command to a stream.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// From a session: this worker serves it. The stream watches the worker and reports
-    /// [`crate::inference_worker::Input::Sink`] to it.
+    /// From a session: assigns the stream to this worker. The stream watches the worker and sends
+    /// it [`crate::inference_worker::Input::Sink`].
     Serve(DeviceId),
-    /// From a worker: send. Over the high-water mark the worker is told Full.
+    /// From a worker: send this reply. Above the high watermark, the stream reports Full.
     Reply(JobReply),
     /// From a session: send Refused and finish.
     Refuse(Refusal),
-    /// From a request: the answer is not needed any more; reset.
+    /// From a request: reset the stream, because the answer is not needed.
     Cancel,
-    /// From a request: stop, or go on, reading.
+    /// From a request: pause or resume reading.
     Read(Flow),
-    /// From the lender: whether the job may begin.
+    /// From the lender: the admission decision for the job.
     Verdict(crate::lender::Verdict),
 }
 
 impl Command {
-    /// What may happen to it.
+    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

@@ -18,89 +18,89 @@ use std::net::SocketAddr;
 /// A command to the transport.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Carry this network: answer with `Bound`, and take streams that name it.
+    /// Start serving this network: reply with `Bound`, and accept its streams.
     Attach(NetworkId),
-    /// Stop carrying it.
+    /// Stop serving this network.
     Detach(NetworkId),
-    /// Be reachable at these relays and look for peers there: they replace those named before.
+    /// Listen and look for peers at these relays, replacing the previous set.
     Relays {
         /// The network.
         network: NetworkId,
         /// The relays.
         relays: List<Relay, RELAYS_MAX>,
-        /// The proof of this node's membership, for relays that serve members alone.
+        /// This node's proof of membership, for members-only relays.
         credential: Box<Credential>,
-        /// Whether this node's user chose relays that anybody may use.
+        /// Whether the user explicitly chose public relays.
         is_public_by_choice: bool,
     },
-    /// Count the jobs of a peer that is about to be admitted for this person.
+    /// Charge a peer's jobs to this person. Sent just before the peer is admitted.
     Person {
         /// The network.
         network: NetworkId,
         /// The peer.
         peer: NodeId,
-        /// The name in its signed ticket.
+        /// The name in the peer's signed ticket.
         person: crate::Name,
     },
-    /// From the lender: whether the owner needs the computer, so that running answers should move.
+    /// From the lender: whether the owner needs the computer, so that running jobs should migrate.
     Held(bool),
-    /// Tell the network's relays that tickets were revoked.
+    /// Notify the network's relays of revoked tickets.
     Revoked {
         /// The network.
         network: NetworkId,
         /// The revocations, signed by the issuers.
         records: Vec<SignedRecord>,
     },
-    /// Connect. An existing connection to the peer is used, and a dial that is underway starts
-    /// again if there is a new address. Answered by `LinkUp` or `DialFailed`.
+    /// Connect to a peer, reusing any existing connection. A dial in progress restarts if there is
+    /// a new address. Answered by `LinkUp` or `DialFailed`.
     Dial {
         /// The network.
         network: NetworkId,
         /// The peer.
         peer: NodeId,
-        /// Its addresses: with the network's relays the only ones that may receive a packet.
+        /// The peer's addresses. Packets are sent only to these and to the network's relays.
         addrs: List<SocketAddr, ADDRS_MAX>,
     },
-    /// Give this ticket, once, to a node on the local network that knows the code. Answered to the
-    /// control socket.
+    /// Offer this ticket once to a node on the local network that knows the code. The response goes
+    /// to the control socket.
     Offer {
-        /// Names the answer.
+        /// The correlation id.
         query: QueryId,
-        /// Eight digits.
+        /// The eight-digit code.
         code: Label<8>,
-        /// The ticket's text.
+        /// The encoded ticket.
         ticket: String,
     },
-    /// Ask a connected peer what the control socket is asked. Answered to the control socket.
+    /// Send a control request to a connected peer. The response goes to the control socket.
     Ask {
-        /// Names the answer.
+        /// The correlation id.
         query: QueryId,
         /// The peer.
         peer: NodeId,
-        /// The question, as the control socket has it.
+        /// The request, in the control socket's encoding.
         request: Bytes,
     },
-    /// Ask a connected peer about the files of a model. Answered to the control socket.
+    /// Query a connected peer for a model's files. The response goes to the control socket.
     Fetch {
-        /// Names the answer.
+        /// The correlation id.
         query: QueryId,
         /// The peer.
         peer: NodeId,
-        /// The question.
+        /// The query.
         question: FileQuestion,
     },
-    /// The same for the downloader, which gets the answer.
+    /// Like `Fetch`, but the response goes to the downloader.
     Download(Box<crate::downloader::Question>),
     /// From the splitter or the stage host.
     Stage(super::stage_link::Command),
-    /// Answer a peer's question, which came as [`Asked`](super::control::Command::Asked).
+    /// Respond to a peer's request that arrived as [`Asked`](super::control::Command::Asked).
     Answer {
-        /// The question.
+        /// The request's id.
         ask: u64,
-        /// The answer, as the control socket has it.
+        /// The response, in the control socket's encoding.
         response: Bytes,
     },
-    /// Send on the network's control stream of a link; the first one opens it.
+    /// Send a frame on a link's control stream for this network. The first frame opens the stream.
     Send {
         /// The connection.
         link: LinkId,
@@ -109,58 +109,58 @@ pub enum Command {
         /// The frame.
         frame: Box<ControlFrame>,
     },
-    /// Open a job stream. Answered to the session by `Opened` or `OpenFailed`; replies and the end
-    /// go to the request. Never waits for the peer's stream limit: that is `OpenFailed`.
+    /// Open a job stream. The session gets `Opened` or `OpenFailed`; replies and the end of the
+    /// stream go to the request. Fails immediately if the peer's stream limit is reached.
     Open {
         /// The connection.
         link: LinkId,
         /// The network.
         network: NetworkId,
-        /// The peer, whose session is answered.
+        /// The peer, whose session gets the response.
         peer: NodeId,
         /// The request.
         request: RequestId,
-        /// The job: the stream's first frame.
+        /// The job, sent as the stream's first frame.
         job: Box<Job>,
     },
-    /// The session is over: its streams close, and the link with its last session. What was sent
-    /// before is flushed first, for at most a second.
+    /// Close a session's streams, and the link if no other session uses it. Pending data is flushed
+    /// first, for at most one second.
     Close {
         /// The connection.
         link: LinkId,
         /// The network.
         network: NetworkId,
-        /// What the peer is told.
+        /// The reason sent to the peer.
         why: Label<REASON_BYTES_MAX>,
     },
     /// From the exchange.
     Actors(actor_stream::Stream, actor_stream::Command),
     /// From the exchange: reset all actor streams, because it may have lost track of some.
     ResetActors,
-    /// From the worker of this device: ask a peer for a cache. The worker gets the answer.
+    /// From this device's worker: request a KV cache from a peer. The worker gets the response.
     AskForCache(DeviceId, NodeId, cache::Question),
-    /// From a worker: answer that question of a peer.
+    /// From a worker: respond to a peer's cache request.
     GiveCache(NodeId, cache::Question, cache::Answer),
-    /// From the locator: this node's port is also reached at the router's public address.
+    /// From the locator: this node's port is also reachable at the NAT's public address.
     Outside(Option<std::net::Ipv4Addr>),
 }
 
-/// Why a dial led to no session. The last two are the roster's, and come after a handshake.
+/// Why a dial produced no session. The last two variants come from the roster, after a handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum DialError {
     /// No address was given.
     #[error("no address is known")]
     NoAddress,
-    /// Nobody answered in time.
+    /// The dial timed out.
     #[error("it does not answer at any known address")]
     TimedOut,
-    /// Another node answered.
+    /// A different node answered.
     #[error("a different computer answers at its addresses")]
     WrongPeer,
     /// The peer refused the connection.
     #[error("it refused the connection")]
     Refused,
-    /// The endpoint is closed or restarts.
+    /// The endpoint is closed or restarting.
     #[error("the transport restarted")]
     Closed,
     /// The peer does not admit this node.
@@ -171,13 +171,13 @@ pub enum DialError {
     NotAdmitted(Deny),
 }
 
-/// How bytes reach a peer.
+/// The kind of network path to a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PathKind {
-    /// Not known, or not at all.
+    /// Unknown or unreachable.
     #[default]
     None,
-    /// From address to address.
+    /// A direct connection.
     Direct,
     /// Through a relay.
     Relayed,
@@ -186,30 +186,30 @@ pub enum PathKind {
 /// A path and its quality.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathInfo {
-    /// What sort of path.
+    /// The kind of path.
     pub kind: PathKind,
-    /// The peer's address, where the path is direct.
+    /// The peer's address, if the path is direct.
     pub addr: Option<SocketAddr>,
     /// Round-trip time.
     pub rtt: Micros,
 }
 
-/// Bytes that a connection has carried.
+/// A connection's byte counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
-    /// To the peer.
+    /// Bytes sent to the peer.
     pub sent: u64,
-    /// From it.
+    /// Bytes received from the peer.
     pub received: u64,
 }
 
 impl Command {
-    /// Its delivery class.
+    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {
             Self::Open { job, .. } => Class::Data(crate::peer_session::job_weight(job)),
-            // The mailbox's reserve stays free for heartbeats. The window limits the bytes.
+            // Keep the mailbox reserve free for heartbeats. The window already bounds the bytes.
             Self::Actors(_, actor_stream::Command::Write(_)) => Class::Data(0),
             Self::Actors(..)
             | Self::ResetActors

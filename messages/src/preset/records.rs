@@ -1,4 +1,4 @@
-//! A preset as records of the kind `PRESET`: its bytes in parts, under the ids `KEY/0`, `KEY/1`, …
+//! Splits a preset into `PRESET` records with the ids `KEY/0`, `KEY/1`, …
 
 use super::{Advertised, Preset};
 use crate::limits::{NAME_BYTES_MAX, PRESET_BYTES_MAX, RECORD_BYTES_MAX};
@@ -6,11 +6,11 @@ use crate::{Kind, Label, ModelAdvert, SignedRecord, read_whole};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// The records of one preset.
+/// Maximum records per preset.
 pub const PARTS_MAX: usize = PRESET_BYTES_MAX / RECORD_BYTES_MAX;
 
 impl Preset {
-    /// The ids and values of its records.
+    /// The ids and values of the preset's records.
     #[must_use]
     pub fn parts(&self) -> Vec<(Label<NAME_BYTES_MAX>, Bytes)> {
         let (key, bytes) = (self.key(), self.encode());
@@ -20,7 +20,7 @@ impl Preset {
     }
 }
 
-/// Replaces the keys in one author's adverts by the presets that its records hold in full.
+/// Replaces preset keys in one author's adverts with the presets, if all their records are present.
 pub fn restore(adverts: &mut [ModelAdvert], records: &[SignedRecord]) {
     let parts = records.iter().filter(|it| it.record.kind == Kind::PRESET);
     let parts = parts.filter_map(|it| Some((&it.record.id, it.record.value.as_deref()?)));

@@ -10,7 +10,7 @@ fn said(all: &[(Role, &str)]) -> Vec<ChatMessage> {
 }
 
 #[test]
-fn the_client_comes_before_the_name_and_the_name_before_the_file() {
+fn precedence_is_client_then_name_then_file() {
     let mut preset = Preset::default();
     for parameter in [Parameter::TopK, Parameter::MinP, Parameter::RepeatPenalty] {
         preset.of_file.set(parameter, 2.0);
@@ -32,7 +32,7 @@ fn the_client_comes_before_the_name_and_the_name_before_the_file() {
 }
 
 #[test]
-fn a_system_prompt_gives_way_to_the_clients_own_but_not_to_its_tools() {
+fn client_system_prompt_overrides_preset_but_tools_do_not() {
     let preset = Preset {
         system: "Arr.".into(),
         messages: List::truncated(said(&[(Assistant, "Ahoy")])),

@@ -1,4 +1,4 @@
-//! What a member publishes about itself, in its own record.
+//! The capabilities record that each member publishes.
 
 use super::fields::{Field, decode_fields, encode_fields, field, value};
 use super::{Condition, Lineage, ModelDetails, RecordError, SplitDetails};
@@ -19,23 +19,23 @@ use std::str::FromStr;
 /// One model that a node serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelAdvert {
-    /// What it is.
+    /// The model's id.
     pub model: ModelId,
-    /// What people call it.
+    /// The display name.
     pub name: Label<NAME_BYTES_MAX>,
-    /// Tells which other providers draw the same bytes, or that its first request loads it.
+    /// Identifies providers with identical output, or marks the model as loaded on demand.
     pub compute: Compute,
-    /// Tokens of context.
+    /// The context length in tokens.
     pub context: u32,
-    /// Its family (`qwen2.5`), and what it was made for (`instruct`).
+    /// The model's family (`qwen2.5`) and purpose (`instruct`).
     pub lineage: Lineage,
-    /// What clients list about it. Records have it in a field of its own, and a node's status does
-    /// not have it.
+    /// Metadata for model listings. Encoded as a separate record field, and omitted from the node
+    /// status.
     #[serde(with = "super::whole")]
     pub details: Box<ModelDetails>,
 }
 
-/// Whether a node takes jobs of others.
+/// Whether a node accepts jobs from other members.
 #[derive(
     Clone,
     Copy,
@@ -52,23 +52,23 @@ pub struct ModelAdvert {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Accepting {
-    /// As many as it has room for.
+    /// Accepts jobs up to its capacity.
     #[default]
     Available,
-    /// One at a time on each device, and none that waits.
+    /// Accepts one job per device, with no queueing.
     Limited,
-    /// None.
+    /// Accepts no jobs.
     Busy,
 }
 
 impl Accepting {
-    /// The result of the owner's choice and this load: the stricter of both.
+    /// Returns the stricter of the owner's setting and the state that `load` implies.
     #[must_use]
     pub fn under(self, load: Load) -> Self {
         let places = u64::from(load.slots) + u64::from(load.queue_max);
         let jobs = u64::from(load.active) + u64::from(load.queued);
         let measured = match load.slots {
-            // Its load is not known.
+            // The load is unknown.
             0 => Self::Available,
             _ if jobs >= places => Self::Busy,
             slots if jobs >= u64::from(slots) => Self::Limited,
@@ -77,7 +77,7 @@ impl Accepting {
         self.max(measured)
     }
 
-    /// As users write it.
+    /// The user-facing name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -98,24 +98,24 @@ impl FromStr for Accepting {
     }
 }
 
-/// The text names no variant of [`Accepting`].
+/// The string is not a variant of [`Accepting`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("use available, limited or busy")]
 pub struct BadAccepting;
 
-/// What the owners of a network have chosen for all of it.
+/// Network-wide settings chosen by the owners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Title {
-    /// The name.
+    /// The network's name.
     pub name: Name,
-    /// When an owner last changed this; 0 until then.
+    /// When an owner last changed the settings, or 0 if never.
     pub chosen: Wall,
-    /// Whether the owners' invitations make members who cannot invite.
+    /// Whether members invited by an owner are barred from inviting others.
     pub owners_invite_alone: bool,
 }
 
-/// What a member publishes about itself. Each field is encoded separately: one that cannot be read
-/// becomes its empty default and the rest survives.
+/// A member's advertised capabilities. Fields are encoded separately, so a malformed field falls
+/// back to its default without affecting the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
     /// Language models.
@@ -123,65 +123,62 @@ pub struct Capabilities {
     pub llms: List<ModelAdvert, MODELS_MAX>,
     /// Speech recognisers, by name.
     pub asr: List<Label<NAME_BYTES_MAX>, MODELS_MAX>,
-    /// Whether it separates speakers.
+    /// Whether the node supports speaker diarization.
     pub diarize: bool,
-    /// Processor, memory, GPUs, one line each.
+    /// CPU, memory and GPUs, one line each.
     pub hardware: List<Label<NAME_BYTES_MAX>, HARDWARE_MAX>,
-    /// Media that it accepts (`text`, …).
+    /// Supported input modalities (`text`, …).
     pub inputs: List<Label<NAME_BYTES_MAX>, 16>,
-    /// Media that it produces.
+    /// Supported output modalities.
     pub outputs: List<Label<NAME_BYTES_MAX>, 16>,
-    /// The owner's choice. The current load is in no record, but is sent to neighbours.
+    /// The owner's setting. The current load is sent to neighbours, not stored in records.
     pub accepting: Accepting,
-    /// The version of the program.
+    /// The software version.
     pub app_version: Label<NAME_BYTES_MAX>,
-    /// What the program can do beyond the protocol's version.
+    /// Optional features beyond the base protocol version.
     pub features: List<Label<NAME_BYTES_MAX>, FEATURES_MAX>,
-    /// Where it listens.
+    /// The node's listen addresses.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
-    /// The relays that it names for members that cannot reach each other directly. As all that
-    /// follow, it is left out where a node's status has a peer's capabilities: the first release
-    /// reads and writes none there.
+    /// Relays for members that cannot connect directly. This and all later fields are omitted from
+    /// the node status, to stay compatible with the first release.
     #[serde(skip)]
     pub relays: List<Relay, RELAYS_MAX>,
-    /// The key by which it is called through relays of Nostr, if the network has any.
+    /// The node's key for calls through Nostr relays, if the network has any.
     #[serde(skip)]
     pub nostr: Option<NostrKey>,
-    /// How fast it computes each of the language models, in their order; nothing where none is
-    /// measured.
+    /// The measured speed of each language model, in the same order. Empty if none is measured.
     #[serde(skip)]
     pub paces: List<Pace, MODELS_MAX>,
-    /// What the computer calls itself.
+    /// The computer's name.
     #[serde(skip)]
     pub name: Name,
-    /// From members who may invite: what the network is called.
+    /// The network's name, published by members who may invite.
     #[serde(skip)]
     pub title: Title,
-    /// Its state and size.
+    /// The computer's state and memory size.
     #[serde(skip)]
     pub condition: Condition,
-    /// Its network cards, by which members wake it or ask it to wake others.
+    /// Network interfaces through which members can wake this node or ask it to wake others.
     #[serde(skip)]
     pub cards: crate::lan::Cards,
 }
 
-/// A model as its field encodes it: its lineage is in another field, which older programs do not
-/// have.
+/// The wire format of a loaded model. The lineage is a separate field that older releases lack.
 type PlainAdvert = (ModelId, Label<NAME_BYTES_MAX>, Compute, u32);
-/// A model that its first request loads. Programs of the first releases would take it for ready, so
-/// it is in a field that they do not read.
+/// A model that is loaded on demand. The earliest releases would treat it as ready, so it goes in a
+/// field that they ignore.
 type RestingAdvert = (ModelId, Label<NAME_BYTES_MAX>, u32, Lineage);
 
 impl Capabilities {
-    /// The record value.
+    /// Encodes the record value.
     ///
     /// # Errors
-    /// [`RecordError::TooLarge`] where the fields together exceed [`CAPABILITIES_BYTES_MAX`].
+    /// [`RecordError::TooLarge`] if the encoded fields exceed [`CAPABILITIES_BYTES_MAX`].
     pub fn encode(&self) -> Result<Bytes, RecordError> {
         let models = self.llms.iter();
         let (loaded, resting): (Vec<&ModelAdvert>, Vec<_>) =
             models.partition(|model| model.compute.is_loaded());
-        // Released nodes compare modes, so sight and diarization have fields of their own.
+        // Released nodes compare modes, so vision and diarization use separate fields.
         let kin = |model: &&ModelAdvert| model.lineage.clone().seeing(false).diarizing(false);
         let lineage: Vec<Lineage> = loaded.iter().map(kin).collect();
         let sees = loaded.iter().chain(&resting).map(|of| of.lineage.sees);
@@ -203,7 +200,7 @@ impl Capabilities {
         if lineage.iter().any(|it| *it != Lineage::default()) {
             fields.push(field(11, &lineage));
         }
-        // Released nodes would take a STUN server for a relay.
+        // Released nodes would mistake a STUN server for a relay.
         let (stun, relays): (Vec<&Relay>, Vec<_>) = self.relays.iter().partition(|it| it.is_stun());
         fields.extend((!relays.is_empty()).then(|| field(12, &relays)));
         if self.nostr.is_some() {
@@ -219,7 +216,7 @@ impl Capabilities {
             fields.push(field(14, &resting));
         }
         if !self.paces.is_empty() && self.paces.len() == self.llms.len() {
-            // Resting models come last there.
+            // Match the decoded order, where unloaded models come last.
             let paces = self.llms.iter().zip(self.paces.iter());
             let (mut loaded, resting): (Vec<_>, Vec<_>) =
                 paces.partition(|(model, _)| model.compute.is_loaded());
@@ -242,7 +239,7 @@ impl Capabilities {
         encode_fields(&fields, CAPABILITIES_BYTES_MAX)
     }
 
-    /// The fields from 22 on. `details` are in the order of the fields 1 and 14.
+    /// Encodes fields 22 and up. `details` follow the model order of fields 1 and 14.
     fn later_fields(&self, details: &[&ModelDetails], stun: &[&Relay]) -> Vec<Field> {
         let mut fields = Vec::new();
         let tools = Vec::from_iter(details.iter().map(|it| it.calls_tools));
@@ -265,11 +262,11 @@ impl Capabilities {
         fields
     }
 
-    /// Reads a record value field by field: a field that is missing, malformed or unknown leaves
-    /// its default and the rest survives.
+    /// Decodes a record value. Missing or malformed fields keep their defaults, and unknown fields
+    /// are skipped.
     ///
     /// # Errors
-    /// Where the bytes are no list of fields at all, or too many bytes.
+    /// Fails if the input is too large or is not a list of fields.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut read = Self::default();
         let mut models = ModelFields::default();
@@ -313,7 +310,7 @@ impl Capabilities {
         read.condition.at_once = at_once;
         read.llms = List::truncated(models.adverts());
         if read.paces.len() != read.llms.len() {
-            // They belong to other models.
+            // The paces do not match the model list.
             read.paces = List::new();
         }
         Ok(read)
@@ -354,7 +351,7 @@ impl ModelFields {
             forwarded,
         } = self;
         if lineage.len() != llms.len() {
-            // It belongs to other models.
+            // The lineages do not match the model list.
             lineage = List::new();
         }
         let mut lineage = lineage.into_iter();

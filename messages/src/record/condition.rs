@@ -1,32 +1,32 @@
-//! What members show their users about a computer. No routing decision depends on it.
+//! A computer's state, for display only. Routing does not depend on it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A computer's state and size. Releases up to `859949f6` publish none.
+/// A computer's state and memory size. Releases up to `859949f6` do not publish it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
-    /// Why it lends nothing at the moment.
+    /// Why lending is currently suspended.
     pub hold: Option<Hold>,
-    /// The megabytes of main memory that its models may use.
+    /// RAM available to models, in megabytes.
     pub ram_mb: Option<u32>,
-    /// The same on all its GPUs together.
+    /// VRAM available to models across all GPUs, in megabytes.
     pub vram_mb: Option<u32>,
-    /// Whether it has left this network. Only owners say so, because nobody can remove them.
+    /// Whether the node has left this network. Only owners set this, as they cannot be removed.
     pub has_left: bool,
-    /// The most requests of members that it takes at once. Records have it in a field of its own.
+    /// The limit on concurrent requests from members. Encoded as a separate record field.
     #[serde(skip)]
     pub at_once: Option<u32>,
 }
 
-/// Why a computer lends nothing in any network.
+/// Why a computer has suspended lending in all networks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Hold {
-    /// Its user has paused it.
+    /// The user has paused lending.
     Paused,
-    /// It is lent only when idle, and is not known to be idle.
+    /// The computer is lent only when idle, and is not known to be idle.
     InUse,
-    /// Its rules cannot be read.
+    /// The lending rules cannot be read.
     NoRules,
 }
