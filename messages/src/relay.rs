@@ -1,9 +1,9 @@
-//! Relays: servers that carry encrypted packets between nodes that have no direct path, and tell
-//! each node its public address. Relays of Nostr only deliver [calls](crate::Call), and STUN
-//! servers only tell the address.
+//! Relays forward encrypted packets between nodes that have no direct path, and report each node's
+//! public address. Nostr relays only deliver [calls](crate::Call), and STUN servers only report the
+//! address.
 //!
-//! A relay serves the members of the networks that it knows. A node shows it a [`Pass`]: the proofs
-//! of its memberships, and, where it adds a new network, the relay's secret.
+//! A relay serves members of the networks registered with it. A node presents a [`Pass`] with its
+//! membership proofs, plus the relay's secret when it registers a new network.
 
 use crate::base32;
 use crate::bounded::{Label, List};
@@ -18,36 +18,35 @@ use std::str::FromStr;
 #[cfg(test)]
 mod tests;
 
-/// The first byte of the key behind a relay's address.
+/// The version byte of the key in a relay address's fragment.
 const KEY_VERSION: u8 = 1;
-/// The first byte of a pass.
+/// The version byte of a pass.
 const PASS_VERSION: u8 = 1;
-/// Characters of the text that a client shows a relay: the longest pass has 90,000, credentials and
-/// revocations in base32. It travels in one header.
+/// The maximum length of the text that a client sends a relay in one header. The largest pass,
+/// credentials and revocations in base32, is 90,000 characters.
 const TEXT_CHARS_MAX: usize = 96 * 1024;
 
-/// How the answer to a pass begins.
+/// The prefix of the relay's reply to a pass.
 const READ: &str = "the pass was read at ";
 
-/// A relay, as the members of a network know it.
+/// A relay used by a network's members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Relay {
-    /// `https://`, `wss://` for a relay of Nostr or `stun://`, then host, port and `/`. Members
-    /// compare it exactly.
+    /// The scheme (`https://`, `wss://` for Nostr, or `stun://`), host, port and `/`. Members
+    /// compare it byte for byte.
     pub url: Label<RELAY_URL_BYTES_MAX>,
-    /// Whom it serves.
+    /// The relay's access policy.
     pub serves: Serves,
 }
 
 impl Relay {
-    /// Whether its address is valid, in the form that all members write: a peer may have sent
-    /// anything.
+    /// Whether the URL is valid and canonical. URLs from peers are untrusted.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         url_of(&self.url).as_ref() == Ok(&self.url)
     }
 
-    /// Whether it is a relay of Nostr.
+    /// Whether this is a Nostr relay.
     #[must_use]
     pub fn is_nostr(&self) -> bool {
         self.url.starts_with(NOSTR)
@@ -59,27 +58,27 @@ impl Relay {
         self.url.strip_prefix(STUN)?.strip_suffix('/')
     }
 
-    /// Whether it is a STUN server.
+    /// Whether this is a STUN server.
     #[must_use]
     pub fn is_stun(&self) -> bool {
         self.url.starts_with(STUN)
     }
 
-    /// Whether it carries packets.
+    /// Whether this relay forwards packets.
     #[must_use]
     pub fn is_carrier(&self) -> bool {
         !self.is_nostr() && !self.is_stun()
     }
 
-    /// A STUN server as a ticket names it. It has no certificate, so the place of the pin holds the
-    /// key at which the ticket's issuer takes calls. Released nodes can read such a ticket.
+    /// Prepares a STUN server entry for a ticket. STUN has no certificate, so the pin field holds
+    /// the issuer's Nostr key instead. This keeps the ticket readable by released nodes.
     #[must_use]
     pub fn with_issuer_key(self, key: NostrKey) -> Self {
         let serves = Serves::MembersPinned(Digest(key.0));
         Self { serves, ..self }
     }
 
-    /// That key.
+    /// The issuer's Nostr key, if this is a STUN server from a ticket.
     #[must_use]
     pub fn issuer_key(&self) -> Option<NostrKey> {
         match self.serves {
@@ -88,13 +87,13 @@ impl Relay {
         }
     }
 
-    /// Whether it is the relay of a community: one of Nostr that serves members alone.
+    /// Whether this is a community relay: a members-only Nostr relay.
     #[must_use]
     pub fn is_community(&self) -> bool {
         self.is_nostr() && self.serves != Serves::Anybody
     }
 
-    /// The same relay as programs of Nostr reach it.
+    /// This relay with the URL that Nostr clients use.
     #[must_use]
     pub fn for_programs(&self) -> Self {
         let url = self.url.replacen(PACKETS, NOSTR, 1);
@@ -104,65 +103,65 @@ impl Relay {
         }
     }
 
-    /// The address at which nodes reach it.
+    /// The URL that nodes connect to.
     #[must_use]
     pub fn for_nodes(&self) -> String {
         self.url.replacen(NOSTR, PACKETS, 1)
     }
 
-    /// The text that a member of the relay's community signs to ask for this node's entrance.
+    /// The URL that a community member signs to request admission for `node`.
     #[must_use]
     pub fn entrance(&self, node: NodeId) -> String {
         format!("{}relay?node={node}", &*self.url)
     }
 }
 
-/// Whom a relay serves, and how it proves its identity.
+/// A relay's access policy, and how its certificate is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Serves {
-    /// Anybody, without a pass. A public authority signed its certificate.
+    /// Open to anyone, without a pass. The certificate is signed by a public CA.
     Anybody,
-    /// Members of the networks that it knows. A public authority signed its certificate.
+    /// Members of registered networks only. The certificate is signed by a public CA.
     Members,
-    /// Members too; its certificate is the one with this digest, by any signer.
+    /// Members only. The certificate is pinned to this digest, regardless of signer.
     MembersPinned(Digest),
 }
 
-/// The digest of a relay's certificate, as it is sent, by which members pin it.
+/// The digest that members pin, computed over the certificate as sent on the wire.
 #[must_use]
 pub fn pin_of(certificate: &[u8]) -> Digest {
     Digest::of("mesh-node relay certificate v1", &[certificate])
 }
 
-/// A relay with the secret by which a network begins to use it: what `mesh-relay` prints.
+/// A relay and the secret for registering a network with it, as printed by `mesh-relay`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RelayAccess {
     /// The relay.
     pub relay: Relay,
-    /// Its secret, where it has one.
+    /// The relay's secret, if any.
     pub secret: Option<[u8; 16]>,
 }
 
-/// Why a text names no relay.
+/// An error from parsing a relay address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RelayError {
-    /// No address of the form.
+    /// The address is malformed.
     #[error(
         "enter the relay's address as mesh-relay printed it (https://HOST:PORT/ and everything \
          after it), wss://HOST/ for a Nostr relay, or stun:HOST:PORT for a STUN server. HOST is a \
          name or an IPv4 address. Use `public` for the public relays."
     )]
     Address,
-    /// The address of a community.
+    /// The address belongs to a community.
     #[error("this is a community's address. Join it with `mesh-node network add`.")]
     Community,
-    /// What stands behind `#` was cut or mistyped.
+    /// The part after `#` is truncated or mistyped.
     #[error(
         "the part after # is missing, incomplete or mistyped. Copy the whole address that \
          mesh-relay printed, and put it in quotes."
     )]
     Key,
-    /// A form that this program does not know.
+    /// The format version is not supported.
     #[error(
         "this relay's address uses format {0}, which this version does not support. Update this \
          program."
@@ -173,7 +172,7 @@ pub enum RelayError {
 impl FromStr for RelayAccess {
     type Err = RelayError;
 
-    /// Reads an address in either case, with or without `https://`, spaces around it ignored.
+    /// Parses an address. Case and surrounding whitespace are ignored, and `https://` is optional.
     fn from_str(text: &str) -> Result<Self, RelayError> {
         let text = text.trim();
         let (address, key) = match text.split_once('#') {
@@ -193,9 +192,9 @@ impl FromStr for RelayAccess {
             };
         }
         let (serves, secret) = match key.map(key_of).transpose()? {
-            // No authority signs for a relay that has no name: the part behind # was lost.
+            // Public CAs do not sign for a bare IP address, so the part after # must be missing.
             None if has_no_name(&url) => return Err(RelayError::Key),
-            // Nor for a name of one word. Such a word alone is a mistyped `public`.
+            // The same holds for a single-label host. Without a colon, it is a typo of `public`.
             None if !url.contains('.') && address.contains(':') => return Err(RelayError::Key),
             None if !url.contains('.') => return Err(RelayError::Address),
             None => (Serves::Anybody, None),
@@ -207,13 +206,13 @@ impl FromStr for RelayAccess {
     }
 }
 
-/// The address of a relay in its one form, by which members tell relays apart.
+/// Canonicalises a relay address, so that members can compare relays by URL.
 ///
 /// # Errors
-/// The text is no address of a relay.
+/// Fails if `address` is not a valid relay address.
 pub fn url_of(address: &str) -> Result<Label<RELAY_URL_BYTES_MAX>, RelayError> {
     let lower = address.to_ascii_lowercase();
-    // `stun:8443` is a port of a host with that name.
+    // `stun:8443` means port 8443 on a host named `stun`.
     let is_server = |rest: &&str| rest.trim_end_matches('/').parse::<u16>().is_err();
     let stun = lower.strip_prefix("stun:").filter(is_server);
     let (scheme, rest, usual) = match (lower.strip_prefix(NOSTR), stun) {
@@ -240,19 +239,19 @@ pub fn url_of(address: &str) -> Result<Label<RELAY_URL_BYTES_MAX>, RelayError> {
     Label::try_from(&*url).map_err(|_| RelayError::Address)
 }
 
-/// How the address of a relay of Nostr begins. Without TLS, an owner could have members call other
-/// servers of their own networks.
+/// The scheme of Nostr relays. TLS is required, or an owner could direct members at other servers
+/// on their local networks.
 const NOSTR: &str = "wss://";
-/// How the address of a relay for nodes begins.
+/// The scheme of packet relays.
 const PACKETS: &str = "https://";
-/// The port of an address that names none.
+/// The default port.
 const HTTPS: u16 = 443;
-/// The same two for a STUN server (RFC 7064).
+/// The scheme and default port for STUN (RFC 7064).
 const STUN: &str = "stun://";
 const STUN_PORT: u16 = 3478;
 
-/// A name, or an IPv4 address in its usual form. Other forms are rejected: some programs read them
-/// as an address, and others as a name.
+/// Accepts a hostname or a dotted-quad IPv4 address. Other notations are rejected because programs
+/// disagree on whether they are addresses or names.
 fn is_host(host: &str) -> bool {
     let is_part = |part: &str| {
         let dashed = part.starts_with('-') || part.ends_with('-');
@@ -269,7 +268,7 @@ fn has_no_name(url: &str) -> bool {
     host.is_some_and(|host| host.parse::<Ipv4Addr>().is_ok())
 }
 
-/// A certificate's digest, where it is pinned, and the secret.
+/// The pinned certificate digest, if any, and the secret.
 type Key = (Option<Digest>, [u8; 16]);
 
 fn key_of(text: &str) -> Result<Key, RelayError> {
@@ -297,39 +296,39 @@ impl fmt::Display for RelayAccess {
 }
 
 impl fmt::Debug for RelayAccess {
-    /// Without the secret.
+    /// Omits the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.relay.fmt(f)
     }
 }
 
-/// What a node shows a relay.
+/// The credentials that a node presents to a relay.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pass {
-    /// The relay's secret: a client that knows it may add networks.
+    /// The relay's secret, which authorises the client to register networks.
     pub secret: Option<[u8; 16]>,
-    /// Nodes, each with a proof of membership. A credential names its holder, so any client may
-    /// show it.
+    /// Nodes and their membership proofs. A credential is bound to its holder, so any client may
+    /// present it.
     pub members: List<(NodeId, Credential), PASS_MEMBERS_MAX>,
-    /// Tickets that were revoked.
+    /// Ticket revocations.
     pub revocations: List<SignedRecord, PASS_REVOCATIONS_MAX>,
 }
 
 impl Pass {
-    /// The reason by which a relay refuses a client that only connected to show a pass. It contains
-    /// the relay's time.
+    /// The rejection reason for a client that connected only to present a pass. It includes the
+    /// relay's time.
     #[must_use]
     pub fn read_at(now: Wall) -> String {
         format!("{READ}{}", now.as_secs())
     }
 
-    /// The relay's time in seconds, if this reason says that it read the pass.
+    /// Extracts the relay's time in seconds from a reason that acknowledges a pass.
     #[must_use]
     pub fn time_of_reading(reason: &str) -> Option<u64> {
         reason.strip_prefix(READ)?.parse().ok()
     }
 
-    /// Reads a pass, or nothing where the text is none or of another form.
+    /// Parses a pass. Returns `None` if the text is malformed or has another version.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         from_text(PASS_VERSION, text)
@@ -342,18 +341,18 @@ impl fmt::Display for Pass {
     }
 }
 
-/// A second UDP port of a relay for address discovery: a node whose router gives it two addresses
-/// for two ports is behind a symmetric NAT.
+/// A relay's second UDP port for address discovery. A node whose mapped address differs between the
+/// two ports is behind a symmetric NAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SecondPort(pub u16);
 
 impl SecondPort {
-    /// The text that a client shows a relay to learn it.
+    /// The query that a client sends to learn the port.
     pub const QUESTION: &str = "which is the second port?";
-    /// How the answer begins: it is the reason by which such a client is refused.
+    /// The prefix of the reply, which is sent as the rejection reason.
     const ANSWER: &str = "the second port is ";
 
-    /// Reads it from the reason of a refusal; nothing where the relay has none.
+    /// Parses the port from a rejection reason. Returns `None` if the relay has no second port.
     #[must_use]
     pub fn parse(reason: &str) -> Option<Self> {
         let port = reason.strip_prefix(Self::ANSWER)?.parse().ok()?;
@@ -367,13 +366,13 @@ impl fmt::Display for SecondPort {
     }
 }
 
-/// The text that a client shows a relay: the base32 of its form and its value, with a checksum.
+/// Encodes a format byte and a value as checksummed base32, for sending to a relay.
 pub(crate) fn to_text(form: u8, value: &impl Serialize) -> Result<String, fmt::Error> {
     let body = postcard::to_stdvec(value).map_err(|_| fmt::Error)?;
     Ok(base32::encode_checked(&[&[form], &body[..]].concat()))
 }
 
-/// Reads such a text; `None` where it is damaged, too long or of another form.
+/// The inverse of `to_text`. Returns `None` if the text is corrupt, too long or in another format.
 pub(crate) fn from_text<T: DeserializeOwned>(form: u8, text: &str) -> Option<T> {
     if text.len() > TEXT_CHARS_MAX {
         return None;
@@ -383,7 +382,7 @@ pub(crate) fn from_text<T: DeserializeOwned>(form: u8, text: &str) -> Option<T> 
 }
 
 impl fmt::Debug for Pass {
-    /// Without the secret.
+    /// Omits the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pass")
             .field("members", &self.members)

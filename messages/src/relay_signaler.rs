@@ -1,4 +1,4 @@
-//! Messages to the relay signaler of a network.
+//! Messages to a network's relay signaler.
 
 use crate::bounded::List;
 use crate::limits::{ADDRS_MAX, RELAYS_MAX};
@@ -7,61 +7,61 @@ use crate::{Attempt, Call, Class, NetworkId, NodeId, NostrKey, Relay};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// What a relay signaler is built from.
+/// Startup parameters for a relay signaler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
     /// The network.
     pub network: NetworkId,
     /// This node.
     pub me: NodeId,
-    /// The number of this node's boot.
+    /// This node's boot number.
     pub boot: u64,
 }
 
 /// A message to a relay signaler.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the roster: the network's relays of Nostr, and where this node listens.
+    /// From the roster: the network's Nostr relays and this node's listen addresses.
     Reached {
         /// The relays.
         relays: List<Relay, RELAYS_MAX>,
-        /// Where this node listens.
+        /// This node's listen addresses.
         addrs: List<SocketAddr, ADDRS_MAX>,
-        /// The key by which the network's owner signs: in a community, its relay.
+        /// The network owner's signing key. In a community, this is the relay's key.
         owner: Option<NostrKey>,
     },
-    /// From the catalog publisher: what this node serves to members.
+    /// From the catalog publisher: the models that this node serves to members.
     Serves(ServedModels, Lent),
-    /// From the roster: nobody answered where this member was dialled.
+    /// From the roster: dialling this member failed.
     NotReached {
         /// The member.
         peer: NodeId,
-        /// Its key of Nostr.
+        /// The member's Nostr key.
         key: NostrKey,
-        /// This node's own, for a member that cannot know it yet.
+        /// This node's introduction, for a member that cannot know this node yet.
         introduction: Option<Box<crate::wire::latest::Introduction>>,
     },
-    /// From the roster: a call came from the member that it names.
+    /// From the roster: the caller's claimed identity is confirmed.
     Confirmed {
         /// The member.
         peer: NodeId,
-        /// Its key of Nostr.
+        /// The member's Nostr key.
         key: NostrKey,
-        /// Which call it is.
+        /// Identifies the call.
         attempt: Attempt,
     },
-    /// From the client of Nostr: a relay delivers calls from now on.
+    /// From the Nostr client: a relay is connected and delivering calls.
     Connected,
-    /// From the client of Nostr: a list of members, signed by this key.
+    /// From the Nostr client: a signed member list.
     Listed {
-        /// The key.
+        /// The signer's key.
         key: NostrKey,
         /// The members' keys.
         members: Vec<NostrKey>,
     },
-    /// From the client of Nostr: a call, signed by this key.
+    /// From the Nostr client: a signed call.
     Heard {
-        /// The key.
+        /// The signer's key.
         key: NostrKey,
         /// The call.
         call: Box<Call>,
@@ -69,11 +69,11 @@ pub enum Input {
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The message's delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
-            // Anybody who knows this node's key can send it some.
+            // Anyone who knows this node's key can send these.
             Self::Heard { .. } => Class::Data(1_024),
             Self::Reached { .. }
             | Self::Serves(..)

@@ -15,17 +15,17 @@ use serde::{Deserialize, Serialize};
 pub const NONE_ALLOWED: &str = "The chosen computers cannot run this model by themselves right \
                                 now. Choose another model, or allow more computers.";
 
-/// Jobs that only follow an answer are numbered from here on, apart from the request's attempts.
+/// The first attempt number for follower jobs, chosen not to collide with regular attempts.
 pub const FOLLOWERS_FROM: u32 = 1 << 31;
 
-/// What a request is built from.
+/// Startup parameters for a request actor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
-    /// Its id.
+    /// The request id.
     pub request: RequestId,
-    /// The client's trace, or one of its own, under the request's span.
+    /// The client's trace, or a new one, with the request's span as parent.
     pub trace: TraceContext,
-    /// The client's own span, for exported traces. No actor reads it, so nothing keeps it.
+    /// The client's span, for exported traces. Not serialised, because no actor reads it.
     #[serde(skip)]
     pub parent: Option<TraceContext>,
     /// This node.
@@ -34,205 +34,205 @@ pub struct Seed {
     pub model: Label<NAME_BYTES_MAX>,
     /// The prompt.
     pub prompt: Prompt,
-    /// When it arrived: the chat template's time in every attempt.
+    /// The arrival time. Every attempt renders the chat template with this time.
     pub arrived: Wall,
-    /// 0 to 2,000,000.
+    /// The temperature in millionths, from 0 to 2,000,000.
     pub temperature_e6: u32,
-    /// 1 to 1,000,000.
+    /// Top-p in millionths, from 1 to 1,000,000.
     pub top_p_e6: u32,
-    /// The client's seed; absent: drawn.
+    /// The client's sampling seed. Random if absent.
     pub seed: Option<u64>,
-    /// Tokens of the answer at most; absent: up to the context's end.
+    /// The maximum number of output tokens. If absent, the context length is the limit.
     pub max_tokens: Option<u32>,
-    /// Texts that end the answer and are not part of it.
+    /// Stop sequences, which are excluded from the output.
     pub stops: Stops,
-    /// Further options of the answer.
+    /// Additional generation options.
     pub options: Options,
-    /// Which of these the client has set. The model's preset overrides the others.
+    /// The parameters that the client set explicitly. The model's preset overrides the others.
     pub given: Given,
-    /// The names of the client's fields that have no effect, for the request's steps.
+    /// The names of ignored client fields, for the request's step log.
     pub ignored: Label<REASON_BYTES_MAX>,
-    /// Which computer the client wants.
+    /// The client's provider filter.
     pub wish: Option<Wish>,
-    /// Who may see it.
+    /// The computers allowed to see the request.
     pub audience: Audience,
-    /// Whether the gateway is told of each computer before that gets the request. Otherwise those
-    /// that do not answer are named later.
+    /// Whether to report each provider to the gateway before sending it the job. Otherwise
+    /// providers that do not accept are reported later.
     pub names_early: bool,
-    /// What the model `auto` may be, if the client has asked for that.
+    /// Constraints on model selection, if the client requested `auto`.
     pub auto: Option<crate::router::Auto>,
-    /// Salts prefix reuse.
+    /// The salt that isolates prefix caching between tenants.
     pub tenant: Digest,
-    /// How long the client waits for the next token.
+    /// The client's timeout between tokens.
     pub silence: Micros,
 }
 
 /// A message to a request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the router: the answer to a query.
+    /// From the router: the result of a routing query.
     Routed {
-        /// The attempt that asked.
+        /// The attempt that sent the query.
         attempt: u32,
         /// The provider, or why there is none.
         choice: Result<Box<Choice>, NoRoute>,
-        /// Some of the providers that were not chosen, for consoles.
+        /// A subset of the rejected providers, for display in consoles.
         others: List<Other, OTHERS_MAX>,
     },
     /// From a session: the job's stream is open.
     Opened {
         /// The attempt.
         attempt: u32,
-        /// This end of it.
+        /// The local end of the stream.
         stream: StreamId,
     },
-    /// From a session: no stream was opened.
+    /// From a session: the stream could not be opened.
     NotOpened {
         /// The attempt.
         attempt: u32,
-        /// Why.
+        /// The reason.
         why: NotOpened,
     },
     /// From a stream or a worker: the provider's reply.
     Reply(JobReply),
-    /// From a stream: the job is still being sent, and some of it has arrived.
+    /// From a stream: the job upload is still making progress.
     Sending {
         /// The attempt.
         attempt: u32,
     },
-    /// From a stream: nothing more will come.
+    /// From a stream: the stream has ended.
     StreamEnded {
         /// The attempt.
         attempt: u32,
     },
-    /// From a session: the provider's node does not answer pings. Its engine may work, but none of
-    /// its replies arrive.
+    /// From a session: the provider is not answering pings. Its engine may still be running, but no
+    /// replies arrive.
     Silent {
         /// The attempt.
         attempt: u32,
     },
-    /// From the gateway: the client went away.
+    /// From the gateway: the client disconnected.
     ClientGone,
-    /// From the gateway: the client's buffer is full, or has room again.
+    /// From the gateway: backpressure from the client's buffer has started or ended.
     Client(Flow),
-    /// From the gateway: the last text is in the client's buffer, and the next may be sent.
+    /// From the gateway: the last chunk is buffered for the client, so the next may be sent.
     Taken,
-    /// From the gateway: from now on, only these may see the request.
+    /// From the gateway: restrict the request to this audience from now on.
     Narrow(Audience),
 }
 
-/// Whether a bounded queue takes more.
+/// A backpressure signal from a bounded queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Flow {
-    /// Stop until Ready.
+    /// Pause until `Ready`.
     Full,
-    /// Go on.
+    /// Resume sending.
     Ready,
 }
 
-/// Why a request failed, as the log and consoles say it. The gateway turns it into a status or an
+/// Why a request failed, worded for logs and consoles. The gateway maps it to a status code or an
 /// error event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Failure {
-    /// No live node advertises such a model.
+    /// No live node advertises the model.
     #[error("no connected computer has the model")]
     UnknownModel,
     /// Prompt and answer exceed the model's context.
     #[error("too long for the model")]
     ContextExceeded {
-        /// Tokens of context.
+        /// The context length in tokens.
         context: u32,
-        /// Tokens of the prompt.
+        /// The prompt length in tokens.
         prompt: u32,
     },
     /// Every provider is full.
     #[error("all computers with the model are busy")]
     Busy {
-        /// Milliseconds after which to ask again.
+        /// The suggested retry delay in milliseconds.
         retry_after_ms: u32,
     },
-    /// The request asks for what the engine cannot do.
+    /// The engine does not support a requested feature.
     #[error("the engine does not support this request")]
     Unsupported(Label<NAME_BYTES_MAX>),
-    /// Providers failed, and no other one is tried.
+    /// The request gave up after provider failures.
     #[error("{why}")]
     ProvidersLost {
-        /// How many were tried.
+        /// The number of providers tried.
         attempts: u32,
-        /// Why no other one.
+        /// Why no further provider was tried.
         why: GaveUp,
-        /// What the last provider's engine said, if it failed. It is for the client alone: released
-        /// consoles decode this type, and an engine may quote the prompt.
+        /// The last provider's engine error, if any. Only the client sees it, because released
+        /// consoles decode this type and the error may quote the prompt.
         #[serde(skip)]
         engine_error: Option<Label<REASON_BYTES_MAX>>,
     },
-    /// No token came in time.
+    /// Timed out waiting for a token.
     #[error("the model did not respond in time")]
     DeadlineExceeded,
-    /// A defect of this node.
+    /// An internal error on this node.
     #[error("an internal error on this computer")]
     Internal,
-    /// This node stops, and the answer did not end in time.
+    /// This node is shutting down, and the answer did not finish in time.
     #[error("mesh-node is stopping")]
     Stopping,
-    /// It was served in the network of this name, and this node is no member there any more.
+    /// The model was served in the named network, where this node's membership has ended.
     #[error("this computer is no longer a member of the model's network")]
     NotMember(Label<NAME_BYTES_MAX>),
-    /// Each provider has given this node's person all that it gives in a day.
+    /// This node's user has reached the daily limit at every provider.
     #[error("{0}")]
     Limited(DailyLimit),
-    /// Some providers name a limit, and another one is paused or unavailable for now.
+    /// Some providers report a daily limit, and another is paused or temporarily unavailable.
     #[error("{0} on one computer, and the others are paused or busy")]
     LimitedOrPaused(DailyLimit),
-    /// A guest asks while this node's owner lends nothing.
+    /// A guest sent the request while this node's owner has lending paused.
     #[error("this computer is paused")]
     Paused,
     /// The client's key was revoked while its request was in progress.
     #[error("the key was revoked")]
     KeyRevoked,
-    /// The client's running requests may use up the rest of its limit.
+    /// The client's in-flight requests have reserved the rest of its limit.
     #[error("requests in progress have reserved the rest of the limit")]
     Reserved,
-    /// The computer of this name has the model, and did not wake in time.
+    /// The named computer has the model but did not wake in time.
     #[error("the computer that has the model did not wake")]
     NotWoken(crate::Name),
 }
 
-/// Why no stream to a provider opens.
+/// Why a stream to a provider could not be opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NotOpened {
-    /// This node's session with the provider refuses the job.
+    /// The local session with the provider rejected the job.
     Refused(Refusal),
-    /// The provider is of a release that cannot do what the job asks.
+    /// The provider's release is too old for the job.
     Outdated,
-    /// The provider has all the jobs of this node that it may.
+    /// This node has reached its job limit at the provider.
     Full,
-    /// The provider does not answer.
+    /// The provider is not responding.
     Unanswered,
 }
 
-/// Why a request that lost its providers tries no other one.
+/// Why a request stopped failing over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum GaveUp {
-    /// The router knows no other one.
+    /// The router has no other provider.
     #[error("no other computer is available")]
     NoneLeft,
-    /// Its provider cannot hand the answer over.
+    /// The provider's answer cannot be resumed elsewhere.
     #[error("no other computer can continue it")]
     NotResumable,
-    /// Too many have failed: the request itself may be at fault.
+    /// Too many providers failed, so the request itself may be at fault.
     #[error("too many computers failed")]
     TooManyFailed,
-    /// Providers accept it, and none makes progress.
+    /// Providers accept the request but make no progress.
     #[error("it made no progress for too long")]
     NoProgress,
-    /// Its provider was the last one, and is no member of the network any more.
+    /// The last provider's membership of the network has ended.
     #[error("the computer that was answering is no longer a member of the network")]
     Removed,
 }
 
 impl Input {
-    /// The attempt that it is about, if any.
+    /// The attempt that this message concerns, if any.
     #[must_use]
     pub const fn attempt(&self) -> Option<u32> {
         match self {
@@ -247,7 +247,7 @@ impl Input {
         }
     }
 
-    /// Its delivery class.
+    /// The message's delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

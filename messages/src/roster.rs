@@ -1,4 +1,4 @@
-//! Messages to the roster of a network.
+//! Messages to a network's roster.
 
 use crate::bounded::{Label, List};
 use crate::limits::{ADDRS_MAX, INTRODUCTIONS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
@@ -16,42 +16,42 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// What a roster is built from.
+/// Startup parameters for a roster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
     /// The network.
     pub network: NetworkId,
     /// This node.
     pub me: NodeId,
-    /// The number of this node's boot.
+    /// This node's boot number.
     pub boot: u64,
-    /// The key that signs grants and revocations: the network's own, or its owner's node id.
+    /// The key that signs grants and revocations: the network key or the owner's node id.
     pub owner: NodeId,
     /// The owner's label for the network.
     pub label: Label<NAME_BYTES_MAX>,
-    /// What its users call it: the name of a community, which is no part of the network's id.
+    /// The display name of a community. It is not part of the network id.
     pub name: Label<NAME_BYTES_MAX>,
-    /// The proof of this node's membership.
+    /// This node's proof of membership.
     pub credential: Credential,
-    /// Whom to dial first, from the ticket or the configuration.
+    /// Bootstrap peers, from the ticket or the configuration.
     pub contacts: Vec<Contact>,
-    /// The relays for members that cannot reach each other directly: on the owner's node those that
-    /// the owner chose, on others those of the ticket.
+    /// Relays for members that cannot connect directly. The owner's node uses the owner's choice,
+    /// and other nodes use the ticket's.
     pub relays: List<Relay, RELAYS_MAX>,
-    /// The low and the high watermark of its sessions.
+    /// The low and high watermarks for the session count.
     pub neighbourhood: Neighbourhood,
-    /// The key by which others call this node through relays of Nostr.
+    /// This node's key for calls through Nostr relays.
     pub nostr: Option<NostrKey>,
-    /// Whether this node, the network's owner, revokes tickets that it did not issue as far as it
-    /// knows. Its folder may have been restored from an older copy.
+    /// Whether this node, as the owner, revokes tickets that it has no record of issuing. Its data
+    /// directory may have been restored from an old backup.
     pub revokes_unknown: bool,
-    /// What this computer is called. The roster of one without a name reports no names at all.
+    /// This computer's name. If it is empty, the roster reports no names at all.
     pub computer: Name,
     /// Whether this node has application actors in the network.
     pub has_actors: bool,
 }
 
-/// A node and where it may be reached.
+/// A node and its known addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contact {
     /// The node.
@@ -63,19 +63,19 @@ pub struct Contact {
 /// A message to a roster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the store: what is durable.
+    /// From the store: the persisted state.
     Loaded(Vec<Item>),
     /// From the store: a write is durable.
     Committed(Token),
     /// From the store: a write failed; nothing that depends on it may be sent.
     CommitFailed(Token),
-    /// From the transport: where this node listens.
+    /// From the transport: this node's listen addresses.
     Bound(List<SocketAddr, ADDRS_MAX>),
-    /// From the transport: a relay is connected, after none was.
+    /// From the transport: the node went from no connected relay to one.
     Relayed,
-    /// From the transport: a connection carries this network.
+    /// From the transport: a connection is up for this network.
     LinkUp {
-        /// Who, as TLS proved.
+        /// The peer, as authenticated by TLS.
         peer: NodeId,
         /// The connection.
         link: LinkId,
@@ -84,16 +84,16 @@ pub enum Input {
     },
     /// From the transport: a dial failed.
     DialFailed {
-        /// Who was dialled.
+        /// The dialled peer.
         peer: NodeId,
-        /// Why not.
+        /// The cause of the failure.
         why: DialError,
     },
-    /// From a session: it asks whether this peer is a member.
+    /// From a session: verify that this peer is a member.
     Judge {
-        /// Who, as TLS proved.
+        /// The peer, as authenticated by TLS.
         peer: NodeId,
-        /// The credential that it shows.
+        /// The credential that the peer presented.
         credential: Box<Credential>,
     },
     /// From a session: both sides have admitted each other.
@@ -101,113 +101,113 @@ pub enum Input {
         /// The peer.
         peer: NodeId,
     },
-    /// From a session: it ended.
+    /// From a session: the session has ended.
     Ended {
         /// The peer.
         peer: NodeId,
-        /// Why.
+        /// The reason.
         why: Ended,
     },
-    /// From a session: its peer knows of another node with this one's identity.
+    /// From a session: the peer reports another node with this node's identity.
     Duplicate {
         /// The peer.
         peer: NodeId,
     },
-    /// From a session that was told to end: it is in use.
+    /// From a session that was asked to close: it is still in use.
     InUse {
         /// The peer.
         peer: NodeId,
     },
-    /// From the router: a request asks for a model that no connected provider can serve now.
+    /// From the router: a request needs a model that no connected provider can serve now.
     Wanted {
         /// The model.
         model: ModelId,
-        /// Whether neighbours serve it, and have no room.
+        /// Whether neighbours serve the model but are at capacity.
         is_served: bool,
-        /// Members that a full provider named: they have room.
+        /// Members with spare capacity, as suggested by a full provider.
         named: List<NodeId, ROOM_MAX>,
-        /// Which computer the client wants.
+        /// The client's provider filter.
         wish: Option<Wish>,
-        /// Who may see the request.
+        /// The computers allowed to see the request.
         audience: crate::Audience,
     },
-    /// From a session: the peer names members. From the relay signaler: a caller names itself.
+    /// From a session: the peer introduces members. From the relay signaler: a caller introduces
+    /// itself.
     Introduced {
-        /// Who named them.
+        /// The sender of the introductions.
         from: NodeId,
         /// The members.
         entries: List<Introduction, INTRODUCTIONS_MAX>,
     },
-    /// From a session: the peer passes on a revocation.
+    /// From a session: the peer forwarded a revocation.
     Revoked {
-        /// Who passed it on.
+        /// The forwarding peer.
         from: NodeId,
         /// The signed revocation.
         record: Box<SignedRecord>,
     },
-    /// From a session: the peer gives this node another credential.
+    /// From a session: the peer sent this node a replacement credential.
     Renewed {
         /// The peer.
         from: NodeId,
         /// The credential.
         credential: Box<Credential>,
     },
-    /// From the gossip store: it asks whether the credentials that a peer sent are valid.
+    /// From the gossip store: verify credentials received from a peer.
     Confirm {
         /// The peer.
         from: NodeId,
         /// Authors, each with the credential that the peer sent.
         shown: Vec<(NodeId, Credential)>,
     },
-    /// From the gossip store: a peer that received records of these authors asks for their
-    /// credentials.
+    /// From the gossip store: a peer requests the credentials of these record authors.
     Who {
         /// The peer.
         peer: NodeId,
         /// The authors.
         authors: List<NodeId, AUTHORS_MAX>,
     },
-    /// From the gossip store: the records of all that these members offer; none where a member
-    /// offers nothing any more.
+    /// From the gossip store: each member's complete set of offer records. An empty set withdraws
+    /// the member's offers.
     Offers(Vec<(NodeId, Vec<SignedRecord>)>),
     /// From the catalog publisher: which device serves each model, and whether the owner lets
     /// members use this node.
     Serves(Vec<(ModelId, DeviceId)>, Accepting),
-    /// From the catalog publisher: the load of all devices together.
+    /// From the catalog publisher: the total load across all devices.
     Load(Load),
-    /// From the catalog publisher: the value of this node's own record of capabilities.
+    /// From the catalog publisher: the value of this node's capabilities record.
     Own(Bytes),
-    /// From the control socket and the steward, and from the transport where a code ended unused.
+    /// From the control socket or the steward, or from the transport when a code expires unused.
     Admin {
-        /// Names the answer.
+        /// Matches the response to the request.
         query: QueryId,
-        /// What is asked.
+        /// The request.
         request: AdminRequest,
     },
-    /// From the relay signaler, as it starts: it asks for the relays.
+    /// From the relay signaler at startup: request the relay list.
     Signaler,
-    /// From the relay signaler: a node that has this key of Nostr reports where it listens.
+    /// From the relay signaler: a node announced its listen addresses under this Nostr key.
     Called {
         /// The node.
         peer: NodeId,
         /// The key.
         key: NostrKey,
-        /// Where it listens.
+        /// The node's listen addresses.
         addrs: List<SocketAddr, ADDRS_MAX>,
-        /// The call that it wants to be answered; nothing if it answers a call of this node.
+        /// The call to answer, or `None` if this is a reply to a call from this node.
         attempt: Option<Attempt>,
     },
-    /// From the relay signaler: nobody answers its calls of these members, and a relay is back.
+    /// From the relay signaler: a relay reconnected, and calls to these members are unanswered.
     Unanswered(Vec<NodeId>),
-    /// From the control socket: this incarnation replaces one that may have had another ticket.
+    /// From the control socket: the previous incarnation may have used a different ticket.
     Rejoined,
-    /// The node leaves: the roster dials no peer and begins no session any more.
+    /// The node is leaving: stop dialling peers and starting sessions.
     Leave,
-    /// From the locator and the waker: dial a member now, unless it has a session.
+    /// From the locator or the waker: dial a member now, unless a session exists.
     Seek {
         /// The member.
         peer: NodeId,
-        /// The address that its beacon names.
+        /// The address from the member's beacon.
         at: Option<SocketAddr>,
     },
 }
@@ -215,73 +215,73 @@ pub enum Input {
 /// A user's request to a roster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminRequest {
-    /// Make a ticket.
+    /// Issue a ticket.
     TicketNew {
-        /// What to call it.
+        /// The ticket's name.
         name: Label<NAME_BYTES_MAX>,
-        /// When the membership that it grants ends.
+        /// When the granted membership expires.
         expires: Option<Wall>,
-        /// Whether it makes controllers, who issue tickets too.
+        /// Whether holders become controllers, who can issue tickets.
         controls: bool,
     },
     /// List the tickets that this node issued.
     TicketList,
-    /// End what a ticket grants.
+    /// Revoke a ticket.
     TicketRevoke {
         /// The ticket.
         ticket: TicketKey,
     },
-    /// Give the network these relays, where it has none yet.
+    /// Set the network's relays if it has none yet.
     RelaysNew {
         /// The relays.
         relays: List<Relay, RELAYS_MAX>,
     },
-    /// Make a ticket for a person.
+    /// Issue a ticket for a person.
     Invite {
-        /// Who.
+        /// The invitee.
         person: Name,
-        /// When the membership that it grants ends.
+        /// When the granted membership expires.
         expires: Option<Wall>,
-        /// What it makes of its holder.
+        /// The role to grant.
         offer: Offer,
     },
-    /// Give a connected member the credential of a ticket, in place of its own.
+    /// Replace a connected member's credential with one derived from a ticket.
     Renew {
         /// The member.
         peer: NodeId,
         /// The ticket's text.
         ticket: String,
     },
-    /// Change a setting, durably.
+    /// Change and persist a setting.
     Choose(Choice),
 }
 
-/// What an invitation makes of its holder.
+/// The role that an invitation grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Offer {
-    /// The most that this node's invitations do.
+    /// The highest role that this node's invitations grant by default.
     Usual,
     /// A controller.
     Controller,
-    /// An owner, once it has the network's key.
+    /// An owner, once it receives the network key.
     CoOwner,
-    /// What this member is now, and no more. The ticket names the one that it replaces.
+    /// This member's current role and no more. The new ticket references the one it replaces.
     Replacement(NodeId),
 }
 
-/// A setting that concerns all members.
+/// A network-wide setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Choice {
-    /// What the network is called.
+    /// The network's name.
     Name(Name),
-    /// Whether this owner's invitations let members invite.
+    /// Whether members invited by this owner may invite others.
     MembersInvite(bool),
-    /// The relays that this node adds to the network's.
+    /// The relays that this node contributes to the network.
     Relays(List<Relay, RELAYS_MAX>),
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The message's delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

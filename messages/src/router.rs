@@ -12,13 +12,13 @@ use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
-/// Providers that one request may rule out: more failures than this end it.
+/// The maximum number of providers that a request may exclude. Further failures end the request.
 pub const EXCLUDED_MAX: usize = 32;
 
-/// Messages to the router.
+/// A message to the router.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From a session: a peer with fresh inbound traffic, or one that has gone silent.
+    /// From a session: a peer's latest state, whether active or silent.
     Peer(Box<PeerState>),
     /// From a session: the peer is gone.
     PeerGone {
@@ -26,112 +26,113 @@ pub enum Input {
         network: NetworkId,
         /// The peer.
         peer: NodeId,
-        /// Whether it is no member any more, and does not come back.
+        /// Whether the peer's membership has ended, so it will not return.
         is_final: bool,
     },
-    /// From a worker: what a device of this node serves, and how busy it is.
+    /// From a worker: a local device's models and load.
     Local {
         /// This node.
         me: NodeId,
         /// The device.
         device: DeviceId,
-        /// What it serves.
+        /// The device's models.
         models: List<ModelAdvert, MODELS_MAX>,
-        /// How fast it computes them.
+        /// The measured speed of each model.
         paces: Paces,
-        /// How busy it is.
+        /// The device's load.
         load: Load,
     },
-    /// From a roster: the models of members that are no neighbours of this node, and whether it is
-    /// a member itself. No request is routed to them, but one for such a model makes the roster
+    /// From a roster: the models of non-neighbour members, and this node's membership status.
+    /// Requests are not routed to those members, but a request for such a model makes the roster
     /// connect to one.
     Offered {
         /// The network.
         network: NetworkId,
         /// The models.
         models: List<ModelAdvert, LISTED_MAX>,
-        /// Whether members that are no neighbours may serve what neighbours do, too.
+        /// Whether there are non-neighbour members, which may serve the neighbours' models too.
         is_part: bool,
-        /// The network's name, once this node's membership of it is over.
+        /// The network's name, if this node's membership has ended.
         left: Option<Label<NAME_BYTES_MAX>>,
     },
-    /// From a worker or a session: a member's job has to wait, or is refused. The member is told
-    /// who has room.
+    /// From a worker or a session: a member's job was queued or rejected. The member is sent a list
+    /// of providers with spare capacity.
     NoRoom {
-        /// Whose job it is.
+        /// The member that submitted the job.
         origin: NodeId,
         /// The model.
         model: ModelId,
     },
-    /// From a session: a full provider names members that have room.
+    /// From a session: a full provider suggests members with spare capacity.
     Room(NetworkId, Room),
-    /// From a request: it asks for a provider.
+    /// From a request: select a provider.
     Route(Box<Query>),
     /// From a request: the result of an attempt.
     Outcome {
-        /// The provider that served, or should have.
+        /// The provider that was attempted.
         via: Via,
         /// The result.
         result: Outcome,
     },
-    /// From a request that ends: a provider has the cache of the turn with this mark.
+    /// From a finishing request: a provider holds the KV cache for the turn with this fingerprint.
     Kept(u64, Kept),
     /// From a gossip store: whether this node's requests may have a standby in the network.
     Standby(NetworkId, bool),
-    /// From the lender: whether the owner needs this computer, which is then no standby.
+    /// From the lender: whether the owner is using this computer, which rules it out as a standby.
     Held(bool),
-    /// From the waker: all members that can be woken. No request is routed to one that sleeps.
+    /// From the waker: all members that can be woken. Requests are never routed to a sleeping
+    /// member.
     Sleepers(Vec<crate::waker::Sleeper>),
 }
 
-/// A cache that another provider can copy.
+/// A KV cache that another provider can copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// Its provider.
+    /// The provider that holds the cache.
     pub via: Via,
     /// The provider's device.
     pub device: DeviceId,
     /// The model.
     pub model: ModelId,
-    /// The request that has filled it.
+    /// The request that populated the cache.
     pub request: RequestId,
-    /// About how many tokens it has.
+    /// The approximate number of cached tokens.
     pub tokens: u32,
 }
 
-/// Whether a peer answers. Requests are routed only to one that does.
+/// A peer's liveness. Requests are routed only to responsive peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Contact {
-    /// It does.
+    /// The peer is responsive.
     Fresh,
-    /// It leaves the pings of running jobs unanswered, so it may be dead. Its models stay listed.
+    /// The peer is not answering pings for running jobs and may be dead. Its models stay listed.
     Quiet,
-    /// Nothing came from it for too long, or it leaves.
+    /// The peer has timed out or is leaving.
     Silent,
 }
 
-/// What the router knows about a peer. A newer state replaces all of it.
+/// The router's view of a peer. Each update replaces the whole state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerState {
     /// The network.
     pub network: NetworkId,
     /// The peer.
     pub peer: NodeId,
-    /// Whether it answers.
+    /// The peer's liveness.
     pub contact: Contact,
-    /// What it serves.
+    /// The models that the peer serves.
     pub models: List<ModelAdvert, MODELS_MAX>,
-    /// What it would serve if its owner let members use it.
+    /// Models that the peer would serve if its owner enabled sharing.
     pub withheld: Vec<ModelId>,
-    /// How fast it computes them.
+    /// The measured speed of each model.
     pub paces: Paces,
-    /// Whether its owner lets members use it.
+    /// Whether the peer's owner accepts jobs from members.
     pub accepting: Accepting,
-    /// Which jobs it takes.
+    /// The highest job level that the peer supports.
     pub level: JobLevel,
-    /// The load that it reported last.
+    /// The last reported load.
     pub load: Load,
-    /// Jobs of ours in flight there.
+    /// The number of this node's jobs in flight on the peer.
     pub in_flight: u32,
     /// Round-trip time.
     pub rtt: Micros,
@@ -146,74 +147,75 @@ pub struct Query {
     pub attempt: u32,
     /// The model's name or digest, as the client gave it.
     pub model: Label<NAME_BYTES_MAX>,
-    /// The model of earlier attempts: a later attempt may use no other.
+    /// The model used by earlier attempts, which later attempts must also use.
     pub pinned: Option<ModelId>,
-    /// The compute digest to prefer.
+    /// The preferred compute digest.
     pub prefer: Option<Compute>,
     /// Whether the provider must be able to resume from token ids.
     pub resumable: bool,
     /// Providers that failed this request, oldest first.
     pub exclude: List<Via, EXCLUDED_MAX>,
-    /// Tokens that the request has at least: only a longer context has room for it.
+    /// A lower bound on the request's token count. The provider's context must be longer.
     pub context_above: u32,
-    /// Which jobs the provider must take.
+    /// The minimum job level that the provider must support.
     pub level: JobLevel,
-    /// A provider below this level drops some parameters, so it is chosen only if no other can be.
+    /// Providers below this level drop some parameters, so they are a last resort.
     pub preferred_level: JobLevel,
-    /// What the provider's model must take besides text.
+    /// The non-text input that the model must support.
     pub media: Option<MediaKind>,
-    /// Which computer the client wants.
+    /// The client's provider filter.
     pub wish: Option<Wish>,
-    /// Who may see the request.
+    /// The computers allowed to see the request.
     pub audience: crate::Audience,
-    /// What the model `auto` may be, if the client has asked for that.
+    /// Constraints on model selection, if the client requested `auto`.
     pub auto: Option<Auto>,
-    /// The conversation that it continues.
+    /// The request's position in its conversation.
     pub turn: Turn,
-    /// About how many tokens the prompt has.
+    /// The estimated prompt length in tokens.
     pub prompt: u32,
-    /// The most tokens of the answer; nothing where the client sets no limit.
+    /// The client's limit on output tokens, if any.
     pub answer: Option<u32>,
-    /// Where the job waits for a slot, and for how long already: only a provider that has one free
-    /// is worth a move.
+    /// Where the job is queued and how long it has waited. It moves only to a provider with a free
+    /// slot.
     pub waits_at: Option<(Via, Micros)>,
-    /// Set if a provider is reading the prompt. The router then answers only if another one would
-    /// finish clearly sooner.
+    /// Set during prefill. The router then responds only if another provider would finish
+    /// significantly sooner.
     pub prefill: Option<Prefill>,
-    /// A provider that has followed the answer, and need not read it again.
+    /// A provider that followed the answer, so its cache is warm.
     pub warm: Option<Via>,
-    /// Set if a standby is wanted for this provider. The router answers only if there is one.
+    /// Set to request a standby for this provider. The router responds only if it finds one.
     pub standby_for: Option<Via>,
-    /// Which sleeping computers may be woken for it.
+    /// Which sleeping computers the request may wake.
     pub wake: Wake,
 }
 
 /// Which sleeping computers a request may wake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wake {
-    /// None: a provider still has its answer.
+    /// Wake none, because a provider is still working on the answer.
     Nobody,
-    /// Any but those that have worked on its answer. An owner who puts a computer to sleep during
-    /// an answer does not want it woken at once.
+    /// Wake any except these, which worked on the answer. An owner who suspends a computer
+    /// mid-answer does not want it woken straight away.
     AllBut(List<NodeId, EXCLUDED_MAX>),
 }
 
-/// How fast a prompt is being read, by the asker's clock.
+/// Prefill progress and speed, as measured by the requester.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prefill {
-    /// The provider that reads it.
+    /// The provider running the prefill.
     pub at: Via,
-    /// The positions that it has yet to read.
+    /// The prompt positions still to be processed.
     pub unread: Range<u32>,
-    /// Its microseconds for a unit of [`Self::work`].
+    /// Microseconds per unit of [`Self::work`].
     pub pace: u64,
-    /// The same for providers that this request has left. It overrides what they advertise.
+    /// The measured pace of this request's earlier providers, overriding their advertised pace.
     pub earlier: List<(NodeId, u64), EXCLUDED_MAX>,
 }
 
 impl Prefill {
-    /// The work of reading these positions. It grows as steeply as for the smallest models, so a
-    /// provider that is deep in a prompt does not look slower than its equal at the start of one.
+    /// The relative cost of prefilling these positions. It grows with position as steeply as for
+    /// the smallest models, so a provider deep into a prompt does not appear slower than an equal
+    /// one at the start.
     #[must_use]
     pub fn work(positions: Range<u32>) -> u64 {
         Pace::work(positions, 1_024)
@@ -221,13 +223,13 @@ impl Prefill {
 }
 
 impl Query {
-    /// Whether the client leaves the choice of computers to this node.
+    /// Whether the client places no restriction on providers.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.wish.is_none() && self.audience.is_anyone()
     }
 
-    /// Whether the client lets a provider of this level serve the request with this model.
+    /// Whether the client's restrictions permit this provider, model and level.
     #[must_use]
     pub fn allows(&self, via: Via, advert: &ModelAdvert, level: JobLevel) -> bool {
         self.wish.iter().all(|it| it.allows(via.node()))
@@ -235,7 +237,7 @@ impl Query {
             && self.audience.includes_offer(via, advert, level)
     }
 
-    /// The first question of a request that wants nothing but this model.
+    /// Builds a first-attempt query with no constraints other than the model.
     #[must_use]
     pub fn first(request: RequestId, model: &str) -> Self {
         Self {
@@ -265,17 +267,17 @@ impl Query {
     }
 }
 
-/// A request that leaves the choice of its model to this node.
+/// Constraints for a request that lets this node choose the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Auto {
-    /// The networks whose computers may answer, besides this one.
+    /// The networks whose providers may serve the request, in addition to this node.
     pub networks: Vec<NetworkId>,
-    /// Whether the request offers tools.
+    /// Whether the request includes tools.
     pub has_tools: bool,
 }
 
 impl Auto {
-    /// What a client writes in place of a model's name.
+    /// The model name that requests automatic selection.
     pub const NAME: &str = "auto";
 
     /// Whether this provider may see the request.
@@ -287,11 +289,11 @@ impl Auto {
         }
     }
 
-    /// How good a model is for the request. The greater one is better.
+    /// Scores a model for the request. Higher is better.
     #[must_use]
     pub fn quality(&self, advert: &ModelAdvert) -> (bool, u64) {
         let details = &advert.details;
-        // Released nodes and servers behind a node may not tell the number.
+        // Released nodes and upstream servers may not report the parameter count.
         let billions = |word: &str| {
             word.strip_suffix(['b', 'B'])?
                 .split('.')
@@ -302,7 +304,7 @@ impl Auto {
         let named: Option<u64> = advert.name.split(['-', '_', ':', ' ']).find_map(billions);
         let weights = match (details.parameters, named) {
             (0, Some(billions)) => billions.saturating_mul(1_000_000_000),
-            // Most files have two weights to a byte.
+            // Most files store about two weights per byte.
             (0, None) => details.file_bytes.saturating_mul(2),
             (known, _) => known,
         };
@@ -310,25 +312,25 @@ impl Auto {
     }
 }
 
-/// A request's place in its conversation, by marks that name all messages up to a turn.
+/// A request's position in its conversation, as fingerprints of all messages up to a turn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
-    /// The turn before; nothing where there is none.
+    /// The previous turn's fingerprint, if any.
     pub before: Option<u64>,
-    /// This one; nothing where no later request can name it.
+    /// This turn's fingerprint, or `None` if no later request can refer to it.
     pub this: Option<u64>,
 }
 
-/// The provider that a client wants, by the beginning of its id.
+/// A client's provider filter, which matches a node id prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wish {
-    /// Whether any other one is wanted instead.
+    /// Whether the filter excludes matching nodes instead.
     is_against: bool,
-    /// Padded with zeros.
+    /// The id prefix, padded with zeros.
     letters: [u8; WISH_LETTERS],
 }
 
-/// As many letters as logs and `status` show of an id.
+/// The length of a short node id, as shown in logs and `status`.
 const WISH_LETTERS: usize = 10;
 
 impl Wish {
@@ -344,7 +346,7 @@ impl Wish {
 impl FromStr for Wish {
     type Err = BadWish;
 
-    /// `aedpmp`, or `not aedpmp`.
+    /// Parses `aedpmp` or `not aedpmp`.
     fn from_str(text: &str) -> Result<Self, BadWish> {
         let text = text.trim().to_ascii_lowercase();
         let (is_against, id) = match text.strip_prefix("not ") {
@@ -365,7 +367,7 @@ impl FromStr for Wish {
     }
 }
 
-/// The text names no computer.
+/// The string is not a valid node id prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "use the start of a computer's id, as shown by `mesh-node status`, or put `not` before it to \
@@ -373,10 +375,10 @@ impl FromStr for Wish {
 )]
 pub struct BadWish;
 
-/// How a provider is reached.
+/// The route to a provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Via {
-    /// A device of this node.
+    /// A local device.
     Local(NodeId, DeviceId),
     /// A peer.
     Peer(NetworkId, NodeId),
@@ -395,67 +397,68 @@ impl Via {
 /// The result of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It ended by itself, or with its request.
+    /// The attempt completed, or ended with its request.
     Served,
-    /// The request goes on without this provider.
+    /// The request continues without this provider.
     Lost(Loss),
 }
 
-/// Why a provider did not finish a request. New reasons come last, as those of [`NoRoute`] do.
+/// Why a provider did not finish a request. Append new variants at the end, as for [`NoRoute`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Loss {
-    /// It failed, and knows it.
+    /// The provider reported a failure.
     #[error("it failed")]
     Failed,
-    /// The connection to it was lost, or the provider with it.
+    /// The connection was lost, or the provider crashed.
     #[error("the connection to it was lost")]
     Severed,
-    /// It broke the protocol, and continues unless it is told.
+    /// The provider violated the protocol, and keeps running the job until cancelled.
     #[error("its answer has a gap")]
     Broken,
-    /// It is silent, and may continue.
+    /// The provider went silent, and may still be running the job.
     #[error("it fell silent")]
     Silent,
-    /// Its answer was overdue when another provider was found, or when the request ended.
+    /// The response was overdue when another provider was found or the request ended.
     #[error("it was overdue")]
     Overdue,
-    /// It has no room, for about this many milliseconds.
+    /// The provider is at capacity. Retry after about this many milliseconds.
     #[error("it is not accepting more requests")]
     Busy(u32),
-    /// It cannot serve this request.
+    /// The provider cannot serve this request.
     #[error("it cannot do this")]
     Unfit,
-    /// Its context is too short for the request.
+    /// The provider's context is too short for the request.
     #[error("its context is too short")]
     TooShort,
-    /// It accepted another prompt, and continues unless it is told.
+    /// The provider tokenised the prompt differently, and keeps running the job until cancelled.
     #[error("it tokenizes the prompt differently")]
     Rejected,
-    /// It leaves.
+    /// The provider is leaving.
     #[error("it is leaving")]
     Leaving,
-    /// The client took nothing for too long.
+    /// The client stalled for too long.
     #[error("it stopped waiting for the client")]
     TooSlow,
-    /// It does not serve the model any more.
+    /// The provider has stopped serving the model.
     #[error("it does not serve the model any more")]
     NoModel,
-    /// This node is no member for it.
+    /// The provider does not recognise this node as a member.
     #[error("it does not recognize this computer as a member")]
     NotAdmitted,
-    /// Its engine failed under the job.
+    /// The provider's engine failed during the job.
     #[error("its engine failed")]
     EngineFailed,
-    /// No stream to it opened. It may answer after about this many milliseconds.
+    /// No stream could be opened. Retry after about this many milliseconds.
     #[error("it did not answer")]
     Unanswered(u32),
-    /// The job waited there, and another provider can begin it at once.
+    /// The job was queued, and another provider can start it immediately.
     #[error("it has a queue, and another computer has room")]
     Queued,
 }
 
 impl Loss {
-    /// Whether the next request may meet the same: the router prefers others for a while.
+    /// Whether the failure may recur, in which case the router deprioritises the provider for a
+    /// while.
     #[must_use]
     pub const fn is_failure(self) -> bool {
         match self {
@@ -479,64 +482,64 @@ impl Loss {
     }
 }
 
-/// The provider for a request, and the reason for it.
+/// The provider selected for a request, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice {
-    /// The level of the options that the provider applies.
+    /// The job level that the provider supports.
     pub level: JobLevel,
-    /// The model's defaults, under the name that the client has used.
+    /// The model's defaults for the name that the client used.
     pub preset: crate::preset::Preset,
-    /// How it is reached.
+    /// The route to the provider.
     pub via: Via,
-    /// What it serves.
+    /// The provider's advert for the model.
     pub advert: ModelAdvert,
     /// The reason for this choice.
     pub why: Why,
-    /// How long the whole answer is expected to take; zero where nobody has measured a provider.
+    /// The estimated time for the whole answer, or zero if no provider has been measured.
     pub time: Micros,
-    /// The provider's microseconds for a token of a prompt; zero if that was not measured.
+    /// The provider's prefill time per token in microseconds, or zero if unmeasured.
     pub prompt_pace: u32,
-    /// The cache of the turn before, if its provider can be reached.
+    /// The previous turn's KV cache, if its provider is reachable.
     pub kept: Option<Kept>,
 }
 
 /// Why a provider was chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Why {
-    /// Whether it is another node.
+    /// Whether the provider is remote.
     pub is_peer: bool,
-    /// What sets it apart from the next best.
+    /// The deciding factor over the runner-up.
     pub because: Because,
-    /// Providers of the model that cannot take the request, or are full.
+    /// The number of the model's providers that were ineligible or full.
     pub left_out: u32,
 }
 
-/// What sets a provider apart from the next best.
+/// The factor that ranked a provider above the runner-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Because {
-    /// No other one fits.
+    /// It is the only eligible provider.
     Only,
-    /// Chance: so many are equal.
+    /// It was picked at random from this many tied providers.
     Drawn(u32),
-    /// It computes what the first provider of this answer did.
+    /// Its compute digest matches that of the answer's first provider.
     SameCompute,
-    /// It failed no request lately.
+    /// It has no recent failures.
     NoFailure,
-    /// The jobs there, and how many it computes at once: a job waits the least.
+    /// It has the shortest wait. Holds the job count and the slot count.
     Wait(u64, u64),
-    /// It is this node.
+    /// It is the local node.
     Local,
     /// Its owner sets no limit.
     NoLimit,
-    /// The jobs there, and how many it computes at once: it has the least load.
+    /// It has the lowest load. Holds the job count and the slot count.
     Load(u64, u64),
-    /// It is the nearest: the round trip.
+    /// It has the lowest round-trip time.
     Near(Micros),
-    /// It has read the conversation up to here.
+    /// It has the conversation prefix cached.
     HasRead,
-    /// An answer takes about this long there, and clearly longer elsewhere.
+    /// Its estimated answer time is significantly shorter than the others'.
     Fast(Micros),
-    /// This node has so many requests there, and more elsewhere.
+    /// It has the fewest requests from this node. Holds their count.
     FewestOwn(u64),
 }
 
@@ -570,127 +573,127 @@ impl fmt::Display for Because {
     }
 }
 
-/// Other providers that an answer of the router names: a user reads the first few.
+/// The maximum number of other providers in a routing response. Users read only the first few.
 pub const OTHERS_MAX: usize = 8;
 
 /// A provider of the model that was not chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Other {
-    /// Which node.
+    /// The provider's node id.
     pub provider: NodeId,
-    /// Why another one was chosen, or none.
+    /// Why the provider was not chosen.
     pub why: WhyNot,
 }
 
 /// Why a provider was not chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum WhyNot {
-    /// No inbound traffic is fresh.
+    /// It has sent no recent traffic.
     #[error("silent")]
     Silent,
-    /// It leaves the pings of running jobs unanswered.
+    /// It is not answering pings for running jobs.
     #[error("does not answer pings")]
     Unanswered,
-    /// It refused this request, or failed it.
+    /// It already rejected or failed this request.
     #[error("refused this request, or failed it")]
     Failed,
-    /// It cannot resume after the tokens that there are.
+    /// It cannot resume from the tokens generated so far.
     #[error("cannot continue another provider's answer")]
     CannotResume,
     /// Its context is too short.
     #[error("its context is too short")]
     ShortContext,
-    /// Its release cannot do what is asked.
+    /// Its release is too old for the request.
     #[error("its version cannot do this")]
     Outdated,
-    /// It takes no more jobs.
+    /// It is at capacity.
     #[error("takes no more jobs")]
     Full,
-    /// Another one computes what the first provider did.
+    /// Another provider matches the first provider's compute digest.
     #[error("computes differently from the first computer")]
     OtherCompute,
-    /// It failed a request lately.
+    /// It failed a request recently.
     #[error("failed a request recently")]
     FailedLately,
-    /// Jobs wait longer there.
+    /// Its queue wait is longer.
     #[error("jobs wait longer there")]
     Wait,
     /// More jobs share its device.
     #[error("more jobs share its device")]
     Crowd,
-    /// It is another node, and this one can serve the request itself.
+    /// It is remote, and this node can serve the request locally.
     #[error("this computer serves it itself")]
     Remote,
-    /// Its owner lets members have one job at a time.
+    /// Its owner limits members to one job at a time.
     #[error("its owner sets a limit")]
     Limited,
-    /// It has more load.
+    /// Its load is higher.
     #[error("has more load")]
     Load,
-    /// It is farther away.
+    /// Its round-trip time is longer.
     #[error("is farther away")]
     Distance,
-    /// It is as good as the one that was drawn.
+    /// It lost a random tie-break.
     #[error("equally good, but another was picked at random")]
     NotDrawn,
-    /// Its engine is away, or has unloaded the model.
+    /// Its engine is down or has unloaded the model.
     #[error("does not offer it now")]
     Withdrawn,
-    /// Its owner lets no member use it now.
+    /// Its owner is not currently sharing it.
     #[error("its owner is not sharing it right now")]
     NotShared,
-    /// The client wants another one.
+    /// The client's filter excludes it.
     #[error("the client wants another computer")]
     Unwanted,
-    /// It has to read the whole conversation.
+    /// It would have to prefill the whole conversation.
     #[error("has to read the whole conversation")]
     Unread,
-    /// Its answer takes longer.
+    /// Its estimated answer time is longer.
     #[error("takes longer")]
     Slower,
-    /// It has more requests of this node.
+    /// It has more requests from this node.
     #[error("has more requests from this computer")]
     MoreOwn,
-    /// Its model does not take the request's pictures or sound.
+    /// Its model does not support the request's images or audio.
     #[error("does not accept these pictures or this audio")]
     TextOnly,
 }
 
-/// Why nobody can serve a request now, as the log and consoles say it. New reasons come last: a
-/// console of another release reads their numbers.
+/// Why no provider can serve a request now, worded for logs and consoles. Append new variants at
+/// the end, because consoles of other releases decode them by index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NoRoute {
-    /// No live node advertises such a model.
+    /// No live node advertises the model.
     #[error("no connected computer has it")]
     UnknownModel,
-    /// Those that serve it have all failed this request, or gone silent.
+    /// All providers have failed this request or gone silent.
     #[error("no computer can take it now")]
     NoneLeft,
-    /// Those that serve it run a release that cannot do what is asked.
+    /// All providers run a release that is too old for the request.
     #[error("the computers that have it run an older version")]
     Outdated,
-    /// Those that serve it are full.
+    /// All providers are at capacity.
     #[error("all computers that have it are busy")]
     Busy {
-        /// Milliseconds after which to ask again.
+        /// The suggested retry delay in milliseconds.
         retry_after_ms: u32,
     },
-    /// It was served in the network of this name, and this node is no member there any more.
+    /// The model was served in the named network, where this node's membership has ended.
     #[error("this computer is no longer a member of its network")]
     NotMember(Label<NAME_BYTES_MAX>),
-    /// The last that served it was a member of its network until a moment ago.
+    /// The last provider's membership of the network has just ended.
     #[error("the computer that has it is no longer a member of the network")]
     Removed,
-    /// The client wants none of those that serve it.
+    /// The client's restrictions exclude every provider.
     #[error("none of the computers that the client chose serves the model")]
     Unwanted,
-    /// The computer of this name has it, and is being woken.
+    /// The named computer has the model and is being woken.
     #[error("the computer that has it is asleep")]
     Asleep(crate::Name),
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The message's delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

@@ -1,10 +1,10 @@
-//! Messages to the scheduler of a device.
+//! Messages to a device's scheduler.
 
 use crate::ports::{engine, processes};
 use crate::{DeviceId, Micros, ModelId, Token};
 use serde::{Deserialize, Serialize};
 
-/// What a scheduler is built from.
+/// Startup parameters for a scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
     /// The device.
@@ -16,7 +16,7 @@ pub struct Seed {
 pub enum Input {
     /// From the worker, which treats the scheduler as its engine.
     Worker(engine::Command),
-    /// From the engine's driver, with the token of the last `Attach` that it got.
+    /// From the engine driver, tagged with the token of the last `Attach` it received.
     Driver(Token, processes::Event),
     /// From the library, or from whatever else has changed the device's assignment.
     Order(Order),

@@ -1,5 +1,4 @@
-//! What an actor is started from, also after a crash: all that it needs, and none of its earlier
-//! state.
+//! Actor startup parameters. They are reused after a crash and contain no earlier state.
 
 use crate::{
     catalog_publisher, gossip_store, inference_worker, peer_session, relay_signaler, request_proxy,
@@ -7,48 +6,48 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What a child is built from.
+/// Startup parameters for a supervised child.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Seed {
-    /// Membership of one network.
+    /// Manages one network's membership.
     Roster(roster::Seed),
-    /// The records of one network.
+    /// Replicates one network's records.
     GossipStore(gossip_store::Seed),
-    /// The protocol with one peer.
+    /// Runs the protocol with one peer.
     Session(peer_session::Seed),
-    /// The choice of a provider for each request.
+    /// Selects a provider for each request.
     Router,
-    /// One request, from its arrival to the end of its answer.
+    /// Handles one request, from arrival to completion.
     Proxy(Box<request_proxy::Seed>),
-    /// The jobs of one device.
+    /// Runs one device's jobs.
     Worker(inference_worker::Seed),
-    /// The node's snapshot.
+    /// Maintains the node's status snapshot.
     Observer,
-    /// A driver: the host or the simulator builds it, not the supervision tree.
+    /// A driver, built by the host or the simulator rather than the supervision tree.
     Driver,
-    /// What this node offers to one network.
+    /// Publishes this node's offers to one network.
     Publisher(catalog_publisher::Seed),
-    /// Calls of members that have lost each other.
+    /// Exchanges calls between members that have lost contact.
     Signaler(relay_signaler::Seed),
-    /// Who may use this computer.
+    /// Enforces this computer's lending rules.
     Lender,
-    /// Which models this node has and serves.
+    /// Tracks the models that this node stores and serves.
     Library(crate::library::Seed),
-    /// Which models are being fetched.
+    /// Manages model downloads.
     Downloader,
-    /// Who helps with this node's split models.
+    /// Finds helpers for this node's split models.
     Splitter(crate::splitter::Seed),
-    /// The stages that this node computes for members.
+    /// Computes stages for other members.
     StageHost(crate::stage_host::Seed),
-    /// Changes of membership that take several steps.
+    /// Carries out multi-step membership changes.
     Steward(crate::steward::Seed),
-    /// The messages of application actors.
+    /// Routes messages between application actors.
     Exchange(crate::exchange::Seed),
-    /// An application actor: the program that embeds the node builds it.
+    /// An application actor, built by the embedding program.
     App(crate::app::Seed),
-    /// Which models of a device are in memory.
+    /// Decides which of a device's models are loaded.
     Scheduler(crate::scheduler::Seed),
-    /// Who may use and manage this computer.
+    /// Controls who may use and manage this computer.
     Access,
     /// Wakes the computer that has a model.
     Waker,

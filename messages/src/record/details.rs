@@ -1,4 +1,4 @@
-//! What clients list about a model, and its defaults for their requests.
+//! Model metadata for client listings, and request defaults.
 
 pub(super) mod codec;
 
@@ -10,64 +10,64 @@ use crate::splitter::HELPERS_MAX;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Facts about a model at one provider. A zero or an empty text is unknown.
+/// Model metadata from one provider. Zero or an empty string means unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelDetails {
-    /// The size of its files.
+    /// The total size of the model's files.
     pub file_bytes: u64,
-    /// When its file was last changed, in seconds since 1970.
+    /// The file's modification time, in Unix seconds.
     pub modified_secs: u64,
-    /// As llama.cpp names it: `qwen3`.
+    /// The architecture name in llama.cpp, such as `qwen3`.
     pub architecture: Label<LINEAGE_BYTES_MAX>,
-    /// The type of most of its weights: `Q4_K_M`.
+    /// The predominant weight type, such as `Q4_K_M`.
     pub quantization: Label<LINEAGE_BYTES_MAX>,
-    /// The number of its weights.
+    /// The parameter count.
     pub parameters: u64,
-    /// The length of its vectors.
+    /// The embedding dimension.
     pub embedding_length: u32,
-    /// Whether it has the tokens to complete code in the middle.
+    /// Whether the model has fill-in-the-middle tokens.
     pub infills: bool,
-    /// The memory of its weights and its context, while it is loaded.
+    /// Memory used by the weights and context while the model is loaded.
     pub memory_bytes: u64,
-    /// The part of that memory that is on GPUs.
+    /// The portion of that memory on GPUs.
     pub gpu_bytes: u64,
-    /// How long it stays loaded after a request; nothing if it stays for good.
+    /// The idle timeout before unloading, or `None` if the model stays loaded.
     pub idle_secs: Option<u32>,
-    /// When the server behind the provider unloads it, in seconds since 1970.
+    /// When the upstream server will unload the model, in Unix seconds.
     pub unloads_secs: u64,
-    /// Whether that server has to load it first. Such a model is advertised as loaded all the same.
+    /// Whether the upstream server must load the model first. It is still advertised as loaded.
     pub is_on_disk: bool,
-    /// Records have it in a field of its own.
+    /// The state of a split model. Encoded as a separate record field.
     #[serde(skip)]
     pub split: SplitDetails,
-    /// Whether its chat template describes tools. Records have it in a field of its own.
+    /// Whether the chat template supports tools. Encoded as a separate record field.
     #[serde(skip)]
     pub calls_tools: bool,
-    /// Its defaults under this name. Records have it in a field of its own.
+    /// Request defaults for this model name. Encoded as a separate record field.
     #[serde(skip)]
     pub preset: Advertised,
-    /// Whether requests go on to an upstream server that is not known to be its owner's. Records
-    /// have it in a field of its own.
+    /// Whether requests are forwarded to an upstream server that may belong to a third party.
+    /// Encoded as a separate record field.
     #[serde(skip)]
     pub is_forwarded: bool,
 }
 
-/// What a model can do besides continuing text.
+/// A model's capabilities beyond text generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Abilities {
-    /// It reads pictures.
+    /// Accepts image input.
     pub pictures: bool,
-    /// It was trained to call tools.
+    /// Supports tool calling.
     pub tools: bool,
-    /// It turns speech into text.
+    /// Transcribes speech.
     pub speech: bool,
-    /// It turns text into vectors.
+    /// Produces embeddings.
     pub vectors: bool,
 }
 
 impl Abilities {
-    /// Whether a chat template tells its model about tools.
+    /// Whether a chat template supports tools.
     #[must_use]
     pub fn describes_tools(template: Option<&str>) -> bool {
         template.is_some_and(|text| text.contains("tools") || text.contains("tool_call"))
@@ -85,23 +85,24 @@ impl From<&super::ModelAdvert> for Abilities {
     }
 }
 
-/// Who computes a split model besides its provider.
+/// The helpers and status of a split model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SplitDetails {
-    /// Its helpers, in the order of their layers.
+    /// The helpers, in layer order.
     pub helpers: List<NodeId, HELPERS_MAX>,
-    /// Why it cannot be served at the moment.
+    /// Why the model is currently unavailable.
     pub waits: Label<REASON_BYTES_MAX>,
 }
 
 impl ModelDetails {
-    /// Whether its provider has said anything. Earlier releases do not.
+    /// Whether the provider reported any details. Older releases do not.
     #[must_use]
     pub fn are_known(&self) -> bool {
         *self != self.only_preset()
     }
 
-    /// What stays where a record has no room for details: answers and routes depend on it.
+    /// The fields to keep when a record is too small for all details. Output and routing depend on
+    /// them.
     #[must_use]
     pub fn only_preset(&self) -> Self {
         Self {

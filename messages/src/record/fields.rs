@@ -1,4 +1,4 @@
-//! Values of records are lists of numbered fields: programs skip those that they do not know.
+//! Record values are lists of tagged fields. Decoders skip unknown tags.
 
 use super::RecordError;
 use crate::bounded::List;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Fields that one record may carry, unknown ones included.
+/// The maximum number of fields per record, including unknown ones.
 pub(super) const FIELDS_MAX: usize = 32;
 
 #[derive(Serialize, Deserialize)]
@@ -45,22 +45,22 @@ pub(super) fn value<T: DeserializeOwned + Default>(body: &[u8]) -> T {
     read_whole(body).unwrap_or_default()
 }
 
-/// Implements the encoding of a record's value from a table of its fields' numbers.
+/// Implements `encode` and `decode` for a record value from a table of field tags.
 macro_rules! fields {
     ($value:ident, $max:ident, { $($tag:literal => $field:ident),+ $(,)? }) => {
         impl $value {
-            /// The record value.
+            /// Encodes the record value.
             ///
             /// # Errors
-            /// [`RecordError::TooLarge`] where the fields together exceed their limit.
+            /// [`RecordError::TooLarge`] if the encoded fields exceed the size limit.
             pub fn encode(&self) -> Result<Bytes, RecordError> {
                 encode_fields(&[$(field($tag, &self.$field)),+], $max)
             }
 
-            /// Reads a record value field by field: one that cannot be read has its default.
+            /// Decodes a record value. Malformed fields keep their defaults.
             ///
             /// # Errors
-            /// Where the bytes are no list of fields at all, or too many bytes.
+            /// Fails if the input is too large or is not a list of fields.
             pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
                 let mut read = Self::default();
                 for Field { tag, body } in &decode_fields(bytes, $max)? {

@@ -1,16 +1,16 @@
-//! Names of registers, and places in the tree over them.
+//! Register keys and key prefixes.
 
 use super::{Kind, Record};
 use crate::{Digest, NodeId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A register within its network: the digest of kind, author and id.
+/// Identifies a register within its network: the digest of kind, author and id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RecordKey(pub [u8; 32]);
 
 impl RecordKey {
-    /// The register of an author.
+    /// Derives the key of an author's register.
     #[must_use]
     pub fn of(kind: Kind, author: NodeId, id: &str) -> Self {
         let kind = kind.0.to_le_bytes();
@@ -18,7 +18,7 @@ impl RecordKey {
         Self(Digest::of("mesh-node record key v1", &parts).0)
     }
 
-    /// The half byte at `depth`, from 0; zero below the last.
+    /// The nibble at zero-based `depth`, or zero past the end of the key.
     #[must_use]
     pub fn nibble(&self, depth: u8) -> usize {
         let byte = self.0.get(usize::from(depth / 2)).copied().unwrap_or(0);
@@ -37,41 +37,41 @@ impl fmt::Debug for RecordKey {
 }
 
 impl Record {
-    /// The register that it belongs to.
+    /// The key of this record's register.
     #[must_use]
     pub fn key(&self) -> RecordKey {
         RecordKey::of(self.kind, self.author, &self.id)
     }
 }
 
-/// All keys that begin alike: a place in the 16-way tree.
+/// A key prefix, which identifies a node in the 16-way tree.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "(u8, u64)", into = "(u8, u64)")]
 pub struct Prefix {
     depth: u8,
-    /// The half bytes, the first one highest; zero below them.
+    /// The nibbles, most significant first, padded with zeros.
     path: u64,
 }
 
-/// The half bytes do not fit their number.
+/// The depth is out of range, or the path has nibbles beyond it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no place in a tree of at most {} levels", Prefix::DEPTH_MAX)]
 pub struct BadPrefix;
 
 impl Prefix {
-    /// Levels of the tree: with as many keys as a network may have, none comes near it by chance,
-    /// and to make two keys meet there costs 2^32 tries each.
+    /// The maximum tree depth. Random keys never approach it at a network's maximum key count, and
+    /// forcing two keys to collide at this depth takes 2^32 attempts.
     pub const DEPTH_MAX: u8 = 16;
-    /// All keys.
+    /// The empty prefix, which matches all keys.
     pub const ROOT: Self = Self { depth: 0, path: 0 };
 
-    /// How many half bytes it fixes.
+    /// The prefix length in nibbles.
     #[must_use]
     pub const fn depth(self) -> u8 {
         self.depth
     }
 
-    /// The place below it with this half byte; itself at the lowest level.
+    /// The child prefix for `nibble`, or `self` at the maximum depth.
     #[must_use]
     pub fn child(self, nibble: u8) -> Self {
         if self.depth == Self::DEPTH_MAX {
@@ -84,14 +84,14 @@ impl Prefix {
         }
     }
 
-    /// The half byte at `depth`, from 0.
+    /// The nibble at zero-based `depth`.
     #[must_use]
     pub fn nibble(self, depth: u8) -> usize {
         let shift = 60 - 4 * u32::from(depth.min(Self::DEPTH_MAX - 1));
         usize::try_from((self.path >> shift) & 15).unwrap_or(0)
     }
 
-    /// The least key and the greatest one.
+    /// The smallest and largest keys with this prefix.
     #[must_use]
     pub fn range(self) -> (RecordKey, RecordKey) {
         let below = u64::MAX.checked_shr(4 * u32::from(self.depth)).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The values of the records behind network-wide limits.
+//! Record values for network-wide usage limits.
 
 use super::RecordError;
 use super::fields::{Field, decode_fields, encode_fields, field, fields, value};
@@ -9,20 +9,20 @@ use crate::{List, Wall};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The value of a `Limit` record. Its id is a person's name in lower case, or [`Self::DEFAULT_ID`].
+/// The value of a `Limit` record. The record id is a lowercase person name or [`Self::DEFAULT_ID`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedLimit {
-    /// When an owner set it. The latest one applies. The record's stamp cannot decide that, because
-    /// renewals change it.
+    /// When an owner set the limit. The latest wins. The record's stamp cannot be used for this,
+    /// because renewals change it.
     pub chosen: Wall,
-    /// `None`: the person has no limit of their own any more.
+    /// The limit, or `None` if the person's individual limit has been cleared.
     pub limit: Option<Limit>,
 }
 
 impl SharedLimit {
-    /// The id of the limit for everyone who has no other. No name has this character.
+    /// The id of the default limit. Names cannot contain this character.
     pub const DEFAULT_ID: &str = "*";
-    /// The feature of nodes that apply such limits.
+    /// The feature flag advertised by nodes that enforce these limits.
     pub const FEATURE: &str = "limits";
 }
 
@@ -31,22 +31,23 @@ fields!(SharedLimit, RECORD_BYTES_MAX, {
     2 => limit,
 });
 
-/// The value of a `Usage` record: what its author has served the person that its id names.
+/// The value of a `Usage` record: one person's usage on the author's node. The record id is the
+/// person's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedUsage {
-    /// On which day.
+    /// The day that the usage covers.
     pub day: Day,
-    /// How much.
+    /// The amount used.
     pub used: Used,
-    /// The latest of these answers that it has not finished. Another computer may continue them.
+    /// The most recent answers that the author did not finish. Another computer may resume them.
     pub unfinished: List<AnswerId, UNFINISHED_MAX>,
 }
 
-/// As many answers as a device computes at once.
+/// Matches the number of answers that a device generates concurrently.
 const UNFINISHED_MAX: usize = 16;
 
 impl SharedUsage {
-    /// The most answers in [`Self::unfinished`].
+    /// The maximum length of [`Self::unfinished`].
     pub const UNFINISHED_MAX: usize = UNFINISHED_MAX;
 }
 

@@ -1,31 +1,31 @@
-//! A model's family, and what it was made for.
+//! A model's family and purpose.
 
 use crate::MediaKind;
 use crate::bounded::Label;
 use crate::limits::LINEAGE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-/// A family and a mode, both in lower case: `FAMILY:MODE` means any model of both. Either may be
-/// unknown: then `FAMILY:MODE` does not match the model.
+/// A lowercase family and mode. `FAMILY:MODE` selects any model that matches both. It never matches
+/// a model whose family or mode is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(from = "Written", into = "Written")]
 pub struct Lineage {
-    /// The family: `qwen2.5`.
+    /// The model family, such as `qwen2.5`.
     pub family: Label<LINEAGE_BYTES_MAX>,
-    /// What it was made for: `instruct`.
+    /// The model's purpose, such as `instruct`.
     pub mode: Label<LINEAGE_BYTES_MAX>,
-    /// Whether it takes pictures at this provider.
+    /// Whether this provider supports image input for the model.
     pub sees: bool,
-    /// Whether it tells speakers apart at this provider.
+    /// Whether this provider supports speaker diarization for the model.
     pub diarizes: bool,
 }
 
-/// The released form, which has two texts: a mode ends with [`SEES`] or [`DIARIZES`] if the model
-/// does. None does both.
+/// The released wire format: two strings. Vision and diarization are encoded by the mode suffixes
+/// [`SEES`] and [`DIARIZES`]. No model supports both.
 #[derive(Serialize, Deserialize)]
 struct Written(Label<LINEAGE_BYTES_MAX>, Label<LINEAGE_BYTES_MAX>);
 
-/// No mode has a slash of its own.
+/// Modes never contain a slash, so the suffixes are unambiguous.
 const SEES: &str = "/image";
 const DIARIZES: &str = "/speakers";
 
@@ -57,14 +57,14 @@ impl From<Written> for Lineage {
 }
 
 impl Lineage {
-    /// The mode of models that turn texts into vectors.
+    /// The mode of embedding models.
     pub const EMBEDDING: &'static str = "embedding";
-    /// The mode of models that score documents for a query.
+    /// The mode of reranking models.
     pub const RERANK: &'static str = "rerank";
-    /// The mode of models that turn speech into text.
+    /// The mode of speech-to-text models.
     pub const TRANSCRIPTION: &'static str = "transcription";
 
-    /// The names in a model's file: in lower case, without blanks, cut to what a label holds.
+    /// Normalises names from a model file: lowercase, no spaces, truncated to fit a label.
     #[must_use]
     pub fn new(family: &str, mode: &str) -> Self {
         Self {
@@ -75,25 +75,25 @@ impl Lineage {
         }
     }
 
-    /// The same for a model that takes pictures, or does not.
+    /// Sets whether the model accepts images.
     #[must_use]
     pub fn seeing(self, sees: bool) -> Self {
         Self { sees, ..self }
     }
 
-    /// The same for a model that tells speakers apart, or does not.
+    /// Sets whether the model supports diarization.
     #[must_use]
     pub fn diarizing(self, diarizes: bool) -> Self {
         Self { diarizes, ..self }
     }
 
-    /// Whether a model of such lineage turns speech into text, and does nothing else.
+    /// Whether this is a dedicated speech-to-text model.
     #[must_use]
     pub fn hears(&self) -> bool {
         *self.mode == *Self::TRANSCRIPTION
     }
 
-    /// Whether a job with such media may go to the model.
+    /// Whether the model accepts this kind of media.
     #[must_use]
     pub fn takes(&self, kind: MediaKind) -> bool {
         match kind {
@@ -103,7 +103,7 @@ impl Lineage {
         }
     }
 
-    /// What the model takes, as users read it.
+    /// The user-facing names of the model's input modalities.
     #[must_use]
     pub fn inputs(&self) -> &'static [&'static str] {
         match (self.hears(), self.sees) {
@@ -113,25 +113,25 @@ impl Lineage {
         }
     }
 
-    /// Whether a model of such lineage turns texts into vectors, and writes none.
+    /// Whether this is an embedding model.
     #[must_use]
     pub fn embeds(&self) -> bool {
         *self.mode == *Self::EMBEDDING
     }
 
-    /// Whether a model of such lineage scores documents, and writes no text.
+    /// Whether this is a reranking model.
     #[must_use]
     pub fn reranks(&self) -> bool {
         *self.mode == *Self::RERANK
     }
 
-    /// Whether a model of such lineage continues texts and answers chats.
+    /// Whether the model generates text, for completions and chats.
     #[must_use]
     pub fn writes(&self) -> bool {
         !self.embeds() && !self.reranks() && !self.hears()
     }
 
-    /// Whether this text of a client means a model of such lineage.
+    /// Whether a client's `FAMILY:MODE` selector matches this lineage.
     #[must_use]
     pub fn is_meant_by(&self, text: &str) -> bool {
         let known = !self.family.is_empty() && !self.mode.is_empty();

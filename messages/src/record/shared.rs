@@ -1,6 +1,6 @@
-//! What members share: prompts and tool permissions. Each field is encoded separately, as those of
-//! [`Capabilities`](crate::Capabilities): one that cannot be read becomes its default, and the rest
-//! survives.
+//! Prompts and tool permissions shared between members. As in
+//! [`Capabilities`](crate::Capabilities), fields are encoded separately, so a malformed field falls
+//! back to its default.
 
 use super::RecordError;
 use super::fields::{Field, decode_fields, encode_fields, field, fields, value};
@@ -15,29 +15,29 @@ use serde::{Deserialize, Serialize};
 /// The value of a `Prompt` record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharedPrompt {
-    /// What people call it.
+    /// The display name.
     pub name: Label<NAME_BYTES_MAX>,
     /// The system message.
     pub system: Label<PROMPT_TEXT_BYTES_MAX>,
-    /// What a user's first message begins with.
+    /// The prefix of the user's first message.
     pub user: Label<PROMPT_TEXT_BYTES_MAX>,
-    /// The author removes the prompt of this id, also where another author wrote it. Nodes forget a
-    /// deletion after a month, and one that kept the prompt could bring it back.
+    /// Marks the prompt with this id as removed, even if another author wrote it. Deletions expire
+    /// after a month, so a node that kept the prompt could resurrect it.
     pub removed: bool,
-    /// The tools that a program should offer with it. Nothing where the record does not say, as
-    /// none of a release up to `859949f6` does.
+    /// The tools that clients should offer with the prompt, or `None` if unspecified. Releases up
+    /// to `859949f6` never specify them.
     pub tools: Option<PromptTools>,
 }
 
-/// The names of a prompt's tools. Agents have some tens, and the text needs room too.
+/// A prompt's tool names. Agents use a few dozen, and the prompt text must fit in the record too.
 pub type PromptTools = List<Label<64>, 32>;
 
 impl SharedPrompt {
-    /// The record value. Without tools it has the bytes of earlier releases, so that a prompt that
-    /// filled its record then can still be edited.
+    /// Encodes the record value. Without tools the encoding matches earlier releases, so a prompt
+    /// that was at the size limit can still be edited.
     ///
     /// # Errors
-    /// [`RecordError::TooLarge`] where the fields together exceed their limit.
+    /// [`RecordError::TooLarge`] if the encoded fields exceed the size limit.
     pub fn encode(&self) -> Result<Bytes, RecordError> {
         let mut all = vec![
             field(1, &self.name),
@@ -49,10 +49,10 @@ impl SharedPrompt {
         encode_fields(&all, RECORD_BYTES_MAX)
     }
 
-    /// Reads a record value field by field: one that cannot be read has its default.
+    /// Decodes a record value. Malformed fields keep their defaults.
     ///
     /// # Errors
-    /// Where the bytes are no list of fields at all, or too many bytes.
+    /// Fails if the input is too large or is not a list of fields.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut read = Self::default();
         for Field { tag, body } in &decode_fields(bytes, RECORD_BYTES_MAX)? {
@@ -69,31 +69,30 @@ impl SharedPrompt {
     }
 }
 
-/// What a tool may do. Later variants are stricter.
+/// A tool's permission level. Later variants are stricter.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum ToolMode {
-    /// Everything, without asking the user.
+    /// Always run without asking the user.
     AcceptAll,
-    /// A user is asked, except for commands that are always accepted. A mode that cannot be read
-    /// is taken for this one.
+    /// Ask the user, except for pre-approved commands. Also the fallback for a malformed mode.
     #[default]
     Ask,
-    /// Nothing.
+    /// Never run.
     Denied,
 }
 
 /// The value of a `ToolPermission` record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ToolPermission {
-    /// What the tool may do.
+    /// The permission level.
     pub mode: ToolMode,
     /// Commands that run without asking the user. They must match exactly.
     pub always_accept: List<Label<COMMAND_BYTES_MAX>, COMMANDS_MAX>,
-    /// The author has no setting any more. Nodes forget a deletion after a month, and one that kept
-    /// the setting could bring it back.
+    /// Marks the author's setting as cleared. Deletions expire after a month, so a node that kept
+    /// the setting could resurrect it.
     pub unset: bool,
 }
 

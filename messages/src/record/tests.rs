@@ -22,7 +22,7 @@ fn names<const MAX: usize>(names: &[&str]) -> List<Label<NAME_BYTES_MAX>, MAX> {
     List::truncated(names.iter().map(|name| Label::truncated(name)))
 }
 
-/// Every field differs from its default.
+/// Capabilities with every field set to a non-default value.
 fn whole() -> Capabilities {
     Capabilities {
         llms: List::truncated([advert(1), advert(2)]),
@@ -69,7 +69,7 @@ fn whole() -> Capabilities {
     }
 }
 
-/// The same with one field left at its default.
+/// Like `whole`, but with one field reset to its default.
 fn without(tag: u8) -> Capabilities {
     let (mut left, empty) = (whole(), Capabilities::default());
     match tag {
@@ -105,7 +105,7 @@ fn without(tag: u8) -> Capabilities {
     left
 }
 
-/// The fields of a value, as tag and body.
+/// Splits a record value into tags and bodies.
 fn fields(value: &[u8]) -> Vec<(u8, Bytes)> {
     let fields: Vec<Field> = postcard::from_bytes(value).unwrap();
     fields
@@ -121,7 +121,7 @@ fn check(fields: &[(u8, Bytes)], expected: &Capabilities) {
 }
 
 #[test]
-fn a_record_value_comes_back_as_it_was() {
+fn capabilities_round_trip() {
     assert_eq!(
         Capabilities::decode(&whole().encode().unwrap()),
         Ok(whole())
@@ -131,7 +131,7 @@ fn a_record_value_comes_back_as_it_was() {
 }
 
 #[test]
-fn the_bytes_of_an_advert_stay_what_they_are() {
+fn capabilities_match_golden_bytes() {
     let small = Capabilities {
         diarize: true,
         accepting: Accepting::Busy,
@@ -146,7 +146,7 @@ fn the_bytes_of_an_advert_stay_what_they_are() {
 }
 
 #[test]
-fn a_nodes_status_has_the_fields_of_the_first_release() {
+fn status_encodes_only_first_release_fields() {
     let all = whole();
     let Capabilities {
         llms, asr, diarize, ..
@@ -163,7 +163,7 @@ fn a_nodes_status_has_the_fields_of_the_first_release() {
 }
 
 #[test]
-fn a_field_that_is_missing_leaves_its_default_and_the_rest_survives() {
+fn missing_field_falls_back_to_default() {
     for tag in (1..=13).chain([15, 18, 19, 23, 27, 29]) {
         let mut fields = fields(&whole().encode().unwrap());
         fields.retain(|(found, _)| *found != tag);
@@ -174,7 +174,7 @@ fn a_field_that_is_missing_leaves_its_default_and_the_rest_survives() {
 }
 
 #[test]
-fn a_field_that_cannot_be_read_becomes_its_default_and_the_rest_survives() {
+fn malformed_field_falls_back_to_default() {
     for tag in (1..=13).chain([15, 18, 19, 23, 27, 29]) {
         for damage in [cut, lengthen, fill] {
             let mut fields = fields(&whole().encode().unwrap());
@@ -186,23 +186,23 @@ fn a_field_that_cannot_be_read_becomes_its_default_and_the_rest_survives() {
     }
 }
 
-/// Too short for what it announces.
+/// Truncates the body by one byte.
 fn cut(body: &Bytes) -> Bytes {
     body.slice(..body.len() - 1)
 }
 
-/// With a byte left over.
+/// Appends a trailing byte.
 fn lengthen(body: &Bytes) -> Bytes {
     Bytes::from([body, &[0][..]].concat())
 }
 
-/// Out of every range.
+/// Replaces the body with out-of-range bytes.
 fn fill(_: &Bytes) -> Bytes {
     Bytes::from_static(&[0xff; 12])
 }
 
 #[test]
-fn a_field_over_its_limit_becomes_its_default_and_the_rest_survives() {
+fn oversized_field_falls_back_to_default() {
     let mut fields = fields(&whole().encode().unwrap());
     let many = vec![""; MODELS_MAX + 1];
     fields[1].1 = Bytes::from(postcard::to_stdvec(&many).unwrap());
@@ -216,7 +216,7 @@ fn a_field_over_its_limit_becomes_its_default_and_the_rest_survives() {
 }
 
 #[test]
-fn fields_of_a_later_version_are_passed_over() {
+fn skips_unknown_fields() {
     let mut fields = fields(&whole().encode().unwrap());
     fields.insert(0, (0, Bytes::from_static(b"?")));
     fields.insert(5, (200, Bytes::new()));
@@ -225,7 +225,7 @@ fn fields_of_a_later_version_are_passed_over() {
 }
 
 #[test]
-fn a_value_that_is_no_list_of_fields_is_refused() {
+fn rejects_malformed_field_list() {
     let bytes = whole().encode().unwrap();
     for len in 0..bytes.len() {
         assert_eq!(
@@ -241,7 +241,7 @@ fn a_value_that_is_no_list_of_fields_is_refused() {
 }
 
 #[test]
-fn a_value_over_its_limit_is_neither_written_nor_read() {
+fn oversized_value_fails_to_encode_and_decode() {
     let llms = List::truncated((0..64).map(advert));
     let large = Capabilities { llms, ..whole() };
     let most = CAPABILITIES_BYTES_MAX;
@@ -255,7 +255,7 @@ fn a_value_over_its_limit_is_neither_written_nor_read() {
 }
 
 #[test]
-fn whatever_is_signed_changes_what_is_signed() {
+fn signing_bytes_cover_every_record_field() {
     let mut record = crate::tests::record();
     record.value = Some(Bytes::new());
     let changes: [fn(&mut Record); 8] = [
@@ -277,7 +277,7 @@ fn whatever_is_signed_changes_what_is_signed() {
 }
 
 #[test]
-fn a_signature_is_its_64_bytes() {
+fn signature_encodes_as_64_raw_bytes() {
     let bytes: [u8; 64] = std::array::from_fn(|at| u8::try_from(at).unwrap());
     assert_eq!(Signature::from_bytes(&bytes).to_bytes(), bytes);
     let encoded = postcard::to_stdvec(&Signature::from_bytes(&bytes)).unwrap();
@@ -285,7 +285,7 @@ fn a_signature_is_its_64_bytes() {
 }
 
 #[test]
-fn kin_of_more_or_fewer_models_than_there_are_is_nobodys() {
+fn ignores_lineage_list_of_wrong_length() {
     let mut fields = fields(&whole().encode().unwrap());
     let lineage = [Lineage::new("tiny", "chat")];
     for (_, body) in fields.iter_mut().filter(|(tag, _)| *tag == 11) {
@@ -295,7 +295,7 @@ fn kin_of_more_or_fewer_models_than_there_are_is_nobodys() {
 }
 
 #[test]
-fn a_family_and_a_mode_are_meant_together_and_whatever_the_case() {
+fn selector_matches_family_and_mode_ignoring_case() {
     let lineage = Lineage::new(" Qwen 2.5/x", "Instruct");
     assert_eq!(
         (&*lineage.family, &*lineage.mode),
@@ -317,7 +317,7 @@ fn a_family_and_a_mode_are_meant_together_and_whatever_the_case() {
 }
 
 #[test]
-fn what_an_owner_chose_and_what_is_measured_are_the_more_cautious_of_both() {
+fn accepting_is_stricter_of_setting_and_load() {
     use Accepting::{Available, Busy, Limited};
     let load = |active, queued| Load {
         active,
@@ -343,7 +343,7 @@ fn what_an_owner_chose_and_what_is_measured_are_the_more_cautious_of_both() {
 }
 
 #[test]
-fn released_programs_read_only_the_models_that_are_in_memory() {
+fn old_releases_see_only_loaded_models() {
     let resting = ModelAdvert {
         compute: Compute::NOT_LOADED,
         ..advert(2)
@@ -370,7 +370,7 @@ fn released_programs_read_only_the_models_that_are_in_memory() {
 }
 
 #[test]
-fn sight_reaches_members_and_consoles_and_changes_no_mode_for_released_nodes() {
+fn vision_flag_round_trips_without_changing_mode() {
     let model = |n, compute, sees| ModelAdvert {
         compute,
         lineage: Lineage::new("smol", "instruct").seeing(sees),
@@ -394,7 +394,7 @@ fn sight_reaches_members_and_consoles_and_changes_no_mode_for_released_nodes() {
 }
 
 #[test]
-fn diarization_reaches_members_and_changes_no_mode_for_released_nodes() {
+fn diarization_flag_round_trips_without_changing_mode() {
     let model = |n, diarizes| ModelAdvert {
         lineage: Lineage::new("whisper", Lineage::TRANSCRIPTION).diarizing(diarizes),
         ..advert(n)
@@ -413,7 +413,7 @@ fn diarization_reaches_members_and_changes_no_mode_for_released_nodes() {
 }
 
 #[test]
-fn details_reach_members_with_their_own_model_and_leave_a_status_as_it_was_released() {
+fn details_round_trip_but_are_omitted_from_status() {
     let model = |n, compute, file_bytes| ModelAdvert {
         compute,
         details: Box::new(ModelDetails {
@@ -456,7 +456,7 @@ fn details_reach_members_with_their_own_model_and_leave_a_status_as_it_was_relea
 }
 
 #[test]
-fn a_computers_condition_and_its_models_tools_reach_members() {
+fn condition_and_tool_support_round_trip() {
     let mut sent = whole();
     let models = sent.llms.iter().cloned().enumerate().map(|(at, mut it)| {
         it.details.calls_tools = at == 0;

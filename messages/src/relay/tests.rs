@@ -10,7 +10,7 @@ fn url(text: &str) -> String {
 }
 
 #[test]
-fn an_address_has_one_form_however_it_is_written() {
+fn canonicalises_relay_address() {
     let form = "https://relay.example.org:8443/";
     for text in [
         form,
@@ -31,7 +31,7 @@ fn an_address_has_one_form_however_it_is_written() {
 }
 
 #[test]
-fn a_relay_of_nostr_has_no_secret() {
+fn nostr_relay_has_no_secret() {
     let form = "wss://relay.example.org/";
     for text in [form, " WSS://Relay.example.org:443"] {
         let RelayAccess { relay, secret } = read(text).unwrap();
@@ -47,7 +47,7 @@ fn a_relay_of_nostr_has_no_secret() {
 }
 
 #[test]
-fn what_is_no_address_is_refused() {
+fn rejects_malformed_addresses() {
     let long = format!("https://{}/", "a".repeat(RELAY_URL_BYTES_MAX));
     for text in [
         "",
@@ -75,7 +75,7 @@ fn what_is_no_address_is_refused() {
 }
 
 #[test]
-fn a_relay_that_a_peer_names_is_an_address_in_its_one_form_or_none() {
+fn peer_supplied_url_must_be_canonical() {
     let sound = |url: &str| {
         let serves = Serves::Anybody;
         let url = Label::truncated(url);
@@ -88,7 +88,7 @@ fn a_relay_that_a_peer_names_is_an_address_in_its_one_form_or_none() {
 }
 
 #[test]
-fn a_relay_survives_its_text_with_its_secret() {
+fn relay_access_round_trips_with_secret() {
     for serves in [Serves::Members, Serves::MembersPinned(Digest([7; 32]))] {
         let access = RelayAccess {
             relay: Relay {
@@ -109,7 +109,7 @@ fn a_relay_survives_its_text_with_its_secret() {
     assert_eq!(read(&later), Err(RelayError::Version(2)));
 }
 
-/// With every part as long as it may be.
+/// A pass with every field at its maximum length.
 fn longest() -> Pass {
     let proof = joined(longest_grant());
     let value = postcard::to_stdvec(&(proof.grant.grant.ticket, &proof)).unwrap();
@@ -130,7 +130,7 @@ fn longest() -> Pass {
 }
 
 #[test]
-fn a_pass_survives_its_text_and_fits_a_header() {
+fn pass_round_trips_and_fits_in_header() {
     for pass in [Pass::default(), longest()] {
         let text = pass.to_string();
         assert!(text.len() <= TEXT_CHARS_MAX, "{}", text.len());
@@ -144,14 +144,14 @@ fn a_pass_survives_its_text_and_fits_a_header() {
 }
 
 #[test]
-fn a_relay_that_read_a_pass_says_what_time_it_is() {
+fn pass_acknowledgement_carries_relay_time() {
     let reason = Pass::read_at(Wall(1_766_226_000_999_999));
     assert_eq!(Pass::time_of_reading(&reason), Some(1_766_226_000));
     assert_eq!(Pass::time_of_reading("it serves members alone"), None);
 }
 
 #[test]
-fn a_relay_names_its_second_port_or_none() {
+fn parses_second_port_from_rejection_reason() {
     assert_eq!(
         SecondPort::parse(&SecondPort(8_444).to_string()),
         Some(SecondPort(8_444))
@@ -162,7 +162,7 @@ fn a_relay_names_its_second_port_or_none() {
 }
 
 #[test]
-fn a_stun_server_has_one_form_and_carries_nothing() {
+fn stun_address_is_canonical_and_not_a_carrier() {
     let read = |text: &str| text.parse::<RelayAccess>().map(|it| it.relay);
     for text in [
         "stun:example.org",

@@ -1,6 +1,6 @@
 //! The two encodings of an advert's details, for serde's `with`.
 
-/// All of them. A recording needs that: an actor that lost them would replay differently.
+/// Encodes every field. Recordings need them all, or replay would diverge.
 pub(crate) mod whole {
     use crate::ModelDetails;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -23,7 +23,7 @@ pub(crate) mod whole {
     }
 }
 
-/// A list of adverts without them, as released programs read it in a node's status.
+/// Encodes adverts without details, as released versions expect in a node status.
 pub(crate) mod brief {
     use crate::limits::NAME_BYTES_MAX;
     use crate::{Compute, Label, Lineage, List, ModelAdvert, ModelDetails, ModelId};

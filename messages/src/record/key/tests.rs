@@ -11,7 +11,7 @@ fn encoded(depth: u8, path: u64) -> Vec<u8> {
 }
 
 #[test]
-fn a_register_is_named_by_kind_author_and_id() {
+fn key_depends_on_kind_author_and_id() {
     let of = RecordKey::of(Kind::PROMPT, NodeId([1; 32]), "a");
     assert_eq!(key("a"), of);
     let others = [
@@ -33,18 +33,18 @@ fn a_register_is_named_by_kind_author_and_id() {
 }
 
 #[test]
-fn the_name_of_a_register_stays_what_it_is() {
+fn key_matches_golden_value() {
     let author = NodeId(std::array::from_fn(|at| u8::try_from(at).unwrap()));
     let key = RecordKey::of(Kind::SESSION_CATALOG, author, "notes");
     assert_eq!(Digest(key.0).to_string(), GOLDEN);
     assert_eq!(postcard::to_stdvec(&key).unwrap(), key.0);
-    // The digest of section 2.2 of the page: little endian, each part behind its length.
+    // The digest from section 2.2 of the protocol page: little-endian, length-prefixed parts.
     let parts: [&[u8]; 3] = [&[3, 0], &author.0, b"notes"];
     assert_eq!(Digest::of("mesh-node record key v1", &parts).0, key.0);
 }
 
 #[test]
-fn half_bytes_are_counted_from_the_first_ones_upper_half() {
+fn nibbles_are_indexed_most_significant_first() {
     let key = RecordKey(std::array::from_fn(|at| {
         u8::try_from(at * 0x11 % 256).unwrap()
     }));
@@ -63,7 +63,7 @@ fn half_bytes_are_counted_from_the_first_ones_upper_half() {
 }
 
 #[test]
-fn a_place_holds_the_keys_that_begin_so_and_no_others() {
+fn prefix_range_covers_exactly_matching_keys() {
     assert_eq!(
         Prefix::ROOT.range(),
         (RecordKey([0; 32]), RecordKey([0xff; 32]))
@@ -87,7 +87,7 @@ fn a_place_holds_the_keys_that_begin_so_and_no_others() {
 }
 
 #[test]
-fn below_a_place_are_sixteen_that_share_its_keys() {
+fn sixteen_children_partition_prefix_range() {
     let at = place(&[7, 7]);
     let mut least = at.range().0;
     for nibble in 0..16 {
@@ -109,7 +109,7 @@ fn below_a_place_are_sixteen_that_share_its_keys() {
 }
 
 #[test]
-fn a_place_is_its_depth_and_its_path_and_comes_back() {
+fn prefix_round_trips_as_depth_and_path() {
     for (at, depth, path) in [
         (Prefix::ROOT, 0, 0),
         (place(&[0]), 1, 0),
@@ -130,7 +130,7 @@ fn a_place_is_its_depth_and_its_path_and_comes_back() {
 }
 
 #[test]
-fn half_bytes_below_the_depth_and_depths_below_the_tree_are_no_place() {
+fn rejects_prefix_with_excess_depth_or_nibbles() {
     for depth in 0..=255 {
         for bit in 0..64 {
             let path = 1_u64 << bit;
@@ -144,5 +144,5 @@ fn half_bytes_below_the_depth_and_depths_below_the_tree_are_no_place() {
     }
 }
 
-/// Of the kind 3, the author 00 01 … 1f and the id `notes`.
+/// The key for kind 3, author 00 01 … 1f and id `notes`.
 const GOLDEN: &str = "317fc31680d773a35bb871034c015084af8f1ad81c68b0796bba44559a0d0463";
