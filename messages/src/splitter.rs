@@ -11,43 +11,43 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The computers that share a model with its owner. Each adds a round trip to every token.
+/// The maximum number of helpers per model. Each adds a round trip to every token.
 pub const HELPERS_MAX: usize = 7;
-/// Passes of one run that may wait for their replies: one for each stage, and as many in between.
+/// The maximum number of passes in flight per run: one per stage, and as many in transit.
 pub const PASSES_MAX: usize = 16;
 
-/// What a splitter is built from.
+/// Startup parameters for the splitter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The networks at the node's start. No name is looked up until all of them have reported.
+    /// The networks present at startup. Names are not resolved until all of them have reported.
     pub networks: Vec<NetworkId>,
 }
 
 /// A message to the splitter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From an engine: find helpers for this model. It replaces the device's earlier run.
+    /// From an engine: find helpers for this model, replacing the device's previous run.
     Begin(Run, Box<Model>),
-    /// From an engine: have the helpers compute. Passes get their [`Update::Reply`] in order.
+    /// From an engine: run a pass on the helpers. Each pass gets an [`Update::Reply`], in order.
     Pass(Run, Pass),
-    /// From an engine: the helpers are not needed any more.
+    /// From an engine: release the helpers.
     End(Run),
-    /// From the transport: an event of the connection to a helper.
+    /// From the transport: an event on a helper connection.
     Link(Token, stage_link::Event<FromHelper>),
-    /// From its store.
+    /// From the split store.
     Store(Box<split_store::Event>),
     /// From the observer: a network has changed.
     Network(Box<NetworkView>),
-    /// From the lender: whether this node's user lends nothing now.
+    /// From the lender: whether lending is currently suspended.
     Held(bool),
-    /// From the control socket: whom does each name in `with` stand for?
+    /// From the control socket: resolve each name in `with`.
     Helpers(QueryId),
-    /// From the control socket: about the group.
+    /// From the control socket: a group request.
     Group(QueryId, Box<group::Request>),
 }
 
 impl Input {
-    /// Its delivery class. Frames are bounded by the window of their connection.
+    /// The message's delivery class. Frames are bounded by their connection's window.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
@@ -64,112 +64,115 @@ impl Input {
     }
 }
 
-/// One use of the splitter by an engine, from `Begin` until `End` or [`Update::Alone`].
+/// An engine's session with the splitter, from `Begin` until `End` or [`Update::Alone`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     /// The engine's device.
     pub device: DeviceId,
-    /// The engine never uses a token twice.
+    /// Identifies the run. The engine never reuses a token.
     pub token: Token,
 }
 
-/// A model that is to be split.
+/// A model to split.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Model {
-    /// Its id.
+    /// The model's id.
     pub id: ModelId,
-    /// Its name.
+    /// The model's name.
     pub name: String,
-    /// The repository from which it was downloaded.
+    /// The repository that the model was downloaded from.
     pub repo: Option<String>,
-    /// The helpers that its user has named. Without any it is the group's model.
+    /// The helpers named by the user. If empty, the model runs on the group.
     pub with: Vec<String>,
-    /// What its parts cost.
+    /// The memory cost of the model's parts.
     pub costs: Costs,
-    /// What all computers measure their speed with.
+    /// The benchmark that all computers use to measure their speed.
     pub sample: Sample,
-    /// How it is to be run.
+    /// The runtime requirements.
     pub requirements: Requirements,
-    /// Whether helpers of version 1 cannot compute it.
+    /// Whether the model needs helpers with protocol version 2 or later.
     pub needs_v2: bool,
-    /// Its architecture, if only helpers that announce it can compute it.
+    /// The model's architecture, if helpers must announce support for it.
     pub needs_announced: Option<String>,
-    /// Whether it has a projector for pictures.
+    /// Whether the model has a vision projector.
     pub has_projector: bool,
-    /// The plan of an earlier splitter, if the engine has loaded its layers by one.
+    /// The plan from a previous splitter incarnation, if the engine has loaded layers under it.
     pub plan: Option<Plan>,
-    /// Whether helpers have been ready under that plan, so that answers may be waiting.
+    /// Whether helpers were ever ready under that plan, in which case answers may be waiting.
     pub has_served: bool,
 }
 
-/// What the splitter tells an engine.
+/// An update from the splitter to an engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Update {
-    /// The helpers come from this network, so no other one may use the model. It precedes the plan.
+    /// The helpers belong to this network, so no other network may use the model. Sent before the
+    /// plan.
     Network(NetworkId),
-    /// There is no plan yet, for this reason.
+    /// No plan exists yet, for the given reason.
     Waits(String),
-    /// Load the owner's layers. It comes once in a run.
+    /// Load the owner's layers. Sent once per run.
     Planned(Box<Planned>),
     /// All helpers have loaded their stages.
     Helped {
-        /// In the order of their layers.
+        /// The helpers, in layer order.
         helpers: Vec<Helper>,
-        /// What their results depend on.
+        /// A digest of everything that affects the helpers' output.
         digest: Digest,
     },
-    /// A helper is lost or has refused. The text has its name and the reason.
+    /// A helper was lost or refused. The text gives its name and the reason.
     Lost(String),
-    /// The answer to the oldest pass.
+    /// The reply to the oldest pending pass.
     Reply(Computed),
-    /// Nobody is left, for this reason. The run is over.
+    /// No helpers remain, for the given reason. Ends the run.
     Alone(String),
 }
 
 /// A computer that has loaded its stage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Helper {
-    /// Its id.
+    /// The helper's node id.
     pub node: NodeId,
-    /// What users call it.
+    /// The display name.
     pub name: String,
-    /// Its layers.
+    /// The helper's layer range.
     pub span: Span,
 }
 
-/// A plan, as its engine needs it.
+/// A plan, with the details that the engine needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Planned {
     /// The plan.
     pub plan: Plan,
-    /// Bytes that the owner has left for the states of ended requests.
+    /// The owner's spare memory for caching the state of finished requests, in bytes.
     pub state_cache: u64,
-    /// The plan in words.
+    /// A human-readable description of the plan.
     pub text: String,
 }
 
-/// A call with all that goes into it.
+/// A call and all its inputs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pass {
-    /// The changes and the tokens.
+    /// The sequence changes and tokens.
     pub call: Call,
-    /// What it reads in place of tokens.
+    /// Image input, in place of tokens.
     pub picture: Option<Box<Picture>>,
-    /// The rows of a picture, or of the stage before. Empty for tokens at the first stage.
+    /// Image embeddings, or the previous stage's hidden states. Empty for tokens at the first
+    /// stage.
     pub rows: Bytes,
-    /// The helpers that may get it.
+    /// The helpers allowed to receive the pass.
     pub audience: Audience,
 }
 
-/// Follows the commands of a split model's engine, to say who may get its passes. One pass can have
-/// tokens of all jobs, so all their audiences apply to it.
+/// Tracks the commands sent to a split model's engine to determine who may receive its passes. A
+/// pass can batch tokens from all jobs, so it must satisfy all their audiences.
 #[derive(Debug, Default)]
 pub struct Audiences(BTreeMap<JobId, (Audience, Presence)>);
 
-/// An engine may compute a job until it has read its `End`. The answer to a later step proves that.
+/// An engine may compute a job until it processes the job's `End`, which is confirmed by the
+/// response to a later step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Presence {
-    /// No step has named it, so no pass has any of it.
+    /// No step has included the job, so no pass contains its data.
     Waiting,
     Running,
     Ended,
@@ -177,7 +180,7 @@ enum Presence {
 }
 
 impl Audiences {
-    /// The engine is about to get this command.
+    /// Records a command that is about to be sent to the engine.
     pub fn on_command(&mut self, command: &engine::Command) {
         if let engine::Command::Begin(job) = command {
             if job.options.scope.computers.is_some() {
@@ -194,7 +197,7 @@ impl Audiences {
         }
     }
 
-    /// The engine has sent this event.
+    /// Records an event from the engine.
     pub fn on_event(&mut self, event: &engine::Event) {
         if let engine::Event::Stepped(_) = event {
             self.0.retain(|_, it| it.1 != Presence::Confirming);
@@ -211,14 +214,14 @@ impl Audiences {
         }
     }
 
-    /// The audience of a pass that the engine sends now.
+    /// The audience for a pass sent now.
     pub fn common(&self) -> Audience {
         Audience::common(self.0.values().map(|it| &it.0))
     }
 }
 
 impl Pass {
-    /// The number of rows that it computes.
+    /// The number of rows that the pass computes.
     #[must_use]
     pub fn count(&self) -> usize {
         let picture = self.picture.as_ref();
@@ -235,81 +238,81 @@ impl From<Call> for Pass {
     }
 }
 
-/// The whole reply to a call.
+/// The complete reply to a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Computed {
     /// All rows.
     pub rows: Bytes,
-    /// The part that ends them.
+    /// The final part of the reply.
     pub end: Reply,
 }
 
-/// What the parts of a model cost, by the header of its file.
+/// The memory cost of a model's parts, derived from its file header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Costs {
-    /// Its layers.
+    /// The per-layer costs.
     pub layers: Vec<Layer>,
-    /// A cut is at a multiple of this, because the kinds of its layers repeat after so many.
+    /// The period of the layer-type pattern. Cuts must fall on a multiple of it.
     pub period: u32,
-    /// Bytes of the weights behind the last layer.
+    /// The size of the output head's weights, in bytes.
     pub head: u64,
-    /// Bytes of the embeddings, where they are not those weights. They stay in main memory.
+    /// The size of the embedding table in bytes, unless tied to the head. It stays in main memory.
     pub table: u64,
-    /// Numbers of a row.
+    /// The hidden size, in values per row.
     pub width: u32,
-    /// Numbers for each token in the widest place within a layer.
+    /// The size of the widest activation within a layer, in values per token.
     pub widest: u64,
-    /// Tokens of the vocabulary.
+    /// The vocabulary size.
     pub vocabulary: u64,
-    /// Bytes of its projector.
+    /// The projector's size in bytes.
     pub projector: u64,
-    /// No stage may have so many layers: llama.cpp would take it for another model.
+    /// Layer counts that a stage must avoid, because llama.cpp would misidentify the model.
     pub excluded_sizes: Vec<u32>,
 }
 
 /// One layer of a model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layer {
-    /// Bytes of its weights.
+    /// The size of the weights in bytes.
     pub bytes: u64,
-    /// Those of them that one token uses: a mixture has experts that it does not.
+    /// The weight bytes used per token. Mixture-of-experts layers use only some of their experts.
     pub active: u64,
-    /// The tokens that it sees, if it has a sliding window.
+    /// The sliding-window size in tokens, if any.
     pub window: Option<u32>,
-    /// Bytes that it caches for each token.
+    /// KV cache bytes per token.
     pub cell: u64,
-    /// Bytes of its recurrent state, for each sequence.
+    /// Recurrent state bytes per sequence.
     pub state: u64,
 }
 
-/// How the owner's user wants the model to be run.
+/// The user's requirements for running a split model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requirements {
-    /// Tokens of a request at most.
+    /// The maximum number of tokens per request.
     pub context: u32,
-    /// Whether no shorter context will do.
+    /// Whether the context length must not be reduced.
     pub keeps_context: bool,
-    /// Requests that are computed at once.
+    /// The number of concurrent requests.
     pub slots: u32,
-    /// Whether each request is computed alone, in cells of its own.
+    /// Whether each request is computed separately, in its own KV cache cells.
     pub exact: bool,
-    /// The snapshots that its recurrent layers keep, if there is room for them.
+    /// The number of snapshots that recurrent layers keep, memory permitting.
     pub snapshots: u32,
 }
 
-/// What stays the same while helpers come and go.
+/// The part of a split that stays fixed as helpers join and leave.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The layers of all helpers together. The owner has those behind them.
+    /// The combined layer range of all helpers. The owner computes the remaining layers.
     pub stage: Stage,
-    /// Bytes of memory that the owner takes when the context is full.
+    /// The owner's memory use at full context, in bytes.
     pub owner: u64,
-    /// The network of the helpers.
+    /// The helpers' network.
     pub network: Option<NetworkId>,
-    /// The number of helpers at the start.
+    /// The initial number of helpers.
     pub helpers: u32,
-    /// Whether the model takes pictures, for which each helper needs version 2.
+    /// Whether the model accepts images, which requires version 2 on every helper.
     pub sees: bool,
-    /// The time to expect for each token of a single answer.
+    /// The expected time per token for a single answer.
     pub token: Micros,
 }

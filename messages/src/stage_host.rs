@@ -6,10 +6,10 @@ use crate::wire::stage::ToHelper;
 use crate::{Class, Coalesce, NetworkId, NetworkView, NodeId, QueryId, Token};
 use serde::{Deserialize, Serialize};
 
-/// What a stage host is built from.
+/// Startup parameters for the stage host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The networks at the node's start. No stage is deleted until all of them have reported.
+    /// The networks present at startup. No stage is deleted until all of them have reported.
     pub networks: Vec<NetworkId>,
 }
 
@@ -18,29 +18,29 @@ pub struct Seed {
 pub enum Input {
     /// From the transport: a member has connected.
     Accepted {
-        /// The connection. It names the loan at the runner too.
+        /// The connection. The runner uses the same token to identify the loan.
         link: Token,
         /// The member.
         peer: NodeId,
-        /// The networks that have admitted it.
+        /// The networks that have admitted the member.
         networks: Vec<NetworkId>,
-        /// The version of the protocol on this connection.
+        /// The negotiated protocol version.
         version: u8,
     },
-    /// From the transport: an event of such a connection.
+    /// From the transport: an event on an accepted connection.
     Link(Token, stage_link::Event<ToHelper>),
-    /// From its runner.
+    /// From the stage runner.
     Runner(Box<stage_runner::Event>),
     /// From the observer: a network has changed.
     Network(Box<NetworkView>),
-    /// From the lender: what this node's user lends now.
+    /// From the lender: the current lending terms.
     Terms(Terms),
-    /// From the control socket: what does it compute for others?
+    /// From the control socket: list the stages being computed for others.
     Loans(QueryId),
 }
 
 impl Input {
-    /// Its delivery class. Frames are bounded by the window of their connection.
+    /// The message's delivery class. Frames are bounded by their connection's window.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

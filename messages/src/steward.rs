@@ -1,4 +1,4 @@
-//! Messages to the steward, which carries out changes of membership that take several steps.
+//! Messages to the steward, which carries out multi-step membership changes.
 
 use crate::limits::REASON_BYTES_MAX;
 use crate::ports::store::Item;
@@ -9,31 +9,31 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// New tickets in one change. Each is a durable write, which takes a slow disk a tenth of a second,
-/// and a command waits 15 s for the whole change.
+/// The maximum number of new tickets per change. Each needs a durable write (100 ms on a slow
+/// disk), and a command waits 15 s for the whole change.
 pub const RENEWALS_MAX: usize = 24;
-/// Revocations in one change, for the same reason.
+/// The maximum number of revocations per change, limited for the same reason.
 pub const REVOCATIONS_MAX: usize = 64;
-/// The two highest bits of the steward's queries. The control socket counts its own from one.
+/// The top two bits of the steward's query ids. The control socket numbers its own from 1.
 const QUERY_PREFIX: u64 = 1;
 
-/// What a steward is built from.
+/// Startup parameters for the steward.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The networks at the node's start, whose unfinished changes it reads at once.
+    /// The networks present at startup. Their unfinished changes are loaded immediately.
     pub networks: Vec<NetworkId>,
 }
 
 /// A message to the steward.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the control socket: carry this out.
+    /// From the control socket: apply this change.
     Change(QueryId, Box<Change>),
     /// From the observer: a network has changed.
     Network(Box<NetworkView>),
-    /// From a roster: its answer to a query.
+    /// From a roster: the response to a query.
     Roster(QueryId, RosterAnswer),
-    /// From the store: the unfinished changes of a network.
+    /// From the store: a network's unfinished changes.
     Loaded(NetworkId, Vec<Item>),
     /// From the store: a write is durable.
     Committed(Token),
@@ -41,15 +41,15 @@ pub enum Input {
     CommitFailed(Token),
 }
 
-/// New tickets for some members, and then the revocation of old ones. This is also the row that
-/// the database holds until the change is complete.
+/// Issues new tickets to some members, then revokes old tickets. Stored as a database row until the
+/// change completes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// The network.
     pub network: NetworkId,
     /// The members who get a new ticket.
     pub renewals: List<Renewal, RENEWALS_MAX>,
-    /// The tickets that end afterwards.
+    /// The tickets to revoke afterwards.
     pub revocations: List<TicketKey, REVOCATIONS_MAX>,
 }
 
@@ -58,18 +58,18 @@ pub struct Change {
 pub struct Renewal {
     /// The member.
     pub node: NodeId,
-    /// The ticket that it has now.
+    /// The member's current ticket.
     pub held: Option<TicketKey>,
     /// The name in the new ticket.
     pub person: Name,
-    /// When the ticket ends.
+    /// When the ticket expires.
     pub expires: Option<Wall>,
-    /// What it makes of the member.
+    /// The role to grant.
     pub offer: Offer,
 }
 
 impl Renewal {
-    /// A ticket that lasts as long as the member's present one.
+    /// A renewal with the same expiry as the member's current ticket.
     #[must_use]
     pub fn of(member: &MemberFact, offer: Offer) -> Self {
         Self {
@@ -82,89 +82,89 @@ impl Renewal {
     }
 }
 
-/// How a change has ended.
+/// The outcome of a change.
 pub type Answer = Result<Report, Error>;
 
-/// A change that is in force.
+/// The report for a change that has taken effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// What became of each renewal, in their order.
+    /// The outcome of each renewal, in order.
     pub renewals: Vec<Renewed>,
-    /// Whether a revocation is not on the disk yet. The steward keeps trying.
+    /// Whether a revocation is not yet durable. The steward keeps retrying.
     pub is_unsaved: bool,
 }
 
-/// What became of one renewal.
+/// The outcome of one renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Renewed {
-    /// The member has its new ticket.
+    /// The member received its new ticket.
     Taken,
-    /// The member is away, or of a release that takes no new ticket. It can join with this text.
+    /// The member is offline or too old to accept a renewal. It can rejoin with this ticket text.
     Away(String),
-    /// No ticket was made.
+    /// No ticket was issued.
     Failed(Error),
 }
 
-/// Why a change, or one of its renewals, is not carried out.
+/// Why a change or one of its renewals failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
-    /// Too many changes are underway, or the steward has no room.
+    /// Too many changes are in progress, or the steward is at capacity.
     #[error("mesh-node is busy with other membership changes. Try again in a moment.")]
     Busy,
-    /// The node has no roster for the network at this moment.
+    /// The node currently has no roster for the network.
     #[error(
         "This computer is not in that network, or part of mesh-node is restarting. Try again in a \
          moment. `mesh-node status` lists the networks."
     )]
     NoNetwork,
-    /// The steward has not answered in time, and may still finish.
+    /// The steward did not respond in time, but may still finish.
     #[error(
         "mesh-node did not answer in time. If it saved the change, it will finish it \
          automatically. `mesh-node members` shows the result."
     )]
     Timeout,
-    /// The disk takes no new ticket.
+    /// The new ticket could not be written to disk.
     #[error("The new invitation could not be saved. Check the disk and try again.")]
     NotWritten,
-    /// The change has failed for this reason, but its row is still on the disk.
+    /// The change failed for the given reason, and its row could not be deleted.
     #[error(
         "{} Writing to the disk also failed, so mesh-node may try again after a restart.", &**.0
     )]
     NotDeleted(Label<REASON_BYTES_MAX>),
-    /// The roster has refused a step, for this reason.
+    /// The roster rejected a step for the given reason.
     #[error("{}", &**.0)]
     Refused(Label<REASON_BYTES_MAX>),
 }
 
-/// What a roster answers the steward.
+/// A roster's response to the steward.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RosterAnswer {
     /// The text of a new ticket.
     Ticket(String),
-    /// Done, durably.
+    /// Applied and durable.
     Done,
-    /// In force, but not durable yet.
+    /// Applied, but not yet durable.
     Unsaved,
-    /// Not now, for this reason. The same query may succeed in a moment.
+    /// A transient failure, with its reason. A retry may succeed.
     Later(Label<REASON_BYTES_MAX>),
-    /// Not done.
+    /// The query failed.
     Failed(Error),
 }
 
-/// The steward's query with this number.
+/// Builds a steward query id from a sequence number.
 #[must_use]
 pub const fn query(number: Token) -> QueryId {
     QueryId(QUERY_PREFIX << 62 | number.0 & (u64::MAX >> 2))
 }
 
-/// Whether the steward has asked a query. A roster answers all others to the control socket.
+/// Whether a query came from the steward. Rosters send all other responses to the control socket.
 #[must_use]
 pub const fn has_asked(query: QueryId) -> bool {
     query.0 >> 62 == QUERY_PREFIX
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The message's delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

@@ -1,4 +1,4 @@
-//! What tests of several modules build their values from.
+//! Test fixtures shared between modules.
 
 use crate::limits::NAME_BYTES_MAX;
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     RecordClass, Signature, SignedGrant, Stamp, TicketKey, Wall,
 };
 
-/// The place of all keys that begin with these half bytes.
+/// Builds a prefix from nibbles.
 pub(crate) fn place(half_bytes: &[u8]) -> Prefix {
     let below = |at: Prefix, half_byte: &u8| at.child(*half_byte);
     half_bytes.iter().fold(Prefix::ROOT, below)
@@ -36,7 +36,7 @@ pub(crate) fn record() -> Record {
     }
 }
 
-/// With every part as long as it may be.
+/// A grant with every field at its maximum length.
 pub(crate) fn longest_grant() -> Grant {
     Grant {
         label: Label::truncated(&"l".repeat(NAME_BYTES_MAX)),
@@ -59,7 +59,7 @@ pub(crate) fn joined(grant: Grant) -> Joined {
     }
 }
 
-/// A node that this grant makes a controller.
+/// A controller admitted by this grant.
 pub(crate) fn delegate(grant: Grant) -> Delegate {
     Delegate {
         controller: NodeId([9; 32]),
@@ -67,7 +67,7 @@ pub(crate) fn delegate(grant: Grant) -> Delegate {
     }
 }
 
-/// The credential of a member that a controller let in, where both have this grant.
+/// The credential of a member admitted by a controller. Both use this grant.
 pub(crate) fn delegated(grant: Grant) -> Credential {
     let (delegate, joined) = (delegate(grant.clone()), joined(grant));
     Credential::Delegated(Delegated { delegate, joined }.into())

@@ -1,10 +1,10 @@
-//! User text: only the text pipeline, the engine and the digests of conversations read its content.
+//! User text. Only the text pipeline, the engine and conversation digests read its content.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// User text. Prints its length, never its content, so that no log or trace can hold a prompt.
+/// User text. `Debug` prints only the length, so prompts cannot leak into logs or traces.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Text(pub Bytes);
 
@@ -15,7 +15,7 @@ impl Text {
         self.0.len()
     }
 
-    /// Whether there is no text.
+    /// Whether the text is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()

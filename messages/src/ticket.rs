@@ -1,14 +1,14 @@
-//! Tickets: signed, scoped, expiring, revocable invitations, and the credentials made from them.
+//! Tickets (signed, scoped, expiring, revocable invitations) and the credentials derived from them.
 //!
-//! A ticket holds a grant that the network's owner signed and the secret half of the ticket's own
-//! key. The joiner signs its node id with that secret: any member verifies the result offline, and
-//! nobody else can present it, because TLS proves the node id. This module has the data only: it
-//! signs and verifies nothing.
+//! A ticket holds a grant signed by the network's owner, and the ticket's own secret key. The
+//! joiner signs its node id with that key. Any member can verify the result offline, and no other
+//! node can present it, because TLS authenticates the node id. This module only defines the data
+//! and does no signing or verification.
 //!
-//! The owner may delegate admission: a node that joins by a ticket that makes *controllers* issues
-//! tickets of its own, adds to each the proof of its right, and revokes them. It makes no
-//! controllers, and cannot withdraw tickets that others issued. When its own ticket ends, so does
-//! all that depends on it.
+//! The owner may delegate admission. A node that joins with a *controller* ticket can issue and
+//! revoke its own tickets, each of which carries proof of its authority. It cannot create
+//! controllers or revoke tickets issued by others. When its own ticket expires or is revoked, all
+//! dependent memberships end too.
 
 use crate::base32;
 use crate::bounded::{Label, List};
@@ -19,72 +19,72 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The first byte of a ticket by which the owner lets in a member.
+/// The version byte of a plain member ticket issued by the owner.
 const VERSION: u8 = 1;
-/// The first byte of a ticket that also contains what it makes of the joiner, and by what right.
+/// The version byte of a ticket that also carries the joiner's role and the issuer's authority.
 const VERSION_OF_RIGHT: u8 = 2;
-/// The first byte of a ticket that contains the network's relays as well.
+/// The version byte of a ticket that also carries the network's relays.
 const VERSION_OF_RELAYS: u8 = 3;
-/// Bytes of a ticket before base32: two grants with their signatures, keys, sixteen addresses and
+/// The maximum ticket size before base32 encoding: two signed grants, keys, sixteen addresses and
 /// four relays.
 const TICKET_BYTES_MAX: usize = 2048;
 
-/// Why a text is not a ticket.
+/// An error from parsing a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
-    /// Not base32, cut short or mistyped.
+    /// Invalid base32, truncated or mistyped.
     #[error(
         "This is not a complete invitation. Enter all 8 digits of the code, or copy and paste the \
          whole invitation again."
     )]
     Damaged,
-    /// A form that this program does not know.
+    /// The format version is not supported.
     #[error(
         "This invitation needs a newer version of mesh-node (it uses format {0}). Update mesh-node."
     )]
     Version(u8),
 }
 
-/// What the owner grants to the holder of the ticket's secret.
+/// The membership granted to the holder of the ticket's secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     /// The network's owner.
     pub owner: NodeId,
-    /// Which of the owner's networks.
+    /// The label that identifies the network among the owner's networks.
     pub label: Label<NAME_BYTES_MAX>,
-    /// The ticket's public key: what a revocation names.
+    /// The ticket's public key, which identifies it in revocations.
     pub ticket: TicketKey,
-    /// What the owner calls it.
+    /// The owner's name for the ticket.
     pub name: Label<NAME_BYTES_MAX>,
-    /// When it was made.
+    /// When the ticket was issued.
     pub issued: Wall,
-    /// When the membership that it grants ends; absent: when it is revoked.
+    /// When the membership expires. If absent, it lasts until revoked.
     pub expires: Option<Wall>,
 }
 
 impl Grant {
-    /// The network that it opens.
+    /// The network that this grant admits to.
     #[must_use]
     pub fn network(&self) -> NetworkId {
         network_of(self.owner, &self.label)
     }
 
-    /// What the owner signs.
+    /// The bytes that the owner signs.
     #[must_use]
     pub fn signing_bytes(&self) -> Vec<u8> {
         let fields = postcard::to_stdvec(self).unwrap_or_default();
         Digest::of("mesh-node grant v1", &[&fields]).0.to_vec()
     }
 
-    /// What the owner signs where the ticket makes a controller.
+    /// The bytes that the owner signs for a controller ticket.
     #[must_use]
     pub fn controller_bytes(&self) -> Vec<u8> {
         let fields = postcard::to_stdvec(self).unwrap_or_default();
         Digest::of("mesh-node controller v1", &[&fields]).0.to_vec()
     }
 
-    /// What a controller signs. `by` is the ticket that makes it one: where it becomes a controller
-    /// again by another ticket, its earlier guests do not become members again.
+    /// The bytes that a controller signs. They include `by`, the controller's own ticket, so
+    /// readmitting a controller with a new ticket does not readmit its earlier guests.
     #[must_use]
     pub fn guest_bytes(&self, by: TicketKey) -> Vec<u8> {
         let fields = postcard::to_stdvec(self).unwrap_or_default();
@@ -93,7 +93,7 @@ impl Grant {
             .to_vec()
     }
 
-    /// What the ticket's secret signs for a joiner.
+    /// The bytes that a joiner signs with the ticket's secret key.
     #[must_use]
     pub fn joining_bytes(&self, joiner: NodeId) -> Vec<u8> {
         let grant = self.signing_bytes();
@@ -103,14 +103,14 @@ impl Grant {
     }
 }
 
-/// The network of an owner's label: nobody else can own it.
+/// Derives a network id from its owner and label, so no other key can claim it.
 #[must_use]
 pub fn network_of(owner: NodeId, label: &str) -> NetworkId {
     NetworkId(Digest::of("mesh-node network v1", &[&owner.0, label.as_bytes()]).0)
 }
 
-/// The key by which a revocation names a ticket that a controller issued. It contains the
-/// controller's id, so that a revocation by another node does not match.
+/// The revocation key of a controller-issued ticket. It includes the controller's id, so a
+/// revocation by another node does not match.
 #[must_use]
 pub fn key_under(controller: NodeId, ticket: TicketKey) -> TicketKey {
     TicketKey(Digest::of("mesh-node delegated v1", &[&controller.0, &ticket.0]).0)
@@ -119,63 +119,63 @@ pub fn key_under(controller: NodeId, ticket: TicketKey) -> TicketKey {
 /// A grant and its signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedGrant {
-    /// What is granted.
+    /// The grant.
     pub grant: Grant,
-    /// Verifies under `grant.owner`, or under the controller that issued the ticket.
+    /// The signature of `grant.owner` or of the issuing controller.
     pub signature: Signature,
 }
 
-/// Proof of membership that names a node id. Verified offline.
+/// A proof of membership bound to a node id, verifiable offline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Credential {
-    /// The peer owns the network: its id and this label give the network's id.
+    /// The peer owns the network, whose id derives from the peer's id and this label.
     Owner {
-        /// The label that the network was made with.
+        /// The label that the network was created with.
         label: Label<NAME_BYTES_MAX>,
     },
-    /// The peer held a ticket. Clones share the same memory.
+    /// The peer joined with a member ticket. Clones share the allocation.
     Ticket(Arc<Joined>),
-    /// The peer held a ticket that makes controllers.
+    /// The peer joined with a controller ticket.
     Controller(Arc<Joined>),
-    /// The peer held a ticket that a controller issued.
+    /// The peer joined with a ticket issued by a controller.
     Delegated(Arc<Delegated>),
 }
 
-/// A node that issues tickets in the owner's place, and the proof of its right.
+/// A node that issues tickets on the owner's behalf, with proof of its authority.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delegate {
     /// The controller.
     pub controller: NodeId,
-    /// The proof that it is one.
+    /// The proof that the node is a controller.
     pub by: Joined,
 }
 
-/// What the holder of a controller's ticket proves its membership by.
+/// The membership proof of a node admitted by a controller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delegated {
-    /// Who issued the ticket.
+    /// The ticket's issuer.
     pub delegate: Delegate,
-    /// What it grants, under the controller's signature.
+    /// The member's grant, signed by the controller.
     pub joined: Joined,
 }
 
-/// What the holder of a ticket proves its membership by.
+/// A ticket holder's proof of membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
-    /// What the owner granted.
+    /// The signed grant.
     pub grant: SignedGrant,
     /// The ticket's signature over the peer's node id.
     pub signature: Signature,
 }
 
 impl Credential {
-    /// The credential of a node that joined by a ticket.
+    /// The credential of a node that joined with a ticket.
     #[must_use]
     pub fn by_ticket(grant: SignedGrant, signature: Signature) -> Self {
         Self::Ticket(Arc::new(Joined { grant, signature }))
     }
 
-    /// The grant of its holder, and the proof that the holder had the ticket.
+    /// The holder's grant and its proof of possession of the ticket.
     #[must_use]
     pub fn joined(&self) -> Option<&Joined> {
         match self {
@@ -185,8 +185,7 @@ impl Credential {
         }
     }
 
-    /// The owner's grant on which it depends: that of its holder, or of the controller who let the
-    /// holder in.
+    /// The owner-signed grant at the root of the chain: the holder's own, or its controller's.
     #[must_use]
     pub fn by_owner(&self) -> Option<&Joined> {
         match self {
@@ -196,15 +195,14 @@ impl Credential {
         }
     }
 
-    /// The owner's ticket on which it depends: all members that one controller lets in depend on
-    /// the controller's ticket, and share the limits of one ticket.
+    /// The owner-issued ticket at the root of the chain. All members admitted by one controller
+    /// depend on the controller's ticket and share its limits.
     #[must_use]
     pub fn ticket(&self) -> Option<TicketKey> {
         self.by_owner().map(|joined| joined.grant.grant.ticket)
     }
 
-    /// The key by which a revocation ends the ticket that its holder joined by, and nothing above
-    /// it.
+    /// The key that revokes the holder's own ticket without affecting its issuer.
     #[must_use]
     pub fn own_ticket(&self) -> Option<TicketKey> {
         match self {
@@ -216,13 +214,13 @@ impl Credential {
         }
     }
 
-    /// Whether it ends with this ticket.
+    /// Whether revoking `ticket` invalidates this credential.
     #[must_use]
     pub fn depends_on(&self, ticket: TicketKey) -> bool {
         self.basis().depends_on(ticket)
     }
 
-    /// When the membership ends by itself: no later than what it depends on.
+    /// The earliest expiry in the credential's chain.
     #[must_use]
     pub fn expires(&self) -> Option<Wall> {
         let own = self.joined()?.grant.grant.expires;
@@ -233,21 +231,21 @@ impl Credential {
         own.into_iter().chain(above).min()
     }
 
-    /// Whether it ends no sooner than another credential.
+    /// Whether this credential expires no earlier than `other`.
     #[must_use]
     pub fn outlasts(&self, other: &Self) -> bool {
         let end = |of: &Self| of.expires().unwrap_or(Wall(u64::MAX));
         end(self) >= end(other)
     }
 
-    /// Whether the membership has ended by itself.
+    /// Whether the membership has expired.
     #[must_use]
     pub fn is_over(&self, now: Wall) -> bool {
         self.expires().is_some_and(|end| end <= now)
     }
 }
 
-/// What a ticket makes of the joiner, and who signs that.
+/// The role that a ticket grants, and its signer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Right {
     /// A member, signed by the owner.
@@ -259,20 +257,20 @@ pub enum Right {
     Delegated(Box<Delegate>),
 }
 
-/// An invitation as it is handed over: one lowercase base32 word.
+/// An invitation, shared as a single lowercase base32 string.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ticket {
-    /// What is granted.
+    /// The signed grant.
     pub grant: SignedGrant,
-    /// The secret half of the ticket's key: its holder can join.
+    /// The ticket's secret key. Anyone who holds it can join.
     pub secret: [u8; 32],
     /// The node to connect to first.
     pub issuer: NodeId,
-    /// The addresses.
+    /// The issuer's addresses.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
-    /// What the ticket makes of the joiner.
+    /// The role that the ticket grants.
     pub right: Right,
-    /// The relays for members that cannot reach each other directly.
+    /// Relays for members that cannot connect directly.
     pub relays: List<Relay, RELAYS_MAX>,
 }
 
@@ -280,7 +278,7 @@ pub struct Ticket {
 type Body = (SignedGrant, [u8; 32], NodeId, List<SocketAddr, ADDRS_MAX>);
 
 impl Ticket {
-    /// The key by which a revocation ends all that it grants.
+    /// The key that revokes every membership granted by this ticket.
     #[must_use]
     pub fn key(&self) -> TicketKey {
         let ticket = self.grant.grant.ticket;
@@ -290,17 +288,16 @@ impl Ticket {
         }
     }
 
-    /// Its text as a link.
+    /// Formats the ticket as a link.
     #[must_use]
     pub fn link(&self) -> String {
         format!("mesh-node://join/{self}")
     }
 
-    /// Reads a ticket's text or link, in either case, without the characters that mails and chats
-    /// add.
+    /// Parses a ticket or link, ignoring case and stray characters added by email and chat apps.
     ///
     /// # Errors
-    /// [`TicketError`], with what to do.
+    /// A [`TicketError`] whose message tells the user what to do.
     pub fn parse(text: &str) -> Result<Self, TicketError> {
         let text = base32::pasted(text, TICKET_BYTES_MAX * 2).ok_or(TicketError::Damaged)?;
         let text = text.to_ascii_lowercase();
@@ -328,7 +325,7 @@ impl Ticket {
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let body = (&self.grant, self.secret, self.issuer, &self.addrs);
-        // The oldest form that holds all fields: older programs can read it.
+        // Use the oldest format that fits all fields, so that older releases can parse it.
         let (version, body) = match (&self.right, &self.relays[..]) {
             (Right::Member, []) => (VERSION, postcard::to_stdvec(&body)),
             (right, []) => (VERSION_OF_RIGHT, postcard::to_stdvec(&(body, right))),

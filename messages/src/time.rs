@@ -1,44 +1,44 @@
-//! Instants and spans. Deadlines and stamps are different types and do not mix.
+//! Instants and durations. Monotonic and wall-clock times are distinct types.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::{Add, Sub};
 
-/// A span in microseconds.
+/// A duration in microseconds.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Micros(pub u64);
 
 impl Micros {
-    /// No time at all.
+    /// The zero duration.
     pub const ZERO: Self = Self(0);
 
-    /// A span of whole milliseconds.
+    /// Creates a duration from milliseconds.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis * 1_000)
     }
 
-    /// A span of whole seconds.
+    /// Creates a duration from seconds.
     #[must_use]
     pub const fn from_secs(secs: u64) -> Self {
         Self(secs * 1_000_000)
     }
 
-    /// The span in whole milliseconds, rounded down.
+    /// The duration in milliseconds, rounded down.
     #[must_use]
     pub const fn as_millis(self) -> u64 {
         self.0 / 1_000
     }
 
-    /// A wait after this many failures in a row: twice as long each time, and `longest` at most.
+    /// Exponential backoff: doubles the duration for each consecutive failure, capped at `longest`.
     #[must_use]
     pub fn doubled(self, failures: u32, longest: Self) -> Self {
         self.times(1 << failures.min(32)).min(longest)
     }
 
-    /// The span times `factor`, at most the largest span.
+    /// Multiplies by `factor`, saturating on overflow.
     #[must_use]
     pub const fn times(self, factor: u64) -> Self {
         Self(self.0.saturating_mul(factor))
@@ -54,20 +54,20 @@ impl Add for Micros {
 
 impl Sub for Micros {
     type Output = Self;
-    /// The difference, or zero where `other` is the larger.
+    /// Saturates at zero.
     fn sub(self, other: Self) -> Self {
         Self(self.0.saturating_sub(other.0))
     }
 }
 
-/// A monotonic instant of one node, in microseconds since that node's boot. For deadlines.
+/// A monotonic instant in microseconds since the node's boot, used for deadlines.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Mono(pub u64);
 
 impl Mono {
-    /// The time from `earlier` to this instant; zero where `earlier` is later.
+    /// The time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Micros {
         Micros(self.0.saturating_sub(earlier.0))
@@ -81,21 +81,21 @@ impl Add<Micros> for Mono {
     }
 }
 
-/// A wall-clock instant in microseconds since 1970-01-01 UTC. For stamps and expiry, never for
-/// deadlines: it may jump.
+/// A wall-clock instant in microseconds since the Unix epoch, used for stamps and expiry. It can
+/// jump, so never use it for deadlines.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Wall(pub u64);
 
 impl Wall {
-    /// Whole seconds since 1970-01-01 UTC.
+    /// Whole seconds since the Unix epoch.
     #[must_use]
     pub const fn as_secs(self) -> u64 {
         self.0 / 1_000_000
     }
 
-    /// The time from `earlier` to this instant; zero where `earlier` is later.
+    /// The time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Micros {
         Micros(self.0.saturating_sub(earlier.0))
@@ -119,11 +119,11 @@ impl fmt::Display for Micros {
     }
 }
 
-/// Both clocks of a node at the start of a step.
+/// A node's clock readings at the start of a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
-    /// For deadlines.
+    /// Monotonic time, for deadlines.
     pub mono: Mono,
-    /// For stamps.
+    /// Wall-clock time, for stamps.
     pub wall: Wall,
 }

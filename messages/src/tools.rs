@@ -1,39 +1,38 @@
-//! How tools, and what a model thought, are written in a conversation of texts, so that every model
-//! and every provider can read it.
+//! The plain-text encoding of tool use and reasoning in a conversation, readable by every model and
+//! provider.
 //!
-//! They are described at the end of the first system message: [`TOOLS_OPEN`], their definitions in
-//! JSON as OpenAI's API has them, [`TOOLS_CLOSE`]. A call is a JSON object with a `name` and its
-//! `arguments` between [`CALL_OPEN`] and [`CALL_CLOSE`], at the end of the model's message. Its
-//! result is a user's message, between [`RESULT_OPEN`] and [`RESULT_CLOSE`].
+//! Tools are declared at the end of the first system message: [`TOOLS_OPEN`], their JSON
+//! definitions in OpenAI's format, then [`TOOLS_CLOSE`]. A call is a JSON object with `name` and
+//! `arguments` between [`CALL_OPEN`] and [`CALL_CLOSE`], at the end of the assistant message. Its
+//! result is a user message, between [`RESULT_OPEN`] and [`RESULT_CLOSE`].
 //!
-//! What the model thought stands at the beginning of its message, between [`THOUGHTS_OPEN`] and
+//! Reasoning goes at the start of the assistant message, between [`THOUGHTS_OPEN`] and
 //! [`THOUGHTS_CLOSE`].
 
-/// Before what the model thought.
+/// Opens the model's reasoning.
 pub const THOUGHTS_OPEN: &str = "<think>";
-/// After what the model thought.
+/// Closes the model's reasoning.
 pub const THOUGHTS_CLOSE: &str = "</think>";
-/// Before the definitions of the tools.
+/// Opens the tool definitions.
 pub const TOOLS_OPEN: &str =
     "You can call these functions. Each line describes one as JSON.\n<tools>\n";
-/// After the definitions.
+/// Closes the tool definitions.
 pub const TOOLS_CLOSE: &str = "</tools>\n\
     To call a function, write its name and its arguments as JSON between these marks:\n\
     <tool_call>\n{\"name\": \"NAME\", \"arguments\": {\"ARGUMENT\": \"VALUE\"}}\n</tool_call>\n\
     Its result comes back between <tool_response> marks.";
-/// After [`TOOLS_CLOSE`]. It stands there whatever the client allows or demands, so that the next
-/// request with another choice goes on from the same prompt: the form of the answer holds the model
-/// to it.
+/// Follows [`TOOLS_CLOSE`] regardless of the client's tool choice, so that changing the choice
+/// leaves the prompt prefix intact. The grammar enforces the choice instead.
 pub const TOOLS_OPTIONAL: &str = " Where no function helps, answer without a call.";
-/// Before a call.
+/// Opens a tool call.
 pub const CALL_OPEN: &str = "<tool_call>";
-/// After a call.
+/// Closes a tool call.
 pub const CALL_CLOSE: &str = "</tool_call>";
-/// Before the result of a call.
+/// Opens a tool result.
 pub const RESULT_OPEN: &str = "<tool_response>";
-/// After the result of a call.
+/// Closes a tool result.
 pub const RESULT_CLOSE: &str = "</tool_response>";
 
-/// A call is streamed once it has so many bytes. A shorter one takes a few seconds at most, and can
-/// still become text if it turns out to be malformed.
+/// A call is streamed once it reaches this many bytes. A shorter call takes a few seconds at most,
+/// and can still be emitted as text if it is malformed.
 pub const STREAMED_FROM: usize = 128;

@@ -5,12 +5,11 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 
-/// The trace that a request belongs to, and the span of the node that passes it on: 25 bytes
-/// everywhere. An id of zeros is invalid and never stored.
+/// A request's trace and the span of the forwarding node, always encoded as 25 bytes. All-zero ids
+/// are invalid and never stored.
 ///
-/// The standard's other header, `tracestate`, is not carried: it is half a kilobyte of a client's
-/// choosing that would enter the log of every node it reaches, nothing here reads it, and the
-/// standard allows participants to drop it.
+/// The `tracestate` header is not propagated. It would put half a kilobyte of client-controlled
+/// data in every node's log, nothing here reads it, and the standard allows dropping it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 pub struct TraceContext {
     trace_id: [u8; 16],
@@ -19,7 +18,7 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
-    /// Nothing where an id is all zeros.
+    /// Returns `None` if either id is all zeros.
     #[must_use]
     pub fn new(trace_id: [u8; 16], parent_id: [u8; 8], flags: u8) -> Option<Self> {
         (trace_id != [0; 16] && parent_id != [0; 8]).then_some(Self {
@@ -29,8 +28,7 @@ impl TraceContext {
         })
     }
 
-    /// A new trace with these random numbers as its id, under this span. Its flags do not ask for a
-    /// recording.
+    /// Starts an unsampled trace with `drawn` as its id and `span` as the parent.
     #[must_use]
     pub fn begin(drawn: [u64; 2], span: u64) -> Self {
         let mut trace_id = [0; 16];
@@ -45,8 +43,8 @@ impl TraceContext {
         }
     }
 
-    /// Reads a `traceparent` header; nothing where it is malformed. Of a version above 00 it reads
-    /// the fields of version 00, as the standard requires, and ignores the rest.
+    /// Parses a `traceparent` header, or returns `None` if it is malformed. For versions above 00,
+    /// only the version 00 fields are read, as the standard requires.
     #[must_use]
     pub fn parse(header: &str) -> Option<Self> {
         let (fields, rest) = header.as_bytes().split_at_checked(HEADER_BYTES)?;
@@ -56,14 +54,14 @@ impl TraceContext {
         let [flags] = HEXLOWER.decode(fields).ok()?.try_into().ok()?;
         let known = match version {
             0 if rest.is_empty() => SAMPLED | RANDOM,
-            // Only this flag is sure to mean the same there.
+            // Only this flag is guaranteed to keep its meaning in later versions.
             1..=0xfe if matches!(rest, [] | [b'-', ..]) => SAMPLED,
             _ => return None,
         };
         Self::new(trace_id, parent_id, flags & known)
     }
 
-    /// The same trace under this span. Zero is no valid span and becomes 1.
+    /// Returns the same trace with `span` as the parent. Zero is invalid and maps to 1.
     #[must_use]
     pub fn under(self, span: u64) -> Self {
         Self {
@@ -72,20 +70,20 @@ impl TraceContext {
         }
     }
 
-    /// The trace's id: 32 lowercase hexadecimal digits.
+    /// The trace id as 32 lowercase hex digits.
     #[must_use]
     pub fn trace_id(&self) -> String {
         HEXLOWER.encode(&self.trace_id)
     }
 
-    /// The id of the parent span: 16 digits.
+    /// The parent span id as 16 hex digits.
     #[must_use]
     pub fn parent_id(&self) -> String {
         HEXLOWER.encode(&self.parent_id)
     }
 }
 
-/// Prints a `traceparent` header of version 00.
+/// Formats a version 00 `traceparent` header.
 impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (trace, parent) = (self.trace_id(), self.parent_id());
@@ -99,7 +97,7 @@ impl fmt::Debug for TraceContext {
     }
 }
 
-/// A peer's ids must not be all zeros, as a client's.
+/// Rejects all-zero ids from peers, just as from clients.
 impl<'de> Deserialize<'de> for TraceContext {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (trace_id, parent_id, flags) = Deserialize::deserialize(deserializer)?;
@@ -117,19 +115,19 @@ fn byte_and_dash(text: &[u8]) -> Option<(u8, &[u8])> {
     Some((byte, rest))
 }
 
-/// The standard allows lowercase digits only.
+/// The standard allows only lowercase hex digits.
 fn id_and_dash<const BYTES: usize>(text: &[u8]) -> Option<([u8; BYTES], &[u8])> {
     let (digits, rest) = text.split_at_checked(2 * BYTES)?;
     let id = HEXLOWER.decode(digits).ok()?.try_into().ok()?;
     Some((id, rest.strip_prefix(b"-")?))
 }
 
-/// A header of version 00: the shortest of any.
+/// The length of a version 00 header, which is the minimum for any version.
 const HEADER_BYTES: usize = 55;
-/// The caller may have recorded its part.
+/// The sampled flag: the caller may have recorded trace data.
 const SAMPLED: u8 = 1;
-/// The trace's id was drawn (level 2 of the standard). A participant passes it on, and sets all
-/// others to zero.
+/// The random trace id flag (Trace Context level 2). It is propagated, and unknown flags are
+/// cleared.
 const RANDOM: u8 = 2;
 
 #[cfg(test)]

@@ -5,79 +5,79 @@ use crate::{Class, Micros, ModelAdvert, Name, NetworkId, NodeId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How long a request waits for a computer to wake. One that hibernates takes about a minute.
+/// How long a request waits for a computer to wake. Resuming from hibernation takes about a minute.
 pub const WAKE_WAIT: Micros = Micros::from_secs(90);
 
-/// In the features of a computer that lends nothing only because it is in use. It counts as idle
-/// once it sleeps, so members may wake it.
+/// The feature flag of a computer that has suspended lending only because it is in use. It counts
+/// as idle once asleep, so members may wake it.
 pub const IDLE_IN_SLEEP: &str = "idle-in-sleep";
 
 /// A message to the waker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// From the observer.
+    /// From the observer: where a network's members are located.
     Network(NetworkId, Box<Places>),
     /// From the lender: whether the owner lets members wake this computer.
     Wakeable(bool),
-    /// From the driver: this computer's cards.
+    /// From the driver: this computer's network interfaces.
     Cards(Cards),
-    /// From the router: a request waits for this computer.
+    /// From the router: a request is waiting for this node to wake.
     Wanted(NetworkId, NodeId),
-    /// From a session: a request at its peer does.
+    /// From a session: one of the peer's requests is waiting for this node to wake.
     Asked(NetworkId, NodeId),
 }
 
 impl Input {
-    /// Its delivery class.
+    /// The message's delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
-            // Both are repeated while the request waits.
+            // Both are resent while the request waits.
             Self::Wanted(..) | Self::Asked(..) => Class::Data(64),
             Self::Network(..) | Self::Wakeable(_) | Self::Cards(_) => Class::Control,
         }
     }
 }
 
-/// A member that can be woken, whether or not it sleeps at the moment.
+/// A member that can be woken, whether or not it is currently asleep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sleeper {
-    /// The network in which it serves this node.
+    /// The network in which the member serves this node.
     pub network: NetworkId,
-    /// Its id.
+    /// The member's node id.
     pub node: NodeId,
-    /// What users call it.
+    /// The display name.
     pub name: Name,
-    /// Its models.
+    /// The member's models.
     pub models: Vec<ModelAdvert>,
-    /// Whether it is slow to wake, or did not wake last time. It may be off.
+    /// Whether the member is slow to wake or failed to wake last time. It may be powered off.
     pub is_late: bool,
 }
 
-/// An absent member whose owner lets others wake it.
+/// An offline member whose owner lets others wake it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SleeperFact {
-    /// Its id.
+    /// The member's node id.
     pub node: NodeId,
-    /// Whether it is woken.
+    /// The wake state.
     pub state: Sleep,
-    /// The names of its models.
+    /// The names of the member's models.
     pub models: Vec<String>,
 }
 
-/// The state of such a member.
+/// The wake state of an offline member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Sleep {
-    /// A request for one of its models wakes it.
+    /// Asleep. A request for one of its models will wake it.
     Asleep,
-    /// It is being woken.
+    /// A wake-up is in progress.
     Waking,
     /// No member on its local network is awake.
     OutOfReach,
-    /// It did not wake, and is not offered until it is seen again.
+    /// It failed to wake, and its models are unlisted until it is seen again.
     DidNotWake,
-    /// It was woken too often within an hour.
+    /// It has reached the hourly wake-up limit.
     WokenTooOften,
 }
 

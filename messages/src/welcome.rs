@@ -1,4 +1,4 @@
-//! What the relay of a community gives to a node of one of its members.
+//! The admission that a community relay issues to a member's node.
 
 use crate::base32;
 use crate::bounded::{Label, List};
@@ -12,28 +12,27 @@ use std::net::SocketAddr;
 #[cfg(test)]
 mod tests;
 
-/// The first byte of its text. Tickets have lower ones, and programs that do not know it ask for an
-/// update.
+/// The version byte. It is above all ticket versions, so older releases prompt for an update.
 const VERSION: u8 = 4;
-/// Characters of its text: a credential, sixteen addresses and four relays.
+/// The maximum text length: a credential, sixteen addresses and four relays.
 const TEXT_CHARS_MAX: usize = 4_096;
 
-/// The membership of one node, which no other node can use, and the addresses of the community's
-/// network. Its text is used as a ticket is.
+/// A membership bound to one node, with the community network's addresses. Its text form is used
+/// like a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// What the community is called.
+    /// The community's name.
     pub name: Label<NAME_BYTES_MAX>,
-    /// The proof of the node's membership.
+    /// The node's proof of membership.
     pub credential: Credential,
-    /// Where the network's owner is reached: the relay's own node.
+    /// The addresses of the network's owner, which is the relay's own node.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
-    /// The relays for members that cannot reach each other directly.
+    /// Relays for members that cannot connect directly.
     pub relays: List<Relay, RELAYS_MAX>,
 }
 
 impl Welcome {
-    /// Reads its text, in either case; nothing where it is another one.
+    /// Parses the text form, ignoring case. Returns `None` if it is not a welcome.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         from_text(VERSION, &base32::pasted(text, TEXT_CHARS_MAX)?)

@@ -21,7 +21,7 @@ fn relay(url: &str) -> Relay {
     }
 }
 
-/// The same of the other sorts: one that makes controllers, and one that a controller issued.
+/// The controller and controller-issued variants of `ticket`.
 fn of_other_rights(ticket: &Ticket) -> [Ticket; 2] {
     let delegate = delegate(ticket.grant.grant.clone());
     [Right::Controller, Right::Delegated(delegate.into())].map(|right| Ticket {
@@ -30,7 +30,7 @@ fn of_other_rights(ticket: &Ticket) -> [Ticket; 2] {
     })
 }
 
-/// With every part as long as it may be.
+/// A ticket with every field at its maximum length.
 fn longest() -> Ticket {
     let relay = relay(&"r".repeat(crate::limits::RELAY_URL_BYTES_MAX));
     Ticket {
@@ -42,7 +42,7 @@ fn longest() -> Ticket {
 }
 
 #[test]
-fn a_ticket_survives_its_text() {
+fn ticket_round_trips_through_text() {
     let mut relayed = ticket();
     relayed.relays = List::truncated([relay("https://relay.example.org/")]);
     let all = [ticket(), relayed, longest()];
@@ -63,7 +63,7 @@ fn is_damaged(text: &str) {
 }
 
 #[test]
-fn a_ticket_with_any_character_mistyped_is_refused() {
+fn rejects_any_mistyped_character() {
     let text = ticket().to_string();
     for at in 0..text.len() {
         for other in ALPHABET.chars().chain(['0', '-', ' ']) {
@@ -77,7 +77,7 @@ fn a_ticket_with_any_character_mistyped_is_refused() {
 }
 
 #[test]
-fn a_ticket_with_a_character_lost_added_or_swapped_is_refused() {
+fn rejects_dropped_inserted_or_swapped_character() {
     let text = ticket().to_string();
     for at in 0..text.len() {
         let mut lost = text.clone();
@@ -96,7 +96,7 @@ fn a_ticket_with_a_character_lost_added_or_swapped_is_refused() {
 }
 
 #[test]
-fn a_part_of_a_ticket_is_refused() {
+fn rejects_truncated_ticket() {
     let text = ticket().to_string();
     for len in 0..text.len() {
         is_damaged(&text[..len]);
@@ -107,7 +107,7 @@ fn a_part_of_a_ticket_is_refused() {
 }
 
 #[test]
-fn a_ticket_of_another_form_is_told_from_a_damaged_one() {
+fn distinguishes_unknown_version_from_corruption() {
     let ticket = ticket();
     let fields = (&ticket.grant, ticket.secret, ticket.issuer, &ticket.addrs);
     let body = postcard::to_stdvec(&fields).unwrap();
@@ -122,7 +122,7 @@ fn a_ticket_of_another_form_is_told_from_a_damaged_one() {
 }
 
 #[test]
-fn whatever_the_owner_grants_changes_what_the_owner_signs() {
+fn signing_bytes_cover_every_grant_field() {
     let changes: [fn(&mut Grant); 6] = [
         |of| of.owner = NodeId([9; 32]),
         |of| of.label = Label::truncated("work"),
@@ -150,7 +150,7 @@ fn whatever_the_owner_grants_changes_what_the_owner_signs() {
 }
 
 #[test]
-fn a_network_belongs_to_its_owner_and_label() {
+fn network_id_depends_on_owner_and_label() {
     let grant = grant();
     assert_eq!(grant.network(), network_of(NodeId([1; 32]), "home"));
     assert_ne!(grant.network(), network_of(NodeId([2; 32]), "home"));
@@ -158,7 +158,7 @@ fn a_network_belongs_to_its_owner_and_label() {
 }
 
 #[test]
-fn a_ticket_never_prints_its_secret() {
+fn debug_output_omits_secret() {
     let secret = Ticket {
         secret: [0xab; 32],
         ..ticket()
@@ -168,7 +168,7 @@ fn a_ticket_never_prints_its_secret() {
 }
 
 #[test]
-fn what_mails_and_chats_put_around_a_ticket_is_no_part_of_it() {
+fn ignores_stray_characters_in_pasted_ticket() {
     let text = ticket().to_string();
     let (first, rest) = text.split_at(70);
     for pasted in [

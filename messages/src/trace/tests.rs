@@ -2,7 +2,7 @@ use super::*;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const SPAN: &str = "00f067aa0ba902b7";
-/// The standard's own examples: recorded, and not.
+/// The sampled and unsampled examples from the standard.
 const EXAMPLES: [&str; 2] = [
     "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
     "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00",
@@ -15,7 +15,7 @@ fn check(header: &str, printed: Option<&str>) {
 }
 
 #[test]
-fn the_standards_examples_are_read_and_printed_as_they_are() {
+fn spec_examples_round_trip() {
     for example in EXAMPLES {
         check(example, Some(example));
     }
@@ -31,14 +31,14 @@ fn the_standards_examples_are_read_and_printed_as_they_are() {
 }
 
 #[test]
-fn a_later_version_is_read_by_the_fields_that_this_one_has() {
+fn parses_known_fields_of_future_versions() {
     let sampled = Some(EXAMPLES[0]);
     for version in ["01", "cc", "fe"] {
         let ids = format!("{version}-{TRACE}-{SPAN}");
         check(&format!("{ids}-01"), sampled);
         check(&format!("{ids}-01-"), sampled);
         check(&format!("{ids}-01-what-the-future-will-be-like"), sampled);
-        // What its other flags mean is unknown.
+        // The other flags of a later version are unknown, so they are cleared.
         check(&format!("{ids}-ff"), sampled);
         check(&format!("{ids}-fe"), Some(EXAMPLES[1]));
         check(&format!("{ids}-01.more"), None);
@@ -49,7 +49,7 @@ fn a_later_version_is_read_by_the_fields_that_this_one_has() {
 }
 
 #[test]
-fn flags_that_nobody_defined_are_not_passed_on() {
+fn clears_undefined_flags() {
     for flags in 0..=u8::MAX {
         let printed = format!("00-{TRACE}-{SPAN}-{:02x}", flags & 3);
         check(&format!("00-{TRACE}-{SPAN}-{flags:02x}"), Some(&printed));
@@ -57,7 +57,7 @@ fn flags_that_nobody_defined_are_not_passed_on() {
 }
 
 #[test]
-fn what_is_malformed_is_no_context() {
+fn rejects_malformed_headers() {
     let upper = TRACE.to_uppercase();
     for header in [
         String::new(),
@@ -88,7 +88,7 @@ fn what_is_malformed_is_no_context() {
 }
 
 #[test]
-fn no_byte_of_the_header_is_beside_the_point() {
+fn mutated_header_is_rejected_or_round_trips() {
     for at in 0..HEADER_BYTES {
         for other in b"0123456789abcdefABCDEF- \x7f" {
             let mut bytes = EXAMPLES[0].as_bytes().to_vec();
@@ -97,8 +97,7 @@ fn no_byte_of_the_header_is_beside_the_point() {
             let Some(read) = TraceContext::parse(&text) else {
                 continue;
             };
-            // A header that is read is written again unchanged, except for the version and the
-            // flags.
+            // A parsed header round-trips, apart from the version and flags.
             assert_eq!(text[3..52], read.to_string()[3..52], "{text}");
             check(&read.to_string(), Some(&read.to_string()));
         }
@@ -107,7 +106,7 @@ fn no_byte_of_the_header_is_beside_the_point() {
 }
 
 #[test]
-fn a_context_is_25_bytes_without_a_length_and_ids_of_zeros_are_refused() {
+fn encodes_as_25_bytes_and_rejects_zero_ids() {
     let context = TraceContext::new([0x4b; 16], [0xf0; 8], 1).unwrap();
     let bytes = [&[0x4b; 16][..], &[0xf0; 8], &[1]].concat();
     assert_eq!(postcard::to_stdvec(&context).unwrap(), bytes);
@@ -125,7 +124,7 @@ fn a_context_is_25_bytes_without_a_length_and_ids_of_zeros_are_refused() {
 }
 
 #[test]
-fn whatever_is_drawn_a_context_has_ids_and_another_span_leaves_the_trace_as_it_is() {
+fn ids_are_nonzero_and_reparenting_keeps_trace_id() {
     for (drawn, span, printed) in [
         (
             [0, 0],

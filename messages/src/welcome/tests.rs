@@ -21,7 +21,7 @@ fn welcome(relays: usize) -> Welcome {
 }
 
 #[test]
-fn the_longest_one_comes_back() {
+fn longest_welcome_round_trips() {
     let welcome = welcome(RELAYS_MAX);
     let text = welcome.to_string();
     assert!(text.len() <= TEXT_CHARS_MAX, "{}", text.len());
@@ -30,7 +30,7 @@ fn the_longest_one_comes_back() {
 }
 
 #[test]
-fn what_is_none_is_refused() {
+fn rejects_malformed_text() {
     let text = welcome(1).to_string();
     for other in [
         "",
@@ -41,6 +41,6 @@ fn what_is_none_is_refused() {
     ] {
         assert_eq!(Welcome::parse(other), None);
     }
-    // A program that knows only tickets asks for an update.
+    // A release that supports only tickets prompts for an update.
     assert_eq!(Ticket::parse(&text), Err(TicketError::Version(VERSION)));
 }

@@ -1,50 +1,51 @@
-//! How the cache of a conversation moves between two providers.
+//! The protocol for transferring a conversation's KV cache between providers.
 //!
-//! The asker sends the source a [`Permit`], and names that permit in the target's job. The target
+//! The requester sends a [`Permit`] to the source and references it in the target's job. The target
 //! then connects to the source with [`CACHE_ALPN`], and sends each [`Question`] on its own stream.
 
 use crate::{DeviceId, Digest, ModelId, NodeId, RequestId, Token};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The protocol's name in the TLS handshake.
+/// The ALPN for cache transfers.
 pub const CACHE_ALPN: &[u8] = b"mesh-node/cache/1";
-/// A shorter conversation is read again in moments, so its cache does not move.
+/// The minimum conversation length to transfer. Shorter ones are quick to prefill again.
 pub const TOKENS_MIN: u32 = 512;
-/// The largest piece. A gigabit network carries it in 8 ms.
+/// The maximum piece size, about 8 ms on a gigabit link.
 pub const PIECE_BYTES_MAX: u32 = 1 << 20;
-/// The unanswered questions of one copy. With the largest pieces they fill a gigabit path whose
-/// round trip is 60 ms.
+/// The maximum number of requests in flight per copy. With full-size pieces, this saturates a
+/// gigabit path with a 60 ms round trip.
 pub const QUESTIONS_MAX: usize = 8;
 
-/// The asker's consent that one computer copies one conversation from another, once.
+/// The requester's single-use authorisation for one node to copy a conversation's cache from
+/// another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permit {
-    /// Where the cache is.
+    /// The cache's location.
     pub source: Source,
     /// The only node that may use the permit.
     pub target: NodeId,
     /// The model.
     pub model: ModelId,
-    /// The conversation's tenant. The source's session binds it to the asker, as in a job.
+    /// The conversation's tenant. The source's session binds it to the requester, as for a job.
     pub tenant: Digest,
-    /// The last request of the conversation that the source has worked on.
+    /// The conversation's last request that the source worked on.
     pub request: RequestId,
 }
 
-/// Where a target finds a cache.
+/// The location of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
     /// The node.
     pub node: NodeId,
-    /// Its device.
+    /// The device that holds the cache.
     pub device: DeviceId,
     /// Identifies the permit.
     pub token: Token,
 }
 
 impl Source {
-    /// A question to this source.
+    /// Builds a request to this source.
     #[must_use]
     pub const fn question(self, part: Part) -> Question {
         Question {
@@ -55,80 +56,80 @@ impl Source {
     }
 }
 
-/// What a job does with caches. Only nodes that announce `Hello::CACHES` get either field.
+/// A job's cache transfer options. Sent only to nodes that announce `Hello::CACHES`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfer {
-    /// Set if the job only fills the cache, and draws no token.
+    /// Set if the job only fills the cache and samples no tokens.
     pub follow: Option<Follow>,
-    /// Where the cache can be copied from.
+    /// Where to copy the cache from.
     pub source: Option<Source>,
 }
 
-/// Why a provider follows an answer that another one writes.
+/// Why a provider follows an answer that another provider is generating.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Follow {
-    /// It is about to take over.
+    /// The follower is about to take over.
     Move,
-    /// It takes over if the other one is lost. Any other job displaces this one.
+    /// The follower takes over if the primary is lost. Any other job preempts it.
     Standby,
 }
 
-/// A target's question.
+/// A request from the target to the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Question {
     /// The source's device.
     pub device: DeviceId,
     /// Identifies the permit.
     pub token: Token,
-    /// What is asked for.
+    /// The requested operation.
     pub part: Part,
 }
 
 /// The steps of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Part {
-    /// Uses the permit.
+    /// Redeems the permit.
     Offer(Need),
-    /// Asks for some of the offered bytes.
+    /// Requests a range of the offered bytes.
     Piece(Span),
-    /// Gives up the rest.
+    /// Abandons the rest of the copy.
     Close,
 }
 
-/// Which cache is of use to a target.
+/// The target's requirements for a usable cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Need {
     /// A digest of the model, the engine's format and the cache type.
     pub format: Digest,
-    /// The tokens of the conversation that the target has already.
+    /// The number of conversation tokens that the target already has cached.
     pub known: u32,
 }
 
 impl Need {
-    /// Whether a cache of so many tokens saves enough. It can only be copied whole.
+    /// Whether a cache of this many tokens is worth copying. Caches can only be copied whole.
     #[must_use]
     pub fn is_met_by(&self, tokens: u32) -> bool {
         tokens.saturating_sub(self.known) >= (TOKENS_MIN / 2).max(tokens / 16)
     }
 }
 
-/// A range of a cache's bytes.
+/// A byte range within a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Span {
-    /// The first byte.
+    /// The offset of the first byte.
     pub offset: u64,
-    /// At most [`PIECE_BYTES_MAX`].
+    /// The length, at most [`PIECE_BYTES_MAX`].
     pub length: u32,
 }
 
 impl Span {
-    /// The offset after its last byte.
+    /// The exclusive end offset.
     #[must_use]
     pub const fn end(self) -> u64 {
         self.offset.saturating_add(self.length as u64)
     }
 
-    /// The digest of these bytes at this place of one copy.
+    /// A digest of `bytes`, bound to this range and permit token.
     #[must_use]
     pub fn digest(self, token: Token, bytes: &[u8]) -> Digest {
         let place = [token.0, self.offset, self.end()].map(u64::to_le_bytes);
@@ -136,22 +137,22 @@ impl Span {
     }
 }
 
-/// A source's answer.
+/// A response from the source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// The cache is ready to be copied.
     Offer(Offer),
-    /// Some bytes, after their [`Span::digest`].
+    /// The requested bytes, preceded by their [`Span::digest`].
     Piece(Digest, Piece),
-    /// Other copies are running. The permit is still valid.
+    /// Other copies are in progress. The permit remains valid.
     Busy,
-    /// There is no such permit for this node. It may still be on its way.
+    /// The source has no such permit for this node. It may still be in flight.
     Unknown,
-    /// There is nothing to copy, or nothing more.
+    /// There is nothing, or nothing left, to copy.
     Refused,
 }
 
-/// Bytes of a cache. They contain the conversation, so logs show only their number.
+/// Cache data. It encodes the conversation, so logs show only its length.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Piece(pub Bytes);
 
@@ -164,8 +165,8 @@ impl std::fmt::Debug for Piece {
 /// The size of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
-    /// Its tokens.
+    /// The size in tokens.
     pub tokens: u32,
-    /// Its bytes.
+    /// The size in bytes.
     pub bytes: u64,
 }

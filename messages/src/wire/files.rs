@@ -1,68 +1,68 @@
-//! What members ask each other about the files of their models, on connections of their own. Each
-//! stream has one question and its answer, each a postcard value up to the stream's end.
+//! The protocol for fetching model files from members, over dedicated connections. Each stream
+//! carries one request and one response, each a postcard value delimited by the end of the stream.
 
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::{Digest, Label, List, ModelId, read_whole};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The ALPN of connections for files.
+/// The ALPN for file transfers.
 pub const FILES_ALPN: &[u8] = b"mesh-node/files/1";
-/// Bytes of a question: a choice and some numbers.
+/// The maximum request size: a variant tag and a few numbers.
 pub const QUESTION_BYTES_MAX: usize = 64;
-/// Bytes of a file that are digested and sent together; the last piece of a file is shorter. A home
-/// with the slowest uplink in use sends one within the time that a question has.
+/// The unit of hashing and transfer. A file's last piece is shorter. The slowest home uplink in use
+/// can send one piece within the request timeout.
 pub const PIECE_BYTES: usize = 1 << 20;
-/// Digests in one answer: a slow disk reads as many pieces within the time that a question has.
+/// The maximum digests per response. A slow disk reads this many pieces within the request timeout.
 pub const DIGESTS_MAX: usize = 64;
-/// Files of one model: the largest ones are published in some hundred.
+/// The maximum number of files per model. The largest models ship as a few hundred.
 pub const PARTS_MAX: usize = 512;
-/// Bytes of an answer: a piece, or the names of all files.
+/// The maximum response size: one piece, or the full file list.
 pub const ANSWER_BYTES_MAX: usize = PIECE_BYTES + 64;
 
-/// Characters that some system does not allow in the name of a file.
+/// Characters that at least one operating system forbids in file names.
 pub const NOT_IN_FILE_NAMES: &str = "/\\:*?\"<>|";
 
-/// A question about a model that the asked node serves.
+/// A request about a model that the remote node serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileQuestion {
-    /// Which files it has.
+    /// Lists the model's files.
     Files(ModelId),
-    /// The digests of pieces, from this one on.
+    /// Fetches piece digests, starting at this piece.
     Digests(PieceId),
-    /// A piece.
+    /// Fetches one piece.
     Piece(PieceId),
 }
 
-/// Which piece of a model.
+/// Identifies a piece of a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PieceId {
     /// The model.
     pub model: ModelId,
-    /// The index of the file among the model's.
+    /// The file's index within the model.
     pub file: u16,
-    /// The index of the piece in the file.
+    /// The piece's index within the file.
     pub piece: u32,
 }
 
-/// An answer.
+/// The response to a file request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileAnswer {
-    /// Nothing, and why.
+    /// The request was refused for the given reason.
     Refused(Label<REASON_BYTES_MAX>),
     /// The model's files, in order.
     Files(List<FileRow, PARTS_MAX>),
-    /// BLAKE3 digests of pieces, in order, as many as the file has or the answer holds.
+    /// Consecutive BLAKE3 piece digests, up to the end of the file or the response limit.
     Digests(List<Digest, DIGESTS_MAX>),
-    /// A piece.
+    /// The piece's contents.
     Piece(Bytes),
-    /// When a shared file was last written, in nanoseconds since 1970. It answers `Files` about
-    /// such a file, which only nodes that can read it ask.
+    /// A shared file's modification time in Unix nanoseconds. Sent in response to `Files` for a
+    /// shared file, which only nodes that support this variant request.
     Modified(u64),
 }
 
 impl FileAnswer {
-    /// Its encoding, in two parts so that a piece is not copied.
+    /// Encodes the response as two chunks, to avoid copying a piece.
     #[must_use]
     pub fn into_chunks(self) -> [Bytes; 2] {
         if let Self::Piece(piece) = self {
@@ -72,7 +72,7 @@ impl FileAnswer {
         }
     }
 
-    /// Reads an answer. A piece shares these bytes.
+    /// Decodes a response. A piece shares the buffer of `bytes`.
     #[must_use]
     pub fn from_bytes(bytes: &Bytes) -> Option<Self> {
         match postcard::take_from_bytes::<(u32, &[u8])>(bytes) {
@@ -82,19 +82,19 @@ impl FileAnswer {
     }
 }
 
-/// The number by which postcard encodes [`FileAnswer::Piece`].
+/// The postcard discriminant of [`FileAnswer::Piece`].
 const PIECE_VARIANT: u32 = 3;
 
-/// A file of a model.
+/// One of a model's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileRow {
-    /// Its name, without a folder.
+    /// The file name, without a directory.
     pub name: Label<NAME_BYTES_MAX>,
-    /// Its length.
+    /// The file size.
     pub bytes: u64,
 }
 
-/// The bytes of a question or an answer on their stream; none for what cannot be encoded.
+/// Encodes a request or response. Returns an empty vector if encoding fails.
 #[must_use]
 pub fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(message).unwrap_or_default()
@@ -106,8 +106,8 @@ pub fn digest_of(piece: &[u8]) -> Digest {
     Digest(*blake3::hash(piece).as_bytes())
 }
 
-/// Computes the digest of a model's file, from which the model's id follows. Each mebibyte is
-/// preceded by its length: that never changes, because nodes of all releases compare the ids.
+/// Computes a model file's digest, from which the model id is derived. Each mebibyte is
+/// length-prefixed. This must never change, because ids are compared across releases.
 #[derive(Clone, Debug)]
 pub struct FileHasher {
     hasher: blake3::Hasher,
@@ -116,7 +116,7 @@ pub struct FileHasher {
 }
 
 impl FileHasher {
-    /// The hasher of a file with this length.
+    /// Creates a hasher for a file of the given length.
     #[must_use]
     pub fn new(length: u64) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -128,7 +128,7 @@ impl FileHasher {
         }
     }
 
-    /// Adds the next bytes of the file.
+    /// Hashes the next bytes of the file.
     pub fn update(&mut self, mut bytes: &[u8]) {
         const PART: u64 = 1 << 20;
         while !bytes.is_empty() {
@@ -145,15 +145,15 @@ impl FileHasher {
         }
     }
 
-    /// The digest, once all bytes are added.
+    /// Returns the digest. Call this after all bytes have been added.
     #[must_use]
     pub fn finish(&self) -> Digest {
         Digest(*self.hasher.finalize().as_bytes())
     }
 }
 
-/// What users call a model of Whisper, by the name of its file: `ggml-small.bin` is
-/// `whisper-small`. Nothing if the file is named otherwise.
+/// Derives a Whisper model's name from its file name: `ggml-small.bin` becomes `whisper-small`.
+/// Returns `None` for other files.
 #[must_use]
 pub fn whisper_name(file: &str) -> Option<String> {
     let size = file.strip_prefix("ggml-")?.strip_suffix(".bin")?;
@@ -162,7 +162,7 @@ pub fn whisper_name(file: &str) -> Option<String> {
     is_known.then(|| format!("whisper-{size}"))
 }
 
-/// The common beginning of a split model's paths, and the number of its files.
+/// Parses the path of a multi-file model into its common stem and file count.
 #[must_use]
 pub fn split_name(path: &str) -> Option<(&str, usize)> {
     let (rest, count) = path.strip_suffix(".gguf")?.rsplit_once("-of-")?;
@@ -171,7 +171,7 @@ pub fn split_name(path: &str) -> Option<(&str, usize)> {
     (is_number(number) && is_number(count)).then(|| Some((stem, count.parse().ok()?)))?
 }
 
-/// The name that a model has by that of its first file.
+/// Derives a model's name from the name of its first file.
 #[must_use]
 pub fn model_name(file: &str) -> String {
     let name = file.rsplit('/').next().unwrap_or(file);
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_chunks_of_an_answer_are_its_encoding() {
+    fn answer_chunks_concatenate_to_its_encoding() {
         for answer in [
             FileAnswer::Piece(vec![7; 300].into()),
             FileAnswer::Piece(Bytes::new()),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_of_a_file_is_that_of_its_mebibytes_however_it_is_read() {
+    fn file_digest_is_independent_of_read_size() {
         for length in [0, 5, 1 << 20, (2 << 20) + 3] {
             let bytes: Vec<u8> = (0..length).map(|at: u32| (at % 251) as u8).collect();
             let parts: Vec<&[u8]> = bytes.chunks(1 << 20).collect();

@@ -1,5 +1,5 @@
-//! The version that this program speaks first. Re-exports are explicit: a new version is a new
-//! folder and an edit of this list.
+//! The preferred protocol version. Re-exports are explicit, so a new version needs a new directory
+//! and an update to this list.
 
 pub use super::v1::actors;
 pub use super::v1::control::{ControlFrame, Deny, Hello, Introduction, Load, ROOM_MAX, Room};

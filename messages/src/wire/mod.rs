@@ -1,4 +1,5 @@
-//! Bytes between peers. One folder per version; [`latest`] names the one in use.
+//! Peer-to-peer wire formats, with one directory per version. [`latest`] re-exports the current
+//! one.
 
 pub mod cache;
 pub mod files;

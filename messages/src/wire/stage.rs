@@ -1,11 +1,11 @@
-//! What the owner of a split model and a helper tell each other, on a connection of their own. It
-//! has one stream, and each frame is a length of four bytes and a postcard value.
+//! The protocol between a split model's owner and a helper. It uses one stream on a dedicated
+//! connection. Each frame is a four-byte length followed by a postcard value.
 //!
-//! A helper computes a range of the model's layers, its stage. It returns one row of numbers for
-//! each token, the hidden state. The first stage gets token ids; later ones also get the rows of
-//! the stage before them.
+//! A helper computes a stage, which is a range of the model's layers, and returns one hidden-state
+//! row per token. The first stage receives token ids. Later stages also receive the previous
+//! stage's rows.
 //!
-//! Version 1 has only first stages and no pictures. Later versions add variants, and change none.
+//! Version 1 supports only first stages, without images. Later versions only add variants.
 
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::{Digest, Label, List, ModelId};
@@ -16,29 +16,31 @@ use serde::{Deserialize, Serialize};
 pub const STAGE_ALPN_V1: &[u8] = b"mesh-node/stage/1";
 /// The ALPN of version 2.
 pub const STAGE_ALPN_V2: &[u8] = b"mesh-node/stage/2";
-/// The ALPN of version 3. An owner offers all, and a helper takes the newest one that it knows.
+/// The ALPN of version 3. The owner offers all versions, and the helper picks the newest it
+/// supports.
 pub const STAGE_ALPN: &[u8] = b"mesh-node/stage/3";
-/// The architectures that this release computes and a helper of version 2 does not.
+/// Architectures that this release supports but version 2 helpers do not.
 pub const ANNOUNCED_ARCHITECTURES: [&str; 1] = ["granitemoe"];
-/// Architectures in one announcement: more than llama.cpp has.
+/// The maximum number of architectures per announcement, well above llama.cpp's total.
 pub const ARCHITECTURES_MAX: usize = 256;
-/// Bytes of rows or of a file in one frame. Each frame is a sign of life, and a path of 200 kbit/s
-/// carries one before the other end is given up.
+/// The maximum row or file data per frame. Frames double as keepalives, and a 200 kbit/s path
+/// delivers one within the timeout.
 pub const PIECE_BYTES: usize = 64 << 10;
-/// Bytes of a frame: a piece, or the largest call.
+/// The maximum frame size, which fits a piece or the largest call.
 pub const FRAME_BYTES_MAX: usize = PIECE_BYTES + 64;
-/// Tokens of one call: llama.cpp's largest usual batch.
+/// The maximum tokens per call, matching llama.cpp's largest usual batch.
 pub const TOKENS_MAX: usize = 512;
-/// Sequences of a model: llama.cpp's own limit.
+/// The maximum sequences per model, matching llama.cpp's limit.
 pub const SLOTS_MAX: usize = 256;
-/// Tokens of one sequence: the limit of a request.
+/// The maximum tokens per sequence, matching the request limit.
 pub const CONTEXT_MAX: u32 = 131_072;
-/// Snapshots of a recurrent layer. Each is a copy of its states, and more guesses are rarely right.
+/// The maximum snapshots per recurrent layer. Each copies the layer's state, and longer drafts are
+/// rarely accepted.
 pub const SNAPSHOTS_MAX: u32 = 8;
-/// Changes before one call: each sequence may end, be saved, and begin again.
+/// The maximum changes per call. Each sequence may end, be saved and restart.
 pub const CHANGES_MAX: usize = 8 * SLOTS_MAX;
 
-/// The bytes of these frames on the stream.
+/// Encodes frames with their length prefixes.
 #[must_use]
 pub fn encode(frames: &[impl Serialize]) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -52,156 +54,159 @@ pub fn encode(frames: &[impl Serialize]) -> Vec<u8> {
 /// A frame from the owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToHelper {
-    /// The first frame: what the helper can offer for this model.
+    /// The first frame: requests the helper's offer for a model.
     Ask(Ask),
-    /// The owner is still there.
+    /// A keepalive.
     Alive,
-    /// Asks for so many bytes, to measure the path.
+    /// Requests this many bytes, to measure the path.
     Echo(u32),
-    /// Has a helper of version 1 load its stage.
+    /// Loads a stage, in the version 1 format.
     LoadV1(StageV1),
-    /// The next bytes of the stage's file.
+    /// The next chunk of the stage file.
     Piece(Bytes),
-    /// Has the helper compute. The next call follows the whole reply.
+    /// Runs a computation. The next call is sent only after the complete reply.
     Call(Call),
-    /// Version 2: has the helper load its stage.
+    /// Version 2: loads a stage.
     Load(Stage),
-    /// Version 2: the next bytes of the rows that go into the next call.
+    /// Version 2: the next chunk of input rows for the next call.
     Rows(Bytes),
-    /// Version 2: the next call has no tokens, and reads its rows as this part of a picture.
+    /// Version 2: the next call has no tokens, and its rows are this part of an image.
     Picture(Box<Picture>),
 }
 
 /// A frame from the helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FromHelper {
-    /// The last frame: why it does not help, as a clause that follows its name.
+    /// The final frame: the reason for refusing, phrased to follow the helper's name.
     Refused(Label<REASON_BYTES_MAX>),
-    /// The answer to Ask.
+    /// The response to `Ask`.
     Offer(Offer),
-    /// It makes progress, or has nothing to do.
+    /// A keepalive, sent while making progress or idle.
     Alive,
-    /// The answer to Echo.
+    /// The response to `Echo`.
     Echo(Bytes),
-    /// It lacks the stage's file from this byte on.
+    /// Requests the stage file from this offset.
     Fetch(u64),
-    /// The stage is in memory. Identical results depend on the digest.
+    /// The stage is loaded. Helpers with equal digests produce identical results.
     Loaded(Digest),
-    /// The reply to a call, or a part of it.
+    /// All or part of the reply to a call.
     Reply(Reply),
-    /// The last frame, in answer to Ask: it has so many bytes of memory, and its user lends none.
+    /// The final frame, in response to `Ask`: the helper has this many bytes of memory but lends
+    /// none.
     NotLent(u64),
-    /// Version 2: it comes before Offer, and tells the owner that the helper has that version.
+    /// Version 2: precedes `Offer`, and signals version 2 support to the owner.
     Holds(Holdings),
-    /// Version 3: it comes before Holds, and names the architectures that the helper computes
-    /// beyond those of version 2.
+    /// Version 3: precedes `Holds`, and lists the architectures supported beyond those of version
+    /// 2.
     Architectures(List<Label<NAME_BYTES_MAX>, ARCHITECTURES_MAX>),
 }
 
-/// The model for which an owner looks for a helper.
+/// An owner's request for help with a model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
-    /// Its id.
+    /// The model's id.
     pub model: ModelId,
-    /// Its name, under which the helper may have its file.
+    /// The model's name, which the helper may use to find a local copy.
     pub name: Label<NAME_BYTES_MAX>,
-    /// What the helper measures its speed with; nothing if the owner has its plan already.
+    /// The benchmark for the helper to run, or `None` if the owner already has a plan.
     pub sample: Option<Sample>,
 }
 
 impl Ask {
-    /// The model of a question that is only about the memory.
+    /// The placeholder model id for a query about memory only.
     pub const NO_MODEL: ModelId = ModelId([0; 32]);
 }
 
-/// Made-up layers that are computed like those of a model.
+/// Synthetic layers that mimic a model's computation, for benchmarking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
-    /// ggml's number for the type of the weights.
+    /// The ggml type id of the weights.
     pub kind: u32,
-    /// Numbers of a row.
+    /// The hidden size, in values per row.
     pub width: u32,
     /// The number of layers.
     pub layers: u32,
 }
 
-/// What a computer has for a stage.
+/// The resources that a computer offers for a stage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
-    /// Bytes of memory.
+    /// The available memory in bytes.
     pub room: u64,
-    /// Whether that is the memory of GPUs.
+    /// Whether the memory is GPU memory.
     pub is_gpu: bool,
-    /// Bytes of weights that it computes in a second, for one token; 0 without a sample.
+    /// Single-token throughput in weight bytes per second, or 0 without a sample.
     pub speed: u64,
-    /// The number of layers of a first stage whose file it has fetched before.
+    /// The layer count of a first stage whose file the helper has already fetched.
     pub fetched: Option<u32>,
 }
 
-/// What a helper need not fetch.
+/// Model data that a helper already has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holdings {
-    /// Whether it seems to have the model's own files.
+    /// Whether the helper appears to have the original model files.
     pub has_model: bool,
-    /// The stage whose file it has fetched last.
+    /// The most recently fetched stage.
     pub fetched: Option<Span>,
 }
 
 /// A range of layers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Span {
-    /// The index of the first one.
+    /// The index of the first layer.
     pub first: u32,
-    /// Their number.
+    /// The number of layers.
     pub layers: u32,
 }
 
 impl Span {
-    /// The layers from one index up to another, which is not among them.
+    /// The half-open range `first..end`.
     #[must_use]
     pub const fn between(first: u32, end: u32) -> Self {
         let layers = end.saturating_sub(first);
         Self { first, layers }
     }
 
-    /// The index behind its last layer.
+    /// The exclusive end index.
     #[must_use]
     pub const fn end(self) -> u32 {
         self.first.saturating_add(self.layers)
     }
 
-    /// Whether it has all layers of another one.
+    /// Whether this range fully contains `other`.
     #[must_use]
     pub const fn contains(self, other: Self) -> bool {
         self.first <= other.first && other.end() <= self.end()
     }
 }
 
-/// As users count: `1 to 12`.
+/// Formats the range as one-based and inclusive: `1 to 12`.
 impl std::fmt::Display for Span {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} to {}", self.first.saturating_add(1), self.end())
     }
 }
 
-/// Some layers of a model, and the room for their caches.
+/// A range of a model's layers and the dimensions of their cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stage {
     /// The layers.
     pub span: Span,
-    /// Tokens of one sequence.
+    /// The maximum tokens per sequence.
     pub context: u32,
     /// The number of sequences.
     pub slots: u32,
-    /// Whether each sequence has cells of its own. Otherwise all share those of one.
+    /// Whether each sequence has its own KV cache cells, rather than all sharing one context's
+    /// worth.
     pub exact: bool,
-    /// Earlier states that a recurrent layer keeps, so that wrong guesses can be taken back.
+    /// The number of earlier states that a recurrent layer keeps for rolling back rejected draft
+    /// tokens.
     pub snapshots: u32,
-    /// Bytes of its file.
+    /// The size of the stage file.
     pub bytes: u64,
 }
 
-/// A [`Stage`] that begins with the first layer, and has no snapshots.
+/// A [`Stage`] that starts at the first layer and has no snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageV1 {
     layers: u32,
@@ -225,7 +230,7 @@ impl From<StageV1> for Stage {
 }
 
 impl Stage {
-    /// The frame that loads it: that of version 1, if that can say it.
+    /// The frame that loads this stage, in the version 1 format if possible.
     #[must_use]
     pub const fn frame(self) -> ToHelper {
         if self.span.first > 0 || self.snapshots > 0 {
@@ -241,76 +246,76 @@ impl Stage {
     }
 }
 
-/// A batch of a picture's rows.
+/// A batch of image embedding rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Picture {
-    /// Its sequence.
+    /// The sequence.
     pub slot: u16,
-    /// The length that the sequence has before it.
+    /// The sequence length before this batch.
     pub position: u32,
-    /// The length that it has afterwards. In some models several rows share a position.
+    /// The sequence length afterwards. In some models, several rows share a position.
     pub end: u32,
-    /// Whether a row sees only those before it.
+    /// Whether attention is causal.
     pub is_causal: bool,
-    /// The position of each row. Models with M-RoPE use all four numbers, and others the first.
+    /// Each row's position. M-RoPE models use all four values, and other models only the first.
     pub places: List<[u32; 4], TOKENS_MAX>,
 }
 
-/// One computation of the helper.
+/// One forward pass on a helper.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
-    /// What has happened to the sequences since the last call. It is applied in any case.
+    /// Sequence changes since the last call. They are applied even if the call fails.
     pub changes: List<Change, CHANGES_MAX>,
-    /// The tokens to read. Each is the next one of its sequence.
+    /// The tokens to process, each appended to its sequence.
     pub tokens: List<Token, TOKENS_MAX>,
-    /// Whether the owner has read them before, and needs no rows.
+    /// Whether the owner has already processed these tokens, and so needs no output rows.
     pub is_replay: bool,
 }
 
-/// A token of a call.
+/// A token in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Its number in the vocabulary.
+    /// The vocabulary id.
     pub id: u32,
-    /// Its sequence.
+    /// The token's sequence.
     pub slot: u16,
-    /// Its position there.
+    /// The position in that sequence.
     pub position: u32,
-    /// Whether it is the last one of a batch. Identical results need the same batches.
+    /// Whether the token ends a batch. Identical results require identical batch boundaries.
     pub ends_batch: bool,
 }
 
-/// A change of a sequence. A helper that lacks what it needs keeps less, never anything else.
+/// A change to a sequence. A helper that lacks the data keeps a shorter prefix, never wrong tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// It keeps its first tokens.
+    /// Truncates the sequence to a prefix.
     Keep {
         /// The sequence.
         slot: u16,
         /// The number of tokens.
         count: u32,
     },
-    /// It becomes the first tokens of another one.
+    /// Replaces the sequence with a prefix of another sequence.
     Copy {
-        /// The other sequence.
+        /// The source sequence.
         from: u16,
-        /// The sequence.
+        /// The destination sequence.
         slot: u16,
         /// The number of tokens.
         count: u32,
     },
-    /// Its state is kept for as long as there is room.
+    /// Saves the sequence's state, which may be evicted when memory runs short.
     Save {
         /// The sequence.
         slot: u16,
-        /// The number of the state.
+        /// The saved state's key.
         key: u64,
     },
-    /// It becomes the first tokens of a saved state.
+    /// Replaces the sequence with a prefix of a saved state.
     Restore {
         /// The sequence.
         slot: u16,
-        /// The number of the state.
+        /// The saved state's key.
         key: u64,
         /// The number of tokens.
         count: u32,
@@ -320,13 +325,14 @@ pub enum Change {
 /// The reply to a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The next bytes of the rows: numbers of 32 bits, the lowest byte first. More follows.
+    /// The next chunk of output rows, as little-endian 32-bit values. More frames follow.
     Rows(Bytes),
-    /// All tokens are read, and all rows are sent.
+    /// All tokens were processed and all rows sent.
     Done,
-    /// Nothing is read, because a sequence lacks earlier tokens. These are the lengths of all.
+    /// Nothing was processed, because a sequence is missing earlier tokens. Holds each sequence's
+    /// length.
     Behind(List<u32, SLOTS_MAX>),
-    /// The cells are full, and not all tokens are read.
+    /// The KV cache filled up before all tokens were processed.
     Full,
 }
 
@@ -336,7 +342,7 @@ mod tests {
     use crate::wire::files::encode;
 
     #[test]
-    fn the_largest_call_and_a_piece_fit_a_frame() {
+    fn largest_call_and_piece_fit_in_frame() {
         let (slot, count) = (u16::MAX, u32::MAX);
         let key = u64::MAX;
         let token = Token {
@@ -355,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_stage_is_loaded_with_the_bytes_of_version_1() {
+    fn first_stage_uses_v1_encoding() {
         let stage = Stage {
             span: Span::between(0, 7),
             context: 99,

@@ -1,4 +1,4 @@
-//! Frames of a session's actor stream: the messages between application actors.
+//! Frames of a session's actor stream, which carries messages between application actors.
 
 use super::frame::{Frame, FrameError, HEADER_BYTES, Header, frames};
 use crate::{ActorName, List, TooLong};
@@ -7,16 +7,18 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 
-/// Application actors of one node. Each is told of every peer, so the cost is their product.
+/// The maximum application actors per node. Each is notified of every peer, so the costs multiply.
 pub const ACTORS_MAX: usize = 64;
-/// One encoded message: a long document. It holds up the messages behind it for four round trips.
+/// The maximum encoded message size, enough for a long document. A message this large blocks later
+/// ones for four round trips.
 pub const PAYLOAD_BYTES_MAX: usize = 256 * 1024;
-/// The fingerprint before it.
+/// The size of the type fingerprint that precedes a message.
 pub const FINGERPRINT_BYTES: usize = 8;
-/// Two names, an id and the lengths, rounded up. It also stands for a message's place in a queue.
+/// The envelope overhead (two names, an id and lengths), rounded up. Also the per-message queue
+/// cost.
 const ENVELOPE_BYTES: usize = 128;
 
-/// A fingerprint of a value's type, and the value in postcard. Logs show only its length.
+/// A type fingerprint followed by a postcard value. Logs show only the length.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Payload(#[serde(deserialize_with = "bounded")] pub Bytes);
 
@@ -32,47 +34,47 @@ impl fmt::Debug for Payload {
     }
 }
 
-/// One message between two actors. The stream says which nodes they are on.
+/// A message between two actors. Their nodes are implied by the stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
     /// The sender.
     pub from: ActorName,
     /// The receiver.
     pub to: ActorName,
-    /// What it carries.
+    /// The contents.
     pub body: Body,
 }
 
-/// What an envelope carries.
+/// The contents of an envelope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
     /// A message that expects no reply.
     Tell(Payload),
     /// A message that expects a reply with this id.
     Ask(u64, Payload),
-    /// That reply.
+    /// The reply to the ask with this id.
     Reply(u64, Payload),
-    /// A message was not handled: the ask with this id, or else a tell.
+    /// A delivery failure, with the id of the ask or `None` for a tell.
     Rejected(Option<u64>, Rejection),
 }
 
 /// Why a message was not handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Rejection {
-    /// No such actor runs there, or it is not shared with this network.
+    /// The actor is not running, or is not shared with this network.
     NoActor,
     /// The actor's mailbox is full.
     MailboxFull,
-    /// The actor has another version of the message's type.
+    /// The actor expects a different version of the message type.
     Incompatible,
     /// There is no stream to the node.
     Unreachable,
-    /// Too much is waiting to be sent.
+    /// The send queue is full.
     Busy,
 }
 
 impl Envelope {
-    /// About how many bytes it takes in a queue.
+    /// The approximate size in bytes, for queue accounting.
     #[must_use]
     pub const fn weight(&self) -> usize {
         match &self.body {
@@ -81,7 +83,8 @@ impl Envelope {
         }
     }
 
-    /// The notice for its sender. A lost reply shows at the asker, and a notice gets no notice.
+    /// The rejection to send back, if any. The asker detects a lost reply itself, and rejections
+    /// are never rejected.
     #[must_use]
     pub const fn rejected(&self, why: Rejection) -> Option<Self> {
         let id = match self.body {
@@ -97,23 +100,23 @@ impl Envelope {
     }
 }
 
-/// The actors that run on a node, each with a number that changes when it restarts.
+/// A node's running actors, each with a number that changes on restart.
 pub type Directory = List<(ActorName, u64), ACTORS_MAX>;
 
 /// A frame of an actor stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ActorFrame {
-    /// The actors that the sender shares with this network: first, and at each change.
+    /// The actors that the sender shares with this network. Sent first and after every change.
     Directory(Directory),
     /// A message.
     Envelope(Envelope),
-    /// Asks for one `Down` of this child. Directories do not list children.
+    /// Requests a single `Down` for this child. Directories do not list children.
     Watch(ActorName),
-    /// A watched child has ended, or else it did not run when it was watched.
+    /// A watched child has exited, or was not running when the watch arrived.
     Down((ActorName, bool)),
 }
 
-// The names of children are twice as long.
+// Child names are twice as long.
 frames!(ActorFrame, PAYLOAD_BYTES_MAX + 2 * ENVELOPE_BYTES, {
     1 => Directory(Directory),
     2 => Envelope(Envelope),
@@ -121,10 +124,11 @@ frames!(ActorFrame, PAYLOAD_BYTES_MAX + 2 * ENVELOPE_BYTES, {
     4 => Down((ActorName, bool)),
 });
 
-/// Decodes the whole frames at the start of `bytes`. Returns them, and the bytes that they took.
+/// Decodes the complete frames at the start of `bytes`. Returns them and the number of bytes
+/// consumed.
 ///
 /// # Errors
-/// The bytes are no frames: the stream is to be reset.
+/// Fails on a malformed frame, in which case the stream must be reset.
 pub fn decode_frames(bytes: &[u8]) -> Result<(Vec<ActorFrame>, usize), FrameError> {
     let (mut frames, mut rest) = (Vec::new(), bytes);
     while let Some((head, after)) = rest.split_first_chunk::<HEADER_BYTES>() {
@@ -138,10 +142,10 @@ pub fn decode_frames(bytes: &[u8]) -> Result<(Vec<ActorFrame>, usize), FrameErro
     Ok((frames, bytes.len() - rest.len()))
 }
 
-/// Encodes frames one after the other, in one piece of memory.
+/// Encodes frames into one contiguous buffer.
 ///
 /// # Errors
-/// A frame is too large: nothing may be sent.
+/// Fails if a frame is too large, in which case nothing may be sent.
 pub fn encode_frames(frames: &[ActorFrame]) -> Result<Vec<u8>, FrameError> {
     let mut bytes = Vec::with_capacity(frames.iter().map(Frame::encoded_len).sum());
     for frame in frames {

@@ -1,4 +1,4 @@
-//! Control frames of a session.
+//! A session's control frames.
 
 use super::frame::frames;
 use super::gossip::Gossip;
@@ -9,11 +9,11 @@ use crate::{Credential, ModelId, NodeId, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Bytes of a Hello, in every version.
+/// The size of a Hello, fixed across all versions.
 const HELLO_BYTES: usize = 20;
 
-/// The first control frame on each side. Its 20 bytes are frozen outside versioning: versions
-/// from and to (`u16`), features (`u64`) and boot (`u64`), little endian, fixed width.
+/// The first control frame on each side. Its 20-byte layout is the same in all versions: minimum
+/// and maximum version (`u16`), features (`u64`) and boot (`u64`), all fixed-width little-endian.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[u8; HELLO_BYTES]", into = "[u8; HELLO_BYTES]")]
 pub struct Hello {
@@ -21,37 +21,37 @@ pub struct Hello {
     pub version_min: u16,
     /// The highest version that the sender supports.
     pub version_max: u16,
-    /// One bit per optional ability; [`Hello::ANSWER`] is none, but marks a Hello as an answer.
+    /// One bit per optional feature, except [`Hello::ANSWER`], which marks a Hello as a reply.
     pub features: u64,
-    /// The sender's boot: a newer one replaces an older one's links.
+    /// The sender's boot number. Links from a newer boot replace those from an older one.
     pub boot: u64,
 }
 
 impl Hello {
-    /// The feature bit of a Hello that answers another. Either side may restart the handshake at
-    /// any moment, and a Hello is answered by a Hello: without the bit, two Hellos that cross would
-    /// be answered without end.
+    /// Marks a Hello as a reply. Either side may restart the handshake at any time, so without this
+    /// bit, two crossing Hellos would trigger replies forever.
     pub const ANSWER: u64 = 1;
-    /// The sender takes jobs with options.
+    /// The sender accepts jobs with options.
     pub const OPTIONS: u64 = 2;
-    /// The sender takes part in broadcast trees.
+    /// The sender participates in broadcast trees.
     pub const TREE: u64 = 4;
-    /// The sender takes jobs of [`crate::JobLevel::Tasks`], and reads the reply `Usage`.
+    /// The sender accepts [`crate::JobLevel::Tasks`] jobs and understands `Usage` replies.
     pub const TASKS: u64 = 8;
-    /// The sender has application actors in this network, and takes an actor stream.
+    /// The sender has application actors in this network and accepts an actor stream.
     pub const ACTORS: u64 = 16;
-    /// The sender reads the replies `Progress` and `Preview`.
+    /// The sender understands `Progress` and `Preview` replies.
     pub const PROGRESS: u64 = 32;
-    /// The sender takes jobs of [`crate::JobLevel::Controls`].
+    /// The sender accepts [`crate::JobLevel::Controls`] jobs.
     pub const CONTROLS: u64 = 64;
-    /// The sender takes permits and jobs of [`crate::JobLevel::Caches`], and reads their replies.
+    /// The sender accepts permits and [`crate::JobLevel::Caches`] jobs, and understands their
+    /// replies.
     pub const CACHES: u64 = 128;
-    /// The sender's actor stream takes the names of children, `Watch` and `Down`, and may be wide.
+    /// The sender's actor stream supports child names, `Watch` and `Down`, and may use lanes.
     pub const CHILDREN: u64 = 256;
-    /// The sender enforces a job's [`crate::Scope`], and reads the reply `Helpers`.
+    /// The sender enforces a job's [`crate::Scope`] and understands `Helpers` replies.
     pub const SCOPES: u64 = 512;
 
-    /// The highest version that both know, or nothing.
+    /// The highest version that both sides support, if any.
     #[must_use]
     pub fn common_version(&self, other: &Self) -> Option<u16> {
         let version = self.version_max.min(other.version_max);
@@ -86,29 +86,29 @@ impl From<[u8; HELLO_BYTES]> for Hello {
     }
 }
 
-/// Why a peer is not admitted, or its admission ends. The peer shows it to its user.
+/// Why a peer is denied or loses admission. The peer displays the reason to its user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Deny {
     /// No version in common.
     Version,
-    /// The credential does not verify.
+    /// The credential failed verification.
     BadCredential,
-    /// The ticket's time is over.
+    /// The ticket has expired.
     Expired,
     /// The ticket was revoked.
     Revoked,
-    /// No room for another member or handshake.
+    /// The member or handshake limit has been reached.
     Full,
-    /// The handshake took too long.
+    /// The handshake timed out.
     TooSlow,
-    /// The peer broke the protocol.
+    /// The peer violated the protocol.
     Protocol(Label<REASON_BYTES_MAX>),
-    /// The sender has enough neighbours: nothing is wrong, and both are members as before.
+    /// The sender has enough neighbours. This is not an error and does not affect membership.
     Enough,
 }
 
 impl Deny {
-    /// Whether dialling again with the same credential is pointless.
+    /// Whether redialling with the same credential is pointless.
     #[must_use]
     pub const fn is_final(&self) -> bool {
         matches!(
@@ -137,30 +137,30 @@ impl fmt::Display for Deny {
     }
 }
 
-/// One member's advert with the proof of its membership: any member verifies both.
+/// A member's advert and proof of membership, both verifiable by any member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
     /// A Capabilities record.
     pub record: SignedRecord,
-    /// The author's membership.
+    /// The author's proof of membership.
     pub credential: Credential,
 }
 
-/// How busy a node is. For direct neighbours; never a record.
+/// A node's load. Sent to direct neighbours only, and never stored in a record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
-    /// Jobs that are decoding.
+    /// The number of jobs decoding.
     pub active: u32,
-    /// Jobs that wait.
+    /// The number of queued jobs.
     pub queued: u32,
-    /// Jobs that may decode at once.
+    /// The maximum number of concurrently decoding jobs.
     pub slots: u32,
-    /// Jobs that may wait.
+    /// The maximum number of queued jobs.
     pub queue_max: u32,
 }
 
-/// Members that have room for jobs of a model, as the sender knows its neighbours. It comes where a
-/// job of the receiver has to wait, or is refused as [`Busy`](crate::Refusal::Busy).
+/// The sender's neighbours that have spare capacity for a model. Sent when one of the receiver's
+/// jobs is queued or rejected as [`Busy`](crate::Refusal::Busy).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Room {
     /// The model.
@@ -169,51 +169,53 @@ pub struct Room {
     pub nodes: List<NodeId, ROOM_MAX>,
 }
 
-/// Members that are named at once: the requests of a busy moment go to several.
+/// The maximum number of members suggested at once, so that a burst of requests spreads out.
 pub const ROOM_MAX: usize = 4;
 
 /// A frame on a session's control stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlFrame {
-    /// First on each side.
+    /// The first frame on each side.
     Hello(Hello),
-    /// Second: the proof of the sender's membership.
+    /// The second frame: the sender's proof of membership.
     Proof(Box<Credential>),
     /// The sender admits the receiver.
     Admit(()),
-    /// The sender does not admit the receiver, or ends its admission. Last.
+    /// The sender denies or ends the receiver's admission. This is the final frame.
     Deny(Deny),
-    /// Answer with the same number.
+    /// Requests a `Pong` with the same number.
     Ping(u64),
-    /// The answer.
+    /// The reply to a `Ping`.
     Pong(u64),
-    /// Members and their adverts, the sender's own first.
+    /// Members and their adverts, starting with the sender's own.
     Introductions(List<Introduction, INTRODUCTIONS_MAX>),
-    /// How busy the sender is.
+    /// The sender's load.
     Load(Load),
-    /// A ticket that the network's owner withdrew: a Revocation record.
+    /// A Revocation record for a withdrawn ticket.
     Revoke(Box<SignedRecord>),
-    /// The sender leaves: no new jobs, running ones end or move. True: at once.
+    /// The sender is leaving. It accepts no new jobs, and running jobs finish or move. True means
+    /// immediately.
     Leave(bool),
-    /// About records.
+    /// A record sync message.
     Gossip(Box<Gossip>),
-    /// Another node runs with the receiver's identity: a copy of its home.
+    /// Another node is using the receiver's identity, from a copy of its home directory.
     Duplicate(()),
-    /// Who has room for a job that waits at the sender, or that it refused.
+    /// Alternative providers for a job that the sender queued or rejected.
     Room(Room),
-    /// Another credential for the receiver, which presents it from then on.
+    /// A replacement credential for the receiver to present from now on.
     Renew(Box<Credential>),
-    /// The receiver may give a cache of the sender's conversation to another node.
+    /// Authorises the receiver to give another node the cache of one of the sender's conversations.
     Permit(Box<Permit>),
-    /// A request of the sender waits for this member, which sleeps on the receiver's local network.
+    /// Asks the receiver to wake this member on its local network, for one of the sender's
+    /// requests.
     Wake(NodeId),
 }
 
 impl ControlFrame {
-    /// About how many bytes it takes in a queue.
+    /// The approximate size in bytes, for queue accounting.
     #[must_use]
     pub fn weight(&self) -> usize {
-        /// A frame in a mailbox, and each entry of a list, without the record's value.
+        /// The mailbox overhead per frame and per list entry, excluding record values.
         const FRAME_BYTES: usize = 512;
         const ENTRY_BYTES: usize = 1_792;
         let value = |record: &SignedRecord| record.record.value.as_ref().map_or(0, |v| v.len());

@@ -1,55 +1,55 @@
-//! Framing: a length, a kind, a postcard body. Unknown kinds are skipped by their length.
+//! Framing: a length, a kind and a postcard body. The length allows unknown kinds to be skipped.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Bytes before every body: `u32` length of kind and body, then the `u16` kind, little endian.
+/// The header size: a `u32` length covering kind and body, then the `u16` kind, both little-endian.
 pub const HEADER_BYTES: usize = 6;
 const KIND_BYTES: usize = 2;
 
-/// Why bytes are not a frame.
+/// An error from encoding or decoding a frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The length exceeds the stream's limit. Nothing was allocated.
     #[error("a frame of {len} bytes, where at most {max} are allowed")]
     Oversize {
-        /// What the header says.
+        /// The length declared in the header.
         len: usize,
-        /// What the stream allows.
+        /// The stream's limit.
         max: usize,
     },
-    /// The length leaves no room for the kind.
+    /// The length is too short to include the kind.
     #[error("a frame of {0} bytes is too short to name its kind")]
     Undersize(usize),
-    /// The body is not what its kind says, or has bytes left over.
+    /// The body does not match its kind, or has trailing bytes.
     #[error("the body of a frame of kind {kind} is malformed")]
     Malformed {
         /// The kind.
         kind: u16,
     },
-    /// A value of this program's own making exceeds the limit.
+    /// An outgoing frame exceeds the limit.
     #[error("a frame of kind {kind} would take {len} bytes, over the limit of {max}")]
     TooLarge {
         /// The kind.
         kind: u16,
-        /// What it would take.
+        /// The encoded length.
         len: usize,
-        /// What the stream allows.
+        /// The stream's limit.
         max: usize,
     },
 }
 
-/// The head of a frame, checked before its body is read.
+/// A frame header, validated before the body is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// What the body is.
+    /// The frame kind.
     pub kind: u16,
-    /// Bytes of body that follow.
+    /// The body length in bytes.
     pub body: usize,
 }
 
 impl Header {
-    /// Reads a header; `max` bounds kind and body together.
+    /// Parses a header. `max` limits the combined size of kind and body.
     ///
     /// # Errors
     /// [`FrameError::Oversize`] and [`FrameError::Undersize`]: the stream is to be reset.
@@ -69,27 +69,27 @@ impl Header {
     }
 }
 
-/// A family of frames: what one sort of stream carries.
+/// The set of frames that one type of stream carries.
 pub trait Frame: Sized {
-    /// Bytes of kind and body at most.
+    /// The maximum combined size of kind and body.
     const BYTES_MAX: usize;
 
-    /// The number of this variant. Never reused.
+    /// This variant's kind number. Numbers are never reused.
     fn kind(&self) -> u16;
 
     /// Appends the body.
     fn encode_body(&self, body: &mut Vec<u8>);
 
-    /// Bytes of the whole frame.
+    /// The encoded size, including the header.
     fn encoded_len(&self) -> usize;
 
-    /// Reads a body. `Ok(None)`: a kind that this version does not know, to be skipped.
+    /// Decodes a body. Returns `Ok(None)` for an unknown kind, which the caller should skip.
     ///
     /// # Errors
     /// [`FrameError::Malformed`].
     fn decode_body(kind: u16, body: &[u8]) -> Result<Option<Self>, FrameError>;
 
-    /// The whole frame: header and body.
+    /// Encodes the header and body.
     ///
     /// # Errors
     /// [`FrameError::TooLarge`]: nothing may be sent.
@@ -99,7 +99,7 @@ pub trait Frame: Sized {
         Ok(bytes)
     }
 
-    /// Appends the whole frame.
+    /// Appends the header and body to `bytes`.
     ///
     /// # Errors
     /// [`FrameError::TooLarge`]: none of `bytes` may be sent.
@@ -121,7 +121,7 @@ pub trait Frame: Sized {
     }
 }
 
-/// Appends the postcard form of `value`, in one piece of memory.
+/// Appends the postcard encoding of `value`, growing the buffer only once.
 pub(super) fn put<T: Serialize>(value: &T, body: &mut Vec<u8>) {
     let begin = body.len();
     body.resize(begin + len_of(value), 0);
@@ -130,12 +130,12 @@ pub(super) fn put<T: Serialize>(value: &T, body: &mut Vec<u8>) {
     }
 }
 
-/// Bytes of the postcard form of `value`.
+/// The size of the postcard encoding of `value`.
 pub(super) fn len_of<T: Serialize>(value: &T) -> usize {
     postcard::experimental::serialized_size(value).unwrap_or(0)
 }
 
-/// Reads exactly one value and nothing after it.
+/// Decodes exactly one value, rejecting trailing bytes.
 pub(super) fn take<T: DeserializeOwned>(kind: u16, body: &[u8]) -> Result<T, FrameError> {
     crate::read_whole(body).ok_or(FrameError::Malformed { kind })
 }
