@@ -1,7 +1,7 @@
-//! Anti-entropy of records between neighbours: updates, and the search for differences.
+//! Anti-entropy between neighbours: record updates and set reconciliation.
 //!
-//! A node asks its neighbour for the records that it lacks, one question at a time; the neighbour
-//! keeps no state. Two neighbours whose digests agree exchange one question and one answer.
+//! A node pulls missing records from a neighbour one request at a time, and the neighbour keeps no
+//! state. If their digests match, a sync takes one round trip.
 
 use crate::Digest;
 use crate::NodeId;
@@ -10,108 +10,108 @@ use crate::record::{Prefix, RecordClass, RecordKey, SignedRecord, Stamp};
 use crate::ticket::Credential;
 use serde::{Deserialize, Serialize};
 
-/// Records of one frame. Of long records it has only as many as [`BATCH_BYTES_MAX`] holds.
+/// The maximum records per frame. Large records are further limited by [`BATCH_BYTES_MAX`].
 pub const BATCH_RECORDS_MAX: usize = 32;
-/// Bytes of the records of one frame: with its other fields it fits a control frame, and a ping
-/// behind it waits for less than half a second at 1 Mbit/s.
+/// The maximum record bytes per frame. The batch fits in a control frame, and delays a ping by less
+/// than half a second at 1 Mbit/s.
 pub const BATCH_BYTES_MAX: usize = 48 * 1024;
-/// Places of one question: the answer has as many parts, each of at most [`ENTRIES_MAX`] entries.
+/// The maximum prefixes per request. The response has one part for each, with at most
+/// [`ENTRIES_MAX`] entries.
 pub const PLACES_MAX: usize = 8;
-/// Entries that a place may hold and still be listed one by one.
+/// The maximum number of entries under a prefix that are listed individually.
 pub const ENTRIES_MAX: usize = 64;
-/// Authors of one question, and of its answer: those of one frame of records.
+/// The maximum authors per request or response, enough for one batch of records.
 pub const AUTHORS_MAX: usize = BATCH_RECORDS_MAX;
-/// Branches of a place.
+/// The tree's branching factor.
 pub const BRANCHES: usize = 16;
-/// Bytes of the records of one payload of the broadcast tree: one of the longest records, or a
-/// dozen short ones. While a tree forms, payloads come several times; larger changes are read once.
+/// The maximum record bytes per broadcast payload: one maximum-size record, or a dozen small ones.
+/// Payloads are duplicated while the tree forms, so larger changes are synced instead.
 pub const PAYLOAD_BYTES_MAX: usize = 4_608;
-/// Payloads that are announced at once.
+/// The maximum number of payloads per announcement.
 pub const IHAVES_MAX: usize = 128;
 
-/// Names a question among those of one asker to one neighbour.
+/// Identifies a request from one node to one neighbour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AskId(pub u32);
 
-/// A message between two neighbours about records.
+/// A record sync message between neighbours.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Gossip {
-    /// An update: records that are new to the sender. It is unsolicited, and may leave some out.
+    /// An unsolicited, possibly incomplete batch of records that are new to the sender.
     Update(List<SignedRecord, BATCH_RECORDS_MAX>),
-    /// The sender's root digests: it has records that it did not send.
+    /// The sender's root digests, signalling that it has records it did not send.
     RootDigests(RootDigests),
-    /// Asks where the two differ, by the sender's own digests of some places.
+    /// Asks the receiver to compare its digests for some prefixes with the sender's.
     Compare {
-        /// The question.
+        /// The request id.
         ask: AskId,
-        /// The class of the records.
+        /// The record class.
         class: RecordClass,
-        /// Places, each with the asker's digest.
+        /// Prefixes, each with the requester's digest.
         places: List<(Prefix, Digest), PLACES_MAX>,
     },
-    /// The answer: what the sender has at each of the places, in their order.
+    /// The response to `Compare`: the sender's contents under each prefix, in order.
     Differ {
-        /// The question.
+        /// The request id.
         ask: AskId,
-        /// The contents of the places.
+        /// One part per prefix.
         parts: List<Part, PLACES_MAX>,
     },
-    /// Send these records.
+    /// Requests records by key.
     Want {
-        /// The question.
+        /// The request id.
         ask: AskId,
-        /// The class; records of others are not sent.
+        /// The record class. Records of other classes are not sent.
         class: RecordClass,
-        /// The records' keys.
+        /// The record keys.
         keys: List<RecordKey, BATCH_RECORDS_MAX>,
     },
-    /// The answer: those of them that the sender has.
+    /// The response to `Want`: the requested records that the sender has.
     Have {
-        /// The question.
+        /// The request id.
         ask: AskId,
         /// The records.
         records: List<SignedRecord, BATCH_RECORDS_MAX>,
     },
-    /// Asks for the credentials of these authors: the sender received records of theirs, and does
-    /// not know them.
+    /// Requests the credentials of unknown authors whose records the sender received.
     Who(List<NodeId, AUTHORS_MAX>),
-    /// The answer: those of them that the sender knows of, each with its proof.
+    /// The response to `Who`: the known authors and their credentials.
     Credentials(List<(NodeId, Credential), AUTHORS_MAX>),
-    /// A message of the broadcast tree of this class, to peers that announce
+    /// A broadcast tree message for this class. Sent only to peers that announce
     /// [`Hello::TREE`](super::control::Hello::TREE).
     Tree(RecordClass, TreeMessage),
 }
 
-/// A message of a broadcast tree. The protocol is that of HyParView (who is whose neighbour in the
-/// tree) and PlumTree (which of them sends payloads, and which only announces them).
+/// A broadcast tree message. HyParView maintains the overlay, and PlumTree decides which links
+/// carry payloads and which carry only announcements.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TreeMessage {
     /// Records that are new to the sender.
     Payload {
-        /// How many nodes have passed them on.
+        /// The hop count.
         hops: u16,
         /// The records.
         records: List<SignedRecord, BATCH_RECORDS_MAX>,
     },
-    /// The sender has received a payload twice: the receiver only announces payloads to it.
+    /// The sender received a duplicate payload, and wants only announcements from now on.
     Prune,
-    /// The receiver sends payloads to the sender from now on.
+    /// The sender wants full payloads from now on.
     Graft {
-        /// A payload that the sender lacks.
+        /// A payload that the sender is missing.
         payload: Option<Digest>,
-        /// The hops of its announcement.
+        /// The hop count from that payload's announcement.
         hops: u16,
     },
-    /// The sender has these payloads, each with its hops.
+    /// Announces payloads that the sender has, each with its hop count.
     IHave(List<(Digest, u16), IHAVES_MAX>),
-    /// The sender wants to be the receiver's neighbour in the tree, or agrees to be.
+    /// Requests or accepts a neighbour link in the tree.
     Neighbor {
-        /// The sender has no other neighbour: the receiver cannot refuse.
+        /// Whether the sender has no other neighbour, in which case the receiver must accept.
         is_alone: bool,
     },
-    /// The sender is not the receiver's neighbour in the tree.
+    /// Ends or declines a neighbour link in the tree.
     Disconnect {
-        /// It may become one later.
+        /// Whether the sender may become a neighbour again later.
         stays: bool,
     },
 }
@@ -121,33 +121,33 @@ pub enum TreeMessage {
 pub struct RootDigests {
     /// The digest of all public records.
     pub public: Digest,
-    /// The digest of all opt-in records; nothing while the node does not share them.
+    /// The digest of all opt-in records, or `None` if the node does not share them.
     pub opt_in: Option<Digest>,
 }
 
-/// What a node has at a place.
+/// A node's contents under a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
-    /// The same as the asker has, or no records that the node shares.
+    /// The contents match the requester's, or the node shares no such records.
     Same,
-    /// Too much to list: the digests of the places below.
+    /// The digests of the child prefixes, when there are too many entries to list.
     Branches(List<Digest, BRANCHES>),
-    /// All of it.
+    /// All entries under the prefix.
     Entries(List<Entry, ENTRIES_MAX>),
 }
 
-/// A register, and which of its records is the newest.
+/// A register and its newest version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Entry {
     /// The register.
     pub key: RecordKey,
     /// The newest record's stamp.
     pub stamp: Stamp,
-    /// And its digest.
+    /// The newest record's digest.
     pub digest: Digest,
 }
 
-/// The first of these records that one frame holds: one at least.
+/// Takes the leading records that fit in one frame, always including the first.
 #[must_use]
 pub fn batch(
     records: impl IntoIterator<Item = SignedRecord>,
@@ -161,7 +161,7 @@ pub fn batch(
     List::truncated(records.into_iter().take_while(fits))
 }
 
-/// All of these records, if one payload holds them.
+/// Returns the records as one payload, or `None` if they do not fit.
 #[must_use]
 pub fn payload(records: &[&SignedRecord]) -> Option<List<SignedRecord, BATCH_RECORDS_MAX>> {
     if records.len() > BATCH_RECORDS_MAX {
@@ -171,28 +171,28 @@ pub fn payload(records: &[&SignedRecord]) -> Option<List<SignedRecord, BATCH_REC
     (payload_bytes(&records) <= PAYLOAD_BYTES_MAX).then_some(records)
 }
 
-/// The bytes of these records on the wire, at most.
+/// An upper bound on the wire size of these records.
 #[must_use]
 pub fn payload_bytes(records: &[SignedRecord]) -> usize {
     records.iter().map(bytes_of).sum()
 }
 
-/// The bytes of a record on the wire, at most.
+/// An upper bound on a record's wire size.
 fn bytes_of(signed: &SignedRecord) -> usize {
-    /// A record without id and value: keys, stamp, signature, lengths.
+    /// A record's overhead besides its id and value: keys, stamp, signature and lengths.
     const REST_BYTES: usize = 192;
     let record = &signed.record;
     REST_BYTES + record.id.len() + record.value.as_ref().map_or(0, |value| value.len())
 }
 
 impl Gossip {
-    /// About how many bytes it takes in a queue.
+    /// The approximate size in bytes, for queue accounting.
     #[must_use]
     pub fn weight(&self) -> usize {
-        /// The frame itself, and each record without its value.
+        /// The overhead per frame and per record, excluding values.
         const FRAME_BYTES: usize = 512;
         const RECORD_BYTES: usize = 512;
-        /// The longest label and name of each of two grants, keys and signatures.
+        /// Two grants with maximum-length labels and names, plus keys and signatures.
         const CREDENTIAL_BYTES: usize = 1_280;
         let records = |records: &[SignedRecord]| -> usize {
             let value = |of: &SignedRecord| of.record.value.as_ref().map_or(0, |v| v.len());
@@ -217,7 +217,8 @@ impl Gossip {
 
 impl Part {
     fn weight(&self) -> usize {
-        /// A part without what it lists, and what numbers take more on the wire than here.
+        /// The overhead per part, plus slack for integers that are larger on the wire than in
+        /// memory.
         const PART_BYTES: usize = 128;
         let listed = match self {
             Self::Same => 0,

@@ -1,5 +1,5 @@
-//! Frames of a job stream: one request, then replies until End or Refused. Cancel is a reset of
-//! the stream: no frame can overtake it.
+//! Frames of a job stream: one request, then replies until End or Refused. A job is cancelled by
+//! resetting the stream, so no frame can overtake the cancellation.
 
 use super::frame::frames;
 use crate::job::{OptionFields, bounded, bounded_prompt};
@@ -14,25 +14,25 @@ use crate::{
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// What the asking side sends: once, first.
+/// The requester's first and only frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobRequest {
     /// A job without options.
     Open(Box<PlainJob>),
-    /// A job with options, for peers that announce [`super::control::Hello::OPTIONS`]: others skip
-    /// it.
+    /// A job with options, for peers that announce [`super::control::Hello::OPTIONS`]. Other peers
+    /// skip it.
     OpenWith(Box<JobWithOptions>),
-    /// A job with media, for peers whose model takes them. The bytes of its files follow the frame.
+    /// A job with media, for peers whose model supports it. The file contents follow the frame.
     OpenWithMedia(Box<MediaJob>),
     /// A job with controls, for peers that announce [`super::control::Hello::CONTROLS`].
     OpenWithControls(Box<ControlledJob>),
-    /// A job that moves a cache, for peers that announce [`super::control::Hello::CACHES`].
+    /// A job with a cache transfer, for peers that announce [`super::control::Hello::CACHES`].
     OpenWithTransfer(Box<(ControlledJob, Transfer)>),
     /// A job with a scope, for peers that announce [`super::control::Hello::SCOPES`].
     OpenWithScope(Box<(ControlledJob, Transfer, Scope)>),
 }
 
-/// Either kind of job with options, and its controls.
+/// A job with options, optional media and controls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControlledJob(JobWithOptions, Option<Files>, Controls);
 
@@ -40,7 +40,7 @@ pub struct ControlledJob(JobWithOptions, Option<Files>, Controls);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobWithOptions(PlainJob, #[serde(with = "OptionFields")] Options);
 
-/// A [`Job`] whose files have no bytes yet.
+/// A [`Job`] with media metadata but no file contents yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MediaJob(JobWithOptions, Files);
 
@@ -52,7 +52,7 @@ fn valid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Media, D::Error> 
     media.ok_or_else(|| D::Error::custom("no job has such files"))
 }
 
-/// A [`Job`] as every node knows it: without options.
+/// A [`Job`] without options, which every release supports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlainJob(#[serde(with = "PlainFields")] Job);
 
@@ -103,7 +103,7 @@ impl From<Box<Job>> for JobRequest {
 }
 
 impl JobRequest {
-    /// The job that is asked for.
+    /// Converts the request into a job.
     #[must_use]
     pub fn into_job(self) -> Box<Job> {
         let (mut transfer, mut scope) = (Transfer::default(), Scope::default());
@@ -133,175 +133,178 @@ impl JobRequest {
     }
 }
 
-/// The job was taken.
+/// The provider accepted the job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accepted {
     /// The attempt.
     pub attempt: u32,
-    /// The digest of the prompt's tokens: a later provider must get the same.
+    /// The digest of the tokenised prompt. A provider that resumes the answer must match it.
     pub prompt: Digest,
-    /// How many tokens the prompt has.
+    /// The prompt length in tokens.
     pub prompt_tokens: u32,
-    /// Which other providers draw the same bytes.
+    /// Identifies which other providers produce identical output.
     pub compute: Compute,
 }
 
-/// The provider has read the prompt's beginning before.
+/// The provider has a prefix of the prompt cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reused {
     /// The attempt.
     pub attempt: u32,
-    /// How many of the prompt's tokens it need not read again.
+    /// The number of prompt tokens reused from the cache.
     pub tokens: u32,
 }
 
-/// How much of this job's prompt the provider has read.
+/// The job's prefill progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// The attempt.
     pub attempt: u32,
-    /// Tokens read so far, including cached and resumed ones.
+    /// Tokens prefilled so far, including cached and resumed ones.
     pub tokens: u32,
 }
 
-/// Part of a tool call that the provider holds back until it is complete. The answer's tokens bring
-/// the whole call later, so any provider can resume the answer.
+/// A fragment of a tool call that the provider is buffering until it is complete. The whole call
+/// follows later as regular tokens, so any provider can resume the answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preview {
     /// The attempt.
     pub attempt: u32,
-    /// Bytes of the call that this attempt has sent before.
+    /// The number of bytes of the call already sent in this attempt.
     pub offset: u32,
-    /// More of the call's JSON, in whole characters.
+    /// The next fragment of the call's JSON, ending on a character boundary.
     #[serde(deserialize_with = "bounded::<_, PREVIEW_BYTES_MAX>")]
     pub text: Text,
 }
 
-/// What the server behind a provider has counted. It replaces the provider's estimates.
+/// Token counts from the provider's upstream server. They replace the provider's estimates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageReport {
     /// The attempt.
     pub attempt: u32,
-    /// The tokens of the whole job.
+    /// Token usage for the whole job.
     pub usage: Usage,
 }
 
-/// The job still runs, or waits.
+/// A heartbeat for a running or queued job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beacon {
     /// The attempt.
     pub attempt: u32,
-    /// Steps of the engine's loop so far. Where the number stands still, so does the engine.
+    /// The engine loop's step count. If it stops increasing, the engine has stalled.
     pub steps: u64,
 }
 
-/// The job has no slot yet: another provider may begin it sooner. After [`Accepted`], it asks for
-/// the answer to be moved.
+/// The job is waiting for a slot, so another provider may start it sooner. After [`Accepted`], this
+/// requests that the answer be moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waits {
     /// The attempt.
     pub attempt: u32,
 }
 
-/// The beacon that a provider sends while it still receives the job: attempts are counted from 1,
-/// and the provider does not know the attempt yet.
+/// The beacon sent while the job is still being received. The attempt number is not yet known, so
+/// it is 0. Real attempts start at 1.
 pub const ARRIVING: Beacon = Beacon {
     attempt: 0,
     steps: 0,
 };
 
-/// The answer ended by itself.
+/// The answer completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct End {
     /// The attempt.
     pub attempt: u32,
-    /// Why.
+    /// The finish reason.
     pub reason: EndReason,
-    /// Tokens of the answer, resumed ones included: a check against a lost frame.
+    /// The answer's token count, including resumed tokens. Detects lost frames.
     pub tokens: u32,
 }
 
-/// The job was not taken, or given up.
+/// The job was rejected or aborted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refused {
     /// The attempt.
     pub attempt: u32,
-    /// Why.
+    /// The reason.
     pub why: Refusal,
 }
 
-/// The asker's person has reached a limit of this provider. [`Refused`] follows, for nodes that
+/// The requesting user has reached a limit at this provider. [`Refused`] follows, for nodes that
 /// skip this frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limited {
     /// The attempt.
     pub attempt: u32,
-    /// Which limit.
+    /// The limit that was reached.
     pub limit: DailyLimit,
 }
 
-/// The provider has a cache of this conversation that another one can copy.
+/// The provider holds a cache of this conversation that another provider can copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keeps {
     /// The attempt.
     pub attempt: u32,
-    /// Where the cache is.
+    /// The device that holds the cache.
     pub device: DeviceId,
 }
 
-/// A follower's copy is over.
+/// A follower has finished copying the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copied {
     /// The attempt.
     pub attempt: u32,
-    /// The tokens that it has brought, prompt included; 0 if the follower has to read instead.
+    /// The number of tokens copied, including the prompt, or 0 if the follower must prefill
+    /// instead.
     pub tokens: u32,
 }
 
-/// The computers that help with the job from now on.
+/// The helpers that compute the job from now on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Helpers {
     /// The attempt.
     pub attempt: u32,
-    /// In the order of their layers.
+    /// The helpers, in layer order.
     pub nodes: List<NodeId, HELPERS_MAX>,
 }
 
-/// What the serving side sends.
+/// A frame from the provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobReply {
-    /// First, unless refused.
+    /// The first reply, unless the job is refused.
     Accepted(Accepted),
     /// The next tokens.
     Tokens(TokenBatch),
-    /// At most 500 ms after the previous reply.
+    /// Sent at most 500 ms after the previous reply.
     Beacon(Beacon),
-    /// Last.
+    /// The final frame of a completed job.
     End(End),
-    /// Last.
+    /// The final frame of a rejected or aborted job.
     Refused(Refused),
-    /// Before any tokens, where some of the prompt is known.
+    /// Sent before any tokens, if part of the prompt is cached.
     Reused(Reused),
-    /// After a beacon, while the job waits; or between tokens, while the provider is paused.
+    /// Sent after a beacon while the job is queued, or between tokens while the provider is paused.
     Waits(Waits),
-    /// First, before a refusal.
+    /// Sent first, before a refusal.
     Limited(Limited),
-    /// Before the last token or the end, for peers that announce [`super::control::Hello::TASKS`].
+    /// Sent before the last token or the end, to peers that announce
+    /// [`super::control::Hello::TASKS`].
     Usage(UsageReport),
-    /// After a beacon, for peers that announce [`super::control::Hello::PROGRESS`].
+    /// Sent after a beacon, to peers that announce [`super::control::Hello::PROGRESS`].
     Progress(Progress),
-    /// Between tokens, for the same peers.
+    /// Sent between tokens, to the same peers as `Progress`.
     Preview(Preview),
-    /// Once, after `Accepted`, for peers that announce [`super::control::Hello::CACHES`].
+    /// Sent once after `Accepted`, to peers that announce [`super::control::Hello::CACHES`].
     Keeps(Keeps),
-    /// Once, after `Accepted` of a follower that names a source.
+    /// Sent once after `Accepted`, by a follower whose job specifies a source.
     Copied(Copied),
-    /// After `Accepted` and each change, for peers that announce [`super::control::Hello::SCOPES`].
+    /// Sent after `Accepted` and on each change, to peers that announce
+    /// [`super::control::Hello::SCOPES`].
     Helpers(Helpers),
 }
 
 impl JobReply {
-    /// The attempt that it belongs to.
+    /// The attempt that this reply belongs to.
     #[must_use]
     pub const fn attempt(&self) -> u32 {
         match self {
@@ -322,13 +325,13 @@ impl JobReply {
         }
     }
 
-    /// Whether nothing follows it.
+    /// Whether this is the stream's final frame.
     #[must_use]
     pub const fn is_last(&self) -> bool {
         matches!(self, Self::End(_) | Self::Refused(_))
     }
 
-    /// About how many bytes it takes in a queue.
+    /// The approximate size in bytes, for queue accounting.
     #[must_use]
     pub fn weight(&self) -> usize {
         const REPLY_BYTES: usize = 64;

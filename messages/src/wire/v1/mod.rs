@@ -1,4 +1,4 @@
-//! Version 1: `docs/internals/protocol.md` describes it and carries the hash of this folder.
+//! Protocol version 1. `docs/internals/protocol.md` specifies it and records this directory's hash.
 
 pub mod actors;
 pub mod control;
@@ -10,9 +10,9 @@ pub mod preface;
 #[cfg(test)]
 mod tests;
 
-/// The protocol's name in the TLS handshake.
+/// The protocol's ALPN identifier.
 pub const ALPN: &[u8] = b"mesh-node/1";
-/// What both ends feed to TLS for the keying material of network tags.
+/// The TLS exporter label for the keying material behind network tags.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-mesh-node-network-tag";
 /// This version's number in a Hello.
 pub const VERSION: u16 = 1;

@@ -1,40 +1,40 @@
-//! The first frame of every stream: which session it belongs to, and what it is for. Frozen: all
-//! versions begin alike.
+//! The first frame of every stream, which identifies its session and purpose. The format is the
+//! same in all versions.
 
 use super::frame::{FrameError, HEADER_BYTES};
 use crate::{Digest, NetworkId};
 
-/// What a stream is for.
+/// The purpose of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// The session's control frames; one per session and link.
     Control,
-    /// Broadcast of records; one per session and link.
+    /// Record broadcasts; one per session and link.
     Gossip,
     /// One job.
     Job,
-    /// Messages of application actors; one per session and link.
+    /// Application actor messages; one per session and link.
     Actors,
-    /// The same in chunks, which may continue on lanes.
+    /// Like `Actors`, but split into chunks that may be spread over lanes.
     WideActors,
-    /// One more lane for one direction of such a stream.
+    /// An additional lane for one direction of a `WideActors` stream.
     Lane,
 }
 
 /// The first 33 bytes of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Preface {
-    /// What the stream is for.
+    /// The stream's purpose.
     pub purpose: Purpose,
-    /// The network, hidden from peers that do not know it already.
+    /// Identifies the network without revealing it to peers that do not already know it.
     pub tag: [u8; 32],
 }
 
 impl Preface {
-    /// Bytes on the wire.
+    /// The encoded size.
     pub const BYTES: usize = 33;
 
-    /// Purpose, then tag.
+    /// Encodes the purpose followed by the tag.
     #[must_use]
     pub fn encode(&self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
@@ -51,7 +51,7 @@ impl Preface {
     }
 
     /// # Errors
-    /// [`FrameError::Malformed`] where the purpose is unknown: the stream is to be reset.
+    /// [`FrameError::Malformed`] if the purpose is unknown. The stream must then be reset.
     pub fn decode(bytes: &[u8; Self::BYTES]) -> Result<Self, FrameError> {
         let purpose = match bytes[0] {
             1 => Purpose::Control,

@@ -1,4 +1,4 @@
-//! The bytes of version 1: these tests define the protocol.
+//! Wire format tests for version 1. They define the protocol.
 
 mod actors;
 mod caches;
@@ -14,7 +14,7 @@ use super::frame::{Frame, FrameError, HEADER_BYTES, Header};
 use serde::Serialize;
 use std::fmt::Debug;
 
-/// Splits a whole frame into kind and body, as a reader of a stream does.
+/// Splits a complete frame into kind and body, as a stream reader would.
 fn split<F: Frame>(frame: &[u8]) -> Result<(u16, &[u8]), FrameError> {
     let (head, body) = frame.split_at(HEADER_BYTES);
     let header = Header::parse(head.try_into().unwrap(), F::BYTES_MAX)?;
@@ -30,7 +30,7 @@ fn encoded(value: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(value).unwrap()
 }
 
-/// A body may have `most` of something, and not one more.
+/// Asserts that a body of size `most` decodes and one of size `most + 1` is rejected.
 #[track_caller]
 fn check_limit<F: Frame + Debug>(kind: u16, most: usize, body_of: impl Fn(usize) -> Vec<u8>) {
     assert!(matches!(F::decode_body(kind, &body_of(most)), Ok(Some(_))));
@@ -38,7 +38,7 @@ fn check_limit<F: Frame + Debug>(kind: u16, most: usize, body_of: impl Fn(usize)
     assert_eq!(longer.err(), Some(FrameError::Malformed { kind }));
 }
 
-/// A small xorshift, so that the cases are the same in every run.
+/// A small xorshift generator that keeps test cases deterministic.
 struct Dice(u64);
 
 impl Dice {

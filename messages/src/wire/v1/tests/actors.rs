@@ -1,4 +1,4 @@
-//! Frames of actor streams.
+//! Tests for actor stream frames.
 
 use crate::wire::latest::actors::*;
 use crate::{ActorName, List};
@@ -23,7 +23,7 @@ fn samples() -> Vec<ActorFrame> {
 }
 
 #[test]
-fn the_bytes_stay_as_they_are() {
+fn actor_frames_match_golden_bytes() {
     let bytes = data_encoding::HEXLOWER.encode(&encode_frames(&samples()).unwrap());
     let golden = [
         "06000000010001016103",
@@ -38,7 +38,7 @@ fn the_bytes_stay_as_they_are() {
 }
 
 #[test]
-fn a_stream_may_be_cut_anywhere_and_unknown_kinds_are_skipped() {
+fn decodes_across_any_split_and_skips_unknown_kinds() {
     let bytes = [
         &[3, 0, 0, 0, 99, 0, 1],
         &encode_frames(&samples()).unwrap()[..],
@@ -55,7 +55,7 @@ fn a_stream_may_be_cut_anywhere_and_unknown_kinds_are_skipped() {
 }
 
 #[test]
-fn the_largest_message_fits_and_no_byte_more() {
+fn enforces_payload_size_limit() {
     let name = ActorName::new(&"n".repeat(32)).unwrap();
     let frames = |more| {
         let payload = Payload(vec![0; FINGERPRINT_BYTES + PAYLOAD_BYTES_MAX + more].into());
@@ -68,7 +68,7 @@ fn the_largest_message_fits_and_no_byte_more() {
 }
 
 #[test]
-fn any_changed_byte_gives_an_error_or_frames_that_can_be_sent_again() {
+fn mutated_frames_are_rejected_or_round_trip() {
     let whole = encode_frames(&samples()).unwrap();
     for (at, byte) in (0..whole.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
         let mut bytes = whole.clone();

@@ -1,4 +1,4 @@
-//! The bytes with which a cache moves.
+//! Wire format tests for cache transfers.
 
 use super::goldens::check;
 use super::*;
@@ -18,7 +18,7 @@ fn hex(value: &impl Serialize) -> String {
 }
 
 #[test]
-fn permits_and_the_replies_about_caches_have_these_bytes() {
+fn permit_and_cache_replies_match_golden_bytes() {
     let permit = ControlFrame::Permit(Box::new(Permit {
         source: SOURCE,
         target: NodeId([3; 32]),
@@ -43,7 +43,7 @@ fn permits_and_the_replies_about_caches_have_these_bytes() {
 }
 
 #[test]
-fn a_job_ends_with_its_transfer() {
+fn transfer_is_encoded_at_end_of_job() {
     let mut job = Box::new(samples::job());
     let (follow, source) = (Some(Follow::Standby), Some(SOURCE));
     job.options.transfer = Transfer { follow, source };
@@ -56,7 +56,7 @@ fn a_job_ends_with_its_transfer() {
 }
 
 #[test]
-fn questions_and_answers_have_these_bytes() {
+fn cache_requests_and_responses_match_golden_bytes() {
     let (format, known) = (Digest([9; 32]), 1);
     let (offset, length) = (300, 4);
     let parts = [

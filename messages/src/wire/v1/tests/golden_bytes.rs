@@ -1,8 +1,8 @@
-//! The bytes themselves: header (length, kind) and body, as hex digits.
+//! Golden frames in hex: header (length, kind) and body.
 
 use super::goldens::Golden;
 
-/// Versions from and to, features, boot: little endian, fixed width.
+/// Minimum and maximum version, features and boot, all fixed-width little-endian.
 pub(super) const HELLO: &str = "010003020b0a0908070605042c01000000000000";
 
 /// Control frames.
@@ -82,7 +82,7 @@ pub(super) const CONTROL: [Golden; 24] = [
     ),
 ];
 
-/// Control frames about records.
+/// Gossip frames.
 pub(super) const GOSSIP: [Golden; 18] = [
     (
         "update",

@@ -1,11 +1,11 @@
-//! Golden bytes of every variant. A test that fails here means that the protocol changed.
+//! Golden tests for every frame variant. A failure here means that the protocol has changed.
 
 use super::golden_bytes::{CONTROL, GOSSIP, HELLO, REPLIES, REQUESTS};
 use super::*;
 use crate::wire::latest::{ControlFrame, Hello, JobReply, JobRequest, Preface, Purpose};
 use data_encoding::HEXLOWER;
 
-/// A name and the hex digits of the whole frame.
+/// A name and the complete frame in hex.
 pub(super) type Golden = (&'static str, &'static str);
 
 #[track_caller]
@@ -22,7 +22,7 @@ pub(super) fn check<F: Frame + PartialEq + Debug>(samples: &[F], goldens: &[Gold
     }
 }
 
-/// A body that ends early, at any byte, or goes on is no frame.
+/// Asserts that a body is rejected if it is truncated at any byte or has trailing bytes.
 #[track_caller]
 fn refuses_other_lengths<F: Frame + Debug>(name: &str, kind: u16, body: &[u8]) {
     let malformed = FrameError::Malformed { kind };
@@ -49,24 +49,24 @@ fn each_kind_has_a_golden<F: Frame>(samples: &[F], last: u16) {
 }
 
 #[test]
-fn control_frames_have_these_bytes() {
+fn control_frames_match_golden_bytes() {
     check(&samples::control(), &[&CONTROL[..], &GOSSIP].concat());
     each_kind_has_a_golden(&samples::control(), 13);
 }
 
 #[test]
-fn job_requests_have_these_bytes() {
+fn job_requests_match_golden_bytes() {
     check(&samples::requests(), &REQUESTS);
 }
 
 #[test]
-fn job_replies_have_these_bytes() {
+fn job_replies_match_golden_bytes() {
     check(&samples::replies(), &REPLIES);
     each_kind_has_a_golden(&samples::replies(), 7);
 }
 
 #[test]
-fn a_hello_is_twenty_frozen_bytes() {
+fn hello_has_fixed_20_byte_encoding() {
     let hello = samples::hello();
     let bytes = encoded(&hello);
     assert_eq!(HEXLOWER.encode(&bytes), HELLO);
@@ -81,7 +81,7 @@ fn a_hello_is_twenty_frozen_bytes() {
 }
 
 #[test]
-fn two_hellos_agree_on_the_highest_version_that_both_know() {
+fn negotiates_highest_common_version() {
     let hello = |version_min, version_max| Hello {
         version_min,
         version_max,
@@ -102,7 +102,7 @@ fn two_hellos_agree_on_the_highest_version_that_both_know() {
 }
 
 #[test]
-fn prefaces_have_these_bytes() {
+fn prefaces_match_golden_bytes() {
     let tag = [9; 32];
     for (purpose, first) in [
         (Purpose::Control, 1),
@@ -126,7 +126,7 @@ fn prefaces_have_these_bytes() {
 }
 
 #[test]
-fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
+fn skips_unknown_kinds_regardless_of_body() {
     for body in [&b""[..], &[0], &[0xff; 100]] {
         for kind in (17..=u16::MAX).chain([0]) {
             assert_eq!(ControlFrame::decode_body(kind, body), Ok(None));
@@ -141,7 +141,7 @@ fn kinds_of_a_later_version_are_skipped_whatever_their_body() {
 }
 
 #[test]
-fn a_request_to_wake_a_member_has_these_bytes() {
+fn wake_frame_matches_golden_bytes() {
     let wake = crate::wire::latest::ControlFrame::Wake(crate::NodeId([1; 32]));
     let golden = format!("220000001000{}", "01".repeat(32));
     check(&[wake], &[("wake", golden.leak())]);

@@ -1,4 +1,4 @@
-//! Frames about records: what they may hold at most, and what is none.
+//! Size limits and malformed input for gossip frames.
 
 use super::*;
 use crate::limits::{CONTROL_FRAME_BYTES_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX};
@@ -16,7 +16,7 @@ use samples::gossip::entry;
 
 const KIND: u16 = 11;
 
-/// A record that takes as many bytes as one may.
+/// A maximum-size record.
 fn largest_record() -> SignedRecord {
     let mut signed = samples::record(None);
     signed.record.id = Label::truncated(&"x".repeat(NAME_BYTES_MAX));
@@ -33,7 +33,7 @@ fn largest_entry() -> Entry {
     }
 }
 
-/// Each variant as large as it may be.
+/// Each variant at its maximum size.
 fn largest() -> [Gossip; 11] {
     let (ask, digest) = (AskId(u32::MAX), Digest([0xff; 32]));
     let records = batch(vec![largest_record(); BATCH_RECORDS_MAX]);
@@ -81,13 +81,13 @@ fn largest() -> [Gossip; 11] {
     ]
 }
 
-/// A body of these fields, the first of them the number of the variant.
+/// Decodes a body built from raw fields. The first field is the variant index.
 fn decode(value: &impl Serialize) -> Result<Option<ControlFrame>, FrameError> {
     ControlFrame::decode_body(KIND, &encoded(value))
 }
 
 #[test]
-fn the_largest_of_each_fits_a_control_frame_and_comes_back() {
+fn largest_variants_fit_in_frame_and_round_trip() {
     for gossip in largest() {
         let frame = ControlFrame::Gossip(Box::new(gossip));
         let bytes = frame.encode().unwrap();
@@ -98,8 +98,8 @@ fn the_largest_of_each_fits_a_control_frame_and_comes_back() {
 }
 
 #[test]
-fn a_record_with_too_long_a_value_does_not_make_a_batch_too_large() {
-    // The reader takes the frame and refuses the record: only the frame's length bounds a value.
+fn oversized_record_is_bounded_only_by_frame_limit() {
+    // Only the frame length bounds a value. The receiver accepts the frame and rejects the record.
     let of = |len: usize| {
         let mut signed = samples::record(None);
         signed.record.value = Some(vec![0; len].into());
@@ -111,7 +111,7 @@ fn a_record_with_too_long_a_value_does_not_make_a_batch_too_large() {
 }
 
 #[test]
-fn in_a_mailbox_each_weighs_at_least_its_bytes() {
+fn mailbox_weight_covers_encoded_size() {
     let all = samples::gossip::all();
     for gossip in largest().into_iter().chain(all) {
         let frame = ControlFrame::Gossip(Box::new(gossip.clone()));
@@ -127,7 +127,7 @@ fn in_a_mailbox_each_weighs_at_least_its_bytes() {
 }
 
 #[test]
-fn a_payload_holds_one_of_the_longest_records_or_some_short_ones() {
+fn payload_fits_one_large_or_several_small_records() {
     let long = largest_record();
     assert!(payload(&[&long]).is_some());
     assert_eq!(payload(&[&long, &long]), None);
@@ -142,7 +142,7 @@ fn check(most: usize, body_of: impl Fn(usize) -> Vec<u8>) {
 }
 
 #[test]
-fn lists_over_their_limit_are_refused() {
+fn rejects_oversized_lists() {
     let (ask, public, digest) = (AskId(1), RecordClass::Public, Digest::default());
     let records = |n| vec![samples::record(None); n];
     check(BATCH_RECORDS_MAX, |n| encoded(&(0_u8, records(n))));
@@ -153,13 +153,13 @@ fn lists_over_their_limit_are_refused() {
     check(BATCH_RECORDS_MAX, |n| {
         encoded(&(4_u8, ask, public, keys(n)))
     });
-    // Of a part's variants 0 is Same, 1 is Branches and 2 is Entries.
+    // Part variants: 0 is Same, 1 is Branches and 2 is Entries.
     check(PLACES_MAX, |n| encoded(&(3_u8, ask, vec![0_u8; n])));
     let branches = |n| vec![(1_u8, vec![digest; n])];
     check(BRANCHES, |n| encoded(&(3_u8, ask, branches(n))));
     let entries = |n| vec![(2_u8, vec![entry(1); n])];
     check(ENTRIES_MAX, |n| encoded(&(3_u8, ask, entries(n))));
-    // Messages of a tree: announcements, and a payload.
+    // Tree messages: announcements, then a payload.
     let announced = |n| vec![(digest, 0_u16); n];
     check(IHAVES_MAX, |n| encoded(&(8_u8, public, 3_u8, announced(n))));
     let of_tree = |n| (8_u8, public, 0_u8, 0_u16, records(n));
@@ -167,7 +167,7 @@ fn lists_over_their_limit_are_refused() {
 }
 
 #[test]
-fn a_list_that_claims_more_than_the_frame_holds_is_refused() {
+fn rejects_list_length_exceeding_frame() {
     for claim in [&[0xff, 0xff, 0xff, 0xff, 0x0f][..], &[0xff; 9], &[0x08]] {
         for head in [&[0][..], &[2, 1, 0], &[3, 1], &[4, 1, 0], &[5, 1]] {
             let body = [head, claim].concat();
@@ -181,9 +181,9 @@ fn a_list_that_claims_more_than_the_frame_holds_is_refused() {
 }
 
 #[test]
-fn variants_that_are_none_are_refused() {
+fn rejects_invalid_variants() {
     let digest = Digest::default();
-    // A seventh of the frame, a third class, a fourth part, and a truth value.
+    // A truncated `Who`, an unknown class, an unknown part and an invalid `Option` tag.
     assert!(decode(&(6_u8, AskId(1))).is_err());
     assert!(decode(&(2_u8, AskId(1), 2_u8, [(); 0].as_slice())).is_err());
     assert!(decode(&(4_u8, AskId(1), 2_u8, [(); 0].as_slice())).is_err());
@@ -193,7 +193,7 @@ fn variants_that_are_none_are_refused() {
 }
 
 #[test]
-fn a_question_about_no_place_is_refused() {
+fn rejects_compare_with_invalid_prefix() {
     let ask = |depth: u8, path: u64| {
         let places = vec![((depth, path), Digest::default())];
         decode(&(2_u8, AskId(1), RecordClass::Public, places))

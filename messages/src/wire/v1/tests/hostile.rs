@@ -1,4 +1,4 @@
-//! Random and damaged bytes.
+//! Fuzz tests with random and corrupted input.
 
 use super::*;
 use crate::wire::latest::{ControlFrame, JobReply, JobRequest, Preface};
@@ -6,7 +6,7 @@ use crate::{Capabilities, NodeId, Ticket};
 
 const CASES: usize = 20_000;
 
-/// A frame that decodes also encodes, and decodes to the same value again.
+/// Asserts that any frame that decodes also round-trips. Returns whether it decoded.
 fn feed<F: Frame + PartialEq + Debug>(kind: u16, body: &[u8]) -> bool {
     let Ok(Some(frame)) = F::decode_body(kind, body) else {
         return false;
@@ -18,7 +18,7 @@ fn feed<F: Frame + PartialEq + Debug>(kind: u16, body: &[u8]) -> bool {
 }
 
 #[test]
-fn random_bytes_are_refused_or_read_and_never_break_anything() {
+fn random_bodies_are_rejected_or_round_trip() {
     let mut dice = Dice(0x1234_5678_9abc_def1);
     let (mut read, mut refused) = (0, 0);
     for _ in 0..CASES {
@@ -40,7 +40,7 @@ fn random_bytes_are_refused_or_read_and_never_break_anything() {
 }
 
 #[test]
-fn damaged_frames_are_refused_or_read_and_never_break_anything() {
+fn corrupted_frames_are_rejected_or_round_trip() {
     let mut dice = Dice(0xfeed_beef_0bad_cafe);
     let control = samples::control();
     let requests = samples::requests();
@@ -71,7 +71,7 @@ fn damage_one<F: Frame + PartialEq + Debug>(dice: &mut Dice, samples: &[F]) {
 }
 
 #[test]
-fn random_heads_values_and_texts_never_break_anything() {
+fn parsers_do_not_panic_on_random_input() {
     let mut dice = Dice(0x0dd_ba11);
     for _ in 0..CASES {
         let bytes = dice.bytes(1_100);

@@ -1,4 +1,4 @@
-//! Headers and lists over their limits, in both directions.
+//! Size limits on headers and lists, for both encoding and decoding.
 
 use super::*;
 use crate::limits::{
@@ -21,7 +21,7 @@ fn header(len: usize, kind: u16) -> [u8; HEADER_BYTES] {
 }
 
 #[test]
-fn a_header_over_the_streams_limit_is_refused_before_anything_is_read() {
+fn rejects_oversized_header_before_reading_body() {
     for max in [
         CONTROL_FRAME_BYTES_MAX,
         JOB_FRAME_BYTES_MAX,
@@ -42,7 +42,7 @@ fn a_header_over_the_streams_limit_is_refused_before_anything_is_read() {
 }
 
 #[test]
-fn a_header_without_room_for_its_kind_is_refused() {
+fn rejects_length_too_short_for_kind() {
     for len in [0, 1] {
         assert_eq!(
             Header::parse(header(len, 5), 100),
@@ -56,7 +56,7 @@ fn a_header_without_room_for_its_kind_is_refused() {
 }
 
 #[test]
-fn a_value_that_would_exceed_the_limit_is_not_encoded() {
+fn oversized_frame_fails_to_encode() {
     let of = |bytes: usize| {
         let prompt = Prompt::Raw(Text(text(bytes)));
         JobRequest::from(Box::new(Job {
@@ -73,14 +73,14 @@ fn a_value_that_would_exceed_the_limit_is_not_encoded() {
     else {
         panic!("{rest:?}")
     };
-    // A prompt's length has a byte less under 2 MiB.
+    // Below 2 MiB, the prompt's length prefix is one byte shorter.
     let fits = (2 << 20) - (len - 1 - JOB_FRAME_BYTES_MAX);
     assert_eq!(of(fits).encode().unwrap().len(), JOB_FRAME_BYTES_MAX + 4);
     assert!(of(fits + 1).encode().is_err());
 }
 
 #[test]
-fn the_largest_job_can_be_resumed_at_its_last_token() {
+fn largest_job_with_full_resume_log_round_trips() {
     let first = PROMPT_BYTES_MAX - (MESSAGES_MAX - 1);
     let messages = (0..MESSAGES_MAX).map(|n| ChatMessage {
         role: Role::Tool,
@@ -102,7 +102,7 @@ fn the_largest_job_can_be_resumed_at_its_last_token() {
 }
 
 #[test]
-fn the_largest_batch_of_tokens_fits_a_reply() {
+fn largest_token_batch_fits_in_reply() {
     let token = TokenPiece {
         id: TokenId(u32::MAX),
         bytes: text(TOKEN_BYTES_MAX),
@@ -116,7 +116,7 @@ fn the_largest_batch_of_tokens_fits_a_reply() {
 }
 
 #[test]
-fn lists_and_texts_over_their_limit_are_refused() {
+fn rejects_oversized_lists_and_strings() {
     let members = |n| encoded(&vec![samples::introduction(); n]);
     check_limit::<ControlFrame>(7, INTRODUCTIONS_MAX, members);
     // Deny::Protocol is variant 6.
@@ -128,7 +128,7 @@ fn lists_and_texts_over_their_limit_are_refused() {
 }
 
 #[test]
-fn prompts_and_resume_logs_over_their_limit_are_refused() {
+fn rejects_oversized_prompts_and_resume_logs() {
     let job = samples::job();
     let said = |len| ChatMessage {
         role: Role::User,
@@ -151,7 +151,7 @@ fn text(len: usize) -> bytes::Bytes {
     vec![b'x'; len].into()
 }
 
-/// A job's fields, its prompt and resumed tokens given apart.
+/// Encodes the sample job with a custom prompt and resume tokens.
 fn job_with(prompt: &impl Serialize, resume: &impl Serialize) -> Vec<u8> {
     let job = samples::job();
     let head = (job.id, job.trace, job.model);
@@ -160,7 +160,7 @@ fn job_with(prompt: &impl Serialize, resume: &impl Serialize) -> Vec<u8> {
 }
 
 #[test]
-fn a_frame_in_a_mailbox_weighs_at_least_its_bytes() {
+fn mailbox_weight_covers_encoded_size() {
     for frame in samples::control() {
         let bytes = frame.encode().unwrap().len();
         assert!(frame.weight() >= bytes, "{frame:?}");
@@ -178,7 +178,7 @@ fn a_frame_in_a_mailbox_weighs_at_least_its_bytes() {
 }
 
 #[test]
-fn a_list_that_claims_more_than_the_frame_holds_is_refused() {
+fn rejects_list_length_exceeding_frame() {
     for claim in [&[0xff, 0xff, 0xff, 0xff, 0x0f][..], &[0xff; 9], &[0x20]] {
         assert!(ControlFrame::decode_body(7, claim).is_err());
         assert!(JobReply::decode_body(2, &[&[1, 2], claim].concat()).is_err());
@@ -187,13 +187,13 @@ fn a_list_that_claims_more_than_the_frame_holds_is_refused() {
 }
 
 #[test]
-fn values_out_of_their_range_are_refused() {
-    // A variant, a truth value and a label that is no text.
+fn rejects_out_of_range_values() {
+    // An unknown variant, an invalid boolean and a label that is not UTF-8.
     assert!(ControlFrame::decode_body(4, &[8]).is_err());
     assert!(ControlFrame::decode_body(10, &[2]).is_err());
     assert!(ControlFrame::decode_body(4, &[6, 1, 0xff]).is_err());
     assert!(JobReply::decode_body(5, &[1, 9]).is_err());
-    // A job whose trace has no id, and one whose span has none.
+    // A job with an all-zero trace id, then one with an all-zero span id.
     let job = samples::job();
     let body = job_with(&job.prompt, &job.resume);
     let trace_at = encoded(&job.id).len();
@@ -203,12 +203,12 @@ fn values_out_of_their_range_are_refused() {
         body[trace_at..][zeros].fill(0);
         assert!(JobRequest::decode_body(1, &body).is_err());
     }
-    // A number over 64 bits.
+    // A varint that overflows 64 bits.
     assert!(ControlFrame::decode_body(5, &[0xff; 10]).is_err());
 }
 
 #[test]
-fn a_jobs_frame_names_its_files_without_their_bytes_and_within_their_limit() {
+fn media_frame_omits_contents_and_limits_file_count() {
     use crate::{Attachment, Media, MediaKind};
     let read = |kinds: &[MediaKind]| {
         let [plain, ..] = super::samples::requests();
@@ -233,10 +233,10 @@ fn a_jobs_frame_names_its_files_without_their_bytes_and_within_their_limit() {
 }
 
 #[test]
-fn only_a_job_with_controls_takes_the_frame_that_released_nodes_cannot_read() {
+fn uses_controls_frame_only_when_needed() {
     let [plain, ..] = super::samples::requests();
     let mut job = plain.into_job();
-    // Neither changes an answer.
+    // Neither setting affects the output.
     (
         job.options.controls.repeat_last_n,
         job.options.controls.xtc.threshold_e6,

@@ -1,4 +1,4 @@
-//! One value of every variant, and of every variant inside it.
+//! Sample values for every variant, including nested ones.
 
 pub(super) mod gossip;
 
@@ -39,7 +39,7 @@ pub(super) fn record(value: Option<&'static [u8]>) -> SignedRecord {
     SignedRecord::new(record, Signature::from_bytes(&[8; 64]))
 }
 
-/// A record of the other class, deleted.
+/// A deleted opt-in record.
 pub(super) fn revocation() -> SignedRecord {
     let mut revocation = record(None);
     revocation.record.class = RecordClass::OptIn;

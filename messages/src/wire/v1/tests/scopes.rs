@@ -1,4 +1,4 @@
-//! Job frame 6 and reply 14, and what a scope means for a split model.
+//! Tests for scoped jobs (request 6), `Helpers` (reply 14) and split-model audiences.
 
 use super::samples::job;
 use crate::ports::engine::{Command, Event};
@@ -19,7 +19,7 @@ fn scoped() -> Box<Job> {
 }
 
 #[test]
-fn a_scope_and_helpers_have_the_bytes_that_the_protocol_names() {
+fn scope_and_helpers_match_documented_encoding() {
     let request = JobRequest::from(scoped());
     let bytes = request.encode().unwrap();
     assert_eq!(bytes[HEADER_BYTES - 2..HEADER_BYTES], [6, 0]);
@@ -36,7 +36,7 @@ fn a_scope_and_helpers_have_the_bytes_that_the_protocol_names() {
 }
 
 #[test]
-fn passes_keep_the_audience_of_a_job_until_the_engine_has_read_its_end() {
+fn job_audience_applies_until_engine_confirms_end() {
     let (mut audiences, stepped) = (Audiences::default(), Event::Stepped(Vec::new()));
     audiences.on_command(&Command::Begin(scoped()));
     audiences.on_command(&Command::Step(vec![job().id]));

@@ -1,11 +1,11 @@
-//! One frame of every variant of [`Gossip`].
+//! Sample frames for every [`Gossip`] variant.
 
 use super::{record, revocation};
 use crate::tests::place;
 use crate::wire::latest::{AskId, ControlFrame, Entry, Gossip, Part, RootDigests, TreeMessage};
 use crate::{Credential, Digest, Kind, Label, List, NodeId, Prefix, RecordClass, RecordKey, Stamp};
 
-/// The register of the sample record.
+/// The sample record's key.
 fn register() -> RecordKey {
     RecordKey::of(Kind::CAPABILITIES, NodeId([6; 32]), "x")
 }
@@ -61,7 +61,7 @@ pub(in crate::wire::v1::tests) fn all() -> Vec<Gossip> {
     ]
 }
 
-/// One of every tree message.
+/// A sample of each tree message.
 fn of_trees() -> [Gossip; 6] {
     let (hops, digest) = (300, Digest([9; 32]));
     let payload = Some(digest);
@@ -77,7 +77,7 @@ fn of_trees() -> [Gossip; 6] {
     messages.map(|message| Gossip::Tree(RecordClass::Public, message))
 }
 
-/// The same as control frames.
+/// All samples, wrapped in control frames.
 pub(super) fn frames() -> impl Iterator<Item = ControlFrame> {
     let framed = |gossip| ControlFrame::Gossip(Box::new(gossip));
     all().into_iter().chain(of_trees()).map(framed)
