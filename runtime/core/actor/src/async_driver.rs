@@ -1,5 +1,5 @@
-//! Drivers that work on many requests at once: each request is a future. This crate only gives
-//! them their types. A node runs them on tokio, and the simulator polls them itself.
+//! Drivers that handle requests concurrently, one future per request. This crate only defines the
+//! types. A node runs the futures on tokio, and the simulator polls them itself.
 
 use crate::payload::{decode, encode};
 use crate::streams::ITEM;
@@ -13,38 +13,39 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Requests of one driver at once. Each may have one item on its way: 64 MiB of the largest.
+/// The maximum concurrent requests per driver. Each may have one item in flight, up to 64 MiB in
+/// total.
 pub const TASKS_MAX: usize = 256;
 
-/// A future of any type.
+/// A boxed, type-erased future.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A driver's function, for encoded messages.
+/// A type-erased driver function that operates on encoded messages.
 pub type Handler = Box<dyn FnMut(&Payload, Arc<dyn TaskHost>) -> Result<Work, Error> + Send>;
 
-/// The future of one request, with its encoded reply.
+/// A request's future, which resolves to the encoded reply.
 pub type Work = BoxFuture<'static, Result<Payload, Error>>;
 
-/// What runs a task: a node, or the simulator.
+/// The environment that runs a task: a node or the simulator.
 pub trait TaskHost: Send + Sync {
-    /// Sends an item, and waits until the asker has taken it. It does not fail.
+    /// Sends an item and waits until the caller has consumed it. Never fails.
     fn send(&self, item: Payload) -> BoxFuture<'_, Result<(), Error>>;
-    /// Waits.
+    /// Sleeps for `time`.
     fn sleep(&self, time: Duration) -> BoxFuture<'_, ()>;
 }
 
-/// An asynchronous function from `M` to `R`, which may send items of the type `I` meanwhile.
-/// [`Registration::async_driver`](crate::Registration::async_driver) registers one.
+/// An async function from `M` to `R` that may stream items of type `I` while it runs. Register one
+/// with [`Registration::async_driver`](crate::Registration::async_driver).
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct AsyncDriver<M, R, I = ()>(PhantomData<fn(M, I) -> R>);
 
-/// One request at an [`AsyncDriver`]. Its future is dropped when the asker cancels, times out or
-/// ends.
+/// An in-flight request to an [`AsyncDriver`]. Its future is dropped if the caller cancels, times
+/// out or exits.
 pub struct Task<I = ()>(Arc<dyn TaskHost>, PhantomData<fn(I)>);
 
 impl<I: Data> Task<I> {
-    /// Sends the asker an item, and waits until it has taken that.
+    /// Sends an item to the caller and waits until it has been consumed.
     #[must_use = "the item is sent only if this is awaited"]
     pub fn send(&mut self, item: I) -> BoxFuture<'_, Result<(), Error>> {
         match encode(ITEM, &item) {
@@ -53,7 +54,7 @@ impl<I: Data> Task<I> {
         }
     }
 
-    /// Waits. In the simulator this takes virtual time.
+    /// Sleeps for `time`, which is virtual in the simulator.
     #[must_use = "it waits only if it is awaited"]
     pub fn sleep(&self, time: Duration) -> BoxFuture<'_, ()> {
         self.0.sleep(time)
@@ -79,7 +80,8 @@ impl<M: Data, R: Data, I: Data> AsyncDriver<M, R, I> {
     }
 }
 
-/// This gives references and asks their types. The function does the work.
+/// This impl only supplies the types for references and asks. The registered function does the
+/// work.
 impl<M: Data, R: Data, I: Data> Actor for AsyncDriver<M, R, I> {
     type Message = M;
     type Reply = R;

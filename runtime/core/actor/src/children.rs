@@ -1,8 +1,9 @@
-//! An actor's children: spawning and stopping them, and learning of their ends.
+//! Spawning and stopping child actors, and observing their exits.
 //!
-//! The supervisor reports an end directly, while messages take the way through the exchange. So an
-//! end waits for a flush of the exchange, and the parent gets it after the child's last message. A
-//! stop is a message too. If it may be lost, the supervisor stops the child instead.
+//! The supervisor reports exits directly, but messages travel through the exchange. An exit is
+//! therefore held until the exchange is flushed, so that the parent sees it after the child's last
+//! message. A stop request is also a message. If it may have been lost, the supervisor stops the
+//! child instead.
 
 use crate::context::SAVED;
 use crate::payload::encode;
@@ -15,26 +16,26 @@ use std::any::type_name;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Ends that one step handles, so that it stays short.
+/// The maximum number of exits handled per step, to keep steps short.
 const FLUSHED_AT_ONCE: usize = 1_024;
 
-/// What happens when a child fails.
+/// A child's restart policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Restart {
-    /// It begins again with the state that it was spawned with, after a growing wait.
+    /// Restart from the initial state, with backoff.
     #[default]
     OnFailure,
-    /// It is gone.
+    /// Do not restart.
     Never,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Children {
-    /// Each with the id of its spawn, until it is asked to stop.
+    /// Each child's spawn id, cleared once the child is asked to stop.
     all: BTreeMap<ActorName, Option<u64>>,
     pending: VecDeque<(ActorName, End)>,
-    /// The flush that is under way, and how many of `pending` wait for it.
+    /// The id of the flush in progress, and how many `pending` exits it covers.
     flush: Option<(u64, usize)>,
 }
 
@@ -45,13 +46,13 @@ pub(crate) enum End {
 }
 
 impl<A: Actor> Context<A> {
-    /// Starts a child that begins with this state, and restarts when it fails. The registration
-    /// must name its type. It ends with this incarnation at the latest.
+    /// Spawns a child with this initial state, to be restarted on failure. Its type must be listed
+    /// in the registration. It does not outlive this incarnation.
     pub fn spawn<B: Actor>(&mut self, key: &str, state: &B) -> Result<ActorRef<B>, Error> {
         self.spawn_with(key, state, Restart::OnFailure)
     }
 
-    /// The same with a restart policy.
+    /// Like `spawn`, with an explicit restart policy.
     pub fn spawn_with<B: Actor>(
         &mut self,
         key: &str,
@@ -89,19 +90,19 @@ impl<A: Actor> Context<A> {
         Ok(Name::of(name).at(self.node()))
     }
 
-    /// The child with this key, until [`Event::ChildEnded`].
+    /// Looks up a child by key. It remains available until [`Event::ChildEnded`].
     #[must_use]
     pub fn child<B>(&self, key: &str) -> Option<ActorRef<B>> {
         let name = self.seed.name.child(key).ok()?;
         (self.children.all.contains_key(&name)).then(|| Name::of(name).at(self.node()))
     }
 
-    /// The keys of its children, in order.
+    /// The keys of this actor's children, in sorted order.
     pub fn children(&self) -> impl Iterator<Item = &str> {
         self.children.all.keys().filter_map(ActorName::key)
     }
 
-    /// Stops a child after the messages that this actor has sent it. What it has saved stays.
+    /// Stops a child once it has handled this actor's earlier messages. Its saved state is kept.
     pub fn stop_child(&mut self, key: &str) {
         if let Ok(name) = self.seed.name.child(key)
             && let Some(id) = self.children.all.get_mut(&name).and_then(Option::take)
@@ -111,30 +112,30 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// Ends this actor for good, once what it has saved and sent has left. This is its last step.
-    /// A child fails instead if an actor of its node has no room for its last tells.
+    /// Stops this actor permanently after this step, once its writes and messages are flushed. A
+    /// child fails instead if its final tells to a local actor are rejected for lack of capacity.
     pub const fn stop(&mut self) {
         self.is_stopping = true;
     }
 
-    /// The key by which its parent has spawned it.
+    /// The key that this actor was spawned with, if it is a child.
     #[must_use]
     pub fn key(&self) -> Option<&str> {
         self.seed.name.key()
     }
 
-    /// The actor that has spawned it, which has the type `P`.
+    /// This actor's parent, of type `P`.
     #[must_use]
     pub fn parent<P>(&self) -> Option<ActorRef<P>> {
         Some(Name::of(self.seed.name.parent()?).at(self.node()))
     }
 
-    /// Whether it is this actor's place to spawn that one.
+    /// Whether `actor` is addressed as a direct child of this actor.
     pub(crate) fn is_parent_of(&self, actor: ActorId) -> bool {
         actor.name.parent() == Some(self.seed.name) && actor.node == self.node()
     }
 
-    /// Has the supervisor stop a child, if that was asked to stop.
+    /// Stops a child through the supervisor, if it was already asked to stop.
     fn force_stop(&mut self, name: ActorName) {
         if self.children.all.get(&name) == Some(&None) {
             (self.effects).push(Effect::Stop(Address::App(name), How::Drain));
@@ -147,7 +148,7 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// Takes an end that has waited for a flush.
+    /// Handles a child exit that was held for a flush.
     pub(crate) fn on_child_end(&mut self, name: ActorName, end: End) -> Event {
         let node = self.node();
         let id = ActorId { node, name };
@@ -190,7 +191,8 @@ impl Children {
         self.flush = Some((id, self.pending.len().min(FLUSHED_AT_ONCE)));
     }
 
-    /// What has waited for the flush with this id, or for any if the exchange is down.
+    /// Returns the exits held for the flush `id`. `None` matches any flush, for when the exchange
+    /// is down.
     pub(crate) fn end_flush(&mut self, id: Option<u64>) -> Vec<(ActorName, End)> {
         let flush = self.flush.take_if(|(of, _)| id.is_none_or(|id| id == *of));
         let count = flush.map_or(0, |(_, count)| count);

@@ -1,4 +1,4 @@
-//! All that an actor can do in a step.
+//! The API available to an actor during a step.
 
 mod reach;
 
@@ -17,53 +17,55 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Open asks, timers and chats together. As many messages fit the actor's mailbox.
+/// The limit on pending asks, timers and chats combined. It equals the mailbox capacity.
 const OPEN_MAX: usize = 4_096;
-/// Open chats: a request for each slot of a large GPU. Each costs the node an actor.
+/// The limit on concurrent chats: one per slot of a large GPU. Each needs its own actor.
 const CHATS_MAX: usize = 64;
-/// Watched actors and groups.
+/// The limit on watched actors and groups.
 const WATCHES_MAX: usize = 4_096;
-/// Events that are searched for a duplicate. The loss of many children must not take their square.
+/// How many recent events are checked for duplicates. Keeps the loss of many children from taking
+/// quadratic time.
 const LOOK_BACK: usize = 256;
-/// Saved values have no version but their type's fingerprint.
+/// Saved values are versioned only by their type fingerprint.
 pub const SAVED: u32 = 0;
 
-/// An actor's way to other actors, models, timers and its disk. What it does here takes effect when
-/// the step has succeeded, and after what it has saved is durable.
+/// An actor's handle to other actors, models, timers and storage. Effects are applied only after
+/// the step succeeds and its writes are durable.
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Context<A: Actor> {
     pub(crate) seed: app::Seed,
     pub(crate) now: Now,
     entropy: Entropy,
-    /// The last id. They begin at random, so a reply to an earlier incarnation matches nothing.
+    /// The last id issued. Ids start at a random value, so replies to an earlier incarnation never
+    /// match.
     last_id: u64,
     pub(crate) nodes: Nodes,
     pub(crate) members: Members,
     pub(crate) watches_members: bool,
     pub(crate) storage: Storage,
     open: BTreeMap<u64, Open<A::Tag>>,
-    /// The entries of `open`, by the time at which they end.
+    /// The ids in `open`, ordered by deadline.
     due: BTreeSet<(Mono, u64)>,
     chats: usize,
     watched: BTreeSet<ActorId>,
     groups: BTreeSet<ActorName>,
-    /// The actors that were sent a tell since they came up.
+    /// Actors that have been sent a tell since they came up.
     told: BTreeSet<ActorId>,
-    /// Events that the actor has yet to get.
+    /// Events waiting to be delivered to the actor.
     pub(crate) events: VecDeque<Event>,
     pub(crate) children: Children,
-    /// The types that it may spawn.
+    /// The child types that the actor may spawn.
     #[serde(skip)]
     pub(crate) kinds: Arc<[&'static str]>,
     pub(crate) is_stopping: bool,
-    /// What a step does before its messages, those messages, and what it does after them.
+    /// A step's output, in order: early effects, outgoing messages and late effects.
     pub(crate) effects: Vec<Effect>,
     pub(crate) outgoing: Vec<(NodeId, Envelope)>,
     pub(crate) late_effects: Vec<Effect>,
 }
 
-/// A timer, an ask or a chat that has not ended.
+/// A pending timer, ask or chat.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Open<T> {
     until: Mono,
@@ -75,10 +77,10 @@ pub(crate) struct Open<T> {
 pub(crate) enum Kind {
     Timer,
     Ask(ActorId),
-    /// An ask that is known to get no reply. It is due at once.
+    /// An ask that has already failed. It is due immediately.
     Failed(ActorId, Error),
     Chat,
-    /// A chat that is known to get no answer. It is due at once.
+    /// A chat that has already failed. It is due immediately.
     Interrupted,
 }
 
@@ -89,25 +91,25 @@ impl<A: Actor> Context<A> {
         self.seed.me
     }
 
-    /// The time since the node started. It never goes back, and stands still during a step.
+    /// The time since the node started. It is monotonic, and constant within a step.
     #[must_use]
     pub const fn uptime(&self) -> Duration {
         Duration::from_micros(self.now.mono.0)
     }
 
-    /// The time since 1970 by this computer's clock, which may be wrong and may jump.
+    /// The system time since the Unix epoch, which may be wrong and may jump.
     #[must_use]
     pub const fn unix_time(&self) -> Duration {
         Duration::from_micros(self.now.wall.0)
     }
 
-    /// A random number. In the simulator it follows from the seed.
+    /// Returns a random number. In the simulator, it is determined by the seed.
     pub fn random(&mut self) -> u64 {
         self.entropy.number()
     }
 
-    /// Sends a message that expects no reply. The error is about the message itself. If it cannot
-    /// be delivered, [`Event::SendFailed`] follows.
+    /// Sends a one-way message. An error means that the message could not be encoded. Delivery
+    /// failures are reported as [`Event::SendFailed`].
     pub fn tell<B: Actor>(&mut self, to: ActorRef<B>, message: &B::Message) -> Result<(), Error> {
         let (to, payload) = (to.id(), encode(B::VERSION, message)?);
         match self.check(to) {
@@ -120,8 +122,8 @@ impl<A: Actor> Context<A> {
         Ok(())
     }
 
-    /// Sends a message that expects a reply. Unless this returns an error, [`Actor::on_reply`] is
-    /// called once with the tag, within the timeout.
+    /// Sends a request. On success, [`Actor::on_reply`] is called exactly once with `tag`, within
+    /// the timeout.
     pub fn ask<B: Actor>(
         &mut self,
         to: ActorRef<B>,
@@ -132,7 +134,7 @@ impl<A: Actor> Context<A> {
         self.begin_ask(to, message, timeout, tag).map(drop)
     }
 
-    /// Replies to an ask. It does nothing for a tell. The asker gets only the first reply.
+    /// Replies to an ask, or does nothing for a tell. Only the first reply is delivered.
     pub fn reply(&mut self, to: &Sender<A::Reply>, reply: &A::Reply) -> Result<(), Error> {
         if let Some(id) = to.ask {
             self.send(to.actor, Body::Reply(id, encode(A::VERSION, reply)?));
@@ -140,21 +142,21 @@ impl<A: Actor> Context<A> {
         Ok(())
     }
 
-    /// Asks a model, on whichever node serves it best. Unless this returns an error,
-    /// [`Actor::on_answer`] is called once with the tag, within the timeout.
+    /// Sends a chat request to the best available provider. On success, [`Actor::on_answer`] is
+    /// called exactly once with `tag`, within the timeout.
     pub fn chat(&mut self, chat: Chat, timeout: Duration, tag: A::Tag) -> Result<(), Error> {
         let id = self.begin_chat(timeout, tag)?;
         self.tell_gateway(gateway::Command::Chat(self.seed.name, id, chat.into()));
         Ok(())
     }
 
-    /// Has [`Actor::on_timer`] called with the tag after this time.
+    /// Schedules a call to [`Actor::on_timer`] with `tag` after `time`.
     pub fn after(&mut self, time: Duration, tag: A::Tag) -> Result<(), Error> {
         self.begin(Kind::Timer, time, tag).map(drop)
     }
 
-    /// Asks for one [`Event::Down`], when the actor ends or its node is lost. It follows at once if
-    /// the actor cannot be reached.
+    /// Requests a single [`Event::Down`] when the actor exits or its node is lost. The event fires
+    /// immediately if the actor is unreachable.
     pub fn watch<B>(&mut self, actor: ActorRef<B>) -> Result<(), Error> {
         self.check_watches()?;
         let id @ ActorId { node, name: target } = actor.id();
@@ -172,21 +174,21 @@ impl<A: Actor> Context<A> {
         Ok(())
     }
 
-    /// Ends a watch.
+    /// Cancels a watch.
     pub fn unwatch<B>(&mut self, actor: ActorRef<B>) {
         self.watched.remove(&actor.id());
     }
 
-    /// The actors of this name that can be reached now, on this node too, in the order of their
-    /// nodes' ids. A child sees no groups.
+    /// The currently reachable actors with this name, including the local one, sorted by node id.
+    /// Children cannot see groups.
     #[must_use]
     pub fn group<B>(&self, name: Name<B>) -> Vec<ActorRef<B>> {
         let nodes = self.nodes.with(name.untyped());
         nodes.map(|node| name.at(node)).collect()
     }
 
-    /// Asks for [`Event::Up`] for each actor of the group, now and later, and for [`Event::Down`]
-    /// when one leaves it.
+    /// Subscribes to [`Event::Up`] for each current and future actor in the group, and to
+    /// [`Event::Down`] when one leaves.
     pub fn watch_group<B>(&mut self, name: Name<B>) -> Result<(), Error> {
         self.check_watches()?;
         if self.seed.name.is_child() {
@@ -199,42 +201,42 @@ impl<A: Actor> Context<A> {
         Ok(())
     }
 
-    /// Asks for [`Event::Members`], soon and after each change. Until then none is known. A child
-    /// that calls this fails.
+    /// Subscribes to [`Event::Members`], sent shortly after this call and on every change. The
+    /// member list is empty until then. Calling this from a child fails the child.
     pub const fn watch_members(&mut self) {
         self.watches_members = true;
     }
 
-    /// The other computers in its networks.
+    /// The other computers in the actor's networks.
     #[must_use]
     pub const fn members(&self) -> &Members {
         &self.members
     }
 
-    /// Saves a value under a key. All that one step saves and deletes becomes durable together.
+    /// Saves a value under a key. All saves and deletes in one step are committed atomically.
     pub fn save<T: Data>(&mut self, key: &str, value: &T) -> Result<(), Error> {
         self.storage
             .put(key, encode(SAVED, value)?, A::STORAGE_BYTES)
     }
 
-    /// Whether the last write has failed. This needs [`Actor::RETRIES_WRITES`].
+    /// Whether the last write failed. Requires [`Actor::RETRIES_WRITES`].
     #[must_use]
     pub const fn is_unsaved(&self) -> bool {
         self.storage.is_unsaved
     }
 
-    /// The value of a key. One that was saved as another type is [`Error::Incompatible`].
+    /// Loads a key's value. Returns [`Error::Incompatible`] if it was saved as a different type.
     pub fn load<T: Data>(&self, key: &str) -> Result<Option<T>, Error> {
         let value = self.storage.get(key);
         value.map(|value| decode(SAVED, value)).transpose()
     }
 
-    /// Deletes the value of a key, if there is one.
+    /// Deletes a key, if present.
     pub fn delete(&mut self, key: &str) {
         self.storage.delete(key);
     }
 
-    /// The keys that have a value, in order.
+    /// The stored keys, in sorted order.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.storage.keys()
     }
@@ -310,7 +312,7 @@ impl<A: Actor> Context<A> {
         self.outgoing.push((node, Envelope { from, to, body }));
     }
 
-    /// Queues an event, unless it would say nothing new.
+    /// Queues an event unless it is a duplicate.
     pub(crate) fn notify(&mut self, event: Event) {
         let mut recent = self.events.iter().rev().take(LOOK_BACK);
         let is_queued = matches!(event, Event::SendFailed(..)) && recent.any(|it| *it == event);
@@ -334,7 +336,7 @@ impl<A: Actor> Context<A> {
         Ok(id)
     }
 
-    /// Ends what has this id, if it is of this kind, and returns its tag.
+    /// Removes the pending entry `id` if its kind matches, and returns its tag.
     pub(crate) fn end(&mut self, id: u64, kind: Kind) -> Option<A::Tag> {
         self.open.get(&id).filter(|open| open.kind == kind)?;
         let open = self.open.remove(&id)?;
@@ -343,14 +345,14 @@ impl<A: Actor> Context<A> {
         Some(open.tag)
     }
 
-    /// Ends the first timer, ask or chat that is due.
+    /// Removes the earliest timer, ask or chat that is due.
     pub(crate) fn take_due(&mut self) -> Option<(u64, Kind, A::Tag)> {
         let (_, id) = *self.due.first().filter(|(at, _)| *at <= self.now.mono)?;
         let kind = self.open.get(&id)?.kind;
         Some((id, kind, self.end(id, kind)?))
     }
 
-    /// Makes what has this id due at once, as another kind.
+    /// If entry `id` has kind `from`, changes it to `to` and makes it due immediately.
     pub(crate) fn fail(&mut self, id: u64, from: Kind, to: Kind) {
         if let Some(open) = self.open.get_mut(&id).filter(|open| open.kind == from) {
             self.due.remove(&(open.until, id));
@@ -359,7 +361,7 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// The same for all of one kind.
+    /// Applies `fail` to every entry of kind `from`.
     pub(crate) fn fail_all(&mut self, from: Kind, to: Kind) {
         let such = self.open.iter().filter(|(_, open)| open.kind == from);
         for id in Vec::from_iter(such.map(|(id, _)| *id)) {
@@ -386,10 +388,10 @@ impl<A: Actor> Context<A> {
     }
 }
 
-/// The instant after a wait of any length.
+/// Adds a duration of any length to `now`, without overflowing.
 #[must_use]
 pub fn later(now: Mono, time: Duration) -> Mono {
-    // Half of the range is 290,000 years, and leaves the hosts room for their own sums.
+    // Half the range is 290,000 years, and leaves headroom for the hosts' own arithmetic.
     let time = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     now + Micros(time.min(u64::MAX / 2))
 }
@@ -400,7 +402,7 @@ impl<A: Actor> fmt::Debug for Context<A> {
     }
 }
 
-/// How an ask has ended.
+/// The outcome of an ask.
 #[derive(Clone, Debug)]
 pub struct Reply {
     pub(crate) from: ActorId,
@@ -414,7 +416,7 @@ impl Reply {
         self.from
     }
 
-    /// The reply of an actor of the type `B`, or why there is none.
+    /// Decodes the reply from an actor of type `B`, or returns the failure.
     pub fn read<B: Actor>(&self) -> Result<B::Reply, Error> {
         decode(B::VERSION, self.result.as_ref().map_err(|why| *why)?)
     }

@@ -1,4 +1,4 @@
-//! Drivers: functions that do what an actor must not, such as reading files.
+//! Drivers: functions that perform work forbidden to actors, such as file I/O.
 
 use crate::payload::{decode, encode};
 use crate::{Actor, Context, Data, Error, Failure, Outcome, Sender};
@@ -6,11 +6,11 @@ use messages::wire::latest::actors::Payload;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A driver's function, for encoded messages.
+/// A type-erased driver function that operates on encoded messages.
 pub type Function = Box<dyn FnMut(&Payload) -> Result<Payload, Error> + Send>;
 
-/// A function from `M` to `R` that may block. Actors ask it as they ask each other.
-/// [`Registration::driver`](crate::Registration::driver) registers one.
+/// A function from `M` to `R` that may block. Actors call it with an ask, like any other actor.
+/// Register one with [`Registration::driver`](crate::Registration::driver).
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Driver<M, R> {
@@ -29,7 +29,7 @@ impl<M: Data, R: Data> Driver<M, R> {
     }
 }
 
-/// Only the simulator runs these steps. A node gives the function a thread.
+/// Only the simulator uses this impl. A real node runs the function on a thread.
 impl<M: Data, R: Data> Actor for Driver<M, R> {
     type Message = M;
     type Reply = R;

@@ -1,4 +1,4 @@
-//! Why a message is not handled, and why an actor fails.
+//! Messaging errors and actor failures.
 
 use messages::InvalidName;
 use messages::app::Loss;
@@ -6,23 +6,23 @@ use messages::wire::latest::actors::Rejection;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Why a message was not handled or got no reply, or why a value was not saved or loaded.
+/// An error from sending a message, awaiting a reply, or saving or loading a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Not delivered.
+    /// The message was not delivered.
     #[error("no such actor runs on that node, or it is not shared with this network")]
     NoActor,
-    /// Not delivered.
+    /// The message was not delivered.
     #[error("the node is not connected, or has no actors in this network")]
     Unreachable,
-    /// Not delivered.
+    /// The message was not delivered.
     #[error("the actor's mailbox is full")]
     MailboxFull,
-    /// Not delivered.
+    /// The message was not delivered.
     #[error("too many messages are waiting to be sent")]
     Busy,
-    /// The message was not handled, or its reply or a saved value cannot be read.
+    /// The message was not handled, or a reply or saved value could not be decoded.
     #[error("the value was written with another version of its type")]
     Incompatible,
     /// The message may have been handled.
@@ -31,7 +31,7 @@ pub enum Error {
     /// The message may have been handled.
     #[error("the connection to the actor's node was lost")]
     NodeLost,
-    /// The message may have been handled, or may still be.
+    /// The message may have been handled, or may be handled later.
     #[error("no reply came in time")]
     Timeout,
     /// Nothing was sent or saved.
@@ -58,13 +58,13 @@ pub enum Error {
     /// Nothing was spawned.
     #[error("the child's type is not registered: add `.child::<TYPE>()` to the registration")]
     NotRegistered,
-    /// Nothing is watched.
+    /// No watch was registered.
     #[error("a child cannot watch groups or members: let its parent do that")]
     NotForChildren,
 }
 
 impl Error {
-    /// Whether messages that were on their way may have been handled.
+    /// Whether in-flight messages may have been handled.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_loss(self) -> bool {
@@ -95,15 +95,16 @@ impl From<Rejection> for Error {
     }
 }
 
-/// How a step ends.
+/// The result of a step.
 pub type Outcome = Result<(), Failure>;
 
-/// Ends an incarnation. `?` makes one of any error. Its text goes to the log and the console.
+/// An error that ends an incarnation. `?` converts any error into it. The message appears in the
+/// log and the console.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure(pub(crate) String);
 
 impl Failure {
-    /// A failure with this text.
+    /// Creates a failure with the given message.
     pub fn new(why: impl fmt::Display) -> Self {
         Self(why.to_string())
     }

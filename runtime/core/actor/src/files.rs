@@ -1,11 +1,11 @@
-//! The node's driver for files of any size, which go from disk to disk.
+//! The node's driver for disk-to-disk transfers of files of any size.
 //!
-//! Messages between actors are too small and too slow for that. One actor shares a file with one
-//! member under a random key, and tells the key to an actor there. That actor has its own driver
-//! copy the file. The bytes take the connection of model copies: in verified pieces, and with
-//! pauses while the sender computes answers.
+//! Actor messages are too small and slow for this. The sender shares a file with one member under a
+//! random key, and sends the key to an actor on that member, whose own driver copies the file. The
+//! data uses the model transfer connection, in verified pieces, and pauses while the sender is
+//! generating answers.
 //!
-//! The driver remembers nothing but the copied bytes. After a restart, share and copy again.
+//! The driver persists only the copied bytes. After a restart, share and copy again.
 
 use crate::{Actor, Context, Driver, Name, NodeId};
 use serde::{Deserialize, Serialize};
@@ -16,30 +16,30 @@ pub const FILES: Name<Files> = Name::new("files.driver");
 /// The driver's type.
 pub type Files = Driver<Request, Result<Reply, Error>>;
 
-/// Bytes of a file's name. Disks allow 255, and a number may be added.
+/// The maximum file name length. File systems allow 255 bytes, and a number may be appended.
 const NAME_BYTES_MAX: usize = 200;
-/// An ending is kept when a name is cut, unless it is longer than this.
+/// The longest extension that is preserved when a name is truncated.
 const ENDING_BYTES_MAX: usize = 16;
 
-/// Names a shared file.
+/// Identifies a shared file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Key(pub [u64; 4]);
 
 impl Key {
-    /// A new key.
+    /// Generates a random key.
     pub fn random<A: Actor>(ctx: &mut Context<A>) -> Self {
         Self([(); 4].map(|()| ctx.random()))
     }
 }
 
-/// A file on this computer, as it was when it was inspected.
+/// A local file's metadata at the time it was inspected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// Its whole path.
+    /// The absolute path.
     pub path: String,
-    /// Its length.
+    /// The file size.
     pub bytes: u64,
-    /// When it was last written, in nanoseconds since 1970.
+    /// The modification time, in Unix nanoseconds.
     pub modified: u64,
 }
 
@@ -48,67 +48,67 @@ pub struct Source {
 pub struct Remote {
     /// The member.
     pub node: NodeId,
-    /// The key that it has chosen.
+    /// The key chosen by the member.
     pub key: Key,
-    /// The file's length.
+    /// The file size.
     pub bytes: u64,
 }
 
-/// What the driver is asked. Each request is safe to repeat.
+/// A request to the driver. All requests are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Check that the file at this whole path can be read. The reply is [`Reply::Source`].
+    /// Check that the file at this absolute path is readable. Replies with [`Reply::Source`].
     Inspect(String),
-    /// Let one member copy a file, for as long as the file does not change.
+    /// Allow one member to copy a file, as long as the file is unchanged.
     Share(Key, Source, NodeId),
-    /// End that. A file that the page has uploaded is deleted.
+    /// Stop sharing a file. A file uploaded through the web page is also deleted.
     Unshare(Key, Source),
-    /// Begin or continue a copy. The reply comes at once: [`Reply::Copying`] or [`Reply::Copied`].
-    /// A copy stops if this is not asked for ten seconds.
+    /// Start or continue a copy. Replies immediately with [`Reply::Copying`] or [`Reply::Copied`].
+    /// The copy stops if it is not polled for ten seconds.
     Copy(Remote),
-    /// Give a finished copy this name, made safe, or a numbered one if the name is taken. The reply
-    /// is [`Reply::Kept`].
+    /// Move a finished copy to this name, sanitised and numbered if already taken. Replies with
+    /// [`Reply::Kept`].
     Keep(Remote, String),
-    /// Stop a copy, and delete what it has written.
+    /// Cancel a copy and delete its data.
     Discard(Remote),
 }
 
-/// What the driver replies.
+/// A reply from the driver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The request was carried out.
+    /// The request succeeded.
     Done,
-    /// The file as it is now.
+    /// The file's current metadata.
     Source(Source),
-    /// This many bytes are verified and written.
+    /// The number of bytes verified and written so far.
     Copying(u64),
-    /// The whole file is on the disk.
+    /// The whole file is on disk.
     Copied,
     /// The file's path.
     Kept(String),
 }
 
-/// Why a request has failed.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
     /// The file differs from its [`Source`].
     #[error("The file was changed or moved after it was offered.")]
     Changed,
-    /// The member has stopped sending, or the file to share is missing. Asking again may work.
+    /// The member stopped sending, or the shared file is missing. A retry may succeed.
     #[error("The transfer was interrupted: {0}.")]
     Interrupted(String),
-    /// A sentence about this computer's disk.
+    /// A local disk error, as a user-facing sentence.
     #[error("{0}")]
     Disk(String),
 }
 
-/// A name that every system takes for a visible file in the folder itself, and that shows on a
-/// screen as what it is.
+/// Sanitises a name so that on every OS it is a visible file directly in the folder, and cannot
+/// display misleadingly.
 #[must_use]
 pub fn safe_name(name: &str) -> String {
     let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
     let plain = |letter: char| match letter {
-        // Marks of direction can make `gpj.exe` look like `exe.jpg`.
+        // Bidi control characters can make `gpj.exe` look like `exe.jpg`.
         '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' => '_',
         '\u{2060}'..='\u{2069}' | '\u{feff}' => '_',
         _ if letter.is_control() || messages::wire::files::NOT_IN_FILE_NAMES.contains(letter) => {
@@ -119,7 +119,7 @@ pub fn safe_name(name: &str) -> String {
     let name: String = name.chars().map(plain).collect();
     let is_edge = |letter: char| letter == '.' || letter.is_whitespace();
     let (stem, ending) = split_ending(name.trim_matches(is_edge));
-    // One byte is left for the mark of a reserved name.
+    // Leave one byte for the underscore that escapes a reserved name.
     let stem = &stem[..stem.floor_char_boundary(NAME_BYTES_MAX - 1 - ending.len())];
     let name = format!("{stem}{ending}");
     match name.trim_matches(is_edge) {
@@ -129,7 +129,7 @@ pub fn safe_name(name: &str) -> String {
     }
 }
 
-/// The names to try for a file, in order: `a.txt`, `a (2).txt`, and so on.
+/// Candidate file names, in order: `a.txt`, `a (2).txt`, and so on.
 pub fn numbered(name: &str) -> impl Iterator<Item = String> {
     let (stem, ending) = split_ending(name);
     let later = (2..).map(move |number: u32| format!("{stem} ({number}){ending}"));
@@ -148,7 +148,7 @@ fn split_ending(name: &str) -> (&str, &str) {
     name.split_at(dot.unwrap_or(name.len()))
 }
 
-/// Windows opens a device for these names, with any ending.
+/// Whether Windows treats the name as a device, which it does regardless of extension.
 fn is_device(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or_default();
     let stem = stem.trim_end().to_ascii_lowercase();
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_from_outside_is_a_plain_visible_file() {
+    fn sanitises_untrusted_file_names() {
         for (given, safe) in [
             ("Übung 3.pdf", "Übung 3.pdf"),
             ("../../.ssh/authorized_keys", "authorized_keys"),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_gives_a_safe_name() {
+    fn arbitrary_input_yields_safe_name() {
         let letters = Vec::from_iter("./\\ :a\0é💾\u{202e}nul".chars());
         let mut entropy = kernel::Entropy::from_number(1);
         let mut below = |end: usize| usize::try_from(entropy.number() % end as u64).unwrap();

@@ -1,4 +1,4 @@
-//! Makes a program's actor a machine like the node's own, which hosts and the simulator run.
+//! Adapts an application actor into a machine that hosts and the simulator can run.
 
 mod signals;
 mod stopping;
@@ -21,18 +21,20 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use stopping::Stopping;
 
-/// Bytes that may wait for the start or for the disk before messages are rejected: a mailbox's.
+/// The backlog, awaiting startup or disk, above which messages are rejected. Matches the mailbox
+/// size.
 const BACKLOG_BYTES_MAX: usize = 16 << 20;
-/// Timers and replies cannot be rejected. An actor whose backlog grows to this fails.
+/// Timers and replies cannot be rejected, so the actor fails if its backlog exceeds this.
 const BACKLOG_BYTES_FATAL: usize = 128 << 20;
-/// Events that may wait: one for each monitor that the exchange may have, and its reports.
+/// The maximum queued events: one per possible exchange monitor, plus the exchange's reports.
 const EVENTS_MAX: usize = 1 << 19;
-/// The wait before the exchange is asked again, if a mailbox was full.
+/// The retry delay after a full mailbox rejects a message to the exchange.
 const ATTACH_AGAIN: Micros = Micros::from_secs(1);
-/// Events and timers of one step. Many at once would otherwise look like a machine that spins.
+/// The maximum events and timers per step. Without batching, a burst would look like a spinning
+/// machine.
 const DUE_AT_ONCE: usize = 64;
 
-/// The actor's own state, if a machine is an actor of this type.
+/// Returns the actor's state, if `machine` hosts a started actor of type `A`.
 #[must_use]
 pub fn state_of<A: Actor>(machine: &dyn DynMachine) -> Option<&A> {
     let hosted = machine.as_any().downcast_ref::<Hosted<A>>()?;
@@ -45,20 +47,20 @@ pub(crate) struct Hosted<A: Actor> {
     actor: A,
     ctx: Context<A>,
     incarnation: u64,
-    /// A child needs no reports, and so does not attach.
+    /// Always true for children, which need no reports and never attach.
     is_attached: bool,
     watches_exchange: bool,
     stopping: Stopping,
-    /// Whether the observer was asked for the members.
+    /// Whether the actor has subscribed to the observer's member updates.
     is_following: bool,
     has_started: bool,
-    /// Messages that came before the start, and their bytes.
+    /// Messages received before startup, and their total size.
     early: (VecDeque<(NodeId, Name, Envelope)>, usize),
-    /// The rejections of this step.
+    /// Rejections produced in this step.
     notices: Vec<(NodeId, Envelope)>,
-    /// Rejections of tells for which the exchange had no room.
+    /// Tell rejections to resend because the exchange's mailbox was full.
     unsent: BTreeMap<ActorId, Rejection>,
-    /// Steps of streams and stops for which there was no room.
+    /// Stream and stop messages to resend because a mailbox was full.
     unsent_steps: Vec<Message>,
     resend_at: Option<Mono>,
     watched: Watched,
@@ -225,7 +227,7 @@ impl<A: Actor> Hosted<A> {
         self.actor.handle(ctx, from, message)
     }
 
-    /// A notice depends on nothing that was saved, so it does not wait for the disk.
+    /// Rejections do not depend on saved state, so they are sent without waiting for the disk.
     fn reject(&mut self, node: NodeId, envelope: &Envelope, why: Rejection) {
         (self.notices).extend(envelope.rejected(why).map(|notice| (node, notice)));
     }
@@ -238,7 +240,8 @@ impl<A: Actor> Hosted<A> {
         }
     }
 
-    /// Gives the actor the next event and the next thing that is due. Returns whether more may be.
+    /// Delivers the next event and the next due timer or timeout. Returns whether more may be
+    /// pending.
     fn next_due(&mut self) -> Result<bool, crate::Failure> {
         let (actor, ctx) = (&mut self.actor, &mut self.ctx);
         if let Some(event) = ctx.events.pop_front_if(|_| !ctx.is_stopping) {
@@ -291,7 +294,7 @@ impl<A: Actor> Hosted<A> {
         }
     }
 
-    /// Ends a step: what the actor has done leaves, or waits for the disk.
+    /// Finishes a step by releasing its effects, or holding them until its writes are durable.
     fn finish(&mut self, outcome: Outcome, out: &mut Outbox) -> Result<(), Failure> {
         self.ctx.is_stopping |= self.stopping.is_dismissed && self.has_started;
         let outcome = outcome.and_then(|()| self.stopping.advance(&mut self.ctx));

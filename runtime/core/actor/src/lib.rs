@@ -1,8 +1,7 @@
-//! Actors of your own, on a node and in its simulator. `docs/guides/embedding.md` is the manual.
+//! Application actors that run on a node or in its simulator. See `docs/guides/embedding.md`.
 //!
-//! An [`Actor`] is plain data with synchronous methods. A call uses no
-//! clock, file, socket or random source but its [`Context`], so the same actor runs on real nodes,
-//! in the simulator, and again from a recording.
+//! An [`Actor`] is plain data with synchronous methods. All time, I/O and randomness go through its
+//! [`Context`], so the same actor runs on real nodes, in the simulator and in replays.
 //!
 //! ```
 //! use actor::{Actor, Context, Name, Outcome, Registration, Sender};
@@ -36,9 +35,9 @@
 //! ```
 //!
 //! # Delivery
-//! A message is handled at most once. Messages from one actor to another are handled in the order
-//! in which they were sent. An ask ends with one reply or one [`Error`]. A sender of tells gets
-//! [`Event::SendFailed`] if one was rejected, or if the receiver or its node went away after it.
+//! Delivery is at most once, and ordered between each pair of actors. Every ask ends with exactly
+//! one reply or [`Error`]. The sender of a tell gets [`Event::SendFailed`] if it was rejected, or
+//! if the receiver or its node went down afterwards.
 
 mod async_driver;
 mod children;
@@ -67,7 +66,7 @@ pub use reference::{ActorId, ActorRef, Name, Sender};
 pub use registry::{Registration, RegistrationError};
 pub use streams::{Item, StreamId};
 
-/// What the node and the simulator need to run actors. Programs use none of it.
+/// Internals for the node and the simulator. Not for use by applications.
 #[doc(hidden)]
 pub mod runtime {
     pub use crate::async_driver::{BoxFuture, Handler, TASKS_MAX, TaskHost, Work};
@@ -82,47 +81,47 @@ pub mod runtime {
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Data that serde can write and read.
+/// A value that serde can serialise and deserialise.
 pub trait Data: Serialize + DeserializeOwned + Send + 'static {}
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Data for T {}
 
-/// An actor: its state, and what it does with each input.
+/// An actor's state and input handlers.
 ///
-/// A method that returns an error or panics ends this incarnation. Nothing that it has sent or
-/// saved takes effect. What earlier calls have done is lost too, unless it has left or is on the
-/// disk. The supervisor builds the actor again after a back-off.
+/// If a method returns an error or panics, the incarnation ends and that call's messages and writes
+/// are discarded. Effects of earlier calls are lost too, unless already sent or durable. The
+/// supervisor restarts the actor with backoff.
 #[expect(
     unused_variables,
     reason = "the names of parameters document the defaults"
 )]
 pub trait Actor: Data {
-    /// What it is told and asked.
+    /// The message type for tells and asks.
     type Message: Data;
-    /// What it replies to an ask.
+    /// The reply type for asks.
     type Reply: Data;
-    /// What it attaches to its own timers, asks and chats, and gets back when they end.
+    /// A value attached to each timer, ask and chat, and passed back on completion.
     type Tag: Data;
 
-    /// Raise it if a message or a reply changes its meaning but not its type. Changes of the types
-    /// are detected without it.
+    /// Increment this when a message or reply changes meaning without changing type. Type changes
+    /// are detected automatically.
     const VERSION: u32 = 1;
 
-    /// How many bytes it may save. All of them are in memory, and are read at each start. With
+    /// The storage quota in bytes. All stored data is kept in memory and loaded at each start. If
     /// zero, a child starts without waiting for the disk.
     const STORAGE_BYTES: usize = 64 << 20;
 
-    /// Whether it carries on when a write fails, as on a full disk. The write is then retried, and
-    /// its messages leave meanwhile, although a crash would undo what they report. See
-    /// [`Context::is_unsaved`]. Otherwise a failed write ends the incarnation.
+    /// Whether the actor survives a failed write, for example on a full disk. If true, the write is
+    /// retried and messages are sent in the meantime, even though a crash would lose the state they
+    /// reflect. See [`Context::is_unsaved`]. If false, a failed write ends the incarnation.
     const RETRIES_WRITES: bool = false;
 
-    /// The first step of each incarnation. Saved values can be loaded from here on.
+    /// Called at the start of each incarnation, once saved values are available.
     fn start(&mut self, ctx: &mut Context<Self>) -> Outcome {
         Ok(())
     }
 
-    /// A message has arrived.
+    /// Handles a tell or an ask.
     fn handle(
         &mut self,
         ctx: &mut Context<Self>,
@@ -130,17 +129,17 @@ pub trait Actor: Data {
         message: Self::Message,
     ) -> Outcome;
 
-    /// A timer of [`Context::after`] is due.
+    /// Called when a timer set with [`Context::after`] fires.
     fn on_timer(&mut self, ctx: &mut Context<Self>, tag: Self::Tag) -> Outcome {
         Ok(())
     }
 
-    /// An ask of [`Context::ask`] has ended.
+    /// Called when a [`Context::ask`] completes.
     fn on_reply(&mut self, ctx: &mut Context<Self>, tag: Self::Tag, reply: Reply) -> Outcome {
         Ok(())
     }
 
-    /// A chat of [`Context::chat`] has ended.
+    /// Called when a [`Context::chat`] completes.
     fn on_answer(
         &mut self,
         ctx: &mut Context<Self>,
@@ -150,7 +149,7 @@ pub trait Actor: Data {
         Ok(())
     }
 
-    /// More of a chat of [`Context::stream_chat`] has arrived.
+    /// Called for each event of a [`Context::stream_chat`].
     fn on_chat_event(
         &mut self,
         ctx: &mut Context<Self>,
@@ -160,36 +159,36 @@ pub trait Actor: Data {
         Ok(())
     }
 
-    /// A driver has sent an item of a [`Context::stream`].
+    /// Called for each item of a [`Context::stream`].
     fn on_item(&mut self, ctx: &mut Context<Self>, stream: StreamId, item: Item) -> Outcome {
         Ok(())
     }
 
-    /// Something has happened to a child, or to an actor that this one watches or has sent to.
+    /// Called for events about children, watched actors and message recipients.
     fn on_event(&mut self, ctx: &mut Context<Self>, event: Event) -> Outcome {
         Ok(())
     }
 
-    /// Figures for the console. Operators and remote admins see them, so leave users' text out.
+    /// Metrics for the console. Operators and remote admins can see them, so exclude user text.
     fn facts(&self) -> Vec<(&'static str, String)> {
         Vec::new()
     }
 }
 
-/// What happens to other actors, and to members.
+/// A notification about other actors or members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum Event {
-    /// An actor of a watched group can be reached.
+    /// An actor in a watched group became reachable.
     Up(ActorId),
-    /// A watched actor, or one of a watched group, has ended or cannot be reached.
+    /// A watched actor, or an actor in a watched group, exited or became unreachable.
     Down(ActorId, Error),
-    /// Tells to this actor were lost, or may have been. One event may stand for several.
+    /// Tells to this actor may have been lost. One event may cover several tells.
     SendFailed(ActorId, Error),
     /// [`Context::members`] may have changed.
     Members,
-    /// An incarnation of a child has failed. It restarts, or [`Event::ChildEnded`] follows.
+    /// A child failed. It either restarts or is followed by [`Event::ChildEnded`].
     ChildFailed(ActorId),
-    /// A child is gone for good, and its key is free.
+    /// A child has exited permanently, and its key can be reused.
     ChildEnded(ActorId),
 }

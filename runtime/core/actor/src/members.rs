@@ -1,4 +1,4 @@
-//! The members of an actor's networks, as the observer has reported them.
+//! The members of an actor's networks, as reported by the observer.
 
 use messages::limits::NAMED_MAX;
 use messages::{Digest, MemberFact, NetworkId, NetworkView, NodeId, app};
@@ -9,15 +9,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// The name in its ticket. Anybody who may invite can write any name.
+    /// The name on the member's ticket. Unverified: any inviter can choose any name.
     pub person: String,
-    /// What it calls itself.
+    /// The computer's self-reported name.
     pub computer: String,
-    /// Whether `auto-gossip` is off here in every network that the two have in common.
+    /// Whether this node has `auto-gossip` off in every network shared with the member.
     pub is_isolated: bool,
-    /// A number for each of its memberships. A new ticket gives a new number.
+    /// An id for each of the member's memberships. A new ticket yields a new id.
     pub memberships: BTreeSet<u64>,
-    /// The same for this node, in the networks that the two have in common.
+    /// This node's membership ids in the networks shared with the member.
     pub own_memberships: BTreeSet<u64>,
 }
 
@@ -25,13 +25,13 @@ pub struct Member {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Members {
     views: BTreeMap<NetworkId, NetworkView>,
-    /// The networks that must have reported before a node counts as absent.
+    /// The networks that must report before a node can be considered absent.
     awaited: BTreeSet<NetworkId>,
-    /// The nodes that have most recently left a network, at most one full list of them.
+    /// The nodes that most recently left a network, capped at `NAMED_MAX`.
     departed: VecDeque<NodeId>,
 }
 
-/// A network that has refused this node has no members for it.
+/// A network that has rejected this node is treated as having no members.
 const fn is_joined(view: &NetworkView) -> bool {
     !view.standing.is_refused || view.standing.has_sessions
 }
@@ -82,13 +82,13 @@ impl Members {
         self.views.values().filter(|view| is_joined(view))
     }
 
-    /// The ids of all that are known: up to 1,023 of each network, the connected ones first.
+    /// The ids of all known members, up to 1,023 per network with priority for connected ones.
     #[must_use]
     pub fn ids(&self) -> BTreeSet<NodeId> {
         self.views.values().flat_map(ids_in).collect()
     }
 
-    /// The member with this id, if it is known.
+    /// Looks up a member by id.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<Member> {
         let mut found = None;
@@ -110,22 +110,22 @@ impl Members {
         found
     }
 
-    /// The numbers of this node's memberships, also in networks that refuse it at the moment.
+    /// This node's membership ids, including in networks that currently reject it.
     #[must_use]
     pub fn own_memberships(&self) -> BTreeSet<u64> {
         self.views.values().filter_map(own_number).collect()
     }
 
-    /// Whether a node is in none of the networks, as after a removal, or has not been heard of.
-    /// This is false while a network is loading. If a network has more members than are listed,
-    /// it is true only of a node that was seen to leave another one.
+    /// Whether a node is in none of the networks, as after a removal or if it was never seen.
+    /// Always false while a network is loading. If any member list is truncated, this is true only
+    /// for a node that was seen leaving another network.
     #[must_use]
     pub fn lacks(&self, node: NodeId) -> bool {
         let is_certain = self.joined().all(is_complete) || self.departed.contains(&node);
         self.is_loaded() && is_certain && self.get(node).is_none()
     }
 
-    /// Whether every network has reported since the actor's start.
+    /// Whether every network has reported since the actor started.
     #[must_use]
     pub fn is_loaded(&self) -> bool {
         self.awaited.iter().all(|it| self.views.contains_key(it))
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_is_noticed_beside_a_network_that_is_too_large_to_list() {
+    fn detects_removal_despite_truncated_member_list() {
         let mut members = Members::default();
         members.update(view(1, 1..3));
         members.update(view(2, 100..5_000));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_latest_departures_are_remembered() {
+    fn keeps_only_recent_departures() {
         let mut members = Members::default();
         for round in 0..10 {
             members.update(view(1, 1 + round * 500..501 + round * 500));

@@ -1,4 +1,4 @@
-//! Which actors one actor can reach, as the exchange has reported it.
+//! An actor's view of reachable actors, as reported by the exchange.
 
 use crate::{ActorId, Error};
 use messages::app::NodeActors;
@@ -6,21 +6,21 @@ use messages::{ActorName, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The actors of this node and of each connected member.
+/// The actors on this node and on each connected member.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Nodes(BTreeMap<NodeId, NodeActors>);
 
-/// An actor has come or gone. One that has restarted has done both.
+/// A change in an actor's reachability. A restart produces `Down` and then `Up`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It can be reached.
+    /// The actor became reachable.
     Up(ActorId),
-    /// What was sent to it may be lost.
+    /// The actor became unreachable, and messages sent to it may be lost.
     Down(ActorId, Error),
 }
 
 impl Nodes {
-    /// Takes a report. Reports are coalesced, so several things may have changed.
+    /// Applies a report. Reports are coalesced, so one may yield several changes.
     pub fn update(&mut self, node: NodeId, report: Option<NodeActors>) -> Vec<Change> {
         let before = self.0.remove(&node);
         let epoch = |of: &Option<NodeActors>| of.as_ref().map(|it| it.epoch);
@@ -41,14 +41,14 @@ impl Nodes {
         gone.chain(new.into_iter().map(Change::Up)).collect()
     }
 
-    /// Forgets all nodes: the exchange has ended.
+    /// Forgets all nodes after the exchange exits.
     pub fn clear(&mut self) -> Vec<Change> {
         let all = Vec::from_iter(self.0.keys().copied()).into_iter();
         all.flat_map(|node| self.update(node, None)).collect()
     }
 
-    /// Whether an actor can be reached. If so, a later `Down` covers all that is sent to it now.
-    /// For a child, this checks only its root.
+    /// Checks that an actor is reachable. If so, a later `Down` covers any message sent now. For a
+    /// child, only its root actor is checked.
     pub fn check(&self, id: ActorId) -> Result<(), Error> {
         let node = self.0.get(&id.node).ok_or(Error::Unreachable)?;
         let root = id.name.root();
@@ -56,7 +56,7 @@ impl Nodes {
         is_there.then_some(()).ok_or(Error::NoActor)
     }
 
-    /// All actors, in the order of their nodes' ids.
+    /// All actors, sorted by node id.
     pub fn all(&self) -> impl Iterator<Item = ActorId> {
         self.0.iter().flat_map(|(&node, it)| {
             let actors = it.actors.iter();
@@ -64,7 +64,7 @@ impl Nodes {
         })
     }
 
-    /// The nodes that have an actor of this name.
+    /// The nodes that run an actor with this name.
     pub fn with(&self, name: ActorName) -> impl Iterator<Item = NodeId> {
         let has_it = move |it: &NodeActors| it.actors.iter().any(|(of, _)| *of == name);
         (self.0.iter()).filter_map(move |(node, it)| has_it(it).then_some(*node))

@@ -1,8 +1,8 @@
-//! Values as they are sent and saved: a fingerprint, then postcard.
+//! The encoding of sent and saved values: a type fingerprint followed by postcard.
 //!
-//! Postcard has no names, so bytes of one type often decode as another. The fingerprint covers the
-//! names and primitive types in the value. The reader takes that of the value that it has decoded,
-//! and rejects the value if the two differ.
+//! Postcard is not self-describing, so bytes of one type often decode as another. The fingerprint
+//! hashes the names and primitive types in the value. The reader recomputes it from the decoded
+//! value and rejects a mismatch.
 
 mod fingerprint;
 
@@ -15,10 +15,11 @@ use postcard::de_flavors::{Flavor, Slice};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The stack that decoding may take: a quarter of a thread's, and 4 KiB for each allowed level.
+/// The stack budget for decoding: a quarter of a thread's stack, or 4 KiB per allowed nesting
+/// level.
 const STACK_BYTES_MAX: usize = 512 * 1024;
 
-/// Encodes a value of this version of its type.
+/// Encodes a value with the given type version.
 pub fn encode<T: Serialize + ?Sized>(version: u32, value: &T) -> Result<Payload, Error> {
     let fingerprint = fingerprint::of(version, value)?;
     let len = postcard::experimental::serialized_size(value).map_err(|_| Error::Unencodable)?;
@@ -47,9 +48,9 @@ pub fn decode<T: Serialize + DeserializeOwned>(version: u32, from: &Payload) -> 
     }
 }
 
-/// Stops a recursive type from overflowing the stack, which would abort the whole program. Postcard
-/// counts no levels, but each level of recursion reads a tag or a length. The result does not
-/// depend on the build: a value that comes near this limit has too many levels for a fingerprint.
+/// Prevents a recursive type from overflowing the stack and aborting the process. Postcard has no
+/// depth limit, but each level of recursion reads a tag or a length. The outcome is the same in all
+/// builds, because any value near this limit is too deep to fingerprint.
 struct Shallow<'de> {
     bytes: Slice<'de>,
     base: usize,

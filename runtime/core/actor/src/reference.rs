@@ -1,4 +1,4 @@
-//! Typed names of actors, references to them, and the senders of messages.
+//! Typed actor names, actor references and message senders.
 
 use messages::{ActorName, InvalidName, NodeId};
 use serde::{Deserialize, Serialize};
@@ -6,9 +6,9 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// The name of actors of the type `A`, on whichever node they run.
+/// The name of an actor of type `A`, independent of its node.
 ///
-/// An invalid name in a constant does not compile:
+/// An invalid name in a constant is a compile error:
 ///
 /// ```compile_fail
 /// const NAME: actor::Name<()> = actor::Name::new("No Spaces");
@@ -17,10 +17,10 @@ use std::marker::PhantomData;
 pub struct Name<A>(ActorName, PhantomData<fn() -> A>);
 
 impl<A> Name<A> {
-    /// A name of 1 to 32 of the characters `a-z`, `0-9`, `-`, `_` and `.`.
+    /// Creates a name from 1 to 32 characters out of `a-z`, `0-9`, `-`, `_` and `.`.
     ///
     /// # Panics
-    /// If the text is no such name. [`Self::parse`] returns an error instead.
+    /// Panics if the name is invalid. Use [`Self::parse`] to get an error instead.
     #[must_use]
     #[expect(
         clippy::panic,
@@ -33,12 +33,12 @@ impl<A> Name<A> {
         }
     }
 
-    /// The same for a text that is known only at run time.
+    /// Parses a name that is known only at run time.
     pub fn parse(text: &str) -> Result<Self, InvalidName> {
         ActorName::new(text).map(|name| Self(name, PhantomData))
     }
 
-    /// The name of this actor's child, which has the type `B`.
+    /// The name of this actor's child of type `B`.
     pub fn child<B>(self, key: &str) -> Result<Name<B>, InvalidName> {
         self.0.child(key).map(Name::of)
     }
@@ -47,7 +47,7 @@ impl<A> Name<A> {
         Self(name, PhantomData)
     }
 
-    /// The actor of this name on a node.
+    /// A reference to the actor with this name on `node`.
     #[must_use]
     pub const fn at(self, node: NodeId) -> ActorRef<A> {
         ActorRef(ActorId { node, name: self.0 }, PhantomData)
@@ -60,12 +60,12 @@ impl<A> Name<A> {
     }
 }
 
-/// An actor of any type.
+/// An untyped actor reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ActorId {
-    /// Its node.
+    /// The actor's node.
     pub node: NodeId,
-    /// Its name.
+    /// The actor's name.
     pub name: ActorName,
 }
 
@@ -75,14 +75,14 @@ impl fmt::Display for ActorId {
     }
 }
 
-/// An actor of the type `A`, on this node or another. The reference stays valid when the actor
-/// restarts, and can be saved or sent in a message.
+/// A reference to a local or remote actor of type `A`. It stays valid across restarts, and can be
+/// saved or sent in a message.
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct ActorRef<A>(ActorId, #[serde(skip)] PhantomData<fn() -> A>);
 
 impl<A> ActorRef<A> {
-    /// The reference without its type, as events name it.
+    /// The untyped id, as used in events.
     #[must_use]
     pub const fn id(self) -> ActorId {
         self.0
@@ -95,7 +95,7 @@ impl<A> ActorRef<A> {
     }
 }
 
-/// Derives would ask the same of the actor's type.
+/// Deriving these traits would add bounds on `A`.
 macro_rules! by_first_field {
     ($($type:ident),+) => {$(
         impl<A> Clone for $type<A> {
@@ -142,8 +142,8 @@ macro_rules! by_first_field {
 
 by_first_field!(Name, ActorRef);
 
-/// Who has sent a message, and the way back for a reply of the type `R`. An actor can keep it, and
-/// reply in a later step.
+/// A message's sender, and the handle for a reply of type `R`. An actor can store it and reply in a
+/// later step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Sender<R> {
@@ -155,26 +155,27 @@ pub struct Sender<R> {
 }
 
 impl<R> Sender<R> {
-    /// The sender's node. The connection has proved it.
+    /// The sender's node, as authenticated by the connection.
     #[must_use]
     pub const fn node(&self) -> NodeId {
         self.actor.node
     }
 
-    /// The name in that node's ticket, or an empty text. Anybody who may invite can write any name
-    /// into a ticket, so grant rights by [`Self::node`].
+    /// The name on that node's ticket, or an empty string. Any inviter can choose any name, so
+    /// authorise by [`Self::node`] instead.
     #[must_use]
     pub fn person(&self) -> &str {
         &self.person
     }
 
-    /// The sending actor, as its node names it. A program's own messages come from `handle`.
+    /// The sending actor, as reported by its node. Messages from the embedding program come from
+    /// `handle`.
     #[must_use]
     pub const fn actor(&self) -> ActorId {
         self.actor
     }
 
-    /// Whether it waits for a reply.
+    /// Whether the sender expects a reply.
     #[must_use]
     pub const fn is_asking(&self) -> bool {
         self.ask.is_some()

@@ -1,4 +1,4 @@
-//! The actors that a program adds to a node.
+//! Registration of application actors.
 
 use crate::async_driver::Handler;
 use crate::context::SAVED;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// The names of the types that an actor may spawn.
+/// The type names of the children that an actor may spawn.
 type Kinds = Arc<[&'static str]>;
 type Constructor = dyn Fn(app::Seed, Ctx, Kinds) -> Box<dyn DynMachine> + Send + Sync;
 type ChildConstructor = fn(&app::Seed, Ctx, Kinds) -> Option<Box<dyn DynMachine>>;
@@ -23,15 +23,15 @@ fn hosted<A: Actor>(actor: A, seed: app::Seed, ctx: Ctx, kinds: Kinds) -> Box<dy
     Box::new(Erased::new(Hosted::new(actor, seed, ctx.entropy, kinds)))
 }
 
-/// An actor's name, its constructor, and who may send to it. A node and a simulated mesh take it.
+/// An actor's name, constructor and visibility. Pass it to a node or a simulated mesh.
 #[derive(Clone)]
 #[must_use]
 pub struct Registration {
     name: ActorName,
     constructor: Arc<Constructor>,
-    /// Builds the function of a driver.
+    /// Builds a blocking driver's function.
     function: Option<Arc<dyn Fn() -> Function + Send + Sync>>,
-    /// Builds that of an asynchronous one.
+    /// Builds an async driver's function.
     handler: Option<Arc<dyn Fn() -> Handler + Send + Sync>>,
     children: BTreeMap<&'static str, ChildConstructor>,
     kinds: Kinds,
@@ -42,7 +42,7 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// An actor that only its own node can send to. `new` builds each of its incarnations.
+    /// Registers an actor that is reachable only from its own node. `new` builds each incarnation.
     pub fn new<A: Actor>(name: Name<A>, new: impl Fn() -> A + Send + Sync + 'static) -> Self {
         let constructor = move |seed, ctx, kinds| hosted(new(), seed, ctx, kinds);
         Self {
@@ -59,10 +59,10 @@ impl Registration {
         }
     }
 
-    /// A driver: a function that may block, for the actors of its own node. It gets one message at
-    /// a time, in order. `new` builds it at the start and after a panic.
+    /// Registers a driver: a function that may block, available to local actors. It handles
+    /// messages one at a time, in order. `new` is called at startup and after a panic.
     ///
-    /// The simulator calls it within a step, so give the simulator one that works on memory.
+    /// The simulator calls the function within a step, so give it an in-memory implementation.
     pub fn driver<M: Data, R: Data, F: FnMut(M) -> R + Send + 'static>(
         name: Name<Driver<M, R>>,
         new: impl Fn() -> F + Send + Sync + 'static,
@@ -77,10 +77,11 @@ impl Registration {
         }
     }
 
-    /// A driver that works on up to 256 requests at once, each as a future. `new` builds its
-    /// function at the start and after a panic, which ends all of its requests.
+    /// Registers a driver that handles up to 256 concurrent requests, each as a future. `new` is
+    /// called at startup and after a panic, which aborts all in-flight requests.
     ///
-    /// The simulator has no tokio, so give it one that waits only for its [`Task`].
+    /// The simulator has no tokio runtime, so give it an implementation that awaits only its
+    /// [`Task`].
     pub fn async_driver<M: Data, R: Data, I: Data, F, W>(
         name: Name<AsyncDriver<M, R, I>>,
         new: impl Fn() -> F + Send + Sync + 'static,
@@ -95,7 +96,7 @@ impl Registration {
         }
     }
 
-    /// Lets it and its descendants spawn children of the type `B`.
+    /// Allows the actor and its descendants to spawn children of type `B`.
     pub fn child<B: Actor>(mut self) -> Self {
         self.children.insert(type_name::<B>(), |seed, ctx, kinds| {
             let state: B = decode(SAVED, &seed.spawned.as_ref()?.state).ok()?;
@@ -105,32 +106,32 @@ impl Registration {
         self
     }
 
-    /// Shares it, and also lets members send to its children and watch them. Their children stay
+    /// Shares the actor, and also lets members message and watch its children. Grandchildren stay
     /// private.
     pub const fn shared_with_children(mut self) -> Self {
         (self.is_shared, self.shares_children) = (true, true);
         self
     }
 
-    /// Puts it into all of the node's networks, also those that are joined later.
+    /// Adds the actor to all of the node's networks, including those joined later.
     pub const fn in_all_networks(mut self) -> Self {
         self.is_in_all_networks = true;
         self
     }
 
-    /// Lets the members of its network send to it, and find it in its group.
+    /// Lets network members message the actor and discover it through its group.
     pub const fn shared(mut self) -> Self {
         self.is_shared = true;
         self
     }
 
-    /// Puts it into this network, and not into the one that the node's handle uses.
+    /// Places the actor in this network rather than the node handle's default.
     pub const fn network(mut self, network: NetworkId) -> Self {
         self.network = Some(network);
         self
     }
 
-    /// The name under which it runs.
+    /// The actor's name.
     #[must_use]
     pub const fn name(&self) -> ActorName {
         self.name
@@ -143,27 +144,27 @@ impl fmt::Debug for Registration {
     }
 }
 
-/// Why a node cannot have these actors.
+/// Why a set of registrations is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RegistrationError {
-    /// Two actors have one name, or one is called `handle` or has the name of a child.
+    /// The name is a duplicate, is `handle`, or is a child name.
     #[error("the name `{0}` is taken on this node: give the actor another one")]
     NameTaken(ActorName),
-    /// There are too many.
+    /// Too many actors are registered.
     #[error("a node runs at most {} actors of a program", ACTORS_MAX - 1)]
     TooMany,
-    /// The node is not in an actor's network.
+    /// The node is not a member of the actor's network.
     #[error("the actor `{0}` is registered for the network {1}, which this node has not joined")]
     NotAMember(ActorName, NetworkId),
 }
 
-/// The actors of one node.
+/// A node's registered actors.
 #[derive(Clone, Debug, Default)]
 pub struct Registry(BTreeMap<ActorName, Registration>);
 
 impl Registry {
-    /// Checks the names and the number of these actors.
+    /// Validates the actors' names and count.
     pub fn new(all: impl IntoIterator<Item = Registration>) -> Result<Self, RegistrationError> {
         let mut named = BTreeMap::new();
         for registration in all {
@@ -172,14 +173,14 @@ impl Registry {
                 return Err(RegistrationError::NameTaken(name));
             }
         }
-        // The handle takes one place.
+        // The handle occupies one slot.
         match named.len() < ACTORS_MAX {
             true => Ok(Self(named)),
             false => Err(RegistrationError::TooMany),
         }
     }
 
-    /// The seeds of its actors, on a node in these networks.
+    /// Builds the seeds of all registered actors for a node in these networks.
     pub fn seeds(
         &self,
         networks: &[roster::Seed],
@@ -191,7 +192,7 @@ impl Registry {
             let is_driver = it.function.is_some() || it.handler.is_some();
             Ok(app::Seed {
                 all_networks: it.is_in_all_networks.then(all),
-                // A driver does not learn who asks.
+                // Drivers cannot see the caller, so they are never shared.
                 is_shared: it.is_shared && !is_driver,
                 is_driver,
                 shares_children: it.shares_children,
@@ -201,7 +202,7 @@ impl Registry {
         self.0.values().map(seed).collect()
     }
 
-    /// The seed of an actor that is not shared.
+    /// Builds the seed of a private actor.
     pub fn seed(
         name: ActorName,
         networks: &[roster::Seed],

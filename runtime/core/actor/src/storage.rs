@@ -1,4 +1,4 @@
-//! What an actor has saved, and the effects that wait until that is durable.
+//! An actor's saved state, and the effects held until it is durable.
 
 use crate::Error;
 use kernel::{Deadline, Effect, Outbox};
@@ -8,11 +8,11 @@ use messages::{ActorName, Class, Message, Micros, Mono, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The pause between two attempts at a failed write. Each one reopens the database.
+/// The retry delay after a failed write. Each attempt reopens the database.
 const RETRY: Micros = Micros::from_secs(2);
-/// What a row costs besides its key and value.
+/// The per-row overhead, excluding key and value.
 const ROW_BYTES: usize = 128;
-/// A store that is silent for so long has lost the command or its answer.
+/// The store timeout. After this long, the command or its response is presumed lost.
 const STORE_WAIT: Micros = Micros::from_secs(30);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -20,23 +20,23 @@ pub(crate) struct Storage {
     rows: BTreeMap<String, Payload>,
     bytes: usize,
     pub(crate) is_loaded: bool,
-    /// An empty commit before the load. Rows that come before its answer are an earlier
-    /// incarnation's, and may be out of date.
+    /// An empty commit sent before the load. Rows that arrive before its acknowledgement were meant
+    /// for an earlier incarnation and may be stale.
     barrier: Option<Token>,
-    /// The keys that have changed since the last commit began.
+    /// The keys modified since the last commit began.
     changed: BTreeSet<String>,
-    /// Effects that wait for the next commit.
+    /// Effects held for the next commit.
     held: Vec<Effect>,
-    /// The commit that is under way, and the effects that wait for it.
+    /// The in-flight commit and the effects held for it.
     commit: Option<(Token, Vec<Effect>)>,
-    /// The bytes of all effects that wait.
+    /// The total size of all held effects.
     held_bytes: usize,
-    /// When the answer to the load or the commit is late.
+    /// When the pending load or commit times out.
     late_at: Option<Mono>,
-    /// The keys of the commit that is under way.
+    /// The keys in the in-flight commit.
     writing: BTreeSet<String>,
     pub(crate) is_unsaved: bool,
-    /// After a failed write: when the next commit may begin. Until then no effect waits.
+    /// When to retry after a failed write. Until then, effects are not held.
     pub(crate) retry_at: Option<Mono>,
 }
 
@@ -114,7 +114,7 @@ impl Storage {
         }
     }
 
-    /// Lets an effect leave once all that was saved before the end of its step is durable.
+    /// Releases an effect once all writes up to the end of its step are durable.
     pub(crate) fn release(&mut self, effect: Effect, out: &mut Outbox) {
         let queue = match &mut self.commit {
             _ if self.retry_at.is_some() => return out.effects_mut().push(effect),
@@ -126,17 +126,17 @@ impl Storage {
         queue.push(effect);
     }
 
-    /// Whether all that was saved is durable.
+    /// Whether all writes are durable.
     pub(crate) fn is_settled(&self) -> bool {
         self.commit.is_none() && self.changed.is_empty()
     }
 
-    /// Whether there are changes, and no commit is under way.
+    /// Whether there are changes and no commit is in flight or awaiting a retry.
     pub(crate) fn should_commit(&self) -> bool {
         self.commit.is_none() && self.retry_at.is_none() && !self.changed.is_empty()
     }
 
-    /// Writes all changes at once, so the steps during one commit share the next.
+    /// Commits all pending changes. Steps that run during a commit are batched into the next one.
     pub(crate) fn commit(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
         self.writing = std::mem::take(&mut self.changed);
         let row = |key: &String| (app_key(name, key), self.get(key).map(|it| it.0.clone()));
@@ -164,7 +164,7 @@ impl Storage {
         }
     }
 
-    /// The store has crashed before its answer, or had no room. The effects keep waiting.
+    /// Resends the pending command after the store crashed or was full. Effects stay held.
     pub(crate) fn ask_again(&mut self, now: Mono, name: ActorName, token: Token, out: &mut Outbox) {
         let Some((_, waiting)) = self.commit.take() else {
             return self.load(now, name, token, out);
@@ -174,7 +174,7 @@ impl Storage {
         self.commit(now, name, token, out);
     }
 
-    /// The commit has failed. All effects leave, and its rows are written again later.
+    /// Handles a failed commit by releasing all effects and scheduling a retry.
     pub(crate) fn retry_later(&mut self, now: Mono, out: &mut Outbox) {
         self.changed.append(&mut self.writing);
         let waiting = self.commit.take().into_iter().flat_map(|(_, it)| it);
@@ -183,7 +183,7 @@ impl Storage {
         (self.is_unsaved, self.retry_at) = (true, Some(now + RETRY));
     }
 
-    /// Bytes that wait for the disk.
+    /// The number of bytes waiting on the disk.
     pub(crate) fn backlog(&self) -> usize {
         self.held_bytes + usize::from(!self.is_unsaved) * self.changed.len() * ROW_BYTES
     }
@@ -192,7 +192,7 @@ impl Storage {
         self.bytes
     }
 
-    /// Nothing unless an answer of the store is awaited.
+    /// The store timeout, if a response is pending.
     pub(crate) fn deadline(&self) -> Option<Deadline> {
         Deadline::at(self.late_at, "the store is silent")
     }

@@ -1,4 +1,4 @@
-//! Asks and chats that report as they go, and can be cancelled.
+//! Streaming, cancellable asks and chats.
 
 use crate::context::Kind;
 use crate::payload::decode;
@@ -10,26 +10,26 @@ use messages::wire::latest::actors::{Body, Payload};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Items have no version but their type's fingerprint.
+/// Items are versioned only by their type fingerprint.
 pub(crate) const ITEM: u32 = 0;
 
-/// Names an open stream of one incarnation.
+/// Identifies an open stream within one incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StreamId(pub(crate) u64);
 
-/// What a driver has sent with [`Task::send`](crate::Task::send).
+/// An item that a driver sent with [`Task::send`](crate::Task::send).
 #[derive(Clone, Debug)]
 pub struct Item(pub(crate) Payload);
 
 impl Item {
-    /// The item of a driver whose items have the type `I`.
+    /// Decodes the item as type `I`.
     pub fn read<I: Data>(&self) -> Result<I, Error> {
         decode(ITEM, &self.0)
     }
 }
 
 impl<A: Actor> Context<A> {
-    /// Asks a model like [`Self::chat`], and has [`Actor::on_chat_event`] called as it answers.
+    /// Like [`Self::chat`], but streams the answer to [`Actor::on_chat_event`].
     pub fn stream_chat(
         &mut self,
         request: impl Into<ChatRequest>,
@@ -41,16 +41,16 @@ impl<A: Actor> Context<A> {
         Ok(StreamId(id))
     }
 
-    /// Keeps a running chat from all computers outside this audience. If one of them is answering,
-    /// another computer takes over.
+    /// Restricts a running chat to this audience. If the current provider is excluded, another
+    /// takes over.
     pub fn narrow_chat(&mut self, StreamId(id): StreamId, audience: Audience) {
         if self.kind_of(id) == Some(Kind::Chat) {
             self.tell_gateway(gateway::Command::NarrowChat(self.seed.name, id, audience));
         }
     }
 
-    /// Asks a driver like [`Self::ask`], and has [`Actor::on_item`] called for each item that it
-    /// sends before its reply.
+    /// Like [`Self::ask`], but calls [`Actor::on_item`] for each item that the driver sends before
+    /// replying.
     pub fn stream<M: Data, R: Data, I: Data>(
         &mut self,
         driver: Name<AsyncDriver<M, R, I>>,
@@ -62,21 +62,22 @@ impl<A: Actor> Context<A> {
         self.begin_ask(to, message, timeout, tag).map(StreamId)
     }
 
-    /// Ends a stream and the work behind it. No method is called for it any more. Returns its tag,
-    /// unless it had ended before.
+    /// Cancels a stream and its underlying work, with no further callbacks. Returns its tag, or
+    /// `None` if it had already ended.
     pub fn cancel(&mut self, StreamId(id): StreamId) -> Option<A::Tag> {
         let kind = self.kind_of(id)?;
         self.abandon(id, kind);
         self.end(id, kind)
     }
 
-    /// Tells whoever works for this id that nobody waits any more.
+    /// Sends a cancellation to the gateway or driver that is handling this id.
     pub(crate) fn abandon(&mut self, id: u64, kind: Kind) {
         let me = self.seed.name;
         match kind {
             Kind::Chat => self.tell_gateway(gateway::Command::CancelChat(me, id)),
             Kind::Ask(to) if to.node == self.node() && !to.name.is_child() => {
-                // It follows its ask, and makes room for the other asks of this step.
+                // Cancel after the ask if it is from this step. Otherwise cancel first, to free a
+                // slot for new asks.
                 let mut bodies = self.outgoing.iter().map(|(_, it)| &it.body);
                 let effects = match bodies.any(|it| matches!(it, Body::Ask(of, _) if *of == id)) {
                     true => &mut self.late_effects,

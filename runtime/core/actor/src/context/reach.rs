@@ -1,4 +1,4 @@
-//! Whom an actor can reach, and what it is told when that ends.
+//! Actor reachability, and notifications when it is lost.
 
 use super::{Context, Kind};
 use crate::nodes::Change;
@@ -7,12 +7,13 @@ use messages::app::Loss;
 use std::collections::BTreeSet;
 
 impl<A: Actor> Context<A> {
-    /// Whether only a monitor or the supervisor reports this actor's end, and no directory.
+    /// Whether this actor's exit is reported by a monitor or the supervisor rather than a
+    /// directory.
     pub(super) fn is_unlisted(&self, actor: ActorId) -> bool {
         self.seed.name.is_child() || actor.name.is_child()
     }
 
-    /// Whether an actor can be reached, as far as is known here. The exchange checks the rest.
+    /// Checks reachability from local state. The exchange does the remaining checks.
     pub(super) fn check(&self, actor: ActorId) -> Result<(), Error> {
         if self.is_parent_of(actor) {
             let is_there = self.children.contains(actor.name);
@@ -24,17 +25,17 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// Whether a notice about a tell to this actor can be true.
+    /// Whether a tell was sent to this actor, so that a failure notice is plausible.
     pub(crate) fn has_told(&self, actor: ActorId) -> bool {
         self.told.contains(&actor)
     }
 
-    /// Whether it has sent a tell within its node.
+    /// Whether a tell was sent to an actor on this node.
     pub(crate) fn has_told_here(&self) -> bool {
         self.told.iter().any(|it| it.node == self.node())
     }
 
-    /// Whether such a tell has found no room, and the actor has not been told.
+    /// Whether a local tell was dropped and the failure event is still queued.
     pub(crate) fn has_lost_tell(&self) -> bool {
         self.events.iter().any(|event| {
             use Error::{Busy, MailboxFull, NodeLost};
@@ -53,7 +54,7 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// Takes what the exchange reports where no directory does.
+    /// Handles a loss that the exchange reports for an actor outside the directories.
     pub(crate) fn on_loss(&mut self, id: ActorId, loss: Loss) {
         if let Loss::TellRejected(why) = loss {
             if self.has_told(id) {
@@ -68,11 +69,11 @@ impl<A: Actor> Context<A> {
     }
 
     pub(crate) fn on_down(&mut self, id: ActorId, why: Error) {
-        // Otherwise each ask gets a notice of its own, or has been delivered after all.
+        // For other errors, each ask is either rejected individually or was delivered after all.
         if why.is_loss() {
             self.fail_all(Kind::Ask(id), Kind::Failed(id, why));
         }
-        // A parent gets an event for each end of a child anyway.
+        // A parent already gets an event for each child exit.
         let is_own_end = why == Error::ActorEnded && self.is_parent_of(id);
         if self.told.remove(&id) && !is_own_end {
             self.notify(Event::SendFailed(id, why));
@@ -82,7 +83,7 @@ impl<A: Actor> Context<A> {
         }
     }
 
-    /// The exchange has ended, and with it all monitors and the messages on their way.
+    /// Handles an exchange exit, which loses all monitors and in-flight messages.
     pub(crate) fn lose_exchange(&mut self) {
         let changes = self.nodes.clear();
         self.apply(changes);
@@ -93,7 +94,7 @@ impl<A: Actor> Context<A> {
         });
         let all = asked.chain(self.told.iter().chain(&self.watched).copied());
         for id in BTreeSet::from_iter(all) {
-            // The supervisor still reports the ends of its own children.
+            // The supervisor still reports exits of this actor's own children.
             let stays = self.is_parent_of(id) && self.watched.remove(&id);
             self.on_down(id, Error::NodeLost);
             self.watched.extend(stays.then_some(id));

@@ -1,4 +1,4 @@
-//! What the supervisor tells an actor: its start, the ends of others, and messages that came back.
+//! Handles supervisor signals: startup, exits of other actors, and returned messages.
 
 use super::{ATTACH_AGAIN, EVENTS_MAX, Hosted};
 use crate::context::Kind;
@@ -8,8 +8,8 @@ use messages::ports::gateway;
 use messages::wire::latest::actors::{Body, Envelope};
 use messages::{Address, Message, Micros, Token, exchange};
 
-/// A child that finds the store's mailbox full waits for a random part of this. So the largest
-/// burst of children is spread to the speed of the store.
+/// The maximum random retry delay for a child when the store's mailbox is full. It spreads the
+/// largest burst of children to match the store's throughput.
 const STORE_AGAIN: Micros = Micros::from_secs(1);
 
 impl<A: Actor> Hosted<A> {
@@ -27,10 +27,10 @@ impl<A: Actor> Hosted<A> {
         self.start_if_ready()
     }
 
-    /// Begins the load, or repeats the command whose answer is awaited.
+    /// Starts the load, or resends the pending store command.
     pub(super) fn ask_store(&mut self, out: &mut Outbox) {
         let (token, ctx) = (Token(self.ctx.next_id()), &mut self.ctx);
-        // A watch that came second would miss a crash that takes the question along.
+        // Watch first, or a store crash that loses the command would go unnoticed.
         out.watch(Address::Store);
         (ctx.storage).ask_again(ctx.now.mono, ctx.seed.name, token, out);
     }
@@ -73,7 +73,7 @@ impl<A: Actor> Hosted<A> {
                         self.unsent.insert(to, why);
                         self.resend_at.get_or_insert(ctx.now.mono + ATTACH_AGAIN);
                     }
-                    // Their askers have deadlines.
+                    // The askers will time out.
                     Body::Reply(..) | Body::Rejected(..) => {}
                 }
             }
@@ -86,7 +86,7 @@ impl<A: Actor> Hosted<A> {
             | gateway::Command::CancelChat(..),
         ) = message
         {
-            // If the receiver is gone, its `Down` ends what these are about.
+            // If the receiver is gone, its `Down` cleans up the affected operations.
             if why.is_full() {
                 self.unsent_steps.push(message);
                 self.resend_at.get_or_insert(ctx.now.mono + ATTACH_AGAIN);

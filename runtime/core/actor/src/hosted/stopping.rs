@@ -1,19 +1,20 @@
-//! How an actor ends by its own or its parent's wish.
+//! Graceful shutdown, requested by the actor itself or its parent.
 //!
-//! It waits until what it has saved is durable. A child also waits until its tells within the node
-//! are in their mailboxes: nobody could be told of a rejection after its end.
+//! The actor waits until its writes are durable. A child also waits until its local tells reach
+//! their mailboxes, because a rejection after its exit could not be reported.
 
 use crate::{Actor, Context, Failure, Outcome};
 use kernel::{Effect, How};
 use messages::{Address, Message, exchange};
 use serde::{Deserialize, Serialize};
 
-/// A full mailbox answers behind the first flush of the exchange, and before the second.
+/// A rejection from a full mailbox arrives after the first exchange flush and before the second.
 const FLUSHES: u8 = 2;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Stopping {
-    /// Whether its parent has asked it to stop. It starts and takes its messages first.
+    /// Whether the parent has requested a stop. The actor still starts and handles its messages
+    /// first.
     pub(super) is_dismissed: bool,
     flushes: u8,
     awaited: Option<u64>,
@@ -21,12 +22,12 @@ pub(super) struct Stopping {
 }
 
 impl Stopping {
-    /// The flush with this id has ended, or any if the exchange is down.
+    /// Marks flush `id` as complete. `None` matches any flush, for when the exchange is down.
     pub(super) fn on_flushed(&mut self, id: Option<u64>) {
         self.awaited.take_if(|it| id.is_none_or(|id| id == *it));
     }
 
-    /// Takes the next step, if the actor is stopping and waits for nothing.
+    /// Advances the shutdown, unless a flush or write is pending.
     pub(super) fn advance<A: Actor>(&mut self, ctx: &mut Context<A>) -> Outcome {
         if !ctx.is_stopping || self.is_ordered || self.awaited.is_some() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Hands the items and events of streams to the actor, and acknowledges them.
+//! Delivers stream items and events to the actor, and acknowledges them.
 
 use super::Hosted;
 use crate::context::Kind;
@@ -10,7 +10,7 @@ use messages::wire::latest::actors::Payload;
 use messages::{ActorName, ChatEvent, Message};
 
 impl<A: Actor> Hosted<A> {
-    /// Whether this ask of a driver is open. Otherwise it is cancelled.
+    /// Returns whether this driver request is still pending, and cancels it if not.
     pub(super) fn awaits(&self, name: ActorName, id: u64, out: &mut Outbox) -> bool {
         let node = self.ctx.node();
         let is_open = self.ctx.kind_of(id) == Some(Kind::Ask(ActorId { node, name }));
@@ -20,7 +20,7 @@ impl<A: Actor> Hosted<A> {
         is_open
     }
 
-    /// The driver goes on at once: an acknowledgement confirms nothing that was saved.
+    /// Acknowledges immediately, because an acknowledgement does not depend on saved state.
     pub(super) fn on_item(
         &mut self,
         name: ActorName,
@@ -47,7 +47,7 @@ impl<A: Actor> Hosted<A> {
                 (self.actor).on_chat_event(&mut self.ctx, StreamId(id), event)?;
             }
         }
-        // The chat may be that of an earlier incarnation.
+        // The chat may belong to an earlier incarnation.
         out.tell(Message::Gateway(match is_open(&self.ctx) {
             true => gateway::Command::ContinueChat(self.ctx.seed.name, id),
             false => gateway::Command::CancelChat(self.ctx.seed.name, id),

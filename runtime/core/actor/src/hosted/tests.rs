@@ -1,4 +1,4 @@
-//! Full mailboxes and crowded steps. `simulation/src/tests/actors.rs` has the rest.
+//! Tests for full mailboxes and event fairness. The rest are in `simulation/src/tests/actors.rs`.
 
 use super::*;
 use kernel::{Bench, ReturnReason};
@@ -8,7 +8,7 @@ use std::time::Duration;
 const PEER: NodeId = NodeId([1; 32]);
 const LOG: crate::Name<Log> = crate::Name::new("log");
 
-/// Writes down whether it got an event or a timer.
+/// Logs `e` for each event and `t` for each timer.
 #[derive(Default, Serialize, Deserialize)]
 struct Log(String);
 
@@ -55,7 +55,7 @@ fn started() -> Bench<Hosted<Log>> {
 }
 
 #[test]
-fn a_rejection_that_finds_no_room_at_the_exchange_is_sent_again() {
+fn resends_rejection_when_exchange_is_busy() {
     let mut bench = started();
     let envelope = Envelope {
         from: ActorName::HANDLE,
@@ -81,7 +81,7 @@ fn a_rejection_that_finds_no_room_at_the_exchange_is_sent_again() {
 }
 
 #[test]
-fn events_and_timers_take_turns_so_that_neither_starves_the_other() {
+fn interleaves_events_and_timers() {
     let mut bench = started();
     let ctx = &mut bench.actor.ctx;
     for node in 3..6 {
@@ -95,7 +95,7 @@ fn events_and_timers_take_turns_so_that_neither_starves_the_other() {
 }
 
 #[test]
-fn a_child_that_finds_the_store_full_asks_again_and_a_root_fails() {
+fn busy_store_makes_child_retry_and_root_fail() {
     let mut bench = started();
     bench.actor.ctx.seed.name = LOG.untyped().child("a").unwrap();
     let asked = bench.signal(Signal::Started(kernel::Incarnation::default()));

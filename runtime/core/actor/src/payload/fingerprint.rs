@@ -4,7 +4,7 @@
 use crate::Error;
 use serde::{Serialize, ser};
 
-/// Levels of a value: the limit of serde_json, and far above hand-written types.
+/// The maximum nesting depth. It matches serde_json's limit and far exceeds hand-written types.
 const DEPTH_MAX: u32 = 128;
 
 pub(super) fn of<T: Serialize + ?Sized>(version: u32, value: &T) -> Result<u64, Error> {
@@ -177,19 +177,19 @@ impl ser::Serializer for Shape {
         self.parts(variant(of, index, which))
     }
 
-    /// As postcard answers: some types have another form for people.
+    /// Must match postcard, because some types serialise differently in human-readable formats.
     fn is_human_readable(&self) -> bool {
         false
     }
 }
 
-/// The parts of a value so far.
+/// The running hash of a compound value.
 struct Parts {
     shape: Shape,
     hash: u64,
 }
 
-/// The entries of a map so far, and the key of the next one.
+/// The running hash of a map, and the hash of the pending key.
 struct Entries {
     parts: Parts,
     key: u64,
@@ -235,7 +235,7 @@ macro_rules! named {
                 Ok(())
             }
 
-            /// Postcard would write a value that it cannot read.
+            /// Postcard would produce output that it cannot decode.
             fn skip_field(&mut self, _: &'static str) -> Result<(), Refused> {
                 Err(Refused(Error::Unencodable))
             }
@@ -249,7 +249,7 @@ macro_rules! named {
 
 named!(SerializeStruct, SerializeStructVariant);
 
-/// Elements are summed, because a hashed set has another order at the reader.
+/// Element hashes are summed, because a hash set may iterate in a different order at the reader.
 impl ser::SerializeSeq for Parts {
     type Ok = u64;
     type Error = Refused;

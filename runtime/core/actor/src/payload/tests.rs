@@ -23,7 +23,7 @@ fn read_as<T: Serialize + DeserializeOwned>(value: &impl Serialize) -> Result<T,
     decode(1, &encode(1, value).unwrap())
 }
 
-/// Postcard alone would read the value as the other type.
+/// Asserts that the fingerprint rejects a value that plain postcard would decode as `T`.
 #[track_caller]
 fn is_caught<T: Serialize + DeserializeOwned>(value: &impl Serialize) {
     let plain = postcard::to_stdvec(value).unwrap();
@@ -32,7 +32,7 @@ fn is_caught<T: Serialize + DeserializeOwned>(value: &impl Serialize) {
 }
 
 #[test]
-fn a_changed_type_is_an_error_where_postcard_would_misread_it() {
+fn detects_type_changes_that_postcard_misses() {
     #[derive(Serialize, Deserialize)]
     struct Transfer {
         to: u32,
@@ -55,7 +55,7 @@ fn a_changed_type_is_an_error_where_postcard_would_misread_it() {
 }
 
 #[test]
-fn a_variant_that_is_added_at_the_end_leaves_the_others_readable() {
+fn appending_variant_keeps_others_compatible() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Order {
         Start,
@@ -71,14 +71,14 @@ fn a_variant_that_is_added_at_the_end_leaves_the_others_readable() {
 }
 
 #[test]
-fn a_collection_may_have_another_order_at_the_reader() {
+fn fingerprint_ignores_element_order() {
     let sent = vec![Some(1_u8), None, Some(0)];
     let read = read_as::<std::collections::BTreeSet<Option<u8>>>(&sent).unwrap();
     assert_eq!(Vec::from_iter(read), [None, Some(0), Some(1)]);
 }
 
 #[test]
-fn the_bytes_of_a_payload_stay_as_they_are() {
+fn payload_matches_golden_bytes() {
     let value = (
         old::Transfer { from: 1, to: 2 },
         vec![Some("a")],
@@ -93,7 +93,7 @@ fn the_bytes_of_a_payload_stay_as_they_are() {
 struct Chain(Option<Box<Self>>);
 
 #[test]
-fn values_past_a_limit_are_refused_at_both_ends() {
+fn enforces_size_and_depth_limits() {
     assert!(encode(1, &"x".repeat(PAYLOAD_BYTES_MAX - 3)).is_ok());
     assert_eq!(
         encode(1, &"x".repeat(PAYLOAD_BYTES_MAX - 2)),
@@ -107,7 +107,7 @@ fn values_past_a_limit_are_refused_at_both_ends() {
 }
 
 #[test]
-fn a_skipped_field_is_refused_by_the_sender() {
+fn skipped_field_fails_to_encode() {
     #[derive(Serialize)]
     struct Sparse {
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -117,7 +117,7 @@ fn a_skipped_field_is_refused_by_the_sender() {
 }
 
 #[test]
-fn damaged_bytes_never_panic() {
+fn corrupted_payload_never_panics() {
     type Value = (Vec<old::Order>, BTreeMap<String, Chain>, old::Transfer);
     let map = BTreeMap::from([("key".to_owned(), Chain(Some(Chain(None).into())))]);
     let value: Value = (
