@@ -1,4 +1,4 @@
-//! The one actor that hosts every machine and every driver.
+//! The single ractor actor type that hosts all machines and drivers.
 
 use crate::driver::Driver;
 use crate::panics::{bounded, guard};
@@ -14,23 +14,23 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::fmt;
 use std::sync::Arc;
 
-/// A host's only exit. Simulation swaps it.
+/// A host's only interface to the outside. The simulator substitutes its own.
 pub trait Post: Send + Sync {
-    /// Both clocks.
+    /// Reads the monotonic and wall clocks.
     fn now(&self) -> Now;
-    /// Carries out a step's effects, in order, and empties the list.
+    /// Applies a step's effects in order, draining the list.
     fn post(&self, from: Source, effects: &mut Vec<Effect>);
-    /// Asks for a [`Envelope::Wake`] at this instant.
+    /// Schedules an [`Envelope::Wake`] for the deadline.
     fn arm(&self, who: Address, incarnation: Incarnation, at: Deadline);
-    /// A step is over; what it did was posted.
+    /// Called after each step, once its effects are posted.
     fn stepped(&self, _who: Address, _deadline: Option<Deadline>) {}
 }
 
-/// What an actor hosts.
+/// The machine or driver that a host runs.
 pub enum Body {
     /// A pure machine.
     Machine(Box<dyn DynMachine>),
-    /// The owner of a foreign resource.
+    /// A driver, which owns an external resource.
     Driver(Box<dyn Driver>),
 }
 
@@ -43,22 +43,22 @@ impl fmt::Debug for Body {
     }
 }
 
-/// What an actor's mailbox holds.
+/// An item in an actor's mailbox.
 #[derive(Debug)]
 pub enum Envelope {
-    /// A message, and what the gauge counts for it.
+    /// A message and its weight in the gauge.
     Message(Message, Depth),
-    /// The newest message of this key waits in the gauge.
+    /// A placeholder for the newest message with this key, which the gauge holds.
     Coalesced(Coalesce),
     /// A signal.
     Signal(Signal),
-    /// A deadline may have come.
+    /// A deadline may have expired.
     Wake,
-    /// A console looks: the actor is to show its state.
+    /// A console requests a snapshot of the actor's state.
     Look,
-    /// Record the inputs from now on, or do so no more.
+    /// Starts or stops recording inputs.
     Record(Option<Running>),
-    /// A driver's task reports that the driver cannot go on.
+    /// A driver's task reports a fatal error.
     Crash(String),
 }
 
@@ -66,20 +66,20 @@ pub enum Envelope {
 #[derive(Debug)]
 pub struct Host;
 
-/// What a host is spawned with.
+/// The arguments for spawning a host.
 #[derive(Debug)]
 pub struct HostArgs {
-    /// What it hosts.
+    /// The machine or driver to run.
     pub body: Body,
-    /// Under which address.
+    /// The actor's address.
     pub at: Address,
-    /// In which incarnation.
+    /// The actor's incarnation.
     pub incarnation: Incarnation,
-    /// What waits in its mailbox.
+    /// Tracks the mailbox depth.
     pub gauge: Arc<Gauge>,
-    /// Its exit.
+    /// The sink for effects.
     pub post: Arc<dyn Post>,
-    /// Takes each input, where the actor is recorded.
+    /// Captures each input if the actor is being recorded.
     pub recording: Option<Running>,
 }
 
@@ -97,7 +97,7 @@ pub struct HostState {
     armed: Option<Mono>,
 }
 
-/// Carries an exit through ractor's error type to the supervisor.
+/// Passes an exit reason to the supervisor through ractor's error type.
 #[derive(Debug)]
 pub(crate) struct Died(pub(crate) Exit);
 
@@ -137,7 +137,7 @@ impl Actor for Host {
             .map_err(|exit| Box::new(Died(exit)) as ActorProcessingErr)
     }
 
-    /// A host has no children; the default would stop it at any event.
+    /// A host has no children, and the default handler would stop it on any event.
     async fn handle_supervisor_evt(
         &self,
         _me: ActorRef<Envelope>,
@@ -159,7 +159,7 @@ impl Actor for Host {
     }
 }
 
-/// What the gauge counts for anything but data and frames.
+/// The gauge weight of anything other than data and frames.
 const ONE: Depth = Depth::of(&Class::Control);
 
 impl HostState {
@@ -205,7 +205,7 @@ impl HostState {
                 .deadline()
                 .is_none_or(|deadline| deadline.at > now.mono)
         {
-            // The deadline has moved.
+            // The deadline was postponed or cleared.
             self.finish_step();
             return Ok(());
         }
@@ -225,7 +225,7 @@ impl HostState {
         Ok(())
     }
 
-    /// Adds an input to the recording, if there is one, or the state with which it begins.
+    /// Appends an input to the recording, if any, preceded by a state snapshot when one is needed.
     fn record(&self, input: Option<(Now, &StepInput)>) {
         let (Body::Machine(machine), Some(recording)) = (&self.args.body, &self.args.recording)
         else {
@@ -240,7 +240,7 @@ impl HostState {
         }
     }
 
-    /// Renews the state that consoles are shown, while one looks.
+    /// Refreshes the state shown to consoles while one is watching.
     fn show(&self, now: Mono) {
         let work = self.args.gauge.work();
         if !work.is_watched(now) || !work.is_outdated(now) {
@@ -250,7 +250,7 @@ impl HostState {
             Body::Machine(machine) => Some(machine.view()),
             Body::Driver(driver) => driver.view(),
         });
-        // Nobody's look ends an actor.
+        // A panic in `view` must not kill the actor.
         if let Ok(Some(view)) = view {
             work.show(now, &view);
         }
@@ -263,7 +263,7 @@ impl HostState {
         }
     }
 
-    /// Passes on what a machine's step did, and sees to its deadline. A driver speaks by itself.
+    /// Posts a machine's effects and arms its deadline. Drivers post their own effects.
     fn finish_step(&mut self) {
         let HostArgs {
             body,
@@ -287,7 +287,7 @@ impl HostState {
     }
 }
 
-/// One step: effects stay in `out` only if it succeeded.
+/// Runs one step. Effects remain in `out` only on success.
 fn step(
     machine: &mut dyn DynMachine,
     now: Now,

@@ -4,15 +4,15 @@ use kernel::{Mono, Now, Wall};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
-/// Both clocks of this node. The monotonic one counts from its creation and is the clock of the
-/// async runtime: where a test pauses that clock, deadlines and timers stand still together.
+/// The node's monotonic and wall clocks. Monotonic time starts at creation and follows the async
+/// runtime's clock, so pausing that clock in a test freezes both deadlines and timers.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
 }
 
 impl Clock {
-    /// Starts at zero.
+    /// Starts the monotonic clock at zero.
     #[must_use]
     pub fn start() -> Self {
         Self {
@@ -20,7 +20,7 @@ impl Clock {
         }
     }
 
-    /// Both clocks at once.
+    /// Reads both clocks.
     #[must_use]
     #[expect(
         clippy::disallowed_methods,
@@ -36,7 +36,7 @@ impl Clock {
         }
     }
 
-    /// The instant of a deadline, for the runtime's timers.
+    /// Converts a deadline to an `Instant` for the runtime's timers.
     #[must_use]
     pub fn instant(&self, at: Mono) -> Instant {
         self.start + Duration::from_micros(at.0)

@@ -1,4 +1,4 @@
-//! Who has which address on this node: a concurrent fast path before the pure switchboard.
+//! The node's address registry: a concurrent fast path in front of the pure switchboard.
 
 use crate::actor::{Envelope, Post};
 use crate::clock::Clock;
@@ -24,11 +24,11 @@ use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::mpsc::Receiver;
 
-/// The directory of one node.
+/// A node's actor directory.
 pub struct Directory {
     me: NodeId,
     clock: Clock,
-    /// Live addresses: what the fast path sees.
+    /// Live actors, for the fast path.
     live: DashMap<Address, (Incarnation, Recipient)>,
     board: Mutex<Board>,
     timer: Timer,
@@ -37,17 +37,17 @@ pub struct Directory {
     refusals: Refusals,
     names: NameBook,
     recorder: Recorder,
-    /// When actors last failed, and why.
+    /// The time and reason of each actor's last failure.
     failures: Mutex<BTreeMap<Address, (Wall, Label<REASON_BYTES_MAX>)>>,
-    /// A second, and the failures of children in it.
+    /// The current second, and the number of child failures within it.
     logged: Mutex<(u64, u64)>,
 }
 
-/// The slow path: everything but a message to a live actor.
+/// The slow path, which handles everything except messages to live actors.
 struct Board {
     switchboard: Switchboard,
     recipients: BTreeMap<Address, (Incarnation, Recipient)>,
-    /// Messages to an incarnation that has ended and whose exit is yet to be reported.
+    /// Messages for an incarnation that has died but whose exit has not been reported yet.
     awaiting_exit: BTreeMap<Address, Vec<(Source, Message)>>,
 }
 
@@ -79,7 +79,7 @@ impl Directory {
         let _ = self.root.set(root);
     }
 
-    /// This node.
+    /// This node's id.
     #[must_use]
     pub const fn me(&self) -> NodeId {
         self.me
@@ -98,7 +98,7 @@ impl Directory {
         }
     }
 
-    /// Sends one message, and gives it back where a mailbox is full.
+    /// Sends a message, or returns it if the mailbox is full.
     pub(crate) fn offer(&self, from: Source, message: Message) -> Result<(), Box<Message>> {
         let to = message.to();
         let recipient = self.live.get(&to).map(|entry| entry.value().1.clone());
@@ -116,7 +116,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Carries out effects, in order, and empties the list.
+    /// Applies effects in order, draining the list.
     pub fn apply(&self, from: Source, effects: &mut Vec<Effect>) {
         for effect in effects.drain(..) {
             self.requests.follow(&self.clock, from, &effect);
@@ -134,7 +134,7 @@ impl Directory {
         }
     }
 
-    /// Makes a leaf reachable.
+    /// Registers a leaf.
     pub(crate) fn leaf_up(&self, at: Address, leaf: Arc<dyn Leaf>) -> Incarnation {
         let mut board = self.board.locked();
         let incarnation = board.switchboard.leaf_up(at);
@@ -146,7 +146,7 @@ impl Directory {
         incarnation
     }
 
-    /// An incarnation began.
+    /// Registers a newly started incarnation.
     pub(crate) fn started(
         &self,
         who: Address,
@@ -161,14 +161,14 @@ impl Directory {
                 .insert(who, (incarnation, recipient.clone()));
             board.switchboard.started(who, incarnation, out);
         });
-        // The fast path opens only behind what waited, and never for an incarnation that has ended.
+        // Enable the fast path only after parked messages are delivered, and only if still alive.
         let board = self.board.locked();
         if board.switchboard.live(who) == Some(incarnation) {
             self.live.insert(who, (incarnation, recipient));
         }
     }
 
-    /// An incarnation ended, or could not begin.
+    /// Handles an incarnation that exited or failed to start.
     pub(crate) fn exited(&self, who: Address, incarnation: Incarnation, exit: Exit) {
         self.live.remove_if(&who, |_, (of, _)| *of == incarnation);
         let is_child = who.as_child().is_some();
@@ -196,7 +196,7 @@ impl Directory {
         });
     }
 
-    /// Ends an incarnation without asking anyone: what a crash is like. For tests and for consoles.
+    /// Kills an incarnation immediately, simulating a crash. For tests and consoles.
     pub fn kill(&self, who: Address) -> bool {
         let board = self.board.locked();
         let Some((_, Recipient::Actor(actor, _))) = board.recipients.get(&who) else {
@@ -206,7 +206,7 @@ impl Directory {
         true
     }
 
-    /// A fault that many children share must not flood the log.
+    /// Rate-limits logging, so that a fault shared by many children cannot flood the log.
     fn may_log_child(&self) -> bool {
         let (second, mut logged) = (self.clock.now().mono.0 / 1_000_000, self.logged.locked());
         *logged = (second, if logged.0 == second { logged.1 + 1 } else { 1 });
@@ -228,7 +228,7 @@ impl Directory {
         }
     }
 
-    /// Every address that is taken.
+    /// All registered addresses.
     #[must_use]
     pub fn addresses(&self) -> Vec<Address> {
         self.board
@@ -239,12 +239,12 @@ impl Directory {
             .collect()
     }
 
-    /// Whether such an address is taken.
+    /// Whether any registered address matches the predicate.
     pub fn has_any(&self, is_such: impl Fn(&Address) -> bool) -> bool {
         self.board.locked().switchboard.has_any(is_such)
     }
 
-    /// Messages that wait in an actor's mailbox.
+    /// An actor's mailbox depth.
     #[must_use]
     pub fn depth(&self, who: Address) -> Option<kernel::Depth> {
         match &self.live.get(&who)?.value().1 {
@@ -253,10 +253,9 @@ impl Directory {
         }
     }
 
-    /// The work of the actors that run, in the order of their addresses. Requests in progress are
-    /// left out: there may be thousands, and consoles see their steps. So are the children that the
-    /// observer does not know. For a console, actors show their state as well, and their steps are
-    /// timed.
+    /// Statistics for running actors, sorted by address. Omits request actors (there may be
+    /// thousands, and consoles see their steps separately) and children unknown to the observer.
+    /// With `for_console`, actors also publish their state and time their steps.
     #[must_use]
     pub fn work(&self, for_console: bool) -> Vec<ActorWork> {
         let now = self.clock.now().mono;
@@ -290,14 +289,14 @@ impl Directory {
         live
     }
 
-    /// The recordings of its actors.
+    /// The node's actor recorder.
     #[must_use]
     pub const fn recorder(&self) -> &Recorder {
         &self.recorder
     }
 
-    /// Records what an actor is given from now on. Says whether there is such an actor, and a place
-    /// for its recording.
+    /// Starts recording an actor's inputs. Returns false if the actor does not exist or the
+    /// recorder is full.
     pub fn record(&self, who: Address) -> bool {
         let child = self.board.locked().switchboard.child(who);
         let child = child.filter(|(child, _)| child.seed != messages::Seed::Driver);
@@ -312,7 +311,7 @@ impl Directory {
             at: who,
             incarnation,
             seed: child.seed.clone(),
-            // The state that comes first has the place in the actor's random stream.
+            // The initial state snapshot includes the position in the actor's random stream.
             entropy: [0; 32],
         });
         let is_on = self.tell_host(who, Envelope::Record(recording));
@@ -322,7 +321,7 @@ impl Directory {
         is_on
     }
 
-    /// Whether the actor's host runs.
+    /// Sends an envelope to the actor's host. Returns whether the host is running.
     fn tell_host(&self, who: Address, envelope: Envelope) -> bool {
         let recipient = self.live.get(&who).map(|entry| entry.value().1.clone());
         match recipient {
@@ -331,31 +330,32 @@ impl Directory {
         }
     }
 
-    /// Records an actor no more. Says whether it was recorded.
+    /// Stops recording an actor. Returns whether it was being recorded.
     pub fn end_recording(&self, who: Address) -> bool {
         self.tell_host(who, Envelope::Record(None));
         self.recorder.end(who)
     }
 
-    /// What the networks and their members are called.
+    /// The display names of networks and their members.
     #[must_use]
     pub fn names(&self) -> Arc<messages::Names> {
         self.names.get()
     }
 
-    /// The steps of requests from this number on.
+    /// The request steps from `cursor` onwards.
     #[must_use]
     pub fn request_steps(&self, cursor: u64) -> Page<RequestStep> {
         self.requests.after(cursor)
     }
 
-    /// The spans of the requests that pass this node, from now on; nothing for a second exporter.
+    /// Subscribes to the spans of requests through this node. Returns `None` if there is already an
+    /// exporter.
     #[must_use]
     pub fn export_spans(&self) -> Option<Receiver<Span>> {
         self.requests.export()
     }
 
-    /// Runs the deadlines of all actors until it is dropped.
+    /// Fires the deadlines of all actors until the future is dropped.
     pub(crate) async fn keep_time(self: Arc<Self>) {
         loop {
             for sleeper in self.timer.due(&self.clock).await {
@@ -374,12 +374,12 @@ impl Directory {
         if let Some((of, Recipient::Actor(actor, _))) = recipient
             && of == incarnation
         {
-            // An incarnation that has ended needs no wake.
+            // Ignore the error if the incarnation has already exited.
             let _ = actor.cast(Envelope::Wake);
         }
     }
 
-    /// One step of the switchboard and all that follows from it, as one.
+    /// Atomically runs one switchboard step and all resulting actions.
     fn slowly(&self, step: impl FnOnce(&mut Board, Now, &mut Vec<Action>)) {
         let mut board = self.board.locked();
         let mut actions = Vec::new();
@@ -473,14 +473,15 @@ impl fmt::Debug for Directory {
     }
 }
 
-/// Actors whose last failure is remembered: each of a small mesh, or those of a bad night.
+/// How many actors' last failures are kept. Covers all actors of a small mesh, or a night of
+/// failures.
 const FAILURES_MAX: usize = 256;
-/// Failures of children that are logged. Their parents learn of all.
+/// The rate limit for logging child failures. Parents are still notified of every failure.
 const CHILD_FAILURES_A_SECOND: u64 = 10;
-/// How long steps are timed for a console that has asked: it asks again each second at least.
+/// How long steps are timed after a console query. Consoles poll at least once a second.
 const TIMED: Micros = Micros::from_secs(5);
 
-/// A mailbox for an actor at this address.
+/// Creates a mailbox gauge with the limits for this address.
 pub(crate) fn gauge_of(who: Address) -> Arc<Gauge> {
     Arc::new(Gauge::new(who.profile().mailbox))
 }

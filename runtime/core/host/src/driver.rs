@@ -1,4 +1,4 @@
-//! Drivers: actors that own a foreign resource.
+//! Drivers: actors that own an external resource.
 
 use crate::actor::Envelope;
 use crate::directory::Directory;
@@ -14,27 +14,28 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
-/// A full mailbox empties in about this time.
+/// The retry delay for a full mailbox, roughly the time it takes to drain.
 const OFFER_AGAIN: std::time::Duration = std::time::Duration::from_millis(10);
 
-/// The owner of an endpoint, a database, a child process or a socket.
+/// An actor that owns an endpoint, database, child process or socket.
 ///
-/// A step never waits: work sits in a `JoinSet` in the driver's state, which aborts it when the
-/// driver is dropped, and reports through a [`Port`]. Every await of that work has a deadline.
+/// Steps never block. Async work runs in a `JoinSet` in the driver's state, so it is aborted when
+/// the driver is dropped, and reports through a [`Port`]. Every await in that work has a timeout.
 pub trait Driver: Send + 'static {
-    /// Takes a message or a signal. Runs inside the runtime, so tasks can be spawned.
+    /// Handles a message or signal. Runs inside the runtime, so it can spawn tasks.
     ///
     /// # Errors
-    /// The resource is lost: this incarnation ends and the supervisor decides.
+    /// Fails if the resource is lost. The incarnation ends, and the supervisor decides whether to
+    /// restart.
     fn on_input(&mut self, input: StepInput) -> Result<(), Failure>;
 
-    /// What a console may show of it; nothing where that is nothing.
+    /// The state to show in consoles, if any.
     fn view(&self) -> Option<View> {
         None
     }
 
-    /// Gives the resource back gracefully. The host waits for it at a drained stop, so it
-    /// bounds itself; a crash or a kill skips it.
+    /// Releases the resource gracefully. The host awaits this on a draining stop, so it needs its
+    /// own timeout. It is skipped on a crash or kill.
     fn stop(&mut self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(std::future::ready(()))
     }
@@ -42,24 +43,24 @@ pub trait Driver: Send + 'static {
 
 /// Builds drivers.
 pub trait DriverFactory: Send + Sync {
-    /// Builds the driver of a child, at each start.
+    /// Builds a child's driver. Called at each start.
     ///
     /// # Errors
-    /// A sentence: the start failed and counts against the child's budget.
+    /// Returns the reason for a failed start, which counts against the child's restart budget.
     fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String>;
 
-    /// Builds an application actor, at each start, if the program has registered it.
+    /// Builds an application actor, if it is registered. Called at each start.
     fn app(&self, _seed: &app::Seed, _ctx: Ctx) -> Option<Box<dyn DynMachine>> {
         None
     }
 
-    /// What makes the broadcast trees of gossip stores, if the node takes part in any.
+    /// The broadcast tree constructor for gossip stores, if the node uses broadcast trees.
     fn tree(&self) -> Option<NewTree> {
         None
     }
 }
 
-/// How a driver and its tasks speak. Cheap to clone.
+/// The handle through which a driver and its tasks send messages. Cheap to clone.
 #[derive(Clone)]
 pub struct Port {
     directory: Arc<Directory>,
@@ -86,36 +87,36 @@ impl Port {
         Source::Actor(self.at, self.incarnation)
     }
 
-    /// Whose port it is.
+    /// The driver's address.
     #[must_use]
     pub const fn address(&self) -> Address {
         self.at
     }
 
-    /// Which incarnation's port it is: ids that a driver mints are unique with its boot.
+    /// The driver's incarnation. Its boot number makes the driver's ids unique across restarts.
     #[must_use]
     pub const fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
 
-    /// Both clocks.
+    /// Reads the monotonic and wall clocks.
     #[must_use]
     pub fn now(&self) -> Now {
         self.directory.clock().now()
     }
 
-    /// Sends a message. What cannot be delivered comes back to the driver as a signal.
+    /// Sends a message. An undeliverable message is returned to the driver as a signal.
     pub fn tell(&self, message: Message) {
         self.directory.send(self.source(), message);
     }
 
-    /// Sends a message that nothing may follow if it is rejected: a full mailbox gives it back
-    /// at once. What cannot be delivered for another reason comes back as a signal.
+    /// Sends a message, or returns it immediately if the mailbox is full, so that the caller can
+    /// hold back later ones. Other delivery failures arrive as a signal.
     pub fn offer(&self, message: Message) -> Result<(), Box<Message>> {
         self.directory.offer(self.source(), message)
     }
 
-    /// Sends a message as soon as its mailbox has room. The caller's task bounds the wait.
+    /// Sends a message, retrying while the mailbox is full. The caller must apply a timeout.
     pub async fn deliver(&self, message: Message) {
         let mut refused = self.offer(message);
         while let Err(message) = refused {
@@ -124,20 +125,20 @@ impl Port {
         }
     }
 
-    /// Carries out effects in order.
+    /// Applies effects in order.
     pub fn post(&self, mut effects: Vec<Effect>) {
         self.directory.apply(self.source(), &mut effects);
     }
 
-    /// Ends this incarnation: the resource is lost.
+    /// Fails this incarnation because its resource is lost.
     pub fn fail(&self, why: String) {
         if let Some(me) = self.me.get() {
-            // An incarnation that already ended has nothing left to end.
+            // Ignore the error if the incarnation has already exited.
             let _ = me.cast(Envelope::Crash(why));
         }
     }
 
-    /// Wraps a task of the driver, so that its panic ends this incarnation.
+    /// Wraps a driver task so that a panic in it fails this incarnation.
     pub fn supervise<F: Future<Output = ()>>(&self, task: F) -> impl Future<Output = ()> + use<F> {
         let port = self.clone();
         async move {
@@ -146,13 +147,13 @@ impl Port {
         }
     }
 
-    /// The node's directory, for those who show what its actors do.
+    /// The node's directory, for inspecting its actors.
     #[must_use]
     pub fn directory(&self) -> &Directory {
         &self.directory
     }
 
-    /// Makes a leaf reachable until its port is dropped.
+    /// Registers a leaf until the returned port is dropped.
     #[must_use]
     pub fn leaf(&self, at: Address, leaf: Arc<dyn Leaf>) -> LeafPort {
         let incarnation = self.directory.leaf_up(at, leaf);
@@ -176,23 +177,24 @@ impl fmt::Debug for Port {
     }
 }
 
-/// How a leaf speaks. Dropping it takes the leaf down, and its watchers learn that.
+/// The handle through which a leaf sends messages. Dropping it removes the leaf and notifies its
+/// watchers.
 #[derive(Debug)]
 pub struct LeafPort(Port);
 
 impl LeafPort {
-    /// Which incarnation's port it is.
+    /// The leaf's incarnation.
     #[must_use]
     pub const fn incarnation(&self) -> Incarnation {
         self.0.incarnation
     }
 
-    /// Sends a message. What cannot be delivered comes back to the leaf as a signal.
+    /// Sends a message. An undeliverable message is returned to the leaf as a signal.
     pub fn tell(&self, message: Message) {
         self.0.tell(message);
     }
 
-    /// Watches an actor: its Down is offered to the leaf.
+    /// Watches an actor. Its `Down` signal is delivered to the leaf.
     pub fn watch(&self, who: Address) {
         self.0.post(vec![Effect::Watch(who)]);
     }

@@ -1,9 +1,9 @@
-//! Text from files and from other nodes, made safe for a terminal.
+//! Escapes untrusted text from files and peers for terminal output.
 
 use std::fmt::Write;
 
-/// Writes control characters as `\u001b`, which JSON reads too, so that no text moves the cursor.
-/// Further lines are indented, so that none passes for an entry of a log.
+/// Escapes control characters in the JSON-compatible form `\u001b`, so that text cannot move the
+/// cursor. Continuation lines are indented so that they cannot spoof log entries.
 #[must_use]
 pub fn escape_controls(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
@@ -23,7 +23,7 @@ mod tests {
     use super::escape_controls;
 
     #[test]
-    fn no_control_character_and_no_unindented_line_gets_through() {
+    fn escapes_controls_and_indents_continuation_lines() {
         let escaped = escape_controls("Grüße\u{1b}[2J\u{9b}1m\r\nWARN");
         assert_eq!(escaped, "Grüße\\u001b[2J\\u009b1m\\u000d\n    WARN");
     }

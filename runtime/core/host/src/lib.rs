@@ -1,9 +1,9 @@
-//! Machines and drivers as supervised `ractor` actors of one node.
+//! Runs a node's machines and drivers as supervised `ractor` actors.
 //!
-//! ractor's mailboxes are unbounded and its registry is global to the process. Here every mailbox
-//! is bounded at its entrance ([`mailbox`](crate)), addresses live in a directory per node, and
-//! what becomes of messages, exits and restarts is decided by [`kernel::Switchboard`]. A message to
-//! a live actor takes the fast path: one look into a concurrent map and one cast.
+//! ractor has unbounded mailboxes and a process-wide registry. This crate bounds each mailbox on
+//! enqueue ([`mailbox`](crate)), keeps a directory per node, and leaves routing, exits and restarts
+//! to [`kernel::Switchboard`]. A message to a live actor takes the fast path: one concurrent map
+//! lookup and one cast.
 
 mod actor;
 mod clock;

@@ -1,4 +1,4 @@
-//! The names of members, for drivers and the log: it reads what rosters tell the observer.
+//! Member names for drivers and the log, collected from the rosters' reports to the observer.
 
 use crate::Locked;
 use kernel::Effect;
@@ -7,7 +7,7 @@ use messages::{MembersFact, Message, Names, NetworkId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// The last report of each roster, and their names once somebody has asked.
+/// Each roster's latest report, and a lazily built cache of the names.
 #[derive(Debug, Default)]
 pub(crate) struct NameBook(Mutex<(Reports, Option<Arc<Names>>)>);
 

@@ -1,11 +1,11 @@
-//! Systems for tests: one driver is tested, and a function stands for each of the others.
+//! Test systems that run one real driver and stub the others with a callback.
 
 use crate::{ActorSystemConfig, Driver, DriverFactory, Port};
 use kernel::{Child, Failure, StepInput, no_signer};
 use messages::Address;
 use std::sync::Arc;
 
-/// What a probe does with each step of its actor.
+/// The callback that a probe runs for each input.
 type Step = dyn Fn(&Port, StepInput) -> Result<(), Failure> + Send + Sync;
 type Build = dyn Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync;
 
@@ -33,8 +33,8 @@ impl DriverFactory for Probes {
 }
 
 impl ActorSystemConfig {
-    /// For tests alone, because its random numbers are known: a node whose driver at `tested` is
-    /// built by `build`. All other drivers are probes, which do `step`.
+    /// A test-only configuration with a fixed random seed. `build` creates the driver at `tested`,
+    /// and all other drivers are probes that call `step`.
     pub fn for_test(
         tested: Address,
         build: impl Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync + 'static,

@@ -1,4 +1,4 @@
-//! The newest of a stream of events, for consoles.
+//! Ring buffers of recent events, for consoles.
 
 use messages::activity::{LogLine, Page};
 use platform::Locked;
@@ -6,11 +6,11 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-/// The newest events, each with its number since the node's boot.
+/// The most recent events, numbered sequentially from the node's boot.
 #[derive(Debug)]
 pub(crate) struct Recent<T> {
     events: VecDeque<T>,
-    /// The number of the next event.
+    /// The next event's sequence number.
     next: u64,
     max: usize,
 }
@@ -36,7 +36,8 @@ impl<T: Clone> Recent<T> {
         self.events.iter().rev()
     }
 
-    /// The events from this number on. A number that there is not yet is of an earlier boot.
+    /// The events from `cursor` onwards. A cursor past the end is from an earlier boot, and resets
+    /// to 0.
     pub(crate) fn after(&self, cursor: u64) -> Page<T> {
         let cursor = if cursor > self.next { 0 } else { cursor };
         let oldest = self.next - self.events.len() as u64;
@@ -49,15 +50,16 @@ impl<T: Clone> Recent<T> {
     }
 }
 
-/// The end of a process's log. The program that sets the log up writes to it; consoles read it.
+/// The tail of the process log. The program that sets up logging writes to it, and consoles read
+/// it.
 #[derive(Clone)]
 pub struct LogTail(Arc<Mutex<Recent<LogLine>>>, Arc<Mutex<ShortNames>>);
 
-/// The names of nodes by the beginnings of their ids, as logs have them.
+/// Node names keyed by the short ids that appear in logs.
 type ShortNames = std::collections::BTreeMap<String, String>;
 
 impl LogTail {
-    /// Adds what is written as one line.
+    /// Appends one log line.
     pub fn push(&self, line: &str) {
         let mut lines = self.0.locked();
         lines.push(LogLine::truncated(line.trim_end()));
@@ -69,18 +71,19 @@ impl LogTail {
         *self.1.locked() = names.nodes().map(short).collect();
     }
 
-    /// The nodes with a name that a line mentions: each as the line has it, and its name.
+    /// The short id and name of each known node that a line mentions.
     #[must_use]
     pub fn names_in(&self, line: &str) -> Vec<(String, String)> {
         let names = self.1.locked();
         let words = line.split(|letter: char| !letter.is_ascii_alphanumeric());
-        // A colour ends with a letter, right before the id.
+        // Match on the word's suffix, because an ANSI colour code ends in a letter just before the
+        // id.
         let ends = words.filter_map(|word| word.get(word.len().checked_sub(10)?..));
         let known = ends.filter_map(|id| Some((id.to_owned(), names.get(id)?.clone())));
         known.collect::<ShortNames>().into_iter().collect()
     }
 
-    /// The lines from this number on.
+    /// The lines from `cursor` onwards.
     #[must_use]
     pub fn after(&self, cursor: u64) -> Page<LogLine> {
         let lines = self.0.locked();
@@ -95,7 +98,7 @@ impl Default for LogTail {
 }
 
 impl PartialEq for LogTail {
-    /// Whether both are the tail of one log.
+    /// Whether both handles refer to the same log.
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -109,7 +112,7 @@ impl fmt::Debug for LogTail {
     }
 }
 
-/// Lines of the log: half a megabyte at most. A healthy node writes a few an hour.
+/// The number of lines kept, at most half a megabyte. A healthy node logs a few per hour.
 const LINES_MAX: usize = 512;
 
 #[cfg(test)]
@@ -117,7 +120,7 @@ mod tests {
     use super::{LINES_MAX, LogTail, Recent};
 
     #[test]
-    fn events_are_read_once_each_and_a_slow_reader_learns_what_it_missed() {
+    fn pages_events_and_reports_missed_count() {
         let mut recent = Recent::new(3);
         assert_eq!(recent.after(0).next, 0);
         recent.push('a');
@@ -136,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_of_an_earlier_boot_reads_from_the_beginning() {
+    fn cursor_from_earlier_boot_restarts_at_zero() {
         let mut recent = Recent::new(3);
         recent.push('a');
         let page = recent.after(7);
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tail_of_a_log_is_bounded_in_lines_and_in_their_length() {
+    fn log_tail_bounds_line_count_and_length() {
         let tail = LogTail::default();
         let line = "é".repeat(10_000);
         (0..2 * LINES_MAX).for_each(|_| tail.push(&line));

@@ -1,4 +1,4 @@
-//! The entrance of a mailbox: where it is bounded.
+//! Enforces mailbox limits on enqueue.
 
 use crate::actor::Envelope;
 use crate::work::Work;
@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// A mailbox that is no actor's: one end of a stream.
+/// A message sink without a hosted actor, such as one end of a stream.
 pub trait Leaf: Send + Sync {
-    /// Takes a message or a signal without waiting. A message that is rejected comes back.
-    /// It is called under the directory's lock: it must not speak, and must not drop its own
-    /// [`LeafPort`](crate::LeafPort), from within.
+    /// Accepts a message or signal without blocking, or returns a rejected message. This runs under
+    /// the directory's lock, so it must not send messages or drop its own
+    /// [`LeafPort`](crate::LeafPort).
     fn offer(&self, mail: Mail) -> Result<(), Box<Message>>;
 }
 
-/// What waits in one actor's mailbox.
+/// Tracks the depth of an actor's mailbox.
 #[derive(Debug)]
 pub struct Gauge {
     limits: MailboxLimits,
@@ -30,7 +30,7 @@ pub struct Gauge {
 }
 
 impl Gauge {
-    /// An empty mailbox with these limits.
+    /// Creates an empty gauge with these limits.
     #[must_use]
     pub const fn new(limits: MailboxLimits) -> Self {
         Self {
@@ -43,7 +43,7 @@ impl Gauge {
         }
     }
 
-    /// What waits at this moment.
+    /// The current depth.
     #[must_use]
     pub fn depth(&self) -> Depth {
         Depth {
@@ -57,7 +57,7 @@ impl Gauge {
         &self.work
     }
 
-    /// Counts out what an actor took.
+    /// Subtracts a dequeued item from the depth.
     pub(crate) fn leave(&self, less: Depth) {
         self.messages.fetch_sub(less.messages, Ordering::Relaxed);
         self.data_bytes
@@ -66,12 +66,12 @@ impl Gauge {
             .fetch_sub(less.frame_bytes, Ordering::Relaxed);
     }
 
-    /// The newest message of a key.
+    /// Takes the newest coalesced message for a key.
     pub(crate) fn take_newest(&self, key: &Coalesce) -> Option<Message> {
         self.newest.locked().remove(key)
     }
 
-    /// Counts in what is put into the mailbox without `enter`.
+    /// Adds an enqueued item to the depth.
     pub fn enter(&self, more: Depth) {
         self.messages.fetch_add(more.messages, Ordering::Relaxed);
         self.data_bytes
@@ -81,40 +81,40 @@ impl Gauge {
     }
 }
 
-/// How an incarnation is reached.
+/// The delivery target for an incarnation.
 #[derive(Clone)]
 pub(crate) enum Recipient {
-    /// An actor's mailbox, and what waits in it.
+    /// An actor's mailbox and its gauge.
     Actor(ActorRef<Envelope>, Arc<Gauge>),
     /// A leaf.
     Leaf(Arc<dyn Leaf>),
 }
 
-/// Why a message did not enter.
+/// Why a message was not enqueued.
 #[derive(Debug)]
 pub(crate) enum Undelivered {
-    /// No room.
+    /// The mailbox is full.
     Full(Box<Message>),
-    /// The incarnation has ended; a coalesced message may be gone with a newer one.
+    /// The incarnation has exited. The message is absent if coalescing has consumed it.
     Dead(Option<Box<Message>>),
 }
 
 impl Recipient {
-    /// Has an actor show its state to consoles.
+    /// Asks an actor to publish its state for consoles.
     pub(crate) fn look(&self) {
         if let Self::Actor(actor, _) = self {
-            // One that has ended has no state.
+            // Ignore the error if the actor has already exited.
             let _ = actor.cast(Envelope::Look);
         }
     }
 
-    /// Puts mail into the mailbox. Never waits.
+    /// Enqueues mail without blocking.
     pub(crate) fn enter(&self, mail: Mail) -> Result<(), Undelivered> {
         match (self, mail) {
             (Self::Leaf(leaf), mail) => leaf.offer(mail).map_err(Undelivered::Full),
             (Self::Actor(actor, gauge), Mail::Signal(signal)) => {
                 gauge.enter(Depth::of(&Class::Control));
-                // A signal to a dead incarnation is void: the next one gets its own.
+                // Signals to a dead incarnation are dropped. The next incarnation gets its own.
                 let _ = actor.cast(Envelope::Signal(signal));
                 Ok(())
             }
@@ -152,7 +152,7 @@ fn enter_actor(
     })
 }
 
-/// What a failed cast leaves to be returned.
+/// Recovers the message from a failed cast, if possible.
 fn dead(error: ractor::MessagingErr<Envelope>, gauge: &Gauge) -> Undelivered {
     Undelivered::Dead(match error {
         ractor::MessagingErr::SendErr(Envelope::Message(message, _)) => Some(Box::new(message)),

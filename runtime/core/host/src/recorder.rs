@@ -1,4 +1,4 @@
-//! Records what chosen actors are given, so that a developer can run the same steps again.
+//! Records the inputs of selected actors so that a developer can replay them.
 
 use kernel::{Exit, Origin, Recording};
 use messages::Address;
@@ -6,28 +6,27 @@ use platform::Locked;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// Actors that are recorded at once, each in two recordings. One has two states of 8 MiB at most,
-/// and after each the inputs of 12 MiB.
+/// The maximum number of actors recorded at once, with two recordings each. A recording holds two
+/// snapshots of up to 8 MiB, each followed by up to 12 MiB of inputs.
 const ACTORS_MAX: usize = 4;
 
-/// The recording of an incarnation that runs. Only the actor's own thread and a user who saves the
-/// file lock it.
+/// A running incarnation's recording. Only the actor's thread and a user saving the file lock it.
 pub type Running = Arc<Mutex<Recording>>;
 
-/// The recordings of one node.
+/// A node's recordings.
 #[derive(Debug, Default)]
 pub struct Recorder(Mutex<BTreeMap<Address, Kept>>);
 
-/// What is kept of one actor.
+/// One actor's recordings.
 #[derive(Debug, Default)]
 struct Kept {
     running: Option<Running>,
-    /// The last incarnation that failed: it is what somebody looks for.
+    /// The last failed incarnation, which is usually the one worth replaying.
     failed: Option<Running>,
 }
 
 impl Recorder {
-    /// Records an actor from its next incarnation on. Says whether there is a place for it.
+    /// Enables recording from the actor's next incarnation. Returns false if the recorder is full.
     pub(crate) fn begin(&self, who: Address) -> bool {
         let mut kept = self.0.locked();
         let has_place = kept.len() < ACTORS_MAX || kept.contains_key(&who);
@@ -37,12 +36,12 @@ impl Recorder {
         has_place
     }
 
-    /// Records it no more. Says whether it was recorded.
+    /// Stops recording an actor. Returns whether it was being recorded.
     pub(crate) fn end(&self, who: Address) -> bool {
         self.0.locked().remove(&who).is_some()
     }
 
-    /// The recording for an incarnation that is about to begin, if its actor is recorded.
+    /// Creates the recording for a new incarnation, if recording is enabled for its actor.
     pub(crate) fn start(&self, who: Address, origin: impl FnOnce() -> Origin) -> Option<Running> {
         let mut kept = self.0.locked();
         let kept = kept.get_mut(&who)?;
@@ -51,13 +50,13 @@ impl Recorder {
         Some(running)
     }
 
-    /// An incarnation ended.
+    /// Keeps an exited incarnation's recording if it failed.
     pub(crate) fn ended(&self, who: Address, exit: &Exit) {
-        // A restart by the owner shows no fault.
+        // A manual restart is not a fault.
         let is_fault = exit.is_abnormal() && *exit != Exit::Killed;
         let ended = match self.0.locked().get_mut(&who) {
             Some(kept) if is_fault => {
-                // One that has not begun would hide the last failure.
+                // An empty recording must not replace the last failure.
                 let running = kept.running.take().filter(|it| !it.locked().is_empty());
                 kept.failed = running.clone().or_else(|| kept.failed.take());
                 running
@@ -69,14 +68,14 @@ impl Recorder {
         }
     }
 
-    /// The actors that are recorded: some may be gone.
+    /// The actors with recording enabled, some of which may have exited.
     #[must_use]
     pub fn actors(&self) -> Vec<Address> {
         self.0.locked().keys().copied().collect()
     }
 
-    /// The file of an actor, for `mesh-sim step`: that of its last failure, else of the incarnation
-    /// that runs.
+    /// Serialises an actor's recording for `mesh-sim step`: the last failure if any, otherwise the
+    /// running incarnation.
     #[must_use]
     pub fn file(&self, who: Address) -> Option<Vec<u8>> {
         let recording = {
@@ -120,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_incarnation_that_failed_is_saved_and_not_its_successor() {
+    fn saves_failed_incarnation_over_its_successor() {
         let recorder = Recorder::default();
         assert!(recorder.begin(WHO));
         start(&recorder, 1);
@@ -131,7 +130,7 @@ mod tests {
         recorder.ended(WHO, &fault);
         start(&recorder, 3);
         assert_eq!(saved(&recorder), (2, Some(fault.clone())));
-        // One that fails before its first step shows nothing.
+        // An incarnation that fails before its first step is not kept.
         assert!(recorder.start(WHO, || origin(4)).is_some());
         recorder.ended(WHO, &Exit::Failed("at once".to_owned()));
         assert_eq!(saved(&recorder), (2, Some(fault)));
@@ -139,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_actors_are_recorded_at_once() {
+    fn limits_number_of_recorded_actors() {
         let recorder = Recorder::default();
         for device in 0..ACTORS_MAX {
             let device = DeviceId(device.try_into().expect("small"));

@@ -1,5 +1,5 @@
-//! Peers that are not admitted or are lost, in the log of both ends, with the reason. The roster
-//! decides whom to admit (`actors/roster/src/gate.rs`); a session refuses a faulty handshake
+//! Logs rejected and lost peers on both ends, with the reason. The roster decides admission
+//! (`actors/roster/src/gate.rs`), and a session rejects a faulty handshake
 //! (`actors/peer_session/src/links.rs`).
 
 use kernel::Effect;
@@ -12,7 +12,7 @@ use std::fmt;
 use std::sync::Mutex;
 use tracing::info;
 
-/// What the log says of refusals for a while: anybody can be refused, as often as they like.
+/// Deduplicates refusal log lines, because any peer can trigger refusals at any rate.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals(Mutex<Known>);
 
@@ -20,13 +20,13 @@ pub(crate) struct Refusals(Mutex<Known>);
 struct Known {
     since: Mono,
     refusals: Vec<(NodeId, Ended)>,
-    /// Peers with a session. Who never had one is not lost.
+    /// Peers with a session. Only these can be reported as lost.
     active: BTreeSet<NodeId>,
 }
 
 impl Refusals {
-    /// Writes a line where a session tells its roster that one of its ends does not admit the
-    /// other, or that the peer is gone.
+    /// Logs a line when a session reports to its roster that either side denied admission or the
+    /// peer is gone.
     pub(crate) fn follow(&self, now: impl FnOnce() -> Mono, effect: &Effect) {
         if let Some((peer, text, why)) = self.line(now, effect) {
             info!(peer = %peer.short(), %why, "{text}");
@@ -49,7 +49,7 @@ impl Refusals {
         };
         let was_active = self.0.locked().active.remove(peer);
         let (text, reason): (_, &dyn fmt::Display) = match why {
-            // Nothing is wrong: one of them has enough neighbours.
+            // Not an error: one side has enough neighbours.
             Ended::DeniedHere(Deny::Enough) | Ended::DeniedByPeer(Deny::Enough) => return None,
             Ended::DeniedHere(why) => ("a peer is not admitted", why),
             Ended::DeniedByPeer(why) => ("a peer does not admit this node", why),
@@ -76,11 +76,11 @@ impl Refusals {
     }
 }
 
-/// A peer that is refused dials again each half a minute: one line an hour is enough.
+/// The deduplication window. Refused peers redial every 30 s, and one line per hour is enough.
 const REPEATED: Micros = Micros::from_secs(3_600);
-/// Sessions that are remembered: more than a node has.
+/// The maximum number of tracked sessions, well above what a node has.
 const PEERS_MAX: usize = 4_096;
-/// Lines in that time: more than a network has members that are refused, each for its own reason.
+/// The maximum lines per window, well above a network's number of distinct peer and reason pairs.
 const LINES_MAX: usize = 256;
 
 #[cfg(test)]
@@ -92,7 +92,7 @@ mod tests {
     use messages::{Message, Mono, NetworkId, NodeId, roster};
 
     #[test]
-    fn a_peer_that_had_a_session_is_lost_and_another_is_not() {
+    fn logs_loss_only_for_peers_with_session() {
         let (log, network, peer) = (Refusals::default(), NetworkId([1; 32]), NodeId([2; 32]));
         let tell = |input| Effect::Tell(Message::Roster(network, input));
         let line = |effect: &Effect| log.line(|| Mono(1), effect);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_logged_once_an_hour_and_not_more_than_a_few_hundred() {
+    fn deduplicates_and_caps_refusals_per_hour() {
         let (log, revoked) = (Refusals::default(), Ended::DeniedHere(Deny::Revoked));
         let peer = |n: usize| {
             let mut id = [0; 32];

@@ -1,10 +1,9 @@
-//! The way of each request through this node: the newest steps for consoles, and all of them in the
-//! log with `MESH_LOG=request=debug`.
+//! Traces each request through this node. Consoles see the most recent steps, and
+//! `MESH_LOG=request=debug` logs all of them.
 //!
-//! The router chooses the provider, and gives the reasons (`actors/router/src/choose.rs`). The
-//! steps follow from the messages between actors, so that no machine writes a log. They name
-//! models, nodes and reasons, and nothing of what is asked or answered. The transport logs the
-//! replies to a peer's job.
+//! The router chooses the provider and supplies the reasons (`actors/router/src/choose.rs`). Steps
+//! are derived from messages between actors, so machines never log. They include models, nodes and
+//! reasons, but no prompt or answer content. The transport logs replies to peers' jobs.
 
 use crate::clock::Clock;
 use crate::recent::Recent;
@@ -28,26 +27,26 @@ use tokio::sync::mpsc::Receiver;
 use tracing::field::display;
 use tracing::{Level, debug, enabled};
 
-/// Under this name a filter of the log finds the lines.
+/// The log target, for filtering.
 const REQUEST: &str = "request";
-/// Steps that consoles can read: those of some two hundred requests. Each has 700 bytes at most.
+/// The steps kept for consoles, enough for about 200 requests. Each takes at most 700 bytes.
 const STEPS_MAX: usize = 1_024;
 
-/// Jobs of peers whose end is awaited: as many as all of them may have here.
+/// The maximum number of tracked peer jobs, matching the total that peers may run here.
 const JOBS_MAX: usize = 8_192;
 
-/// The newest steps of requests.
+/// The most recent request steps.
 #[derive(Debug)]
 pub(crate) struct RequestLog {
     inner: Mutex<Inner>,
-    /// Follows the same requests where traces are exported.
+    /// Builds spans for the same requests when trace export is enabled.
     spans: OnceLock<Spans>,
 }
 
 #[derive(Debug)]
 struct Inner {
     steps: Recent<RequestStep>,
-    /// Jobs of peers in progress, by the stream that takes their replies.
+    /// In-progress peer jobs, keyed by their reply stream.
     jobs: BTreeMap<StreamId, JobId>,
 }
 
@@ -62,14 +61,14 @@ impl RequestLog {
         }
     }
 
-    /// The spans that end from now on, for an exporter; nothing for a second one.
+    /// Subscribes an exporter to finished spans. Returns `None` if there is already one.
     pub(crate) fn export(&self) -> Option<Receiver<Span>> {
         let (spans, finished) = Spans::new();
         self.spans.set(spans).ok().map(|()| finished)
     }
 
-    /// Keeps an effect that is a step of a request. All effects of machines pass here, so that
-    /// others cost a few comparisons.
+    /// Records the effect if it is a request step. Every effect passes through here, so unrelated
+    /// ones must cost only a few comparisons.
     pub(crate) fn follow(&self, clock: &Clock, from: Source, effect: &Effect) {
         if is_of_follower(effect) {
             return;
@@ -113,7 +112,7 @@ impl RequestLog {
         }
     }
 
-    /// Keeps a step, and writes it to the log.
+    /// Stores and logs a step.
     fn keep(&self, clock: &Clock, request: RequestId, step: Step) {
         let mut origin = None;
         if let Step::Computed { origin: of, .. } = &step {
@@ -125,7 +124,7 @@ impl RequestLog {
         {
             spans.on_step(at, request, &step);
         }
-        // A request asks five times a second while it waits for a provider.
+        // Deduplicate, because a request polls the router five times a second while it waits.
         if let Step::NotRouted { why, .. } = &step
             && self.inner.locked().last_of(request).is_some_and(
                 |last| matches!(last, Step::NotRouted { why: before, .. } if before == why),
@@ -142,7 +141,7 @@ impl RequestLog {
         });
     }
 
-    /// The job of a peer is over, or its stream is.
+    /// Records the end of a peer's job or its stream.
     pub(crate) fn job_ended(&self, clock: &Clock, stream: StreamId, step: Step) {
         if let Some(spans) = self.spans.get() {
             spans.on_job_end(clock.now().wall, stream, &step);
@@ -151,7 +150,7 @@ impl RequestLog {
             return;
         };
         let (request, attempt, origin) = (job.request, job.attempt, job.origin);
-        // The transport logs the last reply to a job, and this one has none.
+        // The transport logs a job's final reply, but an abandoned job has none.
         if step == Step::Abandoned {
             debug!(target: REQUEST, %request, attempt, origin = %origin.short(), "abandoned");
         }
@@ -163,7 +162,7 @@ impl RequestLog {
         });
     }
 
-    /// The actor of a request stops. Where it told no end before, nobody waits for one.
+    /// Handles a request actor stopping. If it has not reported an end, the request was abandoned.
     fn stopped(&self, clock: &Clock, request: RequestId) {
         let has_ended = self
             .inner
@@ -175,14 +174,14 @@ impl RequestLog {
         }
     }
 
-    /// The steps from this number on.
+    /// The steps from `cursor` onwards.
     pub(crate) fn after(&self, cursor: u64) -> Page<RequestStep> {
         self.inner.locked().steps.after(cursor)
     }
 }
 
 impl Inner {
-    /// The newest step of a request of this node's clients, if it is not long ago.
+    /// The latest step of a local request, if it is recent.
     fn last_of(&self, request: RequestId) -> Option<&Step> {
         let mut newest_first = self.steps.newest_first().take(STEPS_MAX / 8);
         let is_own = |it: &&RequestStep| it.request == request && it.origin.is_none();
@@ -190,7 +189,7 @@ impl Inner {
     }
 }
 
-/// A follower's rounds are no attempts, and a standby has one each second.
+/// Follower rounds are not attempts, and a standby runs one every second.
 fn is_of_follower(effect: &Effect) -> bool {
     let attempt = if let Effect::Tell(Message::Proxy(_, input)) = effect {
         input.attempt()
@@ -206,7 +205,7 @@ fn is_of_follower(effect: &Effect) -> bool {
     attempt.is_some_and(|it| it >= request_proxy::FOLLOWERS_FROM)
 }
 
-/// How a job of a peer ends; nothing while it goes on.
+/// The final step for a peer's job, or `None` if this reply does not end it.
 fn end_of(reply: &JobReply) -> Option<Step> {
     if let JobReply::End(end) = reply {
         return Some(Step::Finished {
@@ -311,7 +310,7 @@ fn answered(command: &Command) -> Option<(RequestId, Step)> {
         let names = names.clone();
         Some((*request, Step::Ignored { names }))
     } else if let Command::Failed { request, why } = command {
-        // Released consoles cannot decode the newer reason.
+        // Released consoles cannot decode this newer variant.
         let why = if let Failure::LimitedOrPaused(_) = why {
             Failure::Busy { retry_after_ms: 0 }
         } else {
@@ -323,13 +322,13 @@ fn answered(command: &Command) -> Option<(RequestId, Step)> {
     }
 }
 
-/// The providers that were not chosen, each with the reason.
+/// Formats the rejected providers with their reasons.
 fn listed(others: &[Other]) -> String {
     let each = |other: &Other| format!("{}: {}", other.provider.short(), other.why);
     others.iter().map(each).collect::<Vec<_>>().join(", ")
 }
 
-/// Writes a line of the log.
+/// Logs a step.
 fn write(request: RequestId, step: &Step) {
     if !enabled!(target: REQUEST, Level::DEBUG) {
         return;
@@ -399,7 +398,7 @@ fn write(request: RequestId, step: &Step) {
         Step::Failed { why } => debug!(target: REQUEST, %request, %why, "failed"),
         Step::Ignored { names } => debug!(target: REQUEST, %request, names = &**names, "ignored"),
         Step::Abandoned => debug!(target: REQUEST, %request, "abandoned"),
-        // Only the transport sees these, which logs them.
+        // Only the transport sees these, and it logs them itself.
         Step::Refused { .. } => {}
     }
 }
@@ -412,7 +411,7 @@ mod tests {
     use messages::{DeviceId, List, NodeId};
 
     #[test]
-    fn a_request_that_waits_for_a_provider_is_one_step_for_each_reason() {
+    fn deduplicates_repeated_routing_failures() {
         let (log, clock, request) = (
             RequestLog::new(),
             Clock::start(),
@@ -432,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_choice_has_the_expected_time_where_there_is_one() {
+    fn routed_step_includes_time_estimate_if_known() {
         for time in [0, 7_000] {
             let choice = Choice {
                 level: messages::JobLevel::Controls,

@@ -1,7 +1,7 @@
-//! The way of requests as spans of traces, for an exporter. Without one, nothing is kept here.
+//! Builds trace spans from requests. Nothing is stored unless an exporter is attached.
 //!
-//! A request is a span, each attempt at a provider one below it, and the provider's job one below
-//! that: the job brings the trace to the provider, so one trace shows a request on all nodes.
+//! Each request has a span, with a child span per attempt and a grandchild for the provider's job.
+//! The job carries the trace context to the provider, so one trace covers all nodes.
 
 use kernel::Effect;
 use messages::activity::Step;
@@ -15,48 +15,48 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-/// Finished spans that wait for the exporter. More are dropped: a slow exporter delays nobody.
+/// The export queue size. Excess spans are dropped, so a slow exporter never blocks the node.
 const FINISHED_MAX: usize = 4_096;
-/// Requests and jobs whose end is awaited, of each as many as may run.
+/// The maximum open spans for requests and for jobs, matching how many of each may run.
 const OPEN_MAX: usize = 8_192;
 
-/// What a span is about.
+/// The kind of a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpanOf {
-    /// A request of a client of this node.
+    /// A request from one of this node's clients.
     Request,
-    /// An attempt to have it served.
+    /// One attempt to serve a request.
     Attempt,
-    /// A job that this node does for a peer.
+    /// A job that this node runs for a peer.
     Job,
 }
 
-/// A part of a request's way.
+/// A timed operation within a request's trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// What it is about.
+    /// The span's kind.
     pub of: SpanOf,
-    /// Its trace, and its own id.
+    /// The trace id and span id.
     pub id: TraceContext,
-    /// The span that it belongs to, perhaps one of the client's.
+    /// The parent span, which may belong to the client.
     pub parent: Option<TraceContext>,
-    /// When it began.
+    /// The start time.
     pub begin: Wall,
-    /// When it ended.
+    /// The end time.
     pub end: Wall,
-    /// The request, as the logs of all nodes name it.
+    /// The request id, as it appears in the logs of all nodes.
     pub request: RequestId,
-    /// The model that the client named.
+    /// The model that the client requested.
     pub model: Option<String>,
-    /// The provider of an attempt, or whose request a job belongs to.
+    /// The provider for an attempt, or the requesting node for a job.
     pub node: Option<NodeId>,
-    /// Tokens of the answer.
+    /// The number of output tokens.
     pub tokens: u32,
-    /// Why it failed.
+    /// The failure reason, if any.
     pub failure: Option<String>,
 }
 
-/// Follows requests for an exporter.
+/// Tracks request spans for an exporter.
 #[derive(Debug)]
 pub(crate) struct Spans {
     finished: Sender<Span>,
@@ -82,7 +82,7 @@ impl Spans {
         (Self { finished, open }, receiver)
     }
 
-    /// Begins the span of an effect, if it begins one.
+    /// Opens a span if the effect starts a request, attempt or job.
     pub(crate) fn follow(&self, now: Wall, effect: &Effect) {
         match effect {
             Effect::Start(child) => {
@@ -121,14 +121,14 @@ impl Spans {
             let span = Span::begin(SpanOf::Attempt, job.trace, parent, now, job.id.request);
             let node = Some(provider);
             let earlier = request.attempt.replace(Span { node, ..span });
-            // An attempt that is left for another one without a word.
+            // Close any earlier attempt that was superseded without a reported outcome.
             self.finish(earlier, now, 0, None);
         }
     }
 
     fn begin_job(&self, now: Wall, stream: StreamId, job: &Job) {
         let parent = job.trace;
-        // Another job has another attempt above it, which the request's node has drawn.
+        // Derive the id from the attempt's span id, which is random and unique per job.
         let id = Digest::of("mesh-node span v1", &[parent.to_string().as_bytes()]);
         let id = parent.under(id.short());
         let span = Span::begin(SpanOf::Job, id, Some(parent), now, job.id.request);
@@ -140,7 +140,7 @@ impl Spans {
         }
     }
 
-    /// A request of this node's clients goes on, or ends.
+    /// Closes a local request's spans when an attempt is lost or the request ends.
     pub(crate) fn on_step(&self, now: Wall, request: RequestId, step: &Step) {
         if let Step::Lost { .. } = step {
             let mut open = self.open.locked();
@@ -156,7 +156,7 @@ impl Spans {
         }
     }
 
-    /// A peer's job ends.
+    /// Closes the span of a peer's job.
     pub(crate) fn on_job_end(&self, now: Wall, stream: StreamId, step: &Step) {
         let span = self.open.locked().jobs.remove(&stream);
         let (tokens, failure) = result(step);
@@ -198,12 +198,12 @@ impl Span {
     }
 }
 
-/// The tokens of an answer, or why there is none.
+/// Extracts the token count or failure reason from a final step.
 fn result(step: &Step) -> (u32, Option<String>) {
     if let Step::Finished { tokens, .. } = step {
         return (*tokens, None);
     }
-    // A client that has what it wants leaves too.
+    // Not a failure, because clients also disconnect once they have enough output.
     let is_failure = *step != Step::Abandoned;
     (0, is_failure.then(|| step.to_string()))
 }

@@ -1,5 +1,5 @@
-//! Supervisors: one ractor actor per branch of the tree. They start children and report their
-//! exits; the switchboard decides what follows from an exit.
+//! Supervisors, one ractor actor per branch of the tree. They start children and report their
+//! exits. The switchboard decides how to handle each exit.
 
 use crate::actor::{Died, Envelope, Host, HostArgs};
 use crate::panics::bounded;
@@ -11,16 +11,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-/// Where supervisors get actors from and report to.
+/// Builds actors for supervisors, and receives their lifecycle reports.
 pub trait ActorFactory: Send + Sync {
-    /// Builds the body of a child's actor.
+    /// Builds the host arguments for a child.
     ///
     /// # Errors
-    /// A sentence: the start failed.
+    /// Returns the reason for a failed start.
     fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, String>;
-    /// An incarnation began.
+    /// Called when an incarnation has started.
     fn started(&self, who: Address, incarnation: Incarnation, actor: ActorRef<Envelope>);
-    /// An incarnation ended, or could not begin.
+    /// Called when an incarnation has exited or failed to start.
     fn exited(&self, who: Address, incarnation: Incarnation, exit: Exit);
 }
 
@@ -30,19 +30,19 @@ impl fmt::Debug for dyn ActorFactory {
     }
 }
 
-/// The messages to a supervisor.
+/// A message to a supervisor.
 #[derive(Clone, Debug)]
 pub enum Supervise {
-    /// Start a child of this branch, or pass it down towards the branch that it belongs to.
+    /// Start a child in this branch, or forward it towards its own branch.
     Spawn(Arc<Child>, Incarnation),
 }
 
 /// The supervising actor.
 #[derive(Debug)]
 pub struct Supervisor {
-    /// Which branch of the tree it is.
+    /// The branch that this supervisor manages.
     pub branch: Branch,
-    /// Where it gets actors from and reports to.
+    /// Builds actors and receives their lifecycle reports.
     pub factory: Arc<dyn ActorFactory>,
 }
 
@@ -93,7 +93,7 @@ impl Actor for Supervisor {
     ) -> Result<(), ActorProcessingErr> {
         match event {
             SupervisionEvent::ActorFailed(cell, error) => {
-                // An error that no host made is a panic with its text, which may hold a user's.
+                // Any other error is a panic. Discard its message, which may contain user text.
                 let exit = error.downcast::<Died>().map_or_else(
                     |_| Exit::Panicked("outside of a step".to_owned()),
                     |died| died.0,
@@ -114,14 +114,14 @@ impl Actor for Supervisor {
 }
 
 impl Supervisor {
-    /// The child branch on the way to `target`; nothing where this is the branch.
+    /// The child branch that leads to `target`, or `None` if the child should start here.
     fn next_towards(&self, target: Branch) -> Option<Branch> {
         let mut step = target;
         while step != self.branch {
             match step.parent() {
                 Some(parent) if parent == self.branch => return Some(step),
                 Some(parent) => step = parent,
-                // The target is not below this branch: the child is started here rather than lost.
+                // The target is not below this branch, so start the child here rather than drop it.
                 None => return None,
             }
         }
@@ -192,7 +192,7 @@ impl Supervisor {
         if let Some((at, incarnation)) = state.members.locked().remove(&cell.get_id()) {
             return self.factory.exited(at, incarnation, exit.clone());
         }
-        // A branch died: ractor killed its children without an event, so they are reported here.
+        // A branch died. ractor kills its children without events, so report their exits here.
         let branch = state
             .branches
             .iter()

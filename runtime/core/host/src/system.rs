@@ -1,4 +1,4 @@
-//! A node's actors, started and stopped as one.
+//! A node's actor system, started and stopped as a unit.
 
 use crate::actor::{Body, Envelope, HostArgs, Post};
 use crate::clock::Clock;
@@ -18,22 +18,22 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// How long a stop waits for each group of actors before it goes on without them.
+/// How long shutdown waits for each group of actors before moving on.
 const STOP_WAIT: Duration = Duration::from_secs(3);
-/// How often a stop checks whether a group is gone.
+/// How often shutdown polls for a group to exit.
 const STOP_LOOK: Duration = Duration::from_millis(5);
 
-/// What a system is made of.
+/// The configuration of an actor system.
 pub struct ActorSystemConfig {
     /// The node's durable boot counter.
     pub boot: u64,
-    /// The secret from which all random numbers of this node derive; new at each start.
+    /// The secret seed for all of this node's randomness, regenerated at each start.
     pub entropy_seed: [u8; 32],
     /// The node's signer.
     pub signer: Arc<dyn Signer>,
-    /// What builds the drivers.
+    /// The driver factory.
     pub drivers: Arc<dyn DriverFactory>,
-    /// Builds the node's own machines. It is passed in so that no driver depends on an actor.
+    /// Builds the node's built-in machines. Injected so that drivers do not depend on actor crates.
     pub machines: fn(&Seed, Ctx) -> Option<Box<dyn kernel::DynMachine>>,
 }
 
@@ -53,17 +53,17 @@ pub struct ActorSystem {
     _timer: JoinSet<()>,
 }
 
-/// An actor system that starts.
+/// The future that starts an actor system.
 type Starts = Pin<Box<dyn Future<Output = Result<ActorSystem, String>> + Send>>;
 
 impl ActorSystem {
     /// Starts the root, then the children in order.
     ///
     /// # Errors
-    /// The root could not be spawned.
+    /// Fails if the root supervisor cannot be spawned.
     pub fn start(config: ActorSystemConfig, children: Vec<Child>) -> Starts {
-        // A future is compiled by the crate that awaits it, and so would be all actors. The box
-        // keeps them in this crate, which is optimised for them.
+        // A future is compiled in the crate that awaits it, which would pull in all actor code.
+        // Boxing keeps that code in this crate, which is built with optimisations.
         Box::pin(Self::begin(config, children))
     }
 
@@ -105,24 +105,24 @@ impl ActorSystem {
         &self.directory
     }
 
-    /// Starts one more child.
+    /// Starts an additional child.
     pub fn start_child(&self, child: Child) {
         self.directory
             .apply(Source::World, &mut vec![Effect::Start(Arc::new(child))]);
     }
 
-    /// Sends a message from outside the node. A message that cannot be delivered is dropped.
+    /// Sends a message from outside the node. Undeliverable messages are dropped.
     pub fn tell(&self, message: Message) {
         self.directory.send(Source::World, message);
     }
 
-    /// Stops all actors in the reverse of their starting order, each group drained first.
+    /// Drains and stops all actors group by group, in reverse start order.
     pub async fn stop(self) {
         self.stop_with(|_, _| {}).await;
     }
 
-    /// Like [`Self::stop`], and calls `before` ahead of each group. A group drains its mailboxes,
-    /// so it still takes what `before` tells it.
+    /// Like [`Self::stop`], but calls `before` ahead of each group. The group drains its mailboxes,
+    /// so it still handles messages that `before` sends.
     pub async fn stop_with(self, before: impl Fn(&Self, u8)) {
         for group in 0..=LAST_STOP {
             before(&self, group);
@@ -154,7 +154,7 @@ struct NodeActors {
     starting: Mutex<BTreeMap<Incarnation, Starting>>,
 }
 
-/// What is kept of an incarnation until it has begun. Drivers alone have a port.
+/// State held for an incarnation until it has started. Only drivers have a port.
 type Starting = (Arc<Gauge>, Option<Port>);
 
 impl ActorFactory for NodeActors {
@@ -173,7 +173,7 @@ impl ActorFactory for NodeActors {
                 tree: self.config.drivers.tree(),
             };
             let machine = if let Seed::App(seed) = &child.seed {
-                // A constructor that panics must not end the supervisor of the other actors.
+                // A panicking constructor must not take down the supervisor and its other actors.
                 let built = guard(|| self.config.drivers.app(seed, ctx));
                 built.map_err(|place| format!("its constructor panicked {place}"))?
             } else {

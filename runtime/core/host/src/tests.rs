@@ -1,4 +1,4 @@
-//! Real actors: the decisions of the switchboard are carried out.
+//! Checks that real actors carry out the switchboard's decisions.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -16,15 +16,15 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Longer than any of this takes, on any machine.
+/// A timeout generous enough for any machine.
 const WAIT: Duration = Duration::from_secs(20);
 
-/// What probes report.
+/// An input observed by a probe.
 type Seen = (Address, StepInput);
-/// What they do at each step.
+/// The callback that probes run at each step.
 type Act = Box<dyn Fn(&Port, &StepInput) -> Result<(), Failure> + Send + Sync>;
 
-/// A system of probes; the test reads what they see, and speaks through their ports.
+/// A system of probes. Tests observe their inputs and send through their ports.
 struct Bench {
     system: ActorSystem,
     seen: Receiver<Seen>,
@@ -32,7 +32,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Returns once all of them have started.
+    /// Returns once all probes have started.
     async fn start(addresses: &[Address], act: Act) -> Self {
         let (sender, seen) = mpsc::channel();
         let ports = Arc::new(Mutex::new(Vec::new()));
@@ -42,11 +42,11 @@ impl Bench {
                 known.lock().unwrap().push(port.clone());
             }
             let result = act(port, &input);
-            // The test may be over.
+            // The test may have finished already.
             let _ = sender.send((port.address(), input));
             result
         };
-        // No test starts this one.
+        // No test starts the transport.
         let none = |_: Port| Err("it is no probe".to_owned());
         let config = ActorSystemConfig {
             machines: |_, ctx| Some(Box::new(kernel::Erased::new(observer::Observer::new(ctx)))),
@@ -54,7 +54,7 @@ impl Bench {
         };
         let children = addresses.iter().map(|at| Child::driver(*at)).collect();
         let system = ActorSystem::start(config, children).await.unwrap();
-        // In any order.
+        // Probes may start in any order.
         let mut waiting = BTreeSet::from_iter(addresses);
         while !waiting.is_empty() {
             let (who, input) = seen.recv_timeout(WAIT).expect("a step in time");
@@ -69,7 +69,7 @@ impl Bench {
         }
     }
 
-    /// The first wanted result from the next steps of this address.
+    /// Waits for the first input at this address for which `wanted` returns a value.
     fn next<T>(&self, at: Address, mut wanted: impl FnMut(StepInput) -> Option<T>) -> T {
         loop {
             let (who, input) = self.seen.recv_timeout(WAIT).expect("a step in time");
@@ -81,7 +81,7 @@ impl Bench {
         }
     }
 
-    /// The next incarnation at this address.
+    /// Waits for the next incarnation at this address.
     fn started(&self, at: Address) -> Incarnation {
         self.next(at, |input| match input {
             StepInput::Signal(Signal::Started(incarnation)) => Some(incarnation),
@@ -89,7 +89,7 @@ impl Bench {
         })
     }
 
-    /// Why the next message comes back to the control socket.
+    /// Waits for a message to be returned to the control socket, and returns the reason.
     fn returned(&self) -> ReturnReason {
         self.next(Address::Control, |input| match input {
             StepInput::Signal(Signal::Returned { why, .. }) => Some(why),
@@ -97,7 +97,7 @@ impl Bench {
         })
     }
 
-    /// How this address ended, as the control socket learns it.
+    /// Waits for the control socket to see this address exit, and returns the reason.
     fn down(&self, at: Address) -> Exit {
         self.next(Address::Control, |input| match input {
             StepInput::Signal(Signal::Down { who, why, .. }) if who == at => Some(why),
@@ -147,7 +147,7 @@ fn data(bytes: usize) -> Message {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_of_one_sender_arrive_in_order() {
+async fn preserves_message_order_per_sender() {
     let bench = Bench::start(&[Address::Store, Address::Control], idle()).await;
     let port = bench.port(Address::Control);
     for n in 0..1_000 {
@@ -158,7 +158,7 @@ async fn messages_of_one_sender_arrive_in_order() {
     }
 }
 
-/// Fails at the messages 666 and 668, panics at 667.
+/// Fails on messages 666 and 668, and panics on 667.
 fn fragile() -> Act {
     Box::new(|_, input| match number(input) {
         Some(666) => Err(Failure("an invariant is broken".to_owned())),
@@ -168,7 +168,7 @@ fn fragile() -> Act {
     })
 }
 
-/// A store that got this message, and how it ended, as its watcher learns it.
+/// Sends the store a fatal message, and returns the exit reason that its watcher sees.
 async fn ended_at(fatal: u64) -> (Bench, Exit) {
     let bench = Bench::start(&[Address::Store, Address::Control], fragile()).await;
     let port = bench.port(Address::Control);
@@ -179,7 +179,7 @@ async fn ended_at(fatal: u64) -> (Bench, Exit) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_actor_is_restarted_and_gets_what_waited() {
+async fn restarted_actor_receives_parked_messages() {
     let (bench, why) = ended_at(666).await;
     assert_eq!(why, Exit::Failed("an invariant is broken".to_owned()));
     let port = bench.port(Address::Control);
@@ -193,7 +193,7 @@ async fn a_dead_actor_is_restarted_and_gets_what_waited() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_a_panic_its_place_is_kept_and_never_its_text() {
+async fn panic_reports_location_but_not_message() {
     let (_, Exit::Panicked(place)) = ended_at(667).await else {
         panic!("no panic")
     };
@@ -205,13 +205,13 @@ async fn of_a_panic_its_place_is_kept_and_never_its_text() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failures_sentence_is_bounded() {
+async fn truncates_long_failure_reason() {
     let (_, why) = ended_at(668).await;
     assert_eq!(why, Exit::Failed("é".repeat(128)));
 }
 
 #[test]
-fn a_panic_in_a_step_prints_nothing_and_one_outside_is_anybodys() {
+fn forwards_only_panics_outside_steps_to_hook() {
     use crate::panics::{guard, put_before};
     use std::panic::catch_unwind;
     let (said, heard) = mpsc::channel();
@@ -219,7 +219,7 @@ fn a_panic_in_a_step_prints_nothing_and_one_outside_is_anybodys() {
     assert!(guard(|| ()).is_ok());
     put_before(Box::new(move |panic| {
         let line = panic.location().map(std::panic::Location::line);
-        // The test may be over.
+        // The test may have finished already.
         let _ = said.lock().unwrap().send(line);
     }));
     let place = guard(|| ["a", "b"][guard_index()].len()).unwrap_err();
@@ -232,13 +232,13 @@ fn a_panic_in_a_step_prints_nothing_and_one_outside_is_anybodys() {
     assert!(heard.try_recv().is_ok(), "the process's hook was not asked");
 }
 
-/// An index that the compiler does not know.
+/// An out-of-range index that the compiler cannot constant-fold.
 fn guard_index() -> usize {
     std::env::args().count() + 2
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_actor_is_restarted_and_incarnations_are_greater() {
+async fn killed_actor_restarts_with_higher_incarnation() {
     let bench = Bench::start(&[Address::Store], idle()).await;
     let next = || {
         assert!(bench.system.directory().kill(Address::Store));
@@ -250,12 +250,12 @@ async fn a_killed_actor_is_restarted_and_incarnations_are_greater() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_beyond_the_mailbox_comes_back_as_busy_and_control_still_enters() {
+async fn full_mailbox_rejects_data_but_admits_control() {
     let (block, gate) = mpsc::channel::<()>();
     let gate = Mutex::new(gate);
     let act: Act = Box::new(move |port, input| {
         if port.address() == Address::Gateway && matches!(input, StepInput::Message(_)) {
-            // Block until the test lets go.
+            // Block until the test releases the gate.
             let _ = gate.lock().unwrap().recv();
         }
         Ok(())
@@ -284,7 +284,7 @@ async fn data_beyond_the_mailbox_comes_back_as_busy_and_control_still_enters() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_actor_that_spends_its_restarts_is_parked_and_says_so() {
+async fn parks_actor_after_exhausting_restarts() {
     let bench = Bench::start(&[Address::Store, Address::Control], fragile()).await;
     let port = bench.port(Address::Control);
     for _ in 0..13 {
@@ -313,7 +313,7 @@ impl Leaf for Slot {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leaf_takes_messages_watches_and_goes_down_with_its_port() {
+async fn leaf_receives_and_watches_until_port_is_dropped() {
     let bench = Bench::start(&[Address::Control], idle()).await;
     let port = bench.port(Address::Control);
     let at = StreamId(3);
@@ -341,7 +341,7 @@ async fn a_leaf_takes_messages_watches_and_goes_down_with_its_port() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drained_stop_takes_what_waits_and_ends_every_actor() {
+async fn shutdown_drains_mailboxes_and_stops_all_actors() {
     let bench = Bench::start(&[Address::Store, Address::Control], idle()).await;
     let directory = Arc::clone(bench.system.directory());
     for n in 0..100 {
@@ -358,7 +358,7 @@ async fn a_drained_stop_takes_what_waits_and_ends_every_actor() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_can_end_its_own_incarnation_from_a_task() {
+async fn failing_through_port_restarts_driver() {
     let bench = Bench::start(&[Address::Store], idle()).await;
     bench
         .port(Address::Store)
@@ -366,9 +366,9 @@ async fn a_driver_can_end_its_own_incarnation_from_a_task() {
     bench.started(Address::Store);
 }
 
-/// The control socket's answers are ordinary messages.
+/// Responses to the control socket are ordinary messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_query_to_the_observer_is_answered() {
+async fn observer_answers_query() {
     let bench = Bench::start(&[Address::Control], idle()).await;
     bench
         .system
@@ -386,7 +386,7 @@ async fn a_query_to_the_observer_is_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_that_panics_fails_its_driver() {
+async fn task_panic_fails_driver() {
     let bench = Bench::start(&[Address::Store, Address::Control], idle()).await;
     let (watcher, port) = (bench.port(Address::Control), bench.port(Address::Store));
     watcher.post(vec![Effect::Watch(Address::Store)]);

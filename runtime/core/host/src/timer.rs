@@ -1,4 +1,4 @@
-//! One timer for all deadlines of a node.
+//! A single timer for all of a node's deadlines.
 
 use crate::clock::Clock;
 use kernel::{Incarnation, Mono};
@@ -11,24 +11,25 @@ use tokio::sync::Notify;
 /// The target of a wake-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WakeTarget {
-    /// An actor, in one incarnation.
+    /// A specific incarnation of an actor.
     Actor(Address, Incarnation),
-    /// The switchboard: a child is to be started again, or a report repeated.
+    /// The switchboard, to restart a child or resend a report.
     Switchboard,
 }
 
-/// Deadlines in order. A sleeper may have several: only its earliest counts, and an early wake
-/// costs it one check of its own deadline.
+/// Deadlines in sorted order. A target may have several, but only the earliest matters. A spurious
+/// wake-up costs it just one deadline check.
 #[derive(Debug, Default)]
 pub(crate) struct Timer {
     deadlines: Mutex<BTreeSet<(Mono, WakeTarget)>>,
-    /// The deadline of each child. Those may come and go much faster than their timers end.
+    /// Each child's deadline, tracked for removal because children may exit long before their
+    /// timers fire.
     of_children: Mutex<BTreeMap<Incarnation, Mono>>,
     earlier: Notify,
 }
 
 impl Timer {
-    /// Asks for a wake-up.
+    /// Schedules a wake-up.
     pub(crate) fn arm(&self, at: Mono, who: WakeTarget) {
         let mut deadlines = self.deadlines.locked();
         let first = deadlines.first().is_none_or(|(first, _)| at < *first);
@@ -45,7 +46,7 @@ impl Timer {
         }
     }
 
-    /// A child's incarnation has ended.
+    /// Cancels the deadline of an exited child.
     pub(crate) fn forget(&self, child: Address, incarnation: Incarnation) {
         let armed = self.of_children.locked().remove(&incarnation);
         if let Some(at) = armed {
@@ -53,7 +54,7 @@ impl Timer {
         }
     }
 
-    /// Waits for the next deadlines and returns the sleepers to wake.
+    /// Waits for the next deadline and returns the targets that are due.
     pub(crate) async fn due(&self, clock: &Clock) -> Vec<WakeTarget> {
         loop {
             let next = {
@@ -81,7 +82,7 @@ impl Timer {
 }
 
 impl WakeTarget {
-    /// Sorts before every other, so that a split at an instant takes all of that instant.
+    /// The minimum target, so that splitting at an instant includes all of that instant's entries.
     const fn lowest() -> Self {
         Self::Actor(Address::Store, Incarnation { boot: 0, n: 0 })
     }
@@ -93,7 +94,7 @@ mod tests {
     use messages::ActorName;
 
     #[test]
-    fn a_child_leaves_no_deadline_behind() {
+    fn exited_child_leaves_no_deadline() {
         let child = Address::App(ActorName::HANDLE.child("a").unwrap());
         let (timer, incarnation) = (Timer::default(), Incarnation::default());
         for at in [9, 5] {

@@ -1,4 +1,4 @@
-//! What an actor has done and what it is like inside, for consoles.
+//! Per-actor statistics and state snapshots, for consoles.
 
 use kernel::View;
 use messages::activity::Inside;
@@ -7,22 +7,23 @@ use platform::Locked;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What an actor has done, for consoles. Nobody waits for it: a figure may be that of a moment ago.
+/// An actor's statistics. Readers do not synchronise with the actor, so values may be slightly
+/// stale.
 #[derive(Debug)]
 pub(crate) struct Work {
     handled: AtomicU64,
-    /// Microseconds of the longest step that was timed.
+    /// The duration of the slowest timed step, in microseconds.
     slowest: AtomicU64,
-    /// Steps that begin before this instant are timed: a clock costs more than a counter.
+    /// Steps are timed only until this instant, because reading the clock costs more than counting.
     timed_until: AtomicU64,
-    /// The actor's state for consoles, and when it was so.
+    /// The latest state snapshot and its timestamp.
     inside: Mutex<Option<(Mono, Inside)>>,
 }
 
-/// How old the state may be that a console is shown: it looks twice a second.
+/// The age at which a snapshot is refreshed. Consoles poll twice a second.
 const INSIDE_AGE: Micros = Micros::from_millis(400);
 
-/// An older state is not shown: a busy actor takes a moment to renew it.
+/// Older snapshots are hidden. This allows a busy actor some time to refresh.
 const INSIDE_AGE_MAX: Micros = Micros::from_secs(3);
 
 impl Work {
@@ -35,12 +36,12 @@ impl Work {
         }
     }
 
-    /// Whether a console looks.
+    /// Whether a console is watching.
     pub(crate) fn is_watched(&self, now: Mono) -> bool {
         now.0 < self.timed_until.load(Ordering::Relaxed)
     }
 
-    /// Whether the state that consoles are shown is too old.
+    /// Whether the snapshot needs refreshing.
     pub(crate) fn is_outdated(&self, now: Mono) -> bool {
         let inside = self.inside.locked();
         inside
@@ -48,7 +49,7 @@ impl Work {
             .is_none_or(|(at, _)| now.since(*at) >= INSIDE_AGE)
     }
 
-    /// Renews it.
+    /// Stores a new snapshot.
     pub(crate) fn show(&self, now: Mono, view: &View) {
         let text =
             |(name, value): &(&str, String)| (Label::truncated(name), Label::truncated(value));
@@ -59,7 +60,7 @@ impl Work {
         *self.inside.locked() = Some((now, inside));
     }
 
-    /// The state of the last seconds; nothing where no console looked then.
+    /// The snapshot, if one was taken in the last few seconds.
     pub(crate) fn inside(&self, now: Mono) -> Option<Inside> {
         let inside = self.inside.locked();
         let recent = inside
@@ -68,18 +69,18 @@ impl Work {
         recent.map(|(_, inside)| inside.clone())
     }
 
-    /// A step begins. Says whether it is to be timed.
+    /// Counts a step, and returns whether to time it.
     pub(crate) fn begin(&self, now: Mono) -> bool {
         self.handled.fetch_add(1, Ordering::Relaxed);
         self.is_watched(now)
     }
 
-    /// A step that was timed is over.
+    /// Records the duration of a timed step.
     pub(crate) fn took(&self, time: Micros) {
         self.slowest.fetch_max(time.0, Ordering::Relaxed);
     }
 
-    /// What a console is shown, and has the next steps timed for it.
+    /// Returns the step count and slowest step, and enables timing until `timed_until`.
     pub(crate) fn read(&self, timed_until: Mono) -> (u64, Micros) {
         self.timed_until.fetch_max(timed_until.0, Ordering::Relaxed);
         let slowest = self.slowest.load(Ordering::Relaxed);
