@@ -1,11 +1,11 @@
-//! Requests of an actor that wait for their answers, each with the time at which it gives up.
+//! Tracks an actor's pending requests and their timeouts.
 
 use crate::Deadline;
 use messages::Mono;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What was asked and is not answered yet, by the key that its answer names.
+/// Pending requests, indexed by the key that their responses carry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Awaited<K: Ord, V = ()>(BTreeMap<K, (Mono, V)>);
 
@@ -16,52 +16,52 @@ impl<K: Ord, V> Default for Awaited<K, V> {
 }
 
 impl<K: Ord + Copy, V> Awaited<K, V> {
-    /// Waits for an answer until this time.
+    /// Registers a request that times out at `until`.
     pub fn ask(&mut self, key: K, until: Mono, what: V) {
         self.0.insert(key, (until, what));
     }
 
-    /// There is an answer, or none is needed any more. Returns what was asked.
+    /// Removes and returns a request that was answered or cancelled.
     pub fn answered(&mut self, key: &K) -> Option<V> {
         self.0.remove(key).map(|(_, what)| what)
     }
 
-    /// What has not been answered in time. It is forgotten.
+    /// Removes and returns the requests that have timed out.
     pub fn take_late(&mut self, now: Mono) -> Vec<(K, V)> {
         let late = self.0.extract_if(.., |_, (until, _)| *until <= now);
         late.map(|(key, (_, what))| (key, what)).collect()
     }
 
-    /// All that is awaited. It is forgotten.
+    /// Removes and returns all pending requests.
     pub fn take_all(&mut self) -> Vec<(K, V)> {
         self.take_late(Mono(u64::MAX))
     }
 
-    /// When the first answer is late, with the reason of that deadline.
+    /// The earliest timeout, labelled with `why`.
     #[must_use]
     pub fn deadline(&self, why: &'static str) -> Option<Deadline> {
         let first = self.0.values().map(|(until, _)| *until).min();
         Deadline::at(first, why)
     }
 
-    /// Whether this answer is awaited.
+    /// Whether a request with this key is pending.
     #[must_use]
     pub fn has(&self, key: &K) -> bool {
         self.0.contains_key(key)
     }
 
-    /// What is awaited, in the order of its keys.
+    /// The pending requests, in key order.
     pub fn iter(&self) -> impl Iterator<Item = (K, &V)> + Clone {
         self.0.iter().map(|(key, (_, what))| (*key, what))
     }
 
-    /// How many answers are awaited.
+    /// The number of pending requests.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether no answer is awaited.
+    /// Whether no requests are pending.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -74,7 +74,7 @@ mod tests {
     use messages::Mono;
 
     #[test]
-    fn each_request_is_answered_or_late_once() {
+    fn request_completes_or_times_out_exactly_once() {
         let mut awaited = Awaited::default();
         for (key, until) in [(1, 30), (2, 10), (3, 20)] {
             awaited.ask(key, Mono(until), key * 10);

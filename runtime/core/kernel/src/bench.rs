@@ -1,4 +1,4 @@
-//! An actor alone on a bench, for its tests: they give it one input at a time and move its clocks.
+//! A test bench for a single actor. Tests feed it one input at a time and control its clocks.
 
 use crate::{
     Deadline, Effect, Exit, Failure, Incarnation, Machine, Micros, Mono, Now, Outbox, ReturnReason,
@@ -11,13 +11,13 @@ use messages::{Address, Message};
 pub struct Bench<M> {
     /// The machine.
     pub actor: M,
-    /// The time of its next step.
+    /// The time of the next step.
     pub now: Now,
     watched: Watched,
 }
 
 impl<M: Machine> Bench<M> {
-    /// A machine of a node that started five seconds ago.
+    /// Creates a bench whose node booted five seconds ago.
     pub const fn new(actor: M, wall: Wall) -> Self {
         let mono = Mono(5_000_000);
         Self::at(actor, Now { mono, wall })
@@ -37,23 +37,23 @@ impl<M: Machine> Bench<M> {
         self.watched.deadline_with(&self.actor)
     }
 
-    /// Gives it a message. Returns the effects, as every step does.
+    /// Delivers a message and, like every step method, returns the effects.
     ///
     /// # Panics
-    /// The step fails or breaks an invariant. So it is with every step.
+    /// Like every step method, panics if the step fails or breaks an invariant.
     pub fn tell(&mut self, input: M::Input) -> Vec<Effect> {
         self.step(|actor, now, out| actor.handle(now, input, out))
     }
 
-    /// Gives it a signal.
+    /// Delivers a signal.
     pub fn signal(&mut self, signal: Signal) -> Vec<Effect> {
         self.run(|it, out| it.watched.signal(&mut it.actor, it.now, signal, out))
     }
 
-    /// Takes the step of a deadline, now.
+    /// Runs a deadline step at the current time.
     ///
     /// # Panics
-    /// The next deadline is not later.
+    /// Panics if the next deadline is not in the future.
     pub fn wake(&mut self) -> Vec<Effect> {
         let effects = self.run(|it, out| it.watched.wake(&mut it.actor, it.now, out));
         let next = self.deadline();
@@ -65,20 +65,20 @@ impl<M: Machine> Bench<M> {
         effects
     }
 
-    /// Goes on to the next deadline, or to `end` if there is none until then. Returns whether a
-    /// deadline is due.
+    /// Advances to the next deadline or `end`, whichever is first. Returns whether a deadline is
+    /// due.
     pub fn comes_due(&mut self, end: Mono) -> bool {
         let due = self.deadline().filter(|due| due.at <= end);
         self.go(due.map_or(end, |due| due.at));
         due.is_some()
     }
 
-    /// Lets time pass without a step.
+    /// Advances time without running a step.
     pub fn pass(&mut self, span: Micros) {
         self.go(self.now.mono + span);
     }
 
-    /// Goes on to a time with both clocks; they never go back.
+    /// Advances both clocks to `to`. They never move backwards.
     pub fn go(&mut self, to: Mono) {
         let passed = to.since(self.now.mono);
         self.now = Now {
@@ -87,7 +87,7 @@ impl<M: Machine> Bench<M> {
         };
     }
 
-    /// Takes a step that no input alone leads to.
+    /// Runs an arbitrary closure as a step.
     pub fn step(
         &mut self,
         step: impl FnOnce(&mut M, Now, &mut Outbox) -> Result<(), Failure>,
@@ -106,19 +106,19 @@ impl<M: Machine> Bench<M> {
     }
 }
 
-/// Drives a [`Bench`]. A bench alone returns the effects as they are. A fixture that owns a bench
-/// implements the two required methods, to check something after every step or to return its own
-/// typed view of the effects.
+/// Drives a [`Bench`]. A bare bench returns effects unchanged. A fixture that owns a bench
+/// implements the two required methods to add checks after each step or return its own typed view
+/// of the effects.
 pub trait Harness {
     /// The machine under test.
     type Actor: Machine;
-    /// What tests compare: [`Effect`], or a type that leaves out what they do not care about.
+    /// The type that tests compare: [`Effect`], or a simplified view of it.
     type Seen;
 
-    /// The bench that takes the steps.
+    /// The underlying bench.
     fn bench(&mut self) -> &mut Bench<Self::Actor>;
 
-    /// Receives the effects of every step, and returns what the test sees of them.
+    /// Converts each step's effects into the test's view of them.
     fn observe(&mut self, effects: Vec<Effect>) -> Vec<Self::Seen>;
 
     /// Delivers a message.
@@ -151,7 +151,7 @@ pub trait Harness {
     /// Advances to the next deadline and takes its step.
     ///
     /// # Panics
-    /// The machine has no deadline.
+    /// Panics if the machine has no deadline.
     fn next_deadline(&mut self) -> Vec<Self::Seen> {
         let bench = self.bench();
         let due = bench.deadline();
@@ -161,7 +161,7 @@ pub trait Harness {
         self.observe(effects)
     }
 
-    /// Lets time pass and runs every deadline on the way. Returns one list for each step.
+    /// Advances time by `span`, running each deadline. Returns one list per step.
     fn steps(&mut self, span: Micros) -> Vec<Vec<Self::Seen>> {
         let end = self.bench().now.mono + span;
         let mut steps = Vec::new();

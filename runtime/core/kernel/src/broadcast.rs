@@ -1,35 +1,35 @@
-//! The tree over which a gossip store sends small changes to a whole network.
+//! The tree that a gossip store uses to broadcast small changes to the whole network.
 
 use messages::wire::latest::{BATCH_RECORDS_MAX, TreeMessage};
 use messages::{List, Mono, NodeId, SignedRecord};
 use std::fmt;
 
-/// A broadcast tree among the neighbours of a gossip store. It is a part of the store's state that
-/// a library implements: it does no I/O, and its steps depend on its seed, its inputs and `now`.
+/// A broadcast tree over a gossip store's neighbours, implemented by a library and embedded in the
+/// store's state. It does no I/O, and is deterministic given its seed, inputs and `now`.
 pub trait BroadcastTree: Send + fmt::Debug {
-    /// A neighbour of the store takes part in broadcasts.
+    /// Adds a neighbour that supports broadcasts.
     fn add(&mut self, now: Mono, peer: NodeId);
-    /// A neighbour of the store is gone.
+    /// Removes a departed neighbour.
     fn remove(&mut self, now: Mono, peer: NodeId);
-    /// This node takes no part any more.
+    /// Leaves the tree.
     fn leave(&mut self, now: Mono);
-    /// Sends new records of this node to all nodes of the tree.
+    /// Broadcasts this node's new records.
     fn publish(&mut self, now: Mono, records: &List<SignedRecord, BATCH_RECORDS_MAX>);
-    /// This node has received a record by itself: a payload of this record alone need not be
+    /// Marks a record as received by other means, so that a payload with only that record is not
     /// requested.
     fn know(&mut self, record: &SignedRecord);
-    /// Takes a message of a neighbour, and passes its payload on. So the store has checked the
-    /// payload's records.
+    /// Handles a neighbour's message and forwards its payload. The store must validate the records
+    /// first.
     fn receive(&mut self, now: Mono, from: NodeId, message: &TreeMessage);
-    /// How many neighbours it has in the tree.
+    /// The number of neighbours in the tree.
     fn neighbours(&self) -> usize;
-    /// When it wants [`Self::on_deadline`] to be called.
+    /// When [`Self::on_deadline`] should next be called.
     fn deadline(&self) -> Option<Mono>;
-    /// Does what is due.
+    /// Processes expired timers.
     fn on_deadline(&mut self, now: Mono);
-    /// The messages that it has for neighbours.
+    /// Drains the outgoing messages.
     fn take_messages(&mut self) -> Vec<(NodeId, TreeMessage)>;
 }
 
-/// Makes the tree of a node without neighbours, from a seed.
+/// Creates a node's empty tree from a random seed.
 pub type NewTree = fn(NodeId, u64) -> Box<dyn BroadcastTree>;

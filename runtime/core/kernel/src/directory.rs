@@ -1,8 +1,8 @@
-//! A table by address.
+//! A hash map keyed by address.
 //!
-//! Every message is looked up by its address several times, and an address is 72 bytes: a hash
-//! finds it in one comparison, where an ordered table makes eight. The order of hashes is never
-//! visible: a walk whose order matters goes in the order of addresses.
+//! Each message needs several lookups by a 72-byte address. A hash table takes one comparison where
+//! an ordered map takes eight. Hash order never affects behaviour, because order-sensitive
+//! iteration sorts by address.
 
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
@@ -10,7 +10,7 @@ use messages::Address;
 use std::fmt;
 use std::hash::{Hash as _, Hasher};
 
-/// Values by address.
+/// A map from addresses to values.
 #[derive(Clone)]
 pub struct Directory<V>(HashTable<(Address, V)>);
 
@@ -20,7 +20,7 @@ impl<V> Default for Directory<V> {
     }
 }
 
-/// Lists the entries in the order of addresses.
+/// Lists the entries in address order.
 impl<V: fmt::Debug> fmt::Debug for Directory<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.walk()).finish()
@@ -28,7 +28,7 @@ impl<V: fmt::Debug> fmt::Debug for Directory<V> {
 }
 
 impl<V> Directory<V> {
-    /// An empty one.
+    /// Creates an empty directory.
     #[must_use]
     pub const fn new() -> Self {
         Self(HashTable::new())
@@ -41,13 +41,13 @@ impl<V> Directory<V> {
         Some(&found.1)
     }
 
-    /// The same, mutable.
+    /// A mutable reference to the value at this address.
     pub fn get_mut(&mut self, who: &Address) -> Option<&mut V> {
         let found = self.0.find_mut(hash(who), |(at, _)| at == who)?;
         Some(&mut found.1)
     }
 
-    /// The value at this address, or a new one that is put there.
+    /// Returns the value at this address, inserting one from `make` if absent.
     pub fn get_or_insert_with(&mut self, who: Address, make: impl FnOnce() -> V) -> &mut V {
         let entry = self
             .0
@@ -62,7 +62,7 @@ impl<V> Directory<V> {
         self.get(who).is_some()
     }
 
-    /// Puts a value there; returns the previous one.
+    /// Inserts a value and returns the previous one.
     pub fn insert(&mut self, who: Address, value: V) -> Option<V> {
         let entry = self
             .0
@@ -76,26 +76,26 @@ impl<V> Directory<V> {
         }
     }
 
-    /// Removes the value there and returns it.
+    /// Removes and returns the value at this address.
     pub fn remove(&mut self, who: &Address) -> Option<V> {
         let found = self.0.find_entry(hash(who), |(at, _)| at == who).ok()?;
         let ((_, value), _) = found.remove();
         Some(value)
     }
 
-    /// All entries in no order: for uses that do not depend on one.
+    /// Iterates in arbitrary order. Use this only where order does not matter.
     pub fn each(&self) -> impl Iterator<Item = (&Address, &V)> {
         self.0.iter().map(|(who, value)| (who, value))
     }
 
-    /// All entries, in the order of addresses: sorted at each call, so for rare walks.
+    /// Iterates in address order. This sorts on every call, so avoid it on hot paths.
     pub fn walk(&self) -> impl Iterator<Item = (Address, &V)> {
         let mut all: Vec<_> = self.0.iter().map(|(who, value)| (*who, value)).collect();
         all.sort_unstable_by_key(|(who, _)| *who);
         all.into_iter()
     }
 
-    /// The same, mutable.
+    /// Like `walk`, with mutable values.
     pub fn walk_mut(&mut self) -> impl Iterator<Item = (Address, &mut V)> {
         let all = self.0.iter_mut().map(|(who, value)| (*who, value));
         let mut all: Vec<_> = all.collect();
@@ -104,10 +104,9 @@ impl<V> Directory<V> {
     }
 }
 
-/// A hash that is the same in every run, over as much of an address as tells it from others: keys
-/// and digests are random in all of their bytes. An attacker who grinds keys until they collide
-/// slows down the look-ups of one node, whose table holds some thousand addresses: sessions, jobs
-/// and links have limits of their own.
+/// A deterministic hash of just enough of an address to distinguish it, since every byte of a key
+/// or digest is random. An attacker who grinds colliding keys only slows lookups on one node, whose
+/// table is bounded to a few thousand addresses by the limits on sessions, jobs and links.
 fn hash(who: &Address) -> u64 {
     let mut folded = Folded(0);
     who.hash(&mut folded);
@@ -117,7 +116,7 @@ fn hash(who: &Address) -> u64 {
 struct Folded(u64);
 
 impl Hasher for Folded {
-    /// Takes a number, or the end of a key.
+    /// Hashes an integer, or the last eight bytes of a key.
     fn write(&mut self, bytes: &[u8]) {
         let word = match bytes.last_chunk() {
             Some(end) => u64::from_le_bytes(*end),
@@ -128,12 +127,12 @@ impl Hasher for Folded {
         self.0 = fold(self.0, word);
     }
 
-    /// The number of a variant.
+    /// Hashes an enum discriminant.
     fn write_isize(&mut self, number: isize) {
         self.0 = fold(self.0, number.cast_unsigned() as u64);
     }
 
-    /// The length of a key, which is always the same.
+    /// Ignores a key's length prefix, which is constant.
     fn write_usize(&mut self, _: usize) {}
 
     fn finish(&self) -> u64 {
@@ -141,11 +140,11 @@ impl Hasher for Folded {
     }
 }
 
-/// An odd number whose bits are those of the golden ratio.
+/// An odd multiplier derived from the golden ratio.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 const fn fold(so_far: u64, word: u64) -> u64 {
-    // Both halves of the product count: the low one alone moves no bit of an id downwards.
+    // Fold both halves of the product, because the low half alone never propagates bits downwards.
     let wide = ((so_far.rotate_left(23) ^ word) as u128) * (SPREAD as u128);
     (wide as u64) ^ ((wide >> 64) as u64)
 }
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_the_order_of_entry_it_is_walked_in_the_order_of_addresses() {
+    fn walks_in_address_order_regardless_of_insertion() {
         let mut all: Vec<_> = (0..100).map(session).collect();
         all.extend([Address::Store, Address::Router, Address::Observer]);
         let mut sorted = all.clone();
@@ -185,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_is_found_until_it_is_taken() {
+    fn finds_inserted_values_until_removed() {
         let mut directory = Directory::default();
         for n in 0..1_000 {
             *directory.get_or_insert_with(session(n), || 0) += n;
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_differ_little_are_spread() {
+    fn similar_addresses_spread_across_buckets() {
         let hash = |who: Address| hash(&who);
         let sessions = (0..1_000).map(session);
         let streams = (0..1_000).map(|n| Address::Stream(StreamId(n)));
@@ -213,7 +212,7 @@ mod tests {
         ] {
             assert_eq!(all.len(), 1_000);
             let low: BTreeSet<_> = all.iter().map(|hash| hash % 1_024).collect();
-            // A thousand throws into as many buckets leave about 370 of them empty.
+            // Hashing 1,000 values into about as many buckets leaves roughly 370 empty.
             assert!(low.len() > 550, "{} buckets", low.len());
         }
     }

@@ -1,27 +1,27 @@
-//! The effects of a step, and the signals to an actor.
+//! Step effects and actor signals.
 
 use messages::{Address, Message, Restart, Seed};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-/// One incarnation of an actor. Ordered: a later incarnation is greater, across boots too.
+/// One incarnation of an actor. Later incarnations compare greater, even across boots.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Incarnation {
     /// The node's durable boot counter.
     pub boot: u64,
-    /// Counted over all actors of that boot.
+    /// A counter shared by all actors within that boot.
     pub n: u64,
 }
 
-/// Who caused an effect.
+/// The origin of an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Source {
-    /// An actor, in one of its incarnations.
+    /// A specific incarnation of an actor.
     Actor(Address, Incarnation),
-    /// The world itself. Nothing is returned to it.
+    /// Outside the actor system. Undeliverable messages are not returned.
     World,
 }
 
@@ -45,7 +45,7 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// Whether a transient child is started again after it.
+    /// Whether a transient child is restarted after this exit.
     #[must_use]
     pub const fn is_abnormal(&self) -> bool {
         match self {
@@ -54,7 +54,7 @@ impl Exit {
         }
     }
 
-    /// Whether it failed while it ran. Its next incarnation begins within moments.
+    /// Whether the actor failed while running, in which case it restarts shortly.
     #[must_use]
     pub const fn is_crash(&self) -> bool {
         self.is_abnormal() && !matches!(self, Self::StartFailed(_))
@@ -80,11 +80,11 @@ impl fmt::Display for Exit {
 pub enum ReturnReason {
     /// No actor has that address.
     NoActor,
-    /// The actor's mailbox is full, or the actor restarts and the message is data.
+    /// The mailbox is full, or this is a data message and the actor is restarting.
     Busy,
-    /// The actor restarts, and no more messages may wait for it.
+    /// The actor is restarting, and its queue of parked messages is full.
     ParkFull,
-    /// The actor spent its restarts.
+    /// The actor has exhausted its restart budget.
     StartFailed,
 }
 
@@ -99,7 +99,7 @@ impl From<ReturnReason> for messages::library::Error {
 }
 
 impl ReturnReason {
-    /// Whether the actor had no room, and is not gone.
+    /// Whether the actor still exists but had no capacity.
     #[must_use]
     pub const fn is_full(self) -> bool {
         match self {
@@ -109,32 +109,32 @@ impl ReturnReason {
     }
 }
 
-/// What happens to an actor, apart from messages.
+/// A lifecycle notification to an actor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Signal {
     /// The first signal of every incarnation.
     Started(Incarnation),
-    /// A watched actor's incarnation ended. Exactly one per watch. An application actor needs no
-    /// watch for its children: it gets one for each failure, and `NoActor` once a child is gone.
+    /// A watched incarnation exited. Sent exactly once per watch. An application actor implicitly
+    /// watches its children: it gets one signal per failure, and `NoActor` once a child is gone.
     Down {
-        /// Who.
+        /// The watched actor.
         who: Address,
-        /// Which incarnation; absent where there was none.
+        /// The incarnation that exited, if there was one.
         incarnation: Option<Incarnation>,
-        /// How it ended.
+        /// The exit reason.
         why: Exit,
     },
     /// A message could not be delivered.
     Returned {
         /// The message.
         message: Box<Message>,
-        /// Why.
+        /// The reason.
         why: ReturnReason,
     },
 }
 
 impl Signal {
-    /// The end of an actor of which no incarnation is named.
+    /// Creates a `Down` signal without an incarnation.
     #[must_use]
     pub const fn down(who: Address, why: Exit) -> Self {
         let incarnation = None;
@@ -145,7 +145,7 @@ impl Signal {
         }
     }
 
-    /// The return of a message.
+    /// Creates a `Returned` signal.
     #[must_use]
     pub fn returned(message: Message, why: ReturnReason) -> Self {
         let message = Box::new(message);
@@ -153,29 +153,29 @@ impl Signal {
     }
 }
 
-/// An actor that is to be started.
+/// The specification of an actor to start.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Child {
-    /// Its address.
+    /// The actor's address.
     pub at: Address,
-    /// What it is built from, at each start.
+    /// The parameters used at each start.
     pub seed: Seed,
 }
 
 impl Child {
-    /// A child whose address says the rest: [`Address::profile`].
+    /// Creates a child. Its other settings come from [`Address::profile`].
     #[must_use]
     pub const fn new(at: Address, seed: Seed) -> Self {
         Self { at, seed }
     }
 
-    /// One that the world builds.
+    /// Creates a driver child, which the host or simulator builds.
     #[must_use]
     pub const fn driver(at: Address) -> Self {
         Self::new(at, Seed::Driver)
     }
 
-    /// When it is started again. An application actor chooses that for each of its children.
+    /// The restart policy. Application actors choose it per child.
     #[must_use]
     pub const fn restart(&self) -> Restart {
         if let Seed::App(seed) = &self.seed
@@ -187,12 +187,12 @@ impl Child {
     }
 }
 
-/// How an actor is stopped.
+/// How to stop an actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum How {
-    /// After the messages that it already has.
+    /// Stop after handling the queued messages.
     Drain,
-    /// At once: the messages in its mailbox are lost.
+    /// Stop immediately, dropping queued messages.
     Kill,
 }
 
@@ -201,16 +201,16 @@ pub enum How {
 pub enum Effect {
     /// Send a message.
     Tell(Message),
-    /// Start a child. This does nothing where the address is taken: a message after it reaches the
-    /// actor that has the address.
+    /// Start a child. If the address is taken, this is a no-op and later messages go to the
+    /// existing actor.
     Start(Arc<Child>),
-    /// Stop an actor for good. An actor stops itself by its own address.
+    /// Stop an actor permanently. An actor can stop itself by using its own address.
     Stop(Address, How),
-    /// Be signalled when this actor's incarnation ends. While the actor restarts, the watch is for
-    /// its next incarnation; where none will come, Down follows at once. A second watch of the same
-    /// actor changes nothing.
+    /// Request a signal when this actor's incarnation exits. During a restart, the watch applies to
+    /// the next incarnation. If there will be none, `Down` is sent immediately. Watching is
+    /// idempotent.
     Watch(Address),
-    /// End a watch.
+    /// Cancel a watch.
     Unwatch(Address),
 }
 
@@ -219,7 +219,7 @@ pub enum Effect {
 pub struct Outbox(Vec<Effect>);
 
 impl Outbox {
-    /// An empty one.
+    /// Creates an empty outbox.
     #[must_use]
     pub const fn new() -> Self {
         Self(Vec::new())
@@ -245,7 +245,7 @@ impl Outbox {
         self.0.push(Effect::Watch(who));
     }
 
-    /// Ends the watch of an actor.
+    /// Stops watching an actor.
     pub fn unwatch(&mut self, who: Address) {
         self.0.push(Effect::Unwatch(who));
     }
@@ -256,7 +256,7 @@ impl Outbox {
         &self.0
     }
 
-    /// All effects, in order, for the world that carries them out and empties the list.
+    /// The effects in order, for the host or simulator to apply and drain.
     pub const fn effects_mut(&mut self) -> &mut Vec<Effect> {
         &mut self.0
     }

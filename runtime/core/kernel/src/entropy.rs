@@ -1,4 +1,4 @@
-//! Random numbers from a seed.
+//! Seeded random numbers.
 
 use messages::{Address, Digest};
 use rand_chacha::ChaCha8Rng;
@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::Incarnation;
 
-/// One actor's own random stream. A draw in one actor never shifts another's.
+/// A per-actor random stream. Draws in one actor never affect another's stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "Place", into = "Place")]
 pub struct Entropy(ChaCha8Rng);
 
-/// A place in a stream: its seed, and the number of words that were drawn.
+/// A stream's seed and the number of words drawn so far.
 #[derive(Serialize, Deserialize)]
 struct Place([u8; 32], u128);
 
@@ -31,49 +31,49 @@ impl From<Place> for Entropy {
 }
 
 impl Entropy {
-    /// The stream of one incarnation of one actor of the node with this seed.
+    /// Derives the stream for an actor's incarnation from the node's seed.
     #[must_use]
     pub fn of(node_seed: &[u8; 32], who: Address, incarnation: Incarnation) -> Self {
         Self::from_seed(Self::seed_of(node_seed, who, incarnation))
     }
 
-    /// The 32 bytes from which that stream comes. They tell nothing of the node's seed.
+    /// Derives that stream's seed, which reveals nothing about the node's seed.
     #[must_use]
     pub fn seed_of(node_seed: &[u8; 32], who: Address, incarnation: Incarnation) -> [u8; 32] {
         let name = postcard::to_stdvec(&(who, incarnation)).unwrap_or_default();
         Digest::of("mesh-node entropy v1", &[node_seed, &name]).0
     }
 
-    /// A stream from 32 bytes.
+    /// Creates a stream from a 32-byte seed.
     #[must_use]
     pub fn from_seed(seed: [u8; 32]) -> Self {
         Self(ChaCha8Rng::from_seed(seed))
     }
 
-    /// A stream from a number, for simulated worlds.
+    /// Creates a stream from an integer seed, for simulations.
     #[must_use]
     pub fn from_number(seed: u64) -> Self {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }
 
-    /// Any number.
+    /// A uniformly random `u64`.
     pub fn number(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// A number below `end`; 0 where `end` is 0.
+    /// A random number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
-        // The high half of a 128-bit product: its bias, `end` in 2^64, is negligible.
+        // Take the high half of a 128-bit product. The bias of `end` / 2^64 is negligible.
         let product = u128::from(self.number()) * u128::from(end);
         u64::try_from(product >> 64).unwrap_or(0)
     }
 
-    /// True `parts` times in a million.
+    /// Returns true with the given probability in parts per million.
     pub fn chance(&mut self, parts_per_million: u64) -> bool {
         self.below(1_000_000) < parts_per_million
     }
 
-    /// 32 bytes, for a key.
+    /// 32 random bytes, for a key.
     pub fn bytes(&mut self) -> [u8; 32] {
         let mut bytes = [0; 32];
         self.0.fill_bytes(&mut bytes);

@@ -1,19 +1,18 @@
-//! The pure half of the runtime: what a machine is, what it may do, and what becomes of its
-//! messages and of itself.
+//! The pure half of the runtime: machines, their effects, message routing and supervision.
 //!
-//! A step of a [`Machine`] is a function of (state, now, input, own random stream). Its effects
-//! leave after it succeeded, through the [`Switchboard`], which knows which actors live, which
-//! restart and who watches whom. Production and simulation use the same switchboard: production
-//! puts a concurrent fast path before it, simulation calls it directly.
+//! A [`Machine`] step is a pure function of state, time, input and the actor's random stream. On
+//! success, its effects go through the [`Switchboard`], which tracks live actors, restarts and
+//! watches. Production and simulation share the switchboard: production adds a concurrent fast path
+//! in front, and simulation calls it directly.
 //!
-//! What most actors need:
+//! Common building blocks for actors:
 //!
-//! - [`Watched`] tells when to resync actors that went down, or to ask them again until they
-//!   answer ([`Watched::set`]);
-//! - [`Awaited`] keeps requests until they are answered or late;
-//! - [`Micros::doubled`] is a back-off;
-//! - [`Deadline::earliest`] is the next of an actor's time limits, with its reason;
-//! - [`Reasons`] counts what it refuses, and has the last reason for consoles;
+//! - [`Watched`] schedules resyncs with actors that went down, and retries until they respond
+//!   ([`Watched::set`]);
+//! - [`Awaited`] tracks requests until they are answered or time out;
+//! - [`Micros::doubled`] computes exponential backoff;
+//! - [`Deadline::earliest`] picks an actor's next deadline, with its reason;
+//! - [`Reasons`] counts rejections and keeps the last reason for consoles;
 //! - [`Bench`], [`Harness`], [`told!`], [`check_transitions`], [`page_rows!`] and [`check_page`]
 //!   are for their tests.
 

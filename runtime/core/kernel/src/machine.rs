@@ -1,4 +1,4 @@
-//! The one shape of every actor.
+//! The interface that every actor implements.
 
 use crate::{Entropy, Exit, NewTree, Outbox, Signal, Watched};
 use messages::{Address, Message, Mono, NodeId, Now, Signature, WrongActor};
@@ -8,8 +8,8 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
-/// A broken invariant or corrupt state: it ends this incarnation, and the supervisor decides. A bad
-/// frame, a refused job or a time-out is an ordinary outcome, not a failure.
+/// A broken invariant or corrupt state. It ends the incarnation, and the supervisor decides whether
+/// to restart. Bad frames, refused jobs and timeouts are ordinary outcomes, not failures.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Failure(pub String);
@@ -26,81 +26,81 @@ impl From<WrongActor> for Failure {
     }
 }
 
-/// The next instant at which a machine wants a step, and why.
+/// When a machine next needs a step, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline {
-    /// When.
+    /// The due time.
     pub at: Mono,
-    /// The reason, which explains the wake-up.
+    /// The reason for the wake-up.
     pub why: &'static str,
 }
 
 impl Deadline {
-    /// A step at this time, if there is one.
+    /// Creates a deadline if a time is given.
     #[must_use]
     pub fn at(at: impl Into<Option<Mono>>, why: &'static str) -> Option<Self> {
         at.into().map(|at| Self { at, why })
     }
 
-    /// The earliest of some, any of which may be absent.
+    /// The earliest of several optional deadlines.
     #[must_use]
     pub fn earliest(some: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
         some.into_iter().flatten().min()
     }
 }
 
-/// What a console may show of a machine: never user text, never a key.
+/// A machine's state as shown in consoles. It must never contain user text or keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// The phase it is in.
+    /// The current phase.
     pub phase: &'static str,
-    /// Its figures, by name.
+    /// Named metrics.
     pub facts: Vec<(&'static str, String)>,
 }
 
-/// A signature, and the bytes that it claims to sign.
+/// A signature to verify, with its key and message.
 #[derive(Clone, Copy, Debug)]
 pub struct Signed<'a> {
-    /// The ed25519 key.
+    /// The ed25519 public key.
     pub key: &'a [u8; 32],
-    /// The bytes.
+    /// The signed bytes.
     pub bytes: &'a [u8],
     /// The signature.
     pub signature: &'a Signature,
 }
 
-/// Signs with the node's key, which it never shows.
+/// Signs with the node's key without exposing it.
 pub trait Signer: Send + Sync + fmt::Debug {
-    /// The node whose signatures they are.
+    /// The signing node's id.
     fn node(&self) -> NodeId;
     /// The ed25519 signature of `bytes`.
     fn sign(&self, bytes: &[u8]) -> Signature;
-    /// The signature of `bytes` by the key of a network, if the node has that key.
+    /// Signs `bytes` with a network's key, if the node holds that key.
     fn sign_as(&self, key: NodeId, bytes: &[u8]) -> Option<Signature> {
         (key == self.node()).then(|| self.sign(bytes))
     }
-    /// Whether a signature is valid by `check`. The answer depends on nothing else, so a world of
-    /// many nodes, which all check the same signatures, may remember it.
+    /// Verifies a signature with `check`. Verification is pure, so a simulation may cache results
+    /// across its nodes.
     fn verify(&self, signed: &Signed<'_>, check: fn(&Signed<'_>) -> bool) -> bool {
         check(signed)
     }
 }
 
-/// What a machine is given besides its seed.
+/// A machine's dependencies, in addition to its seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Ctx {
-    /// Its own random stream.
+    /// The machine's own random stream.
     pub entropy: Entropy,
     /// The node's signer.
     #[serde(skip, default = "no_signer")]
     pub signer: Arc<dyn Signer>,
-    /// What makes a broadcast tree; without it, a node sends its changes to its neighbours alone.
+    /// The broadcast tree constructor. Without it, a node sends changes only to its neighbours.
     #[serde(skip)]
     pub tree: Option<NewTree>,
 }
 
 impl Ctx {
-    /// What the tests of a machine give it: it draws the same in every run, and signs nothing.
+    /// A context for tests, with deterministic randomness and a dummy signer.
     #[must_use]
     pub fn seeded(seed: u64) -> Self {
         Self {
@@ -110,13 +110,13 @@ impl Ctx {
         }
     }
 
-    /// Takes what no saved state has from an earlier one.
+    /// Takes over the non-serialisable fields from an earlier context.
     pub fn keep(&mut self, earlier: Self) {
         (self.signer, self.tree) = (earlier.signer, earlier.tree);
     }
 }
 
-/// Stands for the signer in a state that was just read, until [`Machine::keep`] puts it there.
+/// A placeholder signer for deserialised state, until [`Machine::keep`] restores the real one.
 #[must_use]
 pub fn no_signer() -> Arc<dyn Signer> {
     Arc::new(NoSigner)
@@ -135,34 +135,34 @@ impl Signer for NoSigner {
     }
 }
 
-/// A pure, synchronous state machine: the whole logic of one actor.
+/// A pure, synchronous state machine that holds all of an actor's logic.
 ///
-/// A step takes no time, waits for nothing and is atomic: if it fails, none of its effects leave.
-/// Its state is plain data, so it can be saved between two steps.
+/// A step is instantaneous, non-blocking and atomic: if it fails, all its effects are discarded.
+/// The state is plain data, so it can be saved between steps.
 pub trait Machine: Serialize + DeserializeOwned + Send + 'static {
-    /// The messages that it accepts.
+    /// The accepted message type.
     type Input: TryFrom<Message, Error = WrongActor>;
 
-    /// Takes a message.
+    /// Handles a message.
     ///
     /// # Errors
-    /// A broken invariant: this incarnation ends.
+    /// Fails on a broken invariant, which ends this incarnation.
     fn handle(&mut self, now: Now, input: Self::Input, out: &mut Outbox) -> Result<(), Failure>;
 
-    /// Takes a signal.
+    /// Handles a signal.
     ///
     /// # Errors
-    /// A broken invariant: this incarnation ends.
+    /// Fails on a broken invariant, which ends this incarnation.
     fn signal(&mut self, now: Now, signal: Signal, out: &mut Outbox) -> Result<(), Failure>;
 
-    /// The next instant at which it wants [`Machine::on_deadline`] to be called.
+    /// When [`Machine::on_deadline`] should next be called.
     fn deadline(&self) -> Option<Deadline>;
 
-    /// Takes the step that it asked for. Afterwards the next deadline is later than `now`, or is
-    /// `now` where a bulk of work goes on in the next step.
+    /// Handles an expired deadline. The next deadline must then be later than `now`, or equal to
+    /// `now` to continue bulk work in the next step.
     ///
     /// # Errors
-    /// A broken invariant: this incarnation ends.
+    /// Fails on a broken invariant, which ends this incarnation.
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure>;
 
     /// Whether the kernel keeps `who` in sync with this machine. When `who` goes down or rejects a
@@ -190,39 +190,38 @@ pub trait Machine: Serialize + DeserializeOwned + Send + 'static {
         self.resync(now, who, out);
     }
 
-    /// This state was just read and replaces an earlier one: takes what cannot be saved from that,
-    /// such as the node's signer.
+    /// Called after deserialisation to take over non-serialisable state, such as the node's signer,
+    /// from the instance being replaced.
     fn keep(&mut self, _earlier: Self)
     where
         Self: Sized,
     {
     }
 
-    /// What a console may see.
+    /// The state to show in consoles.
     fn view(&self) -> View;
 
-    /// Asserts what must hold between steps. Called after every step in simulation and in debug
-    /// builds.
+    /// Asserts the machine's invariants. Called after every step in simulation and debug builds.
     fn invariants(&self);
 }
 
-/// The input of a step. A trace has its variants in this order, and its own after them.
+/// The input to a step. Trace events start with the same variants in the same order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum StepInput {
     /// A message.
     Message(Message),
     /// A signal.
     Signal(Signal),
-    /// The deadline that the machine asked for.
+    /// The machine's deadline has expired.
     Deadline,
 }
 
-/// A machine of any kind, as hosts and worlds hold it.
+/// A type-erased machine, as held by hosts and the simulator.
 pub trait DynMachine: Send {
-    /// Takes one step.
+    /// Runs one step.
     ///
     /// # Errors
-    /// A broken invariant: this incarnation ends.
+    /// Fails on a broken invariant, which ends this incarnation.
     fn step(&mut self, now: Now, input: StepInput, out: &mut Outbox) -> Result<(), Failure>;
     /// See [`Machine::deadline`].
     fn deadline(&self) -> Option<Deadline>;
@@ -230,29 +229,29 @@ pub trait DynMachine: Send {
     fn view(&self) -> View;
     /// See [`Machine::invariants`].
     fn invariants(&self);
-    /// The machine itself, for a simulated test that knows its type.
+    /// The concrete machine, for downcasting in simulation tests.
     fn as_any(&self) -> &dyn Any;
-    /// Its whole state, except what [`Machine::keep`] takes over.
+    /// Serialises the state, except what [`Machine::keep`] takes over.
     fn save(&self) -> Vec<u8>;
-    /// Replaces its state by a saved one.
+    /// Replaces the state with a saved one.
     ///
     /// # Errors
-    /// The bytes are no state of such a machine.
+    /// Fails if the bytes are not a valid state for this machine type.
     fn restore(&mut self, saved: &[u8]) -> Result<(), Failure>;
 }
 
-/// Makes a [`DynMachine`] of a [`Machine`], and ends the incarnation of a machine that spins: its
-/// deadlines ask for the next step at once, again and again, although nothing else happens.
+/// Wraps a [`Machine`] as a [`DynMachine`]. It also fails a machine that spins, meaning that its
+/// deadline is repeatedly due immediately with no other input.
 #[derive(Debug)]
 pub struct Erased<M> {
     machine: M,
     watched: Watched,
-    /// Deadlines in a row that asked for the next step at once.
+    /// The number of consecutive deadlines that were due immediately.
     at_once: u32,
 }
 
 impl<M> Erased<M> {
-    /// A machine whose type is erased.
+    /// Erases a machine's type.
     pub const fn new(machine: M) -> Self {
         Self {
             machine,
@@ -263,7 +262,7 @@ impl<M> Erased<M> {
 }
 
 impl<M: Machine> Erased<M> {
-    /// Takes the step of a deadline, and checks whether another is due at once.
+    /// Runs a deadline step and checks for spinning.
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
         self.watched.wake(&mut self.machine, now, out)?;
         let next = self.deadline();
@@ -332,8 +331,8 @@ impl<M: Machine> DynMachine for Erased<M> {
     }
 }
 
-/// Deadlines in a row that may ask for the next step at once. A bulk of work that goes on over
-/// several steps, such as telling a new member of a whole mesh, takes a few hundred.
+/// The limit on consecutive immediate deadlines. Legitimate bulk work, such as introducing a whole
+/// mesh to a new member, takes a few hundred.
 const AT_ONCE_MAX: u32 = 10_000;
 
 #[cfg(test)]

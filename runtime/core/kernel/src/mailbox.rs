@@ -1,10 +1,10 @@
-//! How much may wait in an actor's mailbox, and which messages are rejected.
+//! Mailbox limits and load shedding.
 
 use messages::{Class, MailboxLimits};
 use serde::{Deserialize, Serialize};
 use std::ops::{AddAssign, SubAssign};
 
-/// What waits in one mailbox.
+/// The number and size of a mailbox's queued messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Depth {
     /// Messages of all classes.
@@ -15,12 +15,12 @@ pub struct Depth {
     pub frame_bytes: usize,
 }
 
-/// A mailbox rejects a message, which goes back to its sender.
+/// The mailbox rejected a message, which is returned to its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shed;
 
 impl Depth {
-    /// What one message of this class adds.
+    /// The depth that one message of this class adds.
     #[must_use]
     pub const fn of(class: &Class) -> Self {
         let (data_bytes, frame_bytes) = match class {
@@ -52,20 +52,20 @@ impl SubAssign for Depth {
     }
 }
 
-/// Whether a message of this class may enter a mailbox of this depth.
+/// Checks whether a mailbox at this depth can accept a message of this class.
 ///
 /// # Errors
-/// [`Shed`].
+/// [`Shed`] if the mailbox is full.
 pub const fn admit(class: &Class, depth: Depth, limits: MailboxLimits) -> Result<(), Shed> {
     let most = limits.messages;
     let (most, waiting, more, max) = match class {
-        // The reserve is for this node's own messages, however much a peer sends.
+        // The reserve keeps room for this node's own messages, however much peers send.
         Class::Control | Class::Coalesce(_) => (most + limits.reserve, 0, 0, 0),
         Class::Data(bytes) => (most, depth.data_bytes, *bytes, limits.data_bytes),
         Class::Frame(bytes) => (most, depth.frame_bytes, *bytes, limits.frame_bytes),
     };
     let is_full = depth.messages >= most;
-    // A message over the byte limit may enter a mailbox that holds no other of its class.
+    // An oversized message is admitted if no other message of its class is queued.
     let is_heavy = waiting > 0 && waiting + more > max;
     match is_full || is_heavy {
         true => Err(Shed),

@@ -1,12 +1,12 @@
-//! Marks: places that a campaign of simulated runs must reach.
+//! Coverage marks: code points that a simulation campaign must reach.
 //!
-//! A test that passes says nothing of a branch that it never took. [`sometimes!`](crate::sometimes)
-//! stands at limits, shed policies, retries and rare branches; the simulated world asks afterwards
-//! which of them were [`seen`]. The feature `marks` turns them on. Without it the condition is not
-//! even evaluated and nothing is compiled, so a node pays nothing and behaves the same.
+//! A passing test proves nothing about branches it never took. [`sometimes!`](crate::sometimes)
+//! marks limits, load shedding, retries and rare branches, and the simulator later checks which
+//! were [`seen`]. The `marks` feature enables them. Without it, the condition is not evaluated and
+//! the mark compiles away, so it has no cost or effect on a node.
 //!
-//! Marks are recorded per thread: a world runs on one thread, and tests run in parallel. No machine
-//! reads them, so a step remains a function of its input.
+//! Marks are recorded per thread, because each simulation runs on one thread and tests run in
+//! parallel. Machines never read them, so steps stay deterministic.
 
 /// Whether marks are recorded in this build.
 pub const ON: bool = cfg!(feature = "marks");
@@ -20,17 +20,17 @@ mod recorded {
         static SEEN: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
     }
 
-    /// Counts a mark. For [`sometimes!`](crate::sometimes) alone.
+    /// Counts a mark. Only [`sometimes!`](crate::sometimes) should call this.
     pub fn reached(name: &'static str) {
         SEEN.with_borrow_mut(|seen| *seen.entry(name).or_default() += 1);
     }
 
-    /// Forgets what this thread has seen.
+    /// Clears this thread's marks.
     pub fn reset() {
         SEEN.with_borrow_mut(BTreeMap::clear);
     }
 
-    /// The marks that this thread reached since [`reset`], and how often.
+    /// The hit count of each mark on this thread since [`reset`].
     #[must_use]
     pub fn seen() -> BTreeMap<&'static str, u64> {
         SEEN.with_borrow(Clone::clone)
@@ -40,11 +40,11 @@ mod recorded {
 #[cfg(feature = "marks")]
 pub use recorded::{reached, reset, seen};
 
-/// Does nothing, in a build without marks.
+/// A no-op in builds without marks.
 #[cfg(not(feature = "marks"))]
 pub const fn reached(_: &'static str) {}
 
-/// Marks a place that some run of a campaign must reach while this condition holds.
+/// Marks a code point that at least one run in a campaign must reach with the condition true.
 ///
 /// ```
 /// let waiting = 3;

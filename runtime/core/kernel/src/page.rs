@@ -1,16 +1,16 @@
-//! Ties the table of an actor's spec page to what the actor does.
+//! Checks the table on an actor's spec page against the actor's behaviour.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-/// Compares a table `| input | in phase | next phase |` with what the actor does. `next` gives an
-/// input to an actor in a phase, and returns the phase after the step. The table must have exactly
-/// the rows that change the phase, in any order. It names a phase by its `Debug` text in lower
-/// case, and lists in one row the phases that an input leads to the same next phase.
+/// Checks an `| input | in phase | next phase |` table against the actor. `next` applies an input
+/// to an actor in a given phase and returns the resulting phase. The table must list exactly the
+/// transitions that change the phase, in any order. Phases are written as lowercase `Debug` text,
+/// and source phases with the same input and next phase share a row.
 ///
 /// # Panics
-/// The table has other rows. The message has the rows as they should be.
+/// Panics if the rows differ. The message shows the expected rows.
 pub fn check_transitions<P: Copy + PartialEq + Debug, I>(
     page: &str,
     phases: &[P],
@@ -41,7 +41,7 @@ pub fn check_transitions<P: Copy + PartialEq + Debug, I>(
     assert!(found == expected, "the page's rows should be:\n{should_be}");
 }
 
-/// The cells of each row of a page's table, with its head.
+/// The cells of each row in a page's table, including the header.
 fn rows(page: &str) -> impl Iterator<Item = Vec<&str>> {
     let table = page.lines().filter_map(|line| line.strip_prefix("//! | "));
     table.map(|row| {
@@ -52,11 +52,11 @@ fn rows(page: &str) -> impl Iterator<Item = Vec<&str>> {
     })
 }
 
-/// Compares the table of a spec page with what the actor does. `all` are the rows that it must
-/// have, and `done` gives the cell of a row for the phase of this number.
+/// Checks a spec page's table against the actor. `all` lists the required rows, and `done` returns
+/// the actual cell for a phase index and row.
 ///
 /// # Panics
-/// A cell is wrong, or there are other rows or phases. The message has the rows as they should be.
+/// Panics if any cell, row or phase differs. The message shows the expected rows.
 pub fn check_page(
     page: &'static str,
     phases: &[&str],
@@ -67,7 +67,7 @@ pub fn check_page(
     assert!(wrong.is_empty(), "the page and the actor differ:\n{wrong}");
 }
 
-/// The cell for what an actor did, in words: a dot where it did nothing.
+/// Formats an actor's actions as a table cell, with a dot for no action.
 #[must_use]
 pub fn cell(did: &[impl Borrow<str>]) -> String {
     if did.is_empty() {
@@ -77,7 +77,7 @@ pub fn cell(did: &[impl Borrow<str>]) -> String {
     }
 }
 
-/// What is wrong with a page, a line each.
+/// Lists the mismatches between a page and the actor, one per line.
 fn differences(
     page: &'static str,
     phases: &[&str],
@@ -107,9 +107,8 @@ fn differences(
     wrong
 }
 
-/// Defines which rows of a spec page a value has: a function of the value, and the list of all rows
-/// that are named. The tests of spec pages use it: a new variant does not compile until it has a
-/// row, and the test compares the list with the page.
+/// Maps each value to its spec page rows by defining a function and a list of all rows. A new
+/// variant fails to compile until it has a row, and spec page tests compare the list with the page.
 ///
 /// ```
 /// kernel::page_rows!(rows_of, ROWS, Option<u8> {
@@ -134,7 +133,7 @@ macro_rules! page_rows {
     };
 }
 
-/// Finds messages of one form among effects. Gives an iterator over what is taken of each.
+/// Iterates over the sent messages that match a pattern, mapping each to an expression.
 ///
 /// ```
 /// use messages::{Address, Message, router::Input};
@@ -160,7 +159,7 @@ mod tests {
     const PAGE: &str = "//! | input | idle | busy |\n//! |---|---|---|\n//! | Job | begin | · |";
 
     #[test]
-    fn each_difference_of_page_and_actor_is_found() {
+    fn reports_each_kind_of_mismatch() {
         let found = |phases: &[&str], all: &[&str], busy: &str| {
             differences(PAGE, phases, all, |phase, _| match phase {
                 0 => "begin".to_owned(),
@@ -178,7 +177,7 @@ mod tests {
         assert_eq!(found(&["idle"], &["Job"], "·"), "the phases are [\"idle\"]");
     }
 
-    /// Checks a table against an actor whose phase is a number, which "Raise" makes at least 2.
+    /// Checks a table against an actor with a numeric phase, which "Raise" lifts to at least 2.
     fn check_rows(rows: &str) {
         let page = format!("//! | input | in phase | next phase |\n//! |---|---|---|\n{rows}");
         let inputs = [("Raise", 2), ("Ping", 0)];
@@ -186,18 +185,18 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_the_rows_that_change_the_phase() {
+    fn accepts_table_of_phase_changing_rows() {
         check_rows("//! | Raise | 0, 1   | 2 |");
     }
 
-    /// The message with which the check of these rows fails.
+    /// The panic message from checking these rows.
     fn complaint(rows: &str) -> String {
         let panic = std::panic::catch_unwind(|| check_rows(rows)).unwrap_err();
         *panic.downcast().unwrap()
     }
 
     #[test]
-    fn a_missing_transition_is_found() {
+    fn detects_missing_transition() {
         let complaint = complaint("//! | Raise | 0 | 2 |");
         assert!(
             complaint.contains("//! | Raise | 0, 1 | 2 |"),
@@ -206,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_changes_no_phase_is_found() {
+    fn rejects_row_without_phase_change() {
         let complaint = complaint("//! | Raise | 0, 1 | 2 |\n//! | Ping | 0 | 0 |");
         assert!(complaint.contains("should be"), "{complaint}");
     }

@@ -1,7 +1,7 @@
-//! Which piece of a file is asked of which member: for models, and for files that members send.
+//! Schedules piece requests across members, for model downloads and shared files.
 //!
-//! Each piece is compared with the digest that one of the members has named for it, so that pieces
-//! of different members fit together. Whether the whole is the right model is known at its end.
+//! Each piece is verified against a digest supplied by one of the members, so pieces from different
+//! members are consistent. The model as a whole is verified only at the end.
 
 use crate::sometimes;
 use bytes::Bytes;
@@ -12,36 +12,36 @@ use messages::{Digest, Micros, ModelId, Mono, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Questions to one member at a time: while one piece is on its way, others are read and written.
+/// The maximum requests in flight per member, so that network transfer overlaps with disk I/O.
 const LANES: usize = 6;
-/// Questions to all members at a time. `pull` sends them through the control socket, which takes 32
-/// commands at once.
+/// The maximum requests in flight overall. `pull` sends them through the control socket, which
+/// accepts 32 concurrent commands.
 const LANES_ALL: usize = 12;
-/// Pieces that are asked for or in memory.
+/// The read-ahead window: the maximum number of pieces requested or buffered.
 const AHEAD: u32 = 24;
-/// Rounds of questions in a row that a member does not answer.
+/// The maximum consecutive failed rounds. One more drops the member.
 const FAILURES_MAX: u32 = 3;
 const PAUSE: Micros = Micros::from_secs(1);
-/// A piece takes less unless the line is slow, or its owner's answers go first.
+/// A piece takes longer than this only on a slow link, or when the member is prioritising answers.
 const SLOW: Micros = Micros::from_secs(3);
-/// The transport gives a question up after 13 s, unless it crashes.
+/// A backstop for transport crashes. The transport itself times out a request after 13 s.
 pub const QUESTION_WAIT: Micros = Micros::from_secs(20);
 const PIECE: u64 = PIECE_BYTES as u64;
 
-/// The transfer of one file.
+/// The state of one file transfer.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Pieces {
-    /// The file, and its next piece to write.
+    /// The file and the next piece to write.
     next: PieceId,
     count: u32,
-    /// The first piece that nobody was asked for.
+    /// The first piece that has not been requested.
     ahead: u32,
-    /// Pieces that one member did not give, for another one.
+    /// Pieces to retry after a member failed to deliver them.
     again: BTreeSet<u32>,
-    /// Those of the pieces that are not written yet.
+    /// The digests of pieces that have not been written yet.
     digests: BTreeMap<u32, Digest>,
     ready: BTreeMap<u32, Bytes>,
-    /// Pieces that the fetcher has yet to write.
+    /// The number of pieces that the fetcher has yet to write.
     writing: u32,
     members: Vec<Member>,
     open: Vec<Open>,
@@ -56,7 +56,7 @@ struct Member {
     paused_until: Option<Mono>,
 }
 
-/// A question without an answer.
+/// An in-flight request.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Open {
     peer: NodeId,
@@ -64,21 +64,22 @@ struct Open {
     since: Mono,
 }
 
-/// A file that members have.
+/// A file that is available from members.
 #[derive(Debug)]
 pub struct Source<'a> {
-    /// The model's id, or the key under which the file is shared.
+    /// The model id, or the key of a shared file.
     pub model: ModelId,
-    /// The index of the file among the model's.
+    /// The file's index within the model.
     pub file: usize,
-    /// Its length.
+    /// The file size.
     pub bytes: u64,
-    /// The members.
+    /// The members that have the file.
     pub nodes: &'a [NodeId],
 }
 
 impl Pieces {
-    /// The transfer of what follows these bytes. Nothing if the file is too large to be asked for.
+    /// Starts a transfer after the first `done` bytes. Returns `None` if the file is too large to
+    /// request.
     pub fn new(source: &Source<'_>, done: u64) -> Option<Self> {
         let piece = u32::try_from(done / PIECE).ok()?;
         let member = |node: &NodeId| Member {
@@ -110,24 +111,25 @@ impl Pieces {
         self.ready.len() + self.writing as usize
     }
 
-    /// Whether no member is left, and all that they gave is written.
+    /// Whether no members remain and all received pieces are written.
     pub fn is_exhausted(&self) -> bool {
         self.members.is_empty() && self.writing == 0
     }
 
-    /// Whether a piece has differed from its digest. Either may have been the wrong one.
+    /// Whether any piece failed its digest check. Either the piece or the digest may have been
+    /// wrong.
     pub const fn do_differ(&self) -> bool {
         self.do_differ
     }
 
-    /// When [`Self::ask`] has something to do without an answer.
+    /// When [`Self::ask`] must next be called, even if no response arrives.
     pub fn due(&self) -> Option<Mono> {
         let late = self.open.iter().map(|open| open.since + QUESTION_WAIT);
         late.chain(self.members.iter().filter_map(|it| it.paused_until))
             .min()
     }
 
-    /// Takes the answer to a question of [`Self::ask`].
+    /// Handles the response to a request from [`Self::ask`].
     pub fn on_answer(
         &mut self,
         now: Mono,
@@ -156,11 +158,12 @@ impl Pieces {
             _ => return self.on_failed(now, open),
         }
         if let Some(member) = self.members.iter_mut().find(|it| it.node == peer) {
-            // One that names digests and gives no piece must not be asked for good.
+            // Only a piece resets the count, or a member that serves only digests would be retried
+            // forever.
             if matches!(about, FileQuestion::Piece(_)) {
                 member.failures = 0;
             }
-            // Two pieces at once over a slow line would both come too late.
+            // Reduce concurrency on a slow link, where parallel requests would all time out.
             if now.since(open.since) > SLOW {
                 member.lanes = (member.lanes - 1).max(1);
             }
@@ -177,7 +180,7 @@ impl Pieces {
         if now.since(open.since) > SLOW {
             member.lanes = (member.lanes - 1).max(1);
         }
-        // Questions that fail together count once.
+        // Requests that fail together count as one failure.
         if member.paused_until.is_none() {
             member.failures += 1;
             member.paused_until = Some(now + Micros(PAUSE.0 * u64::from(member.failures)));
@@ -197,7 +200,7 @@ impl Pieces {
         }
     }
 
-    /// The operation that writes the next piece.
+    /// Takes the write operation for the next piece, if it has arrived.
     pub fn take(&mut self) -> Option<Operation> {
         let piece = self.next.piece;
         let bytes = self.ready.remove(&piece)?;
@@ -207,11 +210,11 @@ impl Pieces {
         Some(Operation::Append(u64::from(piece) * PIECE, bytes))
     }
 
-    /// The fetcher has written a piece, and the file has `done` of its `bytes`.
+    /// Records a written piece. The file now holds `done` of its total `bytes`.
     pub fn on_written(&mut self, done: u64, bytes: u64) {
         self.writing = self.writing.saturating_sub(1);
         let expected = u64::from(self.next.piece - self.writing) * PIECE;
-        // The piece was too short, and so were the digests that it was checked with.
+        // The piece was short yet matched its digest, so the digests are bad too.
         if done < expected.min(bytes) {
             self.members.clear();
             self.open.clear();
@@ -219,7 +222,7 @@ impl Pieces {
         }
     }
 
-    /// Gives up late questions, and returns new ones.
+    /// Expires timed-out requests and returns the new ones to send.
     pub fn ask(&mut self, now: Mono) -> Vec<(NodeId, FileQuestion)> {
         let is_late = |open: &Open| open.since + QUESTION_WAIT <= now;
         while let Some(at) = self.open.iter().position(is_late) {
@@ -251,7 +254,7 @@ impl Pieces {
     fn next_question(&mut self) -> Option<FileQuestion> {
         let (file, last) = (self.next, self.digests.last_key_value());
         let id = |piece| PieceId { piece, ..file };
-        // Digests are read from the member's disk, so they are asked for in time.
+        // Request digests early, because the member must read them from disk.
         let known = last.map_or(file.piece, |(last, _)| last + 1);
         let is_digesting =
             (self.open.iter()).any(|it| matches!(it.about, FileQuestion::Digests(_)));

@@ -1,9 +1,9 @@
-//! What an actor refuses or gives up, as consoles show it.
+//! Counts an actor's rejections and abandoned operations, for consoles.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// How often something was refused or given up, and why the last time.
+/// A count of rejections or abandoned operations, with the most recent reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reasons {
     count: u64,
@@ -11,20 +11,20 @@ pub struct Reasons {
 }
 
 impl Reasons {
-    /// Counts one more. A reason is a type, and not any text.
+    /// Records one occurrence. The reason must be an error type rather than arbitrary text.
     pub fn add(&mut self, why: impl std::error::Error) {
         self.count += 1;
         self.last = why.to_string();
     }
 
-    /// How often it happened.
+    /// The number of occurrences.
     #[must_use]
     pub const fn count(&self) -> u64 {
         self.count
     }
 }
 
-/// The count, with the last reason if there is one.
+/// Formats the count, followed by the last reason if there is one.
 impl fmt::Display for Reasons {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.count {
@@ -40,7 +40,7 @@ mod tests {
     use std::fmt;
 
     #[test]
-    fn the_last_reason_stands_behind_the_count() {
+    fn displays_count_and_last_reason() {
         let mut reasons = Reasons::default();
         assert_eq!(reasons.to_string(), "0");
         reasons.add(fmt::Error);

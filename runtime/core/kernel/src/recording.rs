@@ -1,75 +1,75 @@
-//! What one incarnation of an actor was given: enough to run its last steps again.
+//! Records an actor incarnation's inputs so that its last steps can be replayed.
 
 use crate::{Exit, Incarnation, Now, StepInput};
 use messages::{Address, NodeId, Seed};
 use serde::{Deserialize, Serialize};
 
-/// The first bytes of a file. The number is that of its format, which holds whole states of actors:
-/// a release in which one of them differs has another number.
+/// File header with the format version. Recordings contain full actor states, so bump the version
+/// whenever one of those changes.
 const HEAD: &[u8] = b"mesh-node recording 7\n";
-/// Bytes of inputs after which the actor's state is saved: hours of a roster, minutes of a busy
-/// session. The inputs before that are kept until as many have come again.
+/// Input bytes between state snapshots: hours for a roster, minutes for a busy session. The
+/// previous part is kept until the current one is full.
 const PART_BYTES_MAX: usize = 6 << 20;
-/// Bytes of a saved state: the records of a large network.
+/// Maximum snapshot size, enough for the records of a large network.
 const STATE_BYTES_MAX: usize = 8 << 20;
 
-/// What an incarnation was built from.
+/// The parameters needed to rebuild an incarnation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Origin {
     /// The node.
     pub node: NodeId,
     /// The actor.
     pub at: Address,
-    /// Which incarnation.
+    /// The incarnation.
     pub incarnation: Incarnation,
-    /// Its seed.
+    /// The seed from which the actor is built.
     pub seed: Seed,
-    /// The beginning of its random stream.
+    /// The initial state of its RNG.
     pub entropy: [u8; 32],
 }
 
-/// The last inputs of an incarnation.
+/// An incarnation's most recent inputs.
 #[derive(Clone, Debug)]
 pub struct Recording {
     origin: Origin,
-    /// The inputs before those of `last`, if there are any.
+    /// The part preceding `last`, if any.
     before: Option<Part>,
     last: Part,
-    /// Inputs that are not kept.
+    /// Number of dropped inputs.
     left_out: u64,
-    /// Whether the next input needs the state before it: the last one was too long to be kept.
+    /// The last input was too large to record, so the next one needs a fresh snapshot.
     has_hole: bool,
-    /// Whether the state is too large to be saved: nothing is added any more.
+    /// Recording has stopped because the state is too large to snapshot.
     is_over: bool,
     end: Option<Exit>,
 }
 
-/// Inputs after a state.
+/// A state snapshot and the inputs that follow it.
 #[derive(Clone, Debug, Default)]
 struct Part {
-    /// Nothing where the incarnation begins.
+    /// `None` at the start of the incarnation.
     state: Option<Vec<u8>>,
     inputs: Vec<u8>,
     count: u64,
 }
 
-/// A recording as it is read from a file.
+/// A recording parsed from a file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recorded {
-    /// What the incarnation was built from.
+    /// The parameters needed to rebuild the incarnation.
     pub origin: Origin,
-    /// Its state before the first input; nothing if it begins with that.
+    /// The state before the first input, or `None` if recorded from the start.
     pub state: Option<Vec<u8>>,
     /// Its inputs, in order.
     pub inputs: Vec<(Now, StepInput)>,
-    /// Inputs that are not here: they came before these, or after the state grew too large.
+    /// Number of inputs omitted, either before these or after the state grew too large.
     pub left_out: u64,
-    /// How it ended; nothing where it ran on.
+    /// The exit reason, or `None` if it was still running.
     pub end: Option<Exit>,
 }
 
 impl Recording {
-    /// A recording of an incarnation that has not begun.
+    /// Creates an empty recording.
     #[must_use]
     pub fn new(origin: Origin) -> Self {
         Self {
@@ -83,13 +83,13 @@ impl Recording {
         }
     }
 
-    /// Whether the actor's state is wanted before the next input.
+    /// Whether a state snapshot is needed before the next input.
     #[must_use]
     pub const fn wants_state(&self) -> bool {
         !self.is_over && (self.has_hole || self.last.inputs.len() >= PART_BYTES_MAX)
     }
 
-    /// The actor's state after all inputs so far. Those before the last state are dropped.
+    /// Starts a new part from a state snapshot. Drops inputs older than the previous snapshot.
     pub fn go_on_from(&mut self, state: Vec<u8>) {
         if state.len() > STATE_BYTES_MAX {
             self.is_over = true;
@@ -101,7 +101,7 @@ impl Recording {
         };
         let last = std::mem::replace(&mut self.last, new);
         let has_hole = std::mem::take(&mut self.has_hole);
-        // What stands before a hole leads nowhere.
+        // Inputs before a gap are useless for replay.
         let (kept, dropped) = if has_hole || last.count == 0 {
             (None, Some(last))
         } else {
@@ -115,7 +115,7 @@ impl Recording {
             .sum::<u64>();
     }
 
-    /// Adds an input, before the actor takes it.
+    /// Records an input before the actor handles it.
     pub fn push(&mut self, now: Now, input: &StepInput) {
         let encoded = postcard::to_stdvec(&(now, input)).ok();
         match encoded.filter(|it| it.len() <= PART_BYTES_MAX && !self.is_over) {
@@ -130,18 +130,18 @@ impl Recording {
         }
     }
 
-    /// Whether there is nothing to run again: no input, and no state before the next one.
+    /// Whether there is nothing to replay: no inputs and no snapshot.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.before.is_none() && self.last.state.is_none() && self.last.count == 0
     }
 
-    /// The incarnation ended.
+    /// Records the exit reason.
     pub fn end(&mut self, exit: Exit) {
         self.end = Some(exit);
     }
 
-    /// The bytes of a file.
+    /// Serialises the recording.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let parts = || self.before.iter().chain([&self.last]);
@@ -156,11 +156,11 @@ impl Recording {
     }
 }
 
-/// What stands in a file before the inputs.
+/// The metadata that precedes the inputs in a file.
 type About = (Origin, Option<Vec<u8>>, u64, u64, Option<Exit>);
 
 impl Recorded {
-    /// Reads the bytes of a file. Nothing where they are none, or of another release.
+    /// Parses a file. Returns `None` if it is malformed or has another format version.
     #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let rest = bytes.strip_prefix(HEAD)?;
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_has_all_that_an_incarnation_was_given() {
+    fn round_trips_through_bytes() {
         let mut recording = Recording::new(origin());
         let started = StepInput::Signal(Signal::Started(origin().incarnation));
         recording.push(now(5), &started);
@@ -232,8 +232,7 @@ mod tests {
         })
     }
 
-    /// Records inputs of so many bytes, and saves a state where one is wanted: its number is that
-    /// of the next input.
+    /// Records inputs of the given sizes. Each snapshot holds the index of the next input.
     fn record(lengths: &[usize]) -> Recorded {
         let mut recording = Recording::new(origin());
         for (at, bytes) in (0_u8..).zip(lengths) {
@@ -246,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_inputs_are_kept_behind_the_state_before_them() {
+    fn keeps_recent_inputs_with_preceding_snapshot() {
         let two = 2 << 20;
         let short = record(&[two; 5]);
         assert_eq!(
@@ -264,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn an_input_that_is_too_long_leaves_no_hole() {
+    fn oversized_input_leaves_no_gap() {
         let all = record(&[1, 1, 7 << 20, 1, 1]);
         assert_eq!(
             (all.state, all.inputs.len(), all.left_out),
@@ -273,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn an_actor_whose_state_is_too_large_is_recorded_no_more() {
+    fn stops_recording_when_state_is_too_large() {
         let mut recording = Recording::new(origin());
         recording.push(now(1), &long(6 << 20));
         assert!(recording.wants_state());

@@ -1,32 +1,32 @@
-//! Decides when a dead child is started again: pure, so that restart storms can be simulated.
+//! The restart policy. It is pure so that restart storms can be simulated.
 
 use crate::Exit;
 use messages::{Address, Micros, Mono, Restart};
 use serde::{Deserialize, Serialize};
 
-/// Failures in a row that spend a child's budget. The waits between them come to 12.5 s: a
-/// neighbour that restarts, or a disk that is full or slow for a moment, is back by then.
+/// Consecutive failures that exhaust the restart budget. The backoffs total 12.5 s, enough to ride
+/// out a neighbour's restart or a briefly full or slow disk.
 const FAILURES_MAX: u32 = 14;
-/// The wait before the first restart: long enough not to spin, short enough not to be noticed.
+/// Initial backoff: long enough to avoid spinning, short enough to go unnoticed.
 const BACKOFF_FIRST: Micros = Micros::from_millis(10);
-/// The longest wait between restarts: actors that need the child wait for it for some seconds.
+/// Maximum backoff. Dependent actors only wait a few seconds for the child.
 const BACKOFF_MAX: Micros = Micros::from_secs(2);
-/// The wait after the budget is spent.
+/// Retry delay once the restart budget is exhausted.
 const RETRY_FAILED: Micros = Micros::from_secs(60);
 
-/// A child's failures so far.
+/// A child's failure history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// Failures since the last healthy incarnation.
     failures: u32,
-    /// When the incarnation after the last of them was to begin.
+    /// Scheduled start of the incarnation after the last failure.
     begun: Option<Mono>,
-    /// How long a healthy incarnation is, at least.
+    /// Minimum uptime for an incarnation to count as healthy.
     healthy: Micros,
 }
 
 impl History {
-    /// A child that has not failed yet.
+    /// Creates an empty history for `child`.
     #[must_use]
     pub const fn of(child: Address) -> Self {
         Self {
@@ -36,25 +36,25 @@ impl History {
         }
     }
 
-    /// Whether the incarnation that ends now was healthy. One that could not start was not.
+    /// Whether the exiting incarnation was healthy. A failed start never is.
     fn was_healthy(&self, now: Mono, exit: &Exit) -> bool {
         let lived = self.begun.map(|begun| now.since(begun));
         !matches!(exit, Exit::StartFailed(_)) && lived.is_none_or(|lived| lived >= self.healthy)
     }
 }
 
-/// What happens to a dead child.
+/// The supervisor's response to a child's exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Start it again after this time.
+    /// Restart it after this delay.
     Restart(Micros),
-    /// It spent its budget: show it as Failed and try again after this time.
+    /// The budget is exhausted: report it as Failed and retry after this delay.
     Park(Micros),
-    /// Do not start it again.
+    /// Do not restart it.
     Forget,
 }
 
-/// Decides, and records the failure.
+/// Decides whether and when to restart a child, and records the failure.
 #[must_use]
 pub fn decide(now: Mono, restart: Restart, exit: &Exit, history: &mut History) -> Decision {
     let again = match restart {
@@ -82,7 +82,7 @@ pub fn decide(now: Mono, restart: Restart, exit: &Exit, history: &mut History) -
     history.begun = Some(now + wait);
     match spent {
         true => {
-            // The minute's wait is its own penalty: the next try starts with a whole budget.
+            // The one-minute wait is penalty enough, so reset the budget.
             history.failures = 0;
             Decision::Park(wait)
         }

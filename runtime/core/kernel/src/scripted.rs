@@ -1,22 +1,22 @@
-//! The scripted engine's language: tokens that depend only on (seed, position).
+//! The scripted engine's output: tokens that depend only on seed and position.
 //!
-//! Tests, simulations and benchmarks know the text of an unbroken run without asking any engine.
-//! Some characters take several bytes and are split between tokens on purpose, so that a resume
-//! point can fall inside a character too.
+//! Tests, simulations and benchmarks can compute the expected text without an engine. Some
+//! multi-byte characters are deliberately split across tokens so that a resume point can fall
+//! inside a character.
 
 use messages::{
     Compute, Digest, Job, JobId, Label, Lineage, List, ModelAdvert, ModelId, NodeId, Options,
     Prompt, Sampling, TokenId, TokenPiece, TraceContext, Wall,
 };
 
-/// Tokens of an answer whose length the client leaves open.
+/// Answer length in tokens when the client sets no limit.
 pub const ANSWER_TOKENS: u32 = 1_024;
-/// Bytes of a prompt that make a token.
+/// Prompt bytes per token.
 pub const BYTES_PER_TOKEN: usize = 4;
-/// Tokens of context.
+/// Context length in tokens.
 pub const CONTEXT_TOKENS: u32 = 131_072;
 
-/// What the scripted engine serves.
+/// The scripted model's advert.
 #[must_use]
 pub fn advert() -> ModelAdvert {
     ModelAdvert {
@@ -38,7 +38,7 @@ pub fn model() -> ModelId {
     ModelId(Digest::of("mesh-node scripted model v1", &[]).0)
 }
 
-/// A model of the fewest words, for tests; its id is this number, again and again.
+/// A minimal advert for tests. The model id is `number` repeated.
 #[must_use]
 pub fn plain(number: u8, name: &str) -> ModelAdvert {
     ModelAdvert {
@@ -51,7 +51,7 @@ pub fn plain(number: u8, name: &str) -> ModelAdvert {
     }
 }
 
-/// A job of the fewest words, for tests.
+/// A minimal job for tests.
 #[must_use]
 pub fn job(id: JobId) -> Job {
     Job {
@@ -76,7 +76,7 @@ pub fn job(id: JobId) -> Job {
 /// The token at a position.
 #[must_use]
 pub fn token(seed: u64, position: u32) -> TokenPiece {
-    // Each piece spans two positions: an even position has its first half, the next one its second.
+    // Each piece spans two tokens: its first half at an even position, then its second.
     let pair = mix(seed, u64::from(position / 2));
     let index = usize::try_from(pair % PIECES.len() as u64).unwrap_or(0);
     let (first, second) = PIECES[index];
@@ -92,7 +92,7 @@ pub fn token(seed: u64, position: u32) -> TokenPiece {
     }
 }
 
-/// The text of a run of `tokens` tokens, without undecodable bytes at the end.
+/// The text of the first `tokens` tokens, without any trailing partial character.
 #[must_use]
 pub fn text(seed: u64, tokens: u32) -> String {
     let bytes: Vec<u8> = (0..tokens).flat_map(|at| token(seed, at).bytes).collect();
@@ -100,7 +100,7 @@ pub fn text(seed: u64, tokens: u32) -> String {
     first.map_or_else(String::new, |chunk| chunk.valid().to_owned())
 }
 
-/// A prompt's digest and its length in tokens: a token per four bytes, at least one.
+/// Returns a prompt's digest and token count: one token per four bytes, at least one.
 #[must_use]
 pub fn prompt(prompt: &Prompt) -> (Digest, u32) {
     let encoded = postcard::to_stdvec(prompt).unwrap_or_default();
@@ -113,8 +113,8 @@ pub fn prompt(prompt: &Prompt) -> (Digest, u32) {
     )
 }
 
-/// A seed for a request that names none, from the request itself: any number will do, but it is the
-/// same one on every node that resumes the answer.
+/// Derives a seed for a request without one. The value is arbitrary, but must be the same on every
+/// node that resumes the answer.
 #[must_use]
 pub fn seed_of(node: NodeId, request: u64) -> u64 {
     Digest::of(
@@ -124,7 +124,7 @@ pub fn seed_of(node: NodeId, request: u64) -> u64 {
     .short()
 }
 
-/// SplitMix64 over both numbers.
+/// Mixes the seed and position with SplitMix64.
 const fn mix(seed: u64, position: u64) -> u64 {
     let mut z = seed.wrapping_add(position.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15));
     z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -132,7 +132,7 @@ const fn mix(seed: u64, position: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Pieces of two tokens. The last four split a character between them.
+/// Token pairs. The last four split a character across both tokens.
 const PIECES: [(&[u8], &[u8]); 20] = [
     (b"a node", b" answers "),
     (b"the stream", b" goes on "),

@@ -1,15 +1,15 @@
-//! Which actor has which address, which messages wait for it, and who watches it.
+//! Actor addressing, message parking, supervision and watches.
 //!
 //! # Role
-//! The directory and all supervisors of one node as one pure structure. It decides what becomes
-//! of every message, start, stop, watch and exit; it runs nothing itself.
+//! A node's directory and supervisors as one pure data structure. It decides the outcome of every
+//! message, start, stop, watch and exit, but runs nothing itself.
 //!
 //! # Invariants
-//! Nothing vanishes: a message that cannot be delivered comes back to its sender, unless the sender
-//! is gone. A watch yields exactly one Down. Parked messages reach a new incarnation after its
-//! Started and before any other message. An incarnation is greater than every earlier one. The
-//! observer learns the state of each child, even if its mailbox is full for a while. The children
-//! of an application actor end with its incarnation, and before its next one begins.
+//! An undeliverable message is returned to its sender, unless the sender is gone. A watch yields
+//! exactly one Down. Parked messages reach a new incarnation after its Started and before any other
+//! message. Incarnation numbers strictly increase. The observer learns each child's state, even if
+//! its mailbox is temporarily full. An application actor's children stop with its incarnation,
+//! before the next one starts.
 
 mod children;
 mod entry;
@@ -31,40 +31,40 @@ use reports::Unreported;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What the world is to do.
+/// An action for the runtime to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Put this into the mailbox of that incarnation. Where the mailbox rejects a message, call
+    /// Enqueue mail for an incarnation. If the mailbox rejects a message, call
     /// [`Switchboard::refused`].
     Deliver {
-        /// Whose mailbox.
+        /// The recipient.
         to: Address,
-        /// Which incarnation.
+        /// The recipient's incarnation.
         incarnation: Incarnation,
-        /// Who sent it.
+        /// The sender.
         from: Source,
         /// The message or signal.
         mail: Mail,
     },
     /// Begin an incarnation; report [`Switchboard::started`] or [`Switchboard::exited`].
     Spawn {
-        /// What to build.
+        /// The child specification.
         child: Arc<Child>,
         /// Its new incarnation.
         incarnation: Incarnation,
     },
-    /// End an incarnation; report [`Switchboard::exited`].
+    /// End an incarnation, then call [`Switchboard::exited`].
     Halt {
-        /// Whose.
+        /// The actor to stop.
         who: Address,
-        /// Which.
+        /// The incarnation to stop.
         incarnation: Incarnation,
-        /// Drained or at once.
+        /// Whether to drain or kill it.
         how: How,
     },
-    /// A message waits for a restart (for the trace).
+    /// A message was parked until a restart. Used only for tracing.
     Parked {
-        /// For whom.
+        /// The recipient.
         to: Address,
         /// The message.
         message: Message,
@@ -82,7 +82,7 @@ impl Action {
     }
 }
 
-/// What a mailbox holds.
+/// An item in a mailbox.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Mail {
     /// A message.
@@ -98,7 +98,7 @@ pub struct Switchboard {
     incarnations: u64,
     entries: Directory<Entry>,
     watchers: BTreeMap<Address, BTreeSet<Address>>,
-    /// The reverse of `watchers`, so that an ended incarnation leaves no watch behind.
+    /// Reverse index of `watchers`, for removing an exited incarnation's watches.
     watching: BTreeMap<Address, BTreeSet<Address>>,
     wakeups: BTreeSet<(Mono, Address)>,
     unreported: Unreported,
@@ -106,7 +106,7 @@ pub struct Switchboard {
 }
 
 impl Switchboard {
-    /// An empty node in this boot.
+    /// Creates an empty switchboard for the given boot.
     #[must_use]
     pub const fn new(boot: u64) -> Self {
         Self {
@@ -121,7 +121,7 @@ impl Switchboard {
         }
     }
 
-    /// Carries out the effects of a step, in order, and empties the list.
+    /// Applies a step's effects in order, draining the list.
     pub fn apply(&mut self, from: Source, effects: &mut Vec<Effect>, out: &mut Vec<Action>) {
         for effect in effects.drain(..) {
             match effect {
@@ -138,7 +138,7 @@ impl Switchboard {
         }
     }
 
-    /// Sends one message.
+    /// Delivers, parks or returns a message.
     pub fn offer(&mut self, from: Source, message: Message, out: &mut Vec<Action>) {
         let to = message.to();
         let Some(entry) = self.entries.get_mut(&to) else {
@@ -174,29 +174,29 @@ impl Switchboard {
         }
     }
 
-    /// A mailbox rejected a message.
+    /// Returns a message rejected by a mailbox to its sender.
     pub fn refused(&mut self, from: Source, message: Message, out: &mut Vec<Action>) {
         crate::sometimes!(true, "kernel: a mailbox turns a message away");
         self.give_back(from, message, ReturnReason::Busy, out);
     }
 
-    /// The entry of an address, if this is its current incarnation.
+    /// The entry for `who`, if `incarnation` is current.
     fn entry_of(&mut self, who: Address, incarnation: Incarnation) -> Option<&mut Entry> {
         let entry = self.entries.get_mut(&who);
         entry.filter(|entry| entry.incarnation == incarnation)
     }
 
-    /// An incarnation began: it gets its Started, then the messages that waited for it.
+    /// Marks an incarnation live and delivers Started, followed by its parked messages.
     pub fn started(&mut self, who: Address, incarnation: Incarnation, out: &mut Vec<Action>) {
         let Some(entry) = self.entry_of(who, incarnation) else {
             return;
         };
         let parked = match &mut entry.phase {
             Phase::Starting(parked) => std::mem::take(parked),
-            // It was stopped while it was being built, when there was nothing to halt.
+            // The stop arrived during construction, when there was nothing to halt.
             Phase::Stopping => {
                 crate::sometimes!(true, "kernel: a child is stopped while it is built");
-                // Its parent would take a kill for a failure.
+                // The parent would mistake a kill for a failure.
                 let how = who.as_child().map_or(How::Kill, |_| How::Drain);
                 return out.push(Action::Halt {
                     who,
@@ -220,7 +220,7 @@ impl Switchboard {
         self.report(who, ChildState::Running { starts }, out);
     }
 
-    /// An incarnation ended, or could not begin. This does nothing where it is not the current one.
+    /// Handles an exit or a failed start. Ignores stale incarnations.
     pub fn exited(
         &mut self,
         now: Now,
@@ -274,21 +274,21 @@ impl Switchboard {
         }
     }
 
-    /// A leaf (an end of a stream) can be reached from now on.
+    /// Registers a leaf (one end of a stream), which is reachable immediately.
     pub fn leaf_up(&mut self, who: Address) -> Incarnation {
         let incarnation = self.next_incarnation();
         self.entries.insert(who, Entry::leaf(who, incarnation));
         incarnation
     }
 
-    /// The next instant at which a child is to be started again, or a report repeated.
+    /// The time of the next restart or report retry.
     #[must_use]
     pub fn deadline(&self) -> Option<Deadline> {
         let restart = Deadline::at(self.wakeups.first().map(|(at, _)| *at), "restart a child");
         Deadline::earliest([restart, self.unreported.deadline()])
     }
 
-    /// Starts the children whose wait is over, and repeats the reports that are due.
+    /// Restarts children whose backoff has elapsed and retries due reports.
     pub fn on_deadline(&mut self, now: Now, out: &mut Vec<Action>) {
         self.repeat_reports(now.mono, out);
         while let Some((at, who)) = self.wakeups.first().copied() {
@@ -316,7 +316,7 @@ impl Switchboard {
         }
     }
 
-    /// What the actor at an address is built from, and its incarnation; nothing if it does not run.
+    /// The specification and incarnation of the actor at `who`, if it is running.
     #[must_use]
     pub fn child(&self, who: Address) -> Option<(Arc<Child>, Incarnation)> {
         let incarnation = self.live(who)?;
@@ -324,32 +324,32 @@ impl Switchboard {
         Some((child, incarnation))
     }
 
-    /// The current incarnation at an address, if messages reach it.
+    /// The current incarnation at `who`, if it is live.
     #[must_use]
     pub fn live(&self, who: Address) -> Option<Incarnation> {
         let entry = self.entries.get(&who)?;
         matches!(entry.phase, Phase::Live).then_some(entry.incarnation)
     }
 
-    /// Every address that is taken, with its current incarnation.
+    /// All registered addresses with their current incarnations.
     pub fn addresses(&self) -> impl Iterator<Item = (Address, Incarnation)> + '_ {
         self.entries
             .walk()
             .map(|(who, entry)| (who, entry.incarnation))
     }
 
-    /// Whether such an address is taken. Unlike [`Self::addresses`], it sorts nothing.
+    /// Whether any registered address matches. Unlike [`Self::addresses`], this does not sort.
     pub fn has_any(&self, is_such: impl Fn(&Address) -> bool) -> bool {
         self.entries.each().any(|(who, _)| is_such(who))
     }
 
-    /// The children of application actors that the observer is told of.
+    /// The children of application actors that are reported to the observer.
     #[must_use]
     pub const fn shown_children(&self) -> &BTreeSet<ActorName> {
         &self.children.shown
     }
 
-    /// Asserts what must hold between calls.
+    /// Asserts the invariants that hold between calls.
     pub fn invariants(&self) {
         self.watch_invariants();
         self.children_invariants();
@@ -399,7 +399,7 @@ impl Switchboard {
         match std::mem::replace(&mut entry.phase, Phase::Stopping) {
             Phase::Live => out.push(halt),
             Phase::Starting(parked) => {
-                // It ends as soon as it is built; the messages that waited for it are returned now.
+                // The actor stops as soon as it is built, so return its parked messages now.
                 crate::sometimes!(true, "kernel: a child is stopped while it starts");
                 out.push(halt);
                 self.give_all_back(parked, ReturnReason::NoActor, out);
@@ -417,7 +417,7 @@ impl Switchboard {
                 self.forget(who, &Exit::Stopped, Parked::default(), out);
             }
             Phase::Stopping => {
-                // A drain that does not end is cut short.
+                // A kill aborts a stuck drain.
                 crate::sometimes!(how == How::Kill, "kernel: a drain is cut short");
                 if how == How::Kill {
                     out.push(halt);
@@ -426,7 +426,7 @@ impl Switchboard {
         }
     }
 
-    /// Whether a past incarnation of `who` refers to itself: it does not mean its successor.
+    /// Whether `from` is a stale incarnation of `who`, which must not affect its successor.
     fn is_stale(&self, from: Source, who: Address) -> bool {
         let Source::Actor(sender, incarnation) = from else {
             return false;
@@ -476,7 +476,7 @@ impl Switchboard {
         }
     }
 
-    /// Signals reach only a live actor, and where an incarnation is named, only that one.
+    /// Signals a live actor. If `only` is set, the incarnation must match.
     fn signal(
         &mut self,
         to: Address,
@@ -503,7 +503,7 @@ impl Switchboard {
     }
 }
 
-/// Whether a message may wait for a restart.
+/// Whether a message of this class may be parked during a restart.
 pub(crate) const fn may_park(class: &Class) -> bool {
     matches!(class, Class::Control | Class::Coalesce(_) | Class::Frame(_))
 }

@@ -1,5 +1,4 @@
-//! The trace: every step of every machine, digested, so that two runs can be compared by one
-//! number.
+//! Hashes every step of every machine so that two runs can be compared by digest.
 
 use crate::{Effect, Incarnation, Signal, StepInput};
 use messages::{Address, Digest, Hasher, Message, Now};
@@ -8,43 +7,43 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::Range;
 
-/// What happened in one step, or to one incarnation.
+/// A step or lifecycle event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TraceEvent {
-    /// A machine took a message.
+    /// A machine received a message.
     Message(Box<Message>),
-    /// A machine took a signal.
+    /// A machine received a signal.
     Signal(Signal),
-    /// A machine's deadline came.
+    /// A machine's deadline fired.
     Deadline,
     /// A step's effects, in order.
     Effects(Vec<Effect>),
-    /// An incarnation began.
+    /// An incarnation started.
     Start,
-    /// An incarnation ended.
+    /// An incarnation exited.
     Exit(crate::Exit),
-    /// A message waits for a restart.
+    /// A message was parked until a restart.
     Park(Box<Message>),
     /// A mailbox rejected a message.
     Shed(Box<Message>),
 }
 
-/// Which events are kept as a timeline. What is left open matches all.
+/// Selects events for the timeline. An unset field matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// On this node.
+    /// The node number.
     pub node: Option<u32>,
-    /// At this actor, or those whose address begins like this in any case: `session`.
+    /// A case-insensitive address prefix, such as `session`.
     pub actor: Option<String>,
-    /// With this in their text. `1-8` finds the requests with this id, and `2/1-8` that of node 2.
+    /// Text to search for. `1-8` matches requests with that id, and `2/1-8` only node 2's.
     pub text: Option<String>,
 }
 
-/// What is kept as a timeline.
+/// The filter and the lines that matched it.
 #[derive(Clone, Debug)]
 struct Timeline {
     wanted: Wanted,
-    /// The id of each node, as events show it: a line has the node's number in its place.
+    /// Each node's id as printed in events. Lines show the node number instead.
     ids: Vec<String>,
     lines: Vec<String>,
 }
@@ -58,7 +57,7 @@ impl Wanted {
         self.node.is_none_or(|wanted| wanted == node) && self.actor.as_ref().is_none_or(begins)
     }
 
-    /// Whether the text of an event on this node has what is looked for.
+    /// Whether an event on `node` matches the text filter.
     fn is_in(&self, node: u32, text: &str) -> bool {
         let Some(wanted) = &self.text else {
             return true;
@@ -71,7 +70,7 @@ impl Wanted {
             return text.contains(wanted);
         };
         let is_of = |owner: u32, before: &str| {
-            // A job names the node whose request it is. Anything else is about the node's own.
+            // A job id includes its origin node. Any other request id is local.
             let origin = before.strip_suffix(", request: ");
             match origin.and_then(|before| before.rsplit_once("{ origin: ")) {
                 Some((_, origin)) => origin == format!("node {owner}"),
@@ -83,7 +82,7 @@ impl Wanted {
     }
 }
 
-/// The id `1-8` as events show it.
+/// Converts an id such as `1-8` to its form in events.
 fn request_in_events(id: &str) -> Option<String> {
     let (boot, n) = id.split_once('-')?;
     let (boot, n): (u64, u64) = (boot.parse().ok()?, n.parse().ok()?);
@@ -109,18 +108,18 @@ impl Timeline {
     }
 }
 
-/// The digest of a run, event by event: equal for equal runs.
+/// A running digest of events. Identical runs have identical digests.
 #[derive(Clone, Debug)]
 pub struct Trace {
     hasher: Hasher,
     events: u64,
-    /// Entries that are not hashed yet: long runs of bytes are hashed several times as fast.
+    /// Entries buffered for hashing, which is several times faster on large inputs.
     pending: Vec<u8>,
-    /// Entries that are also kept as text.
+    /// The range of entries to also keep as text.
     shown: Range<u64>,
     lines: Vec<String>,
     timeline: Option<Timeline>,
-    /// Whether entries are only counted.
+    /// Whether to count entries without hashing them.
     is_off: bool,
 }
 
@@ -131,7 +130,7 @@ impl Default for Trace {
 }
 
 impl Trace {
-    /// An empty trace.
+    /// Creates an empty trace.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -145,7 +144,7 @@ impl Trace {
         }
     }
 
-    /// A trace that counts its entries and digests nothing: for measuring what digests cost.
+    /// Creates a trace that only counts entries, for measuring the cost of hashing.
     #[must_use]
     pub fn off() -> Self {
         Self {
@@ -154,7 +153,7 @@ impl Trace {
         }
     }
 
-    /// Adds one event of one actor on one node.
+    /// Records an actor's event.
     pub fn add(
         &mut self,
         now: Now,
@@ -167,7 +166,7 @@ impl Trace {
         self.entry(&(now, node, who, incarnation, event));
     }
 
-    /// Adds the input of the next step: the same entry as that of the event.
+    /// Records a step's input. Produces the same entry as the corresponding event.
     pub fn add_step(
         &mut self,
         now: Now,
@@ -177,7 +176,7 @@ impl Trace {
         input: &StepInput,
     ) {
         self.note(now, node, who, input);
-        // Its variants have the numbers and the names of the events.
+        // `StepInput` variants have the same indices and names as in `TraceEvent`.
         self.entry(&(now, node, who, incarnation, input));
     }
 
@@ -187,20 +186,19 @@ impl Trace {
         }
     }
 
-    /// Keeps these events from now on, a line each. `ids` are those of the nodes, as events show
-    /// them.
+    /// Starts logging matching events, one per line. `ids` are the node ids as printed in events.
     pub fn follow(&mut self, wanted: Wanted, ids: Vec<String>) {
         let lines = Vec::new();
         self.timeline = Some(Timeline { wanted, ids, lines });
     }
 
-    /// The lines of the timeline since this was last asked.
+    /// Drains the timeline lines logged since the last call.
     pub fn take_timeline(&mut self) -> Vec<String> {
         let lines = self.timeline.as_mut().map(|timeline| &mut timeline.lines);
         lines.map(std::mem::take).unwrap_or_default()
     }
 
-    /// Adds an entry, whose encoding tells where it ends.
+    /// Appends an entry. The encoding is self-delimiting.
     fn entry(&mut self, entry: &(impl Serialize + fmt::Debug)) {
         if self.shown.contains(&self.events) {
             self.lines.push(format!("{entry:?}"));
@@ -219,24 +217,24 @@ impl Trace {
         }
     }
 
-    /// Keeps these events as text, counted from 0, so that two runs can be compared by eye.
+    /// Keeps this zero-based range of events as text, for comparing two runs by eye.
     pub fn show(&mut self, events: Range<u64>) {
         self.shown = events;
     }
 
-    /// The text of the events that are kept.
+    /// The events kept as text.
     #[must_use]
     pub fn lines(&self) -> &[String] {
         &self.lines
     }
 
-    /// How many events were added.
+    /// The number of recorded events.
     #[must_use]
     pub const fn events(&self) -> u64 {
         self.events
     }
 
-    /// The digest of all of them, in order.
+    /// The digest of all events so far.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let mut hasher = self.hasher.clone();
@@ -245,7 +243,7 @@ impl Trace {
     }
 }
 
-/// Appends to the vector: ids are written byte by byte, and most of a trace is ids.
+/// Appends to a vector. Ids are serialised byte by byte and make up most of a trace.
 struct Behind<'a>(&'a mut Vec<u8>);
 
 impl Flavor for Behind<'_> {
@@ -266,7 +264,7 @@ impl Flavor for Behind<'_> {
     }
 }
 
-/// Bytes that are hashed at once: 64 of the hash's own chunks.
+/// Hash batch size: 64 of the hash function's chunks.
 const PENDING_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]

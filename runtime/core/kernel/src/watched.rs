@@ -1,4 +1,4 @@
-//! The actors that an actor watches, and when it resyncs each of them.
+//! Schedules resyncs of watched actors.
 //!
 //! To resync an actor is to watch it and to send it all that it may have missed. The kernel does
 //! that for every [`Machine::follows`]. An actor holds a `Watched` only to pace retries of its own.
@@ -8,7 +8,7 @@ use messages::{Address, Micros, Mono, Now};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Watched actors that are absent or had no room, each with the time of its next resync.
+/// The next resync time for each watched actor that is absent or has a full mailbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watched(BTreeMap<Address, Mono>);
 
@@ -59,8 +59,8 @@ impl Watched {
         Deadline::earliest([machine.deadline(), self.deadline()])
     }
 
-    /// An actor is down. Returns whether to resync it now: after a crash it starts again within
-    /// moments, and its messages wait for it. Otherwise it is resynced after a while.
+    /// Handles a Down. Returns true to resync now: a crashed actor restarts promptly and its
+    /// messages are parked meanwhile. Otherwise schedules a later resync.
     pub fn on_down(&mut self, now: Mono, who: Address, why: &Exit) -> bool {
         let wait = match why {
             Exit::Failed(_) | Exit::Panicked(_) | Exit::Killed => {
@@ -75,8 +75,8 @@ impl Watched {
         false
     }
 
-    /// A message came back. Returns whether its receiver had no room: then it is resynced after a
-    /// while. An absent one is reported as down.
+    /// Handles a returned message. If the mailbox was full, schedules a resync and returns true. An
+    /// absent actor is reported by a Down instead.
     pub fn on_returned(&mut self, now: Mono, who: Address, why: ReturnReason) -> bool {
         if why.is_full() {
             self.0.entry(who).or_insert(now + FULL);
@@ -84,48 +84,48 @@ impl Watched {
         why.is_full()
     }
 
-    /// Resyncs an actor at this time, and not at one that was set before.
+    /// Schedules a resync, replacing any earlier schedule.
     pub fn set(&mut self, who: Address, at: Mono) {
         self.0.insert(who, at);
     }
 
-    /// Cancels the resync of an actor.
+    /// Cancels an actor's resync.
     pub fn forget(&mut self, who: Address) {
         self.0.remove(&who);
     }
 
-    /// The actors that are to be resynced now. They are forgotten.
+    /// Removes and returns the actors due for a resync.
     pub fn take_due(&mut self, now: Mono) -> Vec<Address> {
         let due = self.0.extract_if(.., |_, at| *at <= now);
         due.map(|(who, _)| who).collect()
     }
 
-    /// When the first one is due.
+    /// The time of the earliest resync.
     #[must_use]
     pub fn deadline(&self) -> Option<Deadline> {
         Deadline::at(self.0.values().min().copied(), "resync an actor")
     }
 
-    /// How many actors wait for a resync.
+    /// The number of pending resyncs.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Whether no resyncs are pending.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// The wait for an actor that does not exist: while a node starts, it may at any moment.
+/// Resync delay for an absent actor, which may appear at any moment during startup.
 const ABSENT: Micros = Micros::from_millis(250);
-/// The wait for one that was told to stop: a node that joins a network again replaces it.
+/// Resync delay for a stopped actor, which is replaced if the node rejoins its network.
 const REPLACED: Micros = Micros::from_secs(1);
-/// The wait for one that spent its restarts: its supervisor tries it once a minute.
+/// Resync delay for a parked actor, which its supervisor retries once a minute.
 const PARKED: Micros = Micros::from_secs(10);
-/// The wait for one that had no room.
+/// Resync delay after a full mailbox.
 const FULL: Micros = Micros::from_secs(1);
 
 #[cfg(test)]
@@ -135,7 +135,7 @@ mod tests {
     use messages::{Address, Mono};
 
     #[test]
-    fn each_actor_is_due_once_at_its_last_time() {
+    fn actor_is_due_once_at_last_scheduled_time() {
         let mut watched = Watched::default();
         watched.set(Address::Store, Mono(9));
         watched.set(Address::Store, Mono(5));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn who_crashed_is_resynced_at_once_and_others_after_a_while() {
+    fn resyncs_immediately_only_after_crash() {
         let (mut watched, who) = (Watched::default(), Address::Store);
         let parked = Exit::StartFailed("no disk".into());
         for (why, wait) in [
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn who_had_no_room_is_resynced_after_a_second_however_much_comes_back() {
+    fn repeated_returns_do_not_postpone_resync() {
         let (mut watched, who) = (Watched::default(), Address::Store);
         assert!(!watched.on_returned(Mono(1), who, ReturnReason::NoActor) && watched.is_empty());
         for now in [1, 500_000] {

@@ -1,7 +1,7 @@
 use super::*;
 use messages::{Micros, Wall, router};
 
-/// A machine whose deadline is due at once, so many times in a row.
+/// A machine whose deadline is immediately due `left` times in a row.
 #[derive(Serialize, Deserialize)]
 struct Spinner {
     left: u32,
@@ -34,7 +34,7 @@ impl Machine for Spinner {
     fn invariants(&self) {}
 }
 
-/// Takes so many deadlines, one microsecond apart, and returns the result of the last.
+/// Runs `steps` deadline steps one microsecond apart, and returns the last result.
 fn spin(machine: &mut Erased<Spinner>, steps: u32) -> Result<(), Failure> {
     let mut out = Outbox::new();
     let mut now = Now {
@@ -49,7 +49,7 @@ fn spin(machine: &mut Erased<Spinner>, steps: u32) -> Result<(), Failure> {
 }
 
 #[test]
-fn a_bulk_of_work_may_go_on_and_a_machine_that_spins_ends() {
+fn allows_bulk_work_but_fails_spinning_machine() {
     let mut bulk = Erased::new(Spinner {
         left: AT_ONCE_MAX + 1,
     });
@@ -65,7 +65,7 @@ fn a_bulk_of_work_may_go_on_and_a_machine_that_spins_ends() {
 }
 
 #[test]
-fn a_machine_that_takes_messages_in_between_does_not_spin() {
+fn other_input_resets_spin_counter() {
     let mut machine = Erased::new(Spinner { left: u32::MAX });
     let mut out = Outbox::new();
     let now = Now {

@@ -10,7 +10,7 @@ const LIMITS: MailboxLimits = MailboxLimits {
 };
 
 #[test]
-fn each_class_has_its_own_limits() {
+fn applies_limits_per_class() {
     use Class::{Control, Data, Frame};
     let shed = Err(Shed);
     let update = || Class::Coalesce(Coalesce::Load);
@@ -20,17 +20,17 @@ fn each_class_has_its_own_limits() {
         (Data(0), [14, 0, 0], shed),
         (Data(40), [1, 60, 0], Ok(())),
         (Data(41), [1, 60, 0], shed),
-        // A message that is too heavy by itself enters a mailbox without others of its class.
+        // An oversized message is admitted if no other message of its class is queued.
         (Data(1_000), [3, 0, 0], Ok(())),
         (Data(1_000), [3, 1, 0], shed),
-        // Control and updates have the reserve, and weigh nothing.
+        // Control messages and updates can use the reserve, and count as zero bytes.
         (Control, [10, 1_000, 0], Ok(())),
         (Control, [14, 0, 0], Ok(())),
         (Control, [15, 0, 0], shed),
         (update(), [10, 1_000, 0], Ok(())),
         (update(), [14, 0, 0], Ok(())),
         (update(), [15, 0, 0], shed),
-        // Frames have bytes of their own, and leave the reserve and the room for data alone.
+        // Frames have their own byte limit, and use neither the reserve nor the data budget.
         (Frame(20), [9, 1_000, 30], Ok(())),
         (Frame(21), [9, 1_000, 30], shed),
         (Frame(51), [9, 1_000, 0], Ok(())),
@@ -49,7 +49,7 @@ fn each_class_has_its_own_limits() {
 }
 
 #[test]
-fn a_message_adds_to_the_bytes_of_its_class_and_takes_them_away() {
+fn depth_tracks_bytes_per_class() {
     let mut depth = Depth::default();
     for class in [Class::Control, Class::Frame(3), Class::Data(5)] {
         depth += Depth::of(&class);
@@ -66,7 +66,7 @@ fn a_message_adds_to_the_bytes_of_its_class_and_takes_them_away() {
 }
 
 #[test]
-fn every_mailbox_has_a_reserve_for_control_and_room_for_two_of_the_largest_jobs() {
+fn mailboxes_have_reserve_and_fit_two_largest_jobs() {
     let (network, peer) = (NetworkId([0; 32]), NodeId([0; 32]));
     for address in [
         Address::Store,
@@ -107,7 +107,7 @@ fn every_mailbox_has_a_reserve_for_control_and_room_for_two_of_the_largest_jobs(
         let limits = address.profile().mailbox;
         assert!(limits.messages > 0 && limits.reserve > 0, "{address}");
         assert!(limits.data_bytes >= 2 * JOB_FRAME_BYTES_MAX, "{address}");
-        // The gossip store takes the frames of many sessions.
+        // The gossip store receives frames from many sessions.
         let has_many = matches!(address, Address::GossipStore(_));
         let sessions = if has_many { 16 } else { 1 };
         let frames = sessions * FRAMES_WAITING_BYTES_MAX;

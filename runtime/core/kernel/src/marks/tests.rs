@@ -1,9 +1,9 @@
-//! Marks are seen by the thread that reached them.
+//! Tests for per-thread mark recording.
 
 use super::{reset, seen};
 
 #[test]
-fn a_mark_is_seen_where_its_condition_holds() {
+fn counts_mark_only_when_condition_holds() {
     reset();
     for n in 0..4 {
         crate::sometimes!(n > 1, "kernel test: more than one");
@@ -15,7 +15,7 @@ fn a_mark_is_seen_where_its_condition_holds() {
 }
 
 #[test]
-fn what_another_thread_came_to_is_not_seen_here() {
+fn marks_are_thread_local() {
     reset();
     std::thread::spawn(|| crate::sometimes!(true, "kernel test: elsewhere"))
         .join()

@@ -14,13 +14,13 @@ const fn wait(millis: u64) -> Decision {
 
 const PARK: Decision = Decision::Park(Micros::from_secs(60));
 
-/// The waits of a child that dies as soon as it starts, until it is parked.
+/// Backoffs of a crash-looping child until it is parked.
 const WAITS_MS: [u64; 13] = [
     10, 20, 40, 80, 160, 320, 640, 1_280, 2_000, 2_000, 2_000, 2_000, 2_000,
 ];
 
 #[test]
-fn waits_double_until_the_budget_is_spent_and_the_next_one_is_whole() {
+fn backoff_doubles_until_parked_then_resets() {
     let mut all = WAITS_MS.map(wait).to_vec();
     all.push(PARK);
     let mut history = History::of(ROUTER);
@@ -30,8 +30,7 @@ fn waits_double_until_the_budget_is_spent_and_the_next_one_is_whole() {
     }
 }
 
-/// A child's incarnations, each as long as `incarnation` draws, until `end`: when each died, and
-/// what followed.
+/// Runs a child until `end` with uptimes from `incarnation`. Returns each exit time and decision.
 fn incarnations(
     child: Address,
     number: u64,
@@ -53,7 +52,7 @@ fn incarnations(
     seen
 }
 
-/// Incarnations of every sort: most are short, some are healthy.
+/// A random uptime: usually short, occasionally healthy.
 fn any_incarnation(draw: &mut Entropy) -> Micros {
     match draw.below(20) {
         0 => Micros::from_millis(draw.below(60_000)),
@@ -63,7 +62,7 @@ fn any_incarnation(draw: &mut Entropy) -> Micros {
 }
 
 #[test]
-fn a_child_is_parked_only_after_it_was_tried_for_ten_seconds() {
+fn parks_only_after_ten_seconds_of_retries() {
     let mut parks = 0;
     for number in 0..300 {
         let mut begun = None;
@@ -79,7 +78,7 @@ fn a_child_is_parked_only_after_it_was_tried_for_ten_seconds() {
 }
 
 #[test]
-fn no_child_is_started_more_than_eighty_times_a_minute() {
+fn restarts_at_most_eighty_times_per_minute() {
     let most_in_a_minute = |seen: &[(Mono, Decision)]| {
         let within = |from: Mono| {
             let minute = from..from + Micros::from_secs(60);
@@ -94,7 +93,7 @@ fn no_child_is_started_more_than_eighty_times_a_minute() {
         let most = most_in_a_minute(&incarnations(ROUTER, number, end, any_incarnation));
         assert!(most <= 80, "{number}: {most}");
     }
-    // The worst case: a healthy incarnation whenever the waits become long.
+    // Worst case: a healthy incarnation resets the backoff whenever it grows long.
     for healthy_each in 1..14 {
         let mut n = 0;
         let seen = incarnations(ROUTER, 0, end, |_| {
@@ -107,14 +106,14 @@ fn no_child_is_started_more_than_eighty_times_a_minute() {
 }
 
 #[test]
-fn who_lived_well_has_a_whole_budget_and_who_did_not_spends_it() {
+fn only_healthy_uptime_resets_budget() {
     let engine = Address::Engine(messages::DeviceId(0));
     let minutes = Micros::from_secs(300);
     for (child, incarnation, healthy) in [
         (ROUTER, HEALTHY, true),
         (ROUTER, Micros(HEALTHY.0 - 1), false),
         (ROUTER, minutes, true),
-        // It reads a large model for minutes, and dies of it.
+        // An engine that crashes after minutes of loading a large model.
         (engine, minutes, false),
         (engine, Micros::from_secs(700), true),
     ] {
@@ -124,7 +123,7 @@ fn who_lived_well_has_a_whole_budget_and_who_did_not_spends_it() {
         let budget = (is_whole, is_spent);
         assert_eq!(budget, (healthy, !healthy), "{child}: {incarnation:?}");
     }
-    // A child that could not be started was not healthy, however long the start took.
+    // A failed start is unhealthy, however long it took.
     let mut history = History::of(ROUTER);
     let unborn = Exit::StartFailed(String::new());
     let spent = (0..14)
@@ -141,7 +140,7 @@ fn who_lived_well_has_a_whole_budget_and_who_did_not_spends_it() {
 }
 
 #[test]
-fn who_restarts_after_what() {
+fn restart_depends_on_policy_and_exit_reason() {
     let exits = [
         (failed(), true),
         (Exit::Panicked(String::new()), true),
@@ -157,8 +156,7 @@ fn who_restarts_after_what() {
             decision != Decision::Forget
         };
         assert_eq!(exit.is_abnormal(), abnormal);
-        // An actor that was asked to stop never gets here, so an end that nobody asked for leads to
-        // a restart.
+        // Requested stops never reach `decide`, so any exit here is unexpected.
         assert!(again(Restart::Permanent), "{exit}");
         assert_eq!(again(Restart::Transient), abnormal, "{exit}");
         assert!(!again(Restart::Temporary), "{exit}");
@@ -166,7 +164,7 @@ fn who_restarts_after_what() {
 }
 
 #[test]
-fn an_exit_that_needs_no_restart_is_no_failure() {
+fn normal_transient_exit_is_not_counted_as_failure() {
     let mut history = History::of(ROUTER);
     for _ in 0..20 {
         let decision = decide(Mono(0), Restart::Transient, &Exit::Normal, &mut history);

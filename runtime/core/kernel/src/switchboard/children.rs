@@ -1,4 +1,4 @@
-//! The children of application actors: whose they are, and what their parents are told.
+//! Tracks the children of application actors and notifies their parents.
 
 use super::{Action, Switchboard};
 use crate::{Child, Exit, How, Incarnation, Signal, Source};
@@ -8,17 +8,17 @@ use messages::{ActorName, Address};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Running children that the observer is told of: more would drown a console. As many places again
-/// are kept for children that fail.
+/// Maximum running children reported to the observer; more would flood a console. The same number
+/// of slots is reserved for failing children.
 const SHOWN_MAX: usize = 256;
-/// Places that children which have recovered leave to the next ones that fail.
+/// Slots that recovered children give up for future failures.
 const SPARE: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Children {
     by_parent: BTreeMap<ActorName, BTreeSet<ActorName>>,
     count: usize,
-    /// Incarnations that begin once the children of an earlier one are gone.
+    /// Incarnations held back until their predecessor's children have exited.
     held: BTreeMap<ActorName, (Arc<Child>, Incarnation)>,
     pub(super) shown: BTreeSet<ActorName>,
 }
@@ -31,8 +31,8 @@ impl Children {
         shown: BTreeSet::new(),
     };
 
-    /// Whether the observer is told of this state of a child. One that has recovered gives up
-    /// its place if places are scarce, and is reported as gone.
+    /// Whether to report this state to the observer. If slots are scarce, a recovered child
+    /// releases its slot and is reported as gone.
     pub(super) fn show(&mut self, name: ActorName, state: &mut ChildState) -> bool {
         if matches!(state, ChildState::Running { .. }) && self.shown.len() > 2 * SHOWN_MAX - SPARE {
             *state = ChildState::Gone;
@@ -50,7 +50,7 @@ impl Children {
 }
 
 impl Switchboard {
-    /// Returns whether the child may start: its running parent asks, and the node has room.
+    /// Admits a child if its running parent requested it and the node is below its limit.
     pub(super) fn adopt(&mut self, from: Source, name: ActorName, out: &mut Vec<Action>) -> bool {
         let asker = self.watcher(from).map(|(who, _)| who);
         let Some(parent) = name.parent().filter(|it| asker == Some(Address::App(*it))) else {
@@ -67,7 +67,7 @@ impl Switchboard {
         siblings.insert(name)
     }
 
-    /// Has an incarnation built. One that would find the keys of its children taken has to wait.
+    /// Spawns an incarnation, or defers it while its predecessor's children hold their keys.
     pub(super) fn spawn(
         &mut self,
         child: Arc<Child>,
@@ -83,7 +83,7 @@ impl Switchboard {
         }
     }
 
-    /// An incarnation of an application actor has ended.
+    /// Stops an exited application actor's children and reports an abnormal exit to its parent.
     pub(super) fn tell_family(&mut self, name: ActorName, exit: &Exit, out: &mut Vec<Action>) {
         let children = self.children.by_parent.get(&name).into_iter().flatten();
         for child in Vec::from_iter(children.copied()) {
@@ -94,7 +94,7 @@ impl Switchboard {
         }
     }
 
-    /// A child is gone, and its key is free.
+    /// Removes a child and frees its key.
     pub(super) fn disown(&mut self, name: ActorName, out: &mut Vec<Action>) {
         self.tell_parent(name, Exit::NoActor, out);
         let by_parent = &mut self.children.by_parent;

@@ -1,4 +1,4 @@
-//! One address: its phase, its incarnation, and what waits for it.
+//! Per-address state: phase, incarnation and parked messages.
 
 use super::may_park;
 use crate::restart::History;
@@ -7,36 +7,36 @@ use messages::observer::ChildState;
 use messages::{Address, Class, Message, Mono};
 use std::sync::Arc;
 
-/// Control messages that may wait for one actor: each peer, device or network sends a few.
+/// Maximum parked messages per actor. Each peer, device or network sends only a few.
 const PARKED_MAX: usize = 256;
-/// Bytes of data and of a peer's frames that may wait for one actor: four of the largest prompts.
+/// Maximum parked data and frame bytes per actor: four maximum-size prompts.
 const PARKED_BYTES_MAX: usize = 4 << 20;
 
 /// The actor at an address.
 #[derive(Debug)]
 pub(super) struct Entry {
-    /// Nothing for a leaf, which is not supervised.
+    /// `None` for a leaf, which is unsupervised.
     pub(super) child: Option<Arc<Child>>,
     pub(super) incarnation: Incarnation,
     pub(super) phase: Phase,
     pub(super) history: History,
     pub(super) starts: u64,
-    /// The state that the observer was told last.
+    /// The last state reported to the observer.
     pub(super) shown: Option<ChildState>,
 }
 
-/// Its phase between start and end.
+/// An actor's lifecycle phase.
 #[derive(Debug)]
 pub(super) enum Phase {
-    /// Being built; messages wait.
+    /// Under construction; messages are parked.
     Starting(Parked),
-    /// Messages reach it.
+    /// Receiving messages.
     Live,
-    /// Dead, to be started again.
+    /// Exited and awaiting restart.
     Waiting { at: Mono, parked: Parked },
-    /// It spent its restarts, and is tried again at this time.
+    /// The restart budget is exhausted; retried at `at`.
     Failed { at: Mono },
-    /// It is ending for good.
+    /// Stopping permanently.
     Stopping,
 }
 
@@ -67,7 +67,7 @@ impl Entry {
         self.phase = Phase::Starting(parked);
     }
 
-    /// Asserts that the waiting messages are bounded, and that data waits only for a first start.
+    /// Asserts that parked messages are bounded and data is parked only on the first start.
     pub(super) fn invariants(&self) {
         let (parked, data_may_wait) = match &self.phase {
             Phase::Starting(parked) => (parked, self.starts <= 1),
@@ -92,7 +92,7 @@ impl Entry {
 }
 
 impl Phase {
-    /// Whether an incarnation has begun and not ended, so that it can act.
+    /// Whether an incarnation has started and not yet exited.
     pub(super) const fn is_begun(&self) -> bool {
         match self {
             Self::Live | Self::Stopping => true,
@@ -101,13 +101,13 @@ impl Phase {
     }
 }
 
-/// Messages that wait for a restart, in order.
+/// Messages awaiting a restart, in arrival order.
 #[derive(Debug, Default)]
 pub(super) struct Parked(Vec<(Source, Message)>);
 
 impl Parked {
-    /// Parks the message, or returns it with the reason. Data waits only for a first start: its
-    /// sender cannot know that the actor is still starting.
+    /// Parks the message, or returns it with a reason. Data is parked only on the first start,
+    /// because the sender cannot know that the actor is still starting.
     pub(super) fn park(
         &mut self,
         from: Source,
@@ -144,7 +144,7 @@ impl Parked {
         Ok(message)
     }
 
-    /// Bytes of the data and the frames that wait.
+    /// Total parked data and frame bytes.
     fn bytes(&self) -> usize {
         let each = self
             .0
@@ -153,7 +153,7 @@ impl Parked {
         each.map(|depth| depth.data_bytes + depth.frame_bytes).sum()
     }
 
-    /// The messages that may wait for a restart, and the data that waited for a first start.
+    /// Splits off the data messages, which may not stay parked across a restart.
     pub(super) fn without_data(self) -> (Self, Vec<(Source, Message)>) {
         let (waiting, data) = self
             .0

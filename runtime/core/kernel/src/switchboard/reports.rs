@@ -1,4 +1,4 @@
-//! What the observer is told about the node's children.
+//! Reports the state of supervised actors to the observer.
 
 use super::{Action, Switchboard};
 use crate::{Deadline, Source};
@@ -6,13 +6,13 @@ use messages::observer::{ChildState, Input};
 use messages::{Address, Message, Micros, Mono};
 use std::collections::BTreeSet;
 
-/// A full mailbox drains in far less time, and nobody notices a status that is this late.
+/// Retry interval. A full mailbox drains much faster, and the delay is imperceptible.
 const REPEAT_EVERY: Micros = Micros::from_millis(100);
 
-/// The children whose state the observer had no room for.
+/// Children whose reports were rejected by the observer's full mailbox.
 #[derive(Debug)]
 pub(super) struct Unreported {
-    /// Only addresses: a later report may already have overtaken the lost one.
+    /// Stores only addresses, since a newer report may have superseded the lost one.
     children: BTreeSet<Address>,
     not_before: Mono,
 }
@@ -23,7 +23,7 @@ impl Unreported {
         not_before: Mono(0),
     };
 
-    /// Notes a message that found no room, if it is a report.
+    /// Schedules a retry if the rejected message is a report.
     pub(super) fn note(&mut self, message: &Message) {
         if let Message::Observer(Input::Supervised { address, .. }) = message {
             self.children.insert(*address);
@@ -37,7 +37,7 @@ impl Unreported {
 }
 
 impl Switchboard {
-    /// Tells the observer, whose loss harms nobody. Requests come and go too fast to be reported.
+    /// Reports a state to the observer, best effort. Requests are too short-lived to report.
     pub(super) fn report(&mut self, who: Address, mut state: ChildState, out: &mut Vec<Action>) {
         let is_shown = match who.as_child() {
             Some(name) => self.children.show(name, &mut state),
@@ -56,7 +56,7 @@ impl Switchboard {
         }
     }
 
-    /// Tells a new observer all that an earlier one was told, or would have been told.
+    /// Sends every child's current state to a newly started observer.
     pub(super) fn report_all(&mut self, out: &mut Vec<Action>) {
         let shown = self.entries.walk();
         let shown = shown.filter_map(|(who, entry)| Some((who, entry.shown.clone()?)));

@@ -1,4 +1,4 @@
-//! A switchboard at a bench: its actions are read back as short lines.
+//! Switchboard test harness that renders actions as short strings.
 
 mod children;
 mod delivery;
@@ -31,7 +31,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// A node in which the sender lives.
+    /// Creates a node with a live sender.
     fn new() -> Self {
         let board = Switchboard::new(7);
         let mut bench = Self {
@@ -43,28 +43,28 @@ impl Bench {
         bench
     }
 
-    /// The same, with a router that lives.
+    /// Like `new`, with a live router.
     fn with_router() -> Self {
         let mut bench = Self::new();
         bench.live(ROUTER);
         bench
     }
 
-    /// The same, with a router that has failed and waits for its restart.
+    /// Like `new`, with a failed router awaiting restart.
     fn restarting() -> Self {
         let mut bench = Self::with_router();
         bench.exited(ROUTER, failed());
         bench
     }
 
-    /// Starts a child and lets its incarnation begin.
+    /// Spawns a child and marks it started.
     fn live(&mut self, at: Address) -> Incarnation {
         self.world(start(at));
         self.started(at);
         self.board.live(at).unwrap()
     }
 
-    /// The incarnation at an address, begun or not.
+    /// The incarnation at an address, even if not yet started.
     fn incarnation(&self, at: Address) -> Incarnation {
         incarnation(&self.board, at).unwrap()
     }
@@ -73,7 +73,7 @@ impl Bench {
         Source::Actor(SENDER, self.sender)
     }
 
-    /// The sender fails and is started again. Returns its past incarnation and the present one.
+    /// Crashes and restarts the sender. Returns its old and new incarnations.
     fn restart_sender(&mut self) -> [Source; 2] {
         let past = self.sender_now();
         self.exited(SENDER, failed());
@@ -82,17 +82,17 @@ impl Bench {
         [past, self.sender_now()]
     }
 
-    /// One effect of the world.
+    /// Applies an effect from the runtime.
     fn world(&mut self, effect: Effect) -> Vec<String> {
         self.effect(Source::World, effect)
     }
 
-    /// One effect of the sender.
+    /// Applies an effect from the sender.
     fn act(&mut self, effect: Effect) -> Vec<String> {
         self.effect(self.sender_now(), effect)
     }
 
-    /// The sender sends a message.
+    /// Sends a message from the sender.
     fn tell(&mut self, message: Message) -> Vec<String> {
         self.act(Effect::Tell(message))
     }
@@ -110,14 +110,14 @@ impl Bench {
         self.after(&out)
     }
 
-    /// The current incarnation at an address began.
+    /// Reports that the current incarnation started.
     fn started(&mut self, at: Address) -> Vec<String> {
         let mut out = Vec::new();
         self.board.started(at, self.incarnation(at), &mut out);
         self.after(&out)
     }
 
-    /// The current incarnation at an address ended.
+    /// Reports that the current incarnation exited.
     fn exited(&mut self, at: Address, exit: Exit) -> Vec<String> {
         self.exited_as(at, self.incarnation(at), exit)
     }
@@ -128,7 +128,7 @@ impl Bench {
         self.after(&out)
     }
 
-    /// Time passes, and children whose wait is over are started.
+    /// Advances the clock and runs due restarts.
     fn wait(&mut self, span: Micros) -> Vec<String> {
         self.now.mono = self.now.mono + span;
         let mut out = Vec::new();
@@ -136,7 +136,7 @@ impl Bench {
         self.after(&out)
     }
 
-    /// The child at an address, which waits for its first restarts, is started and begins.
+    /// Waits out a short backoff and marks the child started.
     fn restarted(&mut self, at: Address) -> Vec<String> {
         self.wait(Micros::from_secs(1));
         self.started(at)
@@ -147,7 +147,7 @@ impl Bench {
         out.iter().map(line).collect()
     }
 
-    /// Fails the child at an address until it spent its budget.
+    /// Fails a child until its restart budget is exhausted.
     fn spend_budget(&mut self, at: Address) {
         for _ in 0..20 {
             self.exited(at, failed());
@@ -165,7 +165,7 @@ impl Bench {
     }
 }
 
-/// The incarnation at an address, begun or not, if it is taken.
+/// The incarnation registered at an address, even if not yet started.
 fn incarnation(board: &Switchboard, at: Address) -> Option<Incarnation> {
     let mut addresses = board.addresses();
     addresses.find_map(|(who, incarnation)| (who == at).then_some(incarnation))
@@ -213,7 +213,7 @@ fn data(n: u64) -> Message {
     })
 }
 
-/// The `n`-th message about one of the peers, of which the router needs only the last.
+/// The `n`-th update about a peer. The router needs only the latest.
 fn updates(peer: u64, n: u32) -> Message {
     let state = PeerState {
         network: NETWORK,

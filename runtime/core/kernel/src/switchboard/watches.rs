@@ -1,4 +1,4 @@
-//! Watches: exactly one Down for each.
+//! Watches, each of which yields exactly one Down.
 
 use super::Switchboard;
 use super::entry::Phase;
@@ -7,7 +7,7 @@ use messages::Address;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Switchboard {
-    /// Adds a watch. The watches of an incarnation end with it: the next one makes its own.
+    /// Adds a watch. Watches do not survive a restart of the watcher.
     pub(super) fn watch(&mut self, from: Source, who: Address, out: &mut Vec<Action>) {
         let Some((watcher, of_watcher)) = self.watcher(from) else {
             return;
@@ -39,7 +39,7 @@ impl Switchboard {
         }
     }
 
-    /// The actor that this watch is of; nothing where its incarnation is not the current one.
+    /// The actor behind `from`, or `None` unless it is the current, started incarnation.
     pub(super) fn watcher(&self, from: Source) -> Option<(Address, Incarnation)> {
         let Source::Actor(who, incarnation) = from else {
             return None;
@@ -49,7 +49,7 @@ impl Switchboard {
         is_current.then_some((who, incarnation))
     }
 
-    /// An incarnation ended: its own watches end, and each of its watchers gets one Down.
+    /// Removes an exited incarnation's watches and sends each of its watchers a Down.
     pub(super) fn announce(
         &mut self,
         who: Address,
@@ -74,7 +74,7 @@ impl Switchboard {
         }
     }
 
-    /// Asserts that both tables agree, and that only actors that can be signalled watch.
+    /// Asserts that both indexes agree and that every watcher has started and not exited.
     pub(super) fn watch_invariants(&self) {
         let pairs = |table: &BTreeMap<Address, BTreeSet<Address>>| -> usize {
             assert!(

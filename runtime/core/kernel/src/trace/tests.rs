@@ -1,4 +1,4 @@
-//! A step is written as its event is, and order counts.
+//! Trace digests: step and event equivalence, and sensitivity to order.
 
 use super::{Trace, TraceEvent};
 use crate::{Incarnation, Mono, Now, Signal, StepInput, Wall};
@@ -29,7 +29,7 @@ fn steps() -> Vec<(StepInput, TraceEvent)> {
 }
 
 #[test]
-fn a_step_gives_the_digest_of_its_event() {
+fn step_and_event_have_same_digest() {
     for (input, event) in steps() {
         let (mut one, mut other) = (Trace::new(), Trace::new());
         one.add_step(now(3), 7, Address::Observer, SECOND, &input);
@@ -40,7 +40,7 @@ fn a_step_gives_the_digest_of_its_event() {
 }
 
 #[test]
-fn order_time_and_place_change_the_digest_beyond_what_is_hashed_at_once() {
+fn digest_depends_on_order_and_node_across_batches() {
     let run = |swapped: u64, node: u32| {
         let mut trace = Trace::new();
         for at in 0..20_000 {

@@ -11,14 +11,14 @@ fn child(number: usize) -> Address {
     Address::App(parent().child(&number.to_string()).unwrap())
 }
 
-/// A bench with a parent that lives.
+/// A harness with a live parent.
 fn with_parent() -> (Bench, Source) {
     let (mut bench, at) = (Bench::new(), Address::App(parent()));
     let incarnation = bench.live(at);
     (bench, Source::Actor(at, incarnation))
 }
 
-/// Spawns children without the checks of each step, which visit all of them.
+/// Spawns children, skipping the per-step invariant checks that scan all of them.
 fn spawn_many(bench: &mut Bench, from: Source, count: usize) -> Vec<Action> {
     let (mut effects, mut out) = ((0..count).map(|it| start(child(it))).collect(), Vec::new());
     bench.board.apply(from, &mut effects, &mut out);
@@ -26,7 +26,7 @@ fn spawn_many(bench: &mut Bench, from: Source, count: usize) -> Vec<Action> {
 }
 
 #[test]
-fn only_the_running_parent_starts_a_child() {
+fn only_running_parent_can_spawn_child() {
     let (mut bench, from) = with_parent();
     check(bench.act(start(child(0))), &[]);
     check(bench.effect(from, start(child(0))), &["spawn app"]);
@@ -35,7 +35,7 @@ fn only_the_running_parent_starts_a_child() {
 }
 
 #[test]
-fn a_parent_restarts_only_after_its_children_are_gone() {
+fn parent_restarts_only_after_children_exit() {
     let (mut bench, from) = with_parent();
     bench.effect(from, start(child(0)));
     bench.started(child(0));
@@ -46,7 +46,7 @@ fn a_parent_restarts_only_after_its_children_are_gone() {
 }
 
 #[test]
-fn a_spawn_past_the_limit_of_the_node_fails_at_once() {
+fn spawn_beyond_node_limit_fails_immediately() {
     let (mut bench, from) = with_parent();
     let out = spawn_many(&mut bench, from, CHILDREN_OF_NODE_MAX + 1);
     let refusal = [
@@ -57,7 +57,7 @@ fn a_spawn_past_the_limit_of_the_node_fails_at_once() {
 }
 
 #[test]
-fn the_observer_hears_of_a_limited_number_of_children_and_of_others_that_fail() {
+fn caps_reported_children_but_reports_failures() {
     let (mut bench, from) = with_parent();
     spawn_many(&mut bench, from, 300);
     for number in 0..300 {

@@ -1,9 +1,9 @@
-//! What happens to messages: they are delivered, parked, replaced or returned.
+//! Message delivery, parking, coalescing and returns.
 
 use super::*;
 
 #[test]
-fn messages_of_every_class_wait_for_a_first_start_in_order() {
+fn parks_all_classes_in_order_during_first_start() {
     let mut bench = Bench::new();
     bench.act(start(ROUTER));
     bench.tells(control(1), &["control 1 waits for router"]);
@@ -22,11 +22,11 @@ fn messages_of_every_class_wait_for_a_first_start_in_order() {
 }
 
 #[test]
-fn control_waits_for_a_restart_and_reaches_the_new_incarnation_before_anything_new() {
+fn delivers_parked_control_first_after_restart() {
     let mut bench = Bench::restarting();
     bench.tell(control(1));
     bench.wait(Micros::from_secs(1));
-    // Waiting and starting are the same to a sender.
+    // A sender cannot distinguish backoff from startup.
     bench.tells(control(2), &["control 2 waits for router"]);
     let begins = [
         "router begins",
@@ -37,7 +37,7 @@ fn control_waits_for_a_restart_and_reaches_the_new_incarnation_before_anything_n
 }
 
 #[test]
-fn data_comes_back_at_once_while_its_actor_restarts() {
+fn returns_data_immediately_during_restart() {
     let mut bench = Bench::restarting();
     bench.tells(data(1), &["roster has back data 1: Busy"]);
     bench.wait(Micros::from_secs(1));
@@ -46,7 +46,7 @@ fn data_comes_back_at_once_while_its_actor_restarts() {
 }
 
 #[test]
-fn data_that_waited_for_a_first_start_that_failed_comes_back() {
+fn returns_parked_data_when_first_start_fails() {
     let mut bench = Bench::new();
     bench.act(start(ROUTER));
     bench.tell(control(1));
@@ -61,7 +61,7 @@ fn data_that_waited_for_a_first_start_that_failed_comes_back() {
 }
 
 #[test]
-fn the_last_update_of_a_key_replaces_what_waits_and_other_keys_stay() {
+fn coalesces_parked_updates_by_key() {
     let mut bench = Bench::restarting();
     bench.tell(updates(1, 1));
     bench.tell(updates(2, 2));
@@ -79,14 +79,14 @@ fn the_last_update_of_a_key_replaces_what_waits_and_other_keys_stay() {
 }
 
 #[test]
-fn updates_are_not_replaced_once_they_are_delivered() {
+fn does_not_coalesce_delivered_updates() {
     let mut bench = Bench::with_router();
     bench.tells(updates(1, 1), &["router gets update 1 of 1"]);
     bench.tells(updates(1, 2), &["router gets update 2 of 1"]);
 }
 
 #[test]
-fn so_many_messages_wait_and_the_next_one_comes_back() {
+fn returns_messages_beyond_parked_count_limit() {
     let mut bench = Bench::restarting();
     bench.tell(updates(1, 1));
     for n in 2..=256 {
@@ -94,13 +94,13 @@ fn so_many_messages_wait_and_the_next_one_comes_back() {
     }
     bench.tells(control(257), &["roster has back control 257: ParkFull"]);
     bench.tells(updates(2, 1), &["roster has back update 1 of 2: ParkFull"]);
-    // Messages that replace others need no room.
+    // A coalescing message needs no extra slot.
     bench.tells(updates(1, 2), &["update 2 of 1 waits for router"]);
     assert_eq!(bench.restarted(ROUTER).len(), 1 + 256);
 }
 
 #[test]
-fn a_message_that_a_mailbox_refused_comes_back_as_busy() {
+fn returns_rejected_message_as_busy() {
     let mut bench = Bench::new();
     let mut out = Vec::new();
     bench.board.refused(bench.sender_now(), data(1), &mut out);
@@ -108,7 +108,7 @@ fn a_message_that_a_mailbox_refused_comes_back_as_busy() {
 }
 
 #[test]
-fn a_message_comes_back_only_to_the_incarnation_that_sent_it() {
+fn returns_message_only_to_sending_incarnation() {
     let mut bench = Bench::new();
     let past = bench.sender_now();
     bench.exited(SENDER, failed());
@@ -120,9 +120,9 @@ fn a_message_comes_back_only_to_the_incarnation_that_sent_it() {
 }
 
 #[test]
-fn what_waited_comes_back_when_its_actor_is_given_up() {
+fn returns_parked_messages_when_actor_is_removed() {
     let mut bench = Bench::new();
-    // A request is not started again.
+    // Request proxies are never restarted.
     let request = messages::RequestId { boot: 1, n: 1 };
     let taken = messages::request_proxy::Input::Taken;
     bench.act(start(Address::Proxy(request)));
@@ -139,7 +139,7 @@ fn what_waited_comes_back_when_its_actor_is_given_up() {
 }
 
 #[test]
-fn what_waited_comes_back_when_its_actor_spends_its_restarts() {
+fn returns_parked_messages_when_budget_is_exhausted() {
     let mut bench = Bench::restarting();
     for _ in 0..12 {
         bench.wait(Micros::from_secs(2));
@@ -157,7 +157,7 @@ fn what_waited_comes_back_when_its_actor_spends_its_restarts() {
 }
 
 #[test]
-fn so_many_bytes_wait_and_the_next_ones_come_back() {
+fn returns_messages_beyond_parked_byte_limit() {
     let mut bench = Bench::new();
     bench.act(Effect::Start(std::sync::Arc::new(Child::driver(
         Address::Gateway,

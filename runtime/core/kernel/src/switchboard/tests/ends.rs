@@ -1,11 +1,11 @@
-//! Stops, in each phase.
+//! Stopping an actor in each phase.
 
 use super::*;
 
 const STOP: Effect = Effect::Stop(ROUTER, How::Drain);
 const KILL: Effect = Effect::Stop(ROUTER, How::Kill);
 
-/// A child that was stopped does not start again.
+/// Asserts that the stopped router is removed and never restarts.
 #[track_caller]
 fn is_gone(bench: &mut Bench) {
     assert!(incarnation(&bench.board, ROUTER).is_none());
@@ -14,7 +14,7 @@ fn is_gone(bench: &mut Bench) {
 }
 
 #[test]
-fn a_live_child_is_halted_and_does_not_come_back_whatever_it_dies_of() {
+fn stopped_child_never_restarts_regardless_of_exit() {
     for exit in [Exit::Stopped, Exit::Normal, failed(), Exit::Killed] {
         let mut bench = Bench::with_router();
         check(bench.act(STOP), &["halt router Drain"]);
@@ -26,7 +26,7 @@ fn a_live_child_is_halted_and_does_not_come_back_whatever_it_dies_of() {
 }
 
 #[test]
-fn a_child_that_is_being_born_is_halted_and_what_waited_comes_back() {
+fn stop_during_startup_returns_parked_messages() {
     let mut bench = Bench::new();
     bench.act(start(ROUTER));
     bench.tell(data(1));
@@ -34,7 +34,7 @@ fn a_child_that_is_being_born_is_halted_and_what_waited_comes_back() {
         bench.act(KILL),
         &["halt router Kill", "roster has back data 1: NoActor"],
     );
-    // It was still being built when it was stopped, so it is halted again once it has started.
+    // The stop arrived during construction, so the halt is repeated after startup.
     check(bench.started(ROUTER), &["halt router Kill"]);
     assert_eq!(bench.board.live(ROUTER), None);
     bench.tells(data(2), &["roster has back data 2: NoActor"]);
@@ -43,14 +43,14 @@ fn a_child_that_is_being_born_is_halted_and_what_waited_comes_back() {
 }
 
 #[test]
-fn a_child_that_waits_for_its_restart_is_gone_at_once() {
+fn stop_during_backoff_removes_child_immediately() {
     let mut bench = Bench::restarting();
     check(bench.act(STOP), &[]);
     is_gone(&mut bench);
 }
 
 #[test]
-fn a_child_that_spent_its_restarts_is_gone_at_once() {
+fn stop_removes_parked_child_immediately() {
     let mut bench = Bench::with_router();
     bench.spend_budget(ROUTER);
     check(bench.act(STOP), &[]);
@@ -58,7 +58,7 @@ fn a_child_that_spent_its_restarts_is_gone_at_once() {
 }
 
 #[test]
-fn a_drain_can_be_cut_short_and_a_second_drain_is_inert() {
+fn second_drain_is_ignored_but_kill_is_not() {
     let mut bench = Bench::with_router();
     bench.act(STOP);
     check(bench.act(STOP), &[]);
@@ -68,7 +68,7 @@ fn a_drain_can_be_cut_short_and_a_second_drain_is_inert() {
 }
 
 #[test]
-fn an_actor_stops_itself_and_not_the_incarnation_after_its_own() {
+fn stale_incarnation_cannot_stop_its_successor() {
     let mut bench = Bench::new();
     let past = Source::Actor(ROUTER, bench.live(ROUTER));
     bench.exited(ROUTER, failed());
@@ -81,7 +81,7 @@ fn an_actor_stops_itself_and_not_the_incarnation_after_its_own() {
 }
 
 #[test]
-fn a_leaf_can_be_halted() {
+fn leaf_can_be_halted() {
     let mut bench = Bench::new();
     let leaf = Address::Stream(StreamId(4));
     bench.board.leaf_up(leaf);

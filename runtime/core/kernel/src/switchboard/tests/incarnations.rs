@@ -1,9 +1,9 @@
-//! Starts, restarts, budgets, leaves.
+//! Starts, restarts, restart budgets and leaf actors.
 
 use super::*;
 
 #[test]
-fn a_start_of_an_address_that_is_taken_is_inert_in_every_phase() {
+fn ignores_duplicate_start_in_every_phase() {
     let again = |bench: &mut Bench| check(bench.act(start(ROUTER)), &[]);
     let mut bench = Bench::new();
     check(bench.act(start(ROUTER)), &["spawn router"]);
@@ -24,7 +24,7 @@ fn a_start_of_an_address_that_is_taken_is_inert_in_every_phase() {
 }
 
 #[test]
-fn a_child_restarts_or_not_as_its_profile_says() {
+fn restart_follows_child_profile() {
     let session = Address::Session(NETWORK, node(9));
     let request = Address::Proxy(messages::RequestId { boot: 1, n: 1 });
     for (at, exit, restarts) in [
@@ -42,7 +42,7 @@ fn a_child_restarts_or_not_as_its_profile_says() {
 }
 
 #[test]
-fn the_first_restart_comes_after_ten_milliseconds_and_says_so() {
+fn schedules_first_restart_after_ten_milliseconds() {
     let mut bench = Bench::restarting();
     let due = bench.board.deadline().unwrap();
     assert_eq!((due.at, due.why), (Mono(10_000), "restart a child"));
@@ -52,14 +52,14 @@ fn the_first_restart_comes_after_ten_milliseconds_and_says_so() {
 }
 
 #[test]
-fn an_incarnation_of_a_later_boot_is_greater() {
+fn incarnations_increase_across_boots() {
     let bench = Bench::with_router();
     let next = Switchboard::new(8).leaf_up(Address::Stream(StreamId(1)));
     assert!(next > bench.incarnation(ROUTER));
 }
 
 #[test]
-fn a_report_about_a_past_incarnation_is_inert() {
+fn ignores_reports_about_stale_incarnations() {
     let mut bench = Bench::new();
     let past = bench.live(ROUTER);
     bench.exited(ROUTER, failed());
@@ -77,7 +77,7 @@ fn a_report_about_a_past_incarnation_is_inert() {
 }
 
 #[test]
-fn a_leaf_is_reached_at_once_and_is_gone_at_once() {
+fn leaf_is_live_immediately_and_never_restarts() {
     let mut bench = Bench::new();
     let leaf = Address::Stream(StreamId(4));
     let incarnation = bench.board.leaf_up(leaf);
@@ -97,7 +97,7 @@ fn a_leaf_is_reached_at_once_and_is_gone_at_once() {
 }
 
 #[test]
-fn the_observer_hears_of_children_and_a_new_one_hears_everything_again() {
+fn reports_child_states_and_resends_to_new_observer() {
     let mut bench = Bench::new();
     let observer = Address::Observer;
     bench.live(ROUTER);
@@ -130,7 +130,7 @@ fn the_observer_hears_of_children_and_a_new_one_hears_everything_again() {
 }
 
 #[test]
-fn a_full_observer_gets_the_current_state_of_each_child_later() {
+fn retries_with_current_state_when_observer_is_full() {
     let mut bench = Bench::with_router();
     bench.live(Address::Observer);
     let refuse = |bench: &mut Bench, address| {

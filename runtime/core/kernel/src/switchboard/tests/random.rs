@@ -1,4 +1,4 @@
-//! Random events in a world that records every message and watch: nothing vanishes.
+//! Randomised model test: no message or watch is ever lost.
 
 use super::*;
 use crate::Entropy;
@@ -19,7 +19,7 @@ fn addresses() -> Vec<Address> {
 }
 
 #[test]
-fn nothing_vanishes_in_ten_thousand_random_steps() {
+fn loses_nothing_in_ten_thousand_random_steps() {
     for seed in 1..=3 {
         let mut model = Model::new(seed);
         for _ in 0..STEPS {
@@ -34,17 +34,17 @@ fn nothing_vanishes_in_ten_thousand_random_steps() {
     }
 }
 
-/// A message on its way.
+/// An in-flight message.
 #[derive(Debug)]
 struct Sent {
     from: Source,
     message: Message,
-    /// Whether it waits for the start of its actor.
+    /// Whether it is parked.
     waits: bool,
 }
 
 impl Sent {
-    /// Whether it may go on to wait.
+    /// Whether the message may stay parked.
     fn is_kept(&self, board: &Switchboard) -> bool {
         let Some(entry) = board.entries.get(&self.message.to()) else {
             return false;
@@ -59,21 +59,21 @@ impl Sent {
     }
 }
 
-/// The switchboard under test and everything that it must not lose.
+/// The switchboard under test and a model of its outstanding messages and watches.
 struct Model {
     board: Switchboard,
     dice: Entropy,
     now: Now,
-    /// Messages that are neither delivered, returned, replaced nor excused, in their order.
+    /// Messages not yet delivered, returned, coalesced or legitimately dropped, in send order.
     open: BTreeMap<u64, Sent>,
     messages: u64,
-    /// Spawned, and neither started nor ended.
+    /// Incarnations that are spawned but have neither started nor exited.
     unborn: BTreeMap<Address, Incarnation>,
-    /// Halted and not yet ended.
+    /// Incarnations that are halted but have not exited.
     halted: BTreeMap<Address, Incarnation>,
-    /// Started, with the last message of each sender to each incarnation.
+    /// Started incarnations, each with the last message received from each sender.
     living: BTreeMap<(Address, Incarnation), BTreeMap<Source, u64>>,
-    /// Watches that owe a Down: (watcher, its incarnation, watched).
+    /// Watches awaiting a Down: (watcher, its incarnation, target).
     owed: BTreeSet<(Address, Incarnation, Address)>,
     last_incarnation: Incarnation,
     /// How often each outcome of a message or watch occurred.
@@ -101,7 +101,7 @@ impl Model {
         usize::try_from(self.dice.below(end)).unwrap()
     }
 
-    /// A past or present incarnation, or the world.
+    /// Picks a random sender: a past or current incarnation, or the runtime.
     fn source(&mut self) -> Source {
         let all: Vec<(Address, Incarnation)> = self.living.keys().copied().collect();
         let mut live = all.clone();
@@ -169,7 +169,7 @@ impl Model {
         }
     }
 
-    /// Has the switchboard do something, and records all that follows, in order.
+    /// Runs a switchboard operation and applies the resulting actions to the model.
     fn act(&mut self, act: impl FnOnce(&mut Switchboard, &mut Vec<Action>)) {
         let mut out = Vec::new();
         act(&mut self.board, &mut out);
@@ -207,7 +207,7 @@ impl Model {
         *self.fates.entry(fate).or_default() += 1;
     }
 
-    /// Whether this source is a live incarnation, which a return or a Down can reach.
+    /// Whether `source` is a live incarnation that can receive a return or a Down.
     fn is_live(&self, source: Source) -> bool {
         match source {
             Source::Actor(who, incarnation) => self.board.live(who) == Some(incarnation),
@@ -215,7 +215,7 @@ impl Model {
         }
     }
 
-    /// Sends the next message of this sort.
+    /// Sends the next message of the given kind.
     fn offer(&mut self, from: Source, to: Address, sort: usize) {
         self.messages += 1;
         let message = message(to, sort, self.messages);
@@ -228,7 +228,7 @@ impl Model {
         self.effect(from, Effect::Tell(message));
     }
 
-    /// The number of an open message. Reports to the observer have none.
+    /// The sequence number of an in-flight message, or `None` for an observer report.
     fn number_of(&self, message: &Message) -> Option<u64> {
         if message.to() == Address::Observer {
             return None;
@@ -295,8 +295,7 @@ impl Model {
         }
     }
 
-    /// A watch ends with its watcher's incarnation. A message that neither waits nor was returned
-    /// must come from a dead sender.
+    /// Drops the watches of dead watchers. Asserts that any dropped message has a dead sender.
     fn excuse(&mut self) {
         let board = &self.board;
         self.owed
@@ -317,7 +316,7 @@ impl Model {
         self.effect(from, Effect::Watch(who));
     }
 
-    /// A leaf begins without a Started of its own.
+    /// Registers a leaf, which receives no Started signal.
     fn leaf_up(&mut self, who: Address) {
         if matches!(who, Address::Stream(_)) && incarnation(&self.board, who).is_none() {
             let incarnation = self.board.leaf_up(who);
@@ -341,7 +340,7 @@ impl Model {
         self.act(|board, out| board.exited(now, who, incarnation, exit, out));
     }
 
-    /// Ends all actors but one watcher for good, and checks that nothing is owed.
+    /// Kills all actors except one watcher and checks that nothing is outstanding.
     fn wind_down(&mut self) {
         let last = Address::Transport;
         self.effect(Source::World, start(last));
@@ -364,7 +363,7 @@ impl Model {
     }
 }
 
-/// The `n`-th message to an address, by sort: control, data or an update.
+/// Builds the `n`-th message for an address. `sort` selects control, data or update.
 fn message(to: Address, sort: usize, n: u64) -> Message {
     let attempt = u32::try_from(n).unwrap();
     match (to, sort) {

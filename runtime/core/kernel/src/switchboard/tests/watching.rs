@@ -1,11 +1,11 @@
-//! One Down for each watch, in every phase of the watched actor.
+//! Each watch yields one Down, whatever the target's phase.
 
 use super::*;
 
 const WATCH: Effect = Effect::Watch(ROUTER);
 const DOWN: &str = "roster learns: router failed: a bug";
 
-/// Ends the router's incarnation for good; every Down that is still owed comes.
+/// Kills the router permanently and returns any outstanding Down signals.
 fn bury(bench: &mut Bench) -> Vec<String> {
     let mut lines = bench.world(Effect::Stop(ROUTER, How::Kill));
     if incarnation(&bench.board, ROUTER).is_some() {
@@ -16,13 +16,13 @@ fn bury(bench: &mut Bench) -> Vec<String> {
 }
 
 #[test]
-fn nobody_is_down_at_once() {
+fn watching_absent_actor_yields_immediate_down() {
     let mut bench = Bench::new();
     check(bench.act(WATCH), &["roster learns: router no such actor"]);
 }
 
 #[test]
-fn a_child_that_is_being_born_or_lives_is_down_when_it_ends_and_once() {
+fn starting_or_live_child_yields_one_down_on_exit() {
     for starts in [false, true] {
         let mut bench = Bench::new();
         bench.act(start(ROUTER));
@@ -37,7 +37,7 @@ fn a_child_that_is_being_born_or_lives_is_down_when_it_ends_and_once() {
 }
 
 #[test]
-fn a_down_names_the_incarnation_that_ended() {
+fn down_identifies_exited_incarnation() {
     let mut bench = Bench::new();
     let ended = bench.live(ROUTER);
     bench.act(WATCH);
@@ -53,7 +53,7 @@ fn a_down_names_the_incarnation_that_ended() {
 }
 
 #[test]
-fn a_watch_while_a_child_restarts_is_for_its_next_incarnation() {
+fn watch_during_restart_targets_next_incarnation() {
     let mut bench = Bench::restarting();
     check(bench.act(WATCH), &[]);
     bench.restarted(ROUTER);
@@ -62,7 +62,7 @@ fn a_watch_while_a_child_restarts_is_for_its_next_incarnation() {
 }
 
 #[test]
-fn a_watch_while_a_child_restarts_ends_with_it_when_it_is_stopped() {
+fn watch_during_restart_fires_on_stop() {
     let mut bench = Bench::restarting();
     bench.act(WATCH);
     check(
@@ -72,7 +72,7 @@ fn a_watch_while_a_child_restarts_ends_with_it_when_it_is_stopped() {
 }
 
 #[test]
-fn a_child_that_spent_its_restarts_is_down_at_once() {
+fn watching_parked_child_yields_immediate_down() {
     let mut bench = Bench::with_router();
     bench.spend_budget(ROUTER);
     let down = ["roster learns: router could not start: it spent its restarts"];
@@ -81,7 +81,7 @@ fn a_child_that_spent_its_restarts_is_down_at_once() {
 }
 
 #[test]
-fn a_child_that_is_stopping_is_down_when_it_ends() {
+fn stopping_child_yields_down_on_exit() {
     let mut bench = Bench::with_router();
     bench.world(Effect::Stop(ROUTER, How::Drain));
     check(bench.act(WATCH), &[]);
@@ -92,7 +92,7 @@ fn a_child_that_is_stopping_is_down_when_it_ends() {
 }
 
 #[test]
-fn a_watch_that_was_taken_back_yields_nothing() {
+fn unwatch_suppresses_down() {
     let mut bench = Bench::with_router();
     bench.act(WATCH);
     bench.act(Effect::Unwatch(ROUTER));
@@ -101,17 +101,17 @@ fn a_watch_that_was_taken_back_yields_nothing() {
 }
 
 #[test]
-fn a_watch_ends_with_the_incarnation_of_its_watcher() {
+fn watch_is_removed_when_watcher_restarts() {
     let mut bench = Bench::with_router();
     bench.act(WATCH);
     let [past, _] = bench.restart_sender();
-    // A watch by its past incarnation changes nothing either.
+    // A watch from the stale incarnation is also ignored.
     check(bench.effect(past, WATCH), &[]);
     assert!(bury(&mut bench).is_empty());
 }
 
 #[test]
-fn a_past_incarnation_takes_back_no_watch_of_the_present_one() {
+fn ignores_unwatch_from_stale_incarnation() {
     let mut bench = Bench::with_router();
     let [past, present] = bench.restart_sender();
     bench.effect(present, WATCH);
@@ -120,7 +120,7 @@ fn a_past_incarnation_takes_back_no_watch_of_the_present_one() {
 }
 
 #[test]
-fn everyone_who_watches_learns_of_it() {
+fn notifies_every_watcher() {
     let mut bench = Bench::with_router();
     let device = Address::Worker(DeviceId(1));
     let worker = Source::Actor(device, bench.live(device));
