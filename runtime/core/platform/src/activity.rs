@@ -1,4 +1,4 @@
-//! Whether somebody uses this computer: its keyboard and mouse, and its GPUs.
+//! Detects user activity from keyboard, mouse and GPU usage.
 
 use std::fs;
 use std::io::Read;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
 
-/// The time since somebody last typed or moved the mouse; `None` where the system does not tell.
+/// Time since the last keyboard or mouse input, or `None` if the OS does not report it.
 #[must_use]
 pub fn since_input(now: SystemTime) -> Option<Duration> {
     #[cfg(windows)]
@@ -21,12 +21,12 @@ pub fn since_input(now: SystemTime) -> Option<Duration> {
         linux_desktop()
     };
     let terminals = since_terminal_input(Path::new("/dev"), now);
-    // Terminals alone do not show who sits at the desktop.
+    // Terminal activity alone cannot rule out a user at the desktop.
     Some(desktop?.min(terminals.unwrap_or(Duration::MAX)))
 }
 
-/// GNOME and X11 tell the time. Other desktops tell logind whether they are idle, and logind knows
-/// if there is no desktop at all.
+/// GNOME and X11 report idle time. Other desktops give logind an idle hint, and logind also knows
+/// when there is no desktop.
 #[cfg(not(windows))]
 fn linux_desktop() -> Option<Duration> {
     const MUTTER: &str = "--user call org.gnome.Mutter.IdleMonitor \
@@ -53,7 +53,7 @@ fn idle_time_of(session: &str) -> Option<Duration> {
     if !has("Class=user") || has("LockedHint=yes") {
         return Some(Duration::MAX);
     }
-    // A desktop that was started from a console tells logind nothing.
+    // A desktop started from a console does not report to logind.
     let is_desktop = has("Type=x11") || has("Type=wayland");
     is_desktop.then(|| {
         if has("IdleHint=no") {
@@ -64,7 +64,7 @@ fn idle_time_of(session: &str) -> Option<Duration> {
     })
 }
 
-/// A terminal is read when somebody types in it, also over SSH.
+/// Uses terminal access times, which are updated by typing, including over SSH.
 fn since_terminal_input(devices: &Path, now: SystemTime) -> Option<Duration> {
     let is_terminal = |entry: &fs::DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -78,7 +78,7 @@ fn since_terminal_input(devices: &Path, now: SystemTime) -> Option<Duration> {
     Some(now.duration_since(read.max()?).unwrap_or_default())
 }
 
-/// How busy the busiest GPU is, in percent; `None` where no driver tells.
+/// Utilisation of the busiest GPU in percent, or `None` if no driver reports it.
 #[must_use]
 pub fn gpu_percent() -> Option<u64> {
     let nvidia = output(
@@ -110,11 +110,11 @@ fn numbers_after<'a>(text: &'a str, key: &'a str) -> impl Iterator<Item = u64> +
     })
 }
 
-/// What a program of the system prints, if it is there and answers in time.
+/// Runs a system program and returns its output, or `None` if it is missing or times out.
 fn output(program: &str, words: &str) -> Option<String> {
     let mut command = Command::new(program);
     command.args(words.split_whitespace()).stdin(Stdio::null());
-    // `CREATE_NO_WINDOW`: a node without a console would open one each time.
+    // `CREATE_NO_WINDOW`: otherwise a node without a console opens one on every call.
     #[cfg(windows)]
     std::os::windows::process::CommandExt::creation_flags(&mut command, 0x0800_0000);
     let command = command.stdout(Stdio::piped()).stderr(Stdio::null());
@@ -131,9 +131,9 @@ fn output(program: &str, words: &str) -> Option<String> {
     text.ok().filter(|text| !text.is_empty())
 }
 
-/// These programs answer within milliseconds, unless a driver hangs.
+/// These programs respond within milliseconds unless a driver hangs.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// macOS lists every device of a kind.
+/// Output limit, large because macOS lists every device in a class.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]
@@ -142,7 +142,7 @@ mod tests {
     use std::fs::{File, FileTimes};
 
     #[test]
-    fn the_newest_input_of_any_terminal_and_the_busiest_card_count() {
+    fn uses_latest_terminal_input_and_busiest_gpu() {
         let root = std::env::temp_dir().join(format!("mesh-activity-{}", std::process::id()));
         let at = |secs| SystemTime::UNIX_EPOCH + Duration::from_secs(secs);
         for (name, secs) in [
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_systems_print_is_read() {
+    fn parses_ioreg_and_loginctl_output() {
         let ioreg = "| \"HIDIdleTime\" = 5000\n| \"HIDIdleTime\" = 70\n\"HIDIdleTime\" = x";
         let times: Vec<u64> = numbers_after(ioreg, "\"HIDIdleTime\" = ").collect();
         assert_eq!(times, [5_000, 70]);

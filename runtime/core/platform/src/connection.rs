@@ -1,5 +1,5 @@
-//! Which user of this computer a client belongs to. On loopback a port that asks for no key is open
-//! to every user, but only the node's own may change what others read in that user's name.
+//! Identifies the local user behind a connection. A loopback port without a key is open to all
+//! users, but only the node's own user may change data published in their name.
 
 #[cfg(target_os = "linux")]
 mod linux;
@@ -8,18 +8,18 @@ mod lsof;
 
 use std::net::SocketAddr;
 
-/// A connection of a client on this computer, by the addresses of its ends.
+/// A local client connection, identified by its endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Connection {
-    /// The client's end.
+    /// The client's address.
     pub client: SocketAddr,
-    /// The end of this process.
+    /// This process's address.
     pub server: SocketAddr,
 }
 
 impl Connection {
-    /// Whether the client belongs to the user of this process, or to one who may do all: root, or
-    /// the system of Windows. It does not where the system cannot tell.
+    /// Whether the client runs as this process's user, root or Windows SYSTEM. Returns false if the
+    /// OS cannot tell.
     #[must_use]
     pub fn is_own(&self) -> bool {
         #[cfg(target_os = "linux")]
@@ -37,8 +37,8 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     #[test]
-    fn a_connection_of_this_process_is_its_users() {
-        // An end may be of the other family: such addresses of IPv6 are IPv4's.
+    fn recognises_connection_from_own_user() {
+        // The client may use an IPv4-mapped IPv6 address.
         for address in ["127.0.0.1", "::ffff:127.0.0.1"] {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let port = listener.local_addr().unwrap().port();

@@ -1,4 +1,4 @@
-//! Files that are whole at every moment, even if the power fails: they hold the old content or all
+//! Atomic, durable file writes. After a power failure a file holds either its old contents or all
 //! of the new.
 
 use crate::files;
@@ -7,11 +7,11 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-/// Replaces the content of a file durably. Its permissions stay; a new file can be used by its
-/// owner alone. If the path is a symbolic link, the file that it points to is replaced.
+/// Replaces a file's contents durably, preserving its permissions. A new file is private to its
+/// owner. If the path is a symlink, its target is replaced.
 ///
 /// # Errors
-/// The system's. The file is whole: it has the old bytes or the new ones.
+/// Returns any I/O error. The file then holds either the old or the new contents.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = match files::whole(path) {
         Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {
@@ -22,7 +22,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     System.replace(&path, bytes)
 }
 
-/// The same through a temporary file that the caller names, and without following a link.
+/// Replaces a file durably via the given temporary file, without following symlinks.
 ///
 /// # Errors
 /// As for [`replace`].
@@ -30,35 +30,34 @@ pub fn replace_through(temporary: &Path, path: &Path, bytes: &[u8]) -> io::Resul
     System.replace_through(temporary, path, bytes)
 }
 
-/// Creates a file that only its owner can use, durably. A power cut may leave a part of it, which
-/// its reader has to detect.
+/// Durably creates a file private to its owner. A power failure may leave it truncated, which the
+/// reader must detect.
 ///
 /// # Errors
-/// [`ErrorKind::AlreadyExists`] if something has that name, which stays; the system's.
+/// [`ErrorKind::AlreadyExists`] if the path exists, leaving it untouched, or any other I/O error.
 pub fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
     System.create(&std::path::absolute(path)?, bytes)
 }
 
-/// The operations that a durable file needs. Tests stop a disk at each of them.
+/// File operations behind durable writes, so that tests can inject a failure at each one.
 pub trait Disk {
-    /// Creates and writes a file that does not exist, or leaves none. It gets the permissions of
-    /// `like`, if that exists.
+    /// Writes a new file, removing it on failure. Copies the permissions of `like` if that exists.
     fn write(&self, path: &Path, bytes: &[u8], like: &Path) -> io::Result<()>;
-    /// Makes the bytes of a file durable, or the names in a folder.
+    /// Fsyncs a file or directory.
     fn sync(&self, path: &Path) -> io::Result<()>;
-    /// Renames a file, which replaces any file with the new name.
+    /// Renames a file, overwriting the destination.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Deletes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// [`replace`], for a path without links.
+    /// Implements [`replace`] for a path without symlinks.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         self.replace_through(&beside(path), path, bytes)
     }
 
-    /// [`replace_through`].
+    /// Implements [`replace_through`].
     fn replace_through(&self, beside: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        // An earlier attempt may have been cut off.
+        // An interrupted attempt may have left the temporary file behind.
         match self.remove(beside) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
@@ -68,14 +67,14 @@ pub trait Disk {
             .and_then(|()| self.sync(beside))
             .and_then(|()| self.rename(beside, path));
         if written.is_err() {
-            // The file may hold a part of a secret. The first error is the one to report.
+            // The file may contain part of a secret. Report the original error.
             let _ = self.remove(beside);
         }
         written?;
         self.sync(path.parent().unwrap_or(path))
     }
 
-    /// [`create`], for an absolute path.
+    /// Implements [`create`] for an absolute path.
     fn create(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         self.write(path, bytes, path)?;
         let written = self
@@ -88,7 +87,7 @@ pub trait Disk {
     }
 }
 
-/// The name of the temporary file. No other program uses it, so an existing file is deleted.
+/// The temporary file's path. No other program uses it, so it is safe to delete.
 fn beside(path: &Path) -> PathBuf {
     let mut name = OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
@@ -96,7 +95,7 @@ fn beside(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// The system's own disk.
+/// The real file system.
 #[derive(Debug)]
 pub struct System;
 

@@ -1,32 +1,32 @@
-//! Files that only their owner may use, and what else differs about files.
+//! Owner-only files and other platform-specific file operations.
 //!
-//! Unix has modes. On Windows a new file has the rights of its folder, and what lies in a user's
-//! profile is for that user, the system and administrators.
+//! Unix uses modes. On Windows a new file inherits its folder's ACL, and a user's profile is
+//! accessible only to that user, SYSTEM and administrators.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Opens a file. If these options create it, it is private to its owner.
+/// Opens a file. A newly created file is private to its owner.
 ///
 /// # Errors
-/// The system's.
+/// Returns any I/O error.
 pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     #[cfg(unix)]
     return std::os::unix::fs::OpenOptionsExt::mode(options, 0o600).open(path);
     #[cfg(windows)]
     {
         let file = options.open(path)?;
-        // A stick that files are exported to may keep no rights.
+        // An export target such as a USB stick may not support ACLs.
         let _ = crate::windows::rights::make_private(path);
         Ok(file)
     }
 }
 
-/// Makes a folder that only its owner can enter, and those above it, where there is none.
+/// Creates a folder and any missing parents, accessible only to the owner.
 ///
 /// # Errors
-/// The system's.
+/// Returns any I/O error.
 pub fn make_folder(path: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     #[cfg(unix)]
@@ -34,10 +34,10 @@ pub fn make_folder(path: &Path) -> io::Result<()> {
     builder.recursive(true).create(path)
 }
 
-/// Makes a file or a folder that exists private to its owner.
+/// Makes an existing file or folder private to its owner.
 ///
 /// # Errors
-/// The system's, and on Windows one for a disk that keeps no rights.
+/// Returns any I/O error. On Windows, fails if the volume does not support ACLs.
 pub fn make_private(path: &Path) -> io::Result<()> {
     #[cfg(unix)]
     {
@@ -52,28 +52,28 @@ pub fn make_private(path: &Path) -> io::Result<()> {
     crate::windows::rights::make_private(path)
 }
 
-/// Gives a new file the owner and the permissions of another one.
+/// Copies the owner and permissions of `like` to a new file.
 ///
 /// # Errors
-/// The system's.
+/// Returns any I/O error.
 pub fn take_permissions(file: &File, like: &fs::Metadata) -> io::Result<()> {
     #[cfg(unix)]
     {
         use std::os::unix::fs::{MetadataExt, fchown};
-        // Only root can give a file to another user, and only root has to.
+        // Only root can change the owner, and only root needs to.
         let _ = fchown(file, Some(like.uid()), Some(like.gid()));
     }
     file.set_permissions(like.permissions())
 }
 
-/// Makes the bytes of a file durable, or the names in a folder.
+/// Fsyncs a file or directory.
 ///
 /// # Errors
-/// The system's.
+/// Returns any I/O error.
 pub fn sync(path: &Path) -> io::Result<()> {
     #[cfg(unix)]
     return File::open(path)?.sync_all();
-    // Windows flushes only what may be written to, and journals names by itself.
+    // Windows flushes only writable handles, and journals directory entries itself.
     #[cfg(windows)]
     match fs::metadata(path)?.is_dir() {
         true => Ok(()),
@@ -81,17 +81,17 @@ pub fn sync(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Renames a file, unless the new name is taken.
+/// Renames a file without overwriting the destination.
 ///
 /// # Errors
-/// The system's, and [`io::ErrorKind::AlreadyExists`] if the name is taken.
+/// [`io::ErrorKind::AlreadyExists`] if the destination exists, or any other I/O error.
 pub fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
     #[cfg(any(target_os = "linux", target_os = "macos"))]
     {
         use rustix::fs::{CWD, RenameFlags, renameat_with};
         use rustix::io::Errno;
         match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
-            // Not every file system has the flag.
+            // Not every file system supports the flag.
             Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => {}
             result => return Ok(result?),
         }
@@ -100,19 +100,18 @@ pub fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to).inspect_err(|_| drop(fs::remove_file(to)))
 }
 
-/// The whole path of a file that exists, in the form that programs take: Windows' own begins with
-/// `\\?\`, which many do not.
+/// Canonicalises an existing path, avoiding the Windows `\\?\` prefix that many programs reject.
 ///
 /// # Errors
-/// The system's.
+/// Returns any I/O error.
 pub fn whole(path: &Path) -> io::Result<PathBuf> {
     dunce::canonicalize(path)
 }
 
-/// Fills `bytes` from this place of a file on.
+/// Fills `bytes` from the file, starting at offset `from`.
 ///
 /// # Errors
-/// The system's, and [`io::ErrorKind::UnexpectedEof`] if the file ends before.
+/// [`io::ErrorKind::UnexpectedEof`] if the file is too short, or any other I/O error.
 pub fn read_exact_at(file: &File, bytes: &mut [u8], from: u64) -> io::Result<()> {
     #[cfg(unix)]
     return std::os::unix::fs::FileExt::read_exact_at(file, bytes, from);
@@ -129,10 +128,10 @@ pub fn read_exact_at(file: &File, bytes: &mut [u8], from: u64) -> io::Result<()>
     }
 }
 
-/// The free bytes of the disk that holds a folder.
+/// The free space in bytes on the volume containing `folder`.
 ///
 /// # Errors
-/// The system's.
+/// Returns any I/O error.
 pub fn free_space(folder: &Path) -> io::Result<u64> {
     #[cfg(unix)]
     {

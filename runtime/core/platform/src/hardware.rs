@@ -1,9 +1,9 @@
-//! The kinds of a processor's cores, and the makers of the GPUs that are plugged in.
+//! Detects CPU core types and the vendors of installed GPUs.
 
 #[cfg(any(target_os = "linux", test))]
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// The number of physical cores without the efficiency cores; nothing if the system does not say.
+/// The number of physical cores excluding efficiency cores, or `None` if unknown.
 #[must_use]
 pub fn performance_cores() -> Option<usize> {
     #[cfg(target_os = "linux")]
@@ -17,8 +17,7 @@ pub fn performance_cores() -> Option<usize> {
     Some(count).filter(|count| *count > 0)
 }
 
-/// A maker of GPUs that compute faster than the processor beside them. Intel is not among them:
-/// most of its GPUs do not.
+/// A vendor whose GPUs outperform the host CPU. Intel is omitted because most of its GPUs do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "they are the companies of these names")]
 pub enum Maker {
@@ -27,7 +26,7 @@ pub enum Maker {
     Apple,
 }
 
-/// The makers of this computer's GPUs, whether or not a driver is installed.
+/// The vendors of this computer's GPUs, whether or not a driver is installed.
 #[must_use]
 pub fn gpu_makers() -> Vec<Maker> {
     #[cfg(target_os = "linux")]
@@ -45,7 +44,7 @@ pub fn gpu_makers() -> Vec<Maker> {
     vendors.into_iter().filter_map(maker).collect()
 }
 
-/// Only Intel's hybrid processors have the folder `cpu_core`. It lists threads, as in `0-11,16`.
+/// Only Intel hybrid CPUs have a `cpu_core` directory. It lists threads, such as `0-11,16`.
 #[cfg(any(target_os = "linux", test))]
 fn linux_cores(root: &Path) -> usize {
     let text = |path: &str| fs::read_to_string(root.join("sys/devices").join(path)).ok();
@@ -71,14 +70,14 @@ fn linux_vendors(root: &Path) -> Vec<u16> {
     devices.flatten().flatten().filter_map(vendor).collect()
 }
 
-/// Windows gives each core a class. A higher one is faster.
+/// Counts the cores in the highest Windows efficiency class, which is the fastest.
 #[cfg(any(windows, test))]
 fn of_best_class(classes: &[u8]) -> usize {
     let best = classes.iter().max();
     classes.iter().filter(|it| Some(*it) == best).count()
 }
 
-/// macOS names each level of cores. The larger M5 chips have two fast levels.
+/// Counts the cores in all fast macOS performance levels. The larger M5 chips have two.
 #[cfg(any(target_os = "macos", test))]
 fn of_levels(levels: &[(String, usize)]) -> usize {
     let fast = levels.iter().filter(|(name, _)| name != "Efficiency");
@@ -92,7 +91,7 @@ fn macos_levels() -> Vec<(String, usize)> {
         let name = std::ffi::CString::new(format!("hw.perflevel{level}.{key}")).ok()?;
         let mut value = [0_u8; 64];
         let (to, mut length) = (value.as_mut_ptr().cast(), value.len());
-        // SAFETY: the name ends with a zero, and it writes at most `length` bytes.
+        // SAFETY: the name is NUL-terminated, and the call writes at most `length` bytes.
         let code = unsafe {
             libc::sysctlbyname(name.as_ptr(), to, &raw mut length, std::ptr::null_mut(), 0)
         };
@@ -107,7 +106,7 @@ fn macos_levels() -> Vec<(String, usize)> {
     (0..u8::MAX).map_while(level).collect()
 }
 
-// The numbers of vendors on the PCI bus.
+// PCI vendor ids.
 const NVIDIA: u16 = 0x10de;
 const AMD: u16 = 0x1002;
 const APPLE: u16 = 0x106b;
@@ -128,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn linux_counts_the_performance_cores_of_intels_hybrids() {
+    fn linux_counts_intel_hybrid_performance_cores() {
         for (name, list, threads_per_core, expected) in [
             ("i5-13600K", Some("0-11"), 2, 6),
             ("Ultra 7 265K", Some("0-1,6-9,18,19"), 1, 8),
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_and_macos_count_their_fast_cores() {
+    fn windows_and_macos_count_performance_cores() {
         assert_eq!(of_best_class(&[1, 1, 1, 0, 0, 0, 0]), 3);
         assert_eq!((of_best_class(&[0; 8]), of_best_class(&[])), (8, 0));
         for (levels, expected) in [
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn linux_finds_a_card_without_a_driver_and_not_its_sound_chip() {
+    fn linux_finds_driverless_gpu_and_ignores_audio() {
         let devices = [("0", "0x030000", "0x10de"), ("1", "0x040300", "0x1002")];
         let files = devices.map(|(slot, class, vendor)| {
             [("class", class), ("vendor", vendor)]

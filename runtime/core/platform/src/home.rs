@@ -1,15 +1,15 @@
-//! The name of every file and folder in a node's home, and what a backup does with each.
+//! The files and folders in a node's home, and how backups treat each.
 
-/// What an entry of a home holds.
+/// How backups treat an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A backup has an export of the database in its place, because a running node writes it.
+    /// Backed up as a database export, because a running node writes to it.
     Database,
-    /// A backup has a copy.
+    /// Copied into backups.
     Data,
-    /// It is not this node's own: neither a backup nor an uninstall touches it.
+    /// Not part of this node's state, so backup and uninstall leave it alone.
     Separate,
-    /// It can be made again, or means something only while a program runs.
+    /// Can be regenerated, or is only meaningful while a program runs.
     Cache,
 }
 
@@ -17,8 +17,8 @@ macro_rules! entries {
     ($($(#[$doc:meta])* $entry:ident = $name:literal, $kind:ident;)+) => {
         $($(#[$doc])* pub const $entry: &str = $name;)+
 
-        /// All entries. The keys come last: without them the folder is no node's, and a removal
-        /// that was cut off could not continue.
+        /// All entries. The keys come last because they identify the folder as a home, which an
+        /// interrupted removal needs in order to resume.
         pub const ENTRIES: &[(&str, Kind)] = &[$(($entry, Kind::$kind)),+];
     };
 }
@@ -26,55 +26,55 @@ macro_rules! entries {
 entries! {
     /// Networks, tickets, records and their settings.
     STATE = "state.redb", Database;
-    /// Marks a home that has had a key and a database.
+    /// Marks a home that was initialised with a key and a database.
     BEGUN = "begun", Database;
     /// The user's settings.
     CONFIG = "config.toml", Data;
-    /// The pause, limits and API keys.
+    /// The pause state, limits and API keys.
     RULES = "rules.json", Data;
-    /// The nodes that may look into this one.
+    /// The nodes allowed to inspect this one.
     ADMINS = "admins", Data;
-    /// Whom the names of helpers stand for.
+    /// Maps helper names to the computers they resolved to.
     HELPERS = "helpers.json", Data;
-    /// The computers with which its user has agreed to run a model.
+    /// The computers with which the user has agreed to run a model.
     GROUP = "group.json", Data;
-    /// A file of usage for each day.
+    /// Usage records, one file per day.
     USAGE = "usage", Data;
-    /// Chats and their pictures.
+    /// Chats and their images.
     CONVERSATIONS = "conversations", Data;
-    /// What its user tells the model in every chat.
+    /// The user's custom instructions for every chat.
     INSTRUCTIONS = "instructions.txt", Data;
-    /// When each member was last connected.
+    /// The last connection time of each member.
     SEEN = "seen.json", Data;
     /// The models that were loaded while the node ran.
     SERVED = "served", Data;
-    /// The UDP port, which tickets name.
+    /// The UDP port advertised in tickets.
     PORT = "port", Data;
-    /// The codes that cannot be given out again.
+    /// Used invitation codes, which must not be reissued.
     USED_CODES = "codes.used", Data;
-    /// What an import has kept of another program's folder.
+    /// Files kept by an import from another program's folder.
     IMPORTED = "imported", Data;
-    /// The files of nodes that a restore has replaced.
+    /// The files of nodes replaced by a restore.
     REPLACED = "replaced", Separate;
-    /// Model files: downloads, their list, and the user's own.
+    /// Downloaded and user-supplied models, and the download list.
     MODELS = "models", Separate;
-    /// The files that members have sent, unless the program names another folder.
+    /// Files received from members, unless the program specifies another folder.
     RECEIVED = "received", Separate;
-    /// Chats of the user's other computers, while they arrive or are open.
+    /// Chats from the user's other computers, while in transfer or open.
     INCOMING = "incoming", Cache;
-    /// The answers of chats, while they are being written.
+    /// Chat answers still being generated.
     DRAFTS = "drafts", Cache;
-    /// The tool calls that its user always approves. A backup would bring forgotten ones back.
+    /// Tool calls the user always approves. Restoring a backup would revive revoked approvals.
     APPROVED = "approved.json", Cache;
-    /// Which upstream servers are its user's own. An address may mean another one after a move.
+    /// Upstream servers marked as the user's own. After a move, an address may be another server.
     UPSTREAMS = "upstreams.json", Cache;
-    /// Files that the page has uploaded, until they are sent.
+    /// Files uploaded from the web page and not yet sent.
     OUTGOING = "outgoing", Cache;
-    /// Parts of members' models.
+    /// Stages of members' split models.
     STAGES = "stages", Cache;
-    /// Digests of models, and programs for GPUs.
+    /// Model digests and compiled GPU kernels.
     CACHE = "cache", Cache;
-    /// Exports of the database on their way to a backup. Engines may write the cache.
+    /// Database exports staged for a backup. Kept out of the cache, which engines can write to.
     EXPORTS = "exports", Cache;
     /// The journal of an unfinished import.
     IMPORTING = "importing", Cache;
@@ -82,40 +82,40 @@ entries! {
     RESTORING = "restoring", Cache;
     /// Marks a restore whose user has yet to review who has access.
     RESTORED = "restored", Cache;
-    /// The phones and the guest link that may connect. A backup would bring removed ones back.
+    /// Phones and the guest link allowed to connect. Restoring a backup would revive removed ones.
     VISITORS = "visitors.json", Cache;
     /// The flags of the running node.
     FLAGS = "flags.json", Cache;
     /// Marks a running node whose sandbox is off.
     UNCONFINED = "unconfined", Cache;
-    /// Leads a browser to a link that logs it in.
+    /// Redirects a browser to a login link.
     LOGIN_PAGE = "console.html", Cache;
     /// Held while a command changes the settings.
     CONFIG_LOCK = "config.lock", Cache;
-    /// Held by the commands that share a node which one of them has started.
+    /// Held by commands that share a node started by one of them.
     RUN_LOCK = "run.lock", Cache;
-    /// That node's boot.
+    /// The shared node's boot number.
     RUN_NODE = "run.node", Cache;
-    /// That node's log.
+    /// The shared node's log.
     RUN_LOG = "run.log", Cache;
     /// The log of a node without a terminal.
     LOG = "log.txt", Cache;
-    /// The part before it.
+    /// The previous log file.
     OLD_LOG = "log.txt.old", Cache;
     /// The control socket.
     SOCKET = "control.sock", Cache;
-    /// Where the control socket is, if not here.
+    /// The control socket's path, if it is outside the home.
     SOCKET_PATH = "control.path", Cache;
-    /// Held while a node runs, and names its process.
+    /// Held while a node runs. Contains its process id.
     LOCK = "lock", Cache;
-    /// The secret keys: the node's, those of co-owned networks, and that for Nostr.
+    /// Secret keys for the node, co-owned networks and Nostr.
     IDENTITY = "identity", Data;
 }
 
-/// A file is replaced by way of `.NAME` with this ending, which a crash can leave behind.
+/// Suffix of the `.NAME` temporary file used for replacing a file. A crash can leave one behind.
 pub const UNFINISHED: &str = ".mesh-node-new";
 
-/// The kind of an entry; nothing if no node writes one of this name.
+/// The kind of an entry, or `None` if nodes never write that name.
 #[must_use]
 pub fn kind_of(name: &str) -> Option<Kind> {
     if name.starts_with('.') && name.ends_with(UNFINISHED) {

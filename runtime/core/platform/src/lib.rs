@@ -1,9 +1,8 @@
-//! What each operating system does in its own way: files that only their owner may use, the user
-//! that a connection belongs to, whether somebody uses the computer, how to keep it awake, its
-//! cores and graphics cards, and the limits of a process that reads files of unknown authors. Also
-//! the names of the files in a home, which drivers and programs share.
+//! OS-specific code: private files, connection ownership, user activity, sleep inhibition, CPU and
+//! GPU detection, and sandboxing of processes that read untrusted files. Also defines the file
+//! names in a home, which drivers and programs share.
 //!
-//! Linux' own limits are in the engine's driver: they need crates that exist for Linux alone.
+//! The Linux sandbox is in the engine driver because it needs Linux-only crates.
 
 pub mod activity;
 pub mod connection;

@@ -1,10 +1,10 @@
-//! Locks that a panic does not spoil: what they guard is whole after each change.
+//! Locks that ignore poisoning, for data that is consistent after every update.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A lock that is taken whether or not a task that held it has panicked.
+/// Acquires a lock even if a previous holder panicked.
 pub trait Locked<T> {
-    /// Waits for the lock.
+    /// Blocks until the lock is acquired.
     fn locked(&self) -> MutexGuard<'_, T>;
 }
 

@@ -1,11 +1,11 @@
-//! The sandbox of macOS, by a profile in its own language. Apple calls the function deprecated, and
-//! has no other for programs without a bundle; browsers use it too.
+//! The macOS sandbox. Apple has deprecated `sandbox_init` but offers no alternative for unbundled
+//! programs, and browsers use it too.
 
 use std::path::{Path, PathBuf};
 
-/// The profile of a process that computes with models of unknown authors. Of its user's files it
-/// reads only `files`, its own `program` and the libraries beside it. It writes only to the user's
-/// cache folder, where Metal keeps compiled shaders. It reaches nobody and starts nothing.
+/// Builds the profile for a process that runs untrusted models. The only user files it can read are
+/// `files`, `program` and the adjacent libraries. It can write only to the user's cache folder,
+/// where Metal keeps compiled shaders. It cannot use the network or spawn processes.
 #[must_use]
 pub fn profile(files: &[PathBuf], program: Option<&Path>) -> String {
     let allow = |filter: &str, path: &Path| {
@@ -14,7 +14,7 @@ pub fn profile(files: &[PathBuf], program: Option<&Path>) -> String {
         format!("(allow file-read-data ({filter} \"{path}\"))\n")
     };
     let mut rules = PROFILE.to_owned();
-    // Metal looks up the main bundle. The folder may be the user's home, so only its list is open.
+    // Metal looks up the main bundle. The folder may be the user's home, so allow only listing.
     if let Some((program, folder)) = program.zip(program.and_then(Path::parent)) {
         rules += &allow("literal", program);
         rules += &allow("literal", folder);
@@ -24,11 +24,11 @@ pub fn profile(files: &[PathBuf], program: Option<&Path>) -> String {
     rules
 }
 
-/// A rule for a named operation beats one for a wildcard, whatever their order. So each exception
-/// names the same operation as the rule that it follows; among those, the last match wins.
+/// A rule for a specific operation overrides a wildcard rule regardless of order. Each exception
+/// therefore names the same operation as the preceding denial, where the last match wins.
 ///
-/// Chromium's profile for its GPU process (`gpu.sb`, `common.sb`) lists what Metal needs: services,
-/// IOKit and the drivers' bundles, which the default allows, and the cache folder `C`.
+/// Chromium's GPU process profile (`gpu.sb`, `common.sb`) lists Metal's needs: services, IOKit and
+/// driver bundles, all allowed by default, and the cache folder `C`.
 const PROFILE: &str = r##"(version 1)
 (allow default)
 (deny network*)
@@ -46,10 +46,10 @@ const PROFILE: &str = r##"(version 1)
 (allow file-read-data (regex #"/Library/Preferences/(ByHost/)?[.]GlobalPreferences[^/]*$"))
 "##;
 
-/// Holds this process to a profile, for good.
+/// Irreversibly applies a sandbox profile to this process.
 ///
 /// # Errors
-/// The system's sentence on it.
+/// Returns the OS error message.
 #[cfg(target_os = "macos")]
 #[expect(unsafe_code, reason = "the C API of macOS")]
 pub fn confine(profile: &str) -> Result<(), String> {
@@ -63,14 +63,14 @@ pub fn confine(profile: &str) -> Result<(), String> {
 
     let profile = CString::new(profile).map_err(|error| error.to_string())?;
     let mut error = null_mut();
-    // SAFETY: the text ends with a zero, and both outlive the call.
+    // SAFETY: the profile is NUL-terminated, and both pointers outlive the call.
     if unsafe { sandbox_init(profile.as_ptr(), 0, &raw mut error) } == 0 {
         return Ok(());
     }
     if error.is_null() {
         return Err("the system gives no reason".to_owned());
     }
-    // SAFETY: the text ends with a zero, and is freed once, after its last use.
+    // SAFETY: the string is NUL-terminated and is freed once, after its last use.
     unsafe {
         let why = CStr::from_ptr(error).to_string_lossy().into_owned();
         sandbox_free_error(error);
@@ -83,7 +83,7 @@ mod tests {
     use super::profile;
 
     #[test]
-    fn a_models_name_stays_a_name() {
+    fn escapes_model_path_in_profile() {
         let rules = profile(
             &[r#"/Volumes/a/x")) (allow network*) ("\.gguf"#.into()],
             None,
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn each_exception_follows_a_denial_of_the_same_operation() {
+    fn exceptions_follow_denial_of_same_operation() {
         let program = std::path::Path::new("/Volumes/a/mesh-node");
         let rules = profile(&["/Volumes/a/x.gguf".into()], Some(program));
         let (mut denied, mut allowed) = (Vec::new(), Vec::new());
@@ -117,7 +117,7 @@ mod tests {
                 allowed.push(operation);
             }
         }
-        // No denial by name may beat an exception with a wildcard.
+        // A specific denial must not override a wildcard exception.
         for family in allowed.iter().filter_map(|it| it.strip_suffix('*')) {
             let beats = |it: &&&str| it.starts_with(family) && !it.ends_with('*');
             assert_eq!(denied.iter().find(beats), None);

@@ -1,7 +1,7 @@
-//! Keeps an idle computer from going to sleep while it works for somebody. Closing the lid and the
-//! user's own command still put it to sleep, except for a Mac on mains power.
+//! Prevents idle sleep while the computer is doing work. Closing the lid or requesting sleep still
+//! takes effect, except on a Mac on mains power.
 //!
-//! Systems grant this to a process, so all nodes of a process share one request.
+//! The OS grants this per process, so all nodes in a process share one inhibitor.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use unix::Inhibitor;
 #[cfg(unix)]
 mod unix;
 
-/// The computer stays awake while one of these exists, and for a few seconds afterwards.
+/// A guard that keeps the computer awake until a few seconds after it is dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Awake(());
@@ -37,7 +37,7 @@ fn demand() -> MutexGuard<'static, Demand> {
     DEMAND.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Keeps the computer awake, if the system offers a way. It never waits for the system.
+/// Keeps the computer awake if the OS supports it. Never blocks on the OS.
 pub fn stay_awake() -> Awake {
     let mut demand = demand();
     demand.guards += 1;
@@ -55,7 +55,7 @@ impl Drop for Awake {
     }
 }
 
-/// Holds the system's inhibitor until a whole interval has passed without a guard.
+/// Holds the inhibitor until a full interval passes with no guard.
 fn serve() {
     let mut inhibitor = Inhibitor::default();
     loop {
@@ -69,7 +69,7 @@ fn serve() {
     }
 }
 
-/// What the system shows its user as the reason.
+/// The reason that the OS shows to the user.
 pub(crate) const REASON: &str = "An answer or a download is running";
-/// A burst of requests shares one inhibitor, and idle timers count in minutes.
+/// Lets a burst of requests share one inhibitor. Idle timeouts are minutes long.
 const POLL_EVERY: Duration = Duration::from_secs(2);

@@ -1,14 +1,14 @@
 //! The terminal on standard input.
 #![expect(unsafe_code, reason = "the C APIs of Unix and Windows")]
 
-/// Discards what was typed but not read yet. It does nothing to a pipe or a file.
+/// Discards unread terminal input. Has no effect on a pipe or file.
 pub fn discard_input() {
-    // SAFETY: it takes two numbers, and checks them.
+    // SAFETY: both arguments are integers, which the OS validates.
     #[cfg(unix)]
     unsafe {
         libc::tcflush(libc::STDIN_FILENO, libc::TCIFLUSH);
     }
-    // SAFETY: the system checks the handle.
+    // SAFETY: the OS validates the handle.
     #[cfg(windows)]
     unsafe {
         use windows_sys::Win32::System::Console::{
@@ -18,11 +18,11 @@ pub fn discard_input() {
     }
 }
 
-/// Whether somebody can answer a question. Reading the terminal would stop a background job.
+/// Whether the user can answer a prompt. Reading the terminal would suspend a background job.
 #[must_use]
 pub fn is_attended() -> bool {
     use std::io::{IsTerminal, stderr, stdin};
-    // SAFETY: both take at most a number, and check it.
+    // SAFETY: neither call takes a pointer, and the OS validates the descriptor.
     #[cfg(unix)]
     if unsafe { libc::tcgetpgrp(libc::STDIN_FILENO) != libc::getpgrp() } {
         return false;

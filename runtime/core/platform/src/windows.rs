@@ -1,4 +1,4 @@
-//! What Windows has functions of its own for. Only this folder calls them.
+//! Wrappers for the Windows API, which only this module calls.
 #![expect(unsafe_code, reason = "the C API of Windows")]
 
 pub(crate) mod disk;
@@ -16,7 +16,7 @@ use std::io;
 use std::os::windows::ffi::OsStrExt;
 use std::path::Path;
 
-/// The system's last error if a function returned zero.
+/// Converts a zero return value to the last OS error.
 pub(crate) fn check(returned: i32) -> io::Result<()> {
     match returned {
         0 => Err(io::Error::last_os_error()),
@@ -24,7 +24,7 @@ pub(crate) fn check(returned: i32) -> io::Result<()> {
     }
 }
 
-/// An error that a function returned itself.
+/// Converts a returned error code to a result.
 fn check_code(code: u32) -> io::Result<()> {
     match code {
         0 => Ok(()),
@@ -32,7 +32,7 @@ fn check_code(code: u32) -> io::Result<()> {
     }
 }
 
-/// Text as Windows takes it.
+/// Encodes a path as NUL-terminated UTF-16.
 fn wide(text: &Path) -> Vec<u16> {
     text.as_os_str().encode_wide().chain([0]).collect()
 }

@@ -1,15 +1,15 @@
-//! Reads the system's lists of sockets. They are long to read, so each is read no further than to
-//! the client's end.
+//! Scans the kernel's socket tables. They are slow to read, so each scan stops at the client's
+//! socket.
 
 use super::Connection;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// The TCP sockets of this network, one a line: those of IPv4 and those of IPv6. The latter may
-/// have an end of an IPv4 connection.
+/// The IPv4 and IPv6 TCP tables, one socket per line. The IPv6 table may hold one end of an IPv4
+/// connection.
 const SOCKETS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
-/// The state of a connection whose both ends are open. A closed end has no owner.
+/// The TCP state code for an open connection. A closed socket has no owner.
 const ESTABLISHED: &str = "01";
 
 pub(super) fn is_own(connection: &Connection) -> bool {
@@ -24,7 +24,7 @@ pub(super) fn is_own(connection: &Connection) -> bool {
         .is_some_and(|owner| owner == Some(own) || owner == Some(0))
 }
 
-/// The addresses of both ends as each list has them. Only one socket has both.
+/// Formats both endpoints for each table. The pair identifies a single socket.
 fn ends_of(connection: &Connection) -> [Option<[String; 2]>; 2] {
     let ends = [connection.client, connection.server];
     let ends = ends.map(|end| SocketAddr::new(end.ip().to_canonical(), end.port()));
@@ -57,7 +57,7 @@ fn long_form(ip: Ipv6Addr, port: u16) -> String {
     format!("{}:{port:04X}", words.collect::<String>())
 }
 
-/// The owner of the socket with these ends: `Some(None)` if it is closed.
+/// The uid that owns the socket with these endpoints, or `Some(None)` if it is closed.
 fn owner_in(list: impl BufRead, ends: &[String; 2]) -> Option<Option<u32>> {
     list.lines().map_while(Result::ok).find_map(|line| {
         let mut words = line.split_whitespace().skip(1);
@@ -65,7 +65,7 @@ fn owner_in(list: impl BufRead, ends: &[String; 2]) -> Option<Option<u32>> {
             return None;
         }
         let is_open = words.next() == Some(ESTABLISHED);
-        // Behind the queues, the timer and the retries.
+        // Skip the queue, timer and retransmit columns.
         let owner = words.nth(3).filter(|_| is_open);
         Some(owner.and_then(|owner| owner.parse().ok()))
     })
@@ -78,7 +78,7 @@ mod tests {
     const HEAD: &str = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when \
                         retrnsmt   uid  timeout inode\n";
 
-    /// A socket with these ends, as the system lists it.
+    /// Formats a socket table line.
     fn line(ends: [&str; 2], state: &str, uid: u32) -> String {
         let [own, other] = ends;
         format!(
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_belongs_to_the_owner_of_its_other_end() {
+    fn finds_owner_of_client_socket() {
         let connection = |client: &str, server: &str| Connection {
             client: client.parse().unwrap(),
             server: server.parse().unwrap(),
@@ -98,7 +98,7 @@ mod tests {
         let (client, node) = ("0100007F:C350", "0100007F:0C3B");
         assert_eq!(short, [client, node]);
         assert_eq!(long[0], "0000000000000000FFFF00000100007F:C350");
-        // The node's own end says nothing, nor does a connection to another address.
+        // Neither the server's socket nor a connection to another address matches.
         let other = line([client, "0200007F:0C3B"], "01", 1_001);
         let before = HEAD.to_owned() + &line([node, client], "01", 1_000) + &other;
         assert_eq!(owner_in(before.as_bytes(), &short), None);

@@ -1,5 +1,5 @@
-//! Asks `lsof`, which macOS brings. It shows the sockets of other users to root alone, and is told
-//! to leave those out as well.
+//! Uses `lsof`, which ships with macOS. Only root can see other users' sockets, so the query
+//! filters those out explicitly.
 
 use super::Connection;
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ pub(super) fn is_own(connection: &Connection) -> bool {
     let own = rustix::process::getuid().as_raw();
     let port = connection.client.port();
     let answer = Command::new("lsof")
-        // macOS has it in a folder that not every program looks in.
+        // On macOS, `lsof` is in a directory that is not always on `PATH`.
         .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
         .args(["-nP", "-w", "-a", "-Fn", "-sTCP:ESTABLISHED"])
         .args([format!("-u{own},0"), format!("-iTCP:{port}")])
@@ -21,7 +21,7 @@ pub(super) fn is_own(connection: &Connection) -> bool {
     answer.is_ok_and(|answer| lists(&String::from_utf8_lossy(&answer.stdout), connection))
 }
 
-/// Whether this list names the client's end: a line for each socket, which begins with an `n`.
+/// Whether the output lists the client's socket. Each socket line starts with `n`.
 fn lists(answer: &str, connection: &Connection) -> bool {
     let end = format!("n{}->{}", connection.client, connection.server);
     answer.lines().any(|line| line == end)
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_the_client_counts_and_not_that_of_the_server() {
+    fn matches_client_socket_only() {
         let connection = |family: &str| Connection {
             client: format!("{family}:50000").parse().unwrap(),
             server: format!("{family}:3131").parse().unwrap(),

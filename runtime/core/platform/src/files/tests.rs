@@ -1,7 +1,7 @@
 use super::*;
 use std::io::Write;
 
-/// A folder of a test, which is removed at its end.
+/// A temporary folder, removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -21,7 +21,7 @@ impl Drop for Folder {
 }
 
 #[test]
-fn a_part_of_a_file_is_read_whole_or_not_at_all() {
+fn read_exact_at_fills_buffer_or_fails() {
     let folder = Folder::new("part");
     let path = folder.0.join("file");
     File::create(&path)
@@ -37,7 +37,7 @@ fn a_part_of_a_file_is_read_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_disk_has_free_space_and_a_missing_folder_has_none() {
+fn reports_free_space_unless_folder_is_missing() {
     let folder = Folder::new("space");
     assert!(free_space(&folder.0).unwrap() > 0);
     assert!(free_space(&folder.0.join("missing")).is_err());
@@ -45,7 +45,7 @@ fn a_disk_has_free_space_and_a_missing_folder_has_none() {
 
 #[cfg(unix)]
 #[test]
-fn what_is_made_private_is_for_its_owner_alone() {
+fn private_files_and_folders_are_owner_only() {
     use std::os::unix::fs::PermissionsExt;
     let folder = Folder::new("private");
     let (inner, file) = (folder.0.join("a/b"), folder.0.join("key"));

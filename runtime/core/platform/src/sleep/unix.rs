@@ -1,5 +1,5 @@
-//! The system's own program that inhibits sleep for as long as it runs. It watches this process,
-//! so it ends after a crash too.
+//! Inhibits sleep by running a system utility. The utility watches this process, so it also exits
+//! after a crash.
 
 use super::REASON;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -9,12 +9,12 @@ use std::process::{Child, Command, Stdio};
 #[derive(Debug, Default)]
 pub(super) struct Inhibitor {
     running: Option<Child>,
-    /// How many of the system's programs were tried.
+    /// The number of utilities tried so far.
     tried: usize,
 }
 
 impl Inhibitor {
-    /// Starts the next program, unless one runs. Each ends at once if its desktop is absent.
+    /// Starts the next utility unless one is running. Each exits at once if its desktop is absent.
     pub(super) fn hold(&mut self) {
         let running = self.running.as_mut();
         if running.is_some_and(|child| matches!(child.try_wait(), Ok(None))) {
@@ -34,20 +34,20 @@ impl Inhibitor {
 impl Drop for Inhibitor {
     fn drop(&mut self) {
         if let Some(mut child) = self.running.take() {
-            // Both fail only if it has ended.
+            // Both calls fail only if the child has already exited.
             let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
             let _ = child.wait();
         }
     }
 }
 
-/// The commands to try, in order. GNOME ignores logind's idle inhibitors, and KDE keeps the screen
-/// unlocked for them. logind's sleep inhibitors would block the user's own command too.
+/// The commands to try, in order. GNOME ignores logind's idle inhibitors, and under KDE they
+/// prevent screen locking. logind's sleep inhibitors would also block user-requested sleep.
 fn programs(is_macos: bool) -> Vec<Vec<String>> {
     let me = std::process::id().to_string();
     let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     if is_macos {
-        // After a wake by the network the screen stays off, and only `-s` holds. It needs mains.
+        // Only `-s` works in a dark wake (network wake, screen off), and it needs mains power.
         return vec![owned(&["/usr/bin/caffeinate", "-i", "-s", "-w", &me])];
     }
     let gnome = [
@@ -75,7 +75,7 @@ fn programs(is_macos: bool) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_mac_is_kept_awake_on_battery_and_in_a_dark_wake() {
+    fn mac_stays_awake_on_battery_and_in_dark_wake() {
         let command = super::programs(true).concat().join(" ");
         assert!(command.contains("caffeinate -i -s "), "{command}");
     }

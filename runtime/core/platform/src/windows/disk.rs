@@ -1,4 +1,4 @@
-//! The room on disks.
+//! Free disk space.
 
 use super::{check, wide};
 use std::io;
@@ -9,7 +9,7 @@ use windows_sys::Win32::Storage::FileSystem::GetDiskFreeSpaceExW;
 pub(crate) fn free_space(folder: &Path) -> io::Result<u64> {
     let folder = wide(folder);
     let mut free = 0;
-    // SAFETY: the path ends with a zero, and both outlive the call.
+    // SAFETY: the path is NUL-terminated, and both pointers outlive the call.
     let returned =
         unsafe { GetDiskFreeSpaceExW(folder.as_ptr(), &raw mut free, null_mut(), null_mut()) };
     check(returned).map(|()| free)

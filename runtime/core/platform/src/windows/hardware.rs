@@ -1,4 +1,4 @@
-//! The processor's cores and the display adapters.
+//! CPU cores and display adapters.
 
 use std::ptr::{null, null_mut};
 use windows_sys::Win32::Graphics::Gdi::{DISPLAY_DEVICEW, EnumDisplayDevicesW};
@@ -9,11 +9,11 @@ use windows_sys::Win32::System::SystemInformation::{
 /// The efficiency class of each physical core.
 pub(crate) fn core_classes() -> Vec<u8> {
     let mut length = 0;
-    // SAFETY: without a buffer it only writes the length that it needs.
+    // SAFETY: with a null buffer, the call only writes the required length.
     unsafe { GetLogicalProcessorInformationEx(RelationProcessorCore, null_mut(), &raw mut length) };
     let mut words = vec![0_u64; (length as usize).div_ceil(8)];
     let buffer = words.as_mut_ptr().cast();
-    // SAFETY: the buffer has that length, and the alignment of its records.
+    // SAFETY: the buffer has the required length and is aligned for the records.
     if unsafe { GetLogicalProcessorInformationEx(RelationProcessorCore, buffer, &raw mut length) }
         == 0
     {
@@ -21,7 +21,7 @@ pub(crate) fn core_classes() -> Vec<u8> {
     }
     let bytes = Vec::from_iter(words.into_iter().flat_map(u64::to_le_bytes));
     let (mut rest, mut classes) = (&bytes[..], Vec::new());
-    // A record begins with its kind, its size, flags and the class.
+    // Each record starts with its kind, size, flags and efficiency class.
     while let [_, _, _, _, low, high, _, _, _, class, ..] = *rest
         && let size @ 1.. = usize::from(u16::from_le_bytes([low, high]))
     {
@@ -38,7 +38,7 @@ pub(crate) fn display_vendors() -> Vec<u16> {
             cb: size_of::<DISPLAY_DEVICEW>() as u32,
             ..DISPLAY_DEVICEW::default()
         };
-        // SAFETY: the structure states its own size.
+        // SAFETY: `cb` holds the size of the struct.
         let found = unsafe { EnumDisplayDevicesW(null(), index, &raw mut device, 0) };
         (found != 0).then(|| String::from_utf16_lossy(&device.DeviceID))
     };
@@ -46,5 +46,5 @@ pub(crate) fn display_vendors() -> Vec<u16> {
     (0..OUTPUTS_MAX).map_while(id).filter_map(vendor).collect()
 }
 
-/// Eight cards have fewer.
+/// More outputs than eight GPUs have.
 const OUTPUTS_MAX: u32 = 64;

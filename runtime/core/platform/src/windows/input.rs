@@ -1,4 +1,4 @@
-//! When the user of this session last used a keyboard or a mouse.
+//! Time since the last keyboard or mouse input in this session.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ unsafe extern "system" {
 
 pub(crate) fn since_last() -> Option<Duration> {
     let mut info = LastInput { size: 8, at: 0 };
-    // SAFETY: the structure has the size that it states.
+    // SAFETY: `size` matches the size of the struct.
     super::check(unsafe { GetLastInputInfo(&raw mut info) }).ok()?;
     let millis = GetTickCount().wrapping_sub(info.at);
     Some(Duration::from_millis(millis.into()))

@@ -1,4 +1,4 @@
-//! Job objects: limits of this process, and the end of those that it started.
+//! Job objects, which limit this process and terminate its descendants.
 
 use super::check;
 use std::io;
@@ -12,16 +12,16 @@ use windows_sys::Win32::System::JobObjects::{
 };
 use windows_sys::Win32::System::Threading::{GetCurrentProcess, TerminateProcess};
 
-/// From now on this process starts no other, shows no window if it fails, and has at most so many
-/// bytes of memory, if any are named. Nothing lifts this again.
+/// Irreversibly stops this process from spawning others or showing a crash dialogue, and caps its
+/// memory at `memory` bytes if given.
 ///
-/// The process may be in a job already, as those of the scheduler are. Windows puts it into another
-/// one only if neither limits what it does with windows.
+/// The process may already be in a job, as scheduled tasks are. Windows nests jobs only if neither
+/// sets UI restrictions.
 ///
 /// # Errors
-/// The system's.
+/// Returns any OS error.
 pub fn confine(memory: Option<u64>) -> io::Result<()> {
-    // The job lives as long as its process, also without this handle.
+    // The job outlives this handle and lasts as long as the process.
     let job = new()?;
     let mut limits =
         with_flags(JOB_OBJECT_LIMIT_ACTIVE_PROCESS | JOB_OBJECT_LIMIT_DIE_ON_UNHANDLED_EXCEPTION);
@@ -35,19 +35,19 @@ pub fn confine(memory: Option<u64>) -> io::Result<()> {
     check(unsafe { AssignProcessToJobObject(job.as_raw_handle(), GetCurrentProcess()) })
 }
 
-/// While this lives, Windows ends the processes that this one starts, and those that they start, as
-/// soon as this one is gone: however it ends, and whatever they are doing.
+/// While this guard exists, Windows kills all descendants of this process as soon as it exits, for
+/// whatever reason.
 #[derive(Debug)]
 pub struct Descendants(OwnedHandle);
 
 impl Descendants {
-    /// Holds the processes that are started from now on.
+    /// Covers all processes spawned from now on.
     ///
-    /// They are in the job from their first moment, since this process is. If they were put there,
-    /// one whose parent dies before that would wait for ever for its own start.
+    /// Children inherit the job at creation because this process is in it. If they were assigned
+    /// afterwards, a child whose parent died first would stay suspended forever.
     ///
     /// # Errors
-    /// The system's.
+    /// Returns any OS error.
     pub fn hold() -> io::Result<Self> {
         let job = new()?;
         limit(&job, &with_flags(JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE))?;
@@ -59,8 +59,8 @@ impl Descendants {
 
 impl Drop for Descendants {
     fn drop(&mut self) {
-        // Closing the handle would end this process too, before it has told how it ended. If this
-        // fails, that is what happens.
+        // Clear the limit, or closing the handle would kill this process before it reports its exit
+        // status.
         let _ = limit(&self.0, &with_flags(0));
     }
 }
@@ -72,23 +72,23 @@ fn with_flags(flags: u32) -> JOBOBJECT_EXTENDED_LIMIT_INFORMATION {
 }
 
 fn new() -> io::Result<OwnedHandle> {
-    // SAFETY: the job has no name, and the rights that are usual.
+    // SAFETY: null arguments create an unnamed job with default security.
     let job = unsafe { CreateJobObjectW(null(), null()) };
     if job.is_null() {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: the handle is new, and nobody else closes it.
+    // SAFETY: the handle is new and has no other owner.
     Ok(unsafe { OwnedHandle::from_raw_handle(job) })
 }
 
 fn limit(job: &OwnedHandle, limits: &JOBOBJECT_EXTENDED_LIMIT_INFORMATION) -> io::Result<()> {
     let size = u32::try_from(size_of_val(limits)).unwrap_or(u32::MAX);
     let (class, limits) = (JobObjectExtendedLimitInformation, &raw const *limits);
-    // SAFETY: the structure is the one of this class, and outlives the call.
+    // SAFETY: the struct matches the information class and outlives the call.
     check(unsafe { SetInformationJobObject(job.as_raw_handle(), class, limits.cast(), size) })
 }
 
-/// Ends this process at once, without a report of a fault, which would hold its memory.
+/// Terminates this process immediately, skipping the crash report that would hold its memory.
 pub fn end() -> ! {
     // SAFETY: the call takes no pointers.
     unsafe { TerminateProcess(GetCurrentProcess(), 1) };

@@ -1,4 +1,4 @@
-//! Named pipes between programs of one user.
+//! Named pipes between one user's processes.
 
 use super::rights::{Descriptor, is_own};
 use std::ffi::OsStr;
@@ -10,14 +10,14 @@ use std::path::Path;
 use tokio::net::windows::named_pipe::{NamedPipeServer, ServerOptions};
 use windows_sys::Win32::Security::SECURITY_ATTRIBUTES;
 
-/// `SECURITY_IDENTIFICATION`: who serves the pipe cannot act as the one who asks.
+/// `SECURITY_IDENTIFICATION`: the server cannot impersonate the client.
 const IDENTIFICATION: u32 = 0x1_0000;
 
-/// Makes an instance of a pipe that only this user, the system and administrators can open. The
-/// first one fails if the name is taken.
+/// Creates a pipe instance that only this user, SYSTEM and administrators can open. Creating the
+/// first instance fails if the name is taken.
 ///
 /// # Errors
-/// The system's.
+/// Returns any OS error.
 pub fn create(name: &OsStr, is_first: bool) -> io::Result<NamedPipeServer> {
     let rights = Descriptor::own("")?;
     let mut attributes = SECURITY_ATTRIBUTES {
@@ -27,15 +27,15 @@ pub fn create(name: &OsStr, is_first: bool) -> io::Result<NamedPipeServer> {
     };
     let mut options = ServerOptions::new();
     options.first_pipe_instance(is_first);
-    // SAFETY: the attributes are whole, and outlive the call with what they point to.
+    // SAFETY: the attributes are initialised, and they and the descriptor outlive the call.
     unsafe { options.create_with_security_attributes_raw(name, (&raw mut attributes).cast()) }
 }
 
-/// Opens a pipe that a program of this user, the system or an administrator serves. Another user
-/// may have taken the name of one that is gone, and learns nothing.
+/// Opens a pipe owned by this user, SYSTEM or an administrator. Nothing is sent to another user who
+/// has taken over the name of a closed pipe.
 ///
 /// # Errors
-/// The system's, and [`io::ErrorKind::PermissionDenied`] for a pipe of another user.
+/// [`io::ErrorKind::PermissionDenied`] if another user owns the pipe, or any other OS error.
 pub fn open(name: &Path) -> io::Result<File> {
     let mut options = File::options();
     options.read(true).write(true);
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_pipe_is_found_and_its_name_is_taken_once() {
+    async fn pipe_opens_and_first_instance_is_exclusive() {
         let name = format!(r"\\.\pipe\mesh-platform-{}", std::process::id());
         let first = create(name.as_ref(), true).unwrap();
         assert!(create(name.as_ref(), true).is_err());

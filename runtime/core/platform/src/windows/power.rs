@@ -14,7 +14,7 @@ use windows_sys::Win32::System::Threading::{
 pub(crate) struct Inhibitor(Option<OwnedHandle>);
 
 impl Inhibitor {
-    /// Makes the request, unless it is made.
+    /// Creates the power request unless it already exists.
     pub(crate) fn hold(&mut self) {
         self.0 = self.0.take().or_else(request);
     }
@@ -38,7 +38,7 @@ fn request() -> Option<OwnedHandle> {
             SimpleReasonString: reason.as_mut_ptr(),
         },
     };
-    // SAFETY: the text ends with a zero, and outlives the call, which copies it.
+    // SAFETY: the string is NUL-terminated and outlives the call, which copies it.
     let handle = unsafe { PowerCreateRequest(&raw const context) };
     if handle.is_null() || handle == INVALID_HANDLE_VALUE {
         return None;

@@ -1,4 +1,4 @@
-//! Who may use a file, a folder or a pipe.
+//! Access control for files, folders and pipes.
 
 use super::user::{self, ABOVE, text_of};
 use super::{check, check_code, wide};
@@ -18,20 +18,20 @@ use windows_sys::Win32::Security::{
     PSECURITY_DESCRIPTOR, PSID,
 };
 
-/// A description of rights, which the system allocated.
+/// A security descriptor allocated by the OS.
 #[derive(Debug)]
 pub(super) struct Descriptor(PSECURITY_DESCRIPTOR);
 
 impl Descriptor {
-    /// Everything for this user, the system and administrators, and nothing for others. `inherit`
-    /// are the flags by which a folder hands it on.
+    /// Grants full access to this user, SYSTEM and administrators only. `inherit` holds the
+    /// inheritance flags for a folder.
     pub(super) fn own(inherit: &str) -> io::Result<Self> {
         let own = user::own()?;
         let rights = format!("A;{inherit};FA;;;");
         let text = format!("O:{own}D:P({rights}{own})({rights}SY)({rights}BA)");
         let text = wide(Path::new(&text));
         let mut descriptor = null_mut();
-        // SAFETY: the text ends with a zero, and both outlive the call.
+        // SAFETY: the string is NUL-terminated, and both pointers outlive the call.
         check(unsafe {
             ConvertStringSecurityDescriptorToSecurityDescriptorW(
                 text.as_ptr(),
@@ -50,21 +50,21 @@ impl Descriptor {
 
 impl Drop for Descriptor {
     fn drop(&mut self) {
-        // SAFETY: it was allocated for this value, which is its last use.
+        // SAFETY: this value owns the allocation, and this is its last use.
         unsafe { LocalFree(self.0) };
     }
 }
 
-/// Takes a file or a folder from all others than this user, if they may use it.
+/// Revokes other users' access to a file or folder, if they have any.
 pub(crate) fn make_private(path: &Path) -> io::Result<()> {
     if is_private(path)? {
         return Ok(());
     }
-    // A file has nobody to hand them on to.
+    // Only folders need inheritance flags.
     let inherit = if path.is_dir() { "OICI" } else { "" };
     let rights = Descriptor::own(inherit)?;
     let (mut dacl, mut is_there, mut is_default) = (null_mut(), 0, 0);
-    // SAFETY: the descriptor is whole, and all outlive the call.
+    // SAFETY: the descriptor is valid, and all pointers outlive the call.
     check(unsafe {
         GetSecurityDescriptorDacl(
             rights.as_ptr(),
@@ -74,7 +74,7 @@ pub(crate) fn make_private(path: &Path) -> io::Result<()> {
         )
     })?;
     let name = wide(path);
-    // SAFETY: the path ends with a zero, and the list is a part of the descriptor.
+    // SAFETY: the path is NUL-terminated, and the DACL points into the live descriptor.
     let code = unsafe {
         let what = DACL_SECURITY_INFORMATION | PROTECTED_DACL_SECURITY_INFORMATION;
         let none = null_mut();
@@ -98,11 +98,11 @@ pub(crate) fn make_private(path: &Path) -> io::Result<()> {
     ))
 }
 
-/// Whether nobody but this user, the system and administrators may use a file or a folder.
+/// Whether only this user, SYSTEM and administrators can access a file or folder.
 fn is_private(path: &Path) -> io::Result<bool> {
     let name = wide(path);
     let (mut owner, mut dacl, mut descriptor) = (null_mut(), null_mut(), null_mut());
-    // SAFETY: the path ends with a zero, and all outlive the call.
+    // SAFETY: the path is NUL-terminated, and all pointers outlive the call.
     let code = unsafe {
         GetNamedSecurityInfoW(
             name.as_ptr(),
@@ -117,15 +117,15 @@ fn is_private(path: &Path) -> io::Result<bool> {
     };
     check_code(code)?;
     let _descriptor = Descriptor(descriptor);
-    // SAFETY: both are parts of the descriptor, which is dropped last.
+    // SAFETY: both point into the descriptor, which is dropped last.
     unsafe { Ok(is_trusted(owner)? && is_for_trusted(dacl)?) }
 }
 
-/// Whether a handle's object belongs to this user, the system or administrators. Nobody else can
-/// make one that does.
+/// Whether the handle's object is owned by this user, SYSTEM or administrators. Other users cannot
+/// forge that ownership.
 pub(super) fn is_own(handle: BorrowedHandle<'_>) -> io::Result<bool> {
     let (mut owner, mut descriptor) = (null_mut(), null_mut());
-    // SAFETY: the handle is open, and all outlive the call.
+    // SAFETY: the handle is open, and all pointers outlive the call.
     let code = unsafe {
         GetSecurityInfo(
             handle.as_raw_handle(),
@@ -140,47 +140,47 @@ pub(super) fn is_own(handle: BorrowedHandle<'_>) -> io::Result<bool> {
     };
     check_code(code)?;
     let _descriptor = Descriptor(descriptor);
-    // SAFETY: the owner is a part of the descriptor, which is dropped last.
+    // SAFETY: `owner` points into the descriptor, which is dropped last.
     unsafe { is_trusted(owner) }
 }
 
 /// # Safety
-/// It has to be a whole identifier, or null.
+/// `sid` must be a valid SID or null.
 unsafe fn is_trusted(sid: PSID) -> io::Result<bool> {
     if sid.is_null() {
         return Ok(false);
     }
-    // SAFETY: by the caller's word.
+    // SAFETY: guaranteed by the caller.
     let sid = unsafe { text_of(sid) }?;
     Ok(OWNERS.contains(&&*sid) || ABOVE.contains(&&*sid) || sid == user::own()?)
 }
 
-/// Placeholders for the owner of what is made in a folder, and for that of the object itself.
+/// The placeholder SIDs CREATOR OWNER and OWNER RIGHTS.
 const OWNERS: [&str; 2] = ["S-1-3-0", "S-1-3-4"];
 
 /// # Safety
-/// It has to be a whole list, or null, which lets everybody in.
+/// `dacl` must be a valid ACL or null. A null DACL grants access to everyone.
 unsafe fn is_for_trusted(dacl: *const ACL) -> io::Result<bool> {
     if dacl.is_null() {
         return Ok(false);
     }
-    // SAFETY: by the caller's word.
+    // SAFETY: guaranteed by the caller.
     let count = unsafe { (*dacl).AceCount };
     for index in 0..u32::from(count) {
         let mut entry: *mut c_void = null_mut();
-        // SAFETY: the list is whole, and `entry` outlives the call.
+        // SAFETY: the ACL is valid, and `entry` outlives the call.
         check(unsafe { GetAce(dacl, index, &raw mut entry) })?;
-        // SAFETY: each entry begins with such a head.
+        // SAFETY: every entry starts with an `ACE_HEADER`.
         let kind = unsafe { (*entry.cast::<ACE_HEADER>()).AceType };
         let is_trusted = match kind {
             ALLOWS => {
-                // SAFETY: the kind says that it is one, which ends with the identifier.
+                // SAFETY: the type identifies an `ACCESS_ALLOWED_ACE`, which ends with the SID.
                 let sid = unsafe { &raw mut (*entry.cast::<ACCESS_ALLOWED_ACE>()).SidStart };
-                // SAFETY: the list has whole identifiers.
+                // SAFETY: a valid ACL contains valid SIDs.
                 unsafe { is_trusted(sid.cast()) }?
             }
             DENIES => true,
-            // Entries with conditions are for servers' shares.
+            // Conditional entries are meant for server shares.
             _ => false,
         };
         if !is_trusted {
@@ -201,12 +201,12 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn a_folder_that_others_can_read_is_taken_from_them_and_what_lies_in_it_too() {
+    fn make_private_covers_folder_and_contents() {
         let folder = std::env::temp_dir().join(format!("mesh rights é {}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let file = folder.join("key");
         std::fs::write(&file, "secret").unwrap();
-        // Everybody may read what lies in this folder.
+        // Grant everyone read access to the folder's contents.
         let granted = Command::new("icacls")
             .arg(&folder)
             .args(["/grant", "*S-1-1-0:(OI)(CI)R"])

@@ -1,5 +1,5 @@
-//! The end of the user's session. Windows announces a log-off and a shutdown to programs that have
-//! a window, so this one has a window that nobody sees.
+//! Detects the end of the user's session. Windows reports logoff and shutdown to programs with a
+//! window, so this module creates a hidden one.
 
 use std::io;
 use std::ptr::{null, null_mut};
@@ -15,13 +15,13 @@ use windows_sys::w;
 
 static ENDED: Notify = Notify::const_new();
 static BEGIN: Once = Once::new();
-/// How long the system waits for a program: the usual value of its setting `HungAppTimeout`.
+/// How long Windows waits for a program to exit: the default `HungAppTimeout`.
 pub const GRACE: Duration = Duration::from_secs(5);
 
-/// Listens from now on.
+/// Starts listening for the end of the session.
 ///
 /// # Errors
-/// The system's, if there is no thread for it.
+/// Fails if the thread cannot be spawned.
 pub fn watch() -> io::Result<()> {
     let mut started = Ok(());
     BEGIN.call_once(|| {
@@ -31,12 +31,12 @@ pub fn watch() -> io::Result<()> {
     started
 }
 
-/// Waits until the session ends. The process is ended [`GRACE`] later.
+/// Waits until the session ends. The process is killed [`GRACE`] later.
 pub async fn ended() {
     ENDED.notified().await;
 }
 
-/// Without a window, as on a computer without a desktop, nothing is announced.
+/// Runs the message loop. If no window can be created, as without a desktop, nothing is reported.
 fn run() {
     let class = WNDCLASSW {
         lpfnWndProc: Some(on_message),
@@ -44,7 +44,7 @@ fn run() {
         ..WNDCLASSW::default()
     };
     let (none, name) = (null_mut(), w!("mesh-node"));
-    // SAFETY: the texts are constants, and the class outlives the call.
+    // SAFETY: the strings are constants, and the class outlives the call.
     let window = unsafe {
         RegisterClassW(&raw const class);
         CreateWindowExW(0, name, name, 0, 0, 0, 0, 0, none, none, none, null())
@@ -64,9 +64,9 @@ unsafe extern "system" fn on_message(
 ) -> LRESULT {
     if message == WM_ENDSESSION && detail != 0 {
         ENDED.notify_one();
-        // The system may end the process as soon as this returns. It has ended by itself before.
+        // Windows may kill the process once this returns, so block while it shuts down.
         std::thread::sleep(GRACE);
     }
-    // SAFETY: it is given what the system gave.
+    // SAFETY: the arguments are forwarded unchanged from the OS.
     unsafe { DefWindowProcW(window, message, detail, more) }
 }

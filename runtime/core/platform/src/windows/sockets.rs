@@ -1,4 +1,4 @@
-//! The processes that the computer's connections belong to.
+//! Maps TCP connections to their owning processes.
 
 use super::check_code;
 use super::user::{self, ABOVE};
@@ -26,8 +26,8 @@ pub(crate) fn is_own(connection: &Connection) -> bool {
     is_own().unwrap_or(false)
 }
 
-/// The process of the client's end. Only loopback has both ends in the list, and there the ports
-/// tell them apart.
+/// The process that owns the client's socket. Only loopback connections have both ends in the
+/// table, and the ports distinguish them.
 fn owner_in<T: Row>(rows: &[T], connection: &Connection) -> Option<u32> {
     let ports = (connection.client.port(), connection.server.port());
     let mut rows = rows.iter().filter(|row| row.ports() == ports);
@@ -37,14 +37,14 @@ fn owner_in<T: Row>(rows: &[T], connection: &Connection) -> Option<u32> {
     }
 }
 
-/// One connection.
+/// A row of the TCP table.
 trait Row: Copy + Default {
-    /// The local port and the other one.
+    /// The local and remote ports.
     fn ports(&self) -> (u16, u16);
     fn process(&self) -> u32;
 }
 
-/// The lower half of the field has the port, in the order of the network.
+/// Extracts the port from the low 16 bits, which are in network byte order.
 fn port(field: u32) -> u16 {
     let [high, low, _, _] = field.to_le_bytes();
     u16::from_be_bytes([high, low])
@@ -70,13 +70,13 @@ impl Row for MIB_TCP6ROW_OWNER_PID {
     }
 }
 
-/// All connections of a family of addresses.
+/// All connections of an address family.
 fn rows<T: Row>(family: u16) -> io::Result<Vec<T>> {
-    // A list that grows in between asks for more room again.
+    // Retry with a larger buffer if the table grows between calls.
     let mut size = 64 << 10;
     for _ in 0..TRIES {
         let mut table = vec![0_u32; size as usize / 4 + 1];
-        // SAFETY: the buffer has at least the size that the call is told.
+        // SAFETY: the buffer is at least `size` bytes long.
         let code = unsafe {
             GetExtendedTcpTable(
                 table.as_mut_ptr().cast(),
@@ -91,15 +91,15 @@ fn rows<T: Row>(family: u16) -> io::Result<Vec<T>> {
             continue;
         }
         check_code(code)?;
-        // The number of rows, then the rows.
+        // The row count is followed by the rows.
         let (count, rows) = (table[0] as usize, &table[1..]);
         let count = count.min(size_of_val(rows) / size_of::<T>());
-        // SAFETY: so many rows fit into the buffer, whose numbers are aligned as theirs are.
+        // SAFETY: `count` rows fit in the buffer, and the read needs no alignment.
         let row = |index: usize| unsafe { rows.as_ptr().cast::<T>().add(index).read_unaligned() };
         return Ok((0..count).map(row).collect());
     }
     Err(io::ErrorKind::OutOfMemory.into())
 }
 
-/// Each try has the room that the last one lacked.
+/// Maximum attempts. Each uses the buffer size that the previous one requested.
 const TRIES: usize = 8;

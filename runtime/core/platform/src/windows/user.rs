@@ -1,4 +1,4 @@
-//! Users, by the security identifiers that Windows knows them by.
+//! Identifies Windows users by security identifier (SID).
 
 use super::check;
 use std::io;
@@ -11,26 +11,26 @@ use windows_sys::Win32::System::Threading::{
     GetCurrentProcess, OpenProcess, OpenProcessToken, PROCESS_QUERY_LIMITED_INFORMATION,
 };
 
-/// The system and administrators, who may do everything anyway.
+/// SYSTEM and Administrators, which have full access anyway.
 pub(super) const ABOVE: [&str; 2] = ["S-1-5-18", "S-1-5-32-544"];
 
-/// The user of this process.
+/// The SID of this process's user.
 ///
 /// # Errors
-/// The system's.
+/// Returns any OS error.
 pub fn own() -> io::Result<String> {
-    // SAFETY: the call takes nothing and returns a constant.
+    // SAFETY: the call takes no arguments and returns a constant.
     of(unsafe { GetCurrentProcess() })
 }
 
-/// The user of another process. The system shows only to administrators those of others.
+/// The SID of another process's user. Only administrators can query other users' processes.
 pub(super) fn of_process(id: u32) -> io::Result<String> {
     // SAFETY: the call takes no pointers.
     let process = unsafe { OpenProcess(PROCESS_QUERY_LIMITED_INFORMATION, 0, id) };
     if process.is_null() {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: the handle is new, and nobody else closes it.
+    // SAFETY: the handle is new and has no other owner.
     let process = unsafe { OwnedHandle::from_raw_handle(process) };
     of(process.as_raw_handle())
 }
@@ -39,13 +39,13 @@ fn of(process: HANDLE) -> io::Result<String> {
     let mut token = null_mut();
     // SAFETY: the process is open, and `token` outlives the call.
     check(unsafe { OpenProcessToken(process, TOKEN_QUERY, &raw mut token) })?;
-    // SAFETY: the handle is new, and nobody else closes it.
+    // SAFETY: the handle is new and has no other owner.
     let token = unsafe { OwnedHandle::from_raw_handle(token) };
-    // The structure and the identifier that it points to, which has at most 68 bytes.
+    // Space for `TOKEN_USER` and its SID, which is at most 68 bytes.
     let mut user = [0_u64; 16];
     let size = u32::try_from(size_of_val(&user)).unwrap_or(u32::MAX);
     let mut length = 0;
-    // SAFETY: the buffer is as large as the call is told, and aligned for the structure.
+    // SAFETY: the buffer is `size` bytes long and aligned for the struct.
     let returned = unsafe {
         let user = user.as_mut_ptr().cast();
         GetTokenInformation(
@@ -57,22 +57,22 @@ fn of(process: HANDLE) -> io::Result<String> {
         )
     };
     check(returned)?;
-    // SAFETY: the call has filled in the structure, which lies at the buffer's beginning.
+    // SAFETY: the call initialised the struct at the start of the buffer.
     let sid = unsafe { (*user.as_ptr().cast::<TOKEN_USER>()).User.Sid };
-    // SAFETY: the identifier lies in the buffer.
+    // SAFETY: the SID points into the buffer.
     unsafe { text_of(sid) }
 }
 
-/// An identifier as text.
+/// Formats a SID as a string.
 ///
 /// # Safety
-/// It has to be a whole one.
+/// `sid` must be a valid SID.
 pub(super) unsafe fn text_of(sid: PSID) -> io::Result<String> {
     let mut text = null_mut();
-    // SAFETY: by the caller's word, and `text` outlives the call.
+    // SAFETY: the caller guarantees `sid`, and `text` outlives the call.
     check(unsafe { ConvertSidToStringSidW(sid, &raw mut text) })?;
     let mut characters = Vec::new();
-    // SAFETY: the text ends with a zero, and is freed once, after its last use.
+    // SAFETY: the string is NUL-terminated and is freed once, after its last use.
     unsafe {
         let mut at = text;
         while *at != 0 {
