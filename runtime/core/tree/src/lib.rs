@@ -1,4 +1,4 @@
-//! The supervision tree: what a node consists of, in the order in which it starts.
+//! The supervision tree: a node's actors in start order.
 //!
 //! ```text
 //! node
@@ -23,14 +23,13 @@
 //!                 if its owner names relays of Nostr: RelaySignaler and its client
 //! ```
 //!
-//! Both worlds build their actors here. Children
-//! stop in the reverse order.
+//! Production and the simulator both build their actors here. Children stop in reverse order.
 
 use kernel::{Child, Ctx, DynMachine, Erased};
 use messages::catalog_publisher::{self, Machine};
 use messages::{Address, DeviceId, Seed, app, exchange, gossip_store, inference_worker, roster};
 
-/// Builds the machine of a seed. The world builds drivers and application actors itself.
+/// Builds the machine for a seed. The runtime builds drivers and application actors itself.
 #[must_use]
 pub fn build(seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
     fn erased(machine: impl kernel::Machine) -> Box<dyn DynMachine> {
@@ -64,44 +63,44 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
     })
 }
 
-/// What one node consists of.
+/// The configuration of a node's supervision tree.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// One network each.
+    /// One seed per network.
     pub networks: Vec<roster::Seed>,
-    /// One device each.
+    /// One seed per device.
     pub workers: Vec<inference_worker::Seed>,
-    /// What it publishes of its program and its machine.
+    /// The software and hardware details that the node publishes.
     pub machine: Machine,
-    /// Whether it has a control socket and a monitor.
+    /// Whether to run the control socket and monitor.
     pub control: bool,
     /// The address of the hub, if the node has a library of model files.
     pub library_hub: Option<String>,
-    /// Whether it can download models.
+    /// Whether the node can download models.
     pub downloads: bool,
-    /// Whether it can split its models over two computers.
+    /// Whether the node can split its models across two computers.
     pub splits: bool,
-    /// Whether members can ask it to compute a stage.
+    /// Whether members can ask the node to compute a stage.
     pub stages: bool,
-    /// Whether it has a steward.
+    /// Whether to run the steward.
     pub steward: bool,
-    /// Whether it has the actor for access.
+    /// Whether to run the access actor.
     pub access: bool,
-    /// Whether it has a waker, a locator and their driver.
+    /// Whether to run the waker, the locator and their driver.
     pub lan: bool,
-    /// Its application actors, and the handle if it has one.
+    /// The application actors, including the handle if there is one.
     pub apps: Vec<app::Seed>,
 }
 
 impl Plan {
-    /// The static children, in the order in which they start.
+    /// The static children in start order.
     #[must_use]
     pub fn children(&self) -> Vec<Child> {
         let mut children = vec![
             Child::driver(Address::Store),
             Child::new(Address::Observer, Seed::Observer),
             Child::driver(Address::Transport),
-            // The router tells the gateway the models in its first step.
+            // Must precede the router, which sends it the model list in its first step.
             Child::driver(Address::Gateway),
             Child::new(Address::Router, Seed::Router),
             Child::driver(Address::LendingStore),
@@ -192,7 +191,7 @@ fn app_children(apps: &[app::Seed]) -> impl Iterator<Item = Child> {
     exchange.into_iter().chain(apps)
 }
 
-/// A network's static children, for a network that a running node joins too.
+/// A network's static children. Also used when a running node joins a network.
 #[must_use]
 pub fn network_children(
     mut seed: roster::Seed,
@@ -213,7 +212,7 @@ pub fn network_children(
         shares: true,
     });
     [
-        // The roster tells it the members when it is ready.
+        // The roster sends it the member list once ready.
         Child::new(Address::GossipStore(network), records),
         Child::new(Address::Publisher(network), publisher),
         Child::new(Address::Roster(network), Seed::Roster(seed)),
