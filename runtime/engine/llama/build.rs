@@ -1,5 +1,5 @@
-//! Compiles our kernels, whisper.cpp, and the calls for chat and MTP that llama.cpp's bindings
-//! lack. Checks the shaders for Vulkan.
+//! Compiles our kernels, whisper.cpp, and the chat and MTP shims missing from llama.cpp's bindings.
+//! Also checks the Vulkan shaders.
 
 #[cfg(feature = "llama")]
 #[path = "build/kernels.rs"]
@@ -23,12 +23,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// llama.cpp silently leaves out the shaders that `glslc` cannot compile.
+/// llama.cpp silently skips shaders that `glslc` cannot compile.
 #[cfg(feature = "gpu")]
 mod shaders {
     use std::path::Path;
 
-    /// The definitions by which its build records what `glslc` can do.
+    /// The CMake variables that record which features `glslc` supports.
     const FEATURES: [(&str, &str); 4] = [
         ("COOPMAT", "cooperative matrices"),
         ("COOPMAT2", "NVIDIA's cooperative matrices"),
@@ -60,8 +60,8 @@ mod shaders {
     }
 }
 
-/// A program has room for one ggml, and the bindings of whisper.cpp bring their own. So only their
-/// source of whisper.cpp itself is compiled, against the ggml of llama.cpp and all its back ends.
+/// A binary can link only one ggml, and the whisper.cpp bindings bundle their own. So compile only
+/// their whisper.cpp source, against llama.cpp's ggml and all its backends.
 #[cfg(feature = "llama")]
 #[expect(
     clippy::disallowed_methods,
@@ -78,7 +78,7 @@ mod whisper {
         cc::Build::new()
             .cpp(true)
             .std("c++17")
-            // It computes spectra, and weighs the whole vocabulary for each token.
+            // It computes spectrograms and scores the whole vocabulary for every token.
             .opt_level(3)
             .debug(false)
             .warnings(false)
@@ -92,7 +92,7 @@ mod whisper {
         Ok(())
     }
 
-    /// Cargo fetches the crate that the lock file pins, and says where it is.
+    /// Locates the source of the crate version pinned in the lock file, fetching it if needed.
     fn source() -> Result<PathBuf, Box<dyn Error>> {
         let answer = Command::new(env::var("CARGO")?)
             .args([
@@ -128,7 +128,7 @@ mod chat {
         cc::Build::new()
             .cpp(true)
             .std("c++17")
-            // This code runs once for each request, and everybody who builds a node compiles it.
+            // This code runs only once per request, so favour compile time.
             .opt_level(1)
             .debug(false)
             .warnings(false)
@@ -145,7 +145,7 @@ mod chat {
         Ok(source.ok_or("CMake names no source of llama.cpp")?.into())
     }
 
-    /// Where CMake has built llama.cpp.
+    /// llama.cpp's CMake build directory.
     pub(super) fn build_folder() -> Result<PathBuf, Box<dyn Error>> {
         // The variable is OUT/lib/cmake.
         let packages = PathBuf::from(env::var("DEP_LLAMA_GGML_CMAKE_DIR")?);
@@ -153,7 +153,7 @@ mod chat {
         Ok(out.ok_or("no folder of llama.cpp")?.join("build"))
     }
 
-    /// A variable of llama.cpp's build.
+    /// Reads a variable from llama.cpp's CMake cache.
     pub(super) fn cached(name: &str) -> Result<Option<String>, Box<dyn Error>> {
         let notes = fs::read_to_string(build_folder()?.join("CMakeCache.txt"))?;
         let prefix = format!("{name}:");

@@ -1,8 +1,8 @@
-//! Builds ggml's CPU back end for this processor, with our kernels.
+//! Builds ggml's CPU backend for the host CPU, with our kernels.
 //!
-//! Only variables and flags can configure the bindings' build of llama.cpp, and a dependency can
-//! set neither. So this crate builds that one library again, and links all of it. It then defines
-//! every symbol of the bindings' copy, and the linker never loads that copy.
+//! The bindings' llama.cpp build is configured only through variables and flags, which a dependency
+//! cannot set. So this crate rebuilds that one library and links the whole archive. It defines
+//! every symbol in the bindings' copy, so the linker never loads that copy.
 #![expect(
     clippy::disallowed_methods,
     reason = "Cargo configures a build script through its environment"
@@ -13,7 +13,7 @@ use std::error::Error;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::{env, fs, io};
 
-/// Rust's target features, and ggml's options for them.
+/// Maps Rust target features to ggml options.
 const INSTRUCTIONS: [(&str, &str); 11] = [
     ("sse4.2", "GGML_SSE42"),
     ("avx", "GGML_AVX"),
@@ -35,7 +35,7 @@ pub(super) fn compile() -> Result<(), Box<dyn Error>> {
     if !is_on("BUILD_SHARED_LIBS")? {
         compile_back_end()?;
     } else if !is_on("MESH_KERNELS")? {
-        // A shared library cannot be replaced. tools/llama/unity.cmake adds the kernels to those.
+        // A shared library cannot be overridden. tools/llama/unity.cmake adds the kernels there.
         println!(
             "cargo::warning=This build lacks mesh-node's CPU kernels, because llama.cpp is built \
              as shared libraries. Link it statically, or run `make package` in a clone."
@@ -53,7 +53,7 @@ pub(super) fn compile() -> Result<(), Box<dyn Error>> {
 }
 
 fn compile_back_end() -> Result<(), Box<dyn Error>> {
-    // CMake would keep the options, and the source folder, of an earlier run.
+    // Otherwise CMake reuses the options and source directory of an earlier run.
     let _ = fs::remove_file(env::var("OUT_DIR")? + "/build/CMakeCache.txt");
     let mut config = cmake::Config::new("kernels");
     config.define("LLAMA", source()?);
@@ -76,7 +76,7 @@ fn compile_back_end() -> Result<(), Box<dyn Error>> {
     } else {
         config.define("GGML_NATIVE", "ON");
     }
-    // The bindings take ggml's options from the environment too.
+    // The bindings also read ggml's options from the environment.
     let options = INSTRUCTIONS.map(|(_, option)| option).into_iter();
     for name in options.chain(["GGML_CPU_ARM_ARCH", "GGML_CPU_REPACK"]) {
         println!("cargo::rerun-if-env-changed={name}");
@@ -84,7 +84,7 @@ fn compile_back_end() -> Result<(), Box<dyn Error>> {
             config.define(name, value);
         }
     }
-    // For MSVC, the cmake crate replaces the flags of the profile.
+    // On MSVC, the cmake crate overrides the profile's flags.
     if env::var("CARGO_CFG_TARGET_ENV")? == "msvc" {
         config.cflag("/O2 /DNDEBUG").cxxflag("/O2 /DNDEBUG");
     }
@@ -94,7 +94,7 @@ fn compile_back_end() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Why the program has to run on other processors than this one, if it does.
+/// The reason not to tune for the host CPU, if any.
 fn why_not_native() -> Result<Option<&'static str>, env::VarError> {
     let flags = env::var("CARGO_ENCODED_RUSTFLAGS")?;
     let mut flags = flags.rsplit('\u{1f}');
@@ -110,7 +110,7 @@ fn why_not_native() -> Result<Option<&'static str>, env::VarError> {
     })
 }
 
-/// Changes with the kernels' source, so that a node times edited kernels again.
+/// Hashes the kernel sources, so that a node benchmarks modified kernels again.
 fn digest() -> io::Result<u64> {
     let entries = fs::read_dir("kernels")?.map(|entry| Ok(entry?.path()));
     let mut files = entries.collect::<io::Result<Vec<_>>>()?;

@@ -1,4 +1,4 @@
-//! Compares what [`Cache`] counts with what llama.cpp allocates, for each kind of layer.
+//! Checks the [`Cache`] size estimates against llama.cpp's allocations for each layer type.
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
 use super::llama::backend;
@@ -17,15 +17,15 @@ thread_local! {
 
 unsafe extern "C" fn on_log(level: sys::ggml_log_level, text: *const c_char, data: *mut c_void) {
     LOG.with_borrow_mut(|log| log.push_str(&native::string(text)));
-    // SAFETY: these are the arguments that llama.cpp has given.
+    // SAFETY: the arguments are forwarded unchanged from llama.cpp.
     unsafe { native::on_log(level, text, data) };
 }
 
-/// Nothing is computed, so the weights may be anything.
+/// Leaves weights uninitialised, since nothing is computed.
 const unsafe extern "C" fn leave_as_is(_: *mut sys::ggml_tensor, _: *mut c_void) {}
 
-/// The keys of a narrow model with twelve layers. `more` has further ones, as `key=value`; a value
-/// with commas has an entry for each layer, and is repeated until it has.
+/// GGUF metadata for a narrow twelve-layer model. `more` adds `key=value` pairs. A comma-separated
+/// value is a per-layer list, repeated to cover all layers.
 fn keys(architecture: &str, more: &str) -> Forge {
     let usual = "block_count=12 vocab_size=64 context_length=32768 embedding_length=256 \
                  feed_forward_length=32 attention.head_count=4 attention.head_count_kv=2";
@@ -60,10 +60,10 @@ fn counted(forge: &Forge) -> Cache {
     read_header(&file[..], file.len() as u64).unwrap().cache
 }
 
-/// The cells of a context, its sequences, the type of its cache, and its snapshots.
+/// Context parameters: cells, sequences, cache type and snapshots.
 type Context = (u32, Sequences, CacheType, u32);
 
-/// The MiB of all caches and states of each context, as llama.cpp's log states them.
+/// Total cache and state size in MiB for each context, parsed from llama.cpp's log.
 fn allocated(mut forge: Forge, contexts: &[Context]) -> Vec<f64> {
     let home = Home::new("allocations");
     let path = home.0.join("keys.gguf");
@@ -79,7 +79,7 @@ fn allocated(mut forge: Forge, contexts: &[Context]) -> Vec<f64> {
         let (no_alloc, ctx) = (true, ptr::null_mut());
         let keys = sys::gguf_init_from_file(path.as_ptr(), sys::gguf_init_params { no_alloc, ctx });
         assert!(!keys.is_null());
-        // Without a file, llama.cpp cannot skip the weights of MTP layers. They get no cache.
+        // Without a file, llama.cpp cannot skip MTP layer weights. These layers get no cache.
         let params = sys::llama_model_params {
             load_mtp: true,
             ..sys::llama_model_default_params()
@@ -118,7 +118,7 @@ fn allocated(mut forge: Forge, contexts: &[Context]) -> Vec<f64> {
     }
 }
 
-/// Architectures with their keys.
+/// The architectures to test, with their extra metadata.
 fn models() -> Vec<(&'static str, String)> {
     let delta = "ssm.conv_kernel=4 ssm.inner_size=512 ssm.state_size=64 ssm.time_step_rank=8 \
                  ssm.group_count=4";
@@ -176,7 +176,7 @@ fn models() -> Vec<(&'static str, String)> {
 }
 
 #[test]
-fn caches_are_counted_as_llama_cpp_allocates_them() {
+fn cache_estimates_match_llama_cpp_allocations() {
     let exact = Sequences {
         count: 2,
         is_unified: false,
@@ -208,7 +208,7 @@ fn caches_are_counted_as_llama_cpp_allocates_them() {
                 .with(*kind, *snapshots)
                 .bytes((*cells).into(), *sequences);
             let ours = ours as f64 / f64::from(1 << 20);
-            // The log has two decimals, for up to two buffers.
+            // The log rounds to two decimals, for each of up to two buffers.
             assert!(
                 real > 0.0 && (ours - real).abs() <= 0.011,
                 "{architecture} {more}, {cells} cells, {sequences:?}: {ours} MiB, not {real}"
@@ -218,7 +218,7 @@ fn caches_are_counted_as_llama_cpp_allocates_them() {
 }
 
 #[test]
-fn qwen_3_5_has_a_cache_in_every_fourth_layer() {
+fn qwen_3_5_has_kv_cache_in_every_fourth_layer() {
     let of_4b = "block_count=32 attention.head_count=16 attention.head_count_kv=4 \
                  attention.key_length=256 attention.value_length=256 ssm.conv_kernel=4 \
                  ssm.inner_size=4096 ssm.state_size=128 ssm.group_count=16";

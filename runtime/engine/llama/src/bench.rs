@@ -1,4 +1,4 @@
-//! Measures a model: what it predicts for a fixed text, and how fast it reads and writes.
+//! Benchmarks a model: its predictions for a fixed text, and its prefill and decode speed.
 
 use super::heartbeat::{Heartbeat, now};
 use super::kernels::Chosen;
@@ -11,17 +11,17 @@ use models::ipc::protocol::{FromChild, ModelSetup, Placed, Setup};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A chat's question, and a long conversation. Each with the time after which a slow computer
-/// stops reading, and measures at the length that it has reached.
+/// Context lengths for a short chat and a long conversation, each with a time limit. At the limit,
+/// prefill stops and decode is measured at the length reached.
 const CONTEXTS: [(usize, Duration); 2] = [
     (512, Duration::from_secs(20)),
     (8_192, Duration::from_secs(90)),
 ];
-/// The tokens of an answer, and the time after which fewer will do.
+/// Tokens to decode, and the time limit for doing so.
 const ANSWER: (usize, Duration) = (32, Duration::from_secs(10));
-/// A vocabulary of single letters makes a longer text than a slow processor should read.
+/// With a character-level vocabulary, the full text would be too long for a slow CPU.
 const TEXT_TOKENS_MAX: usize = 128;
-/// Long enough that a GPU computes it as it does a prompt.
+/// Long enough for a GPU to use its prefill kernels.
 const TEXT: &str = "A river begins as rain on a hillside. The water gathers in small streams, the \
     streams join, and by the time they reach the valley they are strong enough to turn a mill. \
     People have always built their towns beside rivers, because a river gives them water to \
@@ -54,7 +54,7 @@ pub(super) fn run(
         if bench.llama.placed.layers > 0 {
             model::warm_up(&mut bench.llama, 0)?;
         }
-        // This also reads the weights from the disk, which no speed should include.
+        // This also pages in the weights, which must not count towards the timings.
         let predictions = bench.predictions()?;
         let memory = native::memory_of(&setup.gpus);
         let placed = kernels.report(Placed {
@@ -87,7 +87,7 @@ impl Bench<'_> {
         wide(self.llama.placed.room.context)
     }
 
-    /// Adds tokens to the only sequence. The last one gets logits.
+    /// Appends tokens to the single sequence, requesting logits for the last one.
     fn read(&mut self, tokens: &[i32]) -> Result<(), String> {
         let (first, begin) = (self.llama.length(0), now());
         let places = tokens.iter().enumerate().map(|(at, token)| Place {
@@ -101,7 +101,7 @@ impl Bench<'_> {
         read.map_err(|fault| fault.to_string())
     }
 
-    /// GPUs have other code for a prompt than for one token, so this uses both.
+    /// Exercises both prefill and decode, since GPUs use different kernels for them.
     fn predictions(&mut self) -> Result<Vec<Prediction>, String> {
         let mut tokens = self.vocabulary.tokenize_whole(TEXT);
         tokens.truncate(self.context().min(TEXT_TOKENS_MAX));
@@ -138,7 +138,7 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// Tokens a second, as a prompt in the batches that a node would take, or one at a time.
+    /// Measures tokens per second for prefill, in a node's usual batch sizes, or for decode.
     fn time(&mut self, (count, most): (usize, Duration), is_prompt: bool) -> Result<f32, String> {
         let (begin, mut done) = (now(), 0);
         while done < count && (done == 0 || begin.elapsed() < most) {
@@ -148,7 +148,7 @@ impl Bench<'_> {
             } else {
                 1
             };
-            // A text that repeats would use few of a mixture's experts.
+            // Repetitive text would activate only a few experts of an MoE model.
             let (first, all) = (self.llama.length(0), self.vocabulary.count().unsigned_abs());
             let token = |at| (narrow(at).wrapping_mul(0x9e37_79b9) % all).cast_signed();
             self.read(&Vec::from_iter((first..first + batch).map(token)))?;

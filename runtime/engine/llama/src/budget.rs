@@ -1,26 +1,26 @@
-//! Closes a model's reasoning when it has used up its tokens. Pure.
+//! Ends a model's reasoning when its token budget is exhausted. Pure.
 //!
-//! The closing tokens are part of the answer like drawn ones, so any provider can resume after or
-//! among them.
+//! The forced closing tokens are part of the response like sampled ones, so any provider can resume
+//! during or after them.
 
 use messages::reasoning::Section;
 use std::collections::VecDeque;
 
-/// The reasoning budget of one answer.
+/// The reasoning budget of one response.
 #[derive(Clone, Debug)]
 pub(super) struct Budget {
     left: u32,
     section: Section,
-    /// The bytes that the last character lacks.
+    /// Bytes still missing from the last UTF-8 character.
     missing: u32,
-    /// The tokens that come next, whatever the model would draw.
+    /// Tokens to emit next instead of sampling.
     forced: VecDeque<i32>,
-    /// How often the reasoning has been closed.
+    /// How many times the reasoning has been force-closed.
     pub(super) closed: u8,
 }
 
 impl Budget {
-    /// `thinks`: the prompt has opened the reasoning.
+    /// `thinks` is true if the prompt already opened the reasoning section.
     pub(super) const fn new(tokens: u32, thinks: bool) -> Self {
         Self {
             left: tokens,
@@ -34,7 +34,7 @@ impl Budget {
         }
     }
 
-    /// Adds a token, with the text that the client gets for it.
+    /// Records a token and its client-visible text.
     pub(super) fn take(&mut self, token: i32, text: &[u8]) {
         if self.forced.pop_front() != Some(token) {
             self.forced.clear();
@@ -51,25 +51,25 @@ impl Budget {
         }
     }
 
-    /// Whether the reasoning has to be closed now.
+    /// Whether the reasoning must be closed now.
     pub(super) fn is_spent(&self) -> bool {
         let is_between = self.section == Section::Reasoning(0) && self.missing == 0;
         self.left == 0 && is_between && self.forced.is_empty() && self.closed < CLOSED_MAX
     }
 
-    /// Makes these tokens the next ones.
+    /// Queues the closing tokens.
     pub(super) fn close(&mut self, tokens: impl IntoIterator<Item = i32>) {
         self.forced.extend(tokens);
         self.closed += 1;
     }
 
-    /// The next token, if the model has no choice.
+    /// The next forced token, if any.
     pub(super) fn forced(&self) -> Option<i32> {
         self.forced.front().copied()
     }
 }
 
-/// A model with channels may begin to reason again once. After that, closing has no effect.
+/// A model with channels may reopen its reasoning once. After that, closing has no effect.
 const CLOSED_MAX: u8 = 2;
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
     use super::Budget;
 
     #[test]
-    fn only_reasoning_counts_and_no_character_is_cut() {
+    fn counts_only_reasoning_and_never_splits_characters() {
         let mut budget = Budget::new(2, false);
         let texts: [&[u8]; 5] = [b"\n", b"<think>", b"a", b"\xE2\x82", b"\xAC"];
         for text in texts {

@@ -1,8 +1,8 @@
-//! Extracts tool calls from an answer when the model writes them in its own format. Pure.
+//! Extracts tool calls written in a model's native format from its response. Pure.
 //!
-//! Outside of the engine a call stands between the marks of [`messages::tools`]. Text that may be a
-//! call is held back, from its first mark until the end of the answer, because llama.cpp parses an
-//! answer as a whole.
+//! Outside the engine, calls are delimited by the markers in [`messages::tools`]. A possible call
+//! is buffered from its first marker to the end of the response, because llama.cpp parses only
+//! whole responses.
 
 use super::preview::Preview;
 use super::reader::find;
@@ -13,21 +13,21 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// The format in which a model calls tools.
+/// A model's tool call format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(super) struct Form {
-    /// Whether it is the general format, which every model is told to use.
+    /// Whether this is the generic format, which any model can be prompted to use.
     pub(super) is_general: bool,
-    /// Whether the template leaves it to the text of messages to call, in the general format.
+    /// Whether the template expects calls in the message text, in the generic format.
     #[serde(default)]
     pub(super) is_written: bool,
-    /// Whether calls are JSON with nothing around it, which needs no parsing here.
+    /// Whether calls are bare JSON, which needs no parsing here.
     pub(super) is_bare: bool,
-    /// The number of open objects where arguments begin; absent if arguments are not JSON.
+    /// Object nesting depth at which the arguments start, or `None` if they are not JSON.
     pub(super) depth: Option<u32>,
-    /// The texts that begin a call.
+    /// Markers that start a call.
     pub(super) starts: Vec<String>,
-    /// The names of special tokens that are part of calls.
+    /// Names of the special tokens used in calls.
     pub(super) names: Vec<String>,
 }
 
@@ -35,30 +35,30 @@ pub(super) struct Form {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Call {
     pub(super) name: String,
-    /// JSON, or the beginning of it.
+    /// JSON, possibly truncated.
     pub(super) arguments: String,
 }
 
-/// The parser of one answer.
+/// Tool call parser for one response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calls {
     pub(super) form: Form,
-    /// The tools that may be called, in the format of OpenAI's API.
+    /// The available tools, in OpenAI API format.
     pub(super) tools: Vec<Value>,
     names: BTreeSet<String>,
-    /// Whether an answer may have several calls.
+    /// Whether a response may contain several calls.
     pub(super) several: bool,
-    /// The bytes that are held back, and whether the client would see them.
+    /// Buffered bytes, each flagged if it is visible to the client.
     held: Vec<(u8, bool)>,
-    /// Whether a call seems to have begun.
+    /// Whether a call appears to have started.
     pub(super) begun: bool,
-    /// Whether the text that is held back names a tool.
+    /// Whether the buffered text names a tool.
     named: bool,
     scan: Scan,
     pub(super) preview: Preview,
 }
 
-/// The position of a scan in the JSON of calls.
+/// State of the JSON scanner.
 #[derive(Clone, Debug, Default)]
 struct Scan {
     /// The number of bytes read.
@@ -67,16 +67,16 @@ struct Scan {
     depth: u32,
     in_text: bool,
     escaped: bool,
-    /// Where the last arguments began or ended.
+    /// Offset at which arguments last started or ended.
     mark: usize,
-    /// Whether the position is within arguments.
+    /// Whether the scanner is inside arguments.
     inside: bool,
 }
 
-/// The effect of a token on the arguments of calls.
+/// An argument boundary crossed by a token.
 #[derive(Debug, PartialEq)]
 pub(super) enum Arguments {
-    /// They begin, with this text; the tool is absent if no tool of this name is offered.
+    /// Arguments start, with the tool (`None` if unknown) and their text so far.
     Begin(Option<Value>, String),
     End,
 }
@@ -94,7 +94,7 @@ impl Calls {
         }
     }
 
-    /// Begins a message that is a call and has this header.
+    /// Starts a tool call message with this header.
     pub(super) fn begin(&mut self, header: &[u8]) {
         if !self.begun {
             self.held = header.iter().map(|byte| (*byte, false)).collect();
@@ -102,8 +102,8 @@ impl Calls {
         }
     }
 
-    /// Takes the next token of the answer itself: the bytes that it adds to the text, and its name
-    /// if it is a special token. Returns the text for the client.
+    /// Feeds the next non-reasoning token: its text bytes, and its name if it is a special token.
+    /// Returns the text to send to the client.
     pub(super) fn text(&mut self, bytes: &[u8], name: Option<&[u8]>) -> Vec<u8> {
         let is_seen = name.is_none() || !bytes.is_empty();
         let new = name.unwrap_or(bytes).iter();
@@ -124,12 +124,12 @@ impl Calls {
         seen(self.held.drain(..keep))
     }
 
-    /// Whether a call has been held back for so long that its client should get a preview.
+    /// Whether enough of a call is buffered to stream a preview to the client.
     pub(super) const fn is_long(&self) -> bool {
         self.begun && self.held.len() >= messages::tools::STREAMED_FROM
     }
 
-    /// Releases text that turns out not to be a call: a call names its tool near its beginning.
+    /// Flushes the buffer as plain text if no tool name appears near its start.
     fn check(&mut self) -> Vec<u8> {
         if self.named || self.held.len() < NAMED_WITHIN {
             return Vec::new();
@@ -145,7 +145,7 @@ impl Calls {
         }
     }
 
-    /// The effect of the last token on arguments in JSON.
+    /// Detects whether the last token started or ended JSON arguments.
     pub(super) fn arguments(&mut self) -> Option<Arguments> {
         let depth = self.form.depth.filter(|_| self.begun)?;
         let before = self.scan.clone();
@@ -166,7 +166,7 @@ impl Calls {
         }
     }
 
-    /// Whether a tool's name that begins so may continue with this text, or end if there is none.
+    /// Whether the tool name prefix `begun` may continue with `more`, or end if that is `None`.
     pub(super) fn may_name(&self, begun: &[u8], more: Option<&[u8]>) -> bool {
         let text = [begun, more.unwrap_or(b" ")].concat();
         self.names.iter().any(|name| {
@@ -175,8 +175,7 @@ impl Calls {
         })
     }
 
-    /// Takes the text that was held back: the model's own text, and the part that the client would
-    /// see.
+    /// Drains the buffer, returning the raw text and its client-visible part.
     pub(super) fn rest(&mut self) -> (String, Vec<u8>) {
         let own = self.text_between(0, self.held.len());
         (own, seen(self.held.drain(..)))
@@ -187,7 +186,7 @@ impl Calls {
         String::from_utf8_lossy(&text).into_owned()
     }
 
-    /// The last tool that a text names.
+    /// The last tool named in `text`.
     pub(super) fn tool_in(&self, text: &str) -> Option<&str> {
         let is_apart = |at: usize, name: &str| {
             let beside = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '-');
@@ -203,8 +202,7 @@ impl Calls {
         named.max_by_key(last).map(String::as_str)
     }
 
-    /// Finds calls with JSON arguments in the text that was held back: llama.cpp finds none if a
-    /// mark is wrong.
+    /// Fallback search for calls with JSON arguments, as llama.cpp finds none if a marker is wrong.
     pub(super) fn look_for(&self, text: &str) -> Vec<Call> {
         let Some(depth) = self.form.depth else {
             return Vec::new();
@@ -232,7 +230,7 @@ impl Calls {
 }
 
 impl Scan {
-    /// Takes the next byte. Arguments begin at this depth. Returns whether they begin or end.
+    /// Consumes a byte. Returns true if arguments, nested at depth `arguments`, start or end here.
     const fn take(&mut self, byte: u8, arguments: u32) -> bool {
         let was_inside = self.inside;
         self.read += 1;
@@ -259,18 +257,18 @@ impl Scan {
     }
 }
 
-/// Writes calls in the format that nodes exchange, and leaves out incomplete ones. `is_whole`: the
-/// model has ended its answer.
+/// Serialises calls in the wire format, skipping incomplete ones. `is_whole` is true if the model
+/// finished its response.
 pub(super) fn written(calls: &[Call], is_whole: bool) -> String {
     let mut text = String::new();
     for call in calls {
         let name = Value::from(call.name.as_str());
-        // llama.cpp leaves out the end of arguments if the model forgot their last mark.
+        // llama.cpp omits the closing brace if the model forgot the final marker.
         let ends: &[&str] = if is_whole { &["", "}"] } else { &[""] };
         let closed = ends.iter().map(|end| format!("{}{end}", call.arguments));
         let is_json = |text: &String| serde_json::from_str::<IgnoredAny>(text).is_ok();
         if let Some(arguments) = closed.into_iter().find(is_json) {
-            // Writing to a string does not fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(
                 text,
                 "\n{CALL_OPEN}\n{{\"name\": {name}, \"arguments\": {arguments}}}\n{CALL_CLOSE}"
@@ -285,8 +283,7 @@ fn seen(bytes: impl Iterator<Item = (u8, bool)>) -> Vec<u8> {
     seen.map(|(byte, _)| byte).collect()
 }
 
-/// The tool's name is within this many bytes of a call's beginning: some calls have an id before
-/// it.
+/// A tool name must appear within this many bytes of a call's start. An id may precede it.
 const NAMED_WITHIN: usize = 512;
 
 #[cfg(test)]
@@ -303,8 +300,7 @@ mod tests {
         Calls::new(form, tools.to_vec(), true)
     }
 
-    /// Returns the text for the client, and the text that was held back. Tokens in brackets are
-    /// special.
+    /// Returns the client's text and the buffered text. Tokens in brackets are special.
     fn read(calls: &mut Calls, tokens: &[&str]) -> (String, String) {
         let mut text = Vec::new();
         for token in tokens {
@@ -318,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_held_back_from_its_first_mark_on() {
+    fn buffers_call_from_first_marker() {
         let mut special = calls(&["[CALLS]"]);
         let (text, held) = read(&mut special, &["I ", "look.", "[CALLS]", "get", "{}"]);
         assert_eq!((text.as_str(), held.as_str()), ("I look.", "get{}"));
@@ -333,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_tool_is_text_after_all() {
+    fn flushes_buffer_as_text_without_tool_name() {
         let mut calls = calls(&["<function"]);
         let long = "x".repeat(NAMED_WITHIN);
         let (text, held) = read(&mut calls, &["a <function f() {", &long, " b"]);
@@ -344,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_names_a_tool_that_there_is() {
+    fn header_accepts_only_known_tool_names() {
         let calls = calls(&[]);
         for (begun, more, expected) in [
             ("", Some("g"), true),
@@ -363,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_with_json_are_found_in_any_form() {
+    fn finds_json_calls_in_any_format() {
         let arguments = "{\"a\": \"{get{}}\"}";
         let other = "[TOOL_CALLS]other[ARGS]{\"get\": {}}functions.get:0<|x|>";
         let within = "[TOOL_CALLS][{\"name\": \"get\", \"arguments\": ";
@@ -388,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_known_when_arguments_begin_and_end() {
+    fn detects_argument_boundaries() {
         let mut calls = calls(&["[CALLS]"]);
         calls.form.depth = Some(0);
         let write = Some(serde_json::json!({ "name": "write_file" }));
@@ -410,13 +406,13 @@ mod tests {
             calls.text(text.as_bytes(), special);
             assert_eq!(calls.arguments(), expected, "{token}");
         }
-        // Invalid UTF-8 changes its length when it is converted to text.
+        // Lossy conversion changes the length of invalid UTF-8.
         calls.text(&[0x80; 2_000], None);
         assert_eq!(calls.arguments(), None);
     }
 
     #[test]
-    fn only_whole_calls_are_written() {
+    fn writes_only_complete_calls() {
         let call = |arguments: &str| Call {
             name: "a\"b".to_owned(),
             arguments: arguments.to_owned(),

@@ -1,11 +1,11 @@
-//! Chat templates: llama.cpp's chat code renders them, in a process of its own.
+//! Renders chat templates with llama.cpp's chat code, in a separate process.
 //!
-//! A chat template is a program by the model's author, and llama.cpp bounds neither its time nor
-//! its memory. So templates run in a process beside the engine, the worker. A worker that takes too
-//! much is killed, and the next question starts another: that costs one request. The engine's own
-//! process cannot start programs once it is confined, so a third process, the keeper, stands
-//! between the two. There are two such chains: one renders prompts in parallel to the computations,
-//! the other answers short questions that the engine waits for.
+//! A chat template is a program written by the model's author, and llama.cpp limits neither its
+//! time nor its memory. Templates therefore run in a separate worker process. A worker that exceeds
+//! its limits is killed, which fails one request, and the next query starts a new one. The
+//! sandboxed engine cannot spawn processes, so an intermediate keeper process does that. There are
+//! two such chains: one renders prompts concurrently with inference, and the other handles short
+//! queries that block the engine.
 
 use super::calls::{Call, Calls, Form};
 use super::{native, sandbox};
@@ -22,30 +22,30 @@ use std::process::{Child, Command};
 use std::sync::mpsc::{channel, sync_channel};
 use std::time::Duration;
 
-/// The connection to the chat code.
+/// A connection to the template process.
 #[derive(Debug)]
 pub(super) struct Chat(Pipes);
 
-/// A question to the chat code.
+/// A query for the template process.
 #[derive(Debug, Serialize)]
 pub(super) struct Question<'a> {
     template: &'a str,
-    /// The tokens that begin and end a text.
+    /// The BOS and EOS tokens.
     begin: &'a str,
     end: &'a str,
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     time: u64,
-    /// If it has no messages, only the template is read.
+    /// With no messages, the template is only parsed.
     #[serde(flatten)]
     dialogue: &'a Dialogue,
-    /// The model's answer, in which calls are to be found.
+    /// The model output to search for tool calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     answer: Option<&'a str>,
-    /// Whether the model has ended that answer.
+    /// Whether the model finished that output.
     is_whole: bool,
 }
 
-/// The answer to a question: the part that it asks for, or an error.
+/// The reply to a query: the requested fields, or an error.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Answer {
@@ -53,27 +53,27 @@ pub(super) struct Answer {
     takes_too_much: bool,
     error: Option<String>,
     prompt: String,
-    /// Whether the template left the text of a message out.
+    /// Whether the template dropped a message's text.
     lacks_text: bool,
     thoughts: Option<Thoughts>,
-    /// The format in which the model calls tools; nothing if it was not trained to.
+    /// The model's native tool call format, if it has one.
     form: Option<Form>,
     reads_thoughts: bool,
     calls: Vec<Call>,
 }
 
-/// Why a question has no answer.
+/// Why a query failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ChatError {
-    /// The worker was killed.
+    /// The worker exceeded its time or memory limit and was killed.
     #[error("it takes too much time or memory")]
     TooMuch,
-    /// The message of the template or of llama.cpp, which may contain what a user wrote.
+    /// An error from the template or llama.cpp. It may contain user text.
     #[error("{0}")]
     Failed(String),
 }
 
-/// A way to ask.
+/// A callback that runs a query.
 pub(super) type Ask<'a> = &'a dyn Fn(&Question<'_>) -> Result<Answer, ChatError>;
 
 impl Chat {
@@ -81,7 +81,7 @@ impl Chat {
         Ok(Self(start(KEEPER, is_unconfined)?.1))
     }
 
-    /// The chat code in a thread, for tests.
+    /// Runs the chat code in a thread, for tests.
     #[cfg(test)]
     pub(super) fn within() -> Self {
         let (ours, theirs) = Pipes::pair().unwrap();
@@ -89,18 +89,18 @@ impl Chat {
         Self(ours)
     }
 
-    /// Asks, and waits for the answer.
+    /// Sends a query and waits for the reply.
     pub(super) fn ask(&self, question: &Question<'_>) -> Result<Answer, ChatError> {
         let time = match question.dialogue.tools.is_empty() {
             true => TIME_MAX,
             false => TIME_MAX_WITH_TOOLS,
         };
         let failed = |error: serde_json::Error| ChatError::Failed(error.to_string());
-        // The time limit of the answer in milliseconds is before the question.
+        // The query is prefixed with its timeout in milliseconds.
         let mut text = time.to_le_bytes().to_vec();
         serde_json::to_writer(&mut text, question).map_err(failed)?;
         let answer = exchange(&self.0, &text).unwrap_or_else(|why| {
-            // No question can be answered any more: the node restarts the engine.
+            // No further query can succeed. Exit so that the node restarts the engine.
             sandbox::log(&format!("the process for chat templates is gone: {why}"));
             sandbox::end()
         });
@@ -113,33 +113,34 @@ impl Chat {
     }
 }
 
-/// The chat template of a model.
+/// A model's chat template.
 #[derive(Debug)]
 pub(super) struct Template {
     pub(super) source: String,
-    /// The names of the tokens that begin and end a text.
+    /// The names of the BOS and EOS tokens.
     edges: (String, String),
-    /// The marks around the model's thoughts.
+    /// The markers around the model's reasoning.
     pub(super) thoughts: Option<Thoughts>,
-    /// The format in which the model calls tools; nothing if it was not trained to.
+    /// The model's native tool call format, if it has one.
     pub(super) calls: Option<Form>,
-    /// Whether it has a place of its own for the thoughts before a message.
+    /// Whether the template has a separate field for a message's reasoning.
     pub(super) reads_thoughts: bool,
-    /// Whether the model has no template: it continues a transcript.
+    /// Whether the model has no template and continues a plain transcript instead.
     pub(super) is_transcript: bool,
 }
 
-/// The marks around a model's thoughts.
+/// The markers around a model's reasoning.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Thoughts {
     pub(super) open: String,
     pub(super) close: String,
-    /// Other texts that end thoughts and belong to the answer itself: the first mark of a call.
+    /// Other markers that end reasoning but belong to the response, such as a call's opening
+    /// marker.
     pub(super) others: Vec<String>,
 }
 
 impl Template {
-    /// Reads a template; without one, the model continues a plain transcript.
+    /// Parses a template, falling back to a plain transcript if there is none.
     pub(super) fn new(
         source: Option<&str>,
         edges: (String, String),
@@ -156,8 +157,7 @@ impl Template {
         };
         let read = chat.ask(&template.about(&Dialogue::default(), Wall(0)));
         let read = read.map_err(|error| {
-            // The last line contains the error; the lines before it describe what llama.cpp was
-            // doing.
+            // The last line holds the error. Earlier lines are llama.cpp's context.
             let why = error.to_string();
             let why = why.lines().last().unwrap_or_default();
             format!("the chat template cannot be read: {why}")
@@ -167,8 +167,8 @@ impl Template {
         Ok(template)
     }
 
-    /// The prompt of a conversation, which ends where the assistant's message begins, and whether
-    /// the text of a message is missing in it.
+    /// Renders the prompt up to the start of the assistant's message. Also returns whether a
+    /// message's text was dropped.
     pub(super) fn render(
         &self,
         dialogue: &Dialogue,
@@ -179,8 +179,8 @@ impl Template {
         Ok((answer.prompt, answer.lacks_text))
     }
 
-    /// The calls in an answer, which is the model's own text with the names of its special tokens.
-    /// `is_whole`: the model has ended it.
+    /// Parses tool calls from raw model output, which includes special token names. `is_whole` is
+    /// true if the model finished it.
     pub(super) fn calls_in(
         &self,
         answer: &str,
@@ -188,7 +188,7 @@ impl Template {
         calls: &Calls,
         chat: &Chat,
     ) -> Vec<Call> {
-        // llama.cpp parses each tool that it is given, which takes a while for many.
+        // Pass only the tools mentioned, because llama.cpp is slow to parse many.
         let name = |tool: &Value| tool["function"]["name"].as_str().map(str::to_owned);
         let is_named = |tool: &&Value| name(tool).is_some_and(|name| answer.contains(&name));
         let tools: Vec<Value> = calls.tools.iter().filter(is_named).cloned().collect();
@@ -218,8 +218,8 @@ impl Template {
     }
 }
 
-/// The error for the client. llama.cpp's own message could reveal what a user wrote; the sentence
-/// that the template raises comes from the model.
+/// The error shown to the client. llama.cpp's own message could leak user text, so only messages
+/// raised by the model's template are included.
 pub(super) fn complaint(error: &ChatError) -> String {
     match error {
         ChatError::TooMuch => format!("the model's chat template failed: {error}"),
@@ -230,12 +230,12 @@ pub(super) fn complaint(error: &ChatError) -> String {
     }
 }
 
-/// Whether this argument names one of the chat's processes.
+/// Whether this argument selects the keeper or worker process.
 pub(super) fn is_part(argument: &str) -> bool {
     [KEEPER, WORKER].contains(&argument)
 }
 
-/// Runs one of the chat's processes.
+/// Runs the keeper or worker process.
 pub(super) fn run(part: &str, pipes: Pipes) -> Result<(), String> {
     match part {
         KEEPER => keep(&pipes),
@@ -243,14 +243,14 @@ pub(super) fn run(part: &str, pipes: Pipes) -> Result<(), String> {
     }
 }
 
-/// Answers the engine's questions through a worker, until the engine closes the connection.
+/// Forwards the engine's queries to a worker until the engine disconnects.
 fn keep(pipes: &Pipes) -> Result<(), String> {
     sandbox::follow_parent()?;
     let mut worker = None;
     while let Some(question) = receive(pipes, BYTES_MAX)? {
         let answer = by_worker(&mut worker, &question).unwrap_or_else(|why| {
             sandbox::log(&format!("a chat template failed: {why}"));
-            // The worker's question ends with it.
+            // Dropping the worker kills it and aborts its query.
             worker = None;
             let answer = serde_json::json!({ "takes_too_much": true });
             answer.to_string().into_bytes()
@@ -260,7 +260,7 @@ fn keep(pipes: &Pipes) -> Result<(), String> {
     Ok(())
 }
 
-/// Asks a worker, and starts one if there is none.
+/// Sends a query to the worker, starting one if needed.
 fn by_worker(worker: &mut Option<Worker>, question: &[u8]) -> Result<Vec<u8>, String> {
     let worker = match worker {
         Some(worker) => worker,
@@ -276,7 +276,7 @@ fn by_worker(worker: &mut Option<Worker>, question: &[u8]) -> Result<Vec<u8>, St
     std::thread::scope(|scope| {
         scope.spawn(|| sender.send(exchange(pipes, question)));
         answer.recv_timeout(limit).unwrap_or_else(|_| {
-            // Its end wakes the thread.
+            // Killing the process unblocks the thread.
             let _ = process.kill();
             Err("it takes too much time".to_owned())
         })
@@ -292,7 +292,7 @@ struct Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // This fails only if the process has ended.
+        // This fails only if the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -307,7 +307,7 @@ fn work(pipes: Pipes) -> Result<(), String> {
     sandbox::limit_memory(MEMORY_MAX)?;
     let Pipes { input, output } = pipes;
     let (sender, questions) = sync_channel(1);
-    // If the parent goes away, a template that never ends must not stay.
+    // Exit when the parent does, even if a template is stuck in a loop.
     super::thread("questions", move || {
         while let Ok(Some(question)) = receive(&input, BYTES_MAX)
             && sender.send(question).is_ok()
@@ -323,7 +323,7 @@ fn work(pipes: Pipes) -> Result<(), String> {
     Ok(())
 }
 
-/// Answers until the connection is closed.
+/// Handles queries until the connection closes.
 #[cfg(test)]
 fn answer_all(pipes: &Pipes) -> Result<(), String> {
     while let Some(question) = receive(pipes, BYTES_MAX)? {
@@ -332,16 +332,16 @@ fn answer_all(pipes: &Pipes) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether this process was started for an engine without a sandbox.
+/// Whether this process was started for an unsandboxed engine.
 fn is_unconfined() -> bool {
     std::env::args().any(|argument| argument == UNCONFINED)
 }
 
-/// Starts this program as one of the chat's processes. Returns the other end of its pipes too.
+/// Spawns this executable as the keeper or worker. Returns it with our end of its pipes.
 fn start(part: &str, is_unconfined: bool) -> Result<(Child, Pipes), String> {
     let (ours, theirs) = Pipes::pair().map_err(|error| error.to_string())?;
     let program = match cfg!(target_os = "linux") {
-        // This path works even if the file was replaced since.
+        // This path works even if the binary has been replaced.
         true => PathBuf::from("/proc/self/exe"),
         false => std::env::current_exe().map_err(|error| error.to_string())?,
     };
@@ -370,26 +370,25 @@ fn send(mut output: impl Write, text: &[u8]) -> Result<(), String> {
     output.write_all(&frame).map_err(|error| error.to_string())
 }
 
-/// The text before the sentence of a template's own exception.
+/// The prefix of an exception raised by a template.
 const RAISED: &str = "Jinja Exception: ";
-/// The template for a model that has none.
+/// Fallback template for models without one.
 const TRANSCRIPT: &str = "{% for message in messages %}{{ message.role }}: \
     {{ message.content }}\n{% endfor %}assistant:";
-/// The process that stands between the engine and the worker.
+/// The intermediate process between the engine and the worker.
 const KEEPER: &str = "chat-keeper";
 /// The process that runs templates.
 const WORKER: &str = "chat-worker";
-/// The argument of both, before their name, where the user has turned the sandbox off.
+/// Passed before the process name if the user has disabled the sandbox.
 const UNCONFINED: &str = "unconfined";
-/// The longest prompt is 960 KiB. JSON takes six bytes for some characters, and marks enclose
-/// names.
+/// The longest prompt is 960 KiB, plus six-byte JSON escapes and markers around names.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Milliseconds: a hundred times what the longest chat takes, for a machine under load.
+/// Timeout in milliseconds: 100 times what the longest chat takes, to allow for load.
 const TIME_MAX: u32 = 5_000;
-/// Some templates look at all messages for each call in them. A chat that takes longer than this is
-/// rendered without tools of its own, and the client waits for both attempts.
+/// Some templates scan all messages for every tool call. A chat that exceeds this is rendered again
+/// without native tools, and the client waits for both attempts.
 const TIME_MAX_WITH_TOOLS: u32 = 2_000;
-/// The longest chat takes a tenth of this.
+/// Ten times what the longest chat needs.
 const MEMORY_MAX: u64 = 1024 * 1024 * 1024;
 
 #[cfg(test)]
@@ -401,7 +400,7 @@ mod tests {
         Template::new(source, ("<s>".to_owned(), "</s>".to_owned()), chat)
     }
 
-    /// The prompt of these messages, with these variables.
+    /// Renders `messages` with the given template variables.
     fn render(
         source: &str,
         messages: &[(&'static str, &str)],
@@ -421,19 +420,19 @@ mod tests {
     }
 
     #[test]
-    fn a_template_is_rendered_as_the_models_own_tools_do() {
+    fn rendering_matches_reference_behaviour() {
         let trims = "{{ bos_token }}{% for m in messages %}\n  {% if m.role == 'user' %}\n\
             [{{ m.content.strip() }}]{% endif %}\n{% endfor %}{{ eos_token }}";
-        // The time is that of the job.
+        // The time comes from the job.
         let time = "{{ strftime_now('%A, %d %B %Y %H:%M') }}|{{ strftime_now(\"%F\") }}|\
             {{ date_string }}|{{ strftime_now is defined }}";
-        // Marks for training have no effect.
+        // Training markers have no effect.
         let training = "a\n{%- generation -%}\n {{ messages[0].content }} {% endgeneration %}b";
-        // Instructions go to the user where a template takes none.
+        // System messages become user messages if the template rejects them.
         let no_system = "{% for m in messages %}{% if m.role == 'system' %}\
             {{ raise_exception('no system') }}{% endif %}[{{ m.role }}:{{ m.content }}]\
             {% endfor %}";
-        // As K2 Horizon: what the model thought may be nothing, but must be said.
+        // As in K2 Horizon, the reasoning may be empty but must be defined.
         let thinks = "{% for m in messages %}{% if m.role == 'assistant' and \
             m.reasoning_content is not defined %}{{ raise_exception('no thoughts') }}{% endif %}\
             [{{ m.content }}]{% endfor %}";
@@ -474,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_refuses_or_fails_is_an_error_without_user_text() {
+    fn template_errors_do_not_leak_user_text() {
         let user = [("user", "secret")];
         let fault = |source| render(source, &user, json!({})).unwrap_err();
         let raised = fault("{{ raise_exception('roles must alternate') }}");
@@ -487,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_is_told_what_the_request_sets() {
+    fn passes_request_variables_to_template() {
         let source = "{{ enable_thinking }}|{{ reasoning_effort }}|{{ other is defined }}\
             {% if reasoning_effort is defined and reasoning_effort not in ['low', 'high'] %}\
             {{ raise_exception('no such effort') }}{% endif %}\
@@ -496,7 +495,7 @@ mod tests {
         assert_eq!(render(json!({})).unwrap(), "True||False");
         let low = json!({ "enable_thinking": false, "reasoning_effort": "low", "other": 1 });
         assert_eq!(render(low).unwrap(), "False|low|True");
-        // An unknown effort counts as none: many clients always send one.
+        // An unknown effort is ignored, since many clients always send one.
         let medium = json!({ "enable_thinking": false, "reasoning_effort": "medium" });
         assert_eq!(render(medium).unwrap(), "False||False");
         let bad = render(json!({ "other": "bad" })).unwrap_err();
@@ -504,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_known_what_stands_around_thoughts() {
+    fn detects_reasoning_markers() {
         let source = "{% for m in messages %}<|{{ m.role }}|>{% if m.role == 'assistant' %}<think>\
                       {{ m.reasoning_content or '' }}</think>{% endif %}{{ m.content }}<|end|>\
                       {% endfor %}{% if add_generation_prompt %}<|assistant|><think>{% endif %}";

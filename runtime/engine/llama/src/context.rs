@@ -1,5 +1,5 @@
-//! A context of llama.cpp, owned through the C API. The bindings hide the pointer of theirs, which
-//! MTP heads and the pictures of split models need.
+//! An owned llama.cpp context, using the C API directly. The bindings hide the context pointer,
+//! which MTP heads and image input for split models need.
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
 use super::llama::{Fault, Place, signed, wide};
@@ -12,36 +12,36 @@ use llama_cpp_sys_2 as sys;
 use std::num::NonZeroU32;
 use std::ptr::{self, NonNull};
 
-/// The pointer is valid until this is dropped, which is all that most calls need. It is not `Sync`,
-/// because llama.cpp changes a context even when it is only read.
+/// The pointer is valid until drop, which is all that most calls require. Not `Sync`, because
+/// llama.cpp mutates a context even on reads.
 #[derive(Debug)]
 pub(super) struct Context {
     pointer: NonNull<sys::llama_context>,
-    /// The rows of a batch that may have logits.
+    /// Maximum number of rows with logits per batch.
     outputs: usize,
     _pool: Option<Pool>,
 }
 
-// SAFETY: a context is not bound to the thread that made it.
+// SAFETY: a context is not tied to the thread that created it.
 unsafe impl Send for Context {}
 
 impl Context {
-    /// `None` if it does not fit in memory.
+    /// Returns `None` if the context does not fit in memory.
     pub(super) fn new(model: &'static LlamaModel, params: LlamaContextParams) -> Option<Self> {
         // SAFETY: there is no other context.
         unsafe { Self::beside(model, params, None) }
     }
 
-    /// The same for an MTP head, which reads its model's context.
+    /// Like `new`, for an MTP head that reads its model's context.
     ///
     /// # Safety
-    /// It must not compute after `other` is dropped.
+    /// The new context must not compute after `other` is dropped.
     pub(super) unsafe fn beside(
         model: &'static LlamaModel,
         params: LlamaContextParams,
         other: Option<&Self>,
     ) -> Option<Self> {
-        // SAFETY: the wrapper has this one field, and the compiler checks that it has its size.
+        // SAFETY: this is the wrapper's only field, and the compiler checks that the sizes match.
         let mut params: sys::llama_context_params = unsafe { std::mem::transmute(params) };
         params.ctx_other = other.map_or(ptr::null_mut(), |it| it.pointer.as_ptr());
         // SAFETY: the model wraps this pointer, and lives as long as the process.
@@ -49,7 +49,7 @@ impl Context {
         let pointer = NonNull::new(super::pages::sparsely(make))?;
         let pool = Pool::new(params.n_threads.max(params.n_threads_batch));
         if let Some(pool) = &pool {
-            // SAFETY: `drop` frees the context before its fields go.
+            // SAFETY: `drop` frees the context before the pool is dropped.
             unsafe { pool.attach(pointer) };
         }
         Some(Self {
@@ -68,13 +68,13 @@ impl Context {
         unsafe { sys::llama_n_ctx(self.pointer.as_ptr()) }
     }
 
-    /// The most tokens of one call.
+    /// Maximum tokens per decode call.
     pub(super) fn batch(&self) -> u32 {
         // SAFETY: the context is alive.
         unsafe { sys::llama_n_batch(self.pointer.as_ptr()) }
     }
 
-    /// The most tokens that are computed together.
+    /// Maximum tokens computed in one micro-batch.
     pub(super) fn micro_batch(&self) -> u32 {
         // SAFETY: the context is alive.
         unsafe { sys::llama_n_ubatch(self.pointer.as_ptr()) }
@@ -86,8 +86,8 @@ impl Context {
         unsafe { sys::llama_synchronize(self.pointer.as_ptr()) }
     }
 
-    /// Reads tokens into their sequences. It returns when a GPU has finished too, so that its
-    /// caller can tell how long a batch takes.
+    /// Decodes a batch of tokens into their sequences. Waits for the GPU, so that the caller can
+    /// time the batch.
     pub(super) fn decode(&mut self, places: impl IntoIterator<Item = Place>) -> Result<(), Fault> {
         let columns = |it: Place| {
             (
@@ -116,13 +116,13 @@ impl Context {
             seq_id: sequences.as_mut_ptr(),
             logits: wanted.as_mut_ptr(),
         };
-        // SAFETY: each array has an entry for each token, and outlives the call.
+        // SAFETY: each array has one entry per token and outlives the call.
         let code = unsafe { sys::llama_decode(self.pointer.as_ptr(), batch) };
         self.synchronize();
         outcome(code, "the model's computation failed")
     }
 
-    /// Reads a picture into a sequence that ends before this position.
+    /// Evaluates an image and appends it to a sequence at `position`.
     pub(super) fn look(
         &mut self,
         (picture, projector): (&MtmdInputChunks, &mut MtmdContext),
@@ -146,9 +146,9 @@ impl Context {
         outcome(code, "a picture could not be read")
     }
 
-    /// The logits of a row of the last batch; none if they were not wanted.
+    /// The logits for a row of the last batch. Empty if they were not requested.
     pub(super) fn logits(&self, row: usize) -> &[f32] {
-        // SAFETY: a row has one for each token of the vocabulary. They stay until the next
+        // SAFETY: a row has one logit per vocabulary token. It stays valid until the next
         // computation, which borrows the context mutably.
         unsafe {
             let vocabulary =
@@ -161,10 +161,10 @@ impl Context {
         }
     }
 
-    /// The embedding or the scores of the first sequence; none if the model does not pool.
+    /// The first sequence's embedding or rank scores. Empty if the model does not pool.
     pub(super) fn pooled(&self) -> &[f32] {
         let context = self.pointer.as_ptr();
-        // SAFETY: llama.h gives these lengths. The numbers stay as logits do.
+        // SAFETY: llama.h documents these lengths. The values live as long as logits do.
         unsafe {
             let model = sys::llama_get_model(context);
             let count = match sys::llama_pooling_type(context) {
@@ -180,34 +180,34 @@ impl Context {
         unsafe { sys::llama_get_memory(self.pointer.as_ptr()) }
     }
 
-    /// Removes a sequence from a position on. Returns whether the model can do that.
+    /// Removes positions `from` onwards. Returns false if the model does not support that.
     pub(super) fn truncate(&mut self, slot: usize, from: usize) -> bool {
-        // SAFETY: the memory is this context's.
+        // SAFETY: the memory belongs to this context.
         unsafe { sys::llama_memory_seq_rm(self.memory(), signed(slot), signed(from), -1) }
     }
 
     pub(super) fn clear(&mut self, slot: usize) {
-        // SAFETY: the memory is this context's. Removing a whole sequence always succeeds.
+        // SAFETY: the memory belongs to this context. Removing a whole sequence always succeeds.
         unsafe { sys::llama_memory_seq_rm(self.memory(), signed(slot), -1, -1) };
     }
 
     /// Shares the first `count` positions of a sequence with another one.
     pub(super) fn copy(&mut self, from: usize, to: usize, count: usize) {
-        // SAFETY: the memory is this context's.
+        // SAFETY: the memory belongs to this context.
         unsafe {
             sys::llama_memory_seq_cp(self.memory(), signed(from), signed(to), 0, signed(count))
         }
     }
 
-    /// -1 if the sequence is empty.
+    /// Returns -1 if the sequence is empty.
     pub(super) fn first_position(&self, slot: usize) -> i32 {
-        // SAFETY: the memory is this context's.
+        // SAFETY: the memory belongs to this context.
         unsafe { sys::llama_memory_seq_pos_min(self.memory(), signed(slot)) }
     }
 
-    /// -1 if the sequence is empty.
+    /// Returns -1 if the sequence is empty.
     pub(super) fn last_position(&self, slot: usize) -> i32 {
-        // SAFETY: the memory is this context's.
+        // SAFETY: the memory belongs to this context.
         unsafe { sys::llama_memory_seq_pos_max(self.memory(), signed(slot)) }
     }
 
@@ -221,7 +221,7 @@ impl Context {
     pub(super) fn state(&self, slot: usize, flags: LlamaStateSeqFlags) -> Option<Vec<u8>> {
         let mut state = vec![0; self.state_bytes(slot, flags)];
         let (to, room) = (state.as_mut_ptr(), state.len());
-        // SAFETY: it writes at most so many bytes.
+        // SAFETY: it writes at most `room` bytes.
         let written = unsafe {
             sys::llama_state_seq_get_data_ext(
                 self.pointer.as_ptr(),
@@ -234,7 +234,7 @@ impl Context {
         (written > 0 && written == room).then_some(state)
     }
 
-    /// Gives a sequence a state of the same model. Returns whether it fits.
+    /// Restores a sequence from a state saved with the same model. Returns true on success.
     pub(super) fn set_state(
         &mut self,
         slot: usize,
@@ -242,9 +242,9 @@ impl Context {
         state: &[u8],
     ) -> bool {
         let (from, bytes) = (state.as_ptr(), state.len());
-        // SAFETY: llama.cpp checks each size in it against the slice and against its own cache.
-        // What comes from the disk is authenticated, and `state_layout.rs` has checked what comes
-        // from another computer.
+        // SAFETY: llama.cpp checks every size in the state against the slice and its own cache.
+        // States from disk are authenticated, and `state_layout.rs` validates those from other
+        // computers.
         unsafe {
             sys::llama_state_seq_set_data_ext(
                 self.pointer.as_ptr(),
@@ -264,17 +264,17 @@ impl Drop for Context {
     }
 }
 
-/// The same parameters with logits for at most so many rows of a batch, or for all with 0.
-/// llama.cpp reserves a vocabulary's worth of memory for each, and aborts if a batch wants more.
+/// Limits the rows with logits per batch; 0 means all. llama.cpp reserves one vocabulary-sized
+/// buffer per row, and aborts if a batch requests more.
 pub(super) fn with_outputs(params: LlamaContextParams, outputs: u32) -> LlamaContextParams {
-    // SAFETY: the wrapper has this one field, and the compiler checks that it has its size.
+    // SAFETY: this is the wrapper's only field, and the compiler checks that the sizes match.
     let mut raw: sys::llama_context_params = unsafe { std::mem::transmute(params) };
     raw.n_outputs_max = outputs;
     // SAFETY: as above.
     unsafe { std::mem::transmute::<sys::llama_context_params, LlamaContextParams>(raw) }
 }
 
-/// The result of a computation that has returned this code.
+/// Converts a llama.cpp return code to a result.
 pub(super) fn outcome(code: i32, failure: &str) -> Result<(), Fault> {
     match code {
         0 => Ok(()),
@@ -283,10 +283,10 @@ pub(super) fn outcome(code: i32, failure: &str) -> Result<(), Fault> {
     }
 }
 
-/// The pointer in a wrapper of the bindings.
+/// Extracts the raw pointer from one of the bindings' wrappers.
 ///
 /// # Safety
-/// The wrapper has a field that points to a `T`. Its size shows that it has no other.
+/// The wrapper must have a field that points to a `T`. The size check rules out other fields.
 pub(super) const unsafe fn inner<Wrapper, T>(wrapper: &Wrapper) -> *mut T {
     const { assert!(size_of::<Wrapper>() == size_of::<*mut T>()) };
     // SAFETY: that field fills the wrapper.
@@ -294,11 +294,11 @@ pub(super) const unsafe fn inner<Wrapper, T>(wrapper: &Wrapper) -> *mut T {
 }
 
 /// # Safety
-/// `first` is null, or points to so many numbers that do not change during `'a`.
+/// `first` must be null or point to `count` values that do not change during `'a`.
 const unsafe fn numbers<'a>(first: *const f32, count: u32) -> &'a [f32] {
     match first.is_null() {
         true => &[],
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         false => unsafe { std::slice::from_raw_parts(first, count as usize) },
     }
 }

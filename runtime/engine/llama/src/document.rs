@@ -1,6 +1,6 @@
-//! A process that turns one document into text, or one picture into a JPEG. Files come from
-//! anywhere, and can unpack to any size, so it has no privileges and a limit of memory. Its parent
-//! limits the time.
+//! A process that converts one document to text, or one image to JPEG. Inputs are untrusted and can
+//! decompress to any size, so it runs unprivileged with a memory limit. The parent enforces the
+//! timeout.
 
 use super::{read_pieces, sandbox};
 use models::ipc::pipes::Pipes;
@@ -14,7 +14,7 @@ pub(super) fn read(pipes: &Pipes, length: usize, most: usize) -> Result<FromChil
     Ok(FromChild::Document(read.map(|it| (it.text, it.left_out))))
 }
 
-/// Reads a picture of `length` bytes from the parent.
+/// Reads an image of `length` bytes from the parent and converts it to JPEG.
 pub(super) fn convert_picture(pipes: &Pipes, length: usize) -> Result<FromChild, String> {
     sandbox::enter(&Setup::default());
     sandbox::limit_memory(MEMORY_MAX)?;
@@ -22,7 +22,7 @@ pub(super) fn convert_picture(pipes: &Pipes, length: usize) -> Result<FromChild,
     Ok(FromChild::Picture(jpeg.map(Into::into)))
 }
 
-/// The page scales other photos to this size too. The JPEG then fits into one frame.
+/// The web UI scales other photos to this size too. The JPEG then fits in one frame.
 const SIDE_MAX: u32 = 2_048;
-/// Thirty times the largest file that a node takes.
+/// Thirty times the largest file that a node accepts.
 const MEMORY_MAX: u64 = 2 << 30;

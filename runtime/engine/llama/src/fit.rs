@@ -1,5 +1,4 @@
-//! How much of a model, and of its context, fits into the memory of its GPUs: llama.cpp determines
-//! it as its own server does.
+//! Fits a model and its context into GPU memory, using the same logic as llama.cpp's server.
 
 use llama_cpp_2::context::params::LlamaContextParams;
 use llama_cpp_2::model::params::LlamaModelParams;
@@ -10,9 +9,9 @@ use {
     llama_cpp_2::model::params::FitError, std::ffi::CString, std::num::NonZeroU32, std::pin::Pin,
 };
 
-/// Puts the whole model on the GPUs with all the wanted context. If that is too much, it reduces
-/// the context down to the room's floor, and then the number of layers; the processor computes the
-/// other layers. Those of a mixture leave their experts to the processor first.
+/// Tries to offload the whole model with the requested context. If that does not fit, it shrinks
+/// the context down to `room.floor`, then offloads fewer layers and runs the rest on the CPU. For
+/// MoE models, experts move to the CPU first.
 #[cfg(feature = "gpu")]
 pub(super) fn fit(
     setup: &ModelSetup,
@@ -31,7 +30,7 @@ pub(super) fn fit(
             Ok(_) => Ok(Some(params)),
             // The model does not fit with this much context.
             Err(FitError::Failure) => Ok(None),
-            // The estimate reads the model's header as loading does.
+            // The estimator parses the model's header just as the loader does.
             Err(FitError::Error) => Err(super::native::take_unread().unwrap_or_else(|| {
                 "llama.cpp could not estimate how much memory it needs".to_owned()
             })),
@@ -44,14 +43,13 @@ pub(super) fn fit(
     }
     let mut context = context.with_n_ctx(None);
     let params = fitted(&mut context, room.floor)?.ok_or("the GPU's memory is full")?;
-    // Without a number the context is that of the model's training, which may be more than is
-    // wanted.
+    // Unset means the model's training context, which may exceed the requested size.
     let found = context.n_ctx().or(wanted).min(wanted);
     let found = found.map(|cells| cells.max(NonZeroU32::MIN));
     Ok((params, context.with_n_ctx(found)))
 }
 
-/// A program without back ends for GPUs is never configured to use one.
+/// A build without GPU backends is never configured to use a GPU.
 #[cfg(not(feature = "gpu"))]
 pub(super) fn fit(
     setup: &ModelSetup,

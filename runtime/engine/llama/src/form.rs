@@ -1,7 +1,7 @@
-//! Constrains an answer to a form: only tokens that a schema or a grammar allows are drawn.
+//! Constrained decoding: samples only tokens that a schema or grammar allows.
 //!
-//! `llguidance` parses the form and limits the cost of each step. A form that costs too much is
-//! refused, at the beginning or in the middle of an answer, and ends no other answer.
+//! `llguidance` parses the grammar and bounds the cost of each step. A grammar that is too
+//! expensive is rejected, up front or mid-response, without affecting other responses.
 
 mod rules;
 mod schema;
@@ -21,31 +21,31 @@ use serde_json::Value;
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// The part that all forms share for the vocabulary of one model.
+/// Builds constraints for one model's vocabulary.
 pub(super) struct Forms {
     factory: ParserFactory,
     vocabulary: Vocabulary,
 }
 
-/// The constraint of one answer.
+/// The constraint on one response.
 pub(super) struct Held {
     matcher: Matcher,
     place: Place,
     vocabulary: Vocabulary,
 }
 
-/// Whether the constraint applies.
+/// Whether the constraint is active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Place {
     Inside,
-    /// It applies after a call's first mark: this text may be the beginning of the mark.
+    /// Activates after a call's opening marker. Holds text that may be the start of that marker.
     Before(String),
-    /// It does not apply, because the answer violates it: another provider began the answer
-    /// without a form.
+    /// Disabled because the response already violates it: another provider started it
+    /// unconstrained.
     Beyond,
 }
 
-/// A tool as a job names it.
+/// A tool as declared in a job.
 #[derive(Debug, Deserialize)]
 struct Tool {
     name: String,
@@ -53,7 +53,7 @@ struct Tool {
 }
 
 impl Forms {
-    /// Reads the whole vocabulary, which takes tenths of a second.
+    /// Indexes the whole vocabulary, which takes a few hundred milliseconds.
     pub(super) fn new(tokenizer: &Tokenizer) -> Result<Self, String> {
         let vocabulary = tokenizer.vocabulary;
         let tokens = 0..vocabulary.count();
@@ -106,7 +106,7 @@ impl Forms {
                 required: true,
                 several,
             } => (calls(tools, OPEN, *several), Place::Inside),
-            // The constraint begins after the mark that the model writes.
+            // The constraint starts once the model has written the marker.
             Form::Calls { tools, several, .. } => {
                 (calls(tools, "", *several), Place::Before(String::new()))
             }
@@ -114,7 +114,7 @@ impl Forms {
         self.held(parser, place)
     }
 
-    /// The constraint of a call's arguments, if their schema can be enforced.
+    /// A constraint for a call's arguments, if their schema can be enforced.
     pub(super) fn hold_arguments(&self, schema: &Value) -> Option<Held> {
         let parser = self.of_schema(schema, Purpose::Arguments);
         self.held(parser, Place::Inside).ok().flatten()
@@ -138,12 +138,12 @@ impl Forms {
                     vocabulary: self.vocabulary,
                 };
                 if held.holds() {
-                    // A client whose form allows no text at all is refused at once.
+                    // Reject a grammar that matches nothing up front.
                     held.limit(&mut [])?;
                 }
                 Ok(Some(held))
             }
-            // Without a constraint, the prompt still describes the format of a call.
+            // Even without a constraint, the prompt describes the call format.
             Err(_) if place != Place::Inside => Ok(None),
             Err(why) => Err(refused(&why)),
         }
@@ -156,7 +156,7 @@ impl Held {
         self.place == Place::Inside
     }
 
-    /// Records text that the answer has already.
+    /// Feeds text that the response already contains.
     pub(super) fn take_text(&mut self, text: &str) {
         for token in self.vocabulary.tokenize(text, false) {
             self.take(token, &[]);
@@ -176,7 +176,7 @@ impl Held {
         self.checked(allowed)
     }
 
-    /// Excludes all tokens that may not come next.
+    /// Masks the logits of all tokens that may not come next.
     pub(super) fn limit(&mut self, logits: &mut [f32]) -> Result<(), Refusal> {
         let allowed = self.matcher.compute_mask_or_eos();
         let allowed = self.checked(allowed)?;
@@ -191,11 +191,11 @@ impl Held {
         Ok(())
     }
 
-    /// Adds a token with this text to the answer.
+    /// Advances the constraint by one token with the given text.
     pub(super) fn take(&mut self, token: i32, text: &[u8]) {
         match &mut self.place {
             Place::Beyond => {}
-            // A form that costs too much is reported when the next token is drawn.
+            // A grammar that is too expensive is reported when the next token is sampled.
             Place::Inside => match self.allows(token) {
                 Ok(true) => drop(self.matcher.consume_token(token.unsigned_abs())),
                 Ok(false) => self.place = Place::Beyond,
@@ -208,7 +208,7 @@ impl Held {
                     *tail = tail.split_off(tail.ceil_char_boundary(from));
                     return;
                 };
-                // The mark may end within a token.
+                // The marker may end in the middle of a token.
                 let behind = tail.split_off(at + OPEN.len());
                 self.place = Place::Inside;
                 self.take_text(&behind);
@@ -216,7 +216,7 @@ impl Held {
         }
     }
 
-    /// Refuses a step that costs too much. It would fail at any provider.
+    /// Rejects a step that is too expensive. It would fail on any provider.
     fn checked<T, E: Display>(&self, step: Result<T, E>) -> Result<T, Refusal> {
         match step {
             Ok(_) if self.matcher.is_error() => Err(refused("it is too complex")),
@@ -225,8 +225,7 @@ impl Held {
     }
 }
 
-/// A token's text for grammars. A token without text, or one that marks thoughts, is not part of an
-/// answer.
+/// A token's bytes for grammar matching. Empty tokens and reasoning markers never match text.
 fn word(tokenizer: &Tokenizer, token: i32) -> Vec<u8> {
     let text = tokenizer.vocabulary.piece(token, false);
     let name = String::from_utf8_lossy(&text);
@@ -240,20 +239,20 @@ fn word(tokenizer: &Tokenizer, token: i32) -> Vec<u8> {
 fn refused(why: &str) -> Refusal {
     let why = match why {
         why if why.contains("NoExtension") => NO_TEXT,
-        // Schemas of tools are checked here alone: a model may read any, and be held to none.
+        // Tool schemas are checked only here, since a prompt can include unenforceable ones.
         why if why.contains("recursion limit") => TOO_DEEP,
         why => why,
     };
     let mut lines = why.lines();
     let first = lines.next().unwrap_or_default();
-    // The cause of a bad pattern follows the pattern itself.
+    // The cause of a regex error is printed after the pattern.
     let cause = lines.find_map(|line| line.trim().strip_prefix("error:"));
     let cause = cause.filter(|_| first.ends_with(':')).unwrap_or_default();
     let why = format!("the requested answer format cannot be enforced: {first}{cause}");
     Refusal::Unsupported(Label::truncated(&why))
 }
 
-/// The grammar of calls in the format of the prompt, the first one after `open`.
+/// The grammar for calls in the prompt's format. `open` precedes the first call.
 fn of_calls(tools: &[Tool], open: &str, several: bool, mut rules: Rules<'_>) -> TopLevelGrammar {
     let open = match open {
         "" => String::new(),
@@ -278,11 +277,11 @@ fn parse<T: DeserializeOwned>(json: &Text) -> Result<T, String> {
     serde_json::from_slice(&json.0).map_err(|error| error.to_string())
 }
 
-/// The prefix of a token's name if the token is not text.
+/// Prefix that marks a token as special rather than text.
 const SPECIAL: &[u8] = &[0xFF];
-/// Each state takes a kilobyte or two. Published schemas need some thousands.
+/// Each state takes 1 to 2 KB. Published schemas need a few thousand.
 const LEXER_STATES_MAX: usize = 50_000;
-/// Four for each property that may come next: a schema of 128 KiB has some thousands.
+/// Four items per possible next property. A 128 KiB schema has a few thousand properties.
 const ROW_ITEMS_MAX: usize = 32_000;
 const TOO_DEEP: &str = "a schema can be nested at most 60 objects deep";
 const NO_TEXT: &str = "no text can match it. A rule may refer only to itself";
@@ -292,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_names_the_cause() {
+    fn refusal_includes_cause() {
         for (why, cause) in [
             ("stop reason NoExtensionBias", NO_TEXT),
             (

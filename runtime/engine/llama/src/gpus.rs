@@ -1,5 +1,4 @@
-//! The devices that can compute, and what their back ends say about them. ggml tells most of that
-//! only in its log.
+//! Compute devices and their backend features. ggml reports most features only in its log.
 
 use super::native;
 use llama_cpp_2::LlamaBackendDeviceType;
@@ -11,7 +10,7 @@ use std::sync::Mutex;
 
 static FEATURES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// Keeps a line of the log if it describes a GPU.
+/// Records a log line if it describes a GPU.
 pub(super) fn on_log(line: &str) {
     if let Some(feature) = feature_in(line) {
         let mut all = FEATURES.locked();
@@ -21,7 +20,7 @@ pub(super) fn on_log(line: &str) {
     }
 }
 
-/// Those lines. The back ends write them when they start.
+/// The recorded GPU log lines, which backends print at startup.
 pub(super) fn features() -> Vec<String> {
     FEATURES.locked().clone()
 }
@@ -47,7 +46,7 @@ fn feature_in(line: &str) -> Option<String> {
     ))
 }
 
-/// The devices, and for each whether its GPU is in the list under a better name.
+/// Lists the devices, flagging each that duplicates a GPU listed under a preferred backend.
 pub(super) fn list() -> Vec<(Device, bool)> {
     let found = llama_cpp_2::list_llama_ggml_backend_devices();
     let (features, build) = (features(), native::build(&[]));
@@ -72,8 +71,8 @@ pub(super) fn list() -> Vec<(Device, bool)> {
     devices.zip(repeated).collect()
 }
 
-/// Whether a card is of a newer generation than the CUDA back end was compiled for. Its driver
-/// would first translate all older code, which takes minutes and misses the card's own features.
+/// Whether a GPU is newer than the architectures that the CUDA backend was built for. Its driver
+/// would JIT-compile the older code, which takes minutes and misses the GPU's new features.
 fn lacks_code(name: &str, features: &[String], build: &str) -> bool {
     let number = |text: &str| text.trim().parse::<u32>().ok();
     let own = features.iter().find_map(|line| {
@@ -90,8 +89,8 @@ fn lacks_code(name: &str, features: &[String], build: &str) -> bool {
         .is_some_and(|(own, newest)| own > newest / 100)
 }
 
-/// CUDA and Vulkan both list an NVIDIA card, and name the same slot of the computer. Of the devices
-/// in a slot, the first one counts that is not marked as a last resort.
+/// Flags duplicates. CUDA and Vulkan both list an NVIDIA card, with the same PCI slot. The first
+/// device per slot that is not marked as a last resort wins.
 fn repeated(devices: &[(Option<String>, bool)]) -> Vec<bool> {
     let ranked = || {
         devices
@@ -112,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_card_that_cuda_has_no_code_for_is_used_by_vulkan() {
+    fn prefers_vulkan_when_cuda_lacks_architecture() {
         let build = |archs| format!("CUDA : ARCHS = {archs} | USE_GRAPHS = 1 | CPU : AVX2 = 1 | ");
         let (packaged, newer) = (build("500,610,750,800,860,890,900"), build("860,1200"));
         for (card, capability, build, has_vulkan, expected) in [
@@ -137,14 +136,14 @@ mod tests {
     }
 
     #[test]
-    fn a_gpu_under_two_names_is_one() {
+    fn deduplicates_gpus_by_slot() {
         let slots = [Some("01"), Some("02"), Some("01"), None, None];
         let devices = slots.map(|slot| (slot.map(str::to_owned), false));
         assert_eq!(repeated(&devices), [false, false, true, false, false]);
     }
 
     #[test]
-    fn only_lines_about_a_gpu_are_kept() {
+    fn keeps_only_gpu_log_lines() {
         for (line, expected) in [
             (
                 "ggml_vulkan: 0 = RX | matrix cores: none\n",

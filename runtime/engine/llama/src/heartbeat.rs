@@ -1,4 +1,4 @@
-//! The connection to the parent, and the beacons on it.
+//! The connection to the parent process, including progress beacons.
 
 use super::sandbox;
 use messages::Label;
@@ -9,9 +9,8 @@ use std::io::{PipeWriter, Write};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// Sends frames, and beacons between them. A beacon means that work was done: a computation has
-/// ended, or a long one has used the processor since the last beacon. If a computation makes no
-/// progress, there is no beacon.
+/// Sends frames, with beacons in between. A beacon signals progress: a computation finished, or a
+/// long one used CPU time since the last beacon. A stalled computation sends none.
 #[derive(Debug)]
 pub(super) struct Heartbeat(Mutex<State>);
 
@@ -20,12 +19,11 @@ struct State {
     output: PipeWriter,
     steps: u64,
     last: Instant,
-    /// While the model is loaded: how much of it is in memory, and when that was reported.
+    /// While loading: the progress in thousandths, and when it was last reported.
     loading: Option<(u16, Instant)>,
-    /// The number of running computations: a chat may be rendered in parallel to one.
+    /// Number of running computations. Chat rendering can overlap with inference.
     computing: u32,
-    /// The number of waits for other processes, each of which has a limit: for a chat that is
-    /// rendered, or for a helper.
+    /// Number of pending waits on a chat renderer or a helper, each with its own timeout.
     waiting: u32,
 }
 
@@ -41,17 +39,17 @@ impl Heartbeat {
         }))
     }
 
-    /// Sends a frame. If the parent does not take it, the parent is gone, and this process ends.
+    /// Sends a frame. If the write fails, the parent is gone and this process exits.
     pub(super) fn send(&self, message: &FromChild) {
         self.0.locked().send(message);
     }
 
-    /// Records that a computation has ended.
+    /// Records that a computation has finished.
     pub(super) fn beat(&self) {
         self.0.locked().beat();
     }
 
-    /// Does work that may take longer than a parent waits for a beacon.
+    /// Runs work that may outlast the parent's beacon timeout.
     pub(super) fn during<T>(&self, work: impl FnOnce() -> T) -> T {
         self.0.locked().computing += 1;
         let done = work();
@@ -59,7 +57,8 @@ impl Heartbeat {
         done
     }
 
-    /// Waits for another process, whose time somebody else limits. This one is alive meanwhile.
+    /// Keeps sending beacons while waiting for another process, whose timeout is enforced
+    /// elsewhere.
     pub(super) fn waiting<T>(&self, wait: impl FnOnce() -> T) -> T {
         self.0.locked().waiting += 1;
         let done = wait();
@@ -67,7 +66,7 @@ impl Heartbeat {
         done
     }
 
-    /// Sends beacons while a computation makes progress. It never returns.
+    /// Sends beacons while a computation makes progress. Never returns.
     pub(super) fn watch(&self) -> ! {
         let mut seen = Duration::ZERO;
         loop {
@@ -86,7 +85,7 @@ impl Heartbeat {
         }
     }
 
-    /// The amount of work done.
+    /// The progress counter.
     #[cfg(test)]
     pub(super) fn steps(&self) -> u64 {
         self.0.locked().steps
@@ -98,7 +97,7 @@ impl Heartbeat {
         state.send(&FromChild::Loading { permille: 0 });
     }
 
-    /// Reports how much of the model is in memory.
+    /// Reports loading progress.
     pub(super) fn loading(&self, permille: u16) {
         let mut state = self.0.locked();
         let is_new =
@@ -109,7 +108,7 @@ impl Heartbeat {
         }
     }
 
-    /// Reports where the model is, after it has drawn a token, or why it cannot be served.
+    /// Reports the model's placement after its first token, or why it cannot be served.
     pub(super) fn loaded(&self, placed: Result<Placed, &str>, build: &str) {
         let mut state = self.0.locked();
         state.loading = None;
@@ -141,7 +140,7 @@ impl State {
         if self.output.write_all(&frame).is_err() {
             sandbox::end();
         }
-        // A state can take seconds to reach the disk or another computer, and is no sign of work.
+        // State transfers can take seconds and do not show progress, so they do not delay beacons.
         if !matches!(
             message,
             FromChild::State(_) | FromChild::Event(Event::Cache(_))
@@ -161,6 +160,5 @@ pub(super) fn now() -> Instant {
 
 /// Well below the 500 ms after which a worker's peers suspect a failure.
 const BEACON_EVERY: Duration = Duration::from_millis(100);
-/// The processor time that shows that a computation, or the reading of a file from a slow disk,
-/// makes progress.
+/// Minimum CPU time that counts as progress, for a computation or a read from a slow disk.
 const USED_MIN: Duration = Duration::from_micros(100);

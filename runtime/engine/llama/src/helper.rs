@@ -1,5 +1,5 @@
-//! A stage of another node's model. Each call comes from that node, so all of it is checked before
-//! llama.cpp sees any.
+//! Runs a stage of another node's model. Calls come from that node, so they are fully validated
+//! before reaching llama.cpp.
 
 use super::heartbeat::Heartbeat;
 use super::kernels::Chosen;
@@ -23,17 +23,17 @@ pub(super) struct Helper {
     embeddings: Embeddings,
     slots: usize,
     exact: bool,
-    /// Saved states with their keys, the one that was used last at the end.
+    /// Saved states by key, most recently used last.
     saved: VecDeque<(u64, State)>,
-    /// Bytes for all of them.
+    /// Byte budget for saved states.
     room: usize,
-    /// The lengths of sequences that end with a picture, whose rows may have lower positions.
+    /// Lengths of sequences that end in an image, whose rows may have lower positions.
     behind_picture: BTreeMap<usize, u32>,
-    /// The sequences that have snapshots from the last batch, each with its first position there.
+    /// Sequences with snapshots from the last batch, mapped to their first position in it.
     snapshots: BTreeMap<usize, u32>,
 }
 
-/// Loads the stage, and replies to calls as long as there are any.
+/// Loads the stage and serves calls until the input ends.
 pub(super) fn run(
     (setup, model): (&Setup, &ModelSetup),
     stage: (&View, Table),
@@ -76,7 +76,7 @@ impl Helper {
         })
     }
 
-    /// Returns the rows, and the reply that ends them.
+    /// Runs a pass, returning the output rows and the final reply.
     pub(super) fn call(&mut self, pass: &Pass) -> Result<(Bytes, Reply), String> {
         let row_bytes = self.llama.model.n_embd().unsigned_abs() as usize * 4;
         let (numbers, _) = pass.rows.as_chunks();
@@ -103,7 +103,7 @@ impl Helper {
         }
     }
 
-    /// The lengths of all sequences, unless the pass continues each of its own.
+    /// Returns all sequence lengths if the pass does not continue exactly where its sequences end.
     fn lengths_if_behind(&self, pass: &Pass) -> Result<Option<Vec<u32>>, &'static str> {
         let length = |slot| {
             let behind_picture = self.behind_picture.get(&slot).copied();
@@ -123,7 +123,7 @@ impl Helper {
         Ok(None)
     }
 
-    /// Reads tokens, from the rows of the stage before if there are any.
+    /// Decodes tokens, using the preceding stage's rows as input if present.
     fn read(&mut self, tokens: &[Token], mut input: Bytes, each: usize) -> Result<Bytes, Fault> {
         let (exact, batch_max, has_input) = (self.exact, self.llama.batch_max, !input.is_empty());
         let goes_on =
@@ -147,7 +147,7 @@ impl Helper {
             token: 0,
             slot: token.slot.into(),
             position: wide(token.position),
-            // The last layer computes only the rows that logits are wanted of.
+            // The last layer computes only the rows for which logits are requested.
             wanted: true,
         });
         self.snapshots.clear();
@@ -188,7 +188,7 @@ impl Helper {
                     Some(_) | None => self.llama.keep(slot, position(count)),
                 };
             }
-            // llama.cpp aborts at a copy of some cells that are a sequence's own.
+            // llama.cpp aborts on a partial copy between sequences with separate KV caches.
             Change::Copy { .. } if self.exact => return Err("exact sequences share nothing"),
             Change::Copy { from, slot, count } => {
                 self.llama
@@ -224,10 +224,10 @@ impl Helper {
     }
 }
 
-/// llama.cpp's positions have a sign.
+/// Clamps a count, because llama.cpp's positions are signed.
 fn position(count: u32) -> usize {
     wide(count.min(models::CONTEXT_MAX))
 }
 
-/// Each change looks at all of them. It is more conversations than a household has in a day.
+/// Every change scans all saved states. This exceeds a household's conversations in a day.
 const SAVED_MAX: usize = 1_024;

@@ -1,4 +1,4 @@
-//! One job: its tokens, how many of them are read, and what was drawn.
+//! The state of one job: its tokens, its prefill progress and its sampled output.
 
 use super::budget::Budget;
 use super::calls::Calls;
@@ -16,106 +16,104 @@ use messages::wire::cache::{Follow, TOKENS_MIN};
 use messages::{Digest, EndReason, Job, Output, Prompt, RequestId, TokenId, TokenPiece};
 use std::collections::VecDeque;
 
-/// The tokens that the model is to continue.
+/// A tokenised prompt.
 #[derive(Debug, Default)]
 pub(super) struct Asked {
     pub(super) tokens: Vec<i32>,
     pub(super) pictures: Pictures,
-    /// Whether they end where the model's thoughts begin.
+    /// Whether the prompt ends by opening a reasoning block.
     pub(super) thinks: bool,
     pub(super) calls: Option<Calls>,
-    /// Whether the model was not trained to make several calls in one message: it would guess the
-    /// results of the first one.
+    /// Whether the model lacks training for parallel calls and would invent the first call's
+    /// result.
     pub(super) calls_singly: bool,
-    /// Set if the answer may call none of the tools.
+    /// Set if tool calls are forbidden.
     pub(super) no_calls: Option<NoCalls>,
-    /// Whether they are a transcript, with which the model would go on beyond its own turn.
+    /// Whether the prompt is a plain transcript, which the model would continue past its own turn.
     pub(super) is_transcript: bool,
-    /// Whether they end within the answer.
+    /// Whether the prompt ends with a partial answer.
     pub(super) goes_on: bool,
 }
 
 pub(super) struct Running {
-    /// Its sequence, once its prompt is being read.
+    /// The job's sequence, assigned when prefill starts.
     pub(super) slot: Option<usize>,
-    /// Prompt, resumed and drawn tokens, in order.
+    /// Prompt, resumed and sampled tokens, in order.
     pub(super) tokens: Vec<i32>,
     pub(super) pictures: Pictures,
     /// The number of prompt tokens.
     pub(super) prompt: usize,
-    /// The number of prompt tokens that were cached already, until this is reported.
+    /// The number of prompt tokens found in the cache. Cleared once reported.
     pub(super) reused: Option<u32>,
-    /// The number of tokens in the sequence's cache. At least one more token is always left to
-    /// read: the next one is drawn from its logits.
+    /// The number of tokens in the KV cache. At least one token always remains to be evaluated,
+    /// since sampling needs its logits.
     pub(super) read: usize,
-    /// The maximum number of tokens: the requested ones, or those of the context.
+    /// The token limit: the requested length, capped by the context size.
     pub(super) end: usize,
-    /// The number of tokens at which the requested answer is complete.
+    /// The total token count at which the answer reaches its requested length.
     pub(super) wanted: usize,
     pub(super) tenant: Digest,
     pub(super) request: RequestId,
-    /// Set if it only fills its sequence, and ends before its last token.
+    /// Set if the job only fills the KV cache, stopping before its last token.
     pub(super) follow: Option<Follow>,
-    /// Whether it waits for its cache from another computer.
+    /// Whether the job is waiting for a KV cache from another computer.
     pub(super) is_held_for_copy: bool,
-    /// Whether that cache may still come, while it waits or reads.
+    /// Whether that cache may still arrive, even after prefill has started.
     pub(super) expects_copy: bool,
-    /// Whether the worker knows that its cache is worth a copy.
+    /// Whether the worker has been notified that the cache is worth copying.
     is_announced: bool,
-    /// How its first token is drawn.
+    /// The sampling parameters for the first token.
     pub(super) draw: Draw,
-    /// The changes to the likelihood of tokens; nothing if there are none.
+    /// Logit biases and penalties, if any.
     pub(super) biases: Option<Biases>,
-    /// The constraint of its answer; nothing if it is free.
+    /// The grammar that constrains the answer, if any.
     pub(super) form: Option<Held>,
-    /// Set until the answer has chosen between its schema and a call.
+    /// Set until the output commits to either the schema or a tool call.
     pub(super) schema_or_call: Option<SchemaOrCall>,
     pub(super) budget: Option<Budget>,
-    /// The special tokens whose names the client's stop strings have.
+    /// The special tokens named in the client's stop strings.
     pub(super) stop_tokens: Vec<i32>,
     pub(super) output: Output,
-    /// Whether the prompt is a chat's: its answer begins without the vocabulary's own blank, unless
-    /// it continues a begun answer.
+    /// Whether this is a chat. The tokeniser's leading space is then stripped from the answer,
+    /// unless it continues a partial one.
     pub(super) chat: bool,
     pub(super) goes_on: bool,
-    /// Selects the part of its answer that the client sees.
+    /// Selects the output that the client sees.
     pub(super) reader: Reader,
-    /// Extracts calls from its answer, if the model has its own format for them.
+    /// Extracts tool calls, if the model has a native format for them.
     pub(super) calls: Option<Calls>,
-    /// Set if its answer may call none of the tools.
+    /// Set if tool calls are forbidden.
     pub(super) no_calls: Option<NoCalls>,
-    /// Finds the end of its answer, if the model does not mark it.
+    /// Detects the end of the turn if the model does not mark it.
     pub(super) turn: Option<Turn>,
-    /// Whether its prompt ends where the model's thoughts begin.
+    /// Whether the prompt ends by opening a reasoning block.
     pub(super) thinks: bool,
-    /// Its number in the order in which jobs began.
+    /// The job's position in start order.
     pub(super) order: u64,
-    /// The number of the computation that served it last.
+    /// The number of the last batch that included this job.
     pub(super) served: u64,
-    /// Whether a step has asked for it.
+    /// Whether a step is waiting for this job's output.
     pub(super) asked: bool,
-    /// Whether it lost its cells to an older job: it waits until another one ends.
+    /// Whether an older job preempted this one, which resumes when another job ends.
     pub(super) waits: bool,
-    /// A computation reads its prompt no further than this number of tokens: there another prompt
-    /// differs, which waits to copy what is read.
+    /// Prefill pauses at this token count, so that a waiting job can copy the shared prefix.
     pub(super) lends_at: usize,
-    /// The numbers of tokens at which its sequence gets a checkpoint, in order.
+    /// The token counts at which to checkpoint the sequence, in order.
     pub(super) checkpoints: Vec<usize>,
-    /// The tokens of its prompt that another job has read so far, while it waits to copy them.
+    /// The length of the shared prefix prefilled so far by the job that this one waits to copy.
     pub(super) read_for_it: usize,
-    /// The last progress that was reported.
+    /// The last reported progress.
     reported: Option<usize>,
     pub(super) text_kind: TextKind,
-    /// The key of the state on its way from the disk that it waits for.
+    /// The key of the state being loaded from disk for this job.
     pub(super) awaits: Option<u64>,
-    /// Results that no step has taken yet.
+    /// Results not yet returned to a step.
     pub(super) drawn: VecDeque<Drawn>,
-    /// The result of every step after those.
+    /// The final result, repeated once `drawn` is empty.
     pub(super) over: Option<Drawn>,
 }
 
 impl Running {
-    /// Creates a job whose prompt has these tokens.
     pub(super) fn new(job: &Job, asked: Asked, order: u64) -> Self {
         let prompt = asked.tokens.len();
         let wanted = job.max_tokens.map(usize::try_from);
@@ -175,8 +173,7 @@ impl Running {
         }
     }
 
-    /// The number of tokens to read before the next one is drawn; 0 if there is nothing to compute
-    /// now.
+    /// The number of tokens to evaluate before sampling, or 0 if the job is not runnable.
     pub(super) fn pending(&self) -> usize {
         let waits = self.waits || self.is_held_for_copy;
         if self.over.is_some() || waits || self.drawn.len() >= AHEAD_MAX {
@@ -185,101 +182,100 @@ impl Running {
         (self.tokens.len() - self.read).saturating_sub(self.follow.is_some().into())
     }
 
-    /// Whether its computations must be short. A long one would hold up its answer, its copy, or a
-    /// job that displaces it as a standby.
+    /// Whether batches must stay short. A long one would delay the answer, the cache copy, or a job
+    /// that preempts this standby.
     pub(super) fn needs_short_steps(&self) -> bool {
         self.is_answering() || self.expects_copy || self.follow == Some(Follow::Standby)
     }
 
-    /// Ends a follower that has read all that it can.
+    /// Ends a follower that has caught up.
     pub(super) fn end_if_followed(&mut self) {
         if self.follow.is_some() && self.read + 1 >= self.tokens.len() {
             self.over.get_or_insert(Drawn::End(EndReason::Length));
         }
     }
 
-    /// Whether its cache has just become worth a copy.
+    /// Returns true once, when the cache becomes worth copying.
     pub(super) fn take_keeps(&mut self) -> bool {
         let is_worth = self.follow.is_none() && self.read >= TOKENS_MIN as usize;
         is_worth && !std::mem::replace(&mut self.is_announced, true)
     }
 
-    /// The number of tokens of its prompt that one computation may read.
+    /// The most prompt tokens that the next batch may prefill.
     pub(super) fn prompt_part(&self) -> usize {
         let end = self.lends_at.min(self.text_end());
         self.pending().min(end.saturating_sub(self.read))
     }
 
-    /// The index of the next picture's first token, which no computation of text passes.
+    /// The index of the next image's first token, where a text batch must stop.
     fn text_end(&self) -> usize {
         let next = self.pictures.next(self.read);
         next.map_or(usize::MAX, |picture| picture.at)
     }
 
-    /// The picture that is to be read next, if that is no text.
+    /// The image to evaluate next, if the next input is an image.
     pub(super) fn picture(&self) -> Option<&Shown> {
         let next = self.pictures.next(self.read);
         next.filter(|picture| picture.at == self.read && self.pending() > 0)
     }
 
-    /// Makes its sequence hold so many tokens, or all before the picture that this would cut.
-    /// `change` gets their number of positions, and returns it, or 0 if the sequence is empty then.
+    /// Sets the sequence length to `count` tokens, rounded down to avoid splitting an image.
+    /// `change` receives the length in positions and returns it, or 0 if it cleared the sequence.
     pub(super) fn set_read(&mut self, count: usize, change: impl FnOnce(usize) -> usize) {
         let count = self.pictures.whole(count);
         let is_kept = change(self.pictures.position(count)) > 0;
         self.read = if is_kept { count } else { 0 };
     }
 
-    /// How much of its prompt is read, if that is news and more of it is left.
+    /// The prefill progress, if it has changed and prefill is unfinished.
     pub(super) fn take_progress(&mut self) -> Option<u32> {
         let read = self.read.max(self.read_for_it);
         let is_reading = self.over.is_none() && self.awaits.is_none() && !self.is_decoding();
         (is_reading && self.reported.replace(read) != Some(read)).then(|| narrow(read))
     }
 
-    /// Whether a form constrains the next token of the answer itself.
+    /// Whether a grammar constrains the next non-reasoning token.
     pub(super) fn is_held(&self) -> bool {
         self.schema_or_call.is_some() || self.form.as_ref().is_some_and(Held::holds)
     }
 
-    /// Whether only the last token is unread.
+    /// Whether only the last token remains to be evaluated.
     pub(super) fn is_decoding(&self) -> bool {
         self.tokens.len() - self.read == 1
     }
 
-    /// Whether its answer is being generated, though some tokens may be ahead of its client.
+    /// Whether the job is decoding, even if it has run ahead of its client.
     pub(super) fn is_answering(&self) -> bool {
         self.slot.is_some() && self.over.is_none() && !self.waits && self.is_decoding()
     }
 
-    /// Whether there is a result for a step.
+    /// Whether a result is ready.
     pub(super) fn has_new(&self) -> bool {
         !self.drawn.is_empty() || self.over.is_some()
     }
 
-    /// Takes the result for a step.
+    /// Takes the next result.
     pub(super) fn take(&mut self) -> Drawn {
         let drawn = self.drawn.pop_front().or_else(|| self.over.clone());
         drawn.unwrap_or(Drawn::Later)
     }
 
-    /// Whether it has all requested tokens. If only the context is full, a provider with a longer
-    /// one continues.
+    /// Whether the answer has its requested length. If only the context is full, a provider with a
+    /// longer one continues.
     pub(super) const fn has_all(&self) -> bool {
         self.tokens.len() >= self.wanted
     }
 
-    /// Ends it if there is no room for another token.
+    /// Ends the job at its token limit.
     pub(super) fn end_if_full(&mut self) {
         if self.tokens.len() >= self.end && self.over.is_none() {
             self.over = Some(Drawn::End(EndReason::Length));
         }
     }
 
-    /// The number of tokens that the next computation may read, if each job is computed alone and
-    /// its results never depend on how an answer was spread over providers. A prompt is cut at
-    /// multiples of `chunk`, its last token is read alone, and resumed tokens are read as they were
-    /// drawn, one by one.
+    /// The size of the next batch in exact mode, where jobs run alone and results must not depend
+    /// on failovers. The prompt is split at multiples of `chunk`. Its last token and any resumed
+    /// tokens are evaluated one at a time, as they were originally.
     pub(super) fn exact_part(&self, chunk: usize) -> usize {
         let prompt_end = self.prompt.saturating_sub(1);
         if self.read < prompt_end {
@@ -290,15 +286,15 @@ impl Running {
         }
     }
 
-    /// Sets the answer to this text, for which no token was drawn. The pieces that another provider
-    /// has sent already are skipped.
+    /// Answers with a fixed text instead of sampling, skipping the pieces that another provider has
+    /// sent.
     pub(super) fn answer_with(&mut self, text: &str, sent: usize) {
         let pieces = (0..).map(TokenId).zip(text.as_bytes().chunks(PIECE_BYTES));
         self.end_with(pieces, sent);
     }
 
-    /// Ends the answer with the token `end` and this text. Another provider may have sent some of
-    /// its pieces: the resume log has `end` once for each.
+    /// Ends the answer with the token `end` and this text. The resume log has one `end` for each
+    /// piece that another provider has sent.
     pub(super) fn finish_with(&mut self, text: &[u8], end: i32, sent: usize) {
         let pieces = std::iter::repeat(TokenId(end.unsigned_abs()));
         self.end_with(pieces.zip(text.chunks(PIECE_BYTES)), sent);
@@ -315,26 +311,26 @@ impl Running {
         self.over = Some(Drawn::End(EndReason::Stop));
     }
 
-    /// Sets the answer to the prompt's own tokens.
+    /// Answers with the prompt's token ids.
     pub(super) fn answer_with_prompt(&mut self, sent: usize) {
         let numbers = self.tokens[..self.prompt].iter();
-        // A picture has no tokens of the vocabulary.
+        // Images have no token ids.
         let text: String = numbers
             .map(|token| format!("{}\n", token.max(&0)))
             .collect();
         self.answer_with(&text, sent);
     }
 
-    /// The position in the answer of the next token.
+    /// The next token's position in the answer.
     pub(super) fn position(&self) -> u32 {
         narrow(self.tokens.len() - self.prompt)
     }
 }
 
-/// A vector of a thousand numbers takes several such pieces.
+/// An embedding with a thousand dimensions spans several pieces.
 const PIECE_BYTES: usize = messages::limits::TOKEN_BYTES_MAX;
-/// Tokens that are drawn before a step asks for them. This hides the round trip to the worker, and
-/// a cancelled answer wastes a few tokens at most.
+/// How many tokens may be sampled ahead of demand. This hides the round trip to the worker, and
+/// wastes only a few tokens on cancellation.
 const AHEAD_MAX: usize = 4;
 
 #[cfg(test)]
@@ -343,7 +339,7 @@ pub(super) mod tests {
     use super::*;
     use messages::ModelId;
 
-    /// A job whose prompt has so many tokens, followed by so many resumed ones.
+    /// A job with the given numbers of prompt and resumed tokens.
     pub(crate) fn running(n: u64, prompt: usize, resumed: usize) -> Running {
         let asked = Asked {
             tokens: vec![0; prompt],
@@ -367,7 +363,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_prompt_is_cut_at_multiples_and_its_last_token_is_read_alone() {
+    fn exact_prefill_aligns_chunks_and_isolates_last_token() {
         assert_eq!(parts(10, 0, 0), [4, 4, 1, 1]);
         assert_eq!(parts(10, 0, 4), [4, 1, 1], "as if it had been read here");
         assert_eq!(parts(9, 0, 0), [4, 4, 1]);
@@ -375,13 +371,13 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn resumed_tokens_are_read_as_they_were_drawn() {
+    fn replays_resumed_tokens_one_at_a_time() {
         assert_eq!(parts(6, 3, 0), [4, 1, 1, 1, 1, 1]);
         assert_eq!(running(1, 6, 3).position(), 3);
     }
 
     #[test]
-    fn a_step_is_told_each_token_once_then_the_end() {
+    fn take_drains_queue_then_repeats_final_result() {
         let mut job = running(1, 2, 0);
         assert_eq!(job.take(), Drawn::Later);
         job.drawn.push_back(Drawn::End(EndReason::Stop));
@@ -393,7 +389,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_models_comes_in_pieces_that_another_provider_goes_on_with() {
+    fn fixed_answer_skips_pieces_already_sent() {
         let text = "0123456789".repeat(300);
         let mut read = String::new();
         for sent in 0..3 {
@@ -412,7 +408,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_job_that_nobody_steps_is_not_computed_for_ever() {
+    fn pauses_when_output_is_not_consumed() {
         let mut job = running(1, 2, 0);
         for _ in 0..AHEAD_MAX {
             assert!(job.pending() > 0);

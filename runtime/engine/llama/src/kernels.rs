@@ -1,5 +1,5 @@
-//! Chooses between our kernels for the processor and llama.cpp's. Ours are in the crate's folder
-//! `kernels`, and are compiled as a part of ggml.
+//! Chooses between our CPU kernels and llama.cpp's. Ours live in the crate's `kernels` directory
+//! and are compiled into ggml.
 #![expect(unsafe_code, reason = "the choice is shared with ggml")]
 
 mod trial;
@@ -25,15 +25,15 @@ unsafe extern "C" {
     safe fn mesh_kernel_choice() -> &'static Choice;
 }
 
-/// Identifies the source of our kernels. `None` if this build lacks them.
+/// The digest of our kernel sources, or `None` if this build lacks them.
 const DIGEST: Option<&str> = option_env!("MESH_KERNELS_DIGEST");
 
-/// What this build lacks to run at full speed on this processor: our kernels, or instruction sets.
+/// The optimisations that this build lacks for this CPU: our kernels or instruction sets.
 #[must_use]
 pub fn missing_optimisations() -> Vec<&'static str> {
     let instructions = native::instructions();
     let mut missing = missing(DIGEST.is_some(), &instructions);
-    // Only those of x86-64 are known by name.
+    // Instruction sets are only listed by name on x86-64.
     if instructions.is_empty() && option_env!("MESH_GENERIC_CPU").is_some() {
         missing.push("the processor's optional instructions");
     }
@@ -49,12 +49,12 @@ fn missing(has_kernels: bool, instructions: &[native::Instructions]) -> Vec<&'st
     missing
 }
 
-/// The kernels of this process.
+/// The kernel selection for this process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chosen(Option<Timing>);
 
 impl Chosen {
-    /// Call it before anything computes.
+    /// Must be called before any computation.
     pub(super) fn new(setup: KernelSetup, is_exact: bool) -> Result<Self, String> {
         llama::backend()?;
         let revision = DIGEST.unwrap_or_default();
@@ -65,7 +65,7 @@ impl Chosen {
         Ok(Self(timing))
     }
 
-    /// Adds what the parent shows and remembers.
+    /// Adds the kernels in use and their timing, which the parent displays and stores.
     pub(super) fn report(self, placed: Placed) -> Placed {
         Placed {
             kernels: used(),
@@ -75,10 +75,10 @@ impl Chosen {
     }
 }
 
-/// The kernels that may compute each of `BATCHES`.
+/// The kernels enabled for each of `BATCHES`.
 type Allowed = [KernelSet; 3];
 
-/// The kernels that may compute, and the timing if there is a new one.
+/// Returns the kernels to enable, and the timing if it was just measured.
 fn choose(
     setup: KernelSetup,
     is_exact: bool,
@@ -86,7 +86,7 @@ fn choose(
     time: impl FnOnce() -> Option<Allowed>,
 ) -> (Allowed, Option<Timing>) {
     match (setup.choice, setup.timing.filter(|it| it.key == key)) {
-        // Another computer, or another release, must give the same bits.
+        // Results must be bit-identical across computers and releases.
         _ if is_exact => (all(false), None),
         (Kernels::LlamaCpp, _) => (all(false), None),
         (Kernels::MeshNode, _) => (all(true), None),
@@ -98,7 +98,7 @@ fn choose(
     }
 }
 
-/// Nothing if this build or processor variant has none of our kernels.
+/// Returns `None` if this build or CPU variant has none of our kernels.
 fn time() -> Option<Allowed> {
     let [one, few, many] = BATCHES.map(|(tokens, least)| {
         Some(KernelSet {
@@ -109,7 +109,7 @@ fn time() -> Option<Allowed> {
     Some([one?, few?, many?])
 }
 
-/// How many times as fast our kernel is; nothing if there is none for the trial.
+/// Our kernel's speedup over llama.cpp's, or `None` if we have no kernel for the trial.
 fn speedup(trial: Option<Trial>) -> Option<f64> {
     let (mut trial, mut theirs, mut ours) = (trial?, f64::MAX, f64::MAX);
     for _ in 0..ROUNDS {
@@ -145,12 +145,11 @@ fn used() -> KernelSet {
     }
 }
 
-/// The tokens of an answer's step, of drafts or parallel answers, and of a prompt's chunk, each
-/// with the speedup that our kernel needs. A real step of one token waits for the memory, which a
-/// trial does not, so there only a clear loss counts.
+/// Batch sizes for decode, for drafts or parallel answers, and for prefill, each with the speedup
+/// required of our kernel. Unlike a trial, real single-token decode is memory-bound, so only a
+/// clear slowdown counts there.
 const BATCHES: [(i64, f64); 3] = [(1, 0.7), (8, 1.0), (64, 1.0)];
-/// The shortest round counts, so that another program does not decide. All take a tenth of a
-/// second.
+/// The fastest round counts, to filter out noise from other programs. All take 0.1 s in total.
 const ROUNDS: usize = 4;
 
 #[cfg(test)]
@@ -158,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_auto_times_and_only_once_for_each_program_and_processor() {
+    fn only_auto_benchmarks_and_once_per_build_and_cpu() {
         let set = |attention, matmul| [KernelSet { attention, matmul }; 3];
         let timing = |key, ours| Some(Timing { key, ours });
         let (known, measured) = (set(false, true), set(true, false));
@@ -182,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_build_names_what_it_lacks_for_this_processor() {
+    fn lists_missing_optimisations() {
         let set = |name, built, there| native::Instructions { name, built, there };
         let ours = "mesh-node's kernels";
         assert!(
@@ -198,9 +197,9 @@ mod tests {
         assert!(!missing_optimisations().contains(&ours));
     }
 
-    /// The choice holds for the whole process, so this test starts one of its own.
+    /// The selection is process-wide, so this test runs in a subprocess.
     #[test]
-    fn each_trial_reaches_its_kernel_only_where_that_is_allowed() {
+    fn trials_use_our_kernels_only_when_enabled() {
         const ALONE: &str = "--test-threads=1";
         if !std::env::args().any(|it| it == ALONE) {
             let name = std::thread::current().name().unwrap().to_owned();

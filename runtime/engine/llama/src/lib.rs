@@ -1,7 +1,7 @@
-//! The engine's process: it drops its privileges, loads one model and answers frames.
+//! The engine process: drops its privileges, loads one model and handles frames.
 //!
-//! It has nothing of the node: no clock, no key, no socket but the one to the parent. It may die at
-//! any instant, also because llama.cpp aborts it; the parent notices its end and reports it.
+//! It shares nothing with the node: no clock, no key and no socket except the one to the parent. It
+//! may die at any time, for example when llama.cpp aborts; the parent detects and reports the exit.
 #![cfg(feature = "llama")]
 
 #[cfg(test)]
@@ -77,8 +77,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, channel, sync_channel};
 
-/// Runs the engine's process until its parent closes the pipe or dies. A binary calls it first
-/// when its first argument is [`ENGINE_MARKER`](models::ENGINE_MARKER), before it starts threads.
+/// Runs the engine process until its parent closes the pipe or dies. Call it before starting any
+/// threads if the first argument is [`ENGINE_MARKER`](models::ENGINE_MARKER).
 #[must_use]
 pub fn engine_main() -> ExitCode {
     match run() {
@@ -130,12 +130,12 @@ fn run() -> Result<(), String> {
     }
 }
 
-/// Drops the privileges, loads the back ends, and begins to send beacons.
+/// Drops privileges, loads the backends and starts the heartbeat.
 fn enter(setup: &Setup, pipes: &Pipes) -> Result<Arc<Heartbeat>, String> {
     pages::prepare();
     let output = pipes.output.try_clone().map_err(|e| e.to_string())?;
-    // Linux confines only threads that start later, and a GPU's driver starts some as it loads.
-    // Other systems confine the whole process, and lack rules that nobody can add.
+    // Linux only confines threads started afterwards, and GPU drivers start threads on load. Other
+    // systems confine the whole process, and their missing rules cannot be added.
     let is_by_thread = cfg!(target_os = "linux");
     if is_by_thread {
         for lack in sandbox::enter(setup).lacks {
@@ -155,7 +155,7 @@ fn enter(setup: &Setup, pipes: &Pipes) -> Result<Arc<Heartbeat>, String> {
     Ok(heartbeat)
 }
 
-/// Computes a stage of another node's model.
+/// Runs one stage of another node's model.
 fn help(
     (setup, model): (&Setup, &ModelSetup),
     stage: (&View, Table),
@@ -189,11 +189,10 @@ fn serve(setup: &Setup, model: &ModelSetup, pipes: Pipes) -> Result<(), String> 
     let (commands, (replies, replied)) = (sender.clone(), sync_channel(COMMANDS_MAX));
     let snapshots = Snapshots::default();
     let mut pieces = Pieces::new(&snapshots, &heartbeat);
-    // This thread ends with the process: if the parent goes away, both end at any point of a long
-    // load.
+    // This thread ends the process if the parent exits, even in the middle of a long load.
     thread("commands", move || {
         read_commands(&pipes, |frame| {
-            // The loop waits for a reply, and takes no commands meanwhile.
+            // The main loop is blocked on this reply and is not reading commands.
             if let ToChild::Reply(reply) = frame {
                 return replies.send(reply).is_ok();
             }
@@ -220,11 +219,11 @@ fn serve(setup: &Setup, model: &ModelSetup, pipes: Pipes) -> Result<(), String> 
     let mut engine = Engine::new(loaded?.0, &heartbeat, chat, chats);
     engine.snapshots = snapshots;
     engine.run(&inputs);
-    // No destructor of llama.cpp may run.
+    // llama.cpp's destructors must not run.
     sandbox::end()
 }
 
-/// Reads a model, and has it compute once as a test.
+/// Loads a model and runs a smoke test.
 fn load(
     (setup, model): (&Setup, &ModelSetup),
     (chat, helper): (&Arc<Chat>, Helpers),
@@ -239,7 +238,7 @@ fn load(
         let encoder = model.speakers.as_deref().and_then(speakers::read_encoder);
         let placed = Placed {
             room: model.rooms.planned(),
-            // It is on one GPU as a whole, or on none.
+            // A speech model is offloaded to one GPU entirely or not at all.
             layers: u32::from(!setup.gpus.is_empty()),
             layers_all: 1,
             diarizes: encoder.is_some(),
@@ -263,7 +262,7 @@ fn answer(mut pipes: &Pipes, answer: &FromChild) -> Result<(), String> {
     written.map_err(|error| error.to_string())
 }
 
-/// Starts a thread that may do what the main one does: it has as much stack, and a panic ends the
+/// Spawns a thread that behaves like the main thread: same stack size, and a panic ends the
 /// process.
 fn thread(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), String> {
     let thread = std::thread::Builder::new().name(name.to_owned());
@@ -277,7 +276,7 @@ fn thread(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), String
     Ok(())
 }
 
-/// The warning about models on a processor that llama.cpp was not built for; nothing if it was.
+/// An error message if this CPU lacks instructions that llama.cpp was built to use.
 fn lacking(instructions: &[Instructions]) -> Option<String> {
     let lacking = instructions.iter().filter(|it| it.built && !it.there);
     let names: Vec<&str> = lacking.map(|it| it.name).collect();
@@ -298,7 +297,7 @@ fn read_commands(pipes: &Pipes, mut forward: impl FnMut(ToChild) -> bool) {
     sandbox::end();
 }
 
-/// The next frame, with the files that follow it if it has a job.
+/// Reads the next frame, and the media files that follow it if it starts a job.
 fn read_whole(pipes: &Pipes) -> Result<Option<ToChild>, String> {
     let mut frame = read_frame(pipes)?;
     if let Some(ToChild::Command(Command::Begin(job))) = &mut frame {
@@ -309,7 +308,7 @@ fn read_whole(pipes: &Pipes) -> Result<Option<ToChild>, String> {
     Ok(frame)
 }
 
-/// So many bytes, from frames that have pieces of them.
+/// Reassembles `length` bytes from consecutive frames.
 fn read_pieces(pipes: &Pipes, length: usize) -> Result<Vec<u8>, String> {
     let mut all = Vec::with_capacity(length.min(MEDIA_BYTES_MAX));
     while all.len() < length {
@@ -321,17 +320,17 @@ fn read_pieces(pipes: &Pipes, length: usize) -> Result<Vec<u8>, String> {
     Ok(all)
 }
 
-/// The next frame; none if the pipe is closed.
+/// Reads the next frame, or `None` if the pipe is closed.
 fn read_frame(pipes: &Pipes) -> Result<Option<ToChild>, String> {
     let frame = receive(pipes, FRAME_BYTES_MAX);
     let frame = frame.map_err(|why| format!("only mesh-node can start the engine: {why}"))?;
     Ok(frame.as_deref().map(decode).transpose()?)
 }
 
-/// Commands that may wait while a chunk is computed: one per slot and kind, with some slack.
+/// Commands that may queue up during a batch: one per slot and kind, plus some slack.
 const COMMANDS_MAX: usize = 1_024;
-/// Linux's default for the main thread. For some models llama.cpp finds words with `std::regex`,
-/// which takes stack for each letter of a word.
+/// Linux's default for the main thread. llama.cpp pre-tokenises some models with `std::regex`,
+/// which recurses once per character of a word.
 const STACK_BYTES: usize = 8 << 20;
 
 #[cfg(test)]
@@ -339,7 +338,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_processor_that_lacks_instructions_is_told_apart_from_one_that_has_more() {
+    fn reports_missing_cpu_features_but_not_extra_ones() {
         let of = |name, built, there| Instructions { name, built, there };
         let old = [
             of("AVX", true, true),

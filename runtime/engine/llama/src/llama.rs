@@ -1,10 +1,9 @@
-//! One loaded model and its context, on the safe bindings of llama.cpp.
+//! A loaded model and its context, built on llama.cpp's safe bindings.
 //!
-//! llama.cpp checks the tokens, sequences and positions of a batch itself. It aborts the process if
-//! a batch is larger than the context was made for, which the size of [`Llama`]'s own batch
-//! prevents.
+//! llama.cpp validates a batch's tokens, sequences and positions itself. It aborts if a batch
+//! exceeds the context's batch size, which [`Llama`]'s own batch limit prevents.
 //!
-//! Sequences are measured in positions. Each token has one, except those of some models' pictures.
+//! Sequences are measured in positions: one per token, except for images in some models.
 
 mod rewind;
 
@@ -34,48 +33,48 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::{Arc, OnceLock};
 
-/// A token's sequence, and its position there.
+/// A token in a batch, with its sequence and position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) token: i32,
     pub(super) slot: usize,
     pub(super) position: usize,
-    /// Whether the next token is to be drawn from its logits.
+    /// Whether its logits are needed for sampling.
     pub(super) wanted: bool,
 }
 
-/// Why a batch was not computed.
+/// Why a batch failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Fault {
-    /// The cells are full. Nothing was read.
+    /// The KV cache is full. No tokens were evaluated.
     #[error("the model's context is full")]
     Full,
-    /// Another error. The sequences still hold what they held before.
+    /// Any other error. The sequences are unchanged.
     #[error("{0}")]
     Failed(String),
 }
 
-/// A model whose weights are in memory, and the parameters of its context, which fits beside them.
+/// A model with loaded weights, and the parameters of a context that fits alongside them.
 #[derive(Debug)]
 pub(super) struct Weights {
     model: &'static LlamaModel,
     context: LlamaContextParams,
     room: Room,
-    /// The number of layers that are wholly on GPUs.
+    /// The number of layers fully offloaded to GPUs.
     layers: u32,
     tap: Option<&'static Tap>,
     partner: Option<Partner>,
-    /// The sequences of its context, and whether they are exact.
+    /// The number of sequences, and whether exact mode is on.
     sequences: (usize, bool),
-    /// Its projector, if it has one that works.
+    /// The vision projector, if there is a working one.
     pub(super) sight: Option<Sight>,
 }
 
-/// The state of a sequence, which can be restored.
+/// A restorable snapshot of a sequence.
 #[derive(Debug)]
 pub(super) struct State {
     cells: Bytes,
-    /// Its tokens, if a helper has the other part of it.
+    /// The sequence's tokens, if a helper holds the rest of the state.
     tokens: Option<Saved>,
 }
 
@@ -89,68 +88,67 @@ impl State {
         Self { cells, tokens }
     }
 
-    /// Nothing if a helper has a part of it.
+    /// Returns `None` if a helper holds part of the state.
     pub(super) fn as_bytes(&self) -> Option<&Bytes> {
         self.tokens.is_none().then_some(&self.cells)
     }
 }
 
-/// The vocabulary of a model, which all threads may use.
+/// A model's vocabulary, usable from any thread.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vocabulary(&'static LlamaModel);
 
-/// The special tokens of a completion in the middle of code.
+/// The special tokens for fill-in-the-middle completion.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct InfillTokens {
     pub(super) prefix: i32,
     pub(super) suffix: i32,
     pub(super) middle: i32,
-    /// Before the name of the repository.
+    /// Precedes the repository name.
     pub(super) repository: Option<i32>,
-    /// Before the name of each file.
+    /// Precedes each file name.
     pub(super) file: Option<i32>,
 }
 
 /// The special tokens of a reranker's prompt.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PairTokens {
-    /// After the query, and after the document.
+    /// Follows the query and the document.
     pub(super) end: Option<i32>,
-    /// Before the document.
+    /// Precedes the document.
     pub(super) separator: Option<i32>,
 }
 
-/// The context of a loaded model. Both live as long as the process: a signal ends it, so that no
-/// destructor of llama.cpp runs in parallel to a computation.
+/// A loaded model and its context. Both live until a signal ends the process, so llama.cpp's
+/// destructors never race with a computation.
 #[derive(Debug)]
 pub(super) struct Llama {
     pub(super) model: &'static LlamaModel,
     pub(super) context: Context,
-    /// What the context was made with.
+    /// The context's parameters.
     pub(super) params: LlamaContextParams,
-    /// The maximum number of tokens that one computation reads.
+    /// The maximum batch size, in tokens.
     pub(super) batch_max: usize,
-    /// Where the model is, and how long a request may be.
+    /// The model's placement and context limit.
     pub(super) placed: Placed,
-    /// Whether results must not depend on what was read before.
+    /// Whether results must be independent of earlier requests.
     exact: bool,
-    /// Whether a sequence may begin with a part of another's cache, at no cost.
+    /// Whether sequences can share a cached prefix at no cost.
     pub(super) shares: bool,
-    /// Whether a part of a sequence can be removed. A recurrent state covers all tokens that were
-    /// read.
+    /// Whether a sequence can be truncated. A recurrent state cannot: it covers all tokens so far.
     pub(super) cuts: bool,
-    /// The number of tokens that a layer with a sliding window sees, if there are any.
+    /// The sliding window, if any layer has one.
     pub(super) window: Option<Window>,
     /// Tokens that the model's author forbids.
     suppressed: Vec<usize>,
-    /// The way of rows into a stage of a split model, and out of it.
+    /// Injects and captures the hidden states of a split model's stage.
     pub(super) tap: Option<&'static Tap>,
-    /// Computes the layers before those of the owner's stage.
+    /// The helpers that run the layers before the owner's stage.
     pub(super) partner: Option<Partner>,
 }
 
 impl Weights {
-    /// Reads a model from its file.
+    /// Loads a model from its file.
     pub(super) fn read(
         setup: &ModelSetup,
         all: &Setup,
@@ -162,7 +160,7 @@ impl Weights {
         }
         let (params, context, room) = setup.rooms.choose(|room| attempt(setup, all, room))?;
         let layers = u32::try_from(params.n_gpu_layers()).unwrap_or(u32::MAX);
-        // Some layers fit on the GPU only in part: a mixture's experts are left out first.
+        // Some layers are only partly offloaded: MoE experts are the first to stay on the CPU.
         let parted = narrow(params.tensor_buft_override_patterns().len());
         let loading = Arc::clone(heartbeat);
         let params = params.with_progress_callback(move |part| {
@@ -190,7 +188,7 @@ impl Weights {
         })
     }
 
-    /// Its plan has room for all of it, on the GPUs if there are any.
+    /// Loads a stage. The plan guarantees that all of it fits, on the GPUs if there are any.
     fn read_stage(
         stage: &StageSetup,
         setup: &ModelSetup,
@@ -219,7 +217,7 @@ impl Weights {
         })
     }
 
-    /// The same behind so many helpers.
+    /// Attaches a chain of `count` helpers.
     pub(super) fn helped_by(self, chain: Helpers, count: u32) -> Self {
         let (slots, exact) = self.sequences;
         let rewinds = !self.model.is_hybrid() && window(self.model).is_none();
@@ -247,7 +245,7 @@ impl Llama {
             cells: context.cells(),
             ..weights.room
         };
-        // A context of few tokens takes no larger batch.
+        // A small context caps the batch size.
         let batch_max = wide(batch.min(context.batch()));
         let vocab = model.vocab();
         let cuts = !model.is_recurrent() && !model.is_hybrid();
@@ -274,7 +272,7 @@ impl Llama {
         })
     }
 
-    /// Reads tokens into their sequences' caches.
+    /// Evaluates a batch, extending each sequence's KV cache.
     pub(super) fn decode(&mut self, places: &[Place]) -> Result<(), Fault> {
         let parts = || places.chunk_by(|one, next| one.slot == next.slot);
         let is_interleaved = self.tap.is_some_and(|tap| tap.is_interleaved);
@@ -290,11 +288,11 @@ impl Llama {
         }
         let mut decoded = self.context.decode(batch);
         if decoded.is_ok() && self.tap.is_some_and(|tap| !tap.was_fed()) {
-            // llama.cpp cuts a batch that finds no room as a whole.
+            // llama.cpp splits a batch that does not fit in the cache in one piece.
             decoded = Err(Fault::Full);
         }
         if decoded.is_err() {
-            // Some of the tokens may be in the caches: all are removed again.
+            // Roll back any tokens that reached the cache.
             for part in parts() {
                 self.keep(part[0].slot, part[0].position);
             }
@@ -302,8 +300,8 @@ impl Llama {
         decoded
     }
 
-    /// Reads a picture into a sequence that ends before this position. After a fault the sequence
-    /// may hold a part of it.
+    /// Evaluates an image at `position`, the end of the sequence. On failure, part of the image may
+    /// remain in the cache.
     pub(super) fn look(
         &mut self,
         picture: &MtmdInputChunks,
@@ -317,7 +315,7 @@ impl Llama {
         self.context.look((picture, projector), slot, position)
     }
 
-    /// Draws the next token from the logits of a row of the last batch.
+    /// Samples the next token from a row of the last batch.
     pub(super) fn draw(&self, row: usize, draw: Draw) -> Result<i32, String> {
         match self.suppressed.is_empty() {
             true => pick(self.context.logits(row), draw),
@@ -325,7 +323,7 @@ impl Llama {
         }
     }
 
-    /// The logits of a row of the last batch, without the tokens that the model's author forbids.
+    /// The logits for a row of the last batch, with suppressed tokens masked out.
     pub(super) fn logits(&self, row: usize) -> Vec<f32> {
         let mut allowed = self.context.logits(row).to_vec();
         for token in &self.suppressed {
@@ -336,7 +334,7 @@ impl Llama {
         allowed
     }
 
-    /// The numbers that the model makes of a whole text.
+    /// The model's pooled output for a whole text.
     fn pool(&mut self, tokens: &[i32]) -> Result<Vec<f32>, String> {
         let read = self.decode(&alone(tokens, true));
         let vector = read.map(|()| self.context.pooled().to_vec());
@@ -353,7 +351,7 @@ impl Llama {
         (score.filter(|it| it.is_finite())).ok_or_else(|| "the model returned no score".to_owned())
     }
 
-    /// The vector of a text, of length 1.
+    /// The normalised embedding of a text.
     pub(super) fn embed(&mut self, tokens: &[i32]) -> Result<Vec<f32>, String> {
         let mut vector = self.pool(tokens)?;
         let length = vector.iter().map(|part| part * part).sum::<f32>().sqrt();
@@ -363,15 +361,16 @@ impl Llama {
         Ok(vector)
     }
 
-    /// Keeps the first `keep` tokens of a sequence, or none if the model cannot keep a part.
-    /// Returns the number of tokens kept.
+    /// Truncates a sequence to `keep` tokens, or clears it if the model cannot truncate. Returns
+    /// the number of tokens kept.
     pub(super) fn keep(&mut self, slot: usize, keep: usize) -> usize {
-        // llama.cpp would take a recurrent state back to a snapshot, whichever batch that is from.
+        // llama.cpp would roll a recurrent state back to a snapshot, even one from another batch.
         let is_cut = !self.cuts && keep < self.length(slot);
         self.roll_back(slot, if is_cut { 0 } else { keep })
     }
 
-    /// The same for guesses that the last batch has read. A recurrent model has snapshots for them.
+    /// Like `keep`, but for the last batch's draft tokens, for which recurrent models have
+    /// snapshots.
     pub(super) fn roll_back(&mut self, slot: usize, keep: usize) -> usize {
         let kept = if self.context.truncate(slot, keep) {
             keep
@@ -385,15 +384,14 @@ impl Llama {
         kept
     }
 
-    /// Whether a sequence surely has all of its tokens: llama.cpp reuses the cells of those that
-    /// the window has passed.
+    /// Whether all of a sequence's tokens are certain to be cached. llama.cpp reuses cells that
+    /// have left the sliding window.
     pub(super) fn is_whole(&self, slot: usize) -> bool {
         self.window
             .is_none_or(|window| self.length(slot) < window.size)
     }
 
-    /// Copies the first `count` tokens of another sequence into a sequence. Returns the number of
-    /// tokens that it has then.
+    /// Copies the first `count` tokens from one sequence to another. Returns the new length.
     pub(super) fn copy(&mut self, from: usize, to: usize, count: usize) -> usize {
         self.keep(to, 0);
         self.context.copy(from, to, count);
@@ -417,21 +415,21 @@ impl Llama {
         })
     }
 
-    /// Restores the state of another sequence, and keeps the first `keep` tokens of it. Returns the
-    /// number of tokens that the sequence has then.
+    /// Restores a saved state into a sequence and truncates it to `keep` tokens. Returns the new
+    /// length.
     pub(super) fn restore(&mut self, slot: usize, state: &State, keep: usize) -> usize {
         self.keep(slot, 0);
-        // If the cells are full, a part of the state may be there.
+        // If the cache is full, the state may be only partly restored.
         let whole = LlamaStateSeqFlags::empty();
         let is_restored = self.context.set_state(slot, whole, &state.cells);
-        // A recurrent state is lost if a computation fails, and the saved one is empty then.
+        // A failed batch destroys a recurrent state, so the saved one may be empty.
         let length = self.length(slot);
-        // llama.cpp saves only the tokens that the last one sees. Exact results need each token in
-        // its cell.
+        // llama.cpp saves only the last token's window. Exact mode needs each token in its original
+        // cell.
         let first = self.context.first_position(slot);
         let first = usize::try_from(first).unwrap_or(0);
         let sees_enough = match self.window {
-            // A recurrent state, which has one position, goes on only from its end.
+            // A recurrent state has a single position and can only continue from its end.
             _ if length == keep => true,
             Some(window) => first <= window.first_seen(keep),
             None => length == keep + 1,
@@ -447,7 +445,7 @@ impl Llama {
         kept
     }
 
-    /// The number of tokens that a sequence has read.
+    /// The length of a sequence, in positions.
     pub(super) fn length(&self, slot: usize) -> usize {
         let last = self.context.last_position(slot);
         usize::try_from(last + 1).unwrap_or(0)
@@ -459,34 +457,33 @@ impl Vocabulary {
         self.0.n_vocab()
     }
 
-    /// The tokens of a text; names of special tokens in it count only if `special` is set.
+    /// Tokenises a text, parsing special tokens only if `special` is set.
     pub(super) fn tokenize(self, text: &str, special: bool) -> Vec<i32> {
         let tokens = self.0.vocab().tokenize(text.as_bytes(), false, special);
         tokens.into_iter().map(|token| token.0).collect()
     }
 
-    /// The tokens of a text that is read alone, with those that the vocabulary adds around it.
+    /// Tokenises a standalone text, adding the vocabulary's start and end tokens.
     pub(super) fn tokenize_whole(self, text: &str) -> Vec<i32> {
         let tokens = self.0.vocab().tokenize(text.as_bytes(), true, false);
         tokens.into_iter().map(|token| token.0).collect()
     }
 
-    /// The bytes that a token adds to the text; none for a special token unless `special` is set.
+    /// A token's bytes. Special tokens are empty unless `special` is set.
     pub(super) fn piece(self, token: i32, special: bool) -> Vec<u8> {
         if !self.knows(token) {
             return Vec::new();
         }
         let vocab = self.0.vocab();
         let bytes = vocab.token_to_piece(LlamaToken(token), special, None);
-        // A token that is longer than a message allows adds nothing: published ones are under 300
-        // bytes.
+        // Drop tokens too long for a message. Published vocabularies stay under 300 bytes.
         match bytes.len() {
             0..=messages::limits::TOKEN_BYTES_MAX => bytes,
             _ => Vec::new(),
         }
     }
 
-    /// Whether the vocabulary puts a blank before a text, which is not part of an answer.
+    /// Whether the tokeniser adds a leading space, which is not part of an answer.
     pub(super) fn begins_with_blank(self) -> bool {
         self.0.vocab().vocab_type() == VocabType::SPM
     }
@@ -495,15 +492,14 @@ impl Vocabulary {
         self.knows(token) && self.0.vocab().is_eog(LlamaToken(token))
     }
 
-    /// The tokens that only a template may write, by their names.
+    /// The special tokens, by name. Only templates may emit them.
     pub(super) fn specials(self) -> BTreeMap<String, i32> {
         let special = (0..self.count()).filter(|token| self.is_special(*token));
         special.map(|token| (self.name(token), token)).collect()
     }
 
-    /// Whether only a template may write a token. llama.cpp classifies some of the tokens that
-    /// structure a chat as user-defined, so that they are visible in answers; others of that kind
-    /// are plain text.
+    /// Whether only templates may emit a token. llama.cpp marks some chat structure tokens as
+    /// user-defined to keep them visible in answers; other user-defined tokens are plain text.
     fn is_special(self, token: i32) -> bool {
         let attributes = self.0.vocab().attr(LlamaToken(token));
         if attributes.contains(LlamaTokenAttr::UserDefined) {
@@ -514,14 +510,14 @@ impl Vocabulary {
         attributes.contains(LlamaTokenAttr::Control) || attributes.contains(LlamaTokenAttr::Unknown)
     }
 
-    /// The token before every text, if the vocabulary demands one.
+    /// The BOS token, if the vocabulary requires one.
     pub(super) fn first(self) -> Option<i32> {
         let vocab = self.0.vocab();
         let begin = vocab.bos().0;
         (vocab.should_add_bos() && self.knows(begin)).then_some(begin)
     }
 
-    /// The tokens that frame a gap in code, if it has them.
+    /// The fill-in-the-middle tokens, if the vocabulary has them.
     pub(super) fn infill_tokens(self) -> Option<InfillTokens> {
         let vocab = self.0.vocab();
         Some(InfillTokens {
@@ -533,7 +529,7 @@ impl Vocabulary {
         })
     }
 
-    /// The tokens that a reranker reads around a query and a document.
+    /// The tokens that delimit a reranker's query and document.
     pub(super) fn pair_tokens(self) -> PairTokens {
         let vocab = self.0.vocab();
         let separator = self.known(vocab.sep());
@@ -544,7 +540,7 @@ impl Vocabulary {
         }
     }
 
-    /// A reranker's own prompt, with `{query}` and `{document}` in it.
+    /// A reranker's prompt template, with `{query}` and `{document}` placeholders.
     pub(super) fn rerank_template(self) -> Option<String> {
         self.0.meta_val_str("tokenizer.chat_template.rerank").ok()
     }
@@ -553,7 +549,7 @@ impl Vocabulary {
         self.knows(token.0).then_some(token.0)
     }
 
-    /// The names of the tokens that begin and end a text, for templates.
+    /// The text of the BOS and EOS tokens, for templates.
     pub(super) fn edges(self) -> (String, String) {
         let vocab = self.0.vocab();
         (self.name(vocab.bos().0), self.name(vocab.eos().0))
@@ -563,13 +559,13 @@ impl Vocabulary {
         (0..self.count()).contains(&token)
     }
 
-    /// A token as a template writes it.
+    /// A token's text as it appears in templates.
     fn name(self, token: i32) -> String {
         String::from_utf8(self.piece(token, true)).unwrap_or_default()
     }
 }
 
-/// A projector that does not fit costs the model its sight, and nothing else.
+/// Loads the vision projector. If that fails, the model still runs without vision.
 fn sight_of(
     model: &LlamaModel,
     setup: &ModelSetup,
@@ -581,14 +577,14 @@ fn sight_of(
         path,
         model,
         &all.gpus,
-        // Some projectors take this as the size of a picture, which a large batch must not raise.
+        // Some projectors use this as the image size, which must not grow with the batch size.
         (setup.run.threads, context.n_batch().min(CHUNK_MAX)),
     );
     let log = |why: &String| super::sandbox::log(&format!("{path} is not used: {why}"));
     sight.inspect_err(log).ok()
 }
 
-/// The parameters of a model and of its context for llama.cpp, if it can have this room.
+/// Computes llama.cpp's model and context parameters for `room`, if it fits.
 fn attempt(
     setup: &ModelSetup,
     all: &Setup,
@@ -596,7 +592,7 @@ fn attempt(
 ) -> Result<Tried<(LlamaModelParams, LlamaContextParams, Room)>, String> {
     let places = devices(all)?;
     let attends = |at: &usize| native::attends_with(*at, room.cache_type, setup.heads);
-    // Otherwise the processor would compute all attention, slowly. The user's own choice holds.
+    // Otherwise all attention would fall back to the slow CPU. An explicit user setting still wins.
     let is_chosen = setup
         .rooms
         .all
@@ -633,7 +629,7 @@ fn attempt(
     })
 }
 
-/// The tokens that a request may have in a context of so many cells.
+/// The maximum request length for a cache with this many cells.
 fn longest(setup: &ModelSetup, room: Room, cells: u32) -> u32 {
     room.context.min(match setup.run.exact {
         true => cells / setup.run.slots.max(1),
@@ -641,9 +637,9 @@ fn longest(setup: &ModelSetup, room: Room, cells: u32) -> u32 {
     })
 }
 
-/// The indexes of an engine's GPUs in llama.cpp's list.
+/// The indices of the engine's GPUs in llama.cpp's device list.
 pub(super) fn devices(all: &Setup) -> Result<Vec<usize>, String> {
-    // If a driver does not start, the list is shorter, and another device would have its index.
+    // Look up by name: a driver that fails to start shifts the indices of other devices.
     let places = all.gpus.iter().map(|name| {
         native::place_of(name).ok_or_else(|| format!("the driver of {name} could not start"))
     });
@@ -653,13 +649,12 @@ pub(super) fn devices(all: &Setup) -> Result<Vec<usize>, String> {
 fn context_params(setup: &ModelSetup, all: &Setup, room: Room) -> LlamaContextParams {
     let rounded = |tokens: u32| tokens.next_multiple_of(CELLS);
     let cells = match setup.run.exact {
-        // Each sequence has cells of its own, so that its results never depend on where those of
-        // others are.
+        // Give each sequence its own cells, so that results do not depend on the cache layout.
         true => rounded(room.context).saturating_mul(setup.run.slots),
         false => rounded(room.cells.max(room.context)),
     };
     let batch = match setup.purpose.pools() {
-        // Each token is computed together with all others of the text.
+        // Pooling needs the whole text in one batch.
         true => room.context,
         false => all.chunk.max(setup.run.slots),
     };
@@ -681,13 +676,13 @@ fn context_params(setup: &ModelSetup, all: &Setup, room: Room) -> LlamaContextPa
         .with_n_threads(threads)
         .with_n_threads_batch(threads)
         .with_kv_unified(!setup.run.exact)
-        // Layers with a sliding window keep the windows, and not the whole context.
+        // Sliding-window layers cache only their window, not the whole context.
         .with_swa_full(false)
         .with_embeddings(setup.purpose.pools())
 }
 
-/// The rows of a batch that may have logits: one for each answer and each guess. It is 0 where all
-/// may, for a model that pools them and for a helper, which returns them.
+/// The most rows per batch that may have logits: one per answer and draft token. 0 means all rows,
+/// which pooling models and helpers need.
 fn outputs(setup: &ModelSetup) -> u32 {
     let is_helper = setup.stage.as_ref().is_some_and(|it| it.table.is_some());
     match setup.purpose.pools() || is_helper {
@@ -696,7 +691,7 @@ fn outputs(setup: &ModelSetup) -> u32 {
     }
 }
 
-/// A batch of these tokens alone, in the first sequence.
+/// A batch with only these tokens, in sequence 0.
 pub(super) fn alone(tokens: &[i32], wanted: bool) -> Vec<Place> {
     let places = tokens.iter().enumerate().map(|(position, token)| Place {
         token: *token,
@@ -707,21 +702,21 @@ pub(super) fn alone(tokens: &[i32], wanted: bool) -> Vec<Place> {
     places.collect()
 }
 
-/// The number of layers that may be on a GPU: one more than the model has, for the output layer.
+/// The number of offloadable layers, including the output layer.
 fn layers_of(model: &LlamaModel) -> u32 {
     model.n_layer() + 1
 }
 
-/// How many tokens a layer with a sliding window sees.
+/// A sliding attention window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Window {
     pub(super) size: usize,
-    /// Whether the text is cut into windows, instead of each token having its own.
+    /// Whether attention uses fixed chunks instead of a window per token.
     is_chunked: bool,
 }
 
 impl Window {
-    /// The first position that the token at this one sees.
+    /// The first position visible from `position`.
     const fn first_seen(self, position: usize) -> usize {
         match self.is_chunked {
             true => position / self.size * self.size,
@@ -745,7 +740,7 @@ pub(super) fn pick(logits: &[f32], draw: Draw) -> Result<i32, String> {
     i32::try_from(token).map_err(|_| "a token is not in the vocabulary".to_owned())
 }
 
-/// llama.cpp, started once in this process.
+/// The llama.cpp backend, initialised once per process.
 pub(super) fn backend() -> Result<&'static LlamaBackend, String> {
     static BACKEND: OnceLock<Option<LlamaBackend>> = OnceLock::new();
     let started = BACKEND.get_or_init(|| {
@@ -761,7 +756,7 @@ pub(super) fn narrow(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-/// An index as llama.cpp takes it: all of them are small.
+/// Converts an index for llama.cpp. Indices are always small.
 pub(super) fn signed(number: usize) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
@@ -770,7 +765,7 @@ pub(super) fn wide(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-/// llama.cpp rounds the cells of a sequence up to this.
+/// llama.cpp rounds a sequence's cell count up to a multiple of this.
 const CELLS: u32 = 256;
 
 #[cfg(test)]
@@ -779,7 +774,7 @@ mod tests {
     use crate::forge::Home;
 
     #[test]
-    fn a_context_has_logits_for_its_answers_and_guesses_and_refuses_more() {
+    fn limits_logit_rows_to_answers_and_draft_tokens() {
         let home = Home::new("outputs");
         let mut setup = crate::serve::tests::model(&home.put("tiny.gguf", 1));
         let all = Setup {
@@ -799,7 +794,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_sees_its_window_or_the_part_of_the_text_that_it_is_in() {
+    fn computes_start_of_sliding_and_chunked_windows() {
         let first = |is_chunked, position| {
             let window = Window {
                 size: 4,

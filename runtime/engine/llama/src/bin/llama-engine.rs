@@ -1,4 +1,4 @@
-//! The engine's process as a program of its own: it does nothing unless a node starts it.
+//! The engine process as a standalone binary. It does nothing unless started by a node.
 
 use std::process::ExitCode;
 

@@ -1,8 +1,8 @@
-//! Writes a JSON schema as rules of a grammar in which an object's properties come in any order.
+//! Translates a JSON schema into a grammar that accepts object properties in any order.
 //!
-//! `llguidance` allows only the schema's order, so a model that skips a property cannot come back
-//! to it. Here an object is a rule with a parameter, whose bits are the properties written so far.
-//! All other values are left to `llguidance`, as leaves.
+//! `llguidance` enforces schema order, so a model that skips a property cannot return to it. Here
+//! each object is a parametric rule whose bits track the properties written so far. All other
+//! values are leaves handled by `llguidance`.
 
 #[cfg(test)]
 mod tests;
@@ -13,41 +13,41 @@ use llguidance::{ParserFactory, TokenParser};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// What a schema describes.
+/// The role of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// A whole answer. Its required properties keep their order, because clients put the reasons
-    /// before the result. A schema with a mistake is refused.
+    /// A whole response. Required properties keep their order, because clients put reasoning before
+    /// the result. An invalid schema is rejected.
     Answer,
-    /// A tool's arguments. Nobody reads these schemas, so what cannot be enforced is left out.
+    /// A tool's arguments. Nobody reviews these schemas, so unenforceable parts are dropped.
     Arguments,
 }
 
-/// How a grammar is written, in the order in which this is tried.
+/// Strategies for generating a grammar, in the order tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     AnyOrder,
-    /// The same, but each leaf is compiled alone first, and loosened until that works.
+    /// Like `AnyOrder`, but each leaf is first compiled alone and relaxed until it compiles.
     Repaired,
-    /// Each schema is one leaf.
+    /// Each schema is a single leaf.
     Ordered,
 }
 
-/// The rules of one grammar.
+/// Builder for one grammar's rules.
 pub(super) struct Rules<'a> {
     factory: &'a ParserFactory,
     purpose: Purpose,
     way: Way,
     text: String,
     count: usize,
-    /// The rule of each leaf. Most properties share a few.
+    /// Rule name per leaf schema. Most properties share a few leaves.
     leaves: BTreeMap<String, String>,
-    /// The rules of the current schema's references.
+    /// Rule name per reference in the current schema.
     references: BTreeMap<String, String>,
     trials: u32,
 }
 
-/// The parser of the first grammar that compiles.
+/// Returns a parser for the first strategy whose grammar compiles.
 pub(super) fn compile(
     factory: &ParserFactory,
     purpose: Purpose,
@@ -70,16 +70,16 @@ pub(super) fn compile(
     parser.or_else(|_| attempt(Way::Ordered))
 }
 
-/// A text as a grammar or JSON quotes it.
+/// Quotes text as a grammar or JSON string literal.
 pub(super) fn literal(text: &str) -> String {
     Value::from(text).to_string()
 }
 
 impl Rules<'_> {
-    /// The grammar of one value.
+    /// The grammar for a single value.
     pub(super) fn grammar_of(mut self, schema: &Value) -> TopLevelGrammar {
         match self.way {
-            // Its errors name no line of a grammar that the client has never seen.
+            // These errors cite no lines of a generated grammar that the client has never seen.
             Way::Ordered => TopLevelGrammar::from_json_schema(with_options(strict(schema.clone()))),
             Way::AnyOrder | Way::Repaired => {
                 let start = self.of(schema);
@@ -88,7 +88,7 @@ impl Rules<'_> {
         }
     }
 
-    /// Adds the rules of a schema. Returns the name of the first one.
+    /// Adds the rules for a schema and returns the name of its root rule.
     pub(super) fn of(&mut self, schema: &Value) -> String {
         let root = strict(schema.clone());
         self.references.clear();
@@ -101,7 +101,7 @@ impl Rules<'_> {
         })
     }
 
-    /// The grammar with this start rule.
+    /// Builds the grammar with the given start rule.
     pub(super) fn finish(self, start: &str) -> TopLevelGrammar {
         let rules = self.text;
         TopLevelGrammar::from_lark(format!(
@@ -109,7 +109,8 @@ impl Rules<'_> {
         ))
     }
 
-    /// The rule of a part of `root`. Nothing if only `llguidance` can follow its references.
+    /// The rule for a subschema of `root`, or `None` if only `llguidance` can resolve its
+    /// references.
     fn value(&mut self, schema: &Value, root: &Value, depth: u32) -> Option<String> {
         if depth > DEPTH_MAX || self.text.len() > GRAMMAR_BYTES_MAX {
             return None;
@@ -118,7 +119,7 @@ impl Rules<'_> {
             let mut others = STRUCTURE.iter().filter(|it| !known.contains(it));
             others.all(|keyword| schema.get(keyword).is_none())
         };
-        // A lost argument does more harm than a combination that the tool itself will refuse.
+        // Losing an argument is worse than allowing a combination that the tool will reject.
         let is_loose = self.purpose == Purpose::Arguments;
         let is_alone = |it: &str| has_only(&[it]) || is_loose && has_only(&[it, "type"]);
         let choice = ["anyOf", "oneOf"].into_iter().find(|it| is_alone(it));
@@ -173,7 +174,7 @@ impl Rules<'_> {
         Some(name)
     }
 
-    /// `properties` begin with so many required ones.
+    /// The first `required` entries of `properties` are the required ones.
     fn object(
         &mut self,
         schema: &Value,
@@ -194,7 +195,7 @@ impl Rules<'_> {
                     )
                 }
                 ..BITS => format!("set_bit({bit}) %if bit_clear({bit})"),
-                // These can be repeated, which does less harm than losing them.
+                // These properties may repeat, which is better than losing them.
                 BITS.. => "_".to_owned(),
             };
             members.push(format!("{key} ws? \":\" ws? {value} {name}_more::{then}"));
@@ -256,7 +257,7 @@ impl Rules<'_> {
         name
     }
 
-    /// The strictest form of a leaf that compiles: without one keyword, without all, or any value.
+    /// The strictest variant of a leaf that compiles: minus one keyword, minus all, or any value.
     fn repaired(&mut self, schema: Value) -> Value {
         let keywords = match self.purpose {
             Purpose::Answer => &LIMITS[..LIMITS.len() - 2],
@@ -283,8 +284,8 @@ impl Rules<'_> {
     }
 }
 
-/// An object's properties with the required ones first, and the number of those. Nothing if the
-/// bits of a parameter cannot tell whether it is whole.
+/// An object's properties, required first, and the required count. `None` if a parameter's bits
+/// cannot track whether the object is complete.
 fn properties(schema: &Value) -> Option<(Vec<(&String, &Value)>, usize)> {
     let all = schema["properties"].as_object()?;
     let names = schema["required"].as_array().map_or(&[][..], |it| it);
@@ -300,7 +301,7 @@ fn properties(schema: &Value) -> Option<(Vec<(&String, &Value)>, usize)> {
     (!properties.is_empty()).then_some((properties, required))
 }
 
-/// Whether a schema may describe an object with named properties somewhere.
+/// Whether a schema may contain an object with named properties.
 fn has_objects(schema: &Value) -> bool {
     let mut inner = schema.as_object().into_iter().flatten();
     let mut parts = schema.as_array().into_iter().flatten();
@@ -308,7 +309,7 @@ fn has_objects(schema: &Value) -> bool {
         || parts.any(has_objects)
 }
 
-/// A part of `root` as a schema of its own. Nothing if it refers to more than definitions.
+/// Extracts a subschema of `root`, or `None` if it references anything but definitions.
 fn standalone(schema: &Value, root: &Value) -> Option<Value> {
     let Some(fields) = schema.as_object() else {
         return (schema == true).then(|| json!({}));
@@ -325,7 +326,7 @@ fn standalone(schema: &Value, root: &Value) -> Option<Value> {
     paths.all(is_definition).then_some(Value::Object(own))
 }
 
-/// The keywords that shape an object or an array.
+/// Keywords that define the structure of an object or array.
 const STRUCTURE: [&str; 18] = [
     "type",
     "enum",
@@ -348,7 +349,7 @@ const STRUCTURE: [&str; 18] = [
 ];
 const OBJECT: [&str; 4] = ["type", "properties", "required", "additionalProperties"];
 const ARRAY: [&str; 4] = ["type", "items", "minItems", "maxItems"];
-/// The keywords that a leaf can do without. An answer keeps the last two.
+/// Keywords that may be dropped from a leaf. Response schemas keep the last two.
 const LIMITS: [&str; 11] = [
     "maximum",
     "minimum",
@@ -362,15 +363,15 @@ const LIMITS: [&str; 11] = [
     "format",
     "pattern",
 ];
-/// Any key in quotes.
+/// Matches any quoted key.
 const KEY: &str = r#""([^"\\\x00-\x1F]|\\["\\bfnrt]|\\u[0-9a-fA-F]{4})*""#;
-/// The bits of a rule's parameter.
+/// Width of a rule's parameter in bits.
 const BITS: usize = 64;
-/// No context holds more objects in one list.
+/// No context window can hold a longer array of objects.
 const ITEMS_MAX: u64 = 10_000;
-/// A chain of references must not exhaust the stack. JSON itself is refused beyond this depth.
+/// Stops reference chains from overflowing the stack. Deeper JSON is rejected anyway.
 const DEPTH_MAX: u32 = 64;
-/// Leaves with references each carry all definitions. Usual grammars have under 100 KiB.
+/// Every leaf with references carries all definitions. Typical grammars are under 100 KiB.
 const GRAMMAR_BYTES_MAX: usize = 2 << 20;
-/// Leaves that are compiled alone, while other answers wait. Coding agents have under a hundred.
+/// Limit on trial compilations, which block other responses. Coding agents need under 100.
 const TRIALS_MAX: u32 = 256;

@@ -1,11 +1,11 @@
-//! Prepares a client's JSON schema for a grammar. Pure.
+//! Prepares a client's JSON schema for grammar compilation. Pure.
 
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// Adapts a schema to small models: no endless blanks, and no properties that the schema does not
-/// name, unless it allows them explicitly. The model has to follow on its own what no grammar can
-/// express, as with all servers: clients generate schemas from types, and nobody looks at them.
+/// Tightens a schema for small models: no unbounded whitespace, and no additional properties unless
+/// explicitly allowed. As on other servers, anything that a grammar cannot express is left to the
+/// model, because clients generate schemas from types and nobody reviews them.
 pub(super) fn strict(mut schema: Value) -> Value {
     let mut combined = BTreeSet::new();
     combine(&mut schema, &mut combined);
@@ -13,7 +13,7 @@ pub(super) fn strict(mut schema: Value) -> Value {
     schema
 }
 
-/// Adds the options with which `llguidance` compiles a schema.
+/// Adds the `llguidance` compile options to a schema.
 pub(super) fn with_options(mut schema: Value) -> Value {
     if let Some(schema) = schema.as_object_mut() {
         let options = json!({ "whitespace_pattern": BLANKS, "lenient": true });
@@ -22,8 +22,8 @@ pub(super) fn with_options(mut schema: Value) -> Value {
     schema
 }
 
-/// Replaces each `allOf` with a single part, as Pydantic writes them around a reference, by that
-/// part, if nothing beside it describes the same value. Collects the references in the others.
+/// Inlines each single-element `allOf`, which Pydantic wraps around references, unless sibling
+/// keywords constrain the same value. Collects the references in the remaining ones.
 fn combine(schema: &mut Value, references: &mut BTreeSet<String>) {
     match schema {
         Value::Object(fields) => {
@@ -52,15 +52,15 @@ fn combine(schema: &mut Value, references: &mut BTreeSet<String>) {
     }
 }
 
-/// Adds the references to what describes the same value as this schema.
+/// Collects the references that apply to the same value as this schema.
 fn refer(schema: &Value, references: &mut BTreeSet<String>) {
     references.extend(schema["$ref"].as_str().map(str::to_owned));
     let all = CHOICES.iter().filter_map(|name| schema[name].as_array());
     all.flatten().for_each(|part| refer(part, references));
 }
 
-/// `is_alone`: no other schema describes the same object, which would name further properties. The
-/// definitions that are `combined` with others are not.
+/// `is_alone` is true if no other schema adds properties to the same object. It is false for the
+/// definitions in `combined`.
 fn fit(schema: &mut Value, is_alone: bool, combined: &BTreeSet<String>) {
     match schema {
         Value::Object(fields) => {
@@ -74,7 +74,7 @@ fn fit(schema: &mut Value, is_alone: bool, combined: &BTreeSet<String>) {
                 let is_definitions = ["$defs", "definitions"].contains(&&**name);
                 let is_choice = CHOICES.contains(&&**name);
                 if let Some(parts) = part.as_array_mut().filter(|_| is_choice) {
-                    // The parts of a choice are alone if it is.
+                    // Alternatives inherit `is_alone` from their parent.
                     let are_alone = is_alone && name != "allOf" && !has_all;
                     parts
                         .iter_mut()
@@ -88,7 +88,7 @@ fn fit(schema: &mut Value, is_alone: bool, combined: &BTreeSet<String>) {
                     fit(part, true, combined);
                 }
             }
-            // Generators write the limits of a type, which no grammar can count up to.
+            // Schema generators emit a type's limits, which are too large for a grammar.
             for (bound, sign) in BOUNDS.into_iter().zip([1.0, 1.0, -1.0, -1.0]) {
                 let value = fields.get(bound).and_then(Value::as_f64);
                 if value.is_some_and(|it| it * sign > INTEGER_MAX as f64) {
@@ -96,7 +96,7 @@ fn fit(schema: &mut Value, is_alone: bool, combined: &BTreeSet<String>) {
                 }
             }
             if is_integer(fields.get("type")) {
-                // Small models may write digits without end.
+                // Small models may emit digits forever.
                 for (bound, value) in [("minimum", -INTEGER_MAX), ("maximum", INTEGER_MAX)] {
                     fields.entry(bound).or_insert_with(|| value.into());
                 }
@@ -108,7 +108,7 @@ fn fit(schema: &mut Value, is_alone: bool, combined: &BTreeSet<String>) {
             }
         }
         Value::Array(parts) => parts.iter_mut().for_each(|part| fit(part, true, combined)),
-        // Some programs write whole numbers as floats.
+        // Some generators write integers as floats.
         Value::Number(number) => {
             let float = number.as_f64().filter(|_| number.is_f64());
             if let Some(whole) = float.filter(|it| it.fract() == 0.0 && it.abs() < WHOLE_MAX) {
@@ -119,7 +119,7 @@ fn fit(schema: &mut Value, is_alone: bool, combined: &BTreeSet<String>) {
     }
 }
 
-/// The schema without these keywords, at any depth. A property of such a name stays.
+/// Removes these keywords at any depth, keeping properties that have the same name.
 pub(super) fn without(schema: &Value, keywords: &[&str]) -> Value {
     match schema {
         Value::Object(fields) => {
@@ -135,8 +135,8 @@ pub(super) fn without(schema: &Value, keywords: &[&str]) -> Value {
     }
 }
 
-/// One plain object with the properties of all that a schema combines. It requires what each of
-/// its combinations requires.
+/// Flattens a composite schema into one object with all its properties. A property is required only
+/// if it is required unconditionally.
 pub(super) fn merged(schema: &Value, root: &Value) -> Value {
     let (mut properties, mut required) = (Map::new(), BTreeSet::new());
     let (mut open, mut seen, mut is_open) = (vec![(schema, true)], BTreeSet::new(), false);
@@ -168,7 +168,7 @@ pub(super) fn merged(schema: &Value, root: &Value) -> Value {
     json!({ "properties": properties, "required": required, "additionalProperties": is_open })
 }
 
-/// Whether a type allows whole numbers, and no others.
+/// Whether a type allows integers but no other numbers.
 fn is_integer(of: Option<&Value>) -> bool {
     let names = |name: &str| match of {
         Some(Value::Array(types)) => types.iter().any(|one| one == name),
@@ -178,9 +178,9 @@ fn is_integer(of: Option<&Value>) -> bool {
     names("integer") && !names("number")
 }
 
-/// Parts of a schema that describe the same value as the schema does.
+/// Keywords whose subschemas apply to the same value as their parent.
 const CHOICES: [&str; 3] = ["allOf", "anyOf", "oneOf"];
-/// Keys of a schema that say nothing of its value.
+/// Keywords that do not constrain the value.
 pub(super) const NOTES: [&str; 9] = [
     "title",
     "description",
@@ -192,15 +192,15 @@ pub(super) const NOTES: [&str; 9] = [
     "$defs",
     "definitions",
 ];
-/// Ids of 64 bits are smaller; all programs that parse it represent it exactly.
+/// Larger than typical 64-bit ids, and exactly representable by any JSON parser.
 const INTEGER_MAX: i64 = 9_000_000_000_000_000_000;
-/// All whole numbers below this are exact.
+/// All integers below this are exact in an `f64`.
 const WHOLE_MAX: f64 = 9e15;
-/// The look-ahead and look-behind syntax of patterns.
+/// Regex lookahead and lookbehind syntax.
 const LOOKS: [&str; 4] = ["(?=", "(?!", "(?<=", "(?<!"];
-/// The upper bounds of a number, then the lower ones.
+/// Numeric bound keywords: upper bounds first, then lower.
 const BOUNDS: [&str; 4] = ["maximum", "exclusiveMaximum", "minimum", "exclusiveMinimum"];
-/// The space between two parts of a JSON text: a blank, or a new line with its indentation.
+/// Whitespace between JSON tokens: one space or tab, or a newline with indentation.
 pub(super) const BLANKS: &str = r"[ \t]|\n[ \t]{0,40}";
 
 #[cfg(test)]
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_has_the_properties_that_its_schema_names() {
+    fn disallows_additional_properties_by_default() {
         let open = json!({ "properties": {}, "additionalProperties": true });
         let schema = json!({ "$defs": { "a": { "properties": { "b": {} } }, "o": open } });
         let closed = strict(schema);
@@ -218,9 +218,9 @@ mod tests {
     }
 
     #[test]
-    fn schemas_that_are_combined_name_their_properties_together() {
+    fn leaves_combined_schemas_open() {
         let object = || json!({ "type": "object", "properties": { "a": {} } });
-        // As Pydantic writes a field of a class that has a description.
+        // Pydantic's output for a class-typed field with a description.
         let person = strict(json!({
             "properties": {
                 "home": { "allOf": [{ "$ref": "#/definitions/Home" }], "description": "Where" },
@@ -231,7 +231,7 @@ mod tests {
         assert_eq!(person["properties"]["home"], home);
         assert_eq!(person["additionalProperties"], false);
         assert_eq!(person["definitions"]["Home"]["additionalProperties"], false);
-        // As generators for web APIs write a class with a parent.
+        // How web API generators express inheritance.
         let child = strict(json!({
             "allOf": [{ "$ref": "#/$defs/Parent" }, { "properties": { "b": object() } }],
             "$defs": { "Parent": object(), "Other": object() },
@@ -240,7 +240,7 @@ mod tests {
         assert_eq!(parent.get("additionalProperties"), None);
         assert_eq!(other["additionalProperties"], false);
         let own = &child["allOf"][1];
-        // The same with the parent alone in it, and with a choice.
+        // Variants: only the parent in `allOf`, and a nested `anyOf`.
         let beside = strict(json!({
             "allOf": [{ "$ref": "#/$defs/Parent" }], "properties": { "b": {} },
             "$defs": { "Parent": object() },
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers_have_an_end() {
+    fn integers_are_bounded() {
         let bounds = |schema: Value| {
             let schema = strict(schema);
             [&schema["minimum"], &schema["maximum"]].map(Value::as_i64)

@@ -1,7 +1,7 @@
-//! One operation of a made-up model, to time a kernel with.
+//! A microbenchmark that times a kernel on one synthetic operation.
 //!
-//! It runs on one thread. On a busy computer, several would mostly measure how long they wait for
-//! each other.
+//! It is single-threaded: on a busy computer, multiple threads would mostly measure synchronisation
+//! delays.
 
 use crate::heartbeat::now;
 use crate::native;
@@ -11,7 +11,7 @@ use std::ptr;
 
 type Tensor = *mut sys::ggml_tensor;
 
-/// It owns all that these point to.
+/// Owns everything that its pointers refer to.
 pub(super) struct Trial {
     context: *mut sys::ggml_context,
     graph: *mut sys::ggml_cgraph,
@@ -27,21 +27,21 @@ impl Trial {
         let keys = trial.input(f16, [128, 1_024, 2], FILLER)?;
         let values = trial.input(f16, [128, 1_024, 2], FILLER)?;
         let mask = trial.input(f16, [1_024, tokens, 1], 0)?;
-        // SAFETY: the shapes are those that the operation asserts.
+        // SAFETY: the shapes satisfy the operation's assertions.
         let result = unsafe {
             sys::ggml_flash_attn_ext(trial.context, queries, keys, values, mask, 0.1, 0.0, 0.0)
         };
         trial.ending_in(result)
     }
 
-    /// The types of a Q4_K_M file, in the layouts that llama.cpp gives them on this processor.
+    /// Uses the tensor types of a Q4_K_M file, in llama.cpp's layouts for this CPU.
     pub(super) fn matmul(tokens: i64) -> Option<Self> {
         let mut trial = Self::new()?;
         let inputs = trial.input(sys::GGML_TYPE_F32, [2_048, tokens, 1], FILLER)?;
         for (kind, rows) in [(sys::GGML_TYPE_Q4_K, 384), (sys::GGML_TYPE_Q6_K, 128)] {
             let weights = trial.tensor(kind, [2_048, rows, 1]);
             trial.place(weights, repacking(), FILLER)?;
-            // SAFETY: the shapes are those that the operation asserts.
+            // SAFETY: the shapes satisfy the operation's assertions.
             let result = unsafe { sys::ggml_mul_mat(trial.context, weights, inputs) };
             trial = trial.ending_in(result)?;
         }
@@ -50,7 +50,7 @@ impl Trial {
 
     pub(super) fn seconds(&mut self) -> Option<f64> {
         let begin = now();
-        // SAFETY: all tensors of the graph have their memory.
+        // SAFETY: all tensors in the graph are allocated.
         let status = unsafe { sys::ggml_backend_graph_compute(self.backend, self.graph) };
         (status == sys::GGML_STATUS_SUCCESS).then(|| begin.elapsed().as_secs_f64())
     }
@@ -62,8 +62,8 @@ impl Trial {
             no_alloc: true,
         };
         let (device, set_threads) = function(c"ggml_backend_set_n_threads")?;
-        // SAFETY: the function has the type `ggml_backend_set_n_threads_t`, and the context has
-        // room for a graph of this size. ggml aborts if it gets no memory.
+        // SAFETY: the function has the type `ggml_backend_set_n_threads_t`, and the context is
+        // large enough for this graph. ggml aborts if allocation fails.
         unsafe {
             let set_threads: unsafe extern "C" fn(sys::ggml_backend_t, c_int) =
                 std::mem::transmute(set_threads);
@@ -90,14 +90,14 @@ impl Trial {
         self.place(tensor, None, byte).map(|()| tensor)
     }
 
-    /// Gives a tensor memory of this type, or else plain memory, and fills it.
+    /// Allocates and fills a tensor, using the given buffer type or else a plain CPU buffer.
     fn place(
         &mut self,
         tensor: Tensor,
         kind: Option<sys::ggml_backend_buffer_type_t>,
         byte: u8,
     ) -> Option<()> {
-        // SAFETY: the tensor is of this context, and its buffer has the size that it needs.
+        // SAFETY: the tensor belongs to this context, and its buffer is large enough.
         unsafe {
             let kind = kind.unwrap_or_else(|| sys::ggml_backend_cpu_buffer_type());
             let bytes = sys::ggml_backend_buft_get_alloc_size(kind, tensor);
@@ -113,7 +113,7 @@ impl Trial {
 
     fn ending_in(mut self, result: Tensor) -> Option<Self> {
         self.place(result, None, 0)?;
-        // SAFETY: both are of this context.
+        // SAFETY: both belong to this context.
         unsafe { sys::ggml_build_forward_expand(self.graph, result) };
         Some(self)
     }
@@ -132,7 +132,7 @@ impl Drop for Trial {
     }
 }
 
-/// The processor, and a function of its back end, which may be in a library.
+/// Looks up the CPU device and a function of its backend, which may be a shared library.
 fn function(name: &CStr) -> Option<(sys::ggml_backend_dev_t, *mut c_void)> {
     // SAFETY: devices live as long as the process.
     unsafe {
@@ -143,12 +143,12 @@ fn function(name: &CStr) -> Option<(sys::ggml_backend_dev_t, *mut c_void)> {
     }
 }
 
-/// The type of memory in which llama.cpp interleaves the rows of those weights that gain by it.
+/// The buffer type in which llama.cpp repacks weights into interleaved rows, where that helps.
 fn repacking() -> Option<sys::ggml_backend_buffer_type_t> {
     type List =
         unsafe extern "C" fn(sys::ggml_backend_dev_t) -> *mut sys::ggml_backend_buffer_type_t;
     let (device, list) = function(c"ggml_backend_dev_get_extra_bufts")?;
-    // SAFETY: that is the function's type. Its list ends with null, and is never freed.
+    // SAFETY: the function has this type. Its list is null-terminated and never freed.
     unsafe {
         let list = std::mem::transmute::<*mut c_void, List>(list)(device);
         let mut kinds = (0..).map(|at| *list.add(at)).take_while(|it| !it.is_null());
@@ -156,5 +156,5 @@ fn repacking() -> Option<sys::ggml_backend_buffer_type_t> {
     }
 }
 
-/// Repeated, it is an ordinary number in every type.
+/// A byte pattern that is a normal number in every tensor type.
 const FILLER: u8 = 0x3c;

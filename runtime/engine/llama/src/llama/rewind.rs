@@ -1,19 +1,19 @@
-//! Takes a sequence back to an earlier token. Cells of full attention are simply removed; a
-//! recurrent state or a sliding window comes back from a checkpoint.
+//! Rewinds a sequence to an earlier token. Full-attention cells are simply removed; a recurrent
+//! state or sliding window is restored from a checkpoint.
 //!
-//! Each function returns the positions that the sequence has then: all that were asked for, or 0.
+//! Each function returns the resulting length in positions: the requested length, or 0.
 
 use super::{Llama, State};
 use llama_cpp_2::LlamaStateSeqFlags as Flags;
 
 impl Llama {
-    /// The fewest of a sequence's tokens that it can be cut back to without a checkpoint.
+    /// The shortest length to which a sequence can be rewound without a checkpoint.
     pub(crate) fn floor(&self, slot: usize, tokens: usize) -> usize {
         let first = self.context.first_position(slot);
         match (self.window, usize::try_from(first).unwrap_or(0)) {
             _ if !self.cuts => tokens,
             _ if self.is_whole(slot) => 0,
-            // Exact results need each token in its own cell, and helpers reuse other cells.
+            // Exact mode needs each token in its original cell, and helpers reuse different cells.
             _ if self.exact || self.partner.is_some() => tokens,
             (None, _) | (_, 0) => 0,
             (Some(window), first) => {
@@ -27,7 +27,8 @@ impl Llama {
         self.context.state_bytes(slot, Flags::empty())
     }
 
-    /// Saves what cannot be cut back. Helpers save only whole sequences, so a split model does too.
+    /// Saves the state that cannot be truncated. For a split model that is the whole sequence,
+    /// since helpers cannot save less.
     pub(crate) fn checkpoint(&mut self, slot: usize) -> Option<State> {
         if self.partner.is_some() {
             return self.save(slot);
@@ -37,7 +38,7 @@ impl Llama {
             .map(State::of_bytes)
     }
 
-    /// Keeps the first positions of a sequence, with the checkpoint that was made there if needed.
+    /// Rewinds a sequence to `keep` positions, using a checkpoint taken there if given.
     pub(crate) fn rewind(&mut self, slot: usize, checkpoint: Option<&State>, keep: usize) -> usize {
         match checkpoint {
             None => self.keep(slot, keep),
@@ -49,7 +50,7 @@ impl Llama {
         }
     }
 
-    /// The same in an empty sequence, which shares the cells of another.
+    /// Like `rewind`, but into an empty sequence that shares the cells of `from`.
     pub(crate) fn fork(
         &mut self,
         from: usize,
@@ -61,13 +62,13 @@ impl Llama {
         if !(is_split && checkpoint.is_some()) && self.copy(from, slot, keep) == 0 {
             return 0;
         }
-        // llama.cpp never reuses a shared cell, so a shared window would fill its cache.
+        // llama.cpp never reuses a shared cell, so a shared window would fill the cache.
         let needs_own = checkpoint.is_none() && !is_split && !self.is_whole(slot);
         let own = needs_own.then(|| self.checkpoint(slot)).flatten();
         self.rewind(slot, checkpoint.or(own.as_ref()), keep)
     }
 
-    /// The same in an empty sequence, from a saved state.
+    /// Like `rewind`, but into an empty sequence from a saved state.
     pub(crate) fn load(
         &mut self,
         slot: usize,

@@ -9,7 +9,7 @@ fn parser(schema: &Value, purpose: Purpose) -> Result<TokenParser, String> {
     compile(&factory, purpose, |rules| rules.grammar_of(schema))
 }
 
-/// Checks which texts a schema allows. The texts have `'` for `"`.
+/// Checks which inputs a schema accepts. Inputs use `'` in place of `"`.
 #[track_caller]
 fn check(schema: &Value, purpose: Purpose, allowed: &[&str], refused: &[&str]) {
     let start = Matcher::new(Ok(parser(schema, purpose).unwrap()));
@@ -32,7 +32,7 @@ fn range() -> Value {
 }
 
 #[test]
-fn properties_come_once_and_in_any_order() {
+fn accepts_each_property_once_in_any_order() {
     let allowed = [
         "{'file': 'a', 'start': 10, 'end': 20}",
         "{'start':1,'file':'a'}",
@@ -53,7 +53,7 @@ fn properties_come_once_and_in_any_order() {
 }
 
 #[test]
-fn the_required_properties_of_an_answer_keep_their_order() {
+fn response_keeps_required_properties_in_order() {
     let schema = json!({ "properties": { "why": {}, "note": {}, "sum": {} },
                          "required": ["sum", "why"] });
     let swapped = "{'sum': 1, 'why': 2}";
@@ -63,7 +63,7 @@ fn the_required_properties_of_an_answer_keep_their_order() {
 }
 
 #[test]
-fn objects_in_lists_choices_and_references_take_any_order_too() {
+fn nested_objects_accept_any_order() {
     let mut maybe = range();
     maybe["type"] = json!(["object", "null"]);
     let schema = json!({ "$defs": { "Range": range(), "N": { "type": "integer" } }, "properties": {
@@ -92,7 +92,7 @@ fn objects_in_lists_choices_and_references_take_any_order_too() {
 }
 
 #[test]
-fn arguments_take_any_order_whatever_else_their_schema_says() {
+fn arguments_accept_any_order_in_complex_schemas() {
     let with = |name: &str, value: Value| {
         let mut schema = range();
         schema[name] = value;
@@ -122,7 +122,7 @@ fn arguments_take_any_order_whatever_else_their_schema_says() {
 }
 
 #[test]
-fn an_open_object_takes_other_keys_anywhere() {
+fn accepts_additional_properties_anywhere() {
     let mut schema = range();
     schema["additionalProperties"] = json!({ "type": "boolean" });
     let allowed = ["{'fil': true, 'start': 1, 'files': false, 'file': 'a', 'end': 2}"];
@@ -131,7 +131,7 @@ fn an_open_object_takes_other_keys_anywhere() {
 }
 
 #[test]
-fn an_object_may_have_more_properties_than_a_parameter_has_bits() {
+fn supports_more_properties_than_parameter_bits() {
     let all = (0..640).map(|at| (format!("p{at}"), json!({ "type": "boolean" })));
     let schema = json!({ "properties": Map::from_iter(all), "required": ["p600"] });
     let allowed = ["{'p639': true, 'p600': true, 'p64': true, 'p0': false}"];
@@ -139,7 +139,7 @@ fn an_object_may_have_more_properties_than_a_parameter_has_bits() {
 }
 
 #[test]
-fn a_bound_that_cannot_be_enforced_costs_nothing_else() {
+fn drops_only_the_unenforceable_bound() {
     for bound in [
         json!({ "type": "integer", "minimum": 0, "maximum": 1e19 }),
         json!({ "type": "number", "minimum": 0, "exclusiveMaximum": f64::MAX }),
@@ -155,7 +155,7 @@ fn a_bound_that_cannot_be_enforced_costs_nothing_else() {
 }
 
 #[test]
-fn a_mistake_is_refused_in_an_answer_and_left_out_of_arguments() {
+fn invalid_schema_fails_response_but_not_arguments() {
     for mistake in [
         json!({ "type": "string", "pattern": "(" }),
         json!({ "type": "str" }),
