@@ -1,4 +1,4 @@
-//! One loaded model: its sequences, its computations, its answers.
+//! Runs batches on one loaded model and samples its answers.
 
 mod controls;
 mod moves;
@@ -38,19 +38,19 @@ pub(super) struct Model {
     /// Extracts tool calls from answers.
     chat: Arc<Chat>,
     pub(super) sequences: Sequences,
-    /// Nothing if it does not guess.
+    /// `None` if speculative decoding is off.
     speculator: Option<Speculator>,
     pace: Pace,
-    /// The number of prompt tokens that are read at once, if each job is computed alone.
+    /// The prefill chunk size in exact mode, where each job runs alone.
     exact: Option<usize>,
-    /// The constraints for forms, created at their first use.
+    /// The grammar engine, created on first use.
     forms: OnceCell<Result<Forms, String>>,
-    /// Whether the last computation read a picture: then texts have their turn.
+    /// Whether the last batch was an image, in which case text goes next.
     has_looked: bool,
 }
 
 impl Model {
-    /// Creates a model from its weights, and lets it draw a token as a test.
+    /// Creates a model from its weights and runs a smoke test.
     pub(super) fn new(
         mut weights: Weights,
         setup: &ModelSetup,
@@ -100,12 +100,12 @@ impl Model {
         self.llama.placed
     }
 
-    /// How many tokens it has guessed, and how many of them were right.
+    /// The numbers of drafted and accepted tokens.
     pub(super) fn guessed(&self) -> Option<(u64, u64)> {
         self.speculator.as_ref().map(Speculator::counts)
     }
 
-    /// Refuses a job of a kind that the model is not made for.
+    /// Rejects a job whose output type the model does not support.
     pub(super) fn takes(&self, job: &Job) -> Result<(), Refusal> {
         let is_pair = matches!(job.prompt, Prompt::Pair { .. });
         let why = match (self.tokenizer.purpose, job.options.output) {
@@ -134,9 +134,9 @@ impl Model {
         forms.as_ref().map_err(failed)
     }
 
-    /// Runs one computation for the jobs that need it: reads some of their tokens, and draws the
-    /// next token of each job whose tokens are all read. Returns whether any job needed it.
-    /// `answers`: whether any model has running answers, which wait for this computation.
+    /// Runs one batch and samples a token for each job whose input is fully evaluated. Returns
+    /// whether there was any work. `answers`: whether any model has running answers that this batch
+    /// delays.
     pub(super) fn compute(&mut self, jobs: &mut [&mut Running], turn: u64, answers: bool) -> bool {
         if self.tokenizer.purpose.pools() {
             return self.pool(jobs);
@@ -168,7 +168,7 @@ impl Model {
                     }
                     return true;
                 }
-                // A guess must not evict anything.
+                // Draft tokens must not cause evictions.
                 Err(Fault::Full) if guesses.iter().any(|it| !it.sent.is_empty()) => {
                     may_guess = false;
                 }
@@ -184,7 +184,8 @@ impl Model {
         }
     }
 
-    /// Reads the next picture of the oldest job that has come to one. Returns whether there is one.
+    /// Evaluates the next image of the oldest job that has reached one. Returns whether there was
+    /// one.
     fn look(&mut self, jobs: &mut [&mut Running], turn: u64) -> bool {
         let due = jobs.iter().enumerate();
         let due = due.filter_map(|(at, job)| Some((job.order, at, job.slot?, job.picture()?)));
@@ -211,7 +212,7 @@ impl Model {
         true
     }
 
-    /// Turns the text of the next job into a vector or a score.
+    /// Computes the next job's embedding or reranking score.
     fn pool(&mut self, jobs: &mut [&mut Running]) -> bool {
         let waiting = jobs.iter_mut().filter(|job| job.over.is_none());
         let Some(job) = waiting.min_by_key(|job| job.order) else {
@@ -242,25 +243,25 @@ impl Model {
         }
     }
 
-    /// The number of prompt tokens that a computation reads.
+    /// The number of prompt tokens per batch.
     fn piece(&self, answers: bool) -> usize {
         let most = self.llama.partner.as_ref().map(|_| split::PIECE_TOKENS);
         (self.pace.prompt_tokens(answers)).min(most.unwrap_or(usize::MAX))
     }
 
-    /// Has the helpers of a split model begin with these parts and with what follows them. Parts
-    /// that have their turn later are taken out. Returns whether it is too late for guesses.
+    /// Sends these parts and the following ones to the helpers early, and removes deferred parts
+    /// from `parts`. Returns whether it is too late to add draft tokens.
     fn send_ahead(&mut self, jobs: &[&mut Running], parts: &mut Parts, answers: bool) -> bool {
         let pieces = (self.exact).map_or_else(|| Pieces::Even(self.piece(answers)), Pieces::Exact);
         let Some(partner) = &mut self.llama.partner else {
             return false;
         };
-        // Tokens that find no room would have to be taken back.
+        // Tokens that do not fit in the cache would have to be rolled back.
         let holding = jobs.iter().filter(|job| job.slot.is_some());
         let cells: usize = holding.map(|job| job.tokens.len()).sum();
         if cells <= wide(self.llama.placed.room.cells) {
             let groups = overlap::take_groups(jobs, parts, partner.count);
-            // A running answer would wait behind the pieces of a prompt.
+            // A running answer would queue behind the prefill chunks.
             let reads_alone = !answers && parts.iter().any(|(_, part)| *part > 1);
             if reads_alone || !groups.is_empty() {
                 for group in [&*parts].into_iter().chain(&groups) {
@@ -275,11 +276,10 @@ impl Model {
         slots.any(|slot| partner.ahead(slot) > 0)
     }
 
-    /// Guesses how the answer of each part continues. There are no guesses beside a prompt, which
-    /// fills the batch anyway.
+    /// Drafts tokens for each part. Skipped during prefill, which fills the batch anyway.
     fn guess(&mut self, jobs: &[&mut Running], parts: &Parts, may_guess: bool) -> Vec<Guesses> {
         let jobs: Vec<&Running> = parts.iter().map(|(at, _)| &*jobs[*at]).collect();
-        // A guess would be in the state of a prompt that is kept.
+        // A draft token would end up in the prompt's saved state.
         let are_answers = (jobs.iter()).all(|job| job.is_decoding() && job.read >= job.prompt);
         let free = self.llama.batch_max.saturating_sub(parts.len());
         match &mut self.speculator {
@@ -288,7 +288,7 @@ impl Model {
         }
     }
 
-    /// Records what was read, and draws.
+    /// Advances each job past its evaluated tokens, and samples.
     fn took(&mut self, jobs: &mut [&mut Running], parts: &Parts, guesses: &[Guesses], turn: u64) {
         let mut row = 0;
         for (index, (at, part)) in parts.iter().enumerate() {
@@ -307,7 +307,7 @@ impl Model {
         }
     }
 
-    /// Draws the next token from a row's logits, and one more after each guess that was right.
+    /// Samples the next token, and one more after each accepted draft token.
     fn answer(&mut self, job: &mut Running, row: usize, guess: &[i32]) {
         let mut right = 0;
         loop {
@@ -330,7 +330,7 @@ impl Model {
         }
     }
 
-    /// Draws the next token from a row's logits; nothing if the answer has ended.
+    /// Samples the next token from a row's logits. Returns `None` if the answer has ended.
     fn draw(&self, job: &mut Running, row: usize) -> Result<Option<TokenPiece>, Refusal> {
         let position = job.position();
         let id = self.choose(job, row)?;
@@ -372,8 +372,8 @@ impl Model {
         }))
     }
 
-    /// The text that is added at the end of an answer: calls in the general format, or the text
-    /// that was held back as a possible call. `is_whole`: the model has ended the answer.
+    /// The text that ends an answer: tool calls in the generic format, or text held back as a
+    /// possible call. `is_whole`: the model itself ended the answer.
     fn rest(&self, job: &mut Running, is_whole: bool) -> Vec<u8> {
         let Some(mut calls) = job.calls.take() else {
             return job
@@ -405,7 +405,7 @@ impl Model {
         }
     }
 
-    /// The text of the model's tokens, including the names of these special tokens.
+    /// Detokenises `tokens`, keeping only the special tokens in `names`.
     fn spoken(&self, tokens: &[i32], names: &[String]) -> String {
         let mut text = Vec::new();
         for token in tokens {
@@ -466,8 +466,8 @@ impl Model {
         pick(&logits)
     }
 
-    /// Whether a token may come next in a part of the answer that no form covers. The model's
-    /// thoughts do not end an answer that has a form, and a message's header calls an offered tool.
+    /// Whether a token is allowed next, outside any grammar. A constrained answer must not end
+    /// during reasoning, and a message header may only name an offered tool.
     fn may_follow(&self, job: &Running, token: i32) -> bool {
         if let Some(no_calls) = &job.no_calls {
             return self.begins_no_call(job, no_calls, token);
@@ -486,11 +486,11 @@ impl Model {
         calls.may_name(begun, text.as_deref())
     }
 
-    /// Whether a token may come next in an answer that may call no tool.
+    /// Whether a token is allowed next when tool calls are forbidden.
     fn begins_no_call(&self, job: &Running, no_calls: &NoCalls, token: i32) -> bool {
         let marks = &self.tokenizer.marks;
         if self.vocabulary.ends(token) {
-            // A model whose messages have headers ends a call like this.
+            // In models with message headers, an end token outside the answer ends a tool call.
             return !marks.has_headers() || job.reader.next(marks) == Next::Answer;
         }
         if self.tokenizer.special.contains(&token) {
@@ -503,13 +503,13 @@ impl Model {
         }
     }
 
-    /// Whether the next token belongs to the answer itself, and not to the model's thoughts.
+    /// Whether the next token belongs to the answer rather than the reasoning.
     fn is_answer(&self, job: &Running, token: i32) -> bool {
         match job.reader.next(&self.tokenizer.marks) {
             _ if !job.chat => true,
             Next::Answer => true,
             Next::Thoughts => false,
-            // Only special tokens begin thoughts.
+            // Only special tokens can open a reasoning block.
             Next::Either => self.name(token).is_none_or(|name| {
                 let name = String::from_utf8_lossy(&name);
                 !self.tokenizer.marks.may_open_thoughts(&name)
@@ -525,7 +525,7 @@ impl Model {
         text
     }
 
-    /// Passes a token through the job's form, its reader and its parser of calls.
+    /// Passes a token through the job's grammar, reader and tool call parser.
     fn read(&self, job: &mut Running, id: i32, is_answer: bool) -> Vec<u8> {
         let bytes = self.vocabulary.piece(id, false);
         if let Some(form) = job.form.as_mut().filter(|_| is_answer) {
@@ -550,7 +550,7 @@ impl Model {
             job.schema_or_call = None;
         }
         if let Some(form) = job.form.as_mut().filter(|_| is_first) {
-            // A form that does not allow a call begins after it.
+            // If the grammar does not allow the call, it applies only afterwards.
             is_first = !form.holds() || form.allows(id).unwrap_or(false);
             if is_first {
                 form.take(id, &bytes);
@@ -570,20 +570,20 @@ impl Model {
             self.hold_arguments(job);
         } else if let Some(header) = job.reader.call() {
             calls.begin(header);
-            // This is the required call, if one was required.
+            // This satisfies any requirement to call a tool.
             job.form = None;
         }
         text
     }
 
-    /// Constrains the arguments of a call to their schema, from their beginning to their end.
+    /// Constrains a call's arguments to the tool's schema.
     fn hold_arguments(&self, job: &mut Running) {
         let Some(calls) = &mut job.calls else { return };
         match calls.arguments() {
             Some(Arguments::Begin(Some(tool), begun)) => {
                 let none = json!({ "type": "object", "properties": {} });
                 let schema = tool.get("parameters").unwrap_or(&none);
-                // Without this form, only the template defines the format of a call.
+                // Without this grammar, only the template defines the call format.
                 job.form = self.forms().ok().and_then(|it| it.hold_arguments(schema));
                 if let Some(form) = &mut job.form {
                     form.take_text(&begun);
@@ -594,7 +594,7 @@ impl Model {
         }
     }
 
-    /// A line with the likelihood of a token, and of its alternatives.
+    /// Formats a line with the log probabilities of a token and its alternatives.
     fn scored(&self, row: usize, id: i32, text: &[u8], most: usize) -> Vec<u8> {
         let logits = self.llama.logits(row);
         let (score, others) = scores(&logits, id.unsigned_abs(), most);
@@ -603,7 +603,7 @@ impl Model {
         for (id, score) in others {
             let text = self.vocabulary.piece(id.cast_signed(), false);
             let entry = entry(&text, score);
-            // The alternatives that do not fit are the least likely ones.
+            // Alternatives are sorted, so only the least likely ones are dropped.
             if line.len() + entry.len() + 2 > TOKEN_BYTES_MAX {
                 break;
             }
@@ -614,8 +614,8 @@ impl Model {
         line.into_bytes()
     }
 
-    /// Frees the cells of an idle sequence, or else of the youngest job, which continues after
-    /// another one has ended. Returns whether any were freed.
+    /// Evicts an idle sequence, or else preempts the newest job until another one ends. Returns
+    /// whether any cells were freed.
     fn make_room(&mut self, jobs: &mut [&mut Running]) -> bool {
         if self.sequences.evict_one(&mut self.llama) {
             return true;
@@ -639,12 +639,12 @@ impl Model {
         is_special.then(|| self.vocabulary.piece(token, true))
     }
 
-    /// Continues an answer that another provider has begun, as if its tokens had been drawn here.
+    /// Resumes another provider's answer as if its tokens had been sampled here.
     pub(super) fn resume(&self, running: &mut Running, job: &Job) -> Result<(), Refusal> {
         let all = 0..self.vocabulary.count();
         let of = |id: &TokenId| i32::try_from(id.0).ok().filter(|id| all.contains(id));
         let tokens: Option<Vec<i32>> = job.resume.iter().map(of).collect();
-        // The first provider had another vocabulary, although the model's id is the same.
+        // The first provider had a different vocabulary under the same model id.
         let tokens = tokens.ok_or(Refusal::PromptMismatch)?;
         let end = tokens.iter().position(|id| self.vocabulary.ends(*id));
         let (tokens, ends) = tokens.split_at(end.unwrap_or(tokens.len()));
@@ -659,7 +659,7 @@ impl Model {
         if running.turn.as_ref().is_some_and(|turn| turn.is_over) {
             running.over = Some(Drawn::End(EndReason::Stop));
         }
-        // There is an end token for each piece of the end that was sent.
+        // The log has one end token per trailing piece already sent.
         if let Some(end) = ends.first() {
             let rest = self.rest(running, true);
             running.finish_with(&rest, *end, ends.len());
@@ -667,7 +667,7 @@ impl Model {
         Ok(())
     }
 
-    /// Takes a job's sequence back.
+    /// Releases a job's sequence.
     pub(super) fn release(&mut self, job: &Running) {
         if let Some(speculator) = self.speculator.as_mut().filter(|_| job.slot.is_some()) {
             speculator.release(job);
@@ -675,18 +675,18 @@ impl Model {
         self.sequences.release(&mut self.llama, job);
     }
 
-    /// Hands all conversations to the parent.
+    /// Sends all cached conversations to the parent.
     pub(super) fn export(&mut self, send: impl FnMut(FromChild)) {
         self.sequences.export(&mut self.llama, send);
     }
 
-    /// More of the JSON of a call that a job holds back, if it is time to look for that.
+    /// The next JSON fragment of a buffered tool call, if a preview is due.
     pub(super) fn preview(&self, job: &mut Running) -> Option<Text> {
         let calls = job
             .calls
             .as_mut()
             .filter(|it| it.is_long() && it.preview.is_due(now()))?;
-        // A provider that takes over may draw other tokens than those that were not sent yet.
+        // After a failover, tokens not yet sent may be sampled differently.
         let sent = job.tokens.len().saturating_sub(job.drawn.len());
         let answer = self.spoken(job.tokens.get(job.prompt..sent)?, &calls.form.names);
         let begin = now();
@@ -698,8 +698,7 @@ impl Model {
     }
 }
 
-/// The batch of these parts. The last token of a part has logits if it is the job's last one, and
-/// so has each guess.
+/// Builds the batch. Logits are requested for each job's last token and for all draft tokens.
 fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Guesses]) -> Vec<Place> {
     let mut places = Vec::new();
     for (index, (at, part)) in parts.iter().enumerate() {
@@ -721,15 +720,15 @@ fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Guesses]) -> Vec<Plac
     places
 }
 
-/// Reads texts of several lengths. A GPU's driver compiles other programs for each length at its
-/// first use. That takes seconds, and no request should wait for it.
+/// Runs batches of several sizes. GPU drivers compile different kernels for each size on first use,
+/// which takes seconds and should not delay a request.
 pub(super) fn warm_up(llama: &mut Llama, token: i32) -> Result<(), String> {
     let most = llama.batch_max.min(wide(llama.placed.room.context));
     for length in WARM_UP.map(|length| length.min(most)) {
         let read = llama.decode(&alone(&vec![token; length], false));
         llama.keep(0, 0);
         match read {
-            // A context of few tokens has no room for a long text.
+            // A small context cannot hold the longer batches.
             Ok(()) | Err(Fault::Full) => {}
             Err(Fault::Failed(why)) => return Err(why),
         }
@@ -737,8 +736,8 @@ pub(super) fn warm_up(llama: &mut Llama, token: i32) -> Result<(), String> {
     Ok(())
 }
 
-/// Computes one token with the whole model, so that Ready is only sent if the model works. The
-/// token stays in the first sequence.
+/// Runs one token through the whole model, so that Ready is only sent if the model works. The token
+/// stays in the first sequence.
 fn probe(llama: &mut Llama, token: i32) -> Result<(), String> {
     let read = llama.decode(&alone(&[token], true));
     read.map_err(|fault| fault.to_string())?;
@@ -778,9 +777,7 @@ const ONLY_SCORES: &str = "this model is a reranker. Send a query and documents 
 const NO_SCORES: &str =
     "this model is not a reranker. Choose one that has `mesh.reranks` in /v1/models";
 const NO_VECTOR: &str = "it is not an embedding model, so it cannot return vectors";
-/// Numbers of tokens: llama.cpp's back ends have separate programs for some, for dozens and for
-/// hundreds at once.
+/// Batch sizes: llama.cpp's backends use separate kernels for small, medium and large batches.
 const WARM_UP: [usize; 3] = [16, 64, 512];
-/// The number of prompt tokens that are read at once if results are exact: all providers must cut
-/// prompts alike.
+/// The prefill chunk size in exact mode. All providers must split prompts identically.
 const EXACT_CHUNK: usize = 128;

@@ -1,5 +1,5 @@
-//! Functions that the safe bindings of llama.cpp lack: its log, its build and processor features,
-//! its chat code, and the GPU of a projector.
+//! Functions missing from llama.cpp's safe bindings: logging, build and CPU features, chat code,
+//! and GPU selection for projectors.
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
 use llama_cpp_2::model::LlamaModel;
@@ -13,22 +13,21 @@ use std::sync::{Mutex, PoisonError};
 
 /// Sends llama.cpp's warnings and errors to the log, and drops its other messages.
 pub(super) fn log_warnings() {
-    // SAFETY: the callback keeps nothing and may be called from any thread.
+    // SAFETY: the callback retains nothing and may be called from any thread.
     unsafe {
         sys::llama_log_set(Some(on_log), ptr::null_mut());
         sys::mtmd_helper_log_set(Some(on_log), ptr::null_mut());
     }
 }
 
-/// Sends what C code prints to the log: the standard output carries frames. The pipes to the parent
-/// are copies of the standard streams, and stay.
+/// Redirects C code's stdout to the log, since stdout carries frames. The pipes to the parent are
+/// duplicates of the standard streams and are unaffected.
 pub(super) fn print_to_log() {
-    // If this fails, a library that prints ends the engine with a malformed frame.
+    // If this fails, stray library output ends the engine with a malformed frame.
     #[cfg(unix)]
     let _ = rustix::stdio::dup2_stdout(std::io::stderr());
-    // Drivers of GPUs ask Windows about the standard input, and would wait for the thread that
-    // reads from it.
-    // SAFETY: all are descriptors of the C library, which checks them.
+    // On Windows, GPU drivers query stdin and would block on the thread that reads it. SAFETY: the
+    // C library validates these descriptors.
     #[cfg(windows)]
     unsafe {
         libc::dup2(2, 1);
@@ -43,8 +42,8 @@ pub(super) fn version() -> String {
     texts.map(string).join(" ")
 }
 
-/// Describes the build, the processor instructions that it uses, and the devices that compute.
-/// Identical results depend on it.
+/// Describes the build, the CPU features it uses and the compute devices. Results are only
+/// reproducible if these match.
 pub(super) fn build(gpus: &[String]) -> String {
     // SAFETY: it returns a C string that is never freed.
     let features = unsafe { sys::llama_print_system_info() };
@@ -55,7 +54,7 @@ pub(super) fn build(gpus: &[String]) -> String {
         let name = name_of(device);
         if kind == sys::GGML_BACKEND_DEVICE_TYPE_CPU || gpus.contains(&name) {
             build.push(' ');
-            // SAFETY: as above. The device itself is not queried, which would take memory.
+            // SAFETY: as above. This does not query the device, which would allocate memory.
             let description = unsafe { sys::ggml_backend_dev_description(device) };
             build.push_str(&string(description));
         }
@@ -63,16 +62,16 @@ pub(super) fn build(gpus: &[String]) -> String {
     build
 }
 
-/// The folder with code for each kind of processor and for GPUs, if the program has one.
+/// The directory with the CPU and GPU backend libraries, if this build uses one.
 pub(super) fn backends_folder() -> Option<PathBuf> {
     let own = std::env::current_exe().ok();
     let own = own.filter(|_| cfg!(feature = "portable"))?;
-    // It may be a link, or have been replaced since.
+    // The executable may be a symlink, or may have been replaced since startup.
     let program = platform::files::whole(&own).unwrap_or(own);
     Some(program.with_file_name("lib"))
 }
 
-/// Loads the best code for this computer from that folder, which starts the drivers of its GPUs.
+/// Loads the best backends for this computer, which initialises the GPU drivers.
 pub(super) fn load_backends() {
     log_warnings();
     #[cfg(feature = "portable")]
@@ -81,16 +80,16 @@ pub(super) fn load_backends() {
     }
 }
 
-/// The answer of llama.cpp's chat code. Question and answer are JSON.
+/// Calls llama.cpp's chat code. The request and the response are JSON.
 pub(super) fn chat(question: &[u8]) -> Vec<u8> {
     unsafe extern "C" {
         fn mesh_chat_answer(question: *const c_char, length: usize) -> *mut c_char;
         fn mesh_chat_free(answer: *mut c_char);
     }
-    // SAFETY: it reads as many bytes as there are, and keeps none.
+    // SAFETY: the function stays within the slice and does not retain it.
     let answer = unsafe { mesh_chat_answer(question.as_ptr().cast(), question.len()) };
     let text = string(answer).into_bytes();
-    // SAFETY: the call above made it, and nothing else refers to it.
+    // SAFETY: the call above allocated it, and nothing else refers to it.
     unsafe { mesh_chat_free(answer) };
     text
 }
@@ -103,8 +102,8 @@ pub(super) const fn type_of(kind: CacheType) -> sys::ggml_type {
     }
 }
 
-/// Whether the device at this index computes flash attention on a cache of this type, for such
-/// heads. A quantised cache needs it. CUDA has it for long heads only where queries share a key.
+/// Whether a device supports flash attention for this cache type and head shape, as a quantised
+/// cache requires. CUDA supports large heads only with grouped-query attention.
 pub(super) fn attends_with(place: usize, kind: CacheType, heads: Heads) -> bool {
     const CELLS: i64 = 256;
     let Heads { key, value, group } = heads;
@@ -121,8 +120,8 @@ pub(super) fn attends_with(place: usize, kind: CacheType, heads: Heads) -> bool 
         mem_buffer: ptr::null_mut(),
         no_alloc: true,
     };
-    // SAFETY: the tensors have no data, their shapes are those that the operation asserts, and
-    // their context is freed after the last use. ggml aborts if it gets no memory.
+    // SAFETY: the tensors have no data, their shapes satisfy the operation's assertions, and their
+    // context is freed after the last use. ggml aborts if allocation fails.
     unsafe {
         let context = sys::ggml_init(params);
         let tensor = |kind, columns, rows| sys::ggml_new_tensor_2d(context, kind, columns, rows);
@@ -140,12 +139,12 @@ pub(super) fn attends_with(place: usize, kind: CacheType, heads: Heads) -> bool 
     }
 }
 
-/// The index of a GPU in llama.cpp's list, by its name.
+/// The index of the named GPU in llama.cpp's device list.
 pub(super) fn place_of(name: &str) -> Option<usize> {
     devices().position(|device| name_of(device) == name)
 }
 
-/// The index of a GPU among the GPUs of that list, as whisper.cpp counts them.
+/// A GPU's index when counting only GPUs, as whisper.cpp does.
 pub(super) fn number_among_gpus(name: &str) -> Result<c_int, String> {
     let kinds = [
         sys::GGML_BACKEND_DEVICE_TYPE_GPU,
@@ -158,8 +157,8 @@ pub(super) fn number_among_gpus(name: &str) -> Result<c_int, String> {
     Ok(number)
 }
 
-/// Reads a model's projector onto this GPU, or into the processor's memory. The bindings take the
-/// first GPU of the computer, which may be another engine's.
+/// Loads a projector onto this GPU or into main memory. The bindings always pick the first GPU,
+/// which may belong to another engine.
 pub(super) fn projector(
     path: &str,
     model: &LlamaModel,
@@ -189,20 +188,20 @@ pub(super) fn projector(
     Ok(unsafe { std::mem::transmute::<NonNull<sys::mtmd_context>, MtmdContext>(context) })
 }
 
-/// The devices that llama.cpp knows, in its order.
+/// llama.cpp's devices, in its own order.
 fn devices() -> impl Iterator<Item = sys::ggml_backend_dev_t> {
-    // SAFETY: it reads a table that is made once.
+    // SAFETY: it reads a table that is initialised once.
     let count = unsafe { sys::ggml_backend_dev_count() };
-    // SAFETY: each place is below the count.
+    // SAFETY: each index is below the count.
     (0..count).map(|at| unsafe { sys::ggml_backend_dev_get(at) })
 }
 
-/// The slot of the computer that each device is in, such as `0000:01:00.0`, if its driver knows.
+/// Each device's PCI address, such as `0000:01:00.0`, if its driver reports one.
 pub(super) fn slots() -> Vec<Option<String>> {
     let slot = |device| {
         // SAFETY: all its fields are numbers and pointers, which may be zero.
         let mut properties: sys::ggml_backend_dev_props = unsafe { std::mem::zeroed() };
-        // SAFETY: devices live as long as the process, and so do the texts that they point to.
+        // SAFETY: devices and their strings live as long as the process.
         unsafe { sys::ggml_backend_dev_get_props(device, &raw mut properties) };
         let slot = properties.device_id;
         (!slot.is_null()).then(|| string(slot))
@@ -215,8 +214,8 @@ fn name_of(device: sys::ggml_backend_dev_t) -> String {
     string(unsafe { sys::ggml_backend_dev_name(device) })
 }
 
-/// Bytes of memory in use on these GPUs together, and all of them. Only for GPUs that a model uses:
-/// a query takes some of their memory.
+/// The used and total bytes across these GPUs. Only query GPUs that a model uses, since the query
+/// itself allocates GPU memory.
 pub(super) fn memory_of(gpus: &[String]) -> Option<(u64, u64)> {
     let is_used = |device: &_| gpus.contains(&name_of(*device));
     let memory = devices().filter(is_used).map(|device| {
@@ -228,12 +227,12 @@ pub(super) fn memory_of(gpus: &[String]) -> Option<(u64, u64)> {
     memory.reduce(|(used, all), (more, other)| (used + more, all + other))
 }
 
-/// Instructions that llama.cpp was built with, and whether this processor has them. The first use
-/// of a missing one would end the process; a portable program chooses those that exist.
+/// Instruction sets, with their build and CPU support. Executing an unsupported one would crash the
+/// process; a portable build selects them at run time.
 pub(super) fn instructions() -> Vec<Instructions> {
     #[cfg(all(target_arch = "x86_64", not(feature = "portable")))]
     {
-        // SAFETY: each returns a constant of the build.
+        // SAFETY: each returns a compile-time constant.
         let built = unsafe {
             [
                 sys::ggml_cpu_has_avx(),
@@ -272,9 +271,9 @@ pub(super) fn instructions() -> Vec<Instructions> {
     Vec::new()
 }
 
-/// Parts of warnings that do not help a user: all requests of a model share its cells, and none
-/// gets more than the model's own context; llama.cpp completes what a vocabulary leaves open; and
-/// whisper.cpp is stopped after each window.
+/// Fragments of warnings to suppress. Requests share the KV cache and each is capped at the trained
+/// context; llama.cpp fills in incomplete vocabularies; and whisper.cpp is stopped after each
+/// window.
 const HARMLESS: [&str; 5] = [
     "encoder_begin_callback returned false",
     "dummy tokens",
@@ -283,26 +282,26 @@ const HARMLESS: [&str; 5] = [
     "special_eog_ids contains both",
 ];
 
-/// A set of a processor's instructions.
+/// A CPU instruction set extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Instructions {
     pub(super) name: &'static str,
-    /// Whether llama.cpp uses them.
+    /// Whether llama.cpp was built to use it.
     pub(super) built: bool,
-    /// Whether this processor has them.
+    /// Whether this CPU supports it.
     pub(super) there: bool,
 }
 
-/// What llama.cpp writes before the reason why it cannot read a model: it returns none.
+/// The log prefix of a load error. llama.cpp only logs the reason, and does not return it.
 const UNREAD: &str = "error loading model: ";
 static WHY_UNREAD: Mutex<String> = Mutex::new(String::new());
 
-/// Why a model could not be read, for its user.
+/// A user-facing reason why the model failed to load.
 pub(super) fn why_unread() -> String {
     take_unread().unwrap_or_else(|| "llama.cpp could not load the file".to_owned())
 }
 
-/// The same; nothing if llama.cpp has not logged a reason.
+/// Like `why_unread`, but `None` if llama.cpp logged no reason.
 pub(super) fn take_unread() -> Option<String> {
     let mut last = WHY_UNREAD.lock().unwrap_or_else(PoisonError::into_inner);
     let why = std::mem::take(&mut *last);
@@ -339,7 +338,7 @@ pub(super) fn string(text: *const c_char) -> String {
     if text.is_null() {
         return String::new();
     }
-    // SAFETY: llama.cpp hands out C strings only, alive during this call.
+    // SAFETY: llama.cpp only passes C strings that stay valid during this call.
     let text = unsafe { CStr::from_ptr(text) };
     text.to_string_lossy().into_owned()
 }
@@ -350,7 +349,7 @@ mod tests {
     use models::gguf::block_of;
 
     #[test]
-    fn the_table_of_tensor_types_is_ggmls_own() {
+    fn tensor_type_table_matches_ggml() {
         for kind in 0..sys::GGML_TYPE_COUNT + 1 {
             if kind == sys::GGML_TYPE_COUNT {
                 assert_eq!(block_of(kind), None);
@@ -366,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_says_whether_it_takes_a_quantised_cache() {
+    fn detects_quantised_cache_support() {
         let processor = super::place_of("CPU").unwrap();
         let takes = |place, (key, value)| {
             let heads = super::Heads {
@@ -380,10 +379,10 @@ mod tests {
         assert!(!takes(processor, (80, 80)) && !takes(99, (128, 128)));
     }
 
-    /// A build from source is for the machine that builds it.
+    /// A source build targets the machine that builds it.
     #[cfg(target_arch = "x86_64")]
     #[test]
-    fn the_best_instructions_of_this_processor_are_used() {
+    fn build_uses_native_cpu_features() {
         let build = super::build(&[]);
         for (name, there) in [
             ("AVX2", is_x86_feature_detected!("avx2")),

@@ -1,26 +1,26 @@
-//! Keeps all stages of a split model busy. While the owner reads one piece of a prompt, its helpers
-//! read the next ones; and while it computes one group of answers, they compute the others.
+//! Pipelines a split model. While the owner prefills one chunk, its helpers prefill the next ones;
+//! while it decodes one group of answers, they decode the others.
 
 use super::job::Running;
 use super::llama::Place;
 use super::partner::Partner;
 use super::plan::Parts;
 
-/// Answers of a group at least. A stage computes two almost as fast as one, and fewer answers gain
-/// more from guesses.
+/// The minimum answers per group. A stage decodes two almost as fast as one, and fewer answers gain
+/// more from speculation.
 const GROUP_LEAST: usize = 2;
 
-/// How the pieces of a prompt are cut.
+/// How a prompt is split into chunks.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Pieces {
-    /// Of so many tokens.
+    /// Chunks of this many tokens.
     Even(usize),
-    /// At the multiples of this, as on each computer whose results are exact.
+    /// At multiples of this size, as on every computer in exact mode.
     Exact(usize),
 }
 
-/// Leaves the answers in `parts` that have waited longest, and returns the other groups. There are
-/// none unless all parts are answers, and enough for two groups.
+/// Leaves the longest-waiting answers in `parts` and returns the other groups. Returns none unless
+/// all parts are decoding and can fill two groups.
 pub(super) fn take_groups(jobs: &[&mut Running], parts: &mut Parts, helpers: usize) -> Vec<Parts> {
     let groups = (helpers + 1).min(parts.len() / GROUP_LEAST);
     if groups < 2 || !parts.iter().all(|(at, _)| jobs[*at].is_decoding()) {
@@ -32,7 +32,7 @@ pub(super) fn take_groups(jobs: &[&mut Running], parts: &mut Parts, helpers: usi
     later.chunks(size).map(<[_]>::to_vec).collect()
 }
 
-/// Sends the pieces that follow these parts of prompts: one for each helper.
+/// Sends the next prompt chunks after these parts, one per helper.
 pub(super) fn send_prompts(
     partner: &mut Partner,
     jobs: &[&mut Running],

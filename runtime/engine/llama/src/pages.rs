@@ -1,12 +1,12 @@
-//! Memory that a context reserves and does not use yet.
+//! Commits a context's memory lazily.
 //!
-//! llama.cpp fills the caches of a new context with zeros, which takes all their memory at once,
-//! and most requests use a small part of it. Here the caches come from the system, whose new pages
-//! are zeros already and take no memory until they are written to.
+//! llama.cpp zeroes a new context's caches, which commits all their memory although most requests
+//! use little of it. This module allocates them as fresh system pages, which are already zero and
+//! use no memory until written.
 //!
-//! ggml has no public way to do so. [`Buffer`] and [`BufferType`] repeat its private structures
-//! (`ggml-backend-impl.h`) of the pinned version, and [`prepare`] checks them before it changes
-//! one.
+//! ggml has no public API for this. [`Buffer`] and [`BufferType`] mirror its private structures
+//! (`ggml-backend-impl.h`) at the pinned version, and [`prepare`] checks their layout before
+//! patching one.
 #![expect(unsafe_code, reason = "it allocates buffers for llama.cpp")]
 
 use llama_cpp_sys_2 as sys;
@@ -18,14 +18,14 @@ use std::sync::OnceLock;
 
 type Allocate = unsafe extern "C" fn(*mut BufferType, usize) -> *mut Buffer;
 
-/// The beginning of `ggml_backend_buffer_type`.
+/// The leading fields of `ggml_backend_buffer_type`.
 #[repr(C)]
 struct BufferType {
     get_name: *const c_void,
     allocate: Allocate,
 }
 
-/// The beginning of `ggml_backend_buffer`.
+/// The leading fields of `ggml_backend_buffer`.
 #[repr(C)]
 struct Buffer {
     free: Option<unsafe extern "C" fn(*mut Self)>,
@@ -33,23 +33,23 @@ struct Buffer {
     clear: unsafe extern "C" fn(*mut Self, u8),
     reset: *const c_void,
     kind: *mut BufferType,
-    /// The memory. ggml rounds the address up to its alignment.
+    /// The allocation. ggml rounds the address up to its alignment.
     memory: *mut u8,
     size: usize,
 }
 
-/// How ggml allocates main memory.
+/// ggml's original CPU buffer allocator.
 static ALLOCATE: OnceLock<Allocate> = OnceLock::new();
 
 thread_local! {
-    /// Whether this thread makes a context. Nothing is computed meanwhile.
+    /// Whether this thread is creating a context. No computation runs during that time.
     static IS_MAKING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Takes over the allocation of main memory. Call it before any thread uses llama.cpp.
+/// Replaces ggml's CPU buffer allocator. Call it before any thread uses llama.cpp.
 pub(super) fn prepare() {
-    // SAFETY: the type is a mutable static of ggml, which no other thread reads yet. The probe is
-    // a buffer of ggml, which is longer than `Buffer`.
+    // SAFETY: the type is a mutable static in ggml that no other thread reads yet. The probe is a
+    // ggml buffer, which is larger than `Buffer`.
     unsafe {
         let kind = sys::ggml_backend_cpu_buffer_type();
         let probe = sys::ggml_backend_buft_alloc_buffer(kind, ALIGNMENT);
@@ -65,7 +65,7 @@ pub(super) fn prepare() {
     }
 }
 
-/// Makes a context, whose large buffers take memory only as they are written to.
+/// Creates a context whose large buffers are committed only when written.
 pub(super) fn sparsely<T>(make: impl FnOnce() -> T) -> T {
     IS_MAKING.set(true);
     let made = make();
@@ -80,11 +80,11 @@ fn layout(size: usize) -> Option<Layout> {
 
 unsafe extern "C" fn allocate(kind: *mut BufferType, size: usize) -> *mut Buffer {
     let Some(layout) = layout(size).filter(|_| IS_MAKING.get() && size >= LARGE) else {
-        // SAFETY: these are the arguments that ggml has given.
+        // SAFETY: ggml's arguments are forwarded unchanged.
         return (ALLOCATE.get()).map_or(ptr::null_mut(), |usual| unsafe { usual(kind, size) });
     };
-    // SAFETY: the layout is not empty, and has `size` bytes behind its first aligned address.
-    // `prepare` has checked the fields of a buffer.
+    // SAFETY: the layout is non-empty and has `size` bytes after its first aligned address.
+    // `prepare` has checked the buffer's fields.
     unsafe {
         let memory = System.alloc_zeroed(layout);
         if memory.is_null() {
@@ -102,7 +102,7 @@ unsafe extern "C" fn allocate(kind: *mut BufferType, size: usize) -> *mut Buffer
 
 unsafe extern "C" fn clear(buffer: *mut Buffer, value: u8) {
     if value != 0 || !IS_MAKING.get() {
-        // SAFETY: `allocate` has made this buffer, with so many bytes from its base on.
+        // SAFETY: `allocate` created this buffer with `size` bytes from its base.
         unsafe {
             let base = sys::ggml_backend_buffer_get_base(buffer.cast());
             base.cast::<u8>().write_bytes(value, (*buffer).size);
@@ -111,7 +111,7 @@ unsafe extern "C" fn clear(buffer: *mut Buffer, value: u8) {
 }
 
 unsafe extern "C" fn free(buffer: *mut Buffer) {
-    // SAFETY: `allocate` has made this buffer with this layout, and ggml frees a buffer once.
+    // SAFETY: `allocate` created this buffer with this layout, and ggml frees it only once.
     unsafe {
         if let Some(layout) = layout((*buffer).size) {
             System.dealloc((*buffer).memory, layout);
@@ -121,7 +121,7 @@ unsafe extern "C" fn free(buffer: *mut Buffer) {
 
 /// ggml's `TENSOR_ALIGNMENT`.
 const ALIGNMENT: usize = 32;
-/// Smaller buffers stay ggml's: they share pages with other memory.
+/// Smaller buffers are left to ggml, since they share pages with other allocations.
 const LARGE: usize = 4 << 20;
 
 #[cfg(test)]
@@ -131,7 +131,7 @@ mod tests {
 
     const SIZE: usize = 256 << 20;
 
-    /// The most memory that this process has taken, in bytes.
+    /// The peak resident memory of this process, in bytes.
     fn peak() -> usize {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let (_, rest) = status.split_once("VmHWM:").unwrap();
@@ -140,10 +140,10 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cache_is_zeros_that_take_no_memory_and_can_be_cleared_later() {
+    fn new_cache_is_lazily_zeroed_and_clearable() {
         prepare();
         let before = peak();
-        // SAFETY: the calls of llama.cpp's caches, and bytes within the buffer.
+        // SAFETY: llama.cpp's caches make the same calls, and all accesses are in bounds.
         unsafe {
             let buffer = sparsely(|| {
                 let kind = sys::ggml_backend_cpu_buffer_type();

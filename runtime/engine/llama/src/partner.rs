@@ -1,4 +1,4 @@
-//! The helpers of a split model, as the owner's engine sees them: they return rows for tokens.
+//! The owner's interface to a split model's helpers, which turn tokens into hidden states.
 
 use super::heartbeat::Heartbeat;
 use super::llama::{Fault, Place, narrow};
@@ -27,22 +27,22 @@ impl std::fmt::Debug for Partner {
 }
 
 impl Partner {
-    /// The rows of a batch.
+    /// Returns the hidden states for a batch.
     pub(super) fn read(&mut self, places: &[Place]) -> Result<Bytes, Fault> {
         (self.mirror.read(&tokens(places), &mut *self.chain)).map_err(fault)
     }
 
-    /// The rows of each batch of a picture.
+    /// Returns the hidden states for each batch of an image.
     pub(super) fn read_picture(&mut self, slot: u16, of: Vec<Pass>) -> Result<Vec<Bytes>, Fault> {
         (self.mirror.read_picture(slot, of, &mut *self.chain)).map_err(fault)
     }
 
-    /// Has the helpers begin with a batch that is read later. Returns whether they had room.
+    /// Sends a later batch to the helpers early. Returns whether they had room for it.
     pub(super) fn send_ahead(&mut self, places: &[Place]) -> bool {
         self.mirror.send_ahead(&tokens(places), &mut *self.chain)
     }
 
-    /// The tokens of a sequence that were sent ahead.
+    /// The number of a sequence's tokens sent early.
     pub(super) fn ahead(&self, sequence: usize) -> usize {
         self.mirror.ahead(slot(sequence))
     }
@@ -82,8 +82,8 @@ impl Chain for ThroughParent {
         self.heartbeat.send(&FromChild::Pass(pass));
     }
 
-    /// The wait has no limit here: the parent watches the helpers, finds others, and ends this
-    /// process if nobody is left.
+    /// Waits without a timeout: the parent monitors and replaces helpers, and ends this process if
+    /// none are left.
     fn receive(&mut self) -> Computed {
         let mut rows = Vec::new();
         self.heartbeat.waiting(|| {
@@ -99,7 +99,7 @@ impl Chain for ThroughParent {
     }
 }
 
-/// The number of a sequence as a helper takes it: there are few.
+/// Converts a sequence index for a helper. There are only a few sequences.
 pub(super) fn slot(slot: usize) -> u16 {
     u16::try_from(slot).unwrap_or(u16::MAX)
 }

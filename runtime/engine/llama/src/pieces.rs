@@ -1,5 +1,5 @@
-//! The pieces of caches that come and go. The thread that reads commands handles them, because the
-//! engine's loop would take only a window of them between two computations.
+//! Sends and receives the chunks of KV cache transfers. This runs on the command thread, because
+//! the engine loop would handle only one window of chunks per batch.
 
 use super::heartbeat::{Heartbeat, now};
 use super::serve::Input;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The snapshots that other computers copy. The loop takes them, and [`Pieces`] reads them.
+/// Snapshots for other computers to copy. The engine loop creates them, and [`Pieces`] reads them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Snapshots(Arc<Mutex<BTreeMap<Token, Snapshot>>>);
 
@@ -47,7 +47,7 @@ impl Snapshots {
 
 pub(super) struct Pieces {
     snapshots: Snapshots,
-    /// What has arrived for each job.
+    /// The bytes received so far for each job.
     arriving: BTreeMap<JobId, Vec<u8>>,
     heartbeat: Arc<Heartbeat>,
 }
@@ -61,7 +61,7 @@ impl Pieces {
         }
     }
 
-    /// Handles a frame. Returns what is left of it for the loop.
+    /// Handles a frame, and returns any input that the engine loop must process.
     pub(super) fn filter(&mut self, frame: ToChild) -> Option<Input> {
         (self.snapshots.0.locked()).retain(|_, it| it.used.elapsed() < UNUSED_MAX);
         let ToChild::Command(engine::Command::Cache(_, command)) = frame else {
@@ -110,7 +110,7 @@ impl Pieces {
     }
 }
 
-/// Fails if the piece has another length, or if there is no memory for the whole cache.
+/// Fails if the chunk has the wrong length, or if the whole cache cannot be allocated.
 fn write(cache: &mut Vec<u8>, total: u64, span: Span, piece: &[u8]) -> Option<()> {
     let [total, first, end] = [total, span.offset, span.end()].map(usize::try_from);
     let (total, place) = (total.ok()?, first.ok()?..end.ok()?);
@@ -119,14 +119,14 @@ fn write(cache: &mut Vec<u8>, total: u64, span: Span, piece: &[u8]) -> Option<()
     if let Some(gap) = cache.get_mut(place.clone()) {
         gap.copy_from_slice(piece);
     } else {
-        // Only the gap before a piece that has overtaken others is filled twice.
+        // Only the gap before an out-of-order chunk is written twice.
         cache.resize(place.start, 0);
         cache.extend_from_slice(piece);
     }
     Some(())
 }
 
-/// A worker that restarts releases nothing. One that runs releases a snapshot sooner.
+/// Expires snapshots leaked by a restarted worker. A live worker releases them sooner.
 const UNUSED_MAX: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_fit_together_in_any_order_and_only_within_the_cache() {
+    fn reassembles_unordered_chunks_within_bounds() {
         let (mut cache, length) = (Vec::new(), 2);
         for (offset, piece) in [(4, b"ef"), (0, b"ab"), (6, b"gh"), (2, b"cd")] {
             write(&mut cache, 8, Span { offset, length }, piece).unwrap();

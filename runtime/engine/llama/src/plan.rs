@@ -1,15 +1,15 @@
-//! Plans which tokens of which jobs the next computation reads. Pure.
+//! Chooses the jobs and tokens for the next batch. Pure.
 
 use super::job::Running;
 use models::config::CHUNK_MAX;
 use std::time::Duration;
 
-/// The number of tokens to read for each job, by the job's index in the list.
+/// Each job's index, with its number of tokens in the batch.
 pub(super) type Parts = Vec<(usize, usize)>;
 
-/// One computation for all jobs of a model. It reads the next token of every running answer, and up
-/// to `prompt` tokens of prompts. The oldest prompt gets at least half of them, and the shortest
-/// ones the rest: so a short question is answered soon, and a long one makes progress.
+/// Plans a shared batch: one token for each running answer, plus up to `prompt` prefill tokens. The
+/// oldest prompt gets at least half of those and the shortest prompts get the rest, so short
+/// prompts finish quickly and long ones do not starve.
 pub(super) fn together<'a>(
     jobs: impl Iterator<Item = (usize, &'a Running)>,
     prompt: usize,
@@ -38,7 +38,7 @@ pub(super) fn together<'a>(
     parts
 }
 
-/// One computation for one job: the one that was served least recently.
+/// Plans a batch for the least recently served job alone.
 pub(super) fn alone<'a>(jobs: impl Iterator<Item = (usize, &'a Running)>, chunk: usize) -> Parts {
     let next = jobs.filter(|(_, job)| job.pending() > 0);
     let next = next.min_by_key(|(_, job)| (job.served, job.order));
@@ -46,17 +46,17 @@ pub(super) fn alone<'a>(jobs: impl Iterator<Item = (usize, &'a Running)>, chunk:
     part.into_iter().collect()
 }
 
-/// How fast a model reads prompts, measured on past computations.
+/// A model's prefill speed, measured on past batches.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     micros_per_token: f64,
-    /// The minimum that is read at once if no answer waits.
+    /// The minimum prefill batch when no answer is running.
     alone_min: usize,
 }
 
 impl Pace {
-    /// A GPU has a large batch because each computation has a high fixed cost. If that is near
-    /// [`HOLD_ALONE`], the pace alone would shrink the batch to nothing.
+    /// A large GPU batch amortises a high fixed cost. If that cost is near [`HOLD_ALONE`], the
+    /// measured speed alone would shrink the batch to nothing.
     pub(super) fn of(batch: usize, is_on_gpu: bool) -> Self {
         let is_large = is_on_gpu && batch > CHUNK_MAX as usize;
         Self {
@@ -65,17 +65,17 @@ impl Pace {
         }
     }
 
-    /// Records how long a number of tokens took.
+    /// Records the duration of a batch.
     pub(super) fn learn(&mut self, tokens: usize, took: Duration) {
-        // A few tokens take as long as one, so they do not show the pace of a prompt.
+        // A few tokens take as long as one, so small batches do not reflect prefill speed.
         if tokens >= LEARN_FROM {
             let micros = took.as_micros() as f64 / tokens as f64;
             self.micros_per_token += (micros - self.micros_per_token) / 2.0;
         }
     }
 
-    /// The number of prompt tokens that a computation reads: as many as running answers can wait
-    /// for, or as commands can if there is no answer.
+    /// The prefill tokens per batch, limited by the acceptable delay for running answers or, if
+    /// there are none, for commands.
     pub(super) fn prompt_tokens(self, beside_answers: bool) -> usize {
         let (hold, least) = match beside_answers {
             true => (HOLD, PROMPT_MIN),
@@ -86,21 +86,20 @@ impl Pace {
     }
 }
 
-/// The pace of a ten-year-old processor with a small model; it is corrected after the first
-/// computation.
+/// The initial estimate: a small model on a ten-year-old CPU. The first batch corrects it.
 const UNKNOWN_MICROS: f64 = 5_000.0;
-/// The minimum number of tokens of a computation that shows a prompt's pace.
+/// The smallest batch that counts towards the prefill speed.
 const LEARN_FROM: usize = 8;
-/// How long a running answer may pause while a prompt is read: less than a user notices.
+/// How long prefill may stall a running answer. Users do not notice a pause this short.
 const HOLD: Duration = Duration::from_millis(150);
-/// How long another request may wait if only prompts are read. With a quarter of this time a long
-/// prompt took a third longer on two cores: few tokens at once are read slowly.
+/// How long a prefill-only batch may delay other requests. Small batches are inefficient: a quarter
+/// of this made a long prompt a third slower on two cores.
 const HOLD_ALONE: Duration = Duration::from_secs(2);
-/// The minimum that a slow model reads at once: the pace is measured from this number on. With 32,
-/// answers came five times slower while a prompt was read on a busy processor.
+/// The minimum prefill batch, just large enough to measure the speed. With 32, answers were five
+/// times slower during prefill on a busy CPU.
 const PROMPT_MIN: usize = LEARN_FROM;
-/// The same if no answer waits. llama.cpp's attention on a processor is five times slower for fewer
-/// tokens. Deep in a prompt, a smaller batch would lower the pace and so shrink the next one too.
+/// The minimum when no answer is running. llama.cpp's CPU attention is five times slower below this
+/// size, so deep in a prompt each small batch would shrink the next.
 const ALONE_MIN: usize = 64;
 
 #[cfg(test)]
@@ -108,27 +107,27 @@ mod tests {
     use super::super::job::tests::running;
     use super::*;
 
-    /// The parts of jobs with these numbers of unread tokens, the oldest first.
+    /// Plans a batch for jobs with these numbers of pending tokens, oldest first.
     fn parts(pending: &[usize], prompt: usize, batch: usize) -> Parts {
         let jobs: Vec<Running> = (0..).zip(pending).map(|(n, p)| running(n, *p, 0)).collect();
         together(jobs.iter().enumerate(), prompt, batch)
     }
 
     #[test]
-    fn every_answer_goes_on_whatever_is_read_beside_it() {
+    fn decodes_every_answer_during_prefill() {
         assert_eq!(parts(&[1, 500, 1], 10, 512), [(0, 1), (2, 1), (1, 10)]);
         assert_eq!(parts(&[1, 1, 1], 10, 512), [(0, 1), (1, 1), (2, 1)]);
     }
 
     #[test]
-    fn a_short_question_does_not_wait_for_a_long_one() {
+    fn short_prompt_does_not_wait_for_long_prompt() {
         assert_eq!(parts(&[500, 7], 20, 512), [(1, 7), (0, 13)]);
         assert_eq!(parts(&[500, 400], 20, 512), [(1, 10), (0, 10)]);
         assert_eq!(parts(&[500, 15, 3], 20, 512), [(2, 3), (1, 7), (0, 10)]);
     }
 
     #[test]
-    fn a_prompt_is_read_up_to_where_another_one_copies_it() {
+    fn prefill_stops_at_end_of_shared_prefix() {
         let mut jobs = [running(0, 500, 0), running(1, 500, 0)];
         jobs[0].lends_at = 7;
         assert_eq!(
@@ -138,14 +137,14 @@ mod tests {
     }
 
     #[test]
-    fn no_computation_is_larger_than_the_batch() {
+    fn never_exceeds_batch_size() {
         assert_eq!(parts(&[1, 1, 500], 100, 8), [(0, 1), (1, 1), (2, 6)]);
         let many = parts(&[1; 9], 100, 8);
         assert_eq!(many.len(), 8);
     }
 
     #[test]
-    fn each_job_has_its_turn_where_they_are_computed_alone() {
+    fn exact_mode_serves_jobs_round_robin() {
         let mut jobs = [running(0, 9, 0), running(1, 1, 0)];
         let next = |jobs: &[Running; 2]| alone(jobs.iter().enumerate(), 4);
         assert_eq!(next(&jobs), [(0, 4)]);
@@ -156,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gpu_that_copies_experts_for_each_batch_keeps_its_batch_full() {
+    fn keeps_large_gpu_batch_despite_high_fixed_cost() {
         for (batch, is_on_gpu, expected) in
             [(2_048, true, 2_048), (512, true, 64), (2_048, false, 64)]
         {
@@ -170,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_model_reads_less_at_once() {
+    fn slow_model_prefills_smaller_batches() {
         let mut pace = Pace::of(512, false);
         for _ in 0..20 {
             pace.learn(100, Duration::from_millis(200));

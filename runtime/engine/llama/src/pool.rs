@@ -1,6 +1,5 @@
-//! Threads that compute on the processor, and live as long as their context. Without a pool of its
-//! own, a build without OpenMP starts new threads for each graph: dozens of times for one token, if
-//! the processor and a GPU take turns.
+//! A CPU thread pool that lives as long as its context. Without it, a build without OpenMP spawns
+//! threads for every graph: dozens of times per token if the CPU and a GPU alternate.
 #![expect(unsafe_code, reason = "the C API of ggml")]
 
 use llama_cpp_sys_2 as sys;
@@ -18,7 +17,7 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    /// Nothing if there is no back end for the processor.
+    /// Returns `None` if there is no CPU backend.
     pub(super) fn new(threads: i32) -> Option<Self> {
         // SAFETY: the back end lives as long as the process, and has functions of these names and
         // types. It copies the parameters.
@@ -34,7 +33,8 @@ impl Pool {
             let new = transmute::<NonNull<c_void>, New>(find(c"ggml_threadpool_new")?);
             let free = transmute::<NonNull<c_void>, Free>(find(c"ggml_threadpool_free")?);
             let mut params = sys::ggml_threadpool_params_default(threads);
-            // Between graphs the cores are for a draft model, other models and other programs.
+            // Do not spin between graphs: the draft model, other models and other programs need the
+            // cores.
             params.poll = 0;
             let pointer = NonNull::new(new(&raw mut params))?;
             Some(Self { pointer, free })
@@ -45,7 +45,7 @@ impl Pool {
     /// The context must be freed before the pool is dropped.
     pub(super) unsafe fn attach(&self, context: NonNull<sys::llama_context>) {
         let pool = self.pointer.as_ptr();
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { sys::llama_attach_threadpool(context.as_ptr(), pool, pool) }
     }
 }

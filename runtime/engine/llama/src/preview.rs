@@ -1,4 +1,4 @@
-//! The beginning of a tool call that is still being written in the model's own format. Pure.
+//! Previews a tool call while it is being generated in the model's native format. Pure.
 
 use super::calls::Call;
 use messages::limits::PREVIEW_BYTES_MAX;
@@ -7,7 +7,7 @@ use std::time::Instant;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Preview {
-    /// The call's JSON as it was parsed last.
+    /// The call's JSON from the last parse.
     parsed: String,
     sent: usize,
     due: Option<Instant>,
@@ -18,8 +18,8 @@ impl Preview {
         self.due.is_none_or(|due| due <= now)
     }
 
-    /// Takes the call as it was parsed between these times, and returns what can be sent. The
-    /// parser guesses at a text's end, so only what two parses of different texts agree on counts.
+    /// Records a parse that ran from `begin` to `end`, and returns the new text to send. The parser
+    /// guesses how partial input ends, so only the common prefix of two different parses is sent.
     pub(super) fn extend(
         &mut self,
         call: Option<&Call>,
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_two_parses_agree_on_is_sent() {
+    fn sends_only_common_prefix_of_two_parses() {
         let (mut preview, now) = (Preview::default(), super::super::heartbeat::now());
         let parses = [
             "{\"a\":\"x\"",

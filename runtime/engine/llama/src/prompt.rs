@@ -1,14 +1,12 @@
-//! Turns messages into tokens, so that what a user writes stays text.
+//! Tokenises prompts without letting user text inject special tokens.
 //!
-//! A chat template separates messages with special tokens, and a user may write their names. So
-//! each name in a message is enclosed in two marks before the template is rendered, and the
-//! rendered text is cut at the marks: the text between them is read without special tokens, the
-//! rest with them. The marks are two characters of a private plane that no message of this job
-//! contains; templates trim, search and cut a message as if they were not there. A message's last
-//! characters are enclosed as well if they begin a special token's name, so that the following text
-//! cannot complete it. A text without such names has no marks and is read in one piece, as every
-//! other tool does. Tokens that the vocabulary calls user-defined are plain text by their nature
-//! and not guarded.
+//! Chat templates separate messages with special tokens, whose names a user can type. Each such
+//! name is therefore wrapped in two markers before rendering, and the output is split at the
+//! markers: wrapped text is tokenised as plain text, the rest with special tokens. The markers are
+//! private-use characters absent from the job's messages, so templates trim, search and split as
+//! usual. A partial name at the end of a message is wrapped too, so that following text cannot
+//! complete it. Text without such names has no markers and is tokenised in one piece, as in other
+//! tools. User-defined tokens are plain text and are not escaped.
 
 mod infill;
 mod pair;
@@ -32,38 +30,38 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Turns the prompts of one model into tokens. All threads may use it.
+/// Tokenises one model's prompts. Usable from any thread.
 #[derive(Debug)]
 pub(super) struct Tokenizer {
     pub(super) vocabulary: Vocabulary,
     pub(super) template: Template,
     /// The special tokens that structure the model's answers.
     pub(super) marks: reader::Marks,
-    /// The tokens that a user's text never produces.
+    /// The tokens that user text never produces.
     pub(super) special: BTreeSet<i32>,
     specials: Specials,
-    /// The number of bytes of the longest token.
+    /// The length of the longest token, in bytes.
     longest: usize,
-    /// The maximum number of tokens of a request with its answer.
+    /// The token limit for a prompt and its answer together.
     pub(super) context: u32,
     pub(super) purpose: Purpose,
     pub(super) sight: Option<Sight>,
-    /// The number of messages that the template takes too long to render together with tools.
+    /// The message count at which rendering with tools exceeds the template's time limit.
     too_many: AtomicUsize,
 }
 
-/// A conversation on its way to the template.
+/// A conversation prepared for rendering.
 #[derive(Debug, Default)]
 struct Reading {
     dialogue: Dialogue,
     written: Written,
     calls: Option<Calls>,
     no_calls: Option<NoCalls>,
-    /// Whether the messages stay in their order, whatever the template does with them.
+    /// Whether to keep the message order even if the template mishandles it.
     is_verbatim: bool,
 }
 
-/// What of a conversation's tools the template has no place for: it is written into the messages.
+/// The tool data to inline into the messages because the template does not support it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Written {
     #[default]
@@ -72,7 +70,7 @@ enum Written {
     All,
 }
 
-/// A way to read a conversation.
+/// A strategy for preparing a conversation.
 type Way = fn(&Tokenizer, &[ChatMessage], &Job) -> Option<Reading>;
 
 impl Reading {
@@ -94,13 +92,13 @@ impl From<Dialogue> for Reading {
 /// The names of special tokens.
 #[derive(Clone, Debug, Default)]
 struct Specials {
-    /// Their first letters, which few letters of a prompt are.
+    /// Their first characters, for a quick check that skips most of a prompt.
     firsts: BTreeSet<char>,
-    /// All their beginnings, each with whether it is a whole name.
+    /// All their prefixes, each with whether it is a complete name.
     beginnings: BTreeMap<String, bool>,
 }
 
-/// The two marks of one job.
+/// One job's pair of escape markers.
 #[derive(Clone, Copy, Debug)]
 struct Marks {
     open: char,
@@ -132,11 +130,10 @@ impl Tokenizer {
         })
     }
 
-    /// The tokens of a job's prompt. The author of a raw text writes the special tokens too. The
-    /// tools of a chat are described in the format that the model was trained with, or else in
-    /// texts, as for every other model.
+    /// Tokenises a job's prompt. Raw prompts may contain special tokens. A chat's tools are
+    /// described in the model's native format, or else in the generic text format.
     pub(super) fn prompt(&self, job: &Job, ask: Ask<'_>) -> Result<Asked, Refusal> {
-        // Only the code next to a gap is read, so its file may be longer than the context.
+        // Infill only uses the code near the gap, so the file may exceed the context.
         if !matches!(job.prompt, Prompt::Infill(_)) {
             let texts = job.prompt.texts().into_iter().map(|text| &*text.0);
             self.fits(&texts.collect::<Vec<_>>(), job)?;
@@ -165,7 +162,7 @@ impl Tokenizer {
             Self::in_own_format,
             Self::in_texts,
             |_, messages, _| Some(Dialogue::plain(messages).into()),
-            // An earlier release may have begun the answer.
+            // An older release may have started the answer.
             |it, messages, job| {
                 let reading = job.expect.and_then(|_| it.in_own_format(messages, job));
                 reading.map(|reading| Reading {
@@ -190,7 +187,7 @@ impl Tokenizer {
             } else {
                 self.render(reading, job, &ask_with_tools)
             };
-            // The next way would take as much.
+            // The next strategy would exceed the limit too.
             if takes_too_much.get() || asked.as_ref().is_ok_and(is_expected) {
                 return asked;
             }
@@ -199,7 +196,7 @@ impl Tokenizer {
         last.unwrap_or_else(|| Err(unsupported(EMPTY)))
     }
 
-    /// The tokens of a raw text, to continue it or to turn it into a vector.
+    /// Tokenises a raw text for completion or embedding.
     fn raw(&self, text: &str, job: &Job) -> Result<Asked, Refusal> {
         let mut tokens = if self.purpose.pools() {
             self.vocabulary.tokenize_whole(text)
@@ -215,9 +212,9 @@ impl Tokenizer {
         })
     }
 
-    /// A conversation with tools in the model's own format, and the parser of calls if they are
-    /// extracted here. Nothing if the model has no such format, or one to which the answer cannot
-    /// be constrained.
+    /// Prepares a conversation in the model's native tool format, with a call parser if calls are
+    /// extracted here. Returns `None` if there is no such format or the answer cannot be
+    /// constrained to it.
     fn in_own_format(&self, messages: &[ChatMessage], job: &Job) -> Option<Reading> {
         let form = self.template.calls.as_ref()?;
         let is_long = messages.len() >= self.too_many.load(Ordering::Relaxed);
@@ -232,7 +229,7 @@ impl Tokenizer {
         let read = || Some(Reading::new(Dialogue::with_tools(messages)?, written));
         let (tools, required, several) = match &job.options.form {
             Form::Free => return None,
-            // The tools are described because other requests of the conversation may call them.
+            // Describe the tools anyway, since the conversation's other requests may call them.
             Form::Json(_) | Form::Grammar(_) => return read(),
             Form::Calls {
                 tools,
@@ -240,22 +237,22 @@ impl Tokenizer {
                 several,
             } => (tools, *required, *several),
         };
-        // A call in this format may begin with a token that the client would not see.
+        // A call in this format may begin with a token that is hidden from the client.
         let mut mark = self.vocabulary.tokenize(CALL_OPEN, true).into_iter();
         let is_seen = mark.all(|token| !self.vocabulary.piece(token, false).is_empty());
         let is_general = form.is_general && is_seen;
         let is_read_here = !is_general && !form.is_bare;
         if is_read_here && form.starts.is_empty() && !self.marks.has_headers() {
-            // Nothing tells where a call in this format begins.
+            // The start of a call cannot be detected in this format.
             return None;
         }
         if has_no_calls(&job.options.form) {
             return Some(self.without_calls(read()?, form));
         }
-        // A model whose messages have headers writes its call into a header, or into the answer.
+        // A model with message headers may put its call in a header or in the answer.
         if required && !is_general && !self.marks.has_headers() {
-            // The answer is held to a call in the general format. The prompt is that of the
-            // conversation's other requests, so that it is read once.
+            // Constrain the answer to a call in the generic format. The prompt matches the
+            // conversation's other requests, so it is prefilled only once.
             return if is_seen { read() } else { None };
         }
         if is_read_here && matches!(job.options.output, Output::Scores(_)) {
@@ -273,10 +270,10 @@ impl Tokenizer {
         Some(reading)
     }
 
-    /// A conversation with tools in texts, for a model that has no format of its own.
+    /// Prepares a conversation with tools as plain text, for models without a native format.
     fn in_texts(&self, messages: &[ChatMessage], job: &Job) -> Option<Reading> {
         let form = &job.options.form;
-        // Without a form, a quoted description cannot be told from one of tools.
+        // Without a constraint, a tool description is indistinguishable from a quotation of one.
         let dialogue = (*form != Form::Free).then(|| Dialogue::with_tools(messages));
         let reading = Reading::new(dialogue??, Written::All);
         Some(if has_no_calls(form) {
@@ -286,7 +283,7 @@ impl Tokenizer {
         })
     }
 
-    /// The same for a model that may call nothing.
+    /// Forbids tool calls in the answer.
     fn without_calls(&self, mut reading: Reading, form: &calls::Form) -> Reading {
         let special = |text: &str| {
             let first = self.vocabulary.tokenize(text, true).first().copied();
@@ -296,7 +293,7 @@ impl Tokenizer {
         reading
     }
 
-    /// Renders a conversation, and turns the text into tokens.
+    /// Renders and tokenises a conversation.
     fn render(&self, reading: Reading, job: &Job, ask: Ask<'_>) -> Result<Asked, Refusal> {
         let Reading {
             mut dialogue,
@@ -311,7 +308,7 @@ impl Tokenizer {
             dialogue.variables = read.map_err(|_| unsupported(NO_VARIABLES))?;
         }
         let begun = if self.marks.has_headers() {
-            // The header defines what a message is for.
+            // The header determines a message's purpose.
             None
         } else {
             dialogue.take_begun()
@@ -320,7 +317,7 @@ impl Tokenizer {
         let marks = Marks::absent_from(&[&said, &self.template.source]);
         let marks = marks.ok_or_else(|| unsupported(NO_MARKS))?;
         dialogue.map(&|text| self.specials.guard(text, marks));
-        // From here on, the names of special tokens that are added are special.
+        // Special token names added after this point are not escaped.
         match written {
             Written::Nothing => {}
             Written::Calls => dialogue.write_calls(),
@@ -358,13 +355,13 @@ impl Tokenizer {
         })
     }
 
-    /// The tokens of a rendered text, with its pictures in the places of their marks.
+    /// Tokenises rendered text, replacing image markers with their images.
     fn tokenize(
         &self,
         pieces: &[(&str, bool)],
         job: &Job,
     ) -> Result<(Vec<i32>, Pictures), Refusal> {
-        // The token that begins every text comes first, so that pictures keep their indexes.
+        // Add the BOS token first, so that image indices stay valid.
         let first = self.vocabulary.first();
         let (mut tokens, mut pictures) = (Vec::from_iter(first), Pictures::default());
         let mut is_first = true;
@@ -377,7 +374,7 @@ impl Tokenizer {
                     Passage::Words(text) => self.plain(text, &mut tokens),
                     Passage::Picture(file) => self.show(file, job, (&mut tokens, &mut pictures))?,
                 }
-                // A template may have written it itself.
+                // The template may have emitted it too.
                 if std::mem::take(&mut is_first)
                     && first.is_some()
                     && tokens.get(1) == first.as_ref()
@@ -389,15 +386,15 @@ impl Tokenizer {
         Ok((tokens, pictures))
     }
 
-    /// Appends a picture. One that the model cannot see is refused in a question, and is words
-    /// anywhere else: otherwise it would end its conversation.
+    /// Appends an image. An unusable image is rejected in the latest question, but becomes
+    /// placeholder text elsewhere so that the conversation can continue.
     fn show(
         &self,
         file: &Attachment,
         job: &Job,
         (tokens, pictures): (&mut Vec<i32>, &mut Pictures),
     ) -> Result<(), Refusal> {
-        // A text may repeat a mark far more often than any context has room.
+        // A text may repeat an image marker far more often than any context can hold.
         if tokens.len() > TOKENS_MAX {
             return Err(self.exceeded(narrow(tokens.len())));
         }
@@ -417,7 +414,7 @@ impl Tokenizer {
         Ok(())
     }
 
-    /// The next token is drawn from the logits of a text's.
+    /// Ensures that the prompt ends with text, since sampling needs a text token's logits.
     fn ending_with_text(&self, mut tokens: Vec<i32>) -> Result<Vec<i32>, Refusal> {
         if tokens.last().is_some_and(|token| *token < 0) {
             self.plain("\n", &mut tokens);
@@ -426,8 +423,8 @@ impl Tokenizer {
         ends_so.then_some(tokens).ok_or_else(|| unsupported(EMPTY))
     }
 
-    /// The prompt of a conversation in the order in which it came, or else in one that the template
-    /// takes whole: programs send messages of all roles in any order, and words beside calls.
+    /// Renders a conversation in its original order, or else rearranged so that the template drops
+    /// nothing. Clients send roles in any order, and text alongside tool calls.
     fn arranged(
         &self,
         dialogue: Dialogue,
@@ -448,7 +445,7 @@ impl Tokenizer {
                 Ok((prompt, false)) => return Ok(prompt),
                 Ok((prompt, true)) => cut = cut.or(Some(prompt)),
                 Err(error @ ChatError::TooMuch) => return cut.ok_or_else(|| complaint(&error)),
-                // What the template says of the original order is what its author can explain.
+                // Report the error for the original order, which the sender can act on.
                 Err(error) => why = why.or_else(|| Some(complaint(&error))),
             }
             tried.push(arranged);
@@ -456,7 +453,7 @@ impl Tokenizer {
         cut.ok_or_else(|| why.unwrap_or_default())
     }
 
-    /// Inserts the token with which every text begins. A template may have written it itself.
+    /// Inserts the BOS token unless it is already present.
     fn begin(&self, tokens: &mut Vec<i32>) -> Result<(), Refusal> {
         let first = self.vocabulary.first();
         if let Some(first) = first.filter(|first| tokens.first() != Some(first)) {
@@ -469,8 +466,8 @@ impl Tokenizer {
         }
     }
 
-    /// Tokenizes text that stays text. Some tokens that structure a chat are found in any text, but
-    /// never across a cut.
+    /// Tokenises plain text. Some special tokens match even in plain text, so it is split to break
+    /// them up.
     fn plain(&self, mut text: &str, tokens: &mut Vec<i32>) {
         loop {
             let found = self.vocabulary.tokenize(text, false);
@@ -483,9 +480,9 @@ impl Tokenizer {
         }
     }
 
-    /// Refuses texts that cannot fit before all of them are tokenized, unless the job only asks for
-    /// their tokens: no token is longer than the longest. Clients shorten a prompt by the number
-    /// that they are told, so the beginning is counted.
+    /// Rejects texts that cannot fit even if every token had the maximum length, unless the job
+    /// only asks for tokens. Clients trim prompts by the reported count, so it is estimated from a
+    /// prefix.
     fn fits(&self, texts: &[&[u8]], job: &Job) -> Result<(), Refusal> {
         let bytes = texts.iter().map(|text| text.len()).sum::<usize>();
         let is_counted = job.options.output == Output::Tokens;
@@ -499,12 +496,12 @@ impl Tokenizer {
             let begin = String::from_utf8_lossy(begin);
             counted += self.vocabulary.tokenize(&begin, false).len();
         }
-        // The rest is taken to be like the beginning.
+        // Extrapolate from the prefix.
         let all = counted.saturating_mul(bytes) / read.max(1);
         Err(self.exceeded(narrow(all)))
     }
 
-    /// The refusal of a prompt that does not fit, or leaves no room for an answer.
+    /// The error for a prompt that does not fit or leaves no room for an answer.
     pub(super) const fn exceeded(&self, prompt: u32) -> Refusal {
         Refusal::ContextExceeded {
             context: self.context,
@@ -517,7 +514,7 @@ fn lossy(text: &Text) -> Cow<'_, str> {
     String::from_utf8_lossy(&text.0)
 }
 
-/// Whether a form demands an answer without calls.
+/// Whether a constraint forbids tool calls.
 fn has_no_calls(form: &Form) -> bool {
     let Form::Calls { tools, .. } = form else {
         return false;
@@ -525,7 +522,7 @@ fn has_no_calls(form: &Form) -> bool {
     names_of(tools).is_some_and(|names| names.is_empty())
 }
 
-/// The tools that a form names.
+/// The tool names in a constraint.
 fn names_of(tools: &Text) -> Option<Vec<String>> {
     let tools: Vec<Value> = serde_json::from_slice(&tools.0).ok()?;
     let name = |tool: &Value| tool["name"].as_str().map(str::to_owned);
@@ -545,10 +542,10 @@ impl Specials {
         all
     }
 
-    /// The text with the marks around each special name in it.
+    /// Wraps each special token name in markers.
     fn guard(&self, text: &str, marks: Marks) -> String {
         let mut out = String::with_capacity(text.len());
-        // A template may trim white space at the end.
+        // A template may trim trailing whitespace.
         let end = text.trim_end().len();
         let mut at = 0;
         while let Some(letter) = text[at..].chars().next() {
@@ -570,8 +567,8 @@ impl Specials {
         out
     }
 
-    /// The length of the longest name that `text` begins with, or `end` if the text up to there
-    /// begins a name.
+    /// The length of the longest name at the start of `text`, or `end` if the text up to there is a
+    /// prefix of a name.
     fn guarded(&self, text: &str, end: usize) -> Option<usize> {
         let (mut name, mut begun) = (None, None);
         for (at, letter) in text.char_indices() {
@@ -588,7 +585,7 @@ impl Specials {
 }
 
 impl Marks {
-    /// Marks that none of `texts` contains.
+    /// Picks markers that occur in none of `texts`.
     fn absent_from(texts: &[&str]) -> Option<Self> {
         (0..MARKS_TRIED).find_map(|n| {
             let open = char::from_u32(MARKS_FROM + 2 * n)?;
@@ -598,9 +595,8 @@ impl Marks {
         })
     }
 
-    /// Cuts a rendered text at the marks, and tells of each piece whether the names of special
-    /// tokens in it are special. If the template dropped one mark of a pair, the enclosed text
-    /// still stays plain.
+    /// Splits rendered text at the markers, flagging the pieces in which special tokens are parsed.
+    /// Escaped text stays plain even if the template dropped one marker of a pair.
     fn cut(self, rendered: &str) -> Vec<(&str, bool)> {
         let mut pieces = Vec::new();
         let mut is_special = true;
@@ -618,8 +614,8 @@ impl Marks {
     }
 }
 
-/// What the messages of a chat go through, until the template takes all their texts. Each
-/// published template for chats takes one of these.
+/// The rearrangements to try until the template keeps all of a chat's text. Every published chat
+/// template accepts one of them.
 const ARRANGEMENTS: [&[fn(&mut Dialogue)]; 7] = [
     &[],
     &[Dialogue::part_words_from_calls],
@@ -629,21 +625,20 @@ const ARRANGEMENTS: [&[fn(&mut Dialogue)]; 7] = [
     &[Dialogue::begin_with_user, Dialogue::part_words_from_calls],
     &[Dialogue::begin_with_user, Dialogue::add_words_to_turns],
 ];
-/// The number of messages from which on a chat's length alone may exceed the time limit. A shorter
-/// one was slow because the machine was busy.
+/// The message count from which length alone may exceed the time limit. A shorter chat only times
+/// out on a busy machine.
 const LONG: usize = 100;
 const NO_VARIABLES: &str = "the variables for the chat template are not a JSON object";
 const NO_MARKS: &str = "the messages contain too many Unicode private-use characters";
 const NO_SIGHT: &str =
     "the model cannot see pictures on this computer. It needs its mmproj file in the same folder";
 const EMPTY: &str = "there is nothing to continue";
-/// The beginning of a text that is too long, of which the tokens are counted: a hundredth of a
-/// second.
+/// How much of an oversized text is tokenised to estimate its length. This takes about 10 ms.
 const COUNTED_BYTES: usize = 128 * 1024;
-/// A plane for private use that no published vocabulary assigns.
+/// A private-use range that no published vocabulary assigns.
 const MARKS_FROM: u32 = 0x10_F000;
-/// A text of a megabyte could contain all marks of the plane. A client that writes so many is
-/// refused.
+/// The marker pairs to try before rejecting a request. A megabyte of text could contain the whole
+/// plane.
 const MARKS_TRIED: u32 = 64;
 
 #[cfg(test)]
@@ -657,7 +652,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_user_writes_is_plain_only_where_it_names_a_special_token_or_begins_a_name() {
+    fn escapes_only_special_names_and_trailing_prefixes() {
         let cases: [(&str, &[(&str, bool)]); 6] = [
             ("", &[("<s><|im_end|>", true)]),
             ("hello", &[("<s>hello<|im_end|>", true)]),
@@ -673,7 +668,7 @@ mod tests {
                     ("system<|im_end|>", true),
                 ],
             ),
-            // What follows cannot complete the name.
+            // The following text cannot complete the name.
             (
                 "so <|im_ ",
                 &[("<s>so ", true), ("<|im_", false), ("<|im_end|>", true)],
@@ -681,14 +676,14 @@ mod tests {
         ];
         for (text, expected) in cases {
             let marks = Marks::absent_from(&[text]).unwrap();
-            // A template puts it between messages, and may trim it.
+            // Mimic a template, which embeds the text and may trim it.
             let rendered = format!("<s>{}<|im_end|>", specials().guard(text, marks).trim());
             assert_eq!(marks.cut(&rendered), expected);
         }
     }
 
     #[test]
-    fn no_piece_that_is_read_with_special_tokens_holds_a_users_name() {
+    fn user_text_cannot_inject_special_tokens() {
         let mut random = crate::forge::Random(9);
         let parts = "<|im_start|> <|im_end|> <s> < | im s> a b c";
         let parts: Vec<&str> = parts.split(' ').chain([" "]).collect();
@@ -709,7 +704,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_avoid_the_characters_of_the_text_or_are_refused() {
+    fn picks_unused_markers_or_fails() {
         let first = |count: u32| -> String {
             let marks = (0..count).filter_map(|n| char::from_u32(MARKS_FROM + n));
             marks.collect()

@@ -1,21 +1,20 @@
 //! Selects the part of a chat's answer that the client sees. Pure.
 //!
-//! Models that think mark their thoughts in their own ways: between two tags, which llama.cpp finds
-//! in the chat template, or in channels as gpt-oss does, where each message begins with
-//! `<|channel|>NAME<|message|>` and the one named `final` is the answer. Outside of the engine
-//! thoughts stand between [`OPEN`] and [`CLOSE`], at the beginning of the text; the node that the
-//! client talks to separates them from the answer.
+//! Reasoning models delimit their reasoning either with two tags, which llama.cpp finds in the chat
+//! template, or with channels like gpt-oss, where each message begins with
+//! `<|channel|>NAME<|message|>` and `final` is the answer. The engine normalises both to a leading
+//! block between [`OPEN`] and [`CLOSE`], which the client's node separates from the answer.
 
 use super::chat::Thoughts;
 use messages::tools::{THOUGHTS_CLOSE, THOUGHTS_OPEN};
 use std::collections::BTreeMap;
 
-/// The mark before thoughts.
+/// The tag that opens reasoning.
 pub(super) const OPEN: &[u8] = THOUGHTS_OPEN.as_bytes();
-/// The mark after thoughts.
+/// The tag that closes reasoning.
 const CLOSE: &[u8] = THOUGHTS_CLOSE.as_bytes();
 
-/// The marks that structure the answers of a model.
+/// The markers that structure a model's answers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Marks {
     thoughts: Option<Thoughts>,
@@ -27,12 +26,12 @@ struct Channels {
     start: i32,
     channel: i32,
     message: i32,
-    /// Some vocabularies have this token as visible text.
+    /// Some vocabularies treat this token as visible text.
     end: Option<i32>,
 }
 
 impl Marks {
-    /// The marks of a template, with the special tokens of the vocabulary.
+    /// Builds the markers from the vocabulary's special tokens and the template's tags.
     pub(super) fn of(special: &BTreeMap<String, i32>, thoughts: Option<&Thoughts>) -> Self {
         let token = |name: &str| special.get(name).copied();
         let channels = || {
@@ -49,26 +48,24 @@ impl Marks {
         }
     }
 
-    /// Whether the name of a token may begin the model's thoughts.
+    /// Whether a token's name may open the reasoning.
     pub(super) fn may_open_thoughts(&self, name: &str) -> bool {
         let tags = self.thoughts.as_ref().filter(|_| !name.is_empty());
         tags.is_some_and(|tags| tags.open.starts_with(name))
     }
 
-    /// Whether the name of a token may begin or end the model's thoughts.
+    /// Whether a token's name may open or close the reasoning.
     pub(super) fn may_mark_thoughts(&self, name: &str) -> bool {
         let closes = |tags: &Thoughts| tags.close.starts_with(name);
         self.may_open_thoughts(name) || self.thoughts.as_ref().is_some_and(closes)
     }
 
-    /// Whether messages have headers, which define the kind of each message and the tool that it
-    /// calls.
+    /// Whether messages have headers that give their kind and any tool they call.
     pub(super) const fn has_headers(&self) -> bool {
         self.channels.is_some()
     }
 
-    /// Whether a prompt ends where thoughts begin: then the answer itself has no tag that opens
-    /// them.
+    /// Whether a prompt ends with the opening reasoning tag, which the answer then omits.
     pub(super) fn open_thoughts(&self, prompt: &str) -> bool {
         let tags = self.thoughts.as_ref();
         tags.is_some_and(|tags| prompt.trim_end().ends_with(tags.open.trim_end()))
@@ -78,40 +75,40 @@ impl Marks {
 /// The kind of text that comes next in an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// Thoughts, or the marks around them.
+    /// Reasoning or its markers.
     Thoughts,
-    /// Thoughts, or the answer itself.
+    /// Reasoning or the answer.
     Either,
     Answer,
 }
 
-/// The state of the reader within an answer.
+/// An incremental parser for one answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Reader {
     part: Part,
-    /// A possible beginning of a tag: it begins with a special token, whose name is included.
+    /// A partial tag, starting with the name of a special token.
     tag: Vec<u8>,
     /// The same text as the client would see it.
     unseen: Vec<u8>,
-    /// The part of the channel's name that was read so far.
+    /// The channel name so far.
     name: Vec<u8>,
-    /// Whether text of a channel's message follows.
+    /// Whether the parser is inside a message body.
     in_message: bool,
-    /// Whether thoughts have begun and not ended.
+    /// Whether a reasoning block is open.
     thinks: bool,
-    /// Whether the answer itself has begun: later notes of the model are not shown.
+    /// Whether the answer has started. Later reasoning is hidden.
     answers: bool,
-    /// Whether the last token has ended thoughts and is also the first one of the answer.
+    /// Whether the last token both closed the reasoning and started the answer.
     ended_by_call: bool,
-    /// Whether there are tools that a channel's header may call.
+    /// Whether a channel header may call a tool.
     may_call: bool,
-    /// Whether a header has called a tool: the rest of the answer is the call.
+    /// Whether a header has called a tool, making the rest of the answer its call.
     calls: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Part {
-    /// Only blanks were shown so far: thoughts may follow.
+    /// Only whitespace so far, so reasoning may still follow.
     #[default]
     Beginning,
     Thoughts,
@@ -119,7 +116,7 @@ enum Part {
 }
 
 impl Reader {
-    /// The reader of an answer that begins with thoughts, or may begin with them.
+    /// Creates a reader. `thinks`: the prompt has already opened the reasoning.
     pub(super) fn new(thinks: bool, may_call: bool) -> Self {
         Self {
             may_call,
@@ -132,7 +129,6 @@ impl Reader {
         }
     }
 
-    /// The kind of text that comes next.
     pub(super) fn next(&self, marks: &Marks) -> Next {
         if marks.channels.is_some() {
             let is_shown = self.calls || self.name.starts_with(FINAL);
@@ -151,27 +147,27 @@ impl Reader {
         }
     }
 
-    /// Whether the last token ended the thoughts and also belongs to the answer itself.
+    /// Whether the last token both closed the reasoning and started the answer.
     pub(super) const fn take_first(&mut self) -> bool {
         std::mem::replace(&mut self.ended_by_call, false)
     }
 
-    /// Whether the last token was part of a tag or a header that has not ended.
+    /// Whether the parser is inside an unfinished tag or header.
     pub(super) fn is_in_mark(&self, marks: &Marks) -> bool {
         !self.tag.is_empty() || self.header(marks).is_some()
     }
 
-    /// The header of the call that is being written.
+    /// The header of the tool call in progress.
     pub(super) fn call(&self) -> Option<&[u8]> {
         (self.calls && self.in_message).then_some(&self.name)
     }
 
-    /// What was read of the role or of the channel's name, while a header is written.
+    /// The role or channel name so far, while inside a header.
     pub(super) fn header(&self, marks: &Marks) -> Option<&[u8]> {
         (marks.has_headers() && !self.in_message).then_some(&self.name)
     }
 
-    /// The beginning of a tool's name, while a header names the tool that it calls.
+    /// The tool name so far, while a header is naming one.
     pub(super) fn recipient(&self) -> Option<&[u8]> {
         let is_open = self.may_call && !self.in_message;
         let at = find(&self.name, RECIPIENT).filter(|_| is_open)?;
@@ -179,8 +175,8 @@ impl Reader {
         (!begun.contains(&b' ')).then_some(begun)
     }
 
-    /// Takes the next token: the bytes that it adds to the text, and its name if it is a special
-    /// token. Returns the text for the client.
+    /// Consumes a token, given its bytes and its name if it is special. Returns the text for the
+    /// client.
     pub(super) fn text(
         &mut self,
         marks: &Marks,
@@ -195,7 +191,7 @@ impl Reader {
         }
     }
 
-    /// Looks for the next tag. It begins with a special token, and may continue in others.
+    /// Scans for the next tag, which starts with a special token and may span several tokens.
     fn of_tags(&mut self, tags: &Thoughts, bytes: Vec<u8>, name: Option<&[u8]>) -> Vec<u8> {
         let (tag, written, next) = match self.part {
             Part::Beginning => (tags.open.as_bytes(), OPEN, Part::Thoughts),
@@ -234,7 +230,7 @@ impl Reader {
         if self.calls && self.in_message {
             return bytes;
         }
-        // The recipient stands before or after the channel's name.
+        // The recipient may come before or after the channel name.
         self.calls |= self.may_call && !self.in_message && find(&self.name, RECIPIENT).is_some();
         if begins || marks.end == Some(token) {
             if self.calls {
@@ -275,15 +271,15 @@ impl Reader {
     }
 }
 
-/// Where a part that is not empty begins in a text.
+/// The offset of the non-empty `part` in `text`.
 pub(super) fn find(text: &[u8], part: &[u8]) -> Option<usize> {
     text.windows(part.len()).position(|window| window == part)
 }
 
 const FINAL: &[u8] = b"final";
-/// The text before the name of a tool.
+/// The prefix of a tool name in a header.
 const RECIPIENT: &[u8] = b"to=functions.";
-/// A channel's name is one word, and a tool's name has 64 letters at most.
+/// A channel name is one word, and a tool name has at most 64 characters.
 const NAME_BYTES_MAX: usize = 256;
 
 #[cfg(test)]
@@ -307,7 +303,7 @@ mod tests {
         Marks::of(&special.collect(), thoughts.as_ref())
     }
 
-    /// Takes the next token. The names of special tokens are not visible.
+    /// Feeds one token. Special tokens have no visible text.
     fn take(reader: &mut Reader, marks: &Marks, token: &str) -> Vec<u8> {
         let is_special = token.starts_with(['<', '[']) && token.ends_with(['>', ']']);
         let (text, name) = if is_special {
@@ -318,7 +314,7 @@ mod tests {
         reader.text(marks, id(token), text.into(), name)
     }
 
-    /// Returns the text for the client. There is a `~` between two tokens.
+    /// Returns the text for the client. Tokens are separated by `~`.
     fn read(marks: &Marks, thinks: bool, tokens: &str) -> String {
         let mut reader = Reader::new(thinks, true);
         let tokens = tokens.split('~');
@@ -327,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_in_other_channels_than_the_final_one_are_thoughts() {
+    fn treats_non_final_channels_as_reasoning() {
         let marks = marks(
             &HEADERS[..3],
             Some(("<|channel|>analysis<|message|>", "<|end|>")),
@@ -339,7 +335,7 @@ mod tests {
             (&[answer][..], "Hello"),
             (&[analysis, answer], "<think>hm</think>Hello"),
             (&[analysis, analysis, answer], "<think>hm\nhm</think>Hello"),
-            // Notes behind an answer.
+            // Reasoning after the answer is hidden.
             (&[answer, "~", analysis], "Hello"),
             (&[analysis, call], "<think>hm</think>{}"),
         ] {
@@ -348,10 +344,10 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_channel_is_no_text_of_it() {
+    fn hides_channel_end_token() {
         let marks = marks(&HEADERS, None);
         let mut reader = Reader::new(false, false);
-        // This vocabulary has the marks as visible text.
+        // This vocabulary treats the markers as visible text.
         let mut read = |text: &str| reader.text(&marks, id(text), text.into(), None);
         let answer = "<|channel|> final <|message|> Hello <|end|> <|start|> assistant";
         let text: Vec<u8> = answer.split(' ').flat_map(&mut read).collect();
@@ -359,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_around_thoughts_are_written_alike() {
+    fn normalises_reasoning_tags() {
         let marks = marks(&[], Some(("[THINK]", "[/THINK]")));
         let thoughts = read(&marks, false, "[THINK]~hm~[/THINK]~Hello");
         assert_eq!(thoughts, "<think>hm</think>Hello");
@@ -374,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_known_whether_the_answer_itself_comes_next() {
+    fn predicts_whether_answer_or_reasoning_is_next() {
         let marks = marks(&[], Some(("<think>", "</think>")));
         let mut reader = Reader::default();
         assert_eq!(reader.next(&marks), Next::Either);
@@ -391,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_may_be_spread_over_tokens_and_nothing_else_is_held_back() {
+    fn buffers_only_tags_split_across_tokens() {
         let marks = marks(&[], Some(("<|channel>thought", "<channel|>")));
         let spread = "\n~<|channel>~thou~ght~a <~[THINK]~b~<channel|>~Hel~lo <";
         let text = read(&marks, false, spread);

@@ -1,11 +1,11 @@
 //! Position-keyed sampling: the token at a position is a function of the logits, the seed and the
 //! position, and does not depend on earlier draws.
 //!
-//! The token is the argmax over the candidates of `logit / T + Gumbel(seed, position, token)`,
-//! which draws from the softmax of `logit / T` exactly. There is no generator with a state, so
-//! another machine that is given the same logits at position `k` draws the same token, whatever it
-//! computed before. All arithmetic is IEEE addition, multiplication and division in a fixed order:
-//! the logarithm and the exponential are implemented here, because those of the platforms differ.
+//! The token is the argmax of `logit / T + Gumbel(seed, position, token)` over the candidates,
+//! which samples the softmax of `logit / T` exactly. There is no RNG state, so any machine with the
+//! same logits at position `k` samples the same token. All arithmetic is IEEE addition,
+//! multiplication and division in a fixed order; the logarithm and exponential are implemented here
+//! because platform versions differ.
 
 mod dry;
 #[cfg(test)]
@@ -14,25 +14,25 @@ mod tests;
 use messages::{Controls, Options, Sampling, Xtc};
 use std::collections::BTreeMap;
 
-/// The parameters of one draw: the sampling of one job at one position.
+/// The parameters for sampling one token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Draw {
-    /// How tokens are drawn.
+    /// The temperature, top-p and seed.
     pub(crate) sampling: Sampling,
-    /// The position in the answer, counted from 0.
+    /// The zero-based position in the answer.
     pub(crate) position: u32,
-    /// The number of most likely tokens that are kept before top-p is applied; 0 keeps all.
+    /// How many of the most likely tokens to keep before applying top-p; 0 keeps all.
     pub(crate) top_k: u32,
-    /// The minimum probability of those tokens relative to the most likely one, in millionths.
-    /// Absent: a twentieth if top-p excludes any.
+    /// The minimum probability relative to the top token, in millionths. Defaults to 0.05 if top-p
+    /// is active.
     pub(crate) min_p_e6: Option<u32>,
     pub(crate) xtc: Xtc,
 }
 
-/// The token at a position; absent if no logit is a number.
+/// Samples a token. Returns `None` if no logit is finite.
 pub(crate) fn sample(logits: &[f32], draw: Draw) -> Option<u32> {
     let temperature = draw.sampling.temperature_e6.min(TEMPERATURE_E6_MAX);
-    // No token has this id, so the chance is independent of their noise.
+    // No token has this id, so this draw is independent of the tokens' noise.
     let chance = || Noise::new(draw).uniform(u32::MAX) as f64 / UNIT * f64::from(WHOLE);
     let excludes = draw.xtc.is_on() && chance() < f64::from(draw.xtc.probability_e6);
     if temperature == 0 && !excludes {
@@ -63,7 +63,7 @@ pub(crate) fn sample(logits: &[f32], draw: Draw) -> Option<u32> {
     best(kept.into_iter(), scale, draw)
 }
 
-/// XTC: of the tokens whose probability reaches the threshold, only the least likely one stays.
+/// XTC: drops all tokens that reach the probability threshold, except the least likely one.
 fn exclude_top_choices(kept: &mut Vec<(u32, f64)>, threshold_e6: u32) {
     let top = kept.iter().fold(f64::NEG_INFINITY, |top, it| top.max(it.1));
     let total: f64 = kept.iter().map(|it| exp(it.1 - top)).sum();
@@ -75,11 +75,10 @@ fn exclude_top_choices(kept: &mut Vec<(u32, f64)>, threshold_e6: u32) {
     }
 }
 
-/// The tokens that top-p keeps: the most likely ones, up to and including the one that reaches the
-/// mass, ties by token id; at least one. As in llama.cpp's own server, tokens that are too unlikely
-/// compared with the first are excluded before: a small model gives some mass to nonsense. So only
-/// a few tokens of a vocabulary of a hundred thousand must be weighed. `keep` is the minimum
-/// probability relative to the first one's, and the maximum number of tokens.
+/// Applies top-p: keeps the most likely tokens up to and including the one that reaches the mass,
+/// breaking ties by id. As in llama.cpp's server, min-p is applied first, since small models give
+/// some mass to nonsense. This also leaves only a few of 100,000 tokens to weigh. `keep` is min-p
+/// and top-k.
 fn nucleus(logits: &[f32], scale: f64, mass_e6: u32, keep: (f64, usize)) -> Vec<(u32, f64)> {
     let Some((_, top)) = likeliest(logits) else {
         return Vec::new();
@@ -94,8 +93,8 @@ fn nucleus(logits: &[f32], scale: f64, mass_e6: u32, keep: (f64, usize)) -> Vec<
     if most < kept.len() {
         keep_likeliest(&mut kept, most);
     }
-    // The weights are added by token id, unless some tokens are left out: another order rounds in
-    // another way, and nodes of two releases could draw different tokens.
+    // Sum in token id order unless top-k applied. Another order would round differently, so two
+    // releases could sample different tokens.
     let weight = |entry: &(u32, f64)| exp((entry.1 - top) * scale);
     let total: f64 = kept.iter().map(weight).sum();
     let target = total * f64::from(mass_e6.min(WHOLE)) / f64::from(WHOLE);
@@ -109,7 +108,7 @@ fn nucleus(logits: &[f32], scale: f64, mass_e6: u32, keep: (f64, usize)) -> Vec<
     kept
 }
 
-/// Keeps as many of the tokens with the highest logits, in descending order, ties by token id.
+/// Keeps the `most` highest logits in descending order, breaking ties by token id.
 fn keep_likeliest(entries: &mut Vec<(u32, f64)>, most: usize) {
     let by_likelihood =
         |one: &(u32, f64), other: &(u32, f64)| other.1.total_cmp(&one.1).then(one.0.cmp(&other.0));
@@ -120,11 +119,10 @@ fn keep_likeliest(entries: &mut Vec<(u32, f64)>, most: usize) {
     entries.sort_by(by_likelihood);
 }
 
-/// The minimum probability of a token relative to the most likely one: llama.cpp's default of
-/// `min_p`.
+/// llama.cpp's default `min_p`.
 const LEAST: f64 = 0.05;
 
-/// The entry of the highest noisy score; ties go to the smaller id.
+/// The token with the highest score after adding noise; ties go to the smaller id.
 fn best(entries: impl Iterator<Item = (u32, f64)>, scale: f64, draw: Draw) -> Option<u32> {
     let noise = Noise::new(draw);
     let mut found: Option<(u32, f64)> = None;
@@ -157,7 +155,7 @@ fn likeliest(logits: &[f32]) -> Option<(u32, f64)> {
     found
 }
 
-/// The logits that are numbers, by token id.
+/// The finite logits, with their token ids.
 fn entries(logits: &[f32]) -> impl Iterator<Item = (u32, f64)> + '_ {
     (0_u32..)
         .zip(logits)
@@ -182,21 +180,21 @@ impl Noise {
     }
 }
 
-/// `-ln(-ln(u))` of `u = (bits + ½) / 2^52`.
+/// Computes `-ln(-ln(u))` for `u = (bits + ½) / 2^52`.
 fn gumbel(bits: u64) -> f64 {
     let uniform = (bits as f64 + 0.5) / UNIT;
     -ln(-ln(uniform))
 }
 
-/// Not below [`gumbel`], without a logarithm: `-ln(u) >= 1 - u`, so the noise is at most
-/// `-ln(1 - u)`, and `1 - u` is at least 2 to minus its leading zeros minus one.
+/// A cheap upper bound on [`gumbel`]. Since `-ln(u) >= 1 - u`, the noise is at most `-ln(1 - u)`,
+/// and `1 - u >= 2^-(z + 1)` if it has `z` leading zeros.
 fn bound(bits: u64) -> f64 {
     let above = (1_u64 << 52) - bits;
     let zeros = (above << 11).leading_zeros() + 1;
     f64::from(zeros) * 0.693_147_180_559_946
 }
 
-/// The finaliser of SplitMix64: every bit of the input changes half of the output's.
+/// The SplitMix64 finaliser: each input bit flips about half of the output bits.
 const fn mix(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
     z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -223,7 +221,7 @@ fn ln(x: f64) -> f64 {
     exponent as f64 * LN_2 + 2.0 * s * series
 }
 
-/// e to the power of `x`, for `x` of at most 0; 0 if the result is below the normal numbers.
+/// Computes `e^x` for `x <= 0`, flushing subnormal results to 0.
 fn exp(x: f64) -> f64 {
     if x < -708.0 {
         return 0.0;
@@ -239,8 +237,7 @@ fn exp(x: f64) -> f64 {
     series * f64::from_bits(power << 52)
 }
 
-/// The natural logarithm of a token's probability, and those of the `most` most likely tokens, in
-/// descending order.
+/// The log probability of a token, and of the `most` likeliest tokens in descending order.
 pub(crate) fn scores(logits: &[f32], token: u32, most: usize) -> (f64, Vec<(u32, f64)>) {
     let of = |id: u32| {
         let logit = usize::try_from(id).ok().and_then(|id| logits.get(id));
@@ -255,8 +252,8 @@ pub(crate) fn scores(logits: &[f32], token: u32, most: usize) -> (f64, Vec<(u32,
     (of(token) - whole, all.collect())
 }
 
-/// The options of a job that change logits, and the tokens of its answer so far. The logits depend
-/// on nothing else, so another provider draws the same.
+/// A job's logit biases and penalties. They depend only on its options and tokens, so another
+/// provider samples identically.
 #[derive(Clone, Debug)]
 pub(crate) struct Biases {
     options: Options,
@@ -265,7 +262,7 @@ pub(crate) struct Biases {
 }
 
 impl Biases {
-    /// The biases of the options; nothing if they change no logit.
+    /// Returns `None` if the options leave the logits unchanged.
     pub(crate) fn new(options: &Options) -> Option<Self> {
         let is_neutral = options.frequency_penalty_e6 == 0
             && options.presence_penalty_e6 == 0
@@ -278,15 +275,15 @@ impl Biases {
         })
     }
 
-    /// Adds a token to the answer.
+    /// Counts a generated token.
     pub(crate) fn count(&mut self, token: i32) {
         if let Ok(token) = usize::try_from(token) {
             *self.counts.entry(token).or_default() += 1.0;
         }
     }
 
-    /// Changes the logits of the token after these, which include the prompt. `text` gives a
-    /// token's text.
+    /// Adjusts the next token's logits. `read` is all tokens so far, including the prompt, and
+    /// `text` returns a token's text.
     pub(crate) fn apply(&self, logits: &mut [f32], read: &[i32], text: impl Fn(i32) -> Vec<u8>) {
         let controls = &self.options.controls;
         let part = |e6: i32| e6 as f32 / 1e6;
@@ -329,18 +326,18 @@ fn last(tokens: &[i32], count: u32) -> &[i32] {
     &tokens[tokens.len().saturating_sub(count as usize)..]
 }
 
-/// All of the mass, in millionths.
+/// A probability of 1, in millionths.
 const WHOLE: u32 = 1_000_000;
-/// The maximum that [`Sampling`] allows; a frame may contain more.
+/// The maximum that [`Sampling`] allows. Larger values in a frame are clamped.
 const TEMPERATURE_E6_MAX: u32 = 2_000_000;
 /// 2^52: the resolution of a uniform number.
 const UNIT: f64 = 4_503_599_627_370_496.0;
-/// Separates these draws from others with the same seed.
+/// Domain separation from other uses of the same seed.
 const DOMAIN: u64 = 0x6D65_7368_6472_6177;
-/// An odd number of random bits: neighbouring ids differ in many bits before they are mixed.
+/// A random odd multiplier, so that adjacent ids differ in many bits before mixing.
 const SPREAD: u64 = 0xD6E8_FEB8_6659_FD93;
-/// The reciprocals of the numbers from 1 on: a division takes as long as ten multiplications, and
-/// this is needed for each token of a vocabulary.
+/// Precomputed reciprocals of 1, 2, 3, …. A division costs ten multiplications, and `exp` runs for
+/// every token in the vocabulary.
 const PARTS: [f64; 14] = {
     let mut parts = [0.0; 14];
     let mut at = 0;

@@ -1,9 +1,9 @@
-//! Drops the privileges of the engine's process before it reads a file of an unknown author.
+//! Drops the engine process's privileges before it reads an untrusted file.
 //!
-//! Linux lets it read its models and the machine's description, and keeps it from files, sockets,
-//! programs and other processes; it dies with its parent. macOS does nearly the same by a profile.
-//! Windows has a job object for it, which keeps it from starting programs, and not from the files
-//! of its user.
+//! On Linux it can read its models and system information, has no access to other files, sockets,
+//! programs or processes, and dies with its parent. A sandbox profile does nearly the same on
+//! macOS. On Windows a job object stops it from starting programs, but not from accessing the
+//! user's files.
 
 use models::ipc::confinement::{Confinement, SANDBOX_EXIT};
 use models::ipc::protocol::Setup;
@@ -14,8 +14,8 @@ use std::time::Duration;
 #[cfg(target_os = "linux")]
 mod linux;
 
-/// Asks to be killed when the parent's thread ends. If the parent is gone already, it has closed
-/// the pipe, which is read next; other systems have that alone.
+/// Requests a kill signal when the parent's thread exits. If it has already exited, the next read
+/// finds the pipe closed; other systems rely on that alone.
 pub(super) fn follow_parent() -> Result<(), String> {
     #[cfg(target_os = "linux")]
     linux::follow_parent()
@@ -23,9 +23,9 @@ pub(super) fn follow_parent() -> Result<(), String> {
     Ok(())
 }
 
-/// Drops all privileges that serving `setup` does not need, for the threads that start later too.
-/// Returns what the system enforces. If the sandbox fails, or locks the process out of its models,
-/// the process ends with a code that tells its parent so.
+/// Drops all privileges not needed for `setup`, including for future threads, and returns the
+/// enforced restrictions. If the sandbox fails or blocks the model files, exits with a code that
+/// the parent recognises.
 pub(super) fn enter(setup: &Setup) -> Confinement {
     if setup.is_unconfined {
         return Confinement::default();
@@ -36,7 +36,7 @@ pub(super) fn enter(setup: &Setup) -> Confinement {
     })
 }
 
-/// Confines the process, and checks that it can still read the files that it could read before.
+/// Confines the process and checks that its model files are still readable.
 fn checked(
     setup: &Setup,
     confine: impl FnOnce(&Setup) -> Result<Confinement, String>,
@@ -65,7 +65,7 @@ fn confine(setup: &Setup) -> Result<Confinement, String> {
 #[cfg(target_os = "macos")]
 fn others(setup: &Setup) -> Confinement {
     use platform::macos::{confine, profile};
-    // The names of a split model's files may be links, and the sandbox judges what they lead to.
+    // A multi-part model's files may be symlinks, and the sandbox checks their targets.
     let files: Vec<_> = setup.files.iter().map(std::path::PathBuf::from).collect();
     let real = files
         .iter()
@@ -95,7 +95,7 @@ fn others(_setup: &Setup) -> Confinement {
     found
 }
 
-/// Limits the memory that this process may take for its data.
+/// Limits this process's data memory.
 pub(super) fn limit_memory(bytes: u64) -> Result<(), String> {
     let text = |error: std::io::Error| format!("could not set a limit: {error}");
     #[cfg(target_os = "linux")]
@@ -112,11 +112,11 @@ pub(super) fn log(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// The processor time that the process used, without that of the calling thread.
+/// The process's CPU time, excluding the calling thread.
 pub(super) fn others_time() -> Duration {
     #[cfg(target_os = "linux")]
     return linux::others_time();
-    // Elsewhere a computation is taken at its word.
+    // Other systems use elapsed time, so a computation always appears to make progress.
     #[cfg(not(target_os = "linux"))]
     {
         static BEGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
@@ -124,9 +124,9 @@ pub(super) fn others_time() -> Duration {
     }
 }
 
-/// Ends the process at once, so that no destructor of llama.cpp runs in parallel to a computation.
+/// Exits immediately, so that llama.cpp's destructors cannot race with a computation.
 pub(super) fn end() -> ! {
-    // An abort would be reported as a fault. If this fails, it is one.
+    // An abort would be reported as a crash, so it is only the fallback.
     #[cfg(unix)]
     let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
     #[cfg(windows)]

@@ -1,4 +1,4 @@
-//! Constrains an answer that has both a schema and tools, until its beginning shows which it is.
+//! Constrains an answer with both a schema and tools, until its first tokens select one.
 
 use super::calls;
 use super::form::Held;
@@ -6,24 +6,24 @@ use messages::tools::CALL_OPEN;
 use messages::{Form, Refusal};
 use serde_json::Value;
 
-/// An answer that may still become either.
+/// An answer that may still become either schema output or a tool call.
 pub(super) struct SchemaOrCall {
-    /// Absent once the answer has left the schema.
+    /// `None` once the answer has diverged from the schema.
     schema: Option<Held>,
-    /// What is missing of each text that begins a call.
+    /// The unmatched remainder of each tool call marker.
     marks: Vec<Vec<u8>>,
-    /// The blanks that may still come first. Models write some after their reasoning.
+    /// The leading whitespace still allowed, in bytes. Models emit some after their reasoning.
     blanks: usize,
 }
 
-/// What the answer has turned out to be.
+/// Which of the two the answer selected.
 pub(super) enum Decided {
     Call,
     Schema(Option<Box<Held>>),
 }
 
 impl SchemaOrCall {
-    /// `own` is the model's format of calls, if the prompt has asked for it.
+    /// `own` is the model's native call format, if the prompt uses it.
     pub(super) fn new(schema: Held, tools: &Form, own: Option<&calls::Form>) -> Self {
         let mut marks = vec![CALL_OPEN.to_owned()];
         marks.extend(own.into_iter().flat_map(|it| it.starts.clone()));
@@ -42,7 +42,7 @@ impl SchemaOrCall {
         }
     }
 
-    /// Whether a token may come next. The text of a special token is its name.
+    /// Whether a token is allowed next. For a special token, `text` is its name.
     pub(super) fn allows(&mut self, token: i32, text: &[u8]) -> Result<bool, Refusal> {
         match self.leads_to_call(text) {
             true => Ok(true),
@@ -53,7 +53,7 @@ impl SchemaOrCall {
         }
     }
 
-    /// Excludes all tokens that may not come next.
+    /// Masks all tokens that are not allowed next.
     pub(super) fn limit(
         &mut self,
         logits: &mut [f32],
@@ -99,7 +99,7 @@ impl SchemaOrCall {
         (1..=self.blanks).contains(&text.len()) && text.trim_ascii().is_empty()
     }
 
-    /// Vocabularies that put a blank before each word do so before a mark too.
+    /// Tokenisers that prefix each word with a space also prefix markers.
     const fn trimmed<'a>(&self, text: &'a [u8]) -> &'a [u8] {
         match self.blanks {
             0 => text,

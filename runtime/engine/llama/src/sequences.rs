@@ -1,8 +1,8 @@
-//! Gives each job a sequence of the context, with as much of its prompt as was read before.
+//! Assigns each job a sequence that holds the longest cached prefix of its prompt.
 //!
-//! An ended job's sequence stays where it is, so the next turn costs no copy. Each computation
-//! scans all cells in use, though. So once another job runs, idle sequences move to memory if that
-//! has room. The others stay until their cells or their slot are needed, and then go to the disk.
+//! A finished job's sequence stays in place, so the next turn needs no copy. But every batch scans
+//! all used cells, so once another job runs, idle sequences move to memory if they fit. The rest
+//! stay until their cells or slot are needed, then go to disk.
 
 mod moves;
 #[cfg(test)]
@@ -20,12 +20,12 @@ use models::ipc::protocol::{FromChild, ModelSetup, Outline, Setup};
 pub(super) struct Sequences {
     cache: StateCache,
     pub(super) swap: Swap,
-    /// `None` if its conversations cannot move to another computer.
+    /// `None` if conversations cannot be transferred to another computer.
     pub(super) format: Option<Format>,
     slots: usize,
-    /// The number of prompt tokens that are read at once, if results are exact.
+    /// The prefill chunk size in exact mode.
     exact: Option<usize>,
-    /// Whether a conversation has come or ended since the memory was last tidied.
+    /// Whether a conversation has started or ended since the cache was last trimmed.
     has_changed: bool,
 }
 
@@ -37,7 +37,7 @@ impl Sequences {
         exact: Option<usize>,
         format: Option<Format>,
     ) -> Self {
-        // The helpers of a split model have the other part of each state.
+        // A split model's helpers hold the rest of each state.
         let disk = llama.partner.as_ref().map_or(all.disk_cache, |_| 0);
         let layout = (llama.placed.room.cache_type, llama.placed.layers);
         Self {
@@ -50,11 +50,11 @@ impl Sequences {
         }
     }
 
-    /// Assigns a sequence to each job that has none. If another job is reading the same beginning,
-    /// the job waits, and copies it when it is complete.
+    /// Assigns a sequence to each job without one. If another job is prefilling the same prefix,
+    /// the job waits to copy it.
     pub(super) fn assign(&mut self, llama: &mut Llama, jobs: &mut [&mut Running]) {
         jobs.iter_mut().for_each(|job| job.lends_at = usize::MAX);
-        // A state that has come from the disk is used before another job can push it out again.
+        // Use a state just loaded from disk before another job can evict it.
         let mut order = Vec::from_iter(0..jobs.len());
         order.sort_by_key(|at| jobs[*at].awaits != Some(self.swap.arrived));
         for at in order {
@@ -64,7 +64,7 @@ impl Sequences {
             }
             let ahead = read_by_another(jobs, at).filter(|_| llama.shares);
             if let Some((same, other)) = ahead.filter(|it| it.0 > self.in_memory(llama, jobs[at])) {
-                // With a sliding window, a sequence that has read more may lack what is copied.
+                // With a sliding window, the prefix may be gone if the other job runs past it.
                 if llama.window.is_some() {
                     jobs[other].lends_at = jobs[other].lends_at.min(same);
                 }
@@ -87,7 +87,7 @@ impl Sequences {
         }
     }
 
-    /// Notes what the sequences hold now: jobs have read on, and reused the cells of old windows.
+    /// Updates the cache entries, since jobs have advanced and reused cells from old windows.
     fn refresh(&mut self, llama: &Llama, jobs: &[&mut Running]) {
         for it in &mut self.cache.all {
             let Some(slot) = it.slot() else { continue };
@@ -102,11 +102,11 @@ impl Sequences {
         }
     }
 
-    /// What a job looks for in the cache.
+    /// The cache lookup for a job.
     fn wanted_by<'a>(&self, job: &'a Running, whole: &'a dyn Fn(usize) -> usize) -> Wanted<'a> {
         Wanted {
             tenant: job.tenant,
-            // The last token is always read, because the next one is drawn from its logits.
+            // Always evaluate the last token, since sampling needs its logits.
             tokens: &job.tokens[..job.tokens.len().saturating_sub(1)],
             unit: self.exact.unwrap_or(1),
             singly: self.exact.map(|_| job.prompt.saturating_sub(1)),
@@ -114,7 +114,7 @@ impl Sequences {
         }
     }
 
-    /// The tokens of a job that a conversation in memory saves.
+    /// The number of a job's tokens that the in-memory cache can supply.
     fn in_memory(&self, llama: &Llama, job: &Running) -> usize {
         let whole = |count| job.pictures.whole(count);
         let wanted = self.wanted_by(job, &whole);
@@ -122,7 +122,7 @@ impl Sequences {
         found.map_or(0, |it| it.1)
     }
 
-    /// Gives a job a sequence, unless it has to wait for the disk or for cells.
+    /// Assigns a job a sequence, unless it must wait for the disk or for free cells.
     fn start(&mut self, llama: &mut Llama, job: &mut Running, cells: usize) {
         let whole = |count| job.pictures.whole(count);
         let wanted = self.wanted_by(job, &whole);
@@ -136,7 +136,7 @@ impl Sequences {
             return;
         }
         if let Some(saved) = saved.filter(|it| it.outline.tokens.len() <= cells) {
-            // What has to go leaves first, so that the two are not in memory together.
+            // Evict first, so that both states are never in memory at once.
             self.evict_beyond(
                 llama,
                 cells - job.tokens.len().max(saved.outline.tokens.len()),
@@ -168,12 +168,12 @@ impl Sequences {
         });
         job.slot = Some(slot);
         job.checkpoints = self.plan_checkpoints(llama, job);
-        // A job that was evicted for an older job finds its own tokens in the cache.
+        // A preempted job finds its own tokens in the cache, which is not reuse.
         job.reused = Some(narrow(job.read)).filter(|read| *read > 0 && job.served == 0);
     }
 
-    /// Whether a job may have the beginning of a conversation. Exact sequences share no cells, and
-    /// a small part of one is no reason to push the rest out of memory.
+    /// Whether a job may reuse a conversation's prefix. Exact sequences share no cells, and a short
+    /// prefix does not justify evicting the rest.
     fn may_use(&self, llama: &Llama, at: usize, usable: usize) -> bool {
         let source = &self.cache.all[at];
         let Some(slot) = source.slot().filter(|_| self.exact.is_some()) else {
@@ -183,8 +183,8 @@ impl Sequences {
         source.is_idle() && (is_most || self.cache.has_room_for(at, llama.state_bytes(slot)))
     }
 
-    /// Returns a sequence with the first tokens of a conversation. That one goes back into the
-    /// cache, unless the job is its next turn.
+    /// Returns a sequence that holds a prefix of `source`. The source goes back into the cache,
+    /// unless the job is its next turn.
     fn resume(
         &mut self,
         llama: &mut Llama,
@@ -205,7 +205,7 @@ impl Sequences {
         let slot = free.or(from)?;
         match &source.location {
             Location::Memory(state) => {
-                // Cells at the start of the context keep each computation's scan short.
+                // Using the lowest cells keeps each batch's scan short.
                 self.park_idle(llama);
                 loop {
                     job.set_read(usable, |keep| llama.load(slot, state, checkpoint, keep));
@@ -213,7 +213,7 @@ impl Sequences {
                         break;
                     }
                 }
-                // Running jobs have the cells, so reading it again would not find any either.
+                // Running jobs hold the cells, so a new prefill would not fit either.
                 let is_crowded = self
                     .cache
                     .all
@@ -238,7 +238,7 @@ impl Sequences {
         (!job.waits).then_some(slot)
     }
 
-    /// An empty sequence other than this one. It evicts an idle one if it must.
+    /// Finds an empty sequence other than `except`, evicting an idle one if necessary.
     fn free_slot(&mut self, llama: &mut Llama, except: Option<usize>) -> Option<usize> {
         let is_free = |slot: &usize| Some(*slot) != except && self.cache.in_slot(*slot).is_none();
         (0..self.slots).find(is_free).or_else(|| {
@@ -248,14 +248,14 @@ impl Sequences {
         })
     }
 
-    /// Frees the cells of the least valuable idle sequence. Returns whether there was one.
+    /// Evicts the least valuable idle sequence. Returns whether there was one.
     pub(super) fn evict_one(&mut self, llama: &mut Llama) -> bool {
         let slot = self.cache.idle().first().copied();
         slot.map(|slot| self.move_out(llama, slot)).is_some()
     }
 
-    /// Evicts idle sequences until the jobs' tokens surely fit. This is for computations that
-    /// cannot simply be repeated when the cells are full.
+    /// Evicts idle sequences until the jobs' tokens are sure to fit. Needed for batches that cannot
+    /// be retried when the cache is full.
     pub(super) fn reserve(&mut self, llama: &mut Llama, jobs: &[&mut Running]) {
         self.evict_beyond(llama, self.spare_cells(llama, jobs));
     }
@@ -264,7 +264,8 @@ impl Sequences {
         while self.idle_cells() > cells && self.evict_one(llama) {}
     }
 
-    /// The cells that running jobs leave at least. Exact sequences do not compete for any.
+    /// A lower bound on the cells not needed by running jobs. Exact sequences do not compete for
+    /// cells.
     fn spare_cells(&self, llama: &Llama, jobs: &[&mut Running]) -> usize {
         let all = self
             .exact
@@ -279,7 +280,7 @@ impl Sequences {
     }
 
     fn park_idle(&mut self, llama: &mut Llama) {
-        // Exact sequences have cells of their own, which no other job scans.
+        // Exact sequences have private cells, which other jobs do not scan.
         if self.exact.is_some() {
             return;
         }
@@ -291,7 +292,7 @@ impl Sequences {
         }
     }
 
-    /// Empties a sequence. Its conversation goes to memory, and from there perhaps to the disk.
+    /// Empties a sequence, moving its conversation to memory and possibly on to disk.
     fn move_out(&mut self, llama: &mut Llama, slot: usize) {
         if let Some(at) = self.cache.in_slot(slot) {
             let (bytes, tokens) = (
@@ -316,14 +317,12 @@ impl Sequences {
         }
     }
 
-    /// The numbers of tokens at which a job's state is kept, if it cannot be cut back to them
-    /// later. The next prompt differs where this answer begins: templates leave out earlier
-    /// thoughts.
+    /// The token counts at which to checkpoint a state that cannot be truncated later. The next
+    /// prompt diverges at the start of this answer, because templates drop earlier reasoning.
     fn plan_checkpoints(&self, llama: &Llama, job: &Running) -> Vec<usize> {
         let mut margins = match (llama.window.is_some(), llama.cuts, self.exact) {
             (false, true, _) | (true, _, Some(_)) => return Vec::new(),
-            // The window of a short prompt is small. The same prompt may come again, or a longer
-            // one.
+            // A short prompt's window is cheap to save, and the prompt may be repeated or extended.
             (true, true, None) if job.prompt < SHORT => vec![BEGIN_OF_ANSWER, 1, 0],
             _ => vec![BEGIN_OF_ANSWER],
         };
@@ -333,7 +332,7 @@ impl Sequences {
         let unit = self.exact.unwrap_or(1);
         let places = margins.into_iter().map(|margin| {
             let at = job.prompt.saturating_sub(margin) / unit * unit;
-            // A picture before a short question is kept too.
+            // Include an image that precedes a short question.
             let cut = job
                 .pictures
                 .next(job.pictures.whole(at))
@@ -343,7 +342,7 @@ impl Sequences {
         places.filter(|at| *at >= WORTH_SHARING).collect()
     }
 
-    /// A job has read more of its prompt.
+    /// Takes a checkpoint if the job's prefill has reached one.
     pub(super) fn on_read(&mut self, llama: &mut Llama, job: &Running) {
         if let Some(slot) = job.slot.filter(|_| job.checkpoints.contains(&job.read))
             && let Some(at) = self.cache.in_slot(slot)
@@ -356,13 +355,13 @@ impl Sequences {
         }
     }
 
-    /// A job gives up its sequence, which stays for the tenant's next prompt.
+    /// Releases a job's sequence, which stays cached for the tenant's next prompt.
     pub(super) fn release(&mut self, llama: &mut Llama, job: &Running) {
         let Some((slot, at)) = job.slot.and_then(|it| Some((it, self.cache.in_slot(it)?))) else {
             return;
         };
         let is_kept = job.read >= WORTH_SHARING && !matches!(job.over, Some(Drawn::Failed(_)));
-        // The helpers of a split model may have read further.
+        // A split model's helpers may be further ahead.
         if llama.keep(
             slot,
             job.pictures.position(if is_kept { job.read } else { 0 }),
@@ -377,7 +376,7 @@ impl Sequences {
         self.has_changed = true;
     }
 
-    /// A part of the state that a job waits for has come from the disk.
+    /// Handles a chunk of a state being loaded from disk.
     pub(super) fn on_part(&mut self, part: &[u8]) {
         if let Some(arrived) = self.swap.on_part(part, self.cache.clock) {
             self.cache.all.push(arrived);
@@ -385,7 +384,7 @@ impl Sequences {
         }
     }
 
-    /// Sends all conversations to the disk, the one that was used last first, as far as they fit.
+    /// Writes as many conversations to disk as fit, most recently used first.
     pub(super) fn export(&mut self, llama: &mut Llama, mut send: impl FnMut(FromChild)) {
         self.cache.all.sort_by_key(|it| it.used);
         while let Some(mut it) = self.cache.all.pop() {
@@ -396,7 +395,7 @@ impl Sequences {
     }
 }
 
-/// What a job's sequence holds.
+/// Describes the contents of a job's sequence.
 fn outline_of(llama: &Llama, job: &Running, slot: usize) -> Outline {
     Outline {
         tenant: job.tenant,
@@ -408,7 +407,7 @@ fn outline_of(llama: &Llama, job: &Running, slot: usize) -> Outline {
     }
 }
 
-/// Copies a conversation from the context to memory. Returns whether that has worked.
+/// Copies a conversation from the context to memory. Returns whether it succeeded.
 fn copy_out(llama: &mut Llama, it: &mut Conversation) -> bool {
     let Some((slot, state)) = it.slot().and_then(|slot| Some((slot, llama.save(slot)?))) else {
         return false;
@@ -421,8 +420,8 @@ fn copy_out(llama: &mut Llama, it: &mut Conversation) -> bool {
     true
 }
 
-/// The older job that is about to read the most of the beginning of this one's prompt, behind the
-/// number of tokens that it will have read for both.
+/// Finds the older job that is prefilling the longest prefix of this job's prompt. Returns the
+/// prefix length and that job's index.
 fn read_by_another(jobs: &[&mut Running], at: usize) -> Option<(usize, usize)> {
     let me = &jobs[at];
     let prompt = &me.tokens[..me.prompt.saturating_sub(1)];
@@ -437,10 +436,10 @@ fn read_by_another(jobs: &[&mut Running], at: usize) -> Option<(usize, usize)> {
     same.max()
 }
 
-/// The most tokens with which a template begins an answer: a role, and marks around thoughts.
+/// The most tokens that a template uses to open an answer: a role and reasoning tags.
 const BEGIN_OF_ANSWER: usize = 16;
-/// The usual most of a question behind a document or an agent's instructions. A checkpoint before
-/// it serves the next conversation about them.
+/// A typical maximum for a question that follows a document or an agent's instructions. A
+/// checkpoint before it lets the next conversation reuse them.
 const QUESTION: usize = 512;
-/// Fewer tokens are read at once together with others, so they are neither kept nor waited for.
+/// Shorter prefixes are cheap to prefill in a shared batch, so they are not cached or awaited.
 const WORTH_SHARING: usize = 32;

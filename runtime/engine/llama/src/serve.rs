@@ -1,4 +1,4 @@
-//! The engine's loop: first all waiting commands, then one computation.
+//! The engine loop: drains pending commands, then runs one batch.
 
 use super::chat::{Chat, Question};
 use super::heartbeat::Heartbeat;
@@ -20,36 +20,35 @@ use std::sync::{Arc, Weak};
 #[cfg(test)]
 pub(super) mod tests;
 
-/// An input of the loop.
 #[derive(Debug)]
 pub(super) enum Input {
     /// A frame from the parent.
     Frame(ToChild),
-    /// The chat of a job was rendered.
+    /// A job's chat has been rendered.
     Rendered(Arc<Job>, Box<Result<Asked, Refusal>>),
-    /// A job with a recording has made progress.
+    /// A transcription job has made progress.
     Heard(Arc<Job>, Heard),
-    /// Another computer asks for a conversation.
+    /// Another computer requests a conversation.
     Export(cache::Export),
-    /// A job's cache has come from another computer.
+    /// A job's cache has arrived from another computer.
     Import(JobId, Vec<u8>),
-    /// A job stops waiting for that.
+    /// The job should stop waiting for its cache.
     Proceed(JobId),
-    /// It will not come.
+    /// The job's cache will not arrive.
     Discard(JobId),
 }
 
-/// A chat that is to be rendered if its job still exists then.
+/// A chat queued for rendering. It is skipped if its job has ended.
 pub(super) type Unrendered = (Weak<Job>, Arc<Tokenizer>);
 
-/// What the process serves.
+/// The model that this process serves.
 pub(super) enum Served {
     Model(Box<Model>),
-    /// A model for speech, which has a thread of its own.
+    /// A speech model, which runs on its own thread.
     Speech(Listener),
 }
 
-/// Where the process stands in the queue for its device.
+/// The state of this process's request for the device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
     Unasked,
@@ -59,19 +58,19 @@ enum Turn {
 
 pub(super) struct Engine {
     served: Served,
-    /// The jobs that a model for speech hears.
+    /// The active transcription jobs.
     recordings: BTreeMap<JobId, Arc<Job>>,
     chat: Arc<Chat>,
-    /// Renders chats in parallel to the computations.
+    /// Renders chats in parallel with inference.
     templates: Sender<Unrendered>,
-    /// The jobs whose chats are not rendered yet.
+    /// Jobs whose chats are still being rendered.
     waiting: BTreeMap<JobId, Arc<Job>>,
     jobs: BTreeMap<JobId, Running>,
-    /// Steps that are not answered, the oldest first.
+    /// Unanswered steps, oldest first.
     steps: VecDeque<Vec<JobId>>,
     /// Whether there is nothing to compute until the next command.
     idle: bool,
-    /// Whether other models of the device have jobs.
+    /// Whether other models on the device have jobs.
     shares: bool,
     turn: Turn,
     computations: u64,
@@ -105,7 +104,7 @@ impl Engine {
         }
     }
 
-    /// Serves until the command channel is closed and all begun jobs are computed.
+    /// Runs until the command channel is closed and no work remains.
     pub(super) fn run(&mut self, inputs: &Receiver<Input>) {
         loop {
             let is_queued = self.shares && self.turn == Turn::Asked;
@@ -161,7 +160,7 @@ impl Engine {
         }
     }
 
-    /// Ends all jobs, and hands the states of conversations to the parent.
+    /// Ends all jobs and sends the cached conversations to the parent.
     fn export(&mut self) {
         for id in Vec::from_iter(self.jobs.keys().copied()) {
             self.end(id);
@@ -205,7 +204,7 @@ impl Engine {
             }
             Command::Step(jobs) => self.steps.push_back(jobs),
             Command::End(job) => self.end(job),
-            // The parent takes these commands, and `Pieces` the last one.
+            // The parent handles these commands, except the last, which `Pieces` handles.
             Command::Attach | Command::Split(..) | Command::Processes(_) | Command::Cache(..) => {}
         }
     }
@@ -216,7 +215,7 @@ impl Engine {
             Served::Model(model) => model,
             Served::Speech(listener) => {
                 let job: Arc<Job> = Arc::from(job);
-                // Its thread lives as long as this one.
+                // The speech thread lives as long as this one.
                 let _ = listener.send(Arc::downgrade(&job));
                 self.recordings.insert(job.id, job);
                 return Ok(());
@@ -234,13 +233,13 @@ impl Engine {
         let job: Arc<Job> = Arc::from(job);
         let unrendered = (Arc::downgrade(&job), Arc::clone(&model.tokenizer));
         self.waiting.insert(job.id, job);
-        // The thread that renders chats lives as long as this one.
+        // The rendering thread lives as long as this one.
         let _ = self.templates.send(unrendered);
         Ok(())
     }
 
     fn on_rendered(&mut self, job: &Arc<Job>, asked: Result<Asked, Refusal>) {
-        // The job may have ended, or have begun again.
+        // The job may have ended or restarted.
         if let Entry::Occupied(waiting) = self.waiting.entry(job.id)
             && Arc::ptr_eq(waiting.get(), job)
         {
@@ -252,7 +251,7 @@ impl Engine {
     }
 
     fn on_heard(&mut self, job: &Arc<Job>, heard: Heard) {
-        // The job may have ended, or have begun again.
+        // The job may have ended or restarted.
         let known = self.recordings.get(&job.id);
         if !known.is_some_and(|known| Arc::ptr_eq(known, job)) {
             return;
@@ -296,7 +295,7 @@ impl Engine {
         self.begun += 1;
         let mut running = Running::new(job, asked, self.begun);
         let prompt_tokens = narrow(running.prompt);
-        // A vector takes no room after the prompt, and counting tokens takes no room at all.
+        // Pooling needs no room for an answer, and counting tokens needs no context at all.
         let answer = u32::from(!model.tokenizer.purpose.pools());
         let room = model.tokenizer.context.saturating_sub(answer);
         if prompt_tokens > room && output != Output::Tokens {
@@ -305,8 +304,8 @@ impl Engine {
         if job.expect.is_some_and(|expected| expected != digest) {
             return Err(Refusal::PromptMismatch);
         }
-        // A model that writes calls into messages of their own may write another message instead.
-        // Then that message is constrained to the required call, in the general format.
+        // A model that puts calls in separate messages may write a different message instead. That
+        // message is then constrained to the required call, in the generic format.
         let must_call = matches!(job.options.form, Form::Calls { required: true, .. });
         if running.calls.is_none() || must_call {
             running.form = model.hold(&form)?;
@@ -318,15 +317,14 @@ impl Engine {
             }
             Output::Embedding | Output::Relevance => {
                 running.end = usize::MAX;
-                // These are the pieces that were sent already.
+                // Placeholders for the pieces already sent.
                 running.tokens.resize(running.prompt + job.resume.len(), 0);
             }
             Output::Tokens => running.answer_with_prompt(job.resume.len()),
         }
         running.end_if_full();
-        // The prompt is read when no command waits, so most jobs that are cancelled at once cost
-        // nothing. The job is accepted before that, because a client may wait long for the first
-        // token.
+        // Prefill starts only once the command queue is empty, so jobs cancelled immediately
+        // usually cost nothing. Accept the job now, since the first token may take a long time.
         let wants = running.is_held_for_copy.then(|| model.wanted(&running));
         self.jobs.insert(job.id, running);
         self.send(Event::Began {
@@ -340,8 +338,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Computes once, or asks for the device first: two processes that compute at once take longer
-    /// than one after the other, because their threads wait for each other.
+    /// Runs one batch, or first requests the device. Two processes are slower in parallel than in
+    /// turn, because their threads wait for each other.
     fn take_turn(&mut self) {
         let has_work = matches!(self.served, Served::Model(_))
             && self.jobs.values().any(|job| job.pending() > 0);
@@ -356,7 +354,7 @@ impl Engine {
         }
     }
 
-    /// Runs one computation, if any job needs one.
+    /// Runs one batch, if there is any work.
     fn compute(&mut self) {
         self.idle = true;
         let Served::Model(model) = &mut self.served else {
@@ -396,8 +394,8 @@ impl Engine {
         }
     }
 
-    /// Answers a step as soon as there is a result: for one of its jobs, or the first one of a job
-    /// that the worker can only name in the next step.
+    /// Answers a step once one of its jobs has a result, or once a new job has its first result,
+    /// which the worker can only request in the next step.
     fn answer(&mut self) {
         while let Some(ids) = self.steps.front() {
             let has_new = |id: &JobId| self.jobs.get(id).is_none_or(Running::has_new);
@@ -408,7 +406,7 @@ impl Engine {
             if !is_due {
                 return;
             }
-            // The next step names each job, or its consumer takes nothing.
+            // The next step will include each job, unless its consumer is stalled.
             for job in self.jobs.values_mut() {
                 job.asked = true;
             }
@@ -424,7 +422,7 @@ impl Engine {
         }
     }
 
-    /// Forgets a job. The tokens that it has read stay cached for the same tenant.
+    /// Removes a job. Its tokens stay cached for the same tenant.
     fn end(&mut self, id: JobId) {
         self.waiting.remove(&id);
         self.recordings.remove(&id);
@@ -435,7 +433,7 @@ impl Engine {
         if let Some((all, right)) = model.guessed() {
             self.heartbeat.send(&FromChild::Guessed { all, right });
         }
-        // Now there is room for the jobs that lost their cells.
+        // Preempted jobs may fit now.
         for other in self.jobs.values_mut() {
             other.waits = false;
         }
@@ -456,7 +454,7 @@ pub(super) fn render_all(
     let ask = |question: &Question<'_>| heartbeat.waiting(|| chat.ask(question));
     for (job, tokenizer) in chats {
         if let Some(job) = job.upgrade() {
-            // Large pictures take seconds.
+            // Large images take seconds.
             let asked = heartbeat.during(|| tokenizer.prompt(&job, &ask));
             if inputs.send(Input::Rendered(job, Box::new(asked))).is_err() {
                 return;

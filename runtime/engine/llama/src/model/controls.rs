@@ -8,7 +8,7 @@ use messages::tools::THOUGHTS_CLOSE;
 use messages::{Form, Job};
 
 impl Model {
-    /// Prepares them before the answer's first token.
+    /// Sets up the controls before the first token is sampled.
     pub(crate) fn begin_controls(&self, running: &mut Running, job: &Job) {
         let (controls, form) = (&job.options.controls, &job.options.form);
         for name in &controls.stop_tokens {
@@ -20,7 +20,7 @@ impl Model {
             && let Form::Calls {
                 required: false, ..
             } = form
-            // The calls are still of use if only the prompt can describe the schema.
+            // Tool calls still work if the schema can only be described in the prompt.
             && let Ok(Some(schema)) = self.hold(&Form::Json(controls.schema.clone()))
         {
             let own = self.tokenizer.template.calls.as_ref();
@@ -30,7 +30,7 @@ impl Model {
         self.close_reasoning(running);
     }
 
-    /// Follows a token that has been added, and completes its text for the client.
+    /// Updates the controls with a new token, and amends its text for the client.
     pub(super) fn apply_controls(
         &self,
         job: &mut Running,
@@ -44,7 +44,7 @@ impl Model {
             job.schema_or_call = None;
             if let Decided::Schema(schema) = decided {
                 job.form = schema.map(|it| *it);
-                // The answer may quote the mark of a call.
+                // The answer may quote a tool call marker.
                 job.calls.iter_mut().for_each(|it| it.form.starts.clear());
             }
         }
@@ -61,7 +61,7 @@ impl Model {
         }
     }
 
-    /// Makes the model write what ends its reasoning, if the budget is spent.
+    /// Forces the end-of-reasoning tokens once the budget is spent.
     fn close_reasoning(&self, job: &mut Running) {
         let marks = &self.tokenizer.marks;
         let is_in_mark = job.reader.is_in_mark(marks);
@@ -73,7 +73,7 @@ impl Model {
             return;
         };
         let closing = match (marks.has_headers(), &self.tokenizer.template.thoughts) {
-            // The model chooses the next channel, which may be that of a call.
+            // Let the model choose the next channel, since it may want to call a tool.
             (true, _) if job.calls.is_some() && budget.closed == 0 => NEXT_MESSAGE.to_owned(),
             (true, _) => format!("{NEXT_MESSAGE}final<|message|>"),
             (false, Some(thoughts)) => format!("\n{}", thoughts.close),
@@ -84,5 +84,5 @@ impl Model {
     }
 }
 
-/// Ends a message with a header, and begins the next one.
+/// Ends one message and opens the header of the next.
 const NEXT_MESSAGE: &str = "<|end|><|start|>assistant<|channel|>";

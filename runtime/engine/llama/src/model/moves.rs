@@ -1,4 +1,4 @@
-//! A model's part in moving a cache.
+//! The model's side of KV cache transfers.
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,7 @@ impl Model {
         self.sequences.snapshot(&mut self.llama, jobs, export)
     }
 
-    /// Gives the job at this index its copied cache. Returns the tokens that it has from it.
+    /// Imports a copied cache for the job at index `at`. Returns the number of tokens reused.
     pub(crate) fn import(&mut self, jobs: &mut [&mut Running], at: usize, bytes: Vec<u8>) -> u32 {
         let job = &mut *jobs[at];
         job.expects_copy = false;
@@ -36,7 +36,7 @@ impl Model {
             speculator.release(job);
         }
         self.sequences.adopt(&mut self.llama, job, conversation);
-        // At once, because a conversation outside of the context may be dropped for its size.
+        // Assign immediately: a conversation outside the context may be dropped for its size.
         self.sequences.assign(&mut self.llama, jobs);
         narrow(jobs[at].read)
     }

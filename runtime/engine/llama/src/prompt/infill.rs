@@ -1,5 +1,5 @@
-//! The tokens for a completion in the middle of code. They equal those of llama.cpp's server with
-//! its default batch, because editors' plug-ins and their users' settings are tuned to it.
+//! Builds fill-in-the-middle prompts. They match llama.cpp's server at its default batch size,
+//! because editor plug-ins and user settings are tuned to it.
 
 use super::{Tokenizer, lossy};
 use crate::job::Asked;
@@ -8,7 +8,7 @@ use crate::model::unsupported;
 use messages::{Infill, Refusal};
 
 impl Tokenizer {
-    /// Other files, then the code before the gap, the code after it, and the mark for the gap.
+    /// Lays out the other files, the prefix, the suffix and the middle token, in that order.
     pub(super) fn infill(&self, infill: &Infill) -> Result<Asked, Refusal> {
         let marks = self.vocabulary.infill_tokens();
         let marks = marks.ok_or_else(|| unsupported(NO_INFILL))?;
@@ -38,8 +38,8 @@ impl Tokenizer {
         })
     }
 
-    /// The tokens of a prompt. llama.cpp's server refuses one that its own rule makes too long for
-    /// the context; here it loses its beginning.
+    /// The prompt length. Where llama.cpp's server would exceed the context and reject the prompt,
+    /// this truncates its start.
     fn length(&self, around_gap: usize, files: usize) -> usize {
         let context = wide(self.context);
         let length = around_gap + files.min((context + 2).saturating_sub(WINDOW));
@@ -50,7 +50,7 @@ impl Tokenizer {
         }
     }
 
-    /// The files in the layout of a repository, ending with the name of the file that has the gap.
+    /// The other files in repository format, followed by the current file's name.
     fn other_files(&self, infill: &Infill, marks: InfillTokens) -> Vec<i32> {
         let titled =
             |mark: i32, title: &str| [vec![mark], self.code(&format!("{title}\n"))].concat();
@@ -77,7 +77,7 @@ impl Tokenizer {
         tokens
     }
 
-    /// Code may contain the names of special tokens. They stay text.
+    /// Tokenises code, treating special token names as plain text.
     fn code(&self, text: &str) -> Vec<i32> {
         self.vocabulary.tokenize(text, false)
     }
@@ -87,10 +87,10 @@ fn last(tokens: &[i32], count: usize) -> &[i32] {
     &tokens[tokens.len().saturating_sub(count)..]
 }
 
-/// Tokens of the file around the gap: three quarters before it. An editor waits for them to be read
-/// after each keystroke.
+/// The tokens taken from around the gap, three quarters of them before it. An editor waits for
+/// their prefill after each keystroke.
 const WINDOW: usize = 2_048;
-/// Room for a dozen lines of code.
+/// Enough for a dozen lines of code.
 const ANSWER_TOKENS: usize = 256;
 const NO_INFILL: &str = "this model cannot complete code in the middle. Choose one that has \
     `mesh.infills` in /v1/models";

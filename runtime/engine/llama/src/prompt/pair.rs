@@ -1,4 +1,4 @@
-//! The tokens of a query and a document for a reranker, as llama.cpp's server has them.
+//! Builds a reranker's prompt from a query and a document, matching llama.cpp's server.
 
 use super::{Marks, NO_MARKS, Tokenizer};
 use crate::job::Asked;
@@ -30,7 +30,7 @@ impl Tokenizer {
         let marks = Marks::absent_from(&[template, query, document]);
         let marks = marks.ok_or_else(|| unsupported(NO_MARKS))?;
         let [query, document] = [query, document].map(|text| self.specials.guard(text, marks));
-        // Cut first, so that neither text is searched for the other's place.
+        // Split first, so that placeholders inside the query or document are not expanded.
         let parts = template.split("{query}");
         let parts: Vec<String> = parts
             .map(|it| it.replace("{document}", &document))

@@ -1,11 +1,11 @@
-//! The DRY sampler ("don't repeat yourself"): see [`Dry`]. Its cost is linear in its window.
+//! The DRY ("don't repeat yourself") sampler, linear in its window size. See [`Dry`].
 
 use super::{WHOLE, exp, ln};
 use messages::Dry;
 use messages::limits::BREAKER_BYTES_MAX;
 use std::collections::BTreeMap;
 
-/// Penalises each token that has followed the end of `window` before.
+/// Penalises each token that would extend a repetition at the end of `window`.
 pub(super) fn apply(dry: &Dry, logits: &mut [f32], window: &[i32], text: impl Fn(i32) -> Vec<u8>) {
     let backwards = Vec::from_iter(window.iter().rev().copied());
     let allowed = dry.allowed_length as usize;
@@ -33,8 +33,8 @@ pub(super) fn apply(dry: &Dry, logits: &mut [f32], window: &[i32], text: impl Fn
     }
 }
 
-/// For each place but the first, how many tokens from there on equal those from the beginning. This
-/// is the Z-algorithm.
+/// The Z-algorithm: for each index but the first, the length of the common prefix of `tokens` and
+/// its suffix from there.
 fn prefix_lengths(tokens: &[i32]) -> Vec<usize> {
     let mut lengths = vec![0; tokens.len()];
     let (mut from, mut to) = (0, 0_usize);
@@ -51,9 +51,9 @@ fn prefix_lengths(tokens: &[i32]) -> Vec<usize> {
     lengths
 }
 
-/// How many of these tokens, the last one first, come after the last sequence breaker.
+/// The number of tokens since the last sequence breaker. `backwards` is newest first.
 fn before_breaker(dry: &Dry, backwards: &[i32], text: impl Fn(i32) -> Vec<u8>) -> usize {
-    // The bytes from the current token on, and the token that each belongs to.
+    // The bytes from the current token onwards, and each byte's token index.
     let (mut bytes, mut owners) = (Vec::new(), Vec::new());
     for (index, token) in backwards.iter().enumerate() {
         let piece = text(*token);
@@ -71,9 +71,9 @@ fn before_breaker(dry: &Dry, backwards: &[i32], text: impl Fn(i32) -> Vec<u8>) -
     backwards.len()
 }
 
-/// A longer repeat counts as this long. With the usual base, its token has long been impossible.
+/// Caps the repeat length. With the usual base, the penalty is prohibitive well before this.
 const LENGTH_MAX: usize = 512;
-/// Keeps a penalty within the range of a logit.
+/// Keeps the penalty within a logit's range.
 const EXPONENT_MAX: f64 = 60.0;
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
     use messages::{Label, List};
 
-    /// The tokens that are penalised after a text in which each byte is a token.
+    /// The penalties after `text`, with one token per byte.
     fn penalties(text: &str, breakers: &[&str]) -> Vec<(char, f32)> {
         let dry = Dry {
             multiplier_e6: 500_000,
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_penalty_grows_with_the_repeat_up_to_a_breaker() {
+    fn penalty_grows_with_repeat_length_until_breaker() {
         assert_eq!(penalties("ab a", &[]), []);
         assert_eq!(penalties("abc ab", &[]), [('c', -0.5)]);
         assert_eq!(penalties("abcdx cdy abcd", &[]), [('x', -2.0), ('y', -0.5)]);

@@ -22,7 +22,7 @@ fn logits(random: &mut Random, count: usize) -> Vec<f32> {
 }
 
 #[test]
-fn logarithm_and_exponential_agree_with_the_platform() {
+fn ln_and_exp_match_std() {
     let mut random = Random(3);
     for _ in 0..20_000 {
         let x = (random.number() >> 11) as f64 / (1_u64 << 53) as f64 + 1e-12;
@@ -37,7 +37,7 @@ fn logarithm_and_exponential_agree_with_the_platform() {
 }
 
 #[test]
-fn the_noise_is_finite_and_under_its_bound() {
+fn gumbel_noise_is_finite_and_bounded() {
     let mut random = Random(5);
     for edge in [0, 1, (1 << 52) - 1, (1 << 52) - 2, 1 << 51] {
         assert!(gumbel(edge).is_finite());
@@ -50,7 +50,7 @@ fn the_noise_is_finite_and_under_its_bound() {
 }
 
 #[test]
-fn temperature_zero_takes_the_likeliest_and_the_smaller_id_of_equals() {
+fn greedy_picks_argmax_and_breaks_ties_by_id() {
     assert_eq!(sample(&[1.0, 3.0, 3.0, 2.0], draw(0, WHOLE, 9, 4)), Some(1));
     let odd = [f32::NAN, f32::NEG_INFINITY, -1.0];
     assert_eq!(sample(&odd, draw(0, WHOLE, 9, 4)), Some(2));
@@ -61,7 +61,7 @@ fn temperature_zero_takes_the_likeliest_and_the_smaller_id_of_equals() {
 }
 
 #[test]
-fn a_position_draws_the_same_whatever_came_before() {
+fn sampling_is_independent_of_earlier_draws() {
     let mut random = Random(11);
     let steps: Vec<Vec<f32>> = (0..64).map(|_| logits(&mut random, 300)).collect();
     let drawn = |seed: u64, shift: u32, at: usize| {
@@ -76,7 +76,7 @@ fn a_position_draws_the_same_whatever_came_before() {
 }
 
 #[test]
-fn draws_follow_the_softmax() {
+fn samples_follow_softmax_distribution() {
     const DRAWS: u32 = 20_000;
     let logits = [2.0_f32, 1.0, 0.5, 0.0, -0.5, -1.0, -2.0, 1.5, 0.2, -0.1];
     for (temperature_e6, seeds) in [
@@ -104,7 +104,7 @@ fn draws_follow_the_softmax() {
     }
 }
 
-/// Halves, quarters, eighths …: the mass of the first n is known exactly.
+/// Probabilities of 1/2, 1/4, 1/8, …, so the cumulative mass is known exactly.
 fn halves() -> [f32; 10] {
     std::array::from_fn(|n| -(n as f32) * std::f32::consts::LN_2)
 }
@@ -116,22 +116,22 @@ fn kept(logits: &[f32], mass: u32) -> Vec<u32> {
 }
 
 #[test]
-fn top_p_keeps_the_likeliest_up_to_the_mass() {
+fn top_p_keeps_tokens_until_mass_is_reached() {
     let logits = halves();
     let kept = |mass: u32| kept(&logits, mass);
     assert_eq!(kept(0), [0]);
     assert_eq!(kept(400_000), [0]);
     assert_eq!(kept(600_000), [0, 1]);
     assert_eq!(kept(800_000), [0, 1, 2]);
-    // The next one weighs less than a twentieth of the first.
+    // The next token falls below the default min-p.
     assert_eq!(kept(999_999), [0, 1, 2, 3, 4]);
-    // A higher temperature has a larger nucleus.
+    // A higher temperature widens the nucleus.
     let hot = (0..2_000).map(|at| sample(&logits, draw(2_000_000, 600_000, 5, at)));
     assert!(hot.max().flatten() < Some(4));
 }
 
 #[test]
-fn top_p_agrees_with_sorting_everything() {
+fn top_p_matches_full_sort() {
     let mut random = Random(23);
     for round in 0..200_u32 {
         let logits = logits(&mut random, 50 + round as usize);
@@ -156,7 +156,7 @@ fn top_p_agrees_with_sorting_everything() {
 }
 
 #[test]
-fn a_request_leaves_out_what_it_wants() {
+fn applies_top_k_and_min_p() {
     let logits = halves();
     let drawn = |top_k, min_p_e6| {
         let draws = (0..2_000).map(|position| {
@@ -176,7 +176,7 @@ fn a_request_leaves_out_what_it_wants() {
 }
 
 #[test]
-fn what_is_likely_adds_up_to_one() {
+fn probabilities_sum_to_one() {
     let logits = [1.0, 3.0, f32::NEG_INFINITY, 2.0];
     let (of_it, all) = scores(&logits, 3, 2);
     assert_eq!(all.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [1, 3]);
@@ -187,7 +187,7 @@ fn what_is_likely_adds_up_to_one() {
 }
 
 #[test]
-fn penalties_are_for_what_was_said_and_biases_for_any_token() {
+fn applies_penalties_and_logit_biases() {
     let none = Options::default();
     assert!(Biases::new(&none).is_none());
     let of = |change: fn(&mut Options)| {
@@ -214,7 +214,7 @@ fn penalties_are_for_what_was_said_and_biases_for_any_token() {
 }
 
 #[test]
-fn xtc_leaves_the_least_likely_of_the_top_choices_at_its_share_of_positions() {
+fn xtc_excludes_top_choices_at_configured_rate() {
     let logits = [0.5_f32, 0.3, 0.15, 0.05].map(f32::ln);
     let counts = |temperature, top_p, probability_e6| {
         let mut counts = [0; 4];

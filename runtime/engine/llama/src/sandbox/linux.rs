@@ -1,4 +1,4 @@
-//! By limits of resources, Landlock and a filter of system calls.
+//! The Linux sandbox: resource limits, Landlock and seccomp.
 
 mod drivers;
 
@@ -34,7 +34,7 @@ pub(super) fn others_time() -> Duration {
 }
 
 pub(super) fn limit_memory(bytes: u64) -> rustix::io::Result<()> {
-    // The whole node may have a lower limit already.
+    // The node may already have a lower limit.
     let maximum = getrlimit(Resource::Data).maximum;
     let current = Some(maximum.map_or(bytes, |maximum| maximum.min(bytes)));
     setrlimit(Resource::Data, Rlimit { current, maximum })
@@ -46,7 +46,7 @@ pub(super) fn enter(setup: &Setup) -> Result<Confinement, String> {
         false => &LIMITS_OF_GPUS[..],
     };
     for (resource, limit) in limits.iter().copied() {
-        // The whole node may have a lower limit already.
+        // The node may already have a lower limit.
         let limit = getrlimit(resource)
             .maximum
             .map_or(limit, |it| it.min(limit));
@@ -62,7 +62,7 @@ pub(super) fn enter(setup: &Setup) -> Result<Confinement, String> {
     Ok(found)
 }
 
-/// Applies the rules to this thread and those that it starts.
+/// Applies the rules to this thread and any threads it spawns.
 fn confine(setup: &Setup) -> Result<Confinement, String> {
     rustix::thread::set_no_new_privs(true)
         .map_err(|error| format!("privileges cannot be given up: {error}"))?;
@@ -127,15 +127,15 @@ fn confine_calls(gpu: bool) -> Result<(), String> {
         .chain(SIGNALS.iter().map(|call| (*call, vec![others.clone()])))
         .collect();
     if gpu {
-        // NVIDIA's driver binds a socket of its own, to which no process can connect. Only
-        // local sockets are allowed.
+        // NVIDIA's driver binds its own socket, to which no process can connect. Allow Unix sockets
+        // only.
         let local = u64::from(libc::AF_UNIX.unsigned_abs());
         let foreign = when(0, SeccompCmpOp::Ne, local)?;
         rules.insert(libc::SYS_socket, vec![foreign]);
         for call in OF_GPUS {
             rules.remove(&call);
         }
-        // The driver looks for a service that shares the GPU, and continues if there is none.
+        // The driver probes for a GPU sharing service, and carries on if it is missing.
         let connect = BTreeMap::from([(libc::SYS_connect, Vec::new())]);
         deny(connect, libc::ENOENT)?;
     }
@@ -154,41 +154,41 @@ fn deny(rules: BTreeMap<i64, Vec<SeccompRule>>, error: i32) -> Result<(), String
     seccompiler::apply_filter(&program).map_err(|error| error.to_string())
 }
 
-/// What Landlock's rules ensure.
+/// The guarantee that Landlock provides.
 const FILES: &str = "reads no file but its models, and writes none";
-/// What the filter of system calls ensures.
+/// The guarantee that seccomp provides.
 const CALLS: &str = "opens no connection, and starts no program";
-/// No core file with a prompt in it, no written file, and enough open files for a large set of
-/// models.
+/// No core dumps (they would contain prompts), no file writes, and enough descriptors for many
+/// model files.
 const LIMITS: [(Resource, u64); 3] = [
     (Resource::Core, 0),
     (Resource::Fsize, 0),
     (Resource::Nofile, 256),
 ];
-/// A GPU's driver writes what it has compiled, and shares memory through files without a name.
-/// Each GPU takes dozens of open files.
+/// GPU drivers write shader caches and share memory through anonymous files. Each GPU needs dozens
+/// of descriptors.
 const LIMITS_OF_GPUS: [(Resource, u64); 2] = [(Resource::Core, 0), (Resource::Nofile, 4_096)];
-/// The newest rules that are requested; an older kernel enforces those that it knows.
+/// The newest Landlock ABI requested. Older kernels enforce the subset they support.
 const KNOWN: ABI = ABI::V5;
-/// The files from which ggml and the C library learn about processors and memory.
+/// The paths where ggml and libc read CPU and memory information.
 const MACHINE: [&str; 2] = ["/proc", "/sys"];
-/// The libraries that a GPU's driver loads by itself.
+/// Paths from which GPU drivers load libraries.
 const GPU_READABLE: &[&str] = &[
     "/usr",
     "/lib",
     "/lib64",
     "/etc",
     "/opt",
-    // The paths of Guix and NixOS.
+    // Guix and NixOS.
     "/gnu/store",
     "/nix/store",
     "/run/opengl-driver",
 ];
-/// The devices of a GPU.
+/// GPU device nodes.
 const GPU_WRITABLE: &[&str] = &["/dev"];
-/// The folder in which a process names its threads: NVIDIA's driver does not start without it.
+/// NVIDIA's driver names its threads here, and fails to start if it cannot.
 const THREADS: &[&str] = &["/proc/self/task"];
-/// Calls of a GPU's driver that other engines do not need.
+/// System calls that only GPU drivers need.
 const OF_GPUS: [i64; 4] = [
     libc::SYS_socketpair,
     libc::SYS_bind,
@@ -218,7 +218,7 @@ const DENIED: [i64; 20] = [
     libc::SYS_mount,
     libc::SYS_unshare,
 ];
-/// The process may send a signal to itself: an abort is one.
+/// Allowed only if the process signals itself, as an abort does.
 const SIGNALS: [i64; 4] = [
     libc::SYS_kill,
     libc::SYS_tgkill,
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gpus_driver_may_name_threads_and_sockets_and_reach_nobody() {
+    fn gpu_sandbox_allows_driver_calls_but_no_network() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let there = listener.local_addr().unwrap();
         std::thread::spawn(move || {
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_lock_the_engine_out_of_its_model_are_noticed() {
+    fn detects_rules_that_block_model_file() {
         let home = Home::new("locked-out");
         let model = home.0.join("model");
         std::fs::write(&model, b"model").unwrap();
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_confined_thread_reads_its_model_and_nothing_else() {
+    fn confined_thread_can_only_read_its_model() {
         let home = Home::new("box");
         let (model, other) = (home.0.join("model"), home.0.join("other"));
         std::fs::write(&model, b"model").unwrap();
@@ -298,7 +298,7 @@ mod tests {
             confine(&setup).unwrap();
             assert!(File::open(&files.0).is_ok());
             assert!(File::open("/proc/cpuinfo").is_ok());
-            // If the kernel has no Landlock, the log reports it and only sockets are closed.
+            // Without Landlock, the log reports the gap and only the system call filter applies.
             assert_eq!(File::open(&files.1).is_err(), enforced);
             assert_eq!(File::create(&files.0).is_err(), enforced);
             assert!(TcpListener::bind("127.0.0.1:0").is_err());

@@ -1,4 +1,4 @@
-//! Conversations that go to another computer, and those that come from one.
+//! Exports conversations to other computers and imports theirs.
 
 use super::{Sequences, outline_of};
 use crate::job::Running;
@@ -9,9 +9,9 @@ use messages::ports::cache::{Export, Wanted};
 use messages::wire::cache::{Need, Offer};
 
 impl Sequences {
-    /// What a job could take from a copy; `None` if nothing.
+    /// Describes the cache that a job could import, or `None` if it cannot import one.
     pub(crate) fn wanted(&self, llama: &Llama, job: &Running) -> Option<Wanted> {
-        // Two projectors of one model round differently.
+        // Two projectors for the same model round differently.
         let is_exact = self.exact.is_none() || job.pictures.next(0).is_none();
         let format = self.format.as_ref().filter(|_| is_exact)?;
         let whole = |count| job.pictures.whole(count);
@@ -33,7 +33,7 @@ impl Sequences {
         })
     }
 
-    /// A snapshot of the conversation that a permit names. Its job goes on meanwhile.
+    /// Snapshots the conversation named in a permit. Its job keeps running.
     pub(crate) fn snapshot(
         &self,
         llama: &mut Llama,
@@ -67,8 +67,8 @@ impl Sequences {
         Some((Offer { tokens, bytes }, [vec![head], parts].concat()))
     }
 
-    /// Reads the cache that has come for a job. `None` if it is damaged, or has no more than the
-    /// job has read meanwhile.
+    /// Parses a received cache. Returns `None` if it is corrupt or the job has already caught up
+    /// with it.
     pub(crate) fn receive(&self, job: &mut Running, bytes: Vec<u8>) -> Option<Conversation> {
         let has_pictures = job.pictures.next(0).is_some();
         let Some(mut it) = self.format.as_ref()?.read(bytes, has_pictures) else {
@@ -79,8 +79,8 @@ impl Sequences {
         (it.outline.tenant, it.outline.request) = (job.tenant, Some(job.request));
         let (known, theirs) = (job.tokens.len().saturating_sub(1), &it.outline.tokens);
         let newer = theirs.strip_prefix(&job.tokens[..known]);
-        // The source has written on since the follower's job was sent. A recurrent state cannot be
-        // cut back to that, and the next job will have those tokens too.
+        // The source has advanced since the follower's job was sent. A recurrent state cannot be
+        // rewound, and the next job will include those tokens anyway.
         if job.follow.is_some() && newer.is_some_and(|it| it.iter().all(|token| *token >= 0)) {
             job.tokens = [theirs, &[0][..]].concat();
         }
@@ -90,7 +90,7 @@ impl Sequences {
         (usable > job.read).then_some(it)
     }
 
-    /// Puts a received conversation in the place of what its job has read, which is a part of it.
+    /// Replaces a job's partial prefill with a received conversation that covers it.
     pub(crate) fn adopt(&mut self, llama: &mut Llama, job: &mut Running, mut it: Conversation) {
         if let Some(slot) = job.slot.take() {
             self.cache.all.retain(|it| it.slot() != Some(slot));

@@ -1,4 +1,4 @@
-//! Conversations in a real context. Each prompt must give the logits of a first reading.
+//! Runs conversations in a real context and compares their logits with an uncached prefill.
 
 use super::*;
 use crate::forge::Home;
@@ -16,7 +16,7 @@ const KINDS: [&str; 3] = ["llama", "qwen35", "gemma3"];
 struct Rig {
     llama: Llama,
     sequences: Sequences,
-    /// Reads each prompt from its start.
+    /// Prefills each prompt from scratch.
     fresh: Llama,
     disk: Vec<(u64, Vec<u8>)>,
     fetched: usize,
@@ -25,7 +25,7 @@ struct Rig {
 }
 
 impl Rig {
-    /// Beside the context it has memory for three checkpoints and so many bytes.
+    /// The in-memory cache holds three checkpoints plus `memory` bytes.
     fn new(kind: &str, slots: u32, memory: u64, disk_cache: u64, exact: bool) -> Self {
         Self::with_cells(kind, (slots, 1_024), memory, disk_cache, exact)
     }
@@ -73,13 +73,13 @@ impl Rig {
         }
     }
 
-    /// These tokens, and so many new ones.
+    /// Appends `more` random tokens to `begin`.
     fn text(&mut self, begin: &[i32], more: usize) -> Vec<i32> {
         let more = (0..more).map(|_| self.random.below(64) as i32);
         begin.iter().copied().chain(more).collect()
     }
 
-    /// Does what the parent does.
+    /// Simulates the parent's disk cache.
     fn serve_disk(&mut self) {
         for frame in std::mem::take(&mut self.sequences.swap.frames) {
             if let FromChild::Saved(saved) = frame {
@@ -97,7 +97,7 @@ impl Rig {
         }
     }
 
-    /// Reads the first job's tokens, unless it has to wait. Returns the row of the last one.
+    /// Evaluates the first job's tokens, unless it must wait. Returns the last token's row.
     fn read(&mut self, jobs: &mut [&mut Running]) -> usize {
         let mut count = 1;
         while jobs[0].pending() > 0 {
@@ -121,7 +121,7 @@ impl Rig {
         count - 1
     }
 
-    /// Reads a prompt and an answer that no later prompt repeats.
+    /// Evaluates a prompt, then an answer that no later prompt repeats.
     fn begin(&mut self, prompt: &[i32], beside: Option<&mut Running>) -> Running {
         let mut job = running(1, prompt.len(), 0);
         job.tokens = prompt.to_vec();
@@ -154,7 +154,7 @@ impl Rig {
         }
     }
 
-    /// Returns the tokens that were cached.
+    /// Returns the number of cached tokens reused.
     fn ask(&mut self, prompt: &[i32]) -> usize {
         let job = self.begin(prompt, None);
         self.sequences.release(&mut self.llama, &job);
@@ -167,8 +167,8 @@ impl Rig {
         prompt
     }
 
-    /// Asks the next turn, whose template ends the last one differently. Returns what was read
-    /// again.
+    /// Sends the next turn, whose template changes the end of the last. Returns the number of
+    /// tokens prefilled again.
     fn next_turn(&mut self, prompt: &mut Vec<i32>) -> usize {
         let before = prompt.len();
         *prompt = self.text(&prompt[..before - 3], 40);
@@ -187,13 +187,13 @@ fn places(tokens: &[i32], slot: usize, from: usize) -> Vec<Place> {
 }
 
 #[test]
-fn side_requests_do_not_cost_a_conversation_wherever_it_is_kept() {
+fn conversation_survives_side_requests_in_every_tier() {
     for kind in KINDS {
         for (slots, memory, disk) in [(3, 0, 0), (3, 1 << 24, 0), (1, 0, 1 << 24), (1, 1 << 24, 0)]
         {
             let mut rig = Rig::new(kind, slots, memory, disk, false);
             let mut prompt = rig.ask_new(&[], 600);
-            // Unrelated, with the same system prompt, and about the whole conversation.
+            // Side requests share nothing, the system prompt, or the whole conversation.
             for shared in [0, 0, 0, 100, usize::MAX, 0] {
                 rig.ask_new(&prompt[..shared.min(prompt.len())], 50);
                 let again = rig.next_turn(&mut prompt);
@@ -208,7 +208,7 @@ fn side_requests_do_not_cost_a_conversation_wherever_it_is_kept() {
 }
 
 #[test]
-fn two_conversations_that_do_not_fit_together_take_turns_on_the_disk() {
+fn swaps_conversations_to_disk_when_both_do_not_fit() {
     for kind in KINDS {
         let mut rig = Rig::new(kind, 3, 0, 1 << 24, false);
         let mut both = [(); 2].map(|()| rig.ask_new(&[], 700));
@@ -225,7 +225,7 @@ fn two_conversations_that_do_not_fit_together_take_turns_on_the_disk() {
 }
 
 #[test]
-fn a_state_from_the_disk_is_not_pushed_out_by_the_next_job_that_wants_one() {
+fn fetched_state_is_not_evicted_by_next_fetch() {
     let mut rig = Rig::new("llama", 2, 0, 1 << 24, false);
     let prompts = [(); 2].map(|()| rig.ask_new(&[], 400));
     rig.ask_new(&[], 900);
@@ -245,12 +245,13 @@ fn a_state_from_the_disk_is_not_pushed_out_by_the_next_job_that_wants_one() {
 }
 
 #[test]
-fn a_prompt_beside_a_long_conversation_has_the_logits_of_one_alone() {
+fn long_cached_conversation_does_not_affect_logits() {
     for kind in KINDS {
         let mut rig = Rig::with_cells(kind, (3, 4_096), 0, 0, false);
         let mut before = rig.ask_new(&[], 100);
         rig.ask_new(&[], 2_500);
-        // Its cells lie behind the long one. The next turn has cells on both sides of it.
+        // These cells follow the long conversation's, so the next turn has cells on both sides of
+        // it.
         rig.ask_new(&[], 65);
         rig.ask_new(&[], 100);
         rig.next_turn(&mut before);
@@ -259,7 +260,7 @@ fn a_prompt_beside_a_long_conversation_has_the_logits_of_one_alone() {
 }
 
 #[test]
-fn a_turn_shares_the_cells_of_a_running_side_request() {
+fn turn_shares_prefix_with_running_side_request() {
     for kind in KINDS {
         let mut rig = Rig::new(kind, 2, 0, 0, false);
         let prompt = rig.ask_new(&[], 700);
@@ -276,7 +277,7 @@ fn a_turn_shares_the_cells_of_a_running_side_request() {
 }
 
 #[test]
-fn a_turn_waits_for_cells_instead_of_being_read_again() {
+fn turn_waits_for_cells_instead_of_prefilling_again() {
     for (kind, disk) in KINDS.into_iter().flat_map(|it| [(it, 0), (it, 1 << 24)]) {
         let mut rig = Rig::new(kind, 2, (1 << 24) - disk, disk, false);
         let (mut prompt, other) = (rig.ask_new(&[], 700), rig.text(&[], 700));
@@ -292,7 +293,7 @@ fn a_turn_waits_for_cells_instead_of_being_read_again() {
 }
 
 #[test]
-fn exact_results_do_not_depend_on_what_is_cached() {
+fn exact_results_are_independent_of_cache() {
     for kind in KINDS {
         let mut rig = Rig::new(kind, 2, 0, 0, true);
         let mut prompt = rig.ask_new(&[], 700);
@@ -305,7 +306,7 @@ fn exact_results_do_not_depend_on_what_is_cached() {
 }
 
 #[test]
-fn exact_conversations_with_one_system_prompt_fetch_one_state_each_at_most() {
+fn exact_mode_fetches_at_most_one_state_per_job() {
     let mut rig = Rig::new("llama", 1, 0, 1 << 24, true);
     let system = rig.text(&[], 200);
     for _ in 0..5 {

@@ -1,4 +1,4 @@
-//! Tests which work the loop does, and which it skips.
+//! Tests which work the engine loop performs and which it skips.
 
 use super::*;
 use crate::forge::Forge;
@@ -16,13 +16,13 @@ use std::sync::mpsc::{channel, sync_channel};
 #[expect(dead_code, reason = "shared with the tests of the whole engine")]
 mod world;
 
-/// A job with a prompt of many chunks.
+/// A job whose prompt spans many chunks.
 pub(crate) fn job(model: ModelId, n: u64) -> Job {
     let text = "all work and no play ".repeat(20);
     world::job(n, model, Prompt::Raw(Text::from(text)))
 }
 
-/// A loaded model that reads at most `chunk` tokens at once.
+/// Loads a model with a batch size of `chunk`.
 pub(crate) fn load(setup: &ModelSetup, chunk: u32) -> Model {
     let all = Setup {
         chunk,
@@ -33,7 +33,7 @@ pub(crate) fn load(setup: &ModelSetup, chunk: u32) -> Model {
     Model::new(weights.unwrap(), setup, &all, &Arc::new(Chat::within())).unwrap()
 }
 
-/// The only conversation of a model, as it goes to the disk.
+/// Exports a model's only conversation in its on-disk form.
 pub(crate) fn exported(model: &mut Model) -> (Saved, bytes::Bytes) {
     let (mut saved, mut state) = (None, Vec::new());
     model.sequences.swap.room = u64::MAX;
@@ -47,7 +47,7 @@ pub(crate) fn exported(model: &mut Model) -> (Saved, bytes::Bytes) {
     (saved.unwrap(), state.into())
 }
 
-/// An engine that has read its model, and its connection.
+/// An engine with a loaded model, and the parent's pipes.
 fn engine(setup: &ModelSetup, chunk: u32) -> (Engine, Pipes) {
     let (pipes, parent) = Pipes::pair().unwrap();
     let heartbeat = Arc::new(Heartbeat::new(pipes.output));
@@ -56,7 +56,7 @@ fn engine(setup: &ModelSetup, chunk: u32) -> (Engine, Pipes) {
     (engine, parent)
 }
 
-/// The work that these commands take. After them, no more are sent.
+/// Runs these commands to completion and returns the number of steps taken.
 fn work(setup: &ModelSetup, all: impl IntoIterator<Item = Command>) -> u64 {
     let (mut engine, _parent) = engine(setup, 16);
     let (sender, commands) = sync_channel(1_024);
@@ -74,7 +74,7 @@ fn begin(setup: &ModelSetup, n: u64) -> Command {
     Command::Begin(Box::new(job(setup.id, n)))
 }
 
-/// A model of this file, as a parent describes it.
+/// The setup that a parent would send for this model file.
 pub(crate) fn model(path: &Path) -> ModelSetup {
     ModelSetup {
         id: ModelId([0; 32]),
@@ -108,7 +108,7 @@ pub(crate) fn model(path: &Path) -> ModelSetup {
     }
 }
 
-/// The built-in model, as a parent describes it.
+/// The setup that a parent would send for the built-in model.
 fn builtin(home: &str) -> ModelSetup {
     let home = std::env::temp_dir().join(format!("{home}-{}", std::process::id()));
     let file = models::files::resolve("builtin", &home).unwrap();
@@ -120,7 +120,7 @@ fn builtin(home: &str) -> ModelSetup {
 }
 
 #[test]
-fn prompts_that_are_given_up_before_they_are_read_cost_no_work() {
+fn jobs_cancelled_before_prefill_cost_nothing() {
     let setup = builtin("engine-given-up");
     let work_behind = |given_up: u64| {
         let ended = |n| Command::End(job(setup.id, n).id);
@@ -134,7 +134,7 @@ fn prompts_that_are_given_up_before_they_are_read_cost_no_work() {
 }
 
 #[test]
-fn what_two_prompts_begin_with_is_read_once_for_each_tenant() {
+fn prefills_shared_prefix_once_per_tenant() {
     let home = Home::new("twins");
     let file = home.0.join("sliding.gguf");
     let mut forge = Forge::tiny(3);
@@ -160,7 +160,7 @@ fn what_two_prompts_begin_with_is_read_once_for_each_tenant() {
     }
 }
 
-/// A network that repeats these letters in order, without end.
+/// A model that cycles through these letters forever.
 fn round(letters: &[u8]) -> Vec<u8> {
     const ROW: usize = 64;
     let mut forge = Forge::tiny(3);
@@ -177,7 +177,7 @@ fn round(letters: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn an_answer_that_repeats_itself_takes_fewer_computations_than_tokens() {
+fn repetitive_answer_needs_fewer_batches_than_tokens() {
     let home = Home::new("round");
     let file = home.0.join("round.gguf");
     std::fs::write(&file, round(b"abcdefgh")).unwrap();
@@ -205,7 +205,7 @@ fn an_answer_that_repeats_itself_takes_fewer_computations_than_tokens() {
 }
 
 #[test]
-fn a_conversation_that_goes_on_is_not_read_again() {
+fn reuses_cached_prompt_within_tenant() {
     let setup = builtin("engine-cache");
     let (mut engine, _parent) = engine(&setup, 16);
     let mut read = |n: u64, tenant: Digest| {
@@ -228,7 +228,7 @@ fn a_conversation_that_goes_on_is_not_read_again() {
 }
 
 #[test]
-fn a_long_prompt_is_read_in_short_parts_and_in_turns_while_another_model_has_jobs() {
+fn prefills_in_short_turns_on_shared_device() {
     let setup = builtin("engine-beside");
     let (mut engine, _parent) = engine(&setup, 512);
     let job = job(setup.id, 1);
@@ -247,7 +247,7 @@ fn a_long_prompt_is_read_in_short_parts_and_in_turns_while_another_model_has_job
 }
 
 #[test]
-fn a_state_that_does_not_come_whole_from_the_disk_is_computed_again() {
+fn recomputes_state_truncated_on_disk() {
     let setup = builtin("engine-disk");
     let job = job(setup.id, 1);
     let (mut first, _parent) = engine(&setup, 512);

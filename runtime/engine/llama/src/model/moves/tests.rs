@@ -1,4 +1,4 @@
-//! Conversations move between two real contexts, and go on with the logits of their source.
+//! Transfers conversations between two real contexts and checks that the logits match.
 
 use super::*;
 use crate::forge::{Home, Random};
@@ -16,7 +16,7 @@ fn setup(home: &Home, kind: &str, exact: bool) -> ModelSetup {
     let path = home.0.join(format!("{kind}.gguf"));
     let mut keys = vec![("context_length", 2_048), ("block_count", 8)];
     if kind == "llama" {
-        // A quantised cache has blocks of 32 numbers.
+        // A quantised cache uses blocks of 32 values.
         let sizes = [
             "attention.key_length",
             "attention.value_length",
@@ -38,7 +38,7 @@ fn job_of(tokens: &[i32]) -> Running {
     job
 }
 
-/// Reads all of a job's tokens, and returns the logits after them. The drawn token is dropped.
+/// Evaluates all of a job's tokens and returns the final logits, discarding the sampled token.
 fn read(model: &mut Model, job: &mut Running) -> Vec<f32> {
     let (length, mut row) = (job.tokens.len(), 0);
     while job.read < length {
@@ -52,7 +52,7 @@ fn read(model: &mut Model, job: &mut Running) -> Vec<f32> {
     model.llama.logits(row)
 }
 
-/// A source in the middle of an answer, and all tokens of that conversation.
+/// A source model in mid-answer, with all tokens of the conversation.
 fn source(setup: &ModelSetup) -> (Model, Running, Vec<i32>) {
     let mut random = Random(3);
     let text = Vec::from_iter((0..PROMPT + 60).map(|_| 10 + random.below(50) as i32));
@@ -88,7 +88,7 @@ fn assert_close(own: &[f32], expected: &[f32], exact: bool, case: &str) {
 }
 
 #[test]
-fn a_follower_takes_a_running_answer_and_the_next_job_reads_only_the_tokens_since() {
+fn next_job_reuses_cache_imported_by_follower() {
     let home = Home::new("moves-answer");
     let kinds = [("llama", false), ("qwen35", false), ("gemma3", false)];
     for (kind, exact) in kinds.into_iter().chain([("llama", true), ("qwen35", true)]) {
@@ -124,18 +124,18 @@ fn a_follower_takes_a_running_answer_and_the_next_job_reads_only_the_tokens_sinc
 }
 
 #[test]
-fn the_next_turn_takes_a_finished_conversation_with_its_checkpoints() {
+fn next_turn_imports_conversation_with_checkpoints() {
     let home = Home::new("moves-turn");
     for kind in ["llama", "qwen35", "gemma3"] {
         let setup = setup(&home, kind, false);
         let ((mut source, answer, mut text), mut target) = (source(&setup), load(&setup, 64));
         source.release(&answer);
-        // The template has left out the answer's thoughts.
+        // The template dropped the answer's reasoning.
         text[PROMPT..].fill(9);
         let mut turn = job_of(&text);
         turn.prompt = text.len();
         let bytes = copy(&mut source, &[], &export(&target, &turn));
-        // It has begun to read meanwhile.
+        // Prefill has started in the meantime.
         turn.expects_copy = true;
         assert!(turn.needs_short_steps());
         target.compute(&mut [&mut turn], 1, true);
@@ -148,7 +148,7 @@ fn the_next_turn_takes_a_finished_conversation_with_its_checkpoints() {
 }
 
 #[test]
-fn only_the_named_conversation_is_given_and_only_in_the_same_format() {
+fn export_requires_matching_conversation_and_format() {
     let home = Home::new("moves-named");
     let setup = setup(&home, "llama", false);
     let (mut source, mut answer, text) = source(&setup);
@@ -170,7 +170,7 @@ fn only_the_named_conversation_is_given_and_only_in_the_same_format() {
 }
 
 #[test]
-fn a_damaged_cache_costs_a_reading_and_leaves_other_answers_alone() {
+fn corrupt_cache_does_not_affect_other_jobs() {
     let home = Home::new("moves-damaged");
     for kind in ["llama", "qwen35", "gemma3"] {
         let setup = setup(&home, kind, false);
@@ -186,7 +186,7 @@ fn a_damaged_cache_costs_a_reading_and_leaves_other_answers_alone() {
         let (mut random, mut refused) = (Random(5), 0);
         for round in 0..120 {
             let mut bytes = whole.clone();
-            // The head and the positions come first.
+            // The header and the positions come first.
             let end = if round % 2 == 0 { 6_000 } else { bytes.len() };
             let at = random.below(end - 4);
             match round % 3 {
@@ -220,7 +220,7 @@ fn a_damaged_cache_costs_a_reading_and_leaves_other_answers_alone() {
 }
 
 #[test]
-fn a_follower_refuses_a_token_that_the_model_does_not_have() {
+fn follower_rejects_out_of_vocabulary_token() {
     let home = Home::new("moves-token");
     let setup = setup(&home, "llama", false);
     let ((mut source, mut answer, text), mut target) = (source(&setup), load(&setup, 64));
@@ -233,7 +233,7 @@ fn a_follower_refuses_a_token_that_the_model_does_not_have() {
 }
 
 #[test]
-fn a_job_with_its_copy_does_not_wait_for_another_that_reads_the_same_beginning() {
+fn import_does_not_wait_for_shared_prefix_prefill() {
     let home = Home::new("moves-shared");
     let setup = setup(&home, "llama", false);
     let ((mut source, mut answer, text), mut target) = (source(&setup), load(&setup, 64));

@@ -1,10 +1,10 @@
-//! Where a GPU's driver is, if its user or the system has put it in an unusual place.
+//! Locates GPU drivers installed in non-standard paths.
 
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The files and folders that an engine on a GPU must read to load its driver.
+/// The paths that a GPU engine must read to load its driver.
 pub(super) fn places() -> Vec<PathBuf> {
     let lists = fs::read_dir("/etc/ld.so.conf.d")
         .into_iter()
@@ -15,7 +15,7 @@ pub(super) fn places() -> Vec<PathBuf> {
     named_in(&system, std::env::vars_os())
 }
 
-/// `system` is the configuration of the dynamic linker.
+/// `system` is the dynamic linker's configuration.
 fn named_in(system: &str, variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<PathBuf> {
     let mut all = Vec::from_iter(system.lines().map(|line| PathBuf::from(line.trim())));
     for (name, list) in variables {
@@ -28,12 +28,12 @@ fn named_in(system: &str, variables: impl Iterator<Item = (OsString, OsString)>)
             }
         }
     }
-    // A relative one would open whatever folder the node was started in.
+    // A relative path would expose the node's working directory.
     all.retain(|path| path.is_absolute());
     all
 }
 
-/// The folder of the library that a manifest of Vulkan names by a path.
+/// The directory of the library in a Vulkan manifest, if the manifest gives a path.
 fn library_folder(manifest: &Path) -> Option<PathBuf> {
     let json: serde_json::Value = serde_json::from_slice(&fs::read(manifest).ok()?).ok()?;
     let library = json["ICD"]["library_path"].as_str();
@@ -49,7 +49,7 @@ mod tests {
     use crate::forge::Home;
 
     #[test]
-    fn only_absolute_places_of_libraries_are_opened() {
+    fn allows_only_absolute_library_paths() {
         let home = Home::new("drivers");
         let manifest = home.0.join("mesa.json");
         fs::write(&manifest, r#"{"ICD":{"library_path":"/srv/mesa/radv.so"}}"#).unwrap();
