@@ -1,8 +1,8 @@
-//! Pictures in a prompt, by llama.cpp's `mtmd` and a model's projector (its `mmproj` file).
+//! Image input, using llama.cpp's `mtmd` and the model's projector (its `mmproj` file).
 //!
-//! A picture takes as many places among a prompt's tokens as the model has cells for it. They hold
-//! negative numbers that are made of its digest, so prompts are compared, cached and resumed with
-//! their pictures as they are without. A picture is read in one computation, or not at all.
+//! An image occupies one placeholder token per cache cell. The placeholders are negative numbers
+//! derived from its digest, so prompts with images are compared, cached and resumed like any other.
+//! An image is evaluated in one computation or not at all.
 
 use super::llama::{Fault, Llama};
 use super::native;
@@ -16,38 +16,38 @@ use platform::Locked;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 
-/// The projector of one model. All threads may use it.
+/// A model's vision projector. Usable from any thread.
 #[derive(Debug)]
 pub(super) struct Sight {
     projector: Mutex<MtmdContext>,
-    /// Whether a processor reads the pictures, which then have few tokens.
+    /// Whether images are encoded on the CPU, which limits their token count.
     is_on_processor: bool,
-    /// The sizes of the last pictures, or why they have none, so that none is decoded again.
+    /// Caches the sizes or errors of recent images, to avoid decoding them again.
     sizes: Mutex<VecDeque<(Digest, Result<Size, String>)>>,
-    /// The picture that was measured last, which most often is the next to be read.
+    /// The most recently measured image, which is usually the next to be evaluated.
     prepared: Mutex<Option<(Digest, MtmdInputChunks)>>,
 }
 
-/// What a picture takes of a sequence.
+/// The space that an image occupies in a sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Size {
     pub(super) tokens: usize,
-    /// Fewer than its tokens, where a model gives those of a row or a column one position.
+    /// Fewer than `tokens` if the model shares a position across a row or column.
     pub(super) positions: usize,
 }
 
-/// A picture in a prompt.
+/// An image in a prompt.
 #[derive(Clone, Debug)]
 pub(super) struct Shown {
     /// The index of its first token.
     pub(super) at: usize,
     pub(super) size: Size,
     pub(super) file: Attachment,
-    /// Names the picture of one tenant: the time of an answer tells nobody what another has sent.
+    /// The cache key. It includes the tenant, so timing cannot reveal another tenant's images.
     key: Digest,
 }
 
-/// The pictures of a prompt, in its order.
+/// A prompt's images, in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pictures(Vec<Shown>);
 
@@ -63,7 +63,7 @@ impl Sight {
         if !projector.support_vision() {
             return Err("it supports only audio".to_owned());
         }
-        // Each token of such a picture attends to all others, so all must be in one batch.
+        // With non-causal attention, all of an image's tokens must be in one batch.
         if projector.decode_use_non_causal() {
             drop(projector);
             projector = read(Some(batch))?;
@@ -76,7 +76,7 @@ impl Sight {
         })
     }
 
-    /// Appends a picture to a prompt.
+    /// Appends an image to a prompt.
     pub(super) fn show(
         &self,
         file: &Attachment,
@@ -109,7 +109,7 @@ impl Sight {
         Ok(size)
     }
 
-    /// Decodes a picture, and cuts and scales it as the model was trained.
+    /// Decodes an image, then crops and scales it as in the model's training.
     fn prepare(&self, file: &Attachment) -> Result<MtmdInputChunks, String> {
         let picture = media::read_picture(file.bytes())?;
         if self.is_on_processor {
@@ -135,7 +135,7 @@ impl Sight {
         Ok(chunks.map_err(|_| UNFIT)?)
     }
 
-    /// Reads a picture into a sequence that ends before this position.
+    /// Evaluates an image at `position`, the end of the sequence.
     pub(super) fn look(
         &self,
         picture: &Shown,
@@ -151,9 +151,9 @@ impl Sight {
     }
 }
 
-/// Tokenizes a picture, and scales it down until it has about [`PROCESSOR_TOKENS`]. llama.cpp's own
-/// limit would also raise the lower limits of some models, and does not reach those that cut tiles.
-/// If scaling saves no token, as with models that have a fixed number, the picture stays as it is.
+/// Tokenises an image, downscaling it to about [`PROCESSOR_TOKENS`]. llama.cpp's own limit would
+/// also raise some models' minimums, and does not apply to models that tile. The image is left
+/// unscaled if scaling saves no tokens, as with fixed-size models.
 fn within_token_limit<T>(
     mut picture: Picture,
     tokenize: impl Fn(&Picture) -> Result<T, String>,
@@ -195,19 +195,19 @@ impl Pictures {
         });
     }
 
-    /// The first picture that begins at this token, or later.
+    /// The first image that starts at or after this token.
     pub(super) fn next(&self, from: usize) -> Option<&Shown> {
         self.0.iter().find(|picture| picture.at >= from)
     }
 
-    /// The greatest number of tokens up to this one that cuts no picture.
+    /// Rounds a token count down so that it does not split an image.
     pub(super) fn whole(&self, count: usize) -> usize {
         let mut all = self.0.iter();
         let cut = all.find(|it| (it.at..it.at + it.size.tokens).contains(&count));
         cut.map_or(count, |picture| picture.at)
     }
 
-    /// The position of the token with this index, which is in no picture or begins one.
+    /// The position of the token at `index`, which must not be in the middle of an image.
     pub(super) fn position(&self, index: usize) -> usize {
         let before = self.0.iter().take_while(|picture| picture.at < index);
         let saved = before.map(|it| it.size.tokens - it.size.positions);
@@ -215,12 +215,12 @@ impl Pictures {
     }
 }
 
-/// The pictures of sixteen chats that have as many as they may.
+/// Enough for sixteen chats with the maximum number of images.
 const SIZES_MAX: usize = 1_024;
-/// No other answer of an engine advances while it reads a picture, and the time for one grows
-/// faster than its tokens. An eighth more is allowed: models round up to whole rows and tiles.
+/// The token limit per image on a CPU. An image stalls all other answers, and its cost is
+/// superlinear. An eighth more is allowed, since models round up to whole rows and tiles.
 const PROCESSOR_TOKENS: usize = 1_024;
-/// A model has a limit of its own, so the first scalings of a large picture may save nothing.
+/// Models have their own limit, so the first few downscales of a large image may save nothing.
 const SCALINGS_MAX: usize = 8;
 const UNFIT: &str = "the model cannot take a picture of this size or shape";
 
@@ -230,8 +230,8 @@ mod tests {
     use messages::MediaKind;
 
     #[test]
-    fn on_a_processor_a_picture_is_scaled_until_it_has_about_a_thousand_tokens() {
-        // Returns the tokens, and the side of the picture that they are made of.
+    fn downscales_images_to_cpu_token_limit() {
+        // Returns the token count and the side length of the image used.
         let read = |side: u32, tokens: fn(usize) -> usize| {
             let picture = Picture {
                 width: side,
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_picture_has_tokens_of_its_own_is_never_cut_and_may_take_fewer_positions() {
+    fn tracks_image_tokens_boundaries_and_positions() {
         let (mut pictures, mut tokens) = (Pictures::default(), vec![1, 2]);
         for bytes in ["one", "two"] {
             let file = Attachment::new(MediaKind::Picture, bytes.into());

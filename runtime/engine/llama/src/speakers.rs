@@ -1,4 +1,4 @@
-//! Gives the segments of a transcript their speakers, and cuts them where the speaker changes.
+//! Assigns speakers to transcript segments, splitting them where the speaker changes.
 
 use super::words::place_words;
 use messages::Segment;
@@ -8,13 +8,14 @@ use std::fs::File;
 use std::io::BufReader;
 use voices::{Encoder, SPEAKERS_MAX, Turn};
 
-/// Whisper's times are off by up to a second, so a line may begin that much earlier, with its turn.
+/// Whisper's timestamps are off by up to a second, so a line may move back that far to its turn's
+/// start.
 const SLACK: u32 = 100;
-/// How much further from a change of speaker a cut may be if it follows a sentence, or a clause.
+/// How much further a split may be from the speaker change if it ends a sentence or clause.
 const AFTER_SENTENCE: i64 = 90;
 const AFTER_CLAUSE: i64 = 30;
 
-/// A model without it still transcribes.
+/// Loads the speaker encoder. Transcription still works without it.
 pub(super) fn read_encoder(path: &str) -> Option<Encoder> {
     let file = File::open(path).map_err(|error| error.to_string());
     let read =
@@ -24,22 +25,21 @@ pub(super) fn read_encoder(path: &str) -> Option<Encoder> {
         .ok()
 }
 
-/// Who speaks when, and the labels that the client knows them by.
+/// The speaker turns, and the speaker labels sent to the client.
 #[derive(Debug)]
 pub(super) struct Speakers {
     turns: Vec<Turn>,
-    /// The label of each voice that has had a line.
+    /// The label of each voice that has spoken a line.
     labels: BTreeMap<usize, u8>,
-    /// The next label that nobody has.
+    /// The next unused label.
     unused: u8,
-    /// The end of the last line.
+    /// The end time of the last line.
     said: u32,
 }
 
 impl Speakers {
-    /// `given` has the end and the label of each line that the client has from earlier providers.
-    /// Their results may differ slightly from these turns, so each label goes to the voice that
-    /// has most lines under it.
+    /// `given` lists the end time and label of each line sent by earlier providers. Their turns may
+    /// differ slightly from ours, so each label goes to the voice with the most lines under it.
     pub(super) fn new(turns: Vec<Turn>, given: &[(u32, Option<u8>)]) -> Self {
         let mut this = Self {
             turns,
@@ -54,7 +54,7 @@ impl Speakers {
             .filter_map(|(end, it)| Some((end, it?)))
         {
             let (start, end) = (this.said, end.max(this.said));
-            // The time before its turn may be music, or a voice without a line.
+            // Use the last turn: earlier ones may be music or an untranscribed voice.
             if let Some(turn) = this.overlapping(start, end).last() {
                 *shared.entry((turn.speaker, label)).or_default() += 1;
             }
@@ -76,7 +76,7 @@ impl Speakers {
         &self.turns[from..from + count]
     }
 
-    /// The turns of a segment. One in which no voice was found belongs to the nearest speaker.
+    /// The turns that overlap a segment. If there are none, it goes to the nearest speaker.
     fn turns_of(&self, segment: &Segment) -> Vec<Turn> {
         let (start, end) = (segment.start, segment.end);
         let within = self.overlapping(start, end);
@@ -94,7 +94,7 @@ impl Speakers {
         }]
     }
 
-    /// A segment that has the times of its words, in one part for each speaker.
+    /// Splits a segment with word timestamps into one part per speaker.
     pub(super) fn divide(&mut self, whole: &Segment) -> Vec<Segment> {
         let (turns, words) = (self.turns_of(whole), Vec::from_iter(whole.timed_words()));
         let (mut parts, mut from) = (Vec::new(), 0);
@@ -110,7 +110,7 @@ impl Speakers {
             }
             let is_near = turn.start + SLACK >= whole.start;
             let start = if is_near { turn.start } else { whole.start }.max(self.said);
-            // It never ends later: another provider goes on from there.
+            // Never extend the end, since another provider would resume from there.
             let end = turn.end.min(whole.end);
             self.said = end.max(start);
             let mut part = Segment {
@@ -127,7 +127,7 @@ impl Speakers {
         parts
     }
 
-    /// Labels are given in the order in which people first speak.
+    /// Assigns labels in order of first appearance.
     fn label(&mut self, voice: usize) -> u8 {
         *self.labels.entry(voice).or_insert_with(|| {
             let label = self.unused.min(SPEAKERS_MAX as u8 - 1);
@@ -137,7 +137,7 @@ impl Speakers {
     }
 }
 
-/// How badly a cut before the word at this index fits a change of speaker.
+/// The cost of splitting before word `cut` for a speaker change at time `change`.
 fn cost(whole: &Segment, words: &[(&str, messages::Word)], cut: usize, change: u32) -> i64 {
     let before = cut.checked_sub(1).map(|at| words[at]);
     let (time, bonus) = match (before, words.get(cut)) {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_is_cut_at_the_sentence_where_the_speaker_changes() {
+    fn splits_at_sentence_nearest_speaker_change() {
         let mut speakers = Speakers::new(turns(&[(10, 190, 4), (200, 380, 2), (390, 900, 4)]), &[]);
         let expected = [
             (10, 190, 0, " Are you sure?".to_owned()),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_leaves_the_next_one_its_time() {
+    fn line_does_not_overlap_next_line() {
         let mut speakers = Speakers::new(turns(&[(0, 150, 0)]), &[]);
         assert_eq!(lines(&mut speakers, 0, "I see.")[0].1, 100);
         let next = [(100, 150, 0, " Right.".to_owned())];
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn words_outside_all_turns_are_kept() {
+    fn keeps_words_outside_all_turns() {
         for all in [&[][..], &[(0, 100, 0), (5_000, 6_000, 1)]] {
             let said = lines(&mut Speakers::new(turns(all), &[]), 900, "Hello.");
             assert_eq!(said, [(900, 950, 0, " Hello.".to_owned())]);
@@ -220,8 +220,8 @@ mod tests {
     }
 
     #[test]
-    fn another_provider_keeps_the_labels_although_it_numbers_the_voices_differently() {
-        // It begins with music, which has no line.
+    fn keeps_speaker_labels_after_failover() {
+        // The recording starts with music, which has no line.
         let found = [(0, 400, 3), (400, 520, 2), (520, 990, 0), (1_000, 1_500, 1)];
         let later = [(1_500, 2_000, 0), (2_000, 2_500, 2)];
         let given = [(500, Some(0)), (1_000, Some(1)), (1_000, None)];

@@ -1,12 +1,12 @@
-//! Speculative decoding: a computation reads guessed tokens behind an answer's last one, and the
-//! answer goes on for as long as the guesses are what the model draws.
+//! Speculative decoding: a batch appends draft tokens to an answer, and accepts them for as long as
+//! they match what the model samples.
 //!
-//! Each token is still drawn from the model's own logits, as if it had come alone. So a wrong guess
-//! costs time, and changes nothing but rounding.
+//! Every token is still sampled from the model's own logits, so a rejected draft costs time but
+//! changes nothing except rounding.
 //!
-//! Guesses come from the text itself (`lookup`), and from a [`Drafter`]: a small model
-//! (`draft_model`) or layers for multi-token prediction (`head`). `policy` measures what they cost
-//! and gain, and decides how many a computation reads.
+//! Drafts come from n-gram matches in the text (`lookup`) or from a [`Drafter`]: a small model
+//! (`draft_model`) or multi-token prediction layers (`head`). `policy` measures their cost and
+//! benefit, and decides how many to verify per batch.
 
 mod draft_model;
 mod head;
@@ -30,56 +30,57 @@ use policy::{Drafting, GUESSES_MAX, Guess, Policy, Source};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-/// The tokens that a drafter reads at once. Its answer pauses for that, so they are few.
+/// The drafter's batch size. It is small because the answer stalls meanwhile.
 const DRAFT_BATCH: usize = 64;
-/// llama.cpp cuts a batch whose sequences differ in length. A part with several sequences moves
-/// recurrent states between cells, and leaves their snapshots behind: an answer of an earlier part
-/// would be rolled back to another one's state. With two answers, no such part follows another.
+/// llama.cpp splits a batch whose sequences differ in length. A micro-batch with several sequences
+/// moves recurrent states between cells without their snapshots, so an answer from an earlier
+/// micro-batch would roll back to the wrong state. This cannot happen with two answers.
 pub(super) const RECURRENT_ANSWERS: usize = 2;
 const _: () = assert!(GUESSES_MAX <= split::GUESSES_MAX as usize);
 
-/// A network that is much cheaper than its model, and tries to predict it.
+/// A cheap network that predicts the main model's tokens.
 trait Drafter {
-    /// How many of a job's tokens it has yet to read; nothing if it cannot guess for the job.
+    /// How many of a job's tokens it has yet to evaluate, or `None` if it cannot draft for the job.
     fn lag(&mut self, job: &Running) -> Option<usize>;
-    /// Reads up to `DRAFT_BATCH` of them, but not the last one. Returns how many.
+    /// Evaluates up to `DRAFT_BATCH` pending tokens, excluding the last. Returns how many.
     fn catch_up(&mut self, job: &Running) -> usize;
-    /// The logits behind the job's tokens and these guesses, which are one more at each call.
+    /// The logits after the job's tokens and `guesses`, which grows by one token per call.
     fn logits(&mut self, job: &Running, guesses: &[i32]) -> Option<&[f32]>;
-    /// No more guesses follow.
+    /// Ends this round of drafting.
     fn finish(&mut self, job: &Running);
-    /// The model has read a job's tokens from index `from` on, in the batch's rows from `row` on.
+    /// Reports that the main model evaluated the job's tokens from `from`, starting at batch row
+    /// `row`.
     fn on_read(&mut self, _job: &Running, _from: usize, _row: usize) {}
-    /// The job has ended.
+    /// Frees the state of a finished job.
     fn release(&mut self, job: &Running);
 }
 
-/// The guesses for one answer in one computation.
+/// One answer's draft tokens for one batch.
 #[derive(Debug)]
 pub(super) struct Guesses {
-    /// Those that the model reads.
+    /// The tokens sent for verification.
     pub(super) sent: Vec<i32>,
-    /// What each source has proposed, the better one first. All of it is compared with the answer.
+    /// Each source's proposal, best first. Both are scored against the answer.
     proposed: [Vec<Guess>; 2],
     kind: TextKind,
 }
 
-/// Guesses for one model.
+/// Runs speculative decoding for one model.
 pub(super) struct Speculator {
     policy: Policy,
     drafter: Option<Box<dyn Drafter>>,
-    /// The guesses that one answer can take back.
+    /// The most draft tokens that one answer can roll back.
     depth: usize,
-    /// The most answers that are guessed for at once.
+    /// The most answers to draft for at once.
     answers_max: usize,
-    /// The number of the model's tokens. A drafter may know a few more.
+    /// The main model's vocabulary size. A drafter's may be slightly larger.
     tokens: i32,
     guessed: u64,
     right: u64,
 }
 
 impl Speculator {
-    /// Nothing if the model does not guess. A drafter that does not load is left out.
+    /// Returns `None` if speculation is off. A drafter that fails to load is skipped.
     pub(super) fn new(llama: &mut Llama, setup: &ModelSetup, all: &Setup) -> Option<Self> {
         let depth = match llama.cuts {
             true => GUESSES_MAX,
@@ -109,13 +110,12 @@ impl Speculator {
         })
     }
 
-    /// How many guesses the model has read, and how many of them were right.
+    /// The numbers of verified and accepted draft tokens.
     pub(super) const fn counts(&self) -> (u64, u64) {
         (self.guessed, self.right)
     }
 
-    /// The guesses for each of these answers, at most `free` in all; none if there are too many
-    /// answers.
+    /// Drafts at most `free` tokens across these answers, or none if there are too many answers.
     pub(super) fn guess(&mut self, jobs: &[&Running], free: usize) -> Vec<Guesses> {
         let answers = jobs.len();
         if answers > self.answers_max {
@@ -141,7 +141,7 @@ impl Speculator {
     }
 
     fn propose(&mut self, job: &Running, answers: usize, share: usize) -> Guesses {
-        // The last token of an answer is drawn, not guessed.
+        // An answer's last token is sampled, never drafted.
         let left = job.end.saturating_sub(job.tokens.len() + 1);
         let (kind, most) = (job.text_kind, left.min(share).min(self.depth));
         let found = lookup::guess(&job.tokens, most);
@@ -162,7 +162,7 @@ impl Speculator {
         }
     }
 
-    /// Has the drafter guess, as far as that promises more than the guesses that were `found`.
+    /// Runs the drafter if it is expected to beat the lookup matches in `found`.
     fn draft(&mut self, job: &Running, step: policy::Step, found: &[Guess]) -> Vec<Guess> {
         let Some(drafter) = self.drafter.as_mut().filter(|_| step.most > 0) else {
             return Vec::new();
@@ -176,7 +176,7 @@ impl Speculator {
             return Vec::new();
         }
         let mut behind = lag;
-        // One batch at a time, so that the answer goes on meanwhile.
+        // Catch up one batch at a time, so that the answer keeps moving.
         if lag > GUESSES_MAX + 1 {
             let begin = now();
             let read = drafter.catch_up(job);
@@ -186,7 +186,7 @@ impl Speculator {
         let (mut guesses, mut tokens) = (Vec::new(), Vec::new());
         while behind <= GUESSES_MAX + 1 && self.policy.drafts_on(drafting, step, &guesses) {
             let begin = now();
-            // With the noise of the model's own draw, similar logits give the same token.
+            // Use the main model's sampling noise, so that similar logits give the same token.
             let position = job.position() + narrow(tokens.len());
             let draw = Draw {
                 position,
@@ -206,8 +206,8 @@ impl Speculator {
         guesses
     }
 
-    /// The model has read a job's tokens from an index on, in the batch's rows from another one on,
-    /// and has drawn what follows.
+    /// Records that the model evaluated a job's tokens from `from`, starting at batch row `row`,
+    /// and sampled the next ones.
     pub(super) fn on_read(
         &mut self,
         job: &Running,
@@ -226,7 +226,7 @@ impl Speculator {
         }
     }
 
-    /// A computation for answers with these guesses has taken so long.
+    /// Records the duration of a decode batch with these drafts.
     pub(super) fn on_step(&mut self, guesses: &[Guesses], took: Duration) {
         let sent = guesses.iter().map(|it| it.sent.len()).sum();
         self.policy.on_step(guesses.len(), sent, took);
@@ -239,11 +239,11 @@ impl Speculator {
     }
 }
 
-/// The token that a drafter's logits give, and how sure the drafter is of it.
+/// Samples a draft token from the drafter's logits, along with its probability.
 fn guess_of(logits: &[f32], draw: Draw) -> Option<Guess> {
     let token = pick(logits, draw).ok()?;
     let own = *logits.get(usize::try_from(token).ok()?)?;
-    // The others add next to nothing.
+    // Lower logits contribute almost nothing to the sum.
     let rivals = logits.iter().filter(|logit| **logit > own - 8.0);
     let probability = 1.0 / rivals.map(|logit| (logit - own).exp()).sum::<f32>();
     Some(Guess {
@@ -252,7 +252,7 @@ fn guess_of(logits: &[f32], draw: Draw) -> Option<Guess> {
     })
 }
 
-/// Loads a drafter beside its model, and has it compute once as a test.
+/// Loads a drafter alongside its model and runs a smoke test.
 fn load(llama: &mut Llama, draft: &DraftSetup, all: &Setup) -> Result<Box<dyn Drafter>, String> {
     let model = match &draft.path {
         None => llama.model,
@@ -270,7 +270,7 @@ fn load(llama: &mut Llama, draft: &DraftSetup, all: &Setup) -> Result<Box<dyn Dr
         }
     };
     let cells = llama.placed.room.cells.min(DRAFT_CELLS);
-    // llama.cpp aborts if a batch has no row for each sequence.
+    // llama.cpp aborts if the batch size is below the number of sequences.
     let batch = narrow(DRAFT_BATCH).max(llama.params.n_seq_max());
     let params: LlamaContextParams = (llama.params.clone())
         .with_n_rs_seq(0)
@@ -290,8 +290,8 @@ fn load(llama: &mut Llama, draft: &DraftSetup, all: &Setup) -> Result<Box<dyn Dr
     })
 }
 
-/// Whether the ids of two models mean the same. Sizes of one family differ in their padding, and in
-/// a few special tokens.
+/// Whether two models share token ids. Sizes within a family differ in padding and a few special
+/// tokens.
 fn has_vocabulary_of(draft: &LlamaModel, model: &LlamaModel) -> bool {
     const DIFFERENT_MAX: usize = 128;
     let pairs = draft.tokens(true).zip(model.tokens(true));

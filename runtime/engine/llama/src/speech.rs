@@ -1,11 +1,11 @@
-//! Turns recordings into text, on a thread of the model's own: a window may take a processor half a
-//! minute, and commands are taken meanwhile. Recordings take turns, a window each.
+//! Transcribes recordings on a dedicated thread, so that commands are still handled while a window
+//! takes up to half a minute on a CPU. Recordings are scheduled round-robin, one window each.
 //!
-//! Each token of the answer is the line of one [`Segment`]. Its id says where that ends, and in
-//! which language, so another provider goes on from the last id alone.
+//! Each output token is the line for one [`Segment`]. Its id encodes the end time and language, so
+//! another provider can resume from the last id alone.
 //!
-//! If speakers are wanted, a first pass finds the turns of the whole recording. Ids then name the
-//! speakers too, so that another provider keeps their labels.
+//! With diarisation, a first pass finds the speaker turns of the whole recording. Ids then also
+//! encode the speaker, so that labels survive a failover.
 
 use super::heartbeat::Heartbeat;
 use super::model::{failed, unsupported};
@@ -24,20 +24,20 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel};
 use std::sync::{Arc, Weak};
 use voices::{Diarizer, Encoder};
 
-/// Takes the jobs of one model. A job that nobody holds any more is dropped.
+/// The speech model's job queue. Jobs with no remaining owner are dropped.
 pub(super) type Listener = Sender<Weak<Job>>;
 
 /// The progress of a job.
 #[derive(Debug)]
 pub(super) enum Heard {
     Rejected(Refusal),
-    /// Its recording can be read, and counts as so many tokens.
+    /// The recording is valid and counts as this many tokens.
     Began(u32),
-    /// Tokens, and perhaps the end.
+    /// Output tokens, possibly followed by the end.
     Drawn(Vec<Drawn>),
 }
 
-/// Loads a model, lets it hear a window as a test, and starts its thread.
+/// Loads a model, transcribes one window as a smoke test, and starts its thread.
 pub(super) fn listen(
     (setup, encoder): (&ModelSetup, Option<Encoder>),
     all: &Setup,
@@ -101,13 +101,13 @@ fn hear_all(
     }
 }
 
-/// One recording, and how far it is heard. Times are hundredths of a second.
+/// A recording being transcribed. Times are in hundredths of a second.
 #[derive(Debug)]
 struct Transcript {
     recording: Recording,
     manner: Manner,
     length: u32,
-    /// The time of the first of `samples`.
+    /// The start time of `samples`.
     at: u32,
     samples: Vec<f32>,
     wants_words: bool,
@@ -116,14 +116,14 @@ struct Transcript {
     speakers: Option<Speakers>,
 }
 
-/// The search for a recording's speakers.
+/// The diarisation pass over a recording.
 #[derive(Debug)]
 struct FirstPass {
     recording: Recording,
-    /// What was decoded beyond the last window.
+    /// Samples decoded beyond the last window.
     samples: Vec<f32>,
     diarizer: Diarizer,
-    /// The end and the speaker of each line that the client has.
+    /// The end time and speaker of each line already sent.
     given: Vec<(u32, Option<u8>)>,
 }
 
@@ -147,7 +147,7 @@ impl Transcript {
             ("", false) => found,
             (name, false) => Some(Language::named(name).ok_or_else(|| unsupported(NO_LANGUAGE))?),
         };
-        // The model reads the end of a long hint.
+        // The model only uses the end of a long hint.
         let hint = &hint.0[hint.0.len().saturating_sub(HINT_BYTES_MAX)..];
         let hint = String::from_utf8_lossy(hint).replace('\0', " ");
         let wants_words = job.options.output == Output::Words;
@@ -178,7 +178,8 @@ impl Transcript {
             first_pass,
             speakers: None,
         };
-        // Seeking is not exact in all formats, and decoding takes a thousandth of the time.
+        // Skip by decoding: seeking is inexact in some formats, and decoding takes 0.1 % of the
+        // time.
         while transcript.at < from.min(LENGTH_MAX) {
             transcript.fill()?;
             transcript.advance((from - transcript.at).min(WINDOW));
@@ -186,8 +187,8 @@ impl Transcript {
         Ok(transcript)
     }
 
-    /// Reads a window and a second beyond it, so that the model knows that the recording goes on.
-    /// Returns whether there may be more.
+    /// Buffers one window plus a second, so that the model knows the recording continues. Returns
+    /// whether there may be more.
     fn fill(&mut self) -> Result<bool, Refusal> {
         let wanted = (WINDOW + 100) as usize * SAMPLES;
         let read = self.recording.read(&mut self.samples, wanted);
@@ -200,13 +201,13 @@ impl Transcript {
         self.at += time;
     }
 
-    /// Reads the voices of the next window. Its token shows the client that the work goes on.
+    /// Diarises the next window, and returns a progress token for the client.
     fn find_speakers(
         &mut self,
         mut pass: FirstPass,
         encoder: Option<&Encoder>,
     ) -> Result<Vec<Drawn>, Refusal> {
-        // Its advert was out of date, and another provider may have the speaker model.
+        // This node's advert was stale. Another provider may have the speaker model.
         let encoder = encoder.ok_or(Refusal::NoModel)?;
         let wanted = WINDOW as usize * SAMPLES;
         let read = pass.recording.read(&mut pass.samples, wanted);
@@ -224,7 +225,7 @@ impl Transcript {
         Ok(vec![self.progress()])
     }
 
-    /// Hears the next window. The result ends with a token unless the answer is over.
+    /// Transcribes the next window. The result ends with a token unless the answer is complete.
     fn next(
         &mut self,
         hear: impl FnOnce(&[f32], &Manner) -> Result<Window, String>,
@@ -234,7 +235,7 @@ impl Transcript {
             return Err(unsupported(TOO_LONG));
         }
         let here = u32::try_from(self.samples.len() / SAMPLES).unwrap_or(u32::MAX);
-        // The model makes up words for silence.
+        // Skip silence, for which the model hallucinates words.
         let window = if self.samples.iter().all(|it| it.abs() < SILENT) {
             Window {
                 has_more: here > WINDOW,
@@ -246,7 +247,7 @@ impl Transcript {
         self.manner.language = self.manner.language.or(window.language);
         let (mut drawn, mut heard) = (Vec::new(), 0);
         for mut segment in window.segments {
-            // Lines follow each other, so that an id tells which ones a client has.
+            // Keep lines in time order, so that an id identifies which ones the client has.
             let start = segment.start.clamp(heard, here);
             heard = segment.end.clamp(start, here);
             (segment.start, segment.end) = (self.at + start, self.at + heard);
@@ -260,7 +261,7 @@ impl Transcript {
             drawn.push(Drawn::End(EndReason::Stop));
             return Ok(drawn);
         }
-        // The words that a window cuts are heard whole in the next one.
+        // Words cut off by this window are transcribed in full in the next.
         self.advance(if heard == 0 {
             WINDOW
         } else {
@@ -307,7 +308,7 @@ impl Transcript {
     }
 }
 
-/// A segment in parts that fit a token, which share its time.
+/// Splits a segment into lines that each fit in a token, dividing its time between them.
 fn in_lines(whole: &Segment) -> impl Iterator<Item = Segment> {
     let (text, mut from) = (&whole.text, 0);
     let time =
@@ -324,8 +325,8 @@ fn in_lines(whole: &Segment) -> impl Iterator<Item = Segment> {
     })
 }
 
-/// The end takes the lowest 21 bits. The language's number plus 1 takes bits 24 to 30, and the
-/// speaker's the four that are left, which are 0 in the ids of earlier releases.
+/// Packs the end time into the low 21 bits, the language number plus 1 into bits 24 to 30, and the
+/// speaker plus 1 into the other four bits, which older releases leave 0.
 fn id_of(end: u32, language: Option<Language>, speaker: Option<u8>) -> TokenId {
     let [language, speaker] =
         [language.map(Language::number), speaker].map(|it| it.map_or(0, |it| u32::from(it) + 1));
@@ -341,20 +342,20 @@ fn speaker_of(TokenId(id): TokenId) -> Option<u8> {
     (((id >> 31) << 3 | (id >> 21) & 7) as u8).checked_sub(1)
 }
 
-/// Samples in a hundredth of a second.
+/// Samples per hundredth of a second.
 const SAMPLES: usize = RATE as usize / 100;
-/// What the model hears at once.
+/// The model's input window.
 const WINDOW: u32 = 3_000;
-/// The least progress of a window, so that a recording's cost grows with its length alone.
+/// The minimum advance per window, which keeps the cost linear in the recording's length.
 const STEP_MIN: u32 = 100;
-/// Three hours: their tokens, and two lines for each second, fit a request.
+/// Three hours. Their tokens, plus two lines per second, fit in a request.
 const LENGTH_MAX: u32 = 3 * 3_600 * 100;
 const _: () = assert!(LENGTH_MAX / 100 * (Segment::TOKENS_PER_SECOND + 2) < TOKENS_MAX as u32);
-/// 60 dB below the loudest sample: nobody speaks so softly.
+/// 60 dB below full scale, quieter than any speech.
 const SILENT: f32 = 0.001;
-/// Whisper reads 224 tokens of a hint.
+/// Whisper uses at most 224 tokens of a hint.
 const HINT_BYTES_MAX: usize = 2_048;
-/// The rest of a line has six numbers and a language.
+/// Leaves room in a line for six numbers and a language.
 const TEXT_BYTES_MAX: usize = TOKEN_BYTES_MAX - 96;
 const ONLY_SPEECH: &str =
     "this model only transcribes speech. Send a recording to /v1/audio/transcriptions";

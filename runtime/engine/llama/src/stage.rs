@@ -1,6 +1,5 @@
-//! What a stage of a split model needs of llama.cpp beyond its safe bindings: a model from a view,
-//! the rows that go into its first layer and come out of its last (`tap`), and the rows of a
-//! picture (`pictures`).
+//! Unsafe llama.cpp support for split model stages: loading a model from a view, passing hidden
+//! states in and out (`tap`), and image embeddings (`pictures`).
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
 use super::heartbeat::Heartbeat;
@@ -22,14 +21,14 @@ pub(super) mod tests;
 
 pub(super) use tap::Tap;
 
-/// Reads a stage into memory: onto these devices, or for the processor if there are none.
+/// Loads a stage onto these devices, or onto the CPU if there are none.
 pub(super) fn load(
     view: &View,
     files: &[String],
     devices: &[usize],
     heartbeat: &Heartbeat,
 ) -> Result<LlamaModel, String> {
-    // SAFETY: each is the index of one of llama.cpp's devices.
+    // SAFETY: each is a valid llama.cpp device index.
     let devices = devices
         .iter()
         .map(|at| unsafe { sys::ggml_backend_dev_get(*at) });
@@ -37,7 +36,7 @@ pub(super) fn load(
     let params = sys::llama_model_params {
         n_gpu_layers: if devices.len() > 1 { -1 } else { 0 },
         devices: devices.as_mut_ptr(),
-        // A view cannot be mapped.
+        // A view cannot be memory-mapped.
         load_mode: sys::LLAMA_LOAD_MODE_NONE,
         progress_callback: Some(on_progress),
         progress_callback_user_data: ptr::from_ref(heartbeat).cast_mut().cast(),
@@ -53,7 +52,7 @@ pub(super) fn load(
         #[cfg(unix)]
         _ => {
             let reader = view.open(files).map_err(|error| error.to_string())?;
-            // SAFETY: as above. A model that is not mapped does not use the stream later.
+            // SAFETY: as above. Without mmap, the model does not use the stream after loading.
             stream::with(reader, |file| unsafe {
                 sys::llama_model_load_from_file_ptr(file.cast(), params)
             })?
@@ -62,18 +61,18 @@ pub(super) fn load(
         _ => return Err("this system reads a stage only from a file of its own".to_owned()),
     };
     let model = NonNull::new(model).ok_or_else(native::why_unread)?;
-    // SAFETY: a `LlamaModel` is a transparent wrapper of this pointer, which it owns from now on.
+    // SAFETY: `LlamaModel` is a transparent wrapper around this pointer, and takes ownership.
     Ok(unsafe { std::mem::transmute::<NonNull<sys::llama_model>, LlamaModel>(model) })
 }
 
 unsafe extern "C" fn on_progress(part: f32, heartbeat: *mut c_void) -> bool {
-    // SAFETY: `load` has given this pointer, and has not returned.
+    // SAFETY: `load` passed this pointer and has not yet returned.
     let heartbeat = unsafe { &*heartbeat.cast::<Heartbeat>() };
     heartbeat.loading((part.clamp(0.0, 1.0) * 1_000.0) as u16);
     true
 }
 
-/// The embeddings of a helper. They stay on the disk: a token takes one row of them.
+/// A helper's embedding table. It stays on disk, since each token needs only one row.
 #[derive(Debug)]
 pub(super) struct Embeddings {
     table: Table,
@@ -88,7 +87,7 @@ impl Embeddings {
         Ok(Self { table, file, width })
     }
 
-    /// The rows of these tokens, as llama.cpp computes them.
+    /// The embeddings of these tokens, as llama.cpp computes them.
     pub(super) fn rows(&mut self, ids: impl Iterator<Item = u32>) -> Result<Bytes, String> {
         let Table {
             at,
@@ -96,7 +95,7 @@ impl Embeddings {
             row_bytes,
             ..
         } = self.table;
-        // Blocks hold numbers of up to eight bytes.
+        // Align to eight bytes, the largest field size in a block.
         let mut stored = vec![0_u64; row_bytes.div_ceil(8)];
         let (mut bytes, mut row) = (vec![0; row_bytes], vec![0_f32; self.width]);
         let scale = f32::from_bits(self.table.scale_bits);
@@ -111,7 +110,7 @@ impl Embeddings {
                 .seek(start)
                 .and_then(|_| self.file.read_exact(&mut bytes));
             read.map_err(|error| format!("the embeddings cannot be read: {error}"))?;
-            // SAFETY: `new` has checked the type, and that `row_bytes` of it are `width` numbers.
+            // SAFETY: `new` has checked the type, and that `row_bytes` bytes hold `width` values.
             unsafe {
                 if kind == sys::GGML_TYPE_F32 {
                     ptr::copy(bytes.as_ptr(), row.as_mut_ptr().cast(), self.width * 4);

@@ -1,5 +1,5 @@
-//! The conversations that a model has read: where each one is, which one a prompt continues, and
-//! what gives way when memory is short. Pure.
+//! The prompt cache: tracks where each conversation is stored, matches prompts against them, and
+//! chooses what to evict. Pure.
 
 #[cfg(test)]
 mod tests;
@@ -9,18 +9,18 @@ use messages::Digest;
 use models::ipc::protocol::Outline;
 use std::sync::Arc;
 
-/// A sequence of tokens that need not be read again.
+/// A cached token sequence.
 #[derive(Debug)]
 pub(super) struct Conversation {
     pub(super) outline: Outline,
-    /// The oldest first.
+    /// Oldest first.
     pub(super) checkpoints: Vec<Checkpoint>,
     pub(super) location: Location,
     /// The cache's clock at its last use.
     pub(super) used: u64,
 }
 
-/// The part of a sequence's state that cannot be cut back: a recurrent state or a sliding window.
+/// The part of a sequence's state that cannot be truncated: a recurrent state or sliding window.
 #[derive(Clone, Debug)]
 pub(super) struct Checkpoint {
     pub(super) tokens: usize,
@@ -29,9 +29,9 @@ pub(super) struct Checkpoint {
 
 #[derive(Debug)]
 pub(super) enum Location {
-    /// In this sequence of the context, with a job.
+    /// In this sequence of the context, used by a job.
     Running(usize),
-    /// Still there after its job.
+    /// Still in this sequence after its job ended.
     Idle(usize),
     Memory(State),
 }
@@ -39,38 +39,39 @@ pub(super) enum Location {
 #[derive(Debug)]
 pub(super) struct StateCache {
     pub(super) all: Vec<Conversation>,
-    /// The bytes for checkpoints and for conversations outside of the context.
+    /// The byte budget for checkpoints and for conversations outside the context.
     pub(super) room: usize,
     /// The number of jobs so far.
     pub(super) clock: u64,
 }
 
-/// A prompt that looks for its beginning.
+/// A prefix lookup for a prompt.
 pub(super) struct Wanted<'a> {
     pub(super) tenant: Digest,
     pub(super) tokens: &'a [i32],
-    /// A prompt is read in parts that end at multiples of this, and only whole parts are reused, so
-    /// that results never depend on which prompt was read before.
+    /// The prefill chunk size. Only whole chunks are reused, so that results never depend on
+    /// earlier prompts.
     pub(super) unit: usize,
-    /// With exact results, the index from which its tokens are read one by one.
+    /// In exact mode, the index from which tokens are evaluated one at a time.
     pub(super) singly: Option<usize>,
-    /// Rounds a number of tokens down so that it cuts no picture.
+    /// Rounds a token count down so that it does not split an image.
     pub(super) whole: &'a dyn Fn(usize) -> usize,
 }
 
 impl Wanted<'_> {
-    /// How many of its tokens a conversation with these checkpoints saves. Tenants share nothing:
-    /// the time of an answer would reveal to one what another has asked.
+    /// How many tokens can be reused from a conversation with these checkpoints. Tenants share
+    /// nothing, since response times would reveal each other's prompts.
     pub(super) fn usable(&self, of: &Outline, checkpoints: impl Iterator<Item = usize>) -> usize {
         if of.tenant != self.tenant {
             return 0;
         }
-        // A computation also ends where a picture does, whose tokens are negative.
+        // A batch also ends at the end of an image, whose tokens are negative.
         let is_end = |at: &usize| {
             at.is_multiple_of(self.unit) || of.tokens[at - 1] < 0 && of.tokens.get(*at) >= Some(&0)
         };
         let shared = common(&of.tokens, self.tokens);
-        // Another computer may give the same picture more tokens. `whole` then drops all of it.
+        // Another computer may use more tokens for the same image. `whole` then drops the whole
+        // image.
         let is_cut = shared > 0
             && of.tokens[shared - 1..]
                 .get(..2)
@@ -78,7 +79,7 @@ impl Wanted<'_> {
         let shared =
             shared - usize::from(is_cut && self.tokens.get(shared).is_some_and(|it| *it >= 0));
         let same = match self.singly {
-            // An answer to the same prompt was read in the same parts.
+            // An answer to the same prompt was batched identically.
             Some(own) if own == of.singly && shared > own => Some(shared),
             Some(own) => (0..=shared.min(own).min(of.singly)).rfind(is_end),
             None => (0..=shared).rfind(is_end),
@@ -102,14 +103,14 @@ impl Conversation {
         matches!(self.location, Location::Idle(_))
     }
 
-    /// Whether a prompt that uses so many of its tokens is its next turn, and may replace it. Any
-    /// other prompt gets a copy: it may be a side request that only shares the system prompt.
+    /// Whether a prompt that reuses `usable` tokens is the next turn, and may replace this
+    /// conversation. Other prompts get a copy, since they may share only the system prompt.
     pub(super) const fn is_continued_by(&self, usable: usize) -> bool {
         let lost = self.outline.prompt.saturating_sub(usable);
         !matches!(self.location, Location::Running(_)) && lost < SHORT && lost * 8 < usable
     }
 
-    /// The checkpoint that takes it back to so many tokens, unless it can simply be cut there.
+    /// The checkpoint needed to rewind to `tokens`, or `None` if truncation suffices.
     pub(super) fn checkpoint_for(&self, tokens: usize) -> Option<&Checkpoint> {
         let found = self.checkpoints.iter().find(|it| it.tokens == tokens);
         found.filter(|_| tokens < self.outline.floor)
@@ -124,8 +125,8 @@ impl Conversation {
         }
     }
 
-    /// The tokens that would be read again without this checkpoint. The last two count for all of
-    /// theirs: the next turn needs the last one, or the one before it after a side request.
+    /// The prefill that this checkpoint saves. The last two count in full: the next turn needs the
+    /// last one, or the one before it after a side request.
     fn saved_by(&self, at: usize) -> usize {
         let before = at
             .checked_sub(1)
@@ -134,14 +135,14 @@ impl Conversation {
     }
 }
 
-/// Something that takes memory. The least one is dropped first.
+/// An eviction candidate. The lowest in sort order is evicted first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Item {
     /// Whether a long conversation in the context would be useless without it.
     is_vital: bool,
     worth: u64,
     conversation: usize,
-    /// Otherwise it is the whole conversation.
+    /// `None` for the whole conversation.
     checkpoint: Option<usize>,
     bytes: usize,
 }
@@ -159,8 +160,8 @@ impl StateCache {
         self.all.iter().position(|it| it.slot() == Some(slot))
     }
 
-    /// The conversation that saves a prompt the most tokens, and their number. `may_use` decides
-    /// whether so many tokens of one can be had at all.
+    /// The conversation with the longest reusable prefix, and that prefix's length. `may_use` can
+    /// veto a candidate.
     pub(super) fn find(
         &self,
         wanted: &Wanted<'_>,
@@ -175,15 +176,15 @@ impl StateCache {
         found.max().map(|((usable, ..), at)| (at, usable))
     }
 
-    /// The idle sequences, the least valuable one first.
+    /// The idle sequences, least valuable first.
     pub(super) fn idle(&self) -> Vec<usize> {
         let mut idle = Vec::from_iter(self.all.iter().filter(|it| it.is_idle()));
         idle.sort_by_key(|it| self.worth(it, it.outline.tokens.len()));
         idle.iter().filter_map(|it| it.slot()).collect()
     }
 
-    /// Whether a conversation's state of this size would stay in memory, also once the next job has
-    /// made a checkpoint.
+    /// Whether a state of this size would stay in memory, even after the next job adds a
+    /// checkpoint.
     pub(super) fn has_room_for(&self, at: usize, bytes: usize) -> bool {
         let own = &self.all[at];
         let worth = self.worth(own, own.outline.tokens.len());
@@ -193,9 +194,9 @@ impl StateCache {
         taken + bytes + next <= self.room
     }
 
-    /// Drops what is least valuable until the rest fits. Returns the conversations that had to go.
+    /// Evicts the least valuable items until the rest fit. Returns the evicted conversations.
     pub(super) fn trim(&mut self) -> Vec<Conversation> {
-        // These would push everything else out first.
+        // Remove oversized states first, or they would evict everything else.
         let is_too_large = |it: &mut Conversation| {
             let last = it.checkpoints.last().map_or(0, |it| it.state.bytes());
             matches!(&it.location, Location::Memory(state) if state.bytes() + last > self.room)
@@ -214,7 +215,7 @@ impl StateCache {
     }
 
     /// Tokens divided by age, so that a long conversation outlasts many short requests, but not
-    /// for ever.
+    /// forever.
     const fn worth(&self, of: &Conversation, tokens: usize) -> u64 {
         let age = match of.location {
             Location::Running(_) => 0,
@@ -237,7 +238,7 @@ impl StateCache {
                         bytes: it.state.bytes(),
                     }));
                 if let Location::Memory(state) = &of.location {
-                    // Its last checkpoint goes wherever it goes.
+                    // The last checkpoint is kept or evicted together with its conversation.
                     let bytes = state.bytes() + items.pop().map_or(0, |it| it.bytes);
                     items.push(Item {
                         is_vital: false,
@@ -252,16 +253,18 @@ impl StateCache {
     }
 }
 
-/// The number of tokens that two texts have in common from their beginning.
+/// The length of the common prefix.
 pub(super) fn common(one: &[i32], other: &[i32]) -> usize {
     one.iter().zip(other).take_while(|(a, b)| a == b).count()
 }
 
-/// Fewer tokens are read again in a few seconds, even on a processor.
+/// Prefilling fewer tokens takes only a few seconds, even on a CPU.
 pub(super) const SHORT: usize = 256;
-/// The tokens whose state is copied in the time that one is read: 10 on a GPU, 200 on a processor.
+/// How many tokens of state can be copied in the time it takes to prefill one: 10 on a GPU, 200 on
+/// a CPU.
 const COPIED_PER_READ: usize = 64;
-/// A question, and some tool calls after it: the next prompt may differ behind the question.
+/// Covers a question and several tool calls, since the next prompt may diverge right after the
+/// question.
 const CHECKPOINTS_MAX: usize = 16;
-/// Each new prompt is compared with all of them. It is four times the most sequences.
+/// Bounds the linear search per prompt. Four times the maximum number of sequences.
 const CONVERSATIONS_MAX: usize = 1_024;

@@ -1,5 +1,5 @@
-//! The form in which a conversation moves to another computer: its head, its state, and its last
-//! checkpoints. Two engines with the same digest read each other's.
+//! The transfer format of a conversation: a header, its state and its last checkpoints. Engines
+//! with equal digests are compatible.
 
 use super::llama::{Llama, State, wide};
 use super::native;
@@ -14,28 +14,28 @@ use models::ipc::protocol::{Head, ModelSetup, Outline, Setup};
 pub(super) struct Format {
     pub(super) digest: Digest,
     whole: Layout,
-    /// That of a checkpoint.
+    /// The layout of a checkpoint.
     partial: Layout,
-    /// The most tokens of a conversation.
+    /// The maximum conversation length, in tokens.
     context: usize,
-    /// The most that a checkpoint has cells for; `None` if the model needs no checkpoints.
+    /// The most cells in a checkpoint, or `None` if the model needs no checkpoints.
     window: Option<usize>,
     vocabulary: i32,
 }
 
 impl Format {
-    /// The format of a model whose first sequence holds one token; `None` if its caches cannot
-    /// move.
+    /// Derives the format from a model whose first sequence holds one token. Returns `None` if its
+    /// caches cannot be transferred.
     pub(super) fn of(llama: &mut Llama, setup: &ModelSetup, all: &Setup) -> Option<Self> {
-        // Helpers have a part of each state. A restored window is in other cells, which rounds
-        // differently.
+        // Helpers hold part of each state. A restored window lands in different cells, which
+        // changes rounding.
         if llama.partner.is_some() || setup.run.exact && llama.window.is_some() {
             return None;
         }
         let whole = Layout::learn(llama.save(0)?.as_bytes()?)?;
         let partial = Layout::learn(llama.checkpoint(0)?.as_bytes()?)?;
         let context = llama.placed.room.context;
-        // An exact engine takes only what it would have computed itself.
+        // In exact mode, accept only states that this engine would have computed identically.
         let settings = [setup.run.threads, all.chunk, llama.placed.layers, context];
         let engine = match setup.run.exact {
             true => format!("{} {settings:?}", native::build(&all.gpus)),
@@ -55,7 +55,7 @@ impl Format {
         })
     }
 
-    /// The size of the longest conversation.
+    /// The maximum size of an encoded conversation.
     pub(super) fn bytes_max(&self) -> u64 {
         let head = (TOKEN_BYTES * self.context + HEAD_BYTES) as u64;
         let all = self.whole.bytes_max(self.context) + head;
@@ -66,14 +66,14 @@ impl Format {
         })
     }
 
-    /// Reads a conversation that has come from another computer; `None` if anything is wrong. It
-    /// has neither a tenant nor a request yet.
+    /// Parses and validates a conversation from another computer. Its tenant and request are left
+    /// unset.
     pub(super) fn read(&self, bytes: Vec<u8>, has_pictures: bool) -> Option<Conversation> {
         let bytes = Bytes::from(bytes);
         let (head, rest): (Head, _) = postcard::take_from_bytes(&bytes).ok()?;
         let (mut state, length) = (bytes.slice_ref(rest), head.tokens.len());
         let checkpoints_max = self.window.map_or(0, |_| CHECKPOINTS_SAVED);
-        // A follower may read these tokens, and an unknown one would fail its whole batch.
+        // A follower may evaluate these tokens, and an invalid one would fail its whole batch.
         let is_known = head.tokens.iter().all(|it| *it < self.vocabulary);
         if !is_known || length > self.context || head.checkpoints.len() > checkpoints_max {
             return None;
@@ -114,7 +114,7 @@ impl Format {
     }
 }
 
-/// The most that postcard needs for a token.
+/// The maximum size of a postcard-encoded token.
 const TOKEN_BYTES: usize = 5;
-/// Room for the other numbers of a head.
+/// Space for the other header fields.
 const HEAD_BYTES: usize = 256;

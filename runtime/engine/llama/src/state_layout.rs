@@ -1,17 +1,17 @@
-//! Checks a sequence's state from another computer before llama.cpp reads it. Pure.
+//! Validates a sequence state from another computer before llama.cpp loads it. Pure.
 //!
-//! llama.cpp trusts a state. It aborts on some wrong positions, fails a whole batch on others, and
-//! a NaN in one sequence's cells can reach the others through masked attention. The layout is
-//! learned from this engine's own state of one token, so nothing here depends on the architecture.
+//! llama.cpp trusts its input: some invalid positions abort it, others fail a whole batch, and a
+//! NaN in one sequence can leak into others through masked attention. The layout is inferred from
+//! this engine's own one-token state, so this code is architecture-independent.
 
 #[cfg(test)]
 mod tests;
 
-/// The shape of a model's states.
+/// The binary layout of a model's states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Layout {
     magic: u32,
-    /// Whether each cell also has a picture's coordinates and its token.
+    /// Whether each cell also stores image coordinates and its token.
     has_extension: bool,
     sections: Vec<Section>,
 }
@@ -19,27 +19,27 @@ pub(super) struct Layout {
 /// One of the model's caches: full attention, a sliding window, or a recurrent state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Section {
-    /// The number of its streams; `None` for a recurrent state, which has one cell.
+    /// The number of streams, or `None` for a recurrent state, which has one cell.
     streams: Option<u32>,
-    /// The numbers between its cells' positions and its tensors.
+    /// The words between the cell positions and the tensors.
     header: Vec<u32>,
-    /// The type and the bytes of a row, for each tensor.
+    /// Each tensor's type and row size in bytes.
     tensors: Vec<(u32, usize)>,
 }
 
-/// What a state claims to hold.
+/// The declared contents of a state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     pub(super) tokens: usize,
-    /// Whether it may have pictures, whose tokens can share positions.
+    /// Whether it may contain images, whose tokens can share positions.
     pub(super) has_pictures: bool,
     /// The size of the vocabulary.
     pub(super) vocabulary: i32,
 }
 
 impl Layout {
-    /// The layout of a state that holds one token in the first sequence. `None` if this code does
-    /// not understand it: such a model's caches do not move.
+    /// Infers the layout from a state with one token in the first sequence. Returns `None` for an
+    /// unknown layout, which disables cache transfers.
     pub(super) fn learn(state: &[u8]) -> Option<Self> {
         [false, true].into_iter().find_map(|has_extension| {
             let mut input = Input(state);
@@ -56,7 +56,7 @@ impl Layout {
         })
     }
 
-    /// The most bytes of a state with so many tokens.
+    /// The maximum size of a state with this many tokens.
     pub(super) fn bytes_max(&self, tokens: usize) -> u64 {
         let of_section = |it: &Section| {
             let cells = it.streams.map_or(1, |_| tokens);
@@ -67,7 +67,7 @@ impl Layout {
         8 + self.sections.iter().map(of_section).sum::<u64>()
     }
 
-    /// The numbers that two engines must agree on.
+    /// The serialised layout, on which two engines must agree.
     pub(super) fn numbers(&self) -> Vec<u8> {
         let mut all = vec![u64::from(self.magic), self.has_extension.into()];
         for it in &self.sections {
@@ -78,7 +78,7 @@ impl Layout {
         all.into_iter().flat_map(u64::to_le_bytes).collect()
     }
 
-    /// Whether a state has this layout, the positions of its claim, and only finite numbers.
+    /// Whether a state has this layout, the claimed positions and only finite values.
     pub(super) fn accepts(&self, state: &[u8], claim: Claim) -> bool {
         self.check(&mut Input(state), claim).is_some()
     }
@@ -118,7 +118,8 @@ impl Section {
             tensors.push(tensor);
         }
         input.take(4 * (streams.unwrap_or(1) as usize - 1))?;
-        // Transposed values have another format, which only llama.cpp's old attention uses.
+        // Transposed values use a different format, which only llama.cpp's non-flash attention
+        // needs.
         let (is_transposed, layers) = (header[0] != 0, header[1]);
         require(!is_transposed && tensors.is_empty() == (layers == 0))?;
         Some(Self {
@@ -128,7 +129,7 @@ impl Section {
         })
     }
 
-    /// Returns the positions of its cells.
+    /// Validates a section and returns its cell positions.
     fn check(&self, input: &mut Input<'_>, has_extension: bool, claim: Claim) -> Option<Vec<u32>> {
         let Some(streams) = self.streams else {
             let [1, position, 0] = input.words()? else {
@@ -173,7 +174,7 @@ impl Section {
     }
 }
 
-/// The bytes that are not read yet.
+/// The unparsed bytes.
 #[derive(Clone, Copy)]
 struct Input<'a>(&'a [u8]);
 
@@ -187,7 +188,8 @@ impl<'a> Input<'a> {
         Some(std::array::from_fn(|at| u32::from_le_bytes(words[at])))
     }
 
-    /// Takes a tensor of one row, if one comes next. No section begins like one.
+    /// Consumes a one-row tensor, if one is next. It cannot be confused with the start of a
+    /// section.
     fn learn_tensor(&mut self) -> Option<(u32, usize)> {
         let mut rest = *self;
         let [kind, row @ 2..=u32::MAX, 0] = rest.words()? else {
@@ -203,7 +205,8 @@ fn require(holds: bool) -> Option<()> {
     holds.then_some(())
 }
 
-/// Whether rows of this ggml type have neither NaN nor infinity; `None` if they are no such rows.
+/// Whether rows of this ggml type are free of NaN and infinity, or `None` for an invalid type or
+/// length.
 fn is_finite(kind: u32, rows: &[u8]) -> Option<bool> {
     const HALF: u8 = 0x7c;
     match kind {
@@ -218,7 +221,7 @@ fn is_finite(kind: u32, rows: &[u8]) -> Option<bool> {
     }
 }
 
-/// It has no early exit, so that the compiler uses vectors.
+/// Has no early exit, so that the compiler can vectorise it.
 fn all_blocks<const N: usize>(rows: &[u8], holds: impl Fn(&[u8; N]) -> bool) -> Option<bool> {
     let (blocks, rest) = rows.as_chunks();
     (rest.is_empty()).then(|| blocks.iter().fold(true, |all, it| all & holds(it)))

@@ -1,4 +1,4 @@
-//! Conversations on their way to the parent's encrypted disk cache, on it, and on their way back.
+//! Swaps conversations to and from the parent's encrypted disk cache.
 
 use super::llama::State;
 use super::state_cache::{Checkpoint, Conversation, Location, Wanted};
@@ -15,14 +15,14 @@ pub(super) struct Swap {
     pub(super) room: u64,
     layout: (CacheType, u32),
     format: Option<Digest>,
-    /// The oldest first. The parent may have dropped some, and then sends nothing for them.
+    /// Oldest first. The parent may have evicted some, and returns no data for those.
     on_disk: VecDeque<Saved>,
-    /// The state that was asked for: its key, and what has arrived. It takes memory beyond the
-    /// budget, so there is one at a time.
+    /// The fetch in flight: its key and the bytes received. It is outside the memory budget, so
+    /// only one runs at a time.
     coming: Option<(u64, Saved, Vec<u8>)>,
-    /// The key of the state that came last.
+    /// The key of the last state fetched.
     pub(super) arrived: u64,
-    /// What the parent has yet to be sent.
+    /// Frames queued for the parent.
     pub(super) frames: Vec<FromChild>,
 }
 
@@ -39,7 +39,7 @@ impl Swap {
         }
     }
 
-    /// The parent has this state.
+    /// Records that the parent has this state.
     pub(super) fn on_disk(&mut self, saved: Saved) {
         if saved.layout == self.layout {
             self.on_disk.push_back(saved);
@@ -49,7 +49,7 @@ impl Swap {
         }
     }
 
-    /// A conversation in memory as it leaves the process: its description, and its bytes.
+    /// Serialises an in-memory conversation into its metadata and bytes.
     pub(super) fn describe(&self, conversation: Conversation) -> Option<(Saved, Vec<Bytes>)> {
         let Location::Memory(state) = &conversation.location else {
             return None;
@@ -75,12 +75,12 @@ impl Swap {
         Some((saved, parts))
     }
 
-    /// Sends a conversation to the disk, if it fits. Returns its size there.
+    /// Writes a conversation to disk if it fits. Returns its size on disk.
     pub(super) fn put(&mut self, conversation: Conversation) -> Option<u64> {
         let (saved, parts) = self.describe(conversation)?;
         let bytes = Some(saved.bytes).filter(|it| *it <= self.room)?;
         self.frames.push(FromChild::Saved(saved.clone()));
-        // Only the last piece of a file may be short.
+        // Only a file's last chunk may be short.
         let mut all: Box<dyn Buf> = Box::new(Bytes::new());
         for part in parts {
             all = Box::new(all.chain(part));
@@ -93,7 +93,7 @@ impl Swap {
         Some(bytes)
     }
 
-    /// The state that has most of a prompt, if that is clearly more than `known` tokens.
+    /// The saved state with the longest usable prefix, if it is well beyond `known` tokens.
     pub(super) fn find(&self, wanted: &Wanted<'_>, known: usize) -> Option<Saved> {
         let gain = |saved: &Saved| {
             let usable = wanted.usable(&saved.outline, saved.checkpoints.iter().map(|it| it.0));
@@ -110,7 +110,7 @@ impl Swap {
         best.map(|it| it.1.clone())
     }
 
-    /// Asks for a state, unless one is on its way. Returns its key.
+    /// Requests a state, unless a fetch is in flight. Returns its key.
     pub(super) fn fetch(&mut self, saved: Saved) -> u64 {
         let (key, bytes) = (saved.key(), usize::try_from(saved.bytes).unwrap_or(0));
         if !self.is_fetching() {
@@ -125,7 +125,8 @@ impl Swap {
         self.coming.is_some()
     }
 
-    /// A part of a state has arrived. An empty one is the last, and may complete a conversation.
+    /// Handles a chunk of a state. An empty chunk ends the fetch, and returns the conversation if
+    /// complete.
     pub(super) fn on_part(&mut self, part: &[u8], used: u64) -> Option<Conversation> {
         if !part.is_empty() {
             self.coming.as_mut()?.2.extend_from_slice(part);
@@ -150,10 +151,10 @@ impl Swap {
     }
 }
 
-/// Fewer tokens are read again sooner than their state comes from the disk.
+/// Fewer tokens are faster to prefill than to load from disk.
 const WORTH_FETCHING: usize = 32;
-/// A state is fetched if at least this part of it is of use: a shared system prompt is no reason to
-/// read a long conversation.
+/// Fetch a state only if at least one part in this many is usable. A shared system prompt does not
+/// justify loading a long conversation.
 const PART_MIN: usize = 8;
 /// The newest checkpoints serve the next turn. Each older one would add up to 100 MiB to a write.
 pub(super) const CHECKPOINTS_SAVED: usize = 2;

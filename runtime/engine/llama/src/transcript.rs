@@ -1,16 +1,16 @@
-//! Where an answer ends that the model does not end itself. Pure.
+//! Detects the end of an answer that the model does not end itself. Pure.
 //!
-//! A model without a chat template goes on with the transcript: it writes the user's next question
-//! too. So its answer ends where the next turn begins, and text that may begin one is held back. An
-//! answer that may call no tool ends in the same way where a call begins.
+//! A model without a chat template continues the transcript with the user's next question. Its
+//! answer is therefore cut at the next turn, and text that may start one is buffered. When tool
+//! calls are forbidden, the answer is likewise cut at the start of a call.
 
-/// The beginnings of turns, as the transcript has them.
+/// The prefixes that start a turn in a transcript.
 const TURNS: [&[u8]; 2] = [b"\nuser:", b"\nassistant:"];
 
-/// The end of one answer.
+/// Scans one answer for its end.
 #[derive(Clone, Debug)]
 pub(super) struct Turn {
-    /// The texts before which the answer ends.
+    /// The stop strings.
     ends: Vec<Vec<u8>>,
     pub(super) is_transcript: bool,
     held: Vec<u8>,
@@ -18,8 +18,8 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    /// An answer that ends before one of these texts, and before the next turn if it continues a
-    /// transcript. Nothing if there is no such end.
+    /// Stops at any of `ends`, and at the next turn of a transcript. Returns `None` if there is
+    /// nothing to stop at.
     pub(super) fn new(is_transcript: bool, mut ends: Vec<Vec<u8>>) -> Option<Self> {
         if is_transcript {
             ends.extend(TURNS.map(<[u8]>::to_vec));
@@ -32,7 +32,7 @@ impl Turn {
         })
     }
 
-    /// Takes more of the answer. Returns the text that is part of it for sure.
+    /// Appends text, and returns what is certain to be part of the answer.
     pub(super) fn text(&mut self, more: &[u8]) -> Vec<u8> {
         self.held.extend_from_slice(more);
         for at in 0..self.held.len() {
@@ -50,7 +50,7 @@ impl Turn {
         std::mem::take(&mut self.held)
     }
 
-    /// What is held back where the answer ends otherwise.
+    /// Flushes the buffered text when the answer ends for another reason.
     pub(super) fn rest(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.held)
     }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_ends_where_the_next_turn_begins_however_it_is_cut() {
+    fn stops_at_next_turn_regardless_of_chunking() {
         for (all, answer) in [
             ("Hello\nuser: hi", "Hello"),
             ("a\n\nassistant: b", "a\n"),

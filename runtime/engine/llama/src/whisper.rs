@@ -1,4 +1,4 @@
-//! One loaded model of Whisper, on the C API of whisper.cpp.
+//! A loaded Whisper model, built on whisper.cpp's C API.
 #![expect(unsafe_code, reason = "the C API of whisper.cpp")]
 
 use super::native::{self, string};
@@ -50,48 +50,48 @@ pub(super) struct Whisper {
     threads: c_int,
 }
 
-// SAFETY: the context belongs to no thread, and only this value uses it.
+// SAFETY: the context is not tied to a thread, and only this value uses it.
 unsafe impl Send for Whisper {}
 
-/// A language, by its number in Whisper's list.
+/// A language, as an index into Whisper's list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Language(u8);
 
-/// How a recording is heard.
+/// Transcription options.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Manner {
-    /// Nothing: the model finds it.
+    /// `None` to detect the language.
     pub(super) language: Option<Language>,
     pub(super) translates: bool,
-    /// Words that the model is to expect.
+    /// The initial prompt, with words that the model should expect.
     pub(super) hint: CString,
     pub(super) temperature: f32,
-    /// Whether the times of words are wanted.
+    /// Whether to compute word timestamps.
     pub(super) times_words: bool,
 }
 
-/// What was heard in one window. Times count from its beginning.
+/// The transcription of one window. Times are relative to its start.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Window {
     pub(super) segments: Vec<Segment>,
     pub(super) language: Option<Language>,
-    /// Whether some of the samples are unheard.
+    /// Whether some samples remain untranscribed.
     pub(super) has_more: bool,
 }
 
 impl Language {
     pub(super) const ENGLISH: Self = Self(0);
 
-    /// By its code or its English name.
+    /// Looks up a language by code or English name.
     pub(super) fn named(name: &str) -> Option<Self> {
         let name = CString::new(name).ok()?;
-        // SAFETY: it reads a C string, and a table that is made once.
+        // SAFETY: it reads a C string and a table that is initialised once.
         let id = unsafe { whisper_lang_id(name.as_ptr()) };
         u8::try_from(id).ok().map(Self)
     }
 
     pub(super) fn numbered(number: u8) -> Option<Self> {
-        // SAFETY: it reads a table that is made once, and answers null to any other number.
+        // SAFETY: it reads a table that is initialised once, and returns null for unknown ids.
         let code = unsafe { whisper_lang_str(number.into()) };
         (!code.is_null()).then_some(Self(number))
     }
@@ -107,14 +107,14 @@ impl Language {
 }
 
 impl Whisper {
-    /// Reads a model onto the first of these GPUs, or into the processor's memory.
+    /// Loads a model onto the first of these GPUs, or into main memory.
     pub(super) fn read(path: &str, gpus: &[String], threads: u32) -> Result<Self, String> {
         let gpu = match gpus.first() {
             Some(name) => native::number_among_gpus(name)?,
             None => -1,
         };
         let path = CString::new(path).map_err(|error| error.to_string())?;
-        // SAFETY: the callback keeps nothing, and may be called from any thread.
+        // SAFETY: the callback retains nothing and may be called from any thread.
         unsafe { whisper_log_set(Some(native::on_log), ptr::null_mut()) };
         // SAFETY: it reads a C string.
         let context = unsafe { mesh_whisper_open(path.as_ptr(), gpu) };
@@ -125,16 +125,16 @@ impl Whisper {
     }
 
     pub(super) fn knows_only_english(&self) -> bool {
-        // SAFETY: the context lives.
+        // SAFETY: the context is alive.
         unsafe { whisper_is_multilingual(self.context.as_ptr()) == 0 }
     }
 
-    /// Hears the first 30 seconds of these samples.
+    /// Transcribes the first 30 seconds of these samples.
     pub(super) fn hear(&mut self, samples: &[f32], manner: &Manner) -> Result<Window, String> {
         let context = self.context.as_ptr();
         let count = c_int::try_from(samples.len()).map_err(|error| error.to_string())?;
-        // SAFETY: the context lives and has no other user; the samples and the texts outlive the
-        // call, and a language's number is one of the table.
+        // SAFETY: the context is alive and exclusively borrowed, the samples and strings outlive
+        // the call, and the language id is valid.
         let result = unsafe {
             let code = manner.language.map(|it| whisper_lang_str(it.0.into()));
             mesh_whisper_hear(
@@ -152,7 +152,7 @@ impl Whisper {
         if result < 0 {
             return Err("the model's computation failed".to_owned());
         }
-        // SAFETY: the context has the results of that call, and each index is below their number.
+        // SAFETY: the context holds that call's results, and each index is in range.
         let (mut segments, language): (Vec<Segment>, _) = unsafe {
             let segments = (0..whisper_full_n_segments(context)).map(|at| Segment {
                 start: time(whisper_full_get_segment_t0(context, at)),
@@ -167,7 +167,7 @@ impl Whisper {
         let found = u8::try_from(language).ok().and_then(Language::numbered);
         let language = manner.language.or(found);
         if manner.times_words {
-            // A translation is English, whatever was spoken.
+            // Translations are always in English.
             let written = language.filter(|_| !manner.translates).map(Language::name);
             for (at, segment) in (0..).zip(&mut segments) {
                 set_words(
@@ -185,13 +185,13 @@ impl Whisper {
         })
     }
 
-    /// The tokens of the text of a segment of the last window.
+    /// The text tokens of a segment in the last window.
     fn tokens(&self, segment: c_int) -> Vec<TimedToken> {
         let context = self.context.as_ptr();
         let token = |at| {
             let (mut start, mut end) = (0, 0);
-            // SAFETY: both indexes are below their counts. The text is null, or a C string of the
-            // model's vocabulary.
+            // SAFETY: both indices are in range. The text is null or a C string in the model's
+            // vocabulary.
             let bytes = unsafe {
                 let text = mesh_whisper_token(context, segment, at, &raw mut start, &raw mut end);
                 (!text.is_null()).then(|| CStr::from_ptr(text).to_bytes().to_vec())?

@@ -1,8 +1,8 @@
-//! Groups the tokens of a transcript into words with their times. Pure.
+//! Groups a transcript's tokens into timestamped words. Pure.
 
 use messages::{Segment, Word};
 
-/// A token of Whisper. It may hold a part of a character.
+/// A Whisper token, which may contain a partial character.
 #[derive(Clone, Debug)]
 pub(super) struct TimedToken {
     pub(super) bytes: Vec<u8>,
@@ -10,7 +10,7 @@ pub(super) struct TimedToken {
     pub(super) end: u32,
 }
 
-/// Gives a segment the words of its tokens, and their text. `language` is its name in English.
+/// Sets a segment's words and text from its tokens. `language` is the English name.
 pub(super) fn set_words(segment: &mut Segment, tokens: &[TimedToken], language: &str) {
     let has_blanks = !WITHOUT_BLANKS.contains(&language);
     let mut words: Vec<TimedToken> = Vec::new();
@@ -24,7 +24,7 @@ pub(super) fn set_words(segment: &mut Segment, tokens: &[TimedToken], language: 
         match words.last_mut().filter(continues) {
             Some(word) => {
                 word.bytes.extend(&token.bytes);
-                // The pause after a word is counted to its full stop.
+                // Punctuation absorbs the pause after a word, so it must not extend the word.
                 if !is_punctuation(&token.bytes) {
                     word.end = token.end;
                 }
@@ -41,8 +41,8 @@ pub(super) fn set_words(segment: &mut Segment, tokens: &[TimedToken], language: 
     }
 }
 
-/// Keeps words out of the pauses of their segment. whisper.cpp spreads words evenly over a segment,
-/// so those after a long pause would begin in it. `samples` are those of the segment's window.
+/// Moves words out of a segment's pauses. whisper.cpp spreads words evenly, so a word after a long
+/// pause would start inside it. `samples` is the segment's window.
 pub(super) fn skip_pauses(segment: &mut Segment, samples: &[f32]) {
     let voiced = voiced_times(segment, samples);
     let is_fluent = |before: &u32, after: &u32| after - before < PAUSE_MIN;
@@ -55,7 +55,7 @@ pub(super) fn skip_pauses(segment: &mut Segment, samples: &[f32]) {
     for word in &mut segment.words {
         let share = &voiced[index(before)..index(before + word.bytes)];
         before += word.bytes;
-        // A word whose share has a pause in it goes to the longer side.
+        // A word that straddles a pause goes to the longer side.
         let spoken = share.chunk_by(is_fluent).max_by_key(|run| run.len());
         if let Some((first, last)) = spoken.and_then(|run| run.first().zip(run.last())) {
             (word.start, word.end) = (*first, last + 1);
@@ -63,7 +63,7 @@ pub(super) fn skip_pauses(segment: &mut Segment, samples: &[f32]) {
     }
 }
 
-/// The hundredths of a second of a segment that have more than a fifth of its mean loudness.
+/// The times of the segment's frames that exceed a fifth of its mean loudness.
 fn voiced_times(segment: &Segment, samples: &[f32]) -> Vec<u32> {
     let frames = (0..).zip(samples.chunks(FRAME_SAMPLES));
     let frames = frames.filter(|(time, _)| (segment.start..segment.end).contains(time));
@@ -75,7 +75,7 @@ fn voiced_times(segment: &Segment, samples: &[f32]) -> Vec<u32> {
     voiced.map(|(time, _)| time).collect()
 }
 
-/// Moves the words of a segment by `offset`, and keeps them in order and within its times.
+/// Shifts a segment's words by `offset`, keeping them ordered and within the segment.
 pub(super) fn place_words(segment: &mut Segment, offset: u32) {
     let mut from = segment.start;
     for word in &mut segment.words {
@@ -88,7 +88,7 @@ pub(super) fn place_words(segment: &mut Segment, offset: u32) {
     }
 }
 
-/// A segment in parts whose text and words take at most `room` bytes of a line.
+/// Splits a segment between words, so that each part's text and timestamps fit in `room` bytes.
 pub(super) fn split_at_words(whole: &Segment, room: usize) -> Vec<Segment> {
     let empty = |start| Segment {
         start,
@@ -114,15 +114,15 @@ fn is_punctuation(token: &[u8]) -> bool {
     std::str::from_utf8(token).is_ok_and(|text| text.chars().all(is_mark))
 }
 
-/// In these languages each token is a word, as in OpenAI's own Whisper.
+/// In these languages each token is a word, as in OpenAI's Whisper.
 const WITHOUT_BLANKS: [&str; 6] = ["cantonese", "chinese", "japanese", "lao", "myanmar", "thai"];
-/// A model that repeats a syllable without end makes no word that is longer than a line.
+/// Keeps a word shorter than a line even if the model repeats a syllable endlessly.
 const WORD_BYTES_MAX: usize = 128;
 /// A hundredth of a second, the unit of all times here.
 const FRAME_SAMPLES: usize = media::RATE as usize / 100;
 /// Half a second. Shorter gaps occur within fluent speech.
 const PAUSE_MIN: u32 = 50;
-/// A word's length and its two times in a line: three hours have seven digits.
+/// The space for a word's length and two timestamps. Three hours need seven digits.
 const TIMES_BYTES: usize = 20;
 
 #[cfg(test)]
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_join_into_words_and_never_cut_a_character() {
+    fn joins_tokens_into_words_without_splitting_characters() {
         let english = segment(&[b" Good", b" mor", b"ning", b"."], "english");
         assert_eq!(words(&english), [(" Good", 0, 10), (" morning.", 10, 30)]);
         let (first, second) = "語".as_bytes().split_at(1);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn words_stay_in_order_within_their_segment() {
+    fn clamps_words_to_their_segment() {
         let mut segment = segment(&[b" a", b" b", b" c"], "english");
         (segment.start, segment.end) = (105, 115);
         place_words(&mut segment, 100);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn no_word_lies_in_a_pause() {
+    fn moves_words_out_of_pauses() {
         let mut segment = segment(&[b" one", b" two", b" six"], "english");
         segment.end = 300;
         let fluent = segment.words.clone();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_segment_is_split_between_words_and_loses_none() {
+    fn splits_long_segment_without_losing_words() {
         for token in [&b" word"[..], b"la"] {
             let whole = segment(&[token; 448], "english");
             let parts = split_at_words(&whole, 900);

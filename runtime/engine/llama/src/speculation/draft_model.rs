@@ -1,4 +1,4 @@
-//! A small model that guesses for a large one. It reads each text itself, and only when asked to.
+//! A small model that drafts for a large one. It prefills each text separately, on demand.
 
 use super::{DRAFT_BATCH, Drafter};
 use crate::context::Context;
@@ -13,22 +13,22 @@ use models::config::rooms::GUESSED_ANSWERS;
 pub(super) struct DraftModel {
     context: Context,
     sequences: [Sequence; GUESSED_ANSWERS as usize],
-    /// The number of its tokens.
+    /// The vocabulary size.
     tokens: i32,
     is_recurrent: bool,
-    /// While a recurrent one guesses: the length of its text, and its state behind that. Its
-    /// snapshots cannot undo guesses that were read one by one.
+    /// A recurrent model's length and state from before drafting. Its snapshots cannot undo tokens
+    /// evaluated one at a time.
     checkpoint: Option<(usize, Vec<u8>)>,
 }
 
 #[derive(Debug, Default)]
 struct Sequence {
-    /// The `order` of its job. After that has ended, it waits for the conversation to go on.
+    /// The owning job's `order`. Once that job ends, the sequence is kept for the next turn.
     owner: Option<u64>,
     tenant: Digest,
-    /// What it has read.
+    /// The tokens in its cache.
     tokens: Vec<i32>,
-    /// Whether its job's text has found no room.
+    /// Whether the job's text did not fit in the cache.
     is_given_up: bool,
 }
 
@@ -51,7 +51,7 @@ impl DraftModel {
         Ok(draft)
     }
 
-    /// A job's text without its pictures, and without what only the large model knows.
+    /// A job's tokens, without images or ids outside the draft vocabulary.
     fn text(&self, job: &Running) -> Vec<i32> {
         let known = job.tokens.iter().filter(|it| (0..self.tokens).contains(it));
         known.copied().collect()
@@ -61,8 +61,8 @@ impl DraftModel {
         (self.sequences.iter()).position(|it| it.owner == Some(job.order))
     }
 
-    /// The job's sequence, or the free one that has most of its text. Also returns how many tokens
-    /// of the text can stay in it. The last one is always read again, for its logits.
+    /// Finds the job's sequence, or the free one with the longest matching prefix, and the number
+    /// of reusable tokens. The last token is always evaluated again for its logits.
     fn find(&self, job: &Running, text: &[i32]) -> Option<(usize, usize)> {
         let usable = |at: usize| {
             let own = &self.sequences[at];
@@ -78,12 +78,12 @@ impl DraftModel {
         free.map(usable).max_by_key(|(_, same)| *same)
     }
 
-    /// Gives the job its sequence, and returns that with the tokens that it lacks.
+    /// Assigns the job a sequence, and returns it with the tokens still to evaluate.
     fn claim(&mut self, job: &Running) -> Option<(usize, Vec<i32>)> {
         let mut text = self.text(job);
         let (at, same) = self.find(job, &text)?;
         (self.sequences[at].owner, self.sequences[at].tenant) = (Some(job.order), job.tenant);
-        // Each computation looks at all cells in use.
+        // Clear idle sequences, since every batch scans all used cells.
         for other in 0..self.sequences.len() {
             if self.sequences[other].owner.is_none() {
                 self.cut(other, 0);
@@ -106,7 +106,7 @@ impl DraftModel {
         }
     }
 
-    /// Reads tokens into a sequence. Returns the row of the last one's logits.
+    /// Evaluates tokens in a sequence. Returns the row of the last token's logits.
     fn read(&mut self, at: usize, tokens: &[i32]) -> Option<usize> {
         let last = tokens.len().checked_sub(1)?;
         let first = self.sequences[at].tokens.len();

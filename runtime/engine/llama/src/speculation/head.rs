@@ -1,9 +1,9 @@
-//! Layers for multi-token prediction (MTP). From the model's hidden state at one token, and the
-//! next token, they guess the token after that, and a hidden state to go on from.
+//! Multi-token prediction (MTP) layers. Given the model's hidden state at one token and the next
+//! token, they predict the token after that and a new hidden state.
 //!
-//! llama.cpp's own driver (`common/speculative.h`) computes them for every token that the model
-//! reads, and always guesses a fixed number. Here the hidden states wait until a guess is wanted,
-//! so a head that loses costs nothing.
+//! llama.cpp's driver (`common/speculative.h`) runs them on every token and always drafts a fixed
+//! number. Here hidden states are queued until a draft is needed, so an unprofitable head costs
+//! nothing.
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
 use super::{DRAFT_BATCH, Drafter};
@@ -17,8 +17,8 @@ use models::config::rooms::GUESSED_ANSWERS;
 use std::collections::{BTreeMap, VecDeque};
 use std::ptr::{self, NonNull};
 
-/// The hidden states that wait for one job: 20 MiB with a wide model. They sum up what came before
-/// them, so the head does without the earlier ones.
+/// The most hidden states queued per job: 20 MiB for a wide model. Each summarises the text before
+/// it, so older ones can be dropped.
 const BACKLOG_MAX: usize = 1_024;
 
 unsafe extern "C" {
@@ -33,20 +33,20 @@ pub(super) struct Head {
     /// The head's context and the model's, which live as long as the process.
     own: Pointer,
     model: Pointer,
-    /// The numbers in a hidden state.
+    /// The hidden state dimension.
     width: usize,
-    /// Whether it reads the model's cache. Then it has nothing to catch up on.
+    /// Whether the head shares the model's KV cache, and so never needs to catch up.
     shares_cache: bool,
-    /// By the slots of the jobs, which are the head's sequences too.
+    /// Keyed by job slot, which is also the head's sequence id.
     backlogs: BTreeMap<usize, Backlog>,
-    /// The hidden state behind the last guess.
+    /// The hidden state after the last draft token.
     hidden: Vec<f32>,
 }
 
-/// The model's hidden states that the head has not read.
+/// The model's hidden states that the head has yet to process.
 #[derive(Debug, Default)]
 struct Backlog {
-    /// The index of the token of the first one.
+    /// The token index of the first state.
     first: usize,
     states: VecDeque<Vec<f32>>,
 }
@@ -75,7 +75,7 @@ impl Head {
             backlogs: BTreeMap::new(),
             hidden: Vec::new(),
         };
-        // SAFETY: both contexts are alive, and this thread alone uses them.
+        // SAFETY: both contexts are alive, and only this thread uses them.
         unsafe {
             mesh_keep_hidden(head.own.as_ptr());
             mesh_keep_hidden(head.model.as_ptr());
@@ -97,8 +97,8 @@ impl Head {
         }
     }
 
-    /// Reads tokens from a position on, each with the hidden state of the one before it. Returns
-    /// the row of the last one's logits.
+    /// Evaluates tokens from `position`, each with the previous token's hidden state. Returns the
+    /// row of the last token's logits.
     fn read(
         &mut self,
         slot: usize,
@@ -126,7 +126,7 @@ impl Head {
         };
         // SAFETY: each array has an entry for each token and outlives the call, which only reads.
         if unsafe { sys::llama_decode(self.own.as_ptr(), batch) } != 0 {
-            // Its cells are full, most likely. It goes on from the next hidden states.
+            // The cache is most likely full. Clear it and continue from the next hidden states.
             Vec::from_iter(self.backlogs.keys().copied())
                 .into_iter()
                 .for_each(|it| self.forget_from(it, 0));
@@ -137,12 +137,12 @@ impl Head {
 
     fn forget_from(&mut self, slot: usize, position: usize) {
         if !self.shares_cache {
-            // It has no recurrent layers, so any part can be removed.
+            // The head has no recurrent layers, so truncation always succeeds.
             self.context.truncate(slot, position);
         }
     }
 
-    /// Reads the oldest states of a job's backlog.
+    /// Evaluates the oldest states in a job's backlog.
     fn read_backlog(&mut self, job: &Running, count: usize) -> Option<usize> {
         let slot = job.slot?;
         let backlog = self.backlogs.get_mut(&slot)?;
@@ -210,7 +210,7 @@ impl Drafter for Head {
         let dropped = backlog.states.len().saturating_sub(most);
         backlog.states.drain(..dropped);
         backlog.first += dropped;
-        // llama.cpp takes no gap in a sequence.
+        // llama.cpp does not allow gaps in a sequence.
         if has_gap || dropped > 0 {
             self.forget_from(slot, 0);
         }

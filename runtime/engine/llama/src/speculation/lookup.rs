@@ -1,16 +1,16 @@
-//! Guesses that an answer goes on as the same tokens did before, in its prompt or in itself. Pure.
+//! N-gram lookup: drafts whatever followed the same tokens earlier in the prompt or answer. Pure.
 
 use super::policy::{Guess, Source};
 
-/// One token that occurs again says next to nothing about the next one.
+/// A single-token match is too weak a predictor.
 const MATCH_MIN: usize = 2;
-/// A longer match is no surer.
+/// Longer matches are no more reliable.
 const MATCH_MAX: usize = 24;
-/// Some dozen pages: a longer search would slow down each token.
+/// A few dozen pages. A longer search would slow down every token.
 const LOOK_BACK: usize = 16_384;
 
-/// Up to `most` tokens that followed the longest earlier occurrence of the last tokens. Of equally
-/// long ones it takes the latest.
+/// Up to `most` tokens that followed the longest earlier match of the last tokens. Ties go to the
+/// latest match.
 pub(super) fn guess(tokens: &[i32], most: usize) -> Vec<Guess> {
     let recent = &tokens[tokens.len().saturating_sub(LOOK_BACK)..];
     let mut best = (0, 0);
@@ -28,7 +28,7 @@ pub(super) fn guess(tokens: &[i32], most: usize) -> Vec<Guess> {
     if length < MATCH_MIN {
         return Vec::new();
     }
-    // A text that has reached its own beginning again repeats. Nobody writes a picture.
+    // Wrap around at the end, since the text is then periodic. Never draft image tokens.
     let following = recent[end..].iter().cycle().take_while(|it| **it >= 0);
     let guess = |(token, matched): (&i32, usize)| Guess {
         token: *token,
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stood_behind_the_longest_match_is_guessed() {
+    fn drafts_continuation_of_longest_match() {
         assert_eq!(tokens(&[1, 2, 3, 4, 5, 9, 1, 2, 3], 2), [4, 5]);
         assert_eq!(tokens(&[1, 2, 4, 1, 2, 5, 8, 1, 2], 1), [5], "the latest");
         assert_eq!(tokens(&[8, 1, 2, 4, 1, 2, 5, 8, 1, 2], 1), [4]);

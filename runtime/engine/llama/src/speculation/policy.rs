@@ -1,10 +1,9 @@
-//! Decides what is guessed, by what it has measured on this model and this machine. Pure.
+//! Decides how much to draft, from measurements of this model on this machine. Pure.
 //!
-//! It learns how much longer a computation takes with each number of guesses, which is far from a
-//! straight line: a processor computes four rows sooner than three. And for each kind of text, it
-//! learns how often a guess is right, by the length of its match or by the confidence of its
-//! drafter. A computation then reads the guesses that promise the most tokens in a second, which
-//! may be none.
+//! It learns the cost of a batch for each number of draft tokens, which is far from linear: a CPU
+//! computes four rows faster than three. For each kind of text it also learns the acceptance rate,
+//! by match length or drafter confidence. Each batch then verifies the drafts that maximise
+//! expected tokens per second, possibly none.
 
 #[cfg(test)]
 mod tests;
@@ -13,29 +12,31 @@ use messages::Sampling;
 use models::config::rooms::GUESSED_ANSWERS;
 use std::time::Duration;
 
-/// Guesses in one computation. More rows are read as slowly as a prompt, and few get that far.
+/// The most draft tokens per batch. Larger batches run at prefill speed, and drafts this long are
+/// rarely accepted.
 pub(super) const GUESSES_MAX: usize = 15;
-/// What a drafter guesses if it is forced to, as in llama.cpp's server.
+/// The draft length when speculation is forced, as in llama.cpp's server.
 const FORCED: usize = 3;
-/// A gain below this is within the error of the measurements.
+/// A smaller speedup is within measurement error.
 const GAIN_MIN: f64 = 1.03;
-/// One computation in so many reads no guesses: it is what the others are compared with.
+/// One batch in this many runs without drafts, as a baseline.
 const PLAIN_EVERY: u32 = 48;
-/// After so many computations, all costs are measured again: a context has grown, or a game ended.
+/// Costs are measured again after this many batches, since the context or system load may have
+/// changed.
 const FORGET_EVERY: u32 = 4_096;
-/// The part of the time that goes into trying a drafter that has lost: the text may have changed.
+/// The fraction of time spent retrying an unprofitable drafter, in case the text has changed.
 const TRYING: f64 = 0.01;
-/// The most seconds that are saved up for it.
+/// The most seconds of trial time that can accumulate.
 const CREDIT_MAX: f64 = 2.0;
-/// The tokens that an answer is expected to have left, when a drafter has to catch up for it.
+/// The assumed remaining length of an answer, when deciding whether a drafter should catch up.
 const LEFT_USUAL: usize = 256;
 
-/// Where a guess comes from, and what speaks for it.
+/// A draft token's source and confidence.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Source {
-    /// So many tokens before it occur earlier in the text.
+    /// An n-gram match of this length.
     Lookup(usize),
-    /// A drafter gives it this probability.
+    /// A drafter's prediction, with this probability.
     Drafter(f32),
 }
 
@@ -45,11 +46,11 @@ pub(super) struct Guess {
     pub(super) source: Source,
 }
 
-/// What an answer is like lately. Code is easier to guess than prose, and so is a greedy answer.
+/// Classifies an answer's recent text. Code and greedy output are easier to predict.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct TextKind {
     is_sampled: bool,
-    /// The part of its last tokens that look like code.
+    /// The fraction of recent tokens that look like code.
     code: f32,
 }
 
@@ -61,7 +62,7 @@ impl TextKind {
         }
     }
 
-    /// Adds the text of a token.
+    /// Updates the classification with a token's text.
     pub(crate) fn add(&mut self, text: &[u8]) {
         let is_code = text.iter().any(|it| b"{}[]()<>=;_".contains(it)) || text.ends_with(b"  ");
         self.code += (f32::from(u8::from(is_code)) - self.code) / 16.0;
@@ -72,26 +73,26 @@ impl TextKind {
     }
 }
 
-/// One answer's part of a computation.
+/// One answer's share of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
     pub(super) kind: TextKind,
-    /// The number of answers in the computation. Each is taken to guess as much as this one.
+    /// The number of answers in the batch. All are assumed to draft as much as this one.
     pub(super) answers: usize,
-    /// The most guesses for it.
+    /// The most draft tokens for this answer.
     pub(super) most: usize,
 }
 
-/// Whether a drafter guesses.
+/// Whether to run the drafter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Drafting {
     No,
-    /// One token, to see whether it still loses.
+    /// Draft one token, to check whether the drafter is still unprofitable.
     Trial,
     Yes,
 }
 
-/// A running mean that one slow sample does not spoil.
+/// A moving average that resists slow outliers.
 #[derive(Clone, Copy, Debug, Default)]
 struct Estimate {
     value: f64,
@@ -113,7 +114,7 @@ impl Estimate {
     }
 }
 
-/// How often the last few dozen guesses were right.
+/// The acceptance rate over the last few dozen draft tokens.
 #[derive(Clone, Copy, Debug)]
 struct Odds {
     right: f64,
@@ -133,18 +134,18 @@ impl Odds {
         self.tried = self.tried * KEPT + 1.0;
     }
 
-    /// Never certain: a long run of right guesses ends some time.
+    /// Capped below 1, since every run of accepted tokens ends eventually.
     fn chance(self) -> f64 {
         (self.right / self.tried).min(0.98)
     }
 }
 
-/// The odds in one kind of text.
+/// The acceptance rates for one kind of text.
 #[derive(Clone, Copy, Debug)]
 struct Record {
     by_match: [Odds; 6],
     by_confidence: [Odds; 6],
-    /// Those of a drafter's guess that is not made yet.
+    /// The drafter's overall rate, for tokens not yet drafted.
     drafter: Odds,
 }
 
@@ -170,20 +171,20 @@ impl Record {
     }
 }
 
-/// The costs of computations for one number of answers.
+/// The batch costs for a given number of answers.
 #[derive(Clone, Copy, Debug, Default)]
 struct Costs {
-    /// Seconds without guesses.
+    /// Seconds per batch without drafts.
     plain: Estimate,
-    /// The time with each number of guesses, divided by that.
+    /// The time for each number of draft tokens, relative to `plain`.
     ratios: [Estimate; GUESSES_MAX + 1],
     since_plain: u32,
     since_forgotten: u32,
 }
 
 impl Costs {
-    /// What is not measured is taken to be cheap, so that it gets measured: but no row to take less
-    /// than half of the cheapest one so far.
+    /// Unmeasured sizes are assumed cheap so that they get tried, but at no less than half the
+    /// lowest measured cost per row.
     fn ratio(&self, guesses: usize) -> f64 {
         if let Some(ratio) = self.ratios.get(guesses).and_then(|it| it.known()) {
             return ratio.max(1.0);
@@ -205,13 +206,13 @@ impl Costs {
 
 #[derive(Debug)]
 pub(super) struct Policy {
-    /// Whether it guesses whatever that costs. Then no decision depends on a time.
+    /// Whether to draft regardless of cost, which makes decisions independent of timing.
     is_forced: bool,
     costs: [Costs; GUESSED_ANSWERS as usize],
     records: [Record; 4],
-    /// The drafter's seconds for a guess, and for a token that it catches up on.
+    /// The drafter's seconds per draft token and per catch-up token.
     drafting: (Estimate, Estimate),
-    /// Seconds that trials may take.
+    /// The seconds available for trials.
     credit: f64,
 }
 
@@ -226,12 +227,12 @@ impl Policy {
         }
     }
 
-    /// Another context has another speed.
+    /// Resets the baseline, since speed depends on the context.
     pub(super) fn on_new_answer(&mut self) {
         (self.costs.iter_mut()).for_each(|costs| costs.plain = Estimate::default());
     }
 
-    /// A computation for so many answers, with so many guesses in all, has taken so long.
+    /// Records the duration of a batch with `answers` answers and `guesses` draft tokens in total.
     pub(super) fn on_step(&mut self, answers: usize, guesses: usize, took: Duration) {
         let (costs, took) = (&mut self.costs[answers - 1], took.as_secs_f64());
         if self.is_forced {
@@ -253,8 +254,8 @@ impl Policy {
         }
     }
 
-    /// Compares guesses with the tokens that were drawn in their place, whether they were read or
-    /// not: so a source that is not used is measured too, at no cost.
+    /// Scores drafts against the sampled tokens, even if they were never sent, so that unused
+    /// sources are measured for free.
     pub(super) fn on_drawn(&mut self, kind: TextKind, guesses: &[Guess], drawn: &[i32]) {
         let record = &mut self.records[kind.index()];
         for (guess, drawn) in guesses.iter().zip(drawn) {
@@ -285,8 +286,8 @@ impl Policy {
         }
     }
 
-    /// Whether the drafter is to guess, if these guesses were `found` in the text. It has yet to
-    /// read `lag` tokens, and the answer has room for `left` more.
+    /// Decides whether to run the drafter, given the lookup matches in `found`. It is `lag` tokens
+    /// behind, and the answer has room for `left` more.
     pub(super) fn drafting(
         &self,
         step: Step,
@@ -308,7 +309,7 @@ impl Policy {
         let by_lookup = self.best(step, found, false).1;
         let by_drafter = self.best(step, &[], true).1;
         let saved = (1.0 / by_lookup - 1.0 / by_drafter) * plain * left.min(LEFT_USUAL) as f64;
-        // One guess says little, so a trial begins with the credit for several.
+        // One sample is not enough, so a trial needs credit for several.
         let trial = catching_up + guess * if lag > 1 { 8.0 } else { 1.0 };
         if by_drafter > by_lookup * GAIN_MIN && saved > catching_up {
             Drafting::Yes
@@ -319,7 +320,7 @@ impl Policy {
         }
     }
 
-    /// Whether the drafter is to guess one more token behind these.
+    /// Whether to draft another token after these.
     pub(super) fn drafts_on(&self, drafting: Drafting, step: Step, guesses: &[Guess]) -> bool {
         match drafting {
             Drafting::No => false,
@@ -329,13 +330,13 @@ impl Policy {
         }
     }
 
-    /// Whether a drafter's guesses promise more than those found in the text.
+    /// Whether the drafter's tokens are expected to beat the lookup matches.
     pub(super) fn prefers(&self, step: Step, drafted: &[Guess], found: &[Guess]) -> bool {
         let [by_drafter, by_lookup] = [drafted, found].map(|it| self.best(step, it, false).1);
         !drafted.is_empty() && (self.is_forced || by_drafter >= by_lookup)
     }
 
-    /// How many of each answer's guesses the next computation reads.
+    /// How many draft tokens to verify for each answer in the next batch.
     pub(super) fn to_send(&self, proposals: &[(TextKind, &[Guess])]) -> Vec<usize> {
         if self.is_forced {
             return proposals.iter().map(|(_, it)| it.len()).collect();
@@ -364,7 +365,7 @@ impl Policy {
         counts
     }
 
-    /// The chance of each guess that it and all before it are right.
+    /// For each draft token, the probability that it and all earlier ones are accepted.
     fn reached(&self, kind: TextKind, guesses: &[Guess]) -> impl Iterator<Item = f64> {
         let mut record = self.records[kind.index()];
         guesses.iter().scan(1.0, move |chance, guess| {
@@ -373,8 +374,8 @@ impl Policy {
         })
     }
 
-    /// The best number of guesses, and the speed with them, where 1 is that without any. If the
-    /// drafter `goes_on`, it may add to these guesses, and each one costs its time.
+    /// The best draft length and its speedup. With `goes_on`, the drafter may extend `guesses`, and
+    /// the drafting time is included.
     fn best(&self, step: Step, guesses: &[Guess], goes_on: bool) -> (usize, f64) {
         let costs = &self.costs[step.answers - 1];
         let (most, each) = match goes_on {
@@ -396,7 +397,7 @@ impl Policy {
         best
     }
 
-    /// The time of one guess of the drafter, divided by that of a computation without guesses.
+    /// The time to draft one token, relative to a batch without drafts.
     fn guess_cost(&self, step: Step) -> f64 {
         let both = self.drafting.0.known();
         let both = both.zip(self.costs[step.answers - 1].plain.known());

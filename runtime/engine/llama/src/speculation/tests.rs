@@ -1,5 +1,5 @@
-//! Speculative decoding with llama.cpp and made-up weights. It is forced, so no test depends on a
-//! time.
+//! Tests speculative decoding on llama.cpp with synthetic weights. It is forced on, so timing does
+//! not matter.
 
 mod networks;
 
@@ -24,7 +24,7 @@ fn write(home: &Home, name: &str, forge: &Forge) -> PathBuf {
     path
 }
 
-/// A model that guesses whatever it costs, with a draft file or else with its own head.
+/// A model with forced speculation, using a draft file or else its own head.
 fn guessing(home: &Home, forge: &Forge, draft: Option<(DraftKind, Option<&Forge>)>) -> ModelSetup {
     let mut setup = model(&write(home, "model", forge));
     (setup.speculation, setup.snapshots) = (Speculation::Always, SNAPSHOTS);
@@ -36,12 +36,12 @@ fn guessing(home: &Home, forge: &Forge, draft: Option<(DraftKind, Option<&Forge>
     setup
 }
 
-/// The answers to prompts that are asked at once.
+/// Answers these prompts concurrently.
 fn answers(model: &mut Model, prompts: &[&str], temperature_e6: u32) -> Vec<Vec<i32>> {
     answers_among(model, prompts, temperature_e6, 0)
 }
 
-/// The same with a strong bias for so many letters.
+/// Like `answers`, but strongly biased towards the first `letters` letters.
 fn answers_among(
     model: &mut Model,
     prompts: &[&str],
@@ -69,7 +69,7 @@ fn answers_among(
     let mut jobs: Vec<Running> = (1..).zip(prompts).map(running).collect();
     let mut random = Random(9);
     while jobs.iter().any(|job| job.over.is_none()) {
-        // Clients read at their own pace, so that answers pause and go on in every order.
+        // Clients read at their own pace, so answers pause and resume in every order.
         let reading = jobs.iter_mut().filter(|_| random.below(3) == 0);
         reading.for_each(|job| job.drawn.clear());
         model.compute(&mut Vec::from_iter(&mut jobs), 1, false);
@@ -87,8 +87,8 @@ fn answers_among(
     jobs.iter().map(answer).collect()
 }
 
-/// Checks that a model answers as it does without guesses: greedy and sampled, alone and beside
-/// others, and when a conversation goes on. Returns the part of its guesses that was right.
+/// Checks that speculation does not change answers: greedy or sampled, alone or batched, and across
+/// turns. Returns the acceptance rate.
 fn right_part(setup: &ModelSetup) -> f64 {
     let mut plain = setup.clone();
     plain.rooms.all[0].speculates = false;
@@ -107,7 +107,7 @@ fn right_part(setup: &ModelSetup) -> f64 {
     right as f64 / all as f64
 }
 
-/// Models of each kind of memory: plain, with a sliding window, and hybrids.
+/// One model per cache type: full attention, sliding window and hybrids.
 fn kinds() -> [(&'static str, Forge); 5] {
     [
         ("llama", Forge::tiny(3)),
@@ -119,7 +119,7 @@ fn kinds() -> [(&'static str, Forge); 5] {
 }
 
 #[test]
-fn a_draft_that_is_the_model_itself_is_right_even_where_tokens_are_sampled() {
+fn accepts_drafts_of_identical_model_even_when_sampling() {
     let home = Home::new("draft-same");
     for (name, forge) in kinds() {
         let right = right_part(&guessing(
@@ -132,7 +132,7 @@ fn a_draft_that_is_the_model_itself_is_right_even_where_tokens_are_sampled() {
 }
 
 #[test]
-fn wrong_guesses_are_taken_back_from_every_kind_of_memory() {
+fn rolls_back_rejected_drafts_in_every_cache_type() {
     let home = Home::new("draft-wrong");
     for (name, forge) in kinds() {
         let mut worse = forge.clone();
@@ -148,13 +148,13 @@ fn wrong_guesses_are_taken_back_from_every_kind_of_memory() {
 }
 
 #[test]
-fn a_hybrid_with_many_answers_rolls_each_back_to_its_own_state() {
+fn hybrid_rolls_back_concurrent_answers_independently() {
     let home = Home::new("lookup-many");
     let setup = guessing(&home, &qwen35(false, false), None);
     let mut plain = setup.clone();
     plain.rooms.all[0].speculates = false;
     let (mut plain, mut guessing) = (load(&plain, 512), load(&setup, 512));
-    // Answers of four letters repeat pairs all the time, and go on differently.
+    // With only four letters, pairs repeat often but continue differently.
     for round in 0..6_u8 {
         let texts = [0, 1, 2, 3].map(|job| format!("{}{}", "ab ".repeat(job), round));
         let prompts = texts.each_ref().map(|it| &**it);
@@ -166,7 +166,7 @@ fn a_hybrid_with_many_answers_rolls_each_back_to_its_own_state() {
 }
 
 #[test]
-fn a_head_takes_as_many_requests_as_its_model() {
+fn mtp_head_supports_as_many_slots_as_model() {
     let home = Home::new("head-slots");
     let mut setup = guessing(&home, &in_a_circle(), Some((DraftKind::Head, None)));
     setup.run.slots = 100;
@@ -174,13 +174,13 @@ fn a_head_takes_as_many_requests_as_its_model() {
 }
 
 #[test]
-fn a_hybrid_guesses_from_its_own_text() {
+fn hybrid_drafts_by_lookup() {
     let home = Home::new("lookup-hybrid");
     assert!(right_part(&guessing(&home, &in_a_circle(), None)) > 0.9);
 }
 
 #[test]
-fn a_head_gets_the_hidden_state_before_each_token_in_the_model_or_in_a_file_beside_it() {
+fn embedded_and_separate_heads_get_previous_hidden_state() {
     let (home, whole) = (Home::new("head-circle"), in_a_circle());
     assert!(right_part(&guessing(&home, &whole, Some((DraftKind::Head, None)))) > 0.95);
     let mut head = whole.clone();
@@ -208,7 +208,7 @@ fn a_head_gets_the_hidden_state_before_each_token_in_the_model_or_in_a_file_besi
 }
 
 #[test]
-fn heads_that_guess_nonsense_change_no_answer() {
+fn random_heads_do_not_change_answers() {
     let home = Home::new("head-random");
     for has_experts in [false, true] {
         let setup = guessing(
@@ -223,7 +223,7 @@ fn heads_that_guess_nonsense_change_no_answer() {
 }
 
 #[test]
-fn a_model_is_served_without_a_draft_that_does_not_suit_it() {
+fn ignores_incompatible_drafter() {
     let home = Home::new("draft-foreign");
     let mut foreign = Forge::tiny(3);
     for (key, value) in &mut foreign.pairs {
@@ -248,7 +248,7 @@ fn a_model_is_served_without_a_draft_that_does_not_suit_it() {
 }
 
 #[test]
-fn a_quantised_cache_answers_with_guesses_and_keeps_smaller_states() {
+fn quantised_cache_speculates_and_saves_smaller_states() {
     let home = Home::new("cache-types");
     let mut setup = guessing(&home, &in_a_circle(), Some((DraftKind::Head, None)));
     let sizes = [CacheType::F16, CacheType::Q8_0, CacheType::Q4_0].map(|kind| {

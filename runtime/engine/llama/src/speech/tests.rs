@@ -2,7 +2,7 @@ use super::*;
 use crate::serve::tests::job;
 use messages::{Attachment, List, Media, ModelId};
 
-/// A job with a recording whose every sample is its second and 1, in hundredths of the loudest.
+/// A job whose recording encodes the time: each sample in second n has the value (n + 1) / 100.
 fn recorded(seconds: u32, resume: &[TokenId]) -> Job {
     let samples = (0..seconds * RATE).map(|at| (at / RATE + 1) as f32 / 100.0);
     with_samples(samples.collect(), resume)
@@ -21,7 +21,7 @@ fn with_samples(samples: Vec<f32>, resume: &[TokenId]) -> Job {
     job
 }
 
-/// Hears a word of twelve seconds, which names the second where it begins, as often as it fits.
+/// A fake model that emits twelve-second words, each naming its start time in seconds.
 fn hear(samples: &[f32], _: &Manner) -> Result<Window, String> {
     let length = (samples.len() / SAMPLES) as u32;
     let has_more = length > WINDOW;
@@ -58,7 +58,7 @@ fn text(lines: &[(TokenId, Segment)]) -> String {
 }
 
 #[test]
-fn another_provider_goes_on_after_any_line_without_a_word_twice_or_missing() {
+fn resumes_after_any_line_without_gaps_or_duplicates() {
     let whole = all_of(&recorded(80, &[]));
     assert_eq!(text(&whole), " 0 12 24 36 48 60 72");
     let last = &whole.last().unwrap().1;
@@ -73,14 +73,14 @@ fn another_provider_goes_on_after_any_line_without_a_word_twice_or_missing() {
 }
 
 #[test]
-fn silence_has_no_words_and_shows_its_progress() {
+fn silence_reports_progress_without_words() {
     let lines = all_of(&with_samples(vec![0.0; 70 * RATE as usize], &[]));
     let ends: Vec<u32> = lines.iter().map(|(_, line)| line.end).collect();
     assert_eq!((text(&lines), ends), (String::new(), vec![3_000, 6_000]));
 }
 
 #[test]
-fn a_long_segment_comes_in_lines_that_fit_a_token() {
+fn splits_long_segment_into_token_sized_lines() {
     let whole = Segment {
         end: 3_000,
         text: "語".repeat(700),
@@ -94,7 +94,7 @@ fn a_long_segment_comes_in_lines_that_fit_a_token() {
 }
 
 #[test]
-fn what_a_model_cannot_hear_is_refused_with_the_reason() {
+fn rejects_unsupported_input_with_reason() {
     let why = |job: &Job, is_english| Transcript::new(job, is_english).unwrap_err();
     let mut job = recorded(1, &[]);
     job.options.media.language = messages::Label::truncated("xx");
@@ -108,7 +108,7 @@ fn what_a_model_cannot_hear_is_refused_with_the_reason() {
 }
 
 #[test]
-fn an_id_holds_its_end_its_language_and_any_speaker() {
+fn id_round_trips_end_language_and_speaker() {
     let language = Language::named("cantonese");
     for speaker in (0..voices::SPEAKERS_MAX as u8).map(Some).chain([None]) {
         let id = id_of(LENGTH_MAX + WINDOW, language, speaker);

@@ -1,5 +1,5 @@
-//! A picture in a split model. The owner's projector turns it into rows, and each stage reads these
-//! as embeddings, with the positions and the attention that `mtmd` would give them.
+//! Images in a split model. The owner's projector encodes an image, and each stage evaluates the
+//! rows as embeddings, with the positions and attention that `mtmd` would use.
 
 use crate::context::{inner, outcome};
 use crate::llama::{Fault, Llama, Place, narrow};
@@ -12,19 +12,19 @@ use messages::splitter::Pass;
 use messages::wire::stage::Picture;
 use std::ptr;
 
-/// Where the rows of a picture go.
+/// The destination of an image's rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target {
     pub(crate) slot: u16,
     pub(crate) position: u32,
-    /// Bytes of a row.
+    /// Bytes per row.
     pub(crate) row_bytes: usize,
-    /// Rows of a batch.
+    /// Rows per batch.
     pub(crate) batch: usize,
 }
 
-/// Has all stages read a picture, with the tokens around it, into a sequence that ends before this
-/// position.
+/// Evaluates an image and its surrounding tokens in all stages, at `position`, the end of the
+/// sequence.
 pub(crate) fn look(
     llama: &mut Llama,
     (chunks, projector): (&MtmdInputChunks, &mut MtmdContext),
@@ -57,7 +57,7 @@ pub(crate) fn look(
     Ok(())
 }
 
-/// Has the helpers, if there are any, and then this stage read the batches of a picture.
+/// Evaluates an image's batches on any helpers, then in this stage.
 pub(crate) fn read(llama: &mut Llama, slot: u16, batches: &[Pass]) -> Result<(), Fault> {
     let rows = match &mut llama.partner {
         Some(partner) => partner.read_picture(slot, batches.to_vec())?,
@@ -67,7 +67,7 @@ pub(crate) fn read(llama: &mut Llama, slot: u16, batches: &[Pass]) -> Result<(),
     (pictures.zip(rows)).try_for_each(|(picture, rows)| decode(llama, picture, &rows, false))
 }
 
-/// Has the projector compute a chunk that is a picture. Returns its batches.
+/// Encodes an image chunk with the projector and returns its batches.
 fn encode(
     projector: &mut MtmdContext,
     (chunks, index): (&MtmdInputChunks, usize),
@@ -79,8 +79,8 @@ fn encode(
         .map_err(|it| it.to_string())?;
     let (count, is_mrope) = (chunk.n_tokens(), projector.decode_use_mrope());
     let end = target.position + chunk.n_positions().unsigned_abs();
-    // SAFETY: each wrapper has its pointer as its only field. The projector holds a row of the
-    // model's width for each token until it computes again.
+    // SAFETY: each wrapper's only field is its pointer. The projector's output has one row of the
+    // model's width per token, and stays valid until the next encode.
     let (rows, places, is_causal) = unsafe {
         let context = *ptr::from_mut(projector).cast::<*mut sys::mtmd_context>();
         let chunks = inner(chunks);
@@ -107,7 +107,7 @@ fn encode(
     Ok(batches(rows, &places, (end, is_causal), target))
 }
 
-/// Cuts the rows of a picture that ends before this position into batches.
+/// Splits an image's rows into batches. `end` is the position after the image.
 pub(crate) fn batches(
     rows: &[u8],
     places: &[[u32; 4]],
@@ -136,7 +136,7 @@ pub(crate) fn batches(
     batches.collect()
 }
 
-/// Reads a batch of a picture. With `wants_rows`, the last layer computes each of them.
+/// Evaluates one batch of an image. With `wants_rows`, the last layer outputs every row.
 pub(crate) fn decode(
     llama: &mut Llama,
     picture: &Picture,
@@ -166,8 +166,8 @@ pub(crate) fn decode(
         logits: wanted.as_mut_ptr(),
     };
     let raw = context.pointer();
-    // SAFETY: each array has an entry for each row, and outlives the call. llama.cpp checks the
-    // sequence and the positions.
+    // SAFETY: each array has one entry per row and outlives the call. llama.cpp validates the
+    // sequence and positions.
     let code = unsafe {
         sys::llama_set_causal_attn(raw.as_ptr(), picture.is_causal);
         let code = sys::llama_decode(raw.as_ptr(), batch);

@@ -1,11 +1,11 @@
-//! A view as a stream of the C library.
+//! Exposes a view as a C `FILE` stream.
 
 use models::gguf::Reader;
 use std::ffi::{c_char, c_int, c_void};
 use std::io::{Read, Seek, SeekFrom};
 use std::ptr;
 
-/// Calls `read` with a `FILE` that has the reader's bytes.
+/// Calls `read` with a `FILE` backed by `reader`.
 pub(super) fn with<T>(
     mut reader: Reader,
     read: impl FnOnce(*mut c_void) -> T,
@@ -26,7 +26,7 @@ pub(super) fn with<T>(
 
 /// Returns the number of bytes read, or -1.
 unsafe extern "C" fn read(reader: *mut c_void, buffer: *mut c_char, length: usize) -> isize {
-    // SAFETY: `with` has given the reader, and the C library a buffer of this length.
+    // SAFETY: `with` passed the reader, and libc passed a buffer of this length.
     let read = unsafe {
         let buffer = std::slice::from_raw_parts_mut(buffer.cast(), length);
         (*reader.cast::<Reader>()).read(buffer)
@@ -41,7 +41,7 @@ unsafe extern "C" fn seek(reader: *mut c_void, by: i64, from: c_int) -> i64 {
         libc::SEEK_CUR => SeekFrom::Current(by),
         _ => SeekFrom::End(by),
     };
-    // SAFETY: `with` has given the reader.
+    // SAFETY: `with` passed the reader.
     let position = unsafe { (*reader.cast::<Reader>()).seek(to) };
     position.map_or(-1, u64::cast_signed)
 }
@@ -60,7 +60,7 @@ unsafe fn open(reader: *mut c_void) -> *mut libc::FILE {
         fn fopencookie(cookie: *mut c_void, mode: *const c_char, by: Functions) -> *mut libc::FILE;
     }
     unsafe extern "C" fn seek_in_place(reader: *mut c_void, to: *mut i64, from: c_int) -> c_int {
-        // SAFETY: the C library gives a number of its own.
+        // SAFETY: libc passes a valid pointer to the offset.
         unsafe {
             *to = seek(reader, *to, from);
             -c_int::from(*to < 0)
@@ -72,7 +72,7 @@ unsafe fn open(reader: *mut c_void) -> *mut libc::FILE {
         seek: seek_in_place,
         close: ptr::null(),
     };
-    // SAFETY: the caller keeps the reader.
+    // SAFETY: the caller keeps the reader alive.
     unsafe { fopencookie(reader, c"rb".as_ptr(), functions) }
 }
 
@@ -88,12 +88,12 @@ unsafe fn open(reader: *mut c_void) -> *mut libc::FILE {
         ) -> *mut libc::FILE;
     }
     unsafe extern "C" fn read_few(reader: *mut c_void, buffer: *mut c_char, most: c_int) -> c_int {
-        // SAFETY: these are the C library's arguments.
+        // SAFETY: libc's arguments are forwarded unchanged.
         unsafe { read(reader, buffer, most.unsigned_abs() as usize) as c_int }
     }
-    // SAFETY: the caller keeps the reader.
+    // SAFETY: the caller keeps the reader alive.
     unsafe { funopen(reader, read_few, ptr::null(), seek, ptr::null()) }
 }
 
-/// Bytes that are read at once. The C library reads up to as many again before each tensor.
+/// The stream's buffer size. libc may read up to this much again before each tensor.
 const BUFFER_BYTES: usize = 64 << 10;

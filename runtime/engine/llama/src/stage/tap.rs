@@ -1,11 +1,10 @@
-//! The way of rows into a context, and out of it.
+//! Injects hidden states into a context and captures its output.
 //!
-//! llama.cpp calls back before and after each node of its graph. A [`Tap`] replaces the embeddings
-//! that it has looked up, and reads the result of the last layer. So all stages compute ordinary
-//! batches of tokens.
+//! llama.cpp calls back before and after each graph node. A [`Tap`] overwrites the looked-up
+//! embeddings and reads the last layer's output, so every stage runs ordinary token batches.
 //!
-//! llama.cpp computes a hybrid's batch in several graphs, with the sequences interleaved. Since no
-//! stage uses its token ids, a hybrid's say which part of the batch each token is of.
+//! llama.cpp runs a hybrid model's batch as several graphs with interleaved sequences. Stages do
+//! not use token ids, so for hybrids the ids identify each token's part of the batch.
 
 use bytes::Bytes;
 use llama_cpp_2::context::params::LlamaContextParams;
@@ -18,29 +17,29 @@ use std::sync::Mutex;
 
 #[derive(Debug)]
 pub(crate) struct Tap {
-    /// The name of the last layer's result, if that is wanted.
+    /// The name of the last layer's output node, if it should be captured.
     last: Option<String>,
-    /// Whether token ids are the indexes of parts.
+    /// Whether token ids are part indices.
     pub(crate) is_interleaved: bool,
     flow: Mutex<Flow>,
 }
 
-/// The rows of one batch.
+/// The input and output rows of one batch.
 #[derive(Debug, Default)]
 struct Flow {
     input: Bytes,
     count: usize,
-    /// The rows of each part that no graph has taken yet.
+    /// Each part's rows not yet consumed by a graph.
     parts: Vec<Range<usize>>,
-    /// The index of each row that was taken.
+    /// The indices of the consumed rows.
     order: Vec<usize>,
-    /// The results, in that order.
+    /// The output rows, in the same order.
     output: Vec<u8>,
 }
 
 impl Tap {
-    /// A tap for the context that is made with the returned parameters. It reads the result of this
-    /// layer, if any.
+    /// Creates a tap and the context parameters that install it. It captures the output of `layer`,
+    /// if given.
     pub(crate) fn install(
         params: LlamaContextParams,
         layer: Option<u32>,
@@ -51,18 +50,18 @@ impl Tap {
             is_interleaved,
             flow: Mutex::default(),
         }));
-        // SAFETY: the wrapper has this one field, and the compiler checks that it has its size.
+        // SAFETY: this is the wrapper's only field, and the compiler checks that the sizes match.
         let mut raw: sys::llama_context_params = unsafe { std::mem::transmute(params) };
         raw.cb_eval = Some(on_node);
         raw.cb_eval_user_data = ptr::from_ref(tap).cast_mut().cast();
-        // SAFETY: as above. The tap lives as long as the process, and may be used by all threads.
+        // SAFETY: as above. The tap lives as long as the process and is thread-safe.
         (tap, unsafe {
             std::mem::transmute::<sys::llama_context_params, LlamaContextParams>(raw)
         })
     }
 
-    /// Has the next batch begin with these rows. Its parts have so many tokens each. A batch
-    /// without parts brings its own rows.
+    /// Sets the next batch's input rows and the length of each part. A batch without parts supplies
+    /// its own rows.
     pub(crate) fn feed(&self, input: Bytes, lengths: impl IntoIterator<Item = usize>) {
         let mut count = 0;
         let parts = lengths.into_iter().map(|length| {
@@ -78,13 +77,13 @@ impl Tap {
         };
     }
 
-    /// Whether the batch has taken all rows. It does not if llama.cpp has cut it for lack of room.
+    /// Whether the batch consumed all rows. False if llama.cpp split it for lack of cache space.
     pub(crate) fn was_fed(&self) -> bool {
         let flow = self.flow.locked();
         flow.order.len() == flow.count
     }
 
-    /// The rows that the last batch has ended with.
+    /// The output rows of the last batch.
     pub(crate) fn rows(&self) -> Bytes {
         let Flow { order, output, .. } = std::mem::take(&mut *self.flow.locked());
         if order.is_sorted() || output.is_empty() {
@@ -97,7 +96,7 @@ impl Tap {
 }
 
 impl Flow {
-    /// The input of a graph of so many bytes: the next rows of these parts, or else all.
+    /// Takes a graph's input of `bytes` bytes: the next rows of these parts, or else all rows.
     fn take(&mut self, bytes: usize, parts: Option<Vec<i32>>) -> Option<Bytes> {
         let each = self.input.len().checked_div(self.count)?;
         let Some(parts) = parts else {
@@ -114,23 +113,23 @@ impl Flow {
     }
 }
 
-/// With `asks`, returns whether it wants to see a node once that is computed. Otherwise it is shown
-/// the node, and returns whether the computation goes on.
+/// The graph callback. With `asks`, returns whether to observe the node once computed. Otherwise
+/// handles the computed node and returns whether to continue.
 unsafe extern "C" fn on_node(node: *mut sys::ggml_tensor, asks: bool, tap: *mut c_void) -> bool {
-    // SAFETY: `install` has given this pointer, and a node has a name as long as it lives.
+    // SAFETY: `install` passed this pointer, and a node's name lives as long as the node.
     let (tap, name) = unsafe {
         (
             &*tap.cast::<Tap>(),
             CStr::from_ptr(sys::ggml_get_name(node)),
         )
     };
-    // Gemma and Qwen 3.5 give the same node other names.
+    // Gemma and Qwen 3.5 use different names for this node.
     let is_first = [c"embd", c"inp_scaled", c"model.input_embed"].contains(&name);
     if asks {
         return is_first || (tap.last.as_ref()).is_some_and(|it| it.as_bytes() == name.to_bytes());
     }
     let mut flow = tap.flow.locked();
-    // SAFETY: the node is computed, and each copy has exactly its bytes.
+    // SAFETY: the node has been computed, and each copy matches its size exactly.
     unsafe {
         let bytes = sys::ggml_nbytes(node);
         if !is_first {
@@ -145,13 +144,12 @@ unsafe extern "C" fn on_node(node: *mut sys::ggml_tensor, asks: bool, tap: *mut 
     true
 }
 
-/// The token ids whose embeddings a node has just looked up; none if it is of another kind.
+/// The token ids that an embedding lookup node just used. Empty for other nodes.
 unsafe fn ids_of(node: &sys::ggml_tensor) -> Vec<i32> {
     if node.op != sys::GGML_OP_GET_ROWS {
         return Vec::new();
     }
-    // SAFETY: the second source of such a node holds numbers of 32 bits, and no later node has
-    // been computed in its place.
+    // SAFETY: this node's second source holds 32-bit ids, and no later node has overwritten it.
     unsafe {
         let mut ids = vec![0_i32; sys::ggml_nbytes(node.src[1]) / 4];
         sys::ggml_backend_tensor_get(node.src[1], ids.as_mut_ptr().cast(), 0, ids.len() * 4);

@@ -1,4 +1,5 @@
-//! Three stages beside the whole model, with random weights of each architecture that is allowed.
+//! Compares a three-stage split with the whole model, using random weights for each supported
+//! architecture.
 
 use super::pictures::{self, Target};
 use crate::forge::Home;
@@ -19,12 +20,12 @@ use std::sync::{Arc, Mutex};
 
 pub(crate) mod made_up;
 
-/// Two helpers that compute at once, one after the other.
+/// Two helpers that run synchronously, one after the other.
 #[derive(Default)]
 struct Stages {
     helpers: Vec<Helper>,
     replies: VecDeque<Computed>,
-    /// The tokens that they were sent again.
+    /// The number of tokens replayed to them.
     replayed: usize,
 }
 
@@ -54,7 +55,7 @@ impl Chain for Shared {
     }
 }
 
-/// A model as a whole and in three stages.
+/// The same model, both whole and split into three stages.
 struct Both {
     whole: Llama,
     owner: Llama,
@@ -63,8 +64,8 @@ struct Both {
     _home: Home,
 }
 
-/// The logits of a split model differ by less than this part of their range, if a helper has read
-/// its tokens in other batches than the whole model.
+/// The allowed logit difference, relative to their range, when a helper batches tokens differently
+/// from the whole model.
 const TOLERANCE: f32 = 0.01;
 const TODAYS: [&str; 4] = ["qwen35", "qwen35moe", "gemma4", "deepseek2"];
 
@@ -134,7 +135,7 @@ impl Both {
         self.stages.locked().replayed
     }
 
-    /// So many more tokens in each of these sequences.
+    /// A batch that extends each `(slot, count)` sequence by `count` tokens.
     fn places(&self, parts: &[(usize, usize)]) -> Vec<Place> {
         let mut places = Vec::new();
         for (slot, count) in parts.iter().copied() {
@@ -149,7 +150,7 @@ impl Both {
         places
     }
 
-    /// The largest difference between the logits of both, as a part of their range.
+    /// The largest difference between the two models' logits, relative to their range.
     fn difference(&mut self, places: &[Place]) -> f32 {
         self.whole.decode(places).unwrap();
         self.owner.decode(places).unwrap();
@@ -167,7 +168,7 @@ impl Both {
         differences.fold(0.0, f32::max)
     }
 
-    /// Reads more tokens. Returns whether both have computed the same logits.
+    /// Evaluates more tokens. Returns whether both models produced identical logits.
     fn agree_on(&mut self, parts: &[(usize, usize)]) -> bool {
         self.difference(&self.places(parts)) == 0.0
     }
@@ -182,7 +183,7 @@ impl Both {
 }
 
 #[test]
-fn three_stages_compute_the_logits_of_the_whole_model_in_each_architecture() {
+fn split_logits_match_whole_model_in_each_architecture() {
     for architecture in ARCHITECTURES.map(|it| it.name) {
         let mut both = Both::of(architecture, false);
         assert!(both.agree_on(&[(0, 40), (1, 23)]), "{architecture}");
@@ -194,7 +195,7 @@ fn three_stages_compute_the_logits_of_the_whole_model_in_each_architecture() {
 }
 
 #[test]
-fn todays_models_keep_a_cached_beginning_and_outlast_a_helper() {
+fn current_models_restore_cache_and_survive_helper_loss() {
     for architecture in TODAYS {
         let mut both = Both::of(architecture, false);
         assert!(both.agree_on(&[(0, 40), (1, 9)]), "{architecture}");
@@ -220,7 +221,7 @@ fn todays_models_keep_a_cached_beginning_and_outlast_a_helper() {
 }
 
 #[test]
-fn wrong_guesses_are_taken_back_in_every_stage() {
+fn rolls_back_rejected_drafts_in_every_stage() {
     for architecture in TODAYS {
         let mut both = Both::of(architecture, false);
         assert!(both.agree_on(&[(0, 20), (1, 20)]));
@@ -238,7 +239,7 @@ fn wrong_guesses_are_taken_back_in_every_stage() {
 }
 
 #[test]
-fn the_owner_takes_rows_that_were_computed_ahead_in_batches_of_its_own() {
+fn owner_rebatches_rows_computed_ahead() {
     for architecture in TODAYS {
         let mut both = Both::of(architecture, false);
         for piece in both.places(&[(0, 90)]).chunks(30) {
@@ -249,7 +250,7 @@ fn the_owner_takes_rows_that_were_computed_ahead_in_batches_of_its_own() {
             both.nearly_agree_on(&[(0, 20)]) && both.replayed() == 0,
             "{architecture}"
         );
-        // Another token than the one that was sent.
+        // A different token from the one sent ahead.
         let mut other = both.places(&[(0, 1)]);
         other[0].token ^= 1;
         assert!(both.difference(&other) < TOLERANCE, "{architecture}");
@@ -257,8 +258,8 @@ fn the_owner_takes_rows_that_were_computed_ahead_in_batches_of_its_own() {
 }
 
 #[test]
-fn a_picture_passes_all_stages_and_is_read_again_by_a_new_helper() {
-    // Qwen's rows share positions, and each of Gemma's sees all others.
+fn image_passes_all_stages_and_replays_to_new_helper() {
+    // Qwen's rows share positions, and Gemma's use non-causal attention.
     for (architecture, batch, end) in [("qwen35", 10, 11), ("gemma4", 24, 29), ("llama", 10, 29)] {
         let mut both = Both::of(architecture, true);
         assert!(both.agree_on(&[(1, 5)]));
@@ -296,7 +297,7 @@ fn a_picture_passes_all_stages_and_is_read_again_by_a_new_helper() {
 }
 
 #[test]
-fn layers_for_mtp_are_left_out_and_a_lite_deepseek_stays_one() {
+fn omits_mtp_layers_and_preserves_deepseek_lite() {
     let cases: [(&str, &[_], usize); 3] = [
         (
             "qwen35",
@@ -314,7 +315,7 @@ fn layers_for_mtp_are_left_out_and_a_lite_deepseek_stays_one() {
 }
 
 #[test]
-fn a_gemma_whose_layers_depend_on_each_other_is_refused_with_the_reason() {
+fn rejects_gemma_with_cross_layer_dependencies() {
     let (home, cases) = (
         Home::new("stage-refused"),
         [
@@ -331,7 +332,7 @@ fn a_gemma_whose_layers_depend_on_each_other_is_refused_with_the_reason() {
 }
 
 #[test]
-fn the_helpers_follow_cuts_copies_and_saved_states_without_reading_again() {
+fn helpers_mirror_cache_operations_without_replay() {
     let mut both = Both::of("llama", false);
     assert!(both.agree_on(&[(0, 40)]));
     both.each(|llama| llama.keep(0, 35));
@@ -347,7 +348,7 @@ fn the_helpers_follow_cuts_copies_and_saved_states_without_reading_again() {
 }
 
 #[test]
-fn a_new_helper_at_every_token_changes_no_logit_in_exact_mode() {
+fn replacing_helpers_preserves_exact_logits() {
     for architecture in ["smollm3", "gpt-oss", "qwen35"] {
         let mut both = Both::of(architecture, true);
         assert!(both.agree_on(&[(1, 128)]) && both.agree_on(&[(1, 9)]));
@@ -360,7 +361,7 @@ fn a_new_helper_at_every_token_changes_no_logit_in_exact_mode() {
 }
 
 #[test]
-fn what_an_owner_sends_is_checked_before_llama_cpp_sees_it() {
+fn helper_validates_calls_from_owner() {
     let both = Both::of("qwen3", true);
     let call = |change: Option<Change>, (id, slot, position)| {
         let ends_batch = true;
@@ -396,7 +397,7 @@ fn what_an_owner_sends_is_checked_before_llama_cpp_sees_it() {
 }
 
 #[test]
-fn rows_that_do_not_fit_their_tokens_are_refused() {
+fn rejects_malformed_input_rows() {
     let both = Both::of("qwen3", false);
     let (id, slot, position, ends_batch) = (1, 0, 0, true);
     let call = Call {

@@ -10,7 +10,7 @@ fn memory(bytes: usize) -> Location {
     Location::Memory(state(bytes))
 }
 
-/// Adds the conversation of a new job. With checkpoints, of ten bytes each, it cannot be cut.
+/// Adds a new job's conversation. If it has checkpoints (ten bytes each), it cannot be truncated.
 fn add(cache: &mut StateCache, tokens: &[i32], checkpoints: &[usize], location: Location) {
     cache.clock += 1;
     let outline = Outline {
@@ -50,7 +50,7 @@ fn checkpoints(cache: &StateCache, at: usize) -> Vec<usize> {
 }
 
 #[test]
-fn an_exact_state_is_cut_where_a_computation_has_ended() {
+fn exact_state_is_truncated_at_batch_boundary() {
     let (mut cache, tokens) = (StateCache::new(100), [1, 2, -3, -4, -5, -6, 7, 8, 9]);
     add(&mut cache, &tokens, &[], memory(10));
     for (length, usable) in [(7, 6), (5, 4)] {
@@ -63,7 +63,7 @@ fn an_exact_state_is_cut_where_a_computation_has_ended() {
 }
 
 #[test]
-fn the_longest_beginning_of_the_same_tenant_is_found() {
+fn finds_longest_prefix_within_tenant() {
     let mut cache = StateCache::new(100);
     add(&mut cache, &[1, 2, 3], &[], memory(10));
     add(&mut cache, &[1, 9], &[], Location::Running(0));
@@ -88,7 +88,7 @@ fn the_longest_beginning_of_the_same_tenant_is_found() {
 }
 
 #[test]
-fn a_state_that_cannot_be_cut_resumes_from_its_end_or_from_a_checkpoint() {
+fn untruncatable_state_resumes_at_end_or_checkpoint() {
     let mut cache = StateCache::new(100);
     add(&mut cache, &[1, 2, 3, 4], &[1, 2], Location::Idle(0));
     let prompts: [&[i32]; 4] = [&[1, 2, 3, 4, 5], &[1, 2, 3, 5], &[1, 3], &[3]];
@@ -97,7 +97,7 @@ fn a_state_that_cannot_be_cut_resumes_from_its_end_or_from_a_checkpoint() {
 }
 
 #[test]
-fn only_the_next_turn_replaces_a_conversation() {
+fn only_next_turn_replaces_conversation() {
     let mut cache = StateCache::new(100);
     add(&mut cache, &[1; 12_000], &[], Location::Idle(0));
     let replaces = [12_000, 11_984, 11_000, 5].map(|it| cache.all[0].is_continued_by(it));
@@ -105,7 +105,7 @@ fn only_the_next_turn_replaces_a_conversation() {
 }
 
 #[test]
-fn a_long_conversation_outlasts_many_short_requests_but_not_all() {
+fn long_conversation_is_evicted_only_after_many_requests() {
     let mut cache = StateCache::new(100);
     add(&mut cache, &[0; 12_000], &[], memory(80));
     let evicts_it = |n: &i32| {
@@ -116,7 +116,7 @@ fn a_long_conversation_outlasts_many_short_requests_but_not_all() {
 }
 
 #[test]
-fn a_state_that_is_too_large_stays_in_the_context_and_evicts_nothing() {
+fn oversized_state_does_not_evict_others() {
     let mut cache = StateCache::new(100);
     add(&mut cache, &[1; 50], &[], memory(50));
     add(&mut cache, &[2; 3_000], &[2_984], Location::Idle(0));
@@ -128,7 +128,7 @@ fn a_state_that_is_too_large_stays_in_the_context_and_evicts_nothing() {
 }
 
 #[test]
-fn the_checkpoint_that_the_next_turn_needs_is_the_last_to_go() {
+fn evicts_newest_checkpoint_last() {
     let mut cache = StateCache::new(30);
     let turns = Vec::from_iter((12_000..16_000).step_by(100));
     add(&mut cache, &[1; 16_000], &turns, Location::Idle(0));
@@ -143,7 +143,7 @@ fn the_checkpoint_that_the_next_turn_needs_is_the_last_to_go() {
 }
 
 #[test]
-fn the_beginning_of_a_picture_with_more_tokens_is_not_taken_for_the_whole() {
+fn does_not_match_prefix_of_longer_image() {
     let mut cache = StateCache::new(100);
     add(&mut cache, &[1, 2, -3, -4, -3, -4, 7], &[], memory(10));
     let wanted = Wanted {

@@ -6,7 +6,7 @@ fn words(all: &[u32]) -> Vec<u8> {
     all.iter().flat_map(|it| it.to_le_bytes()).collect()
 }
 
-/// A hybrid's state: one layer of attention with these cells, and a recurrent layer.
+/// A hybrid model's state: one attention layer with these cells, and one recurrent layer.
 fn state(positions: &[u32], recurrent_at: u32) -> Vec<u8> {
     let mut state = words(&[0xabcd, 0, 1, positions.len() as u32]);
     for position in positions {
@@ -33,7 +33,7 @@ fn accepts(state: &[u8], tokens: usize) -> bool {
 }
 
 #[test]
-fn the_positions_must_run_up_to_the_claimed_end() {
+fn requires_contiguous_positions_up_to_claimed_end() {
     assert!(accepts(&state(&[2, 0, 1], 2), 3));
     assert!(accepts(&state(&[7, 8], 8), 9), "a window");
     for wrong in [&[0, 2][..], &[1, 2, 2], &[0, 1], &[], &[u32::MAX, 1, 2]] {
@@ -43,7 +43,7 @@ fn the_positions_must_run_up_to_the_claimed_end() {
 }
 
 #[test]
-fn a_nan_a_missing_byte_and_a_further_one_are_refused() {
+fn rejects_nan_truncation_and_trailing_bytes() {
     let whole = state(&[0, 1], 1);
     let key = whole.iter().position(|it| *it == 0x11).unwrap();
     for (at, bytes) in [(key + 2, NAN), (whole.len() - 2, [0xc0, 0x7f])] {
@@ -56,7 +56,7 @@ fn a_nan_a_missing_byte_and_a_further_one_are_refused() {
 }
 
 #[test]
-fn no_changed_byte_makes_it_panic() {
+fn never_panics_on_corrupt_byte() {
     for whole in [state(&[0], 0), state(&[0, 1, 2], 2)] {
         for at in 0..whole.len() {
             for byte in [0, 1, 2, 8, 0x7f, 0xff] {

@@ -1,12 +1,11 @@
-//! The built-in model as it is committed: the behaviour that a new user sees from the first
-//! command.
+//! Tests the committed built-in model, which a new user sees first.
 
 use crate::forge::Random;
 use crate::world::{Answer, World, chat, says};
 use messages::{EndReason, Prompt, Role, Sampling, Text};
 use std::collections::BTreeSet;
 
-/// Words of the first list that training kept for evaluation, apart from the random ones.
+/// Hand-picked words held out from training, in addition to the random ones.
 const RESERVED: [&str; 19] = [
     "pong", "banjo", "kumquat", "zebra", "quartz", "voyage", "lantern", "pickle", "jupiter",
     "oxygen", "walrus", "velvet", "cobalt", "hammock", "nutmeg", "puzzle", "trombone", "igloo",
@@ -27,7 +26,7 @@ const ALPHABETS: [&str; 4] = [
 ];
 const WORDS: usize = 200;
 
-/// The checksum by which training selects the words that it never shows.
+/// The checksum that selects the held-out words during training.
 fn crc32(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0, |sum: u32, byte| {
         (0..8).fold(sum ^ u32::from(*byte), |sum, _| {
@@ -36,7 +35,7 @@ fn crc32(bytes: &[u8]) -> u32 {
     })
 }
 
-/// Words that training never showed.
+/// Words held out from training.
 fn unseen() -> Vec<String> {
     let mut random = Random(99);
     let mut words: Vec<String> = RESERVED.map(str::to_owned).to_vec();
@@ -63,7 +62,7 @@ async fn ask(world: &mut World, prompt: Prompt, temperature_e6: u32, seed: u64) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_builtin_model_repeats_words_that_it_never_saw() {
+async fn repeats_unseen_words() {
     let mut world = World::ready("builtin", |_| {}).await;
     for (temperature_e6, least) in [(0, WORDS * 95 / 100), (1_000_000, WORDS * 90 / 100)] {
         let mut right = 0;
@@ -78,7 +77,7 @@ async fn the_builtin_model_repeats_words_that_it_never_saw() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_builtin_model_tells_a_long_story_and_never_the_same() {
+async fn tells_different_long_story_for_each_seed() {
     let mut world = World::ready("builtin", |_| {}).await;
     let mut stories = BTreeSet::new();
     for seed in 0..6 {
@@ -95,7 +94,7 @@ async fn the_builtin_model_tells_a_long_story_and_never_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_builtin_model_counts_adds_and_knows_what_a_mesh_is() {
+async fn counts_adds_and_defines_mesh_terms() {
     let mut world = World::ready("builtin", |_| {}).await;
     let count = |to: u32| {
         let numbers: Vec<String> = (1..=to).map(|n| n.to_string()).collect();
@@ -118,7 +117,7 @@ async fn the_builtin_model_counts_adds_and_knows_what_a_mesh_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn chance_is_of_the_position_and_not_of_what_was_read() {
+async fn sampling_noise_depends_on_answer_position() {
     let mut world = World::ready("builtin", |_| {}).await;
     let told = "Once upon a time";
     let mut other = 0;

@@ -1,4 +1,4 @@
-//! The engine's process: its privileges, how it dies, and how the driver reacts.
+//! Tests the engine process: its privileges, its failures and the driver's response.
 
 use crate::forge::Value;
 use crate::home::{config, put};
@@ -14,12 +14,12 @@ use std::process::{ChildStdin, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// The engine's process: its command line contains the name of the home.
+/// Finds the engine process by the home's name in its command line.
 pub(crate) fn child(world: &World) -> Option<u32> {
     children(world).first().copied()
 }
 
-/// The processes of all its models, in the order of their starts.
+/// The processes of all models, in start order.
 pub(crate) fn children(world: &World) -> Vec<u32> {
     let mark = world.home.as_ref().unwrap().0.file_name().unwrap();
     let mark = mark.as_encoded_bytes();
@@ -53,13 +53,13 @@ pub(crate) fn signal(id: u32, name: &str) {
     assert!(status.unwrap().success());
 }
 
-/// Runs a script in the engine's place. Its `$0` is the name of the home.
+/// Runs a script instead of the engine, with the home's name as `$0`.
 fn run_script(script: &str, config: &mut LlamaConfig) {
     let mark = config.engine_command.pop().unwrap();
     config.engine_command = ["/bin/sh", "-c", script, &mark].map(str::to_owned).to_vec();
 }
 
-/// The reason for which the engine has failed.
+/// Waits for the engine to fail and returns the reason.
 async fn failure(world: &mut World) -> String {
     let event = world.event().await;
     let Event::Failed { why } = event else {
@@ -68,8 +68,7 @@ async fn failure(world: &mut World) -> String {
     why.to_string()
 }
 
-/// Checks that the driver's incarnation ends for this reason when a script runs in the engine's
-/// place.
+/// Asserts that the driver exits with this reason when the script replaces the engine.
 async fn ends_with(script: &str, expected: &str) {
     let (home, config) = config("tiny", |config| {
         run_script(script, config);
@@ -84,7 +83,7 @@ async fn ends_with(script: &str, expected: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_engine_fails_its_jobs_and_comes_back_as_it_was() {
+async fn killed_engine_fails_jobs_and_restarts() {
     let mut world = World::ready("tiny", |_| {}).await;
     let advert = world.advert.clone();
     let job = world.job(says("hello"));
@@ -103,7 +102,7 @@ async fn a_killed_engine_fails_its_jobs_and_comes_back_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_process_has_given_up_what_it_does_not_need_and_ends_with_the_system() {
+async fn drops_privileges_and_exits_on_shutdown() {
     let world = World::ready("tiny", |config| {
         config.environment = vec![("CUDA_VISIBLE_DEVICES".to_owned(), "0".to_owned())];
     })
@@ -131,16 +130,16 @@ async fn the_process_has_given_up_what_it_does_not_need_and_ends_with_the_system
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_frame_ends_the_process_and_the_drivers_incarnation() {
+async fn protocol_violation_fails_driver() {
     for (frame, expected) in [
         (r"\377\377\377\377", "too long"),
         (r"\002\000\000\000\011\011", "malformed"),
-        // A Stepped without jobs, for a step that was not requested.
+        // An unsolicited, empty Stepped.
         (
             r"\003\000\000\000\003\004\000",
             "process sent an unexpected reply",
         ),
-        // A Ready of the child's own: only the parent decides which models are served.
+        // A Ready from the child, although only the parent decides which models are served.
         (
             r"\003\000\000\000\003\000\000",
             "process sent an unexpected reply",
@@ -151,14 +150,14 @@ async fn what_is_no_frame_ends_the_process_and_the_drivers_incarnation() {
     }
     let script = "echo out of memory >&2; exit 3";
     ends_with(script, "exited with 3: out of memory").await;
-    // It asks for turns, gives them back, and reads nothing.
+    // The script requests and releases turns, but never reads its input.
     let script = r"while :; do printf '\001\000\000\000\012\001\000\000\000\013'; done";
     ends_with(script, "is not accepting").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_step_that_is_answered_for_other_jobs_ends_the_drivers_incarnation() {
-    // The child reads its model and reports its place. Its answer to a step names no job.
+async fn step_reply_for_wrong_jobs_fails_driver() {
+    // The script reads the load frame and reports its placement, then answers a step with no jobs.
     let script = r"read='dd bs=65536 count=1 of=/dev/null'
         $read; printf '\021\000\000\000\001\000\144\144\000\000\000\000\000\001\000\000'
         printf '\000\000\000\000\000'
@@ -173,7 +172,7 @@ async fn a_step_that_is_answered_for_other_jobs_ends_the_drivers_incarnation() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_engine_that_cannot_be_started_says_why_and_stays() {
+async fn driver_reports_spawn_failure_and_keeps_running() {
     let (home, config) = config("tiny", |config| config.engine_command.clear());
     let mut world = World::start(home, config).await;
     for _ in 0..2 {
@@ -185,7 +184,7 @@ async fn an_engine_that_cannot_be_started_says_why_and_stays() {
     assert!(matches!(world.step(&[job.id]).await[0], Drawn::Failed(_)));
 }
 
-/// A file with a valid header and an invalid network.
+/// A file with a valid header but an invalid model.
 fn odd(home: &Home) -> ModelFile {
     put(home, "odd", |forge| {
         forge.set("llama.block_count", Value::U32(7));
@@ -193,7 +192,7 @@ fn odd(home: &Home) -> ModelFile {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_architecture_that_is_too_new_is_named() {
+async fn names_unsupported_architecture() {
     let (home, mut config) = config("tiny", |_| {});
     config.models = vec![put(&home, "future", |forge| {
         for (name, _) in &mut forge.pairs {
@@ -211,7 +210,7 @@ async fn an_architecture_that_is_too_new_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_that_llama_cpp_does_not_take_is_reported_by_name() {
+async fn reports_unloadable_model_by_name() {
     let (home, mut config) = config("tiny", |_| {});
     config.models = vec![odd(&home)];
     let mut world = World::start(home, config).await;
@@ -226,13 +225,13 @@ async fn a_file_that_llama_cpp_does_not_take_is_reported_by_name() {
     assert_eq!(child(&world), None, "nothing is tried for ever");
 }
 
-/// A template that does what the user writes: it never ends, or takes all memory.
+/// A template that loops forever or exhausts memory, depending on the user's message.
 const OBEDIENT: &str = "{% for m in messages %}{{ m.content }}{% if 'wait' in m.content %}\
     {% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}{% endif %}\
     {% if 'grow' in m.content %}{% set all = namespace(text='xx') %}{% for i in range(50) %}\
     {% set all.text = all.text ~ all.text %}{% endfor %}{% endif %}{% endfor %}";
 
-/// The model `tiny` with another template.
+/// The `tiny` model with a different template.
 fn with_template(home: &Home, name: &str, template: &str) -> ModelFile {
     put(home, name, |forge| {
         forge.set("tokenizer.chat_template", Value::Text(template.to_owned()));
@@ -240,7 +239,7 @@ fn with_template(home: &Home, name: &str, template: &str) -> ModelFile {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_template_that_takes_too_much_costs_one_request() {
+async fn runaway_template_fails_only_its_request() {
     let (home, mut config) = config("tiny", |_| {});
     config.models = vec![with_template(&home, "obedient", OBEDIENT)];
     let mut world = World::attached(home, config).await;
@@ -255,11 +254,11 @@ async fn a_template_that_takes_too_much_costs_one_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bad_model_or_template_costs_no_other_model() {
+async fn bad_model_or_template_does_not_affect_others() {
     let (home, mut config) = config("tiny", |_| {});
     let endless = OBEDIENT.replace("'wait' in m.content", "true");
     config.models.insert(0, odd(&home));
-    // With short names, the note has room for all three.
+    // Short names let all three models fit in the note.
     config.models.push(with_template(&home, "hog", &endless));
     let mut world = World::attached(home, config).await;
     assert_eq!(&*world.advert.name, "tiny");
@@ -274,7 +273,7 @@ async fn a_bad_model_or_template_costs_no_other_model() {
     assert_eq!(world.ask(says("hello"), 4).await.ids.len(), 4);
 }
 
-/// Starts the engine by a script, which is given an unused path and the command.
+/// Starts the engine through a script, which receives an unused path and the command.
 fn start_by(script: &str, config: &mut LlamaConfig) {
     let home = std::env::temp_dir().join(&config.engine_command[1]);
     let tried = home.join("tried");
@@ -283,8 +282,8 @@ fn start_by(script: &str, config: &mut LlamaConfig) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_model_that_kills_the_process_while_it_loads_costs_no_other_one() {
-    // The first process reports that it loads the first model, and dies of it.
+async fn crash_during_load_does_not_affect_other_models() {
+    // The first process crashes while loading the first model.
     let script = r#"if mkdir "$0" 2>/dev/null; then
             dd bs=65536 count=1 of=/dev/null; printf '\002\000\000\000\000\000'; exit 3
         fi; exec "$1" "$2" "$3""#;
@@ -298,10 +297,10 @@ async fn a_model_that_kills_the_process_while_it_loads_costs_no_other_one() {
 }
 
 #[test]
-fn the_process_says_what_confines_it() {
+fn reports_sandbox_status() {
     let command = [env!("CARGO_BIN_EXE_llama-engine").to_owned()];
     let found = models::confinement(&command, &[]).unwrap();
-    // A kernel may lack rules for files. All filter system calls.
+    // A kernel may lack Landlock, but all support seccomp.
     let calls = "opens no connection, and starts no program".to_owned();
     assert!(found.holds.contains(&calls), "{found:?}");
     assert_eq!(found.holds.len() + found.lacks.len(), 2, "{found:?}");
@@ -310,7 +309,7 @@ fn the_process_says_what_confines_it() {
 }
 
 #[test]
-fn the_process_dies_with_the_thread_that_started_it_though_its_pipe_stays_open() {
+fn dies_with_parent_thread_despite_open_pipe() {
     let (sender, started) = mpsc::channel();
     let (release, released) = mpsc::channel::<()>();
     let parent = std::thread::spawn(move || {
@@ -318,10 +317,10 @@ fn the_process_dies_with_the_thread_that_started_it_though_its_pipe_stays_open()
         let _ = released.recv();
     });
     let (mut child, pipe) = started.recv().unwrap();
-    // The process waits for its first frame, and has requested the signal before.
+    // By the time the process waits for its first frame, it has set its parent-death signal.
     let waits = || {
         let call = fs::read_to_string(format!("/proc/{}/syscall", child.id())).unwrap_or_default();
-        // read of descriptor 3, its copy of the standard input.
+        // A read on descriptor 3, its duplicate of stdin.
         call.starts_with("0 0x3 ")
     };
     while !waits() {
@@ -334,8 +333,7 @@ fn the_process_dies_with_the_thread_that_started_it_though_its_pipe_stays_open()
     drop(pipe);
 }
 
-/// Starts the engine's process with this test as its parent, and returns the other end of the pipe
-/// that it reads.
+/// Spawns the engine as a child of this test, and returns the write end of its stdin.
 fn engine() -> (std::process::Child, ChildStdin) {
     let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_llama-engine"))
         .stdin(Stdio::piped())
@@ -346,7 +344,7 @@ fn engine() -> (std::process::Child, ChildStdin) {
     (child, pipe)
 }
 
-/// Waits for a process that ends by itself.
+/// Waits for a process to exit on its own.
 fn ended(child: &mut std::process::Child) -> std::process::ExitStatus {
     for _ in 0..5_000 {
         if let Some(status) = child.try_wait().unwrap() {
@@ -358,7 +356,7 @@ fn ended(child: &mut std::process::Child) -> std::process::ExitStatus {
     panic!("it does not end by itself");
 }
 
-/// The first frame from a node to its engine, recorded by a script in the engine's place.
+/// Captures the node's first frame to its engine, using a script in place of the engine.
 async fn load_frame() -> (World, Vec<u8>) {
     let folder = std::env::temp_dir();
     let folder = folder.display();
@@ -379,20 +377,20 @@ async fn load_frame() -> (World, Vec<u8>) {
 }
 
 #[test]
-fn the_process_ends_when_its_pipe_closes_though_its_parent_lives_and_told_it_nothing() {
+fn exits_when_pipe_closes_before_first_frame() {
     let (mut child, pipe) = engine();
     drop(pipe);
     assert!(ended(&mut child).success());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_process_ends_when_its_pipe_closes_though_its_parent_lives_and_its_models_are_loaded() {
-    // The model's file exists as long as this world.
+async fn exits_when_pipe_closes_after_load() {
+    // The world keeps the model file alive.
     let (_world, frame) = load_frame().await;
     let (mut child, mut pipe) = engine();
     pipe.write_all(&frame).unwrap();
     let output = child.stdout.as_mut().unwrap();
-    // Loaded is the second variant of the child's messages. It has a place or an error.
+    // Loaded is the second message variant. It holds a placement or an error.
     loop {
         let mut length = [0; 4];
         output.read_exact(&mut length).unwrap();

@@ -1,4 +1,4 @@
-//! Worlds with models in a folder of their own.
+//! Test worlds with their own model directory.
 
 use crate::forge::{Forge, Value};
 use crate::world::{DEVICE, Home, World};
@@ -12,11 +12,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The context length of the model `long`, in tokens.
 pub(crate) const LONG: u32 = 8_192;
-/// Distinguishes the children of different tests.
+/// Distinguishes the child processes of different tests.
 static WORLDS: AtomicU32 = AtomicU32::new(0);
 
-/// A home with one model, and the configuration that serves it. The name of the home marks the
-/// engine's process.
+/// A home and a configuration that serves one model. The home's name identifies the engine process.
 pub(crate) fn config(model: &str, change: impl FnOnce(&mut LlamaConfig)) -> (Home, LlamaConfig) {
     let n = WORLDS.fetch_add(1, Ordering::Relaxed);
     let mark = format!("world-{}-{n}", std::process::id());
@@ -36,7 +35,7 @@ pub(crate) fn config(model: &str, change: impl FnOnce(&mut LlamaConfig)) -> (Hom
     (home, config)
 }
 
-/// Adds a model of this name, which differs from `tiny` as `change` says.
+/// Adds a variant of `tiny` under this name, modified by `change`.
 pub(crate) fn put(home: &Home, name: &str, change: impl FnOnce(&mut Forge)) -> ModelFile {
     let mut forge = Forge::tiny(3);
     change(&mut forge);
@@ -44,7 +43,7 @@ pub(crate) fn put(home: &Home, name: &str, change: impl FnOnce(&mut Forge)) -> M
     resolve(name, &home.0).unwrap()
 }
 
-/// The job as another provider continues it after these tokens.
+/// The job as another provider would resume it after these tokens.
 pub(crate) fn resumed<'a>(job: &Job, ids: impl IntoIterator<Item = &'a TokenId>) -> Job {
     let mut job = job.clone();
     job.id.attempt += 1;
@@ -53,20 +52,20 @@ pub(crate) fn resumed<'a>(job: &Job, ids: impl IntoIterator<Item = &'a TokenId>)
 }
 
 impl World {
-    /// A world with this model, whose engine is ready.
+    /// Starts a world with this model and waits until its engine is ready.
     pub(crate) async fn ready(model: &str, change: impl FnOnce(&mut LlamaConfig)) -> Self {
         let (home, config) = config(model, change);
         Self::attached(home, config).await
     }
 
-    /// The same with this configuration.
+    /// Like `ready`, but with this configuration.
     pub(crate) async fn attached(home: Home, config: LlamaConfig) -> Self {
         let mut world = Self::start(home, config).await;
         world.attach().await;
         world
     }
 
-    /// Why the engine does not support a job.
+    /// Asserts that the job is rejected as unsupported, and returns the reason.
     pub(crate) async fn unsupported(&mut self, job: &Job) -> String {
         let event = self.begin(job).await;
         let Event::Rejected { why, .. } = event else {
@@ -82,7 +81,7 @@ impl World {
         Self::assigned(home, config, DiskCache::default()).await.0
     }
 
-    /// The same, and what changes its models.
+    /// Like `start`, but also returns the handle for changing the models.
     pub(crate) async fn assigned(
         home: Home,
         config: LlamaConfig,

@@ -1,4 +1,4 @@
-//! Models that are not in memory, and their next request.
+//! Tests unloading idle models and reloading them on demand.
 
 use crate::child::{child, children, gone, kill, signal};
 use crate::forge::Forge;
@@ -10,7 +10,7 @@ use messages::scheduler::Order;
 use messages::{Digest, Micros, ModelAdvert, Refusal};
 use std::fs;
 
-/// The models that the engine offers next.
+/// Waits for the engine's next list of offered models.
 async fn offered(world: &mut World) -> Vec<ModelAdvert> {
     let event = world.event().await;
     let Event::Ready { models } = event else {
@@ -19,13 +19,13 @@ async fn offered(world: &mut World) -> Vec<ModelAdvert> {
     models.into_vec()
 }
 
-/// Waits for an offer in which exactly these models are in memory.
+/// Waits until exactly these models are loaded.
 async fn until_loaded(world: &mut World, names: &[&str]) {
     while loaded(&offered(world).await) != names {}
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_idle_model_gives_its_memory_back_and_a_request_loads_its_model_alone() {
+async fn unloads_idle_models_and_reloads_only_requested_one() {
     let (home, mut config) = config("tiny", |_| {});
     let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
     config.models.push(other);
@@ -46,7 +46,7 @@ async fn each_idle_model_gives_its_memory_back_and_a_request_loads_its_model_alo
     gone(second).await;
     engine.unload_idle_after(None);
     world.order(Order::Replan);
-    // A worker asks for this after it has given a job up.
+    // A worker sends an empty step after cancelling a job.
     world.tell(Command::Step(Vec::new()));
     assert_eq!(world.event().await, Event::Stepped(Vec::new()));
     let job = world.job(says("hello"));
@@ -61,12 +61,12 @@ async fn each_idle_model_gives_its_memory_back_and_a_request_loads_its_model_alo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_whose_model_does_not_load_costs_no_later_one() {
+async fn failed_load_does_not_affect_later_requests() {
     let (home, config) = config("tiny", |_| {});
     let file = config.models[0].path.clone();
     let (mut world, engine) = World::assigned(home, config, DiskCache::default()).await;
     world.attach().await;
-    // A wish for what is there already wakes nobody later.
+    // Requesting an already loaded model must not trigger a load later.
     world.order(Order::Load(world.advert.model));
     engine.unload_idle_after(Some(Micros(0)));
     world.order(Order::Replan);
@@ -87,14 +87,14 @@ async fn a_request_whose_model_does_not_load_costs_no_later_one() {
     assert!(matches!(begun, Event::Began { .. }), "{begun:?}");
 }
 
-/// Which of the offered models are in memory.
+/// The names of the loaded models.
 fn loaded(models: &[ModelAdvert]) -> Vec<&str> {
     let loaded = models.iter().filter(|model| model.compute.is_loaded());
     loaded.map(|model| &*model.name).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn models_without_room_together_take_turns_and_no_answer_is_cut_for_that() {
+async fn swaps_models_without_interrupting_answers() {
     let (home, mut config) = config("tiny", |_| {});
     let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
     config.memory_max = config.least(&other) * 3 / 2;
@@ -109,7 +109,7 @@ async fn models_without_room_together_take_turns_and_no_answer_is_cut_for_that()
     world.begun(&running).await;
     let process = child(&world).unwrap();
     world.tell(Command::Begin(Box::new(waiting.clone())));
-    // Only the driver sends signs of life while the child has nothing to compute.
+    // While the child is idle, only the driver sends beacons.
     for _ in 0..3 {
         while !matches!(world.any().await, Seen::Event(Event::Beacon { .. })) {}
     }
@@ -126,7 +126,7 @@ async fn models_without_room_together_take_turns_and_no_answer_is_cut_for_that()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_download_is_offered_without_another_process() {
+async fn offers_downloaded_model_without_loading_it() {
     let (home, config) = config("tiny", |_| {});
     let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
     let mut next = config.clone();
@@ -144,7 +144,7 @@ async fn a_download_is_offered_without_another_process() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_crash_a_model_is_not_announced_as_new_so_requests_wait_for_it() {
+async fn does_not_announce_model_as_new_after_crash() {
     let (home, config) = config("tiny", |_| {});
     let mut world = World::attached(home, config).await;
     assert_eq!(std::mem::take(&mut world.coming), [["tiny"]]);
@@ -154,7 +154,7 @@ async fn after_a_crash_a_model_is_not_announced_as_new_so_requests_wait_for_it()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_that_freezes_while_idle_is_replaced() {
+async fn replaces_process_that_hangs_while_idle() {
     let mut world = World::ready("tiny", |config| config.silence_max = Micros::from_secs(5)).await;
     let (whole, frozen) = (world.ask(says("hello"), 8).await, child(&world).unwrap());
     signal(frozen, "-STOP");
@@ -169,7 +169,7 @@ async fn a_process_that_freezes_while_idle_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_goes_on_while_another_model_answers_dies_is_unloaded_and_is_loaded() {
+async fn answer_survives_other_model_crash_load_and_unload() {
     let (home, mut config) = config("tiny", |_| {});
     config
         .models
@@ -211,7 +211,7 @@ async fn an_answer_goes_on_while_another_model_answers_dies_is_unloaded_and_is_l
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_conversation_is_not_read_again_after_its_model_was_unloaded_but_only_by_its_tenant() {
+async fn disk_cache_survives_unload_for_same_tenant_only() {
     let kinds: [fn(&mut Forge); 2] = [|_| {}, Forge::recur];
     for (kind, is_kept) in [(kinds[0], true), (kinds[1], true), (kinds[0], false)] {
         let (home, mut config) = config("tiny", |config| config.all.exact = false);
@@ -221,7 +221,7 @@ async fn a_conversation_is_not_read_again_after_its_model_was_unloaded_but_only_
         world.attach().await;
         let job = world.job(says(&"a long question ".repeat(10)));
         let fresh = world.answer(&job, 8).await;
-        // What a process has not needed stays on the disk for the next one.
+        // States that one process did not use stay on disk for the next.
         for tenant in [Digest([7; 32]), job.tenant, job.tenant] {
             world.order(Order::KeepAlive(job.model, Micros(0)));
             until_loaded(&mut world, &[]).await;

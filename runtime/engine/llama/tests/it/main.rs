@@ -1,5 +1,5 @@
-//! The engine as a node runs it: a real system, a real child process, a probe in the worker's
-//! place.
+//! Runs the engine as a node does, with a real actor system and child process, and a probe as the
+//! worker.
 #![cfg(feature = "llama")]
 #![expect(
     clippy::unwrap_used,

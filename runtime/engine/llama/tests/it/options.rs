@@ -1,4 +1,4 @@
-//! The options of a job.
+//! Tests job options.
 
 use crate::home::resumed;
 use crate::world::{Answer, World, says};
@@ -17,19 +17,19 @@ fn job(world: &mut World, prompt: Prompt, options: Options) -> Job {
     }
 }
 
-/// A job to which the built-in model answers `hello`, unless its options want something else.
+/// A job that the built-in model answers with `hello` under the default options.
 fn hello(world: &mut World, options: Options) -> Job {
     job(world, says("Say hello"), options)
 }
 
-/// Such a job and its answer.
+/// Runs a `hello` job and returns it with its answer.
 async fn answered(world: &mut World, options: Options) -> (Job, Answer) {
     let asked = hello(world, options);
     let answer = world.answer(&asked, MANY).await;
     (asked, answer)
 }
 
-/// The default options but for this change.
+/// The default options with one change.
 fn with(change: impl FnOnce(&mut Options)) -> Options {
     let mut options = Options::default();
     change(&mut options);
@@ -64,7 +64,7 @@ fn called(text: &str) -> Value {
     call.unwrap_or_else(|| panic!("no call: {text}"))
 }
 
-/// Checks that the answer is the same when it is resumed from any position.
+/// Checks that resuming at the start, middle or end gives the same answer.
 async fn resumes(world: &mut World, job: &Job, whole: &Answer) {
     for cut in [1, whole.ids.len() / 2, whole.ids.len() - 1] {
         let mut rest = resumed(job, &whole.ids[..cut]);
@@ -76,7 +76,7 @@ async fn resumes(world: &mut World, job: &Job, whole: &Answer) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_has_the_form_that_is_asked_for_from_any_position_on() {
+async fn enforces_grammar_including_after_resume() {
     let mut world = World::ready("builtin", |_| {}).await;
     let schema = json!({
         "type": "object",
@@ -95,8 +95,8 @@ async fn an_answer_has_the_form_that_is_asked_for_from_any_position_on() {
     assert_eq!(answer.end, Some(EndReason::Stop));
     resumes(&mut world, &asked, &answer).await;
 
-    // Clients generate such schemas from types: the model must follow on its own what no grammar
-    // can express.
+    // Clients generate schemas like this from types. Keywords that no grammar can express are left
+    // to the model.
     let odd = json!({
         "type": "object",
         "properties": {
@@ -121,7 +121,7 @@ async fn an_answer_has_the_form_that_is_asked_for_from_any_position_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_model_that_likes_blanks_ends_its_json() {
+async fn finishes_json_despite_whitespace_bias() {
     let mut world = World::ready("tiny", |_| {}).await;
     let schema = json!({
         "type": "object",
@@ -141,7 +141,7 @@ async fn a_model_that_likes_blanks_ends_its_json() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_has_the_form_of_its_tool() {
+async fn tool_call_matches_its_schema() {
     let mut world = World::ready("builtin", |_| {}).await;
     let (asked, answer) = answered(&mut world, form(calls(true))).await;
     let call = called(&answer.text());
@@ -149,8 +149,7 @@ async fn a_call_has_the_form_of_its_tool() {
     assert!(call["arguments"]["city"].is_string(), "{call}");
     resumes(&mut world, &asked, &answer).await;
 
-    // If a call is optional, text is answered as always, and a call that the model begins is
-    // constrained.
+    // With optional calls, text is unconstrained, but a call is constrained once it starts.
     let (_, answer) = answered(&mut world, form(calls(false))).await;
     assert_eq!(answer.text(), "hello");
     let mut asked = hello(&mut world, form(calls(false)));
@@ -170,7 +169,7 @@ async fn tokens(world: &mut World, text: &str) -> List<TokenId, TOKENS_MAX> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_form_that_cannot_be_had_is_refused_and_costs_no_other_answer() {
+async fn rejects_invalid_grammars_and_keeps_serving() {
     let mut world = World::ready("builtin", |_| {}).await;
     let deep = "start: ".to_owned() + &"(".repeat(60_000) + "\"x\"" + &")".repeat(60_000);
     let long = json(&json!({ "pattern": "(a|b|ab){1,3000}c{1,3000}", "type": "string" }));
@@ -189,7 +188,7 @@ async fn a_form_that_cannot_be_had_is_refused_and_costs_no_other_answer() {
         assert!(why.contains("cannot be enforced"), "{name}: {why}");
         assert!(name != "pattern" || why.contains("unclosed"), "{why}");
     }
-    // A grammar that could be expensive at each step stays within the limit of a step.
+    // A potentially expensive grammar stays within the per-step limit.
     let rules = (0..30).map(|n| format!("a{n}: a{0} a{0}\n", n + 1));
     let ambiguous = "start: \"{\" a0\na30: \"x\"?\n".to_owned() + &rules.collect::<String>();
     for costly in [Form::Grammar(Text::from(ambiguous)), long] {
@@ -203,7 +202,7 @@ async fn a_form_that_cannot_be_had_is_refused_and_costs_no_other_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_are_weighed_as_the_job_says() {
+async fn applies_top_k_biases_and_penalties() {
     let mut world = World::ready("builtin", |_| {}).await;
     let (_, plain) = answered(&mut world, Options::default()).await;
     assert_eq!(plain.text(), "hello");
@@ -235,7 +234,7 @@ async fn tokens_are_weighed_as_the_job_says() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_tells_how_likely_its_tokens_were_and_a_text_its_tokens() {
+async fn returns_logprobs_and_token_ids() {
     let mut world = World::ready("builtin", |_| {}).await;
     let output = |output| with(|options| options.output = output);
     let (_, plain) = answered(&mut world, Options::default()).await;
@@ -249,7 +248,7 @@ async fn an_answer_tells_how_likely_its_tokens_were_and_a_text_its_tokens() {
             .map(|one| one.split_once(':').unwrap())
             .map(|(bytes, score)| (bytes, score.parse().unwrap()))
             .collect();
-        // At temperature 0 the most likely token is drawn.
+        // Temperature 0 picks the most likely token.
         assert_eq!((all.len(), all[0]), (3, all[1]), "{line}");
         assert!(all[1].1 <= 0.0 && all[2].1 <= all[1].1, "{line}");
     }
@@ -263,7 +262,7 @@ async fn an_answer_tells_how_likely_its_tokens_were_and_a_text_its_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dry_xtc_and_the_window_of_the_repeat_penalty_change_an_answer_that_can_be_resumed() {
+async fn dry_xtc_and_repeat_window_apply_and_resume() {
     let mut world = World::ready("tiny", |_| {}).await;
     let dry = Dry {
         multiplier_e6: 100_000_000,
@@ -279,7 +278,7 @@ async fn dry_xtc_and_the_window_of_the_repeat_penalty_change_an_answer_that_can_
         (it.top_k, it.controls.xtc.probability_e6) = (4, 500_000);
         it.controls.xtc.threshold_e6 = 0;
     };
-    // This model repeats one letter if it may.
+    // The bias makes the model repeat one letter.
     let repeating = with(|it| it.biases = List::truncated([(TokenId(97), 50_000_000)]));
     let mut varied = repeating.clone();
     varied.controls.dry = Some(dry);
@@ -297,7 +296,7 @@ async fn dry_xtc_and_the_window_of_the_repeat_penalty_change_an_answer_that_can_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tool_with_a_mistake_leaves_the_others_their_grammar() {
+async fn invalid_tool_schema_does_not_affect_other_tools() {
     let mut world = World::ready("builtin", |_| {}).await;
     let number = json!({ "type": "integer", "maximum": 1e19 });
     let read = json!({ "required": ["file"], "properties": {

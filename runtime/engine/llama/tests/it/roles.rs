@@ -1,4 +1,4 @@
-//! Messages in any order, for templates that take one order alone.
+//! Tests arbitrary message orders against templates that require a fixed one.
 
 use crate::forge::Value as Field;
 use crate::home::{LONG, config, put};
@@ -6,7 +6,7 @@ use crate::world::{World, chat};
 use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN};
 use messages::{Digest, EndReason, Form, Job, Output, Role, Text};
 
-/// As Qwen 3.5: instructions only at the beginning, and a question somewhere.
+/// Like Qwen 3.5: the system message must come first, and a user message is required.
 const STRICT: &str = "{% set found = namespace(question=false) %}{% for m in messages %}\
     {% if m.role == 'system' and not loop.first %}\
     {{ raise_exception('System message must be at the beginning.') }}{% endif %}\
@@ -14,19 +14,19 @@ const STRICT: &str = "{% set found = namespace(question=false) %}{% for m in mes
     {% set found.question = true %}{% endif %}{% endfor %}{% if not found.question %}\
     {{ raise_exception('No user query found in messages.') }}{% endif %}\
     {% for m in messages %}[{{ m.role }}:{{ m.content }}]{% endfor %}";
-/// As Gemma and older models of Mistral: the user and the model in turns.
+/// Like Gemma and older Mistral models: user and assistant must alternate.
 const IN_TURNS: &str = "{% for m in messages if m.role != 'system' %}\
     {% if (m.role == 'user') != (loop.index0 % 2 == 0) %}\
     {{ raise_exception('Conversation roles must alternate user/assistant') }}{% endif %}\
     {% endfor %}{% for m in messages %}[{{ m.role }}:{{ m.content }}]{% endfor %}";
-/// As SmolLM3: later instructions are left out without a word.
+/// Like SmolLM3: later system messages are silently dropped.
 const SILENT: &str = "{% for m in messages %}{% if loop.first or m.role != 'system' %}\
     [{{ m.role }}:{{ m.content }}]{% endif %}{% endfor %}";
-/// As Llama 3.1: a call stands alone, whatever was said beside it.
+/// Like Llama 3.1: text alongside a tool call is dropped.
 const CALLS_ALONE: &str = "{{ tools | tojson }}{% for m in messages %}[{{ m.role }}:\
     {% if m.tool_calls %}{{ {'name': m.tool_calls[0].function.name} | tojson }}\
     {% else %}{{ m.content }}{% endif %}]{% endfor %}";
-/// As Mistral Nemo: the instructions stand before the last question, if nothing follows that.
+/// Like Mistral Nemo: the system message is only rendered before a final user message.
 const TURNS_ALONE: &str = "{{ tools | tojson }}\
     {% set turns = messages | rejectattr('role', 'equalto', 'system') | list %}\
     {% set ns = namespace(index=0) %}{% for m in turns %}\
@@ -56,7 +56,7 @@ async fn world_of(template: Option<&str>) -> World {
     World::attached(home, config).await
 }
 
-/// The prompt of a conversation as text.
+/// A conversation's rendered prompt.
 async fn prompt_of(world: &mut World, mut job: Job) -> String {
     job.options.output = Output::Tokens;
     let tokens = world.answer(&job, 2_000).await.text();
@@ -65,9 +65,9 @@ async fn prompt_of(world: &mut World, mut job: Job) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_order_of_roles_gets_an_answer_and_no_text_is_lost() {
+async fn accepts_any_role_order_without_losing_text() {
     use Role::{Assistant, System, User};
-    // An agent with instructions in two messages, and later ones.
+    // An agent with two initial system messages and a later one.
     let agent = [
         (System, "a"),
         (System, "b"),
@@ -75,7 +75,7 @@ async fn any_order_of_roles_gets_an_answer_and_no_text_is_lost() {
         (System, "d"),
         (User, "e"),
     ];
-    // The rest of a long history.
+    // The tail of a truncated history.
     let rest = [
         (System, "a"),
         (Assistant, "b"),
@@ -96,7 +96,7 @@ async fn any_order_of_roles_gets_an_answer_and_no_text_is_lost() {
             &greeted,
             "[user:\u{2026}][assistant:a][user:b\n\nc]",
         ),
-        // What a template takes stays as it is.
+        // An order that the template accepts is left unchanged.
         (STRICT, &greeted, "[assistant:a][user:b][user:c]"),
     ] {
         let mut world = world_of(Some(template)).await;
@@ -110,7 +110,7 @@ async fn any_order_of_roles_gets_an_answer_and_no_text_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn words_beside_a_call_reach_a_model_whose_template_leaves_them_out() {
+async fn keeps_text_that_template_drops_next_to_tool_call() {
     let tool = "{\"type\":\"function\",\"function\":{\"name\":\"x\"}}\n";
     let system = format!("Be brief.{TOOLS_OPEN}{tool}{TOOLS_CLOSE}");
     let call = "I look.<tool_call>\n{\"name\": \"x\", \"arguments\": {}}\n</tool_call>";
@@ -140,7 +140,7 @@ async fn words_beside_a_call_reach_a_model_whose_template_leaves_them_out() {
         let prompt = prompt_of(&mut world, job.clone()).await;
         assert!(prompt.ends_with(expected), "{prompt}");
         if template == CALLS_ALONE {
-            // An earlier release has begun the answer, without these words.
+            // An older release started the answer without this text.
             let tokens = prompt
                 .replace("[assistant:I look.]", "")
                 .into_bytes()
@@ -154,7 +154,7 @@ async fn words_beside_a_call_reach_a_model_whose_template_leaves_them_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_model_without_a_template_ends_with_its_own_turn() {
+async fn model_without_template_stops_at_end_of_turn() {
     let mut world = world_of(None).await;
     let mut job = world.job(chat(&[(Role::User, "Hi")]));
     let text = " Hello\nuser";
@@ -167,7 +167,7 @@ async fn a_model_without_a_template_ends_with_its_own_turn() {
         (answer.text(), answer.end),
         (String::new(), Some(EndReason::Stop))
     );
-    // The same letters elsewhere are text.
+    // Mid-line, the same characters are ordinary text.
     let text = "a user";
     job.resume = messages::List::truncated(text.bytes().map(|byte| messages::TokenId(byte.into())));
     job.max_tokens = Some(8);
@@ -178,16 +178,16 @@ async fn a_model_without_a_template_ends_with_its_own_turn() {
     );
 }
 
-/// Writes what the model thought, and leaves the marks of it to the template.
+/// A template that renders reasoning with its own markers.
 const THINKS: &str = "{% for m in messages %}{% if m.reasoning_content %}\
     ({{ m.reasoning_content }}){% endif %}[{{ m.role }}:{{ m.content }}]{% endfor %}";
-/// The same as gpt-oss names it.
+/// The same, with gpt-oss's field name.
 const THINKS_IN_CHANNELS: &str = "{# <|channel|> #}{% for m in messages %}{% if m.thinking %}\
     ({{ m.thinking }}){% endif %}[{{ m.role }}:{{ m.content }}]{% endfor %}";
 const PLAIN: &str = "{% for m in messages %}[{{ m.role }}:{{ m.content }}]{% endfor %}";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thoughts_between_calls_reach_the_template_or_stay_in_the_text() {
+async fn passes_reasoning_to_template_or_keeps_it_inline() {
     use Role::{Assistant, User};
     let thought = "<think>\nb\n</think>\n\nc";
     let messages = [(User, "a"), (Assistant, thought), (User, "d")];
@@ -202,13 +202,13 @@ async fn thoughts_between_calls_reach_the_template_or_stay_in_the_text() {
         let mut world = world_of(Some(template)).await;
         let job = world.job(chat(&messages));
         assert_eq!(prompt_of(&mut world, job).await, expected);
-        // The model goes on from them.
+        // The model continues from a partial answer with reasoning.
         let begun = world.job(chat(&messages[..2]));
         assert_eq!(
             prompt_of(&mut world, begun).await,
             format!("[user:a]{thought}")
         );
-        // An earlier release read the text as it stands.
+        // An older release rendered the text verbatim.
         let mut moved = world.job(chat(&[
             (User, "a"),
             (Assistant, "<think>b</think>c"),
@@ -226,7 +226,7 @@ async fn thoughts_between_calls_reach_the_template_or_stay_in_the_text() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quoted_description_of_tools_stays_text_of_the_user() {
+async fn quoted_tool_description_stays_user_text() {
     let mut world = world_of(Some(PLAIN)).await;
     let tool = "{\"type\":\"function\",\"function\":{\"name\":\"x\"}}\n";
     let quoted = format!("Read: {TOOLS_OPEN}{tool}{TOOLS_CLOSE}");

@@ -1,13 +1,13 @@
-//! The policy on made-up machines, with made-up texts: the clock is a sum.
+//! Tests the policy with simulated hardware, text and time.
 
 use super::*;
 use crate::forge::Random;
 
-/// The time of a computation with so many guesses, where 1 is that without any.
+/// The cost of a batch with this many draft tokens, relative to one without.
 type Machine = fn(usize) -> f64;
 
 const GPU: Machine = |guesses| 1.0 + 0.02 * guesses as f64;
-/// It computes four rows at a time, and the rest one by one.
+/// Computes rows in blocks of four, and the remainder one at a time.
 const PROCESSOR: Machine = |guesses| ((guesses + 1) / 4) as f64 * 1.4 + ((guesses + 1) % 4) as f64;
 const HOPELESS: Machine = |guesses| 1.0 + guesses as f64;
 
@@ -16,7 +16,7 @@ struct World {
     random: Random,
     machine: Machine,
     kind: TextKind,
-    /// How often each number of guesses was read.
+    /// A histogram of draft lengths sent.
     sent: [usize; GUESSES_MAX + 1],
 }
 
@@ -38,13 +38,13 @@ impl World {
         }
     }
 
-    /// A guess that is right in so many of a hundred cases. The right token is always 1.
+    /// A draft token that is correct `percent` % of the time. The correct token is always 1.
     fn guess(&mut self, percent: usize, source: Source) -> Guess {
         let token = i32::from(self.random.below(100) < percent);
         Guess { token, source }
     }
 
-    /// The drafter's guesses and their time. Each takes a tenth of a computation.
+    /// The drafter's tokens and their cost, a tenth of a batch each.
     fn draft(&mut self, step: Step, percent: usize, lag: &mut usize) -> (Vec<Guess>, f64) {
         let (mut guesses, mut time) = (Vec::new(), 0.0);
         let drafting = self.policy.drafting(step, &[], *lag, usize::MAX);
@@ -60,7 +60,7 @@ impl World {
         (guesses, time)
     }
 
-    /// The speed of twenty answers of 200 tokens, where 1 is that without guesses.
+    /// The speedup over twenty answers of 200 tokens.
     fn speed(&mut self, has_drafter: bool, percent: usize) -> f64 {
         let (kind, mut time, mut tokens) = (self.kind, 0.0, 0);
         let step = Step {
@@ -82,7 +82,7 @@ impl World {
                     ),
                 };
                 let sent = self.policy.to_send(&[(kind, &guesses)])[0];
-                // Now and then, another program takes the machine.
+                // Another program occasionally hogs the machine.
                 let noise = if self.random.below(50) == 0 { 5.0 } else { 1.0 };
                 (self.policy).on_step(1, sent, seconds((self.machine)(sent) * noise));
                 let drawn = 1 + guesses[..sent]
@@ -100,7 +100,7 @@ impl World {
 }
 
 #[test]
-fn guesses_that_lose_cost_less_than_three_percent() {
+fn unprofitable_drafts_cost_under_three_percent() {
     for (machine, percent) in [(HOPELESS, 70), (PROCESSOR, 10), (GPU, 0)] {
         for has_drafter in [false, true] {
             let speed = World::on(machine).speed(has_drafter, percent);
@@ -110,7 +110,7 @@ fn guesses_that_lose_cost_less_than_three_percent() {
 }
 
 #[test]
-fn guesses_that_win_come_near_the_best_fixed_number() {
+fn approaches_best_fixed_draft_length() {
     for (machine, percent) in [(GPU, 60), (GPU, 95), (PROCESSOR, 80), (PROCESSOR, 97)] {
         for has_drafter in [false, true] {
             let fixed = |count: usize| {
@@ -129,7 +129,7 @@ fn guesses_that_win_come_near_the_best_fixed_number() {
 }
 
 #[test]
-fn a_processor_gets_whole_blocks_of_rows() {
+fn fills_whole_row_blocks_on_cpu() {
     let mut world = World::on(PROCESSOR);
     world.speed(false, 85);
     let whole: usize = [3, 7, 11, 15].map(|count| world.sent[count]).iter().sum();
@@ -141,7 +141,7 @@ fn a_processor_gets_whole_blocks_of_rows() {
 }
 
 #[test]
-fn a_drafter_that_has_lost_is_tried_again_and_each_kind_of_text_has_its_own_record() {
+fn retries_drafter_and_tracks_each_text_kind() {
     let mut world = World::on(GPU);
     world.speed(true, 0);
     let prose = world.kind;
@@ -156,7 +156,7 @@ fn a_drafter_that_has_lost_is_tried_again_and_each_kind_of_text_has_its_own_reco
 }
 
 #[test]
-fn a_drafter_reads_no_long_prompt_for_a_short_answer() {
+fn skips_long_catch_up_for_short_answer() {
     let mut world = World::on(GPU);
     world.speed(true, 90);
     world.policy.on_step(1, 0, seconds(1.0));
@@ -172,7 +172,7 @@ fn a_drafter_reads_no_long_prompt_for_a_short_answer() {
 }
 
 #[test]
-fn several_answers_get_the_likeliest_guesses() {
+fn sends_likeliest_drafts_across_answers() {
     let World {
         mut policy, kind, ..
     } = World::on(GPU);

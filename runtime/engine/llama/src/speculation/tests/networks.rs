@@ -1,4 +1,4 @@
-//! Tiny networks of the architectures that guess, with the vocabulary of `Forge::tiny`.
+//! Tiny models of the architectures that support speculation, with the vocabulary of `Forge::tiny`.
 
 use crate::forge::{Forge, Random, Tensor, Value};
 
@@ -7,7 +7,7 @@ const WIDTH: usize = 64;
 struct Builder(Forge, Random);
 
 impl Builder {
-    /// `keys` are numbers, as `key=value`.
+    /// `keys` lists numeric metadata as `key=value`.
     fn new(architecture: &str, keys: &str) -> Self {
         let mut forge = Forge::tiny(1);
         forge.tensors.clear();
@@ -33,7 +33,7 @@ impl Builder {
         self.0.set(&format!("{name}.{key}"), value);
     }
 
-    /// Adds tensors, as `name:shape`. Vectors are ones, and all else is random.
+    /// Adds tensors given as `name:shape`. Vectors are filled with ones, the rest randomly.
     fn add(&mut self, layer: Option<u32>, tensors: &str) {
         for tensor in tensors.split_whitespace() {
             let (name, shape) = tensor.split_once(':').unwrap();
@@ -63,7 +63,7 @@ impl Builder {
 const DENSE: &str = "ffn_gate:64x64 ffn_up:64x64 ffn_down:64x64";
 const ATTENTION: &str = "attn_k:64x32 attn_v:64x32 attn_output:64x64 attn_q_norm:32 attn_k_norm:32";
 
-/// Qwen 3.5 with two recurrent layers of four, and perhaps a fifth that is its MTP head.
+/// Qwen 3.5 with four layers, two of them recurrent, and an optional MTP head.
 pub(super) fn qwen35(has_experts: bool, has_head: bool) -> Forge {
     let mut keys = "ssm.conv_kernel=4 ssm.inner_size=64 ssm.state_size=32 ssm.time_step_rank=2 \
                     ssm.group_count=2 full_attention_interval=2 rope.dimension_count=24"
@@ -100,8 +100,8 @@ pub(super) fn qwen35(has_experts: bool, has_head: bool) -> Forge {
     it.0
 }
 
-/// Qwen 3.5 that says `abcdefgh` over and over. Its head is right only if it gets the hidden state
-/// of the token before the one that it reads, which it ignores.
+/// Qwen 3.5 that repeats `abcdefgh`. Its head ignores the input token, so it is only correct if
+/// given the previous token's hidden state.
 pub(super) fn in_a_circle() -> Forge {
     let mut forge = qwen35(false, true);
     for tensor in &mut forge.tensors {
@@ -142,7 +142,7 @@ pub(super) fn lfm2() -> Forge {
 const SLIDING: &str = "attention.sliding_window=48 attention.key_length_swa=32 \
                        attention.value_length_swa=32 embedding_length_per_layer_input=0";
 
-/// Gemma 4, every other layer of which has a sliding window.
+/// Gemma 4, with a sliding window in every other layer.
 pub(super) fn gemma4() -> Forge {
     let mut it = Builder::new("gemma4", SLIDING);
     it.set(
@@ -163,7 +163,7 @@ pub(super) fn gemma4() -> Forge {
     it.0
 }
 
-/// Its MTP head, which is a file of its own and reads the model's cache.
+/// Gemma 4's MTP head, a separate file that shares the model's KV cache.
 pub(super) fn assistant() -> Forge {
     let keys = "block_count=2 nextn_predict_layers=2 embedding_length=32 embedding_length_out=64";
     let mut it = Builder::new("gemma4-assistant", &format!("{SLIDING} {keys}"));

@@ -1,4 +1,4 @@
-//! Has llama.cpp write small models with random weights.
+//! Generates small models with random weights, using llama.cpp.
 
 use crate::forge::Random;
 use crate::llama::backend;
@@ -7,7 +7,7 @@ use std::ffi::{CStr, CString, c_void};
 use std::path::Path;
 
 unsafe extern "C" fn fill(tensor: *mut sys::ggml_tensor, random: *mut c_void) {
-    // SAFETY: `generate` has given the generator, and its tensors hold numbers of 32 bits.
+    // SAFETY: `generate` passed the generator, and its tensors hold 32-bit floats.
     unsafe {
         let random = &mut *random.cast::<Random>();
         let name = CStr::from_ptr(sys::ggml_get_name(tensor)).to_string_lossy();
@@ -83,7 +83,7 @@ fn numbers(architecture: &str) -> Vec<(&'static str, u32)> {
     numbers
 }
 
-/// Writes a model. These keys replace the usual ones.
+/// Writes a model. The keys in `more` override the defaults.
 pub(crate) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
     let fractions = [
         ("attention.layer_norm_rms_epsilon", 1e-5),
@@ -102,7 +102,7 @@ pub(crate) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
     let key = |end: &str| text(&format!("{architecture}.{end}"));
     let mut random = Random(3);
     backend().unwrap();
-    // SAFETY: each text and array outlives its call, and llama.cpp copies it.
+    // SAFETY: each string and array outlives its call, and llama.cpp copies it.
     unsafe {
         let keys = sys::gguf_init_empty();
         let name = text(architecture);
@@ -133,22 +133,21 @@ pub(crate) fn generate(architecture: &str, more: &[(&str, u32)], path: &Path) {
         assert!(!model.is_null(), "{architecture}");
         let path = text(path.to_str().unwrap());
         sys::llama_model_save_to_file(model, path.as_ptr());
-        // The saver omits some of Gemma's keys, and its list of recurrent layers lacks those for
-        // MTP.
+        // The saver omits some Gemma keys, and leaves MTP layers out of its recurrent layer list.
         let has_mtp = more.iter().any(|(end, _)| end.starts_with("nextn"));
         let wrong = has_mtp.then(|| key("attention.recurrent_layers"));
-        // It also writes every optional scale, which llama.cpp refuses in a layer that it skips.
+        // It also writes every optional scale, which llama.cpp rejects in skipped layers.
         let is_kept = |name: &str| !(has_mtp && name.ends_with("scale"));
         correct(&path, keys, wrong.as_deref(), is_kept);
     }
 }
 
-/// Gives a generated model a vocabulary, which a whole engine needs.
+/// Adds a vocabulary to a generated model, as a full engine requires.
 pub(crate) fn add_vocabulary(path: &Path) {
     let texts = Vec::from_iter((0..64).map(|n| CString::new(format!("t{n}")).unwrap()));
     let mut tokens = Vec::from_iter(texts.iter().map(|it| it.as_ptr()));
     let path = CString::new(path.to_str().unwrap()).unwrap();
-    // SAFETY: each text and array outlives its call, and llama.cpp copies it.
+    // SAFETY: each string and array outlives its call, and llama.cpp copies it.
     unsafe {
         let keys = sys::gguf_init_empty();
         sys::gguf_set_val_str(keys, c"tokenizer.ggml.model".as_ptr(), c"llama".as_ptr());
@@ -166,7 +165,7 @@ pub(crate) fn add_vocabulary(path: &Path) {
     }
 }
 
-/// Writes a file again, with these keys, without that one, and with the tensors that are kept.
+/// Rewrites a file, adding `keys`, removing the key `wrong` and filtering tensors by `is_kept`.
 unsafe fn correct(
     path: &CStr,
     keys: *const sys::gguf_context,
