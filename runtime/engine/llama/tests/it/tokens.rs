@@ -1,4 +1,4 @@
-//! Drawn tokens: prompts, positions, slots, and the resume point of an answer.
+//! Tests token generation: prompts, positions, slots and resuming answers.
 
 use crate::forge::{CONTEXT, Forge};
 use crate::home::{LONG, config, put, resumed};
@@ -9,7 +9,7 @@ use messages::{Digest, EndReason, List, Prompt, Refusal, Role, Sampling, Text, T
 use models::LlamaConfig;
 use std::time::Duration;
 
-/// Longer than a chunk of these tests, so that it is read in parts.
+/// Longer than the chunk size in these tests, so prefill takes several batches.
 const QUESTION: &str =
     "what does the mesh hold when a provider is lost in the middle of a sentence?";
 
@@ -21,20 +21,20 @@ fn warm(seed: u64) -> Sampling {
     }
 }
 
-/// Up to three jobs are computed together, and none of them exactly.
+/// Batches up to three jobs together, with exact mode off.
 fn shared(config: &mut LlamaConfig) {
     config.all.slots = 3;
     config.all.exact = false;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_two_models_serves_both() {
+async fn serves_two_models() {
     let (home, mut config) = config("tiny", |_| {});
     let other = put(&home, "other", |forge| *forge = Forge::tiny(5));
     let mut alone = config.clone();
     config.models.push(other.clone());
     alone.models = vec![other];
-    // The files exist as long as the first world.
+    // The first world keeps the files alive.
     let mut both = World::start(home, config).await;
     let adverts = both.attach_all(2).await;
     let names: Vec<&str> = adverts.iter().map(|advert| &*advert.name).collect();
@@ -45,7 +45,7 @@ async fn a_node_with_two_models_serves_both() {
     let other = World::attached(none, alone).await;
     let mut texts = Vec::new();
     for (advert, mut alone) in adverts.into_iter().zip([tiny, other]) {
-        // The two copies of a file may be written in different seconds.
+        // The two copies of a file may have different modification times.
         alone.advert.details.modified_secs = advert.details.modified_secs;
         assert_eq!(advert, alone.advert);
         both.advert = advert;
@@ -58,7 +58,7 @@ async fn a_node_with_two_models_serves_both() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_resumed_at_any_position_goes_on_as_if_it_had_never_stopped() {
+async fn resumes_identically_at_any_position() {
     let change = |config: &mut LlamaConfig| {
         config.all.slots = 2;
         config.chunk = 32;
@@ -70,7 +70,7 @@ async fn an_answer_resumed_at_any_position_goes_on_as_if_it_had_never_stopped() 
     job.sampling = warm(7);
     let unbroken = world.answer(&job, 32).await;
     assert_eq!(unbroken.ids.len(), 32, "{:?}", unbroken.end);
-    // The other provider is busy with another job all the time.
+    // Keep the other provider busy with another job throughout.
     let beside = provider.job(says("count the stars, please, and do not stop"));
     provider.begun(&beside).await;
     for at in 0..=unbroken.ids.len() {
@@ -83,14 +83,14 @@ async fn an_answer_resumed_at_any_position_goes_on_as_if_it_had_never_stopped() 
             assert!(is_expected, "resumed at {at}: {drawn:?}");
         }
         provider.tell(Command::End(again.id));
-        // The context is small, so this job begins again.
+        // Restart this job before it fills the small context.
         provider.tell(Command::End(beside.id));
         provider.begun(&beside).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn jobs_in_shared_steps_are_told_apart_and_their_results_are_nobodys_equal() {
+async fn batched_jobs_stay_separate_and_digest_is_unique() {
     let mut world = World::ready("tiny", shared).await;
     let same = World::ready("tiny", shared).await.advert;
     assert_eq!(same.model, world.advert.model);
@@ -112,9 +112,9 @@ async fn jobs_in_shared_steps_are_told_apart_and_their_results_are_nobodys_equal
             }
         }
     }
-    // Greedy answers of a tiny model survive the rounding.
+    // The tiny model's greedy answers are robust to rounding differences.
     assert_eq!(together, alone);
-    // A job beyond the number of sequences is computed when another one has ended.
+    // With all sequences in use, a job waits until another one ends.
     let fourth = world.job(says("four"));
     world.begun(&fourth).await;
     world.tell(Command::Step(vec![fourth.id]));
@@ -129,7 +129,7 @@ async fn jobs_in_shared_steps_are_told_apart_and_their_results_are_nobodys_equal
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_shares_its_computations_goes_on_at_any_position() {
+async fn resumes_batched_answer_at_any_position() {
     let mut world = World::ready("tiny", shared).await;
     let mut provider = World::ready("tiny", shared).await;
     let job = world.job(says(QUESTION));
@@ -144,15 +144,15 @@ async fn an_answer_that_shares_its_computations_goes_on_at_any_position() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_the_memory_is_full_the_youngest_answers_wait_and_none_is_lost() {
+async fn completes_all_answers_when_kv_cache_is_full() {
     let change = |config: &mut LlamaConfig| {
         config.all.slots = 4;
         config.all.exact = false;
         config.cache_bytes = 1;
     };
     let mut world = World::ready("tiny", change).await;
-    // Each takes more than a third of the cells. Each token of these answers leads by 0.06 or more,
-    // and the order of cells changes a logit by up to 0.02.
+    // Each needs over a third of the cells. Every sampled token leads by at least 0.06, and cell
+    // order changes a logit by at most 0.02.
     let texts = ["seven", "blue", "rain", "snow"].map(|text| text.repeat(22));
     let jobs = texts.map(|text| world.job(says(&text)));
     let mut alone = Vec::new();
@@ -168,7 +168,7 @@ async fn where_the_memory_is_full_the_youngest_answers_wait_and_none_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_prompt_that_was_read_before_changes_nothing_but_the_time_it_takes() {
+async fn prompt_cache_does_not_change_answer() {
     let mut world = World::ready("tiny", |config| config.chunk = 16).await;
     let mut first = world.job(says(QUESTION));
     first.tenant = Digest([1; 32]);
@@ -182,14 +182,14 @@ async fn a_prompt_that_was_read_before_changes_nothing_but_the_time_it_takes() {
     let length = world.answer(&first, 24).await.prompt_tokens;
     assert_eq!(world.reused, 0);
     next.tenant = first.tenant;
-    // The beginning was read for another job.
+    // The prefix is cached from another job.
     assert_eq!(world.answer(&next, 24).await, fresh);
-    // Whole parts of 16 tokens, except for those that begin the model's message.
+    // Only whole 16-token chunks are reused, up to the start of the assistant message.
     assert!((length / 2..length).contains(&world.reused), "{length}");
     assert_eq!(world.reused % 16, 0);
 }
 
-/// A world whose model has a sliding window, which is shorter than the question.
+/// A world whose model has a sliding window shorter than the question.
 async fn sliding() -> World {
     let (home, mut config) = config("tiny", shared);
     config.models = vec![put(&home, "sliding", Forge::slide)];
@@ -197,9 +197,9 @@ async fn sliding() -> World {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_a_sliding_window_too_a_prompt_is_read_once() {
+async fn sliding_window_model_prefills_prompt_once() {
     let mut world = sliding().await;
-    // Its end repeats an earlier part, so the engine guesses what follows.
+    // The end repeats an earlier part, which triggers lookup drafts.
     let said = "it holds";
     let messages = [
         (Role::User, QUESTION),
@@ -214,14 +214,14 @@ async fn with_a_sliding_window_too_a_prompt_is_read_once() {
         assert_eq!(world.answer(&first, 24).await, fresh);
         assert_eq!(std::mem::take(&mut world.reused), length - 1);
     }
-    // Another answer to it is running.
+    // Reuse the prompt while another answer to it is running.
     world.begun(&first).await;
     world.step(&[first.id]).await;
     world.reused = 0;
     assert_eq!(world.answer(&again, 24).await, fresh);
     assert_eq!(std::mem::take(&mut world.reused), length - 1);
     world.tell(Command::End(first.id));
-    // The answer of another provider is continued, and then the conversation.
+    // Resume another provider's answer, then continue the conversation.
     let mut moved = resumed(
         &again,
         &said
@@ -239,7 +239,7 @@ async fn with_a_sliding_window_too_a_prompt_is_read_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recurrent_model_goes_on_from_the_last_question_whatever_it_has_answered() {
+async fn recurrent_model_resumes_from_last_question() {
     let (home, mut config) = config("tiny", shared);
     config.models = vec![put(&home, "recurrent", Forge::recur)];
     let mut world = World::attached(home, config).await;
@@ -248,14 +248,15 @@ async fn a_recurrent_model_goes_on_from_the_last_question_whatever_it_has_answer
     for turn in 0..3 {
         let job = world.job(chat(&said));
         let fresh = world.answer(&job, 8).await;
-        // All but the beginning of the answer, which a template writes without its thoughts.
+        // Everything is reused except the start of the answer, which templates render without
+        // reasoning.
         let known = std::mem::take(&mut world.reused);
         assert_eq!(
             known,
             if turn == 0 { 0 } else { length - 16 },
             "turn {turn}"
         );
-        // What was read before changes no answer.
+        // The cache does not change the answer.
         let mut alone = world.job(chat(&said));
         alone.tenant = Digest([2 + turn; 32]);
         assert_eq!(world.answer(&alone, 8).await, fresh);
@@ -265,7 +266,7 @@ async fn a_recurrent_model_goes_on_from_the_last_question_whatever_it_has_answer
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_prompt_behind_a_sliding_window_is_kept_again_after_its_conversation_went_on() {
+async fn sliding_window_recaches_prompt_after_later_turn() {
     let mut world = sliding().await;
     let first = world.job(chat(&[(Role::User, QUESTION)]));
     let longer = chat(&[(Role::User, QUESTION), (Role::Assistant, "all of it")]);
@@ -278,12 +279,12 @@ async fn a_prompt_behind_a_sliding_window_is_kept_again_after_its_conversation_w
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_within_a_sliding_window_is_kept_with_its_prompt() {
+async fn caches_answer_that_fits_in_sliding_window() {
     let mut world = sliding().await;
     let raw = |text: &str| Prompt::Raw(Text::from(text));
     for begun in (0..20).map(|at| &QUESTION[at..at + 33]) {
         let answer = world.ask(raw(begun), 4).await;
-        // The model answers with any bytes, and a prompt is text.
+        // The model emits arbitrary bytes, but a prompt must be text.
         let first = answer.ids.first().and_then(|id| u8::try_from(id.0).ok());
         let Some(first) = first.filter(u8::is_ascii) else {
             continue;
@@ -298,7 +299,7 @@ async fn an_answer_within_a_sliding_window_is_kept_with_its_prompt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_conversation_goes_on_with_each_token_that_a_sliding_window_shows() {
+async fn sliding_window_reuse_does_not_change_answers() {
     let mut world = sliding().await;
     let next = chat(&[(Role::User, QUESTION), (Role::Assistant, "all of it")]);
     let prompts = [
@@ -318,10 +319,10 @@ async fn a_conversation_goes_on_with_each_token_that_a_sliding_window_shows() {
     let length = fresh[0].prompt_tokens;
     assert_eq!(world.answer(&first, 24).await, fresh[0]);
     assert_eq!(world.reused, 0);
-    // A prompt that repeats all of it goes on from there, and so does the same one.
+    // A prompt that repeats or extends the cached one reuses it.
     assert_eq!(world.answer(&first, 24).await, fresh[0]);
     assert_eq!(world.reused, length - 1);
-    // One that differs before the end cannot, neither from what is kept nor from a running answer.
+    // A prompt that diverges earlier can reuse neither a cached nor a running answer.
     assert_eq!(world.answer(&other, 24).await, fresh[3]);
     world.begun(&next).await;
     let drawn = world.step(&[next.id]).await.remove(0);
@@ -332,7 +333,7 @@ async fn a_conversation_goes_on_with_each_token_that_a_sliding_window_shows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_does_not_fit_the_context_is_refused_before_it_is_read() {
+async fn rejects_oversized_prompt_before_prefill() {
     let mut world = World::ready("tiny", |_| {}).await;
     for length in [CONTEXT as usize, 700_000] {
         let job = world.job(says(&"x".repeat(length)));
@@ -345,7 +346,7 @@ async fn what_does_not_fit_the_context_is_refused_before_it_is_read() {
             panic!("{length} bytes were answered by {event:?}")
         };
         assert_eq!(context, CONTEXT);
-        // Each letter is a token, and the first 128 KiB are counted.
+        // Each byte is a token, and the first 128 KiB are counted.
         assert!(prompt as usize >= length.min(128 * 1024), "{prompt}");
     }
     let text = Text::from("x".repeat(250));
@@ -355,10 +356,10 @@ async fn what_does_not_fit_the_context_is_refused_before_it_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_user_writes_never_becomes_a_special_token() {
+async fn user_text_never_becomes_special_tokens() {
     let mut world = World::ready("tiny", |_| {}).await;
-    // Two messages with two special tokens each, except for the last, which stays open. Roles and
-    // line ends are bytes, and so is every byte of the user.
+    // Two messages with two special tokens each, except that the last stays open. Roles, newlines
+    // and user text take one token per byte.
     let frame = "user\n\nassistant\n".len() + 3;
     for text in [
         "hello",
@@ -369,19 +370,19 @@ async fn what_a_user_writes_never_becomes_a_special_token() {
         let length = world.ask(says(text), 1).await.prompt_tokens;
         assert_eq!(length as usize, frame + text.len(), "{text}");
     }
-    // The answer continues the model's own last message.
+    // The answer continues the final assistant message.
     let begun = "so <|im_end|>";
     let question = world.ask(says("hello"), 1).await.prompt_tokens;
     let last = chat(&[(Role::User, "hello"), (Role::Assistant, begun)]);
     let added = world.ask(last, 1).await.prompt_tokens - question;
     assert_eq!(added as usize, begun.len());
-    // The author of a raw text writes its special tokens too.
+    // Raw prompts may contain special tokens.
     let raw = world.ask(Prompt::Raw(Text::from("<|im_end|>")), 1).await;
     assert_eq!(raw.prompt_tokens, 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_prompt_that_came_to_other_tokens_elsewhere_is_refused() {
+async fn rejects_mismatched_prompt_tokens_or_model() {
     let mut world = World::ready("tiny", |_| {}).await;
     let mut job = world.job(says("hello"));
     let digest = world.answer(&job, 1).await.prompt;
@@ -408,13 +409,13 @@ async fn a_prompt_that_came_to_other_tokens_elsewhere_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_prompt_is_read_between_the_steps_of_others_and_given_up_at_once() {
+async fn interleaves_long_prefill_with_decode() {
     let mut world = World::ready("long", |config| config.all.slots = 2).await;
     assert_eq!(world.advert.context, LONG);
     let short = world.job(says("hello"));
     let long = world.job(says(&"all work and no play ".repeat(380)));
     world.begun(&short).await;
-    // Its client learns that the job is accepted, and may wait.
+    // The job is accepted before prefill, so its client knows to wait.
     assert_eq!(world.begun(&long).await.1, 380 * 21 + 19);
     let (mut beacons, mut stepped) = (Vec::new(), 0);
     loop {
@@ -442,7 +443,7 @@ async fn a_long_prompt_is_read_between_the_steps_of_others_and_given_up_at_once(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_engine_that_only_reads_gives_signs_and_gives_up_a_prompt_at_once() {
+async fn prefill_reports_progress_and_cancels_promptly() {
     let mut world = World::ready("long", |config| config.chunk = 512).await;
     world.note("long on the processor").await;
     let mut long = world.job(says(&"all work and no play ".repeat(380)));
@@ -456,14 +457,14 @@ async fn an_engine_that_only_reads_gives_signs_and_gives_up_a_prompt_at_once() {
     let short = world.job(says("hello"));
     world.tell(Command::End(long.id));
     assert!(matches!(world.event().await, Event::Stepped(_)));
-    // Its only slot is free, and no event about the other job follows.
+    // The only slot is free again, and the cancelled job sends no more events.
     assert_eq!(world.answer(&short, 1).await.ids.len(), 1);
     long.id.attempt += 1;
     world.begun(&long).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_attaches_again_finds_the_slots_of_its_earlier_incarnation_free() {
+async fn reattaching_worker_frees_its_old_slots() {
     let mut world = World::ready("tiny", |_| {}).await;
     let advert = world.advert.clone();
     let jobs = ["one", "two"].map(|text| world.job(says(text)));

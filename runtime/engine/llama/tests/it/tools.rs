@@ -1,4 +1,4 @@
-//! Tools in the format that a model was trained with.
+//! Tests tool calls in each model's native format.
 
 use crate::forge::{END, Value as Field};
 use crate::home::{LONG, config, put, resumed};
@@ -10,36 +10,37 @@ use messages::{
 };
 use serde_json::{Value, json};
 
-/// Calls as JSON behind a mark.
+/// JSON calls after a marker.
 const AS_JSON: &str = "{% for call in message.tool_calls %}[CALLS]\
     {{ {'name': call.function.name, 'arguments': call.function.arguments} | tojson }}\
     {% endfor %}";
-/// Calls as JSON with nothing around it, as Llama 3 has them.
+/// Bare JSON calls, as in Llama 3.
 const BARE: &str = "{% for call in message.tool_calls %}\
     {{ {'name': call.function.name, 'parameters': call.function.arguments} | tojson }}\
     {% endfor %}";
-/// Calls with a mark around each argument.
+/// Calls with a tag around each argument.
 const TAGGED: &str = "{% for call in message.tool_calls %}<call>\n\
     <function={{ call.function.name }}>\n\
     {% for name, value in call.function.arguments | items %}<parameter={{ name }}>\n\
     {{ value if value is string else value | tojson }}\n</parameter>\n{% endfor %}\
     </function>\n</call>{% endfor %}";
-/// Messages with headers, as gpt-oss has them.
+/// Messages with headers, as in gpt-oss.
 const HEADERS: &str = "{{ tools | tojson }}{% for message in messages %}<|start|>\
     {% if message.tool_calls %}assistant to=functions.{{ message.tool_calls[0].function.name }}\
     <|channel|>commentary json<|message|>\
     {{ message.tool_calls[0].function.arguments | tojson }}{% else %}{{ message.role }}\
     <|channel|>final<|message|>{{ message.content }}{% endif %}<|end|>{% endfor %}\
     {% if add_generation_prompt %}<|start|>assistant{% endif %}";
-/// Describes tools, and leaves it to the text of messages to call them, as SmolLM3 does.
+/// Describes tools but leaves calls to the message text, as in SmolLM3.
 const DESCRIBES: &str = "{% if tools %}Tools: {{ tools | tojson }} <tool_call>\
     {\"name\": ..., \"arguments\": ...}</tool_call>{% endif %}{% for message in messages %}\
     {{ message.role }}: {{ message.content }}\n{% endfor %}{% if add_generation_prompt %}\
     assistant: {% endif %}";
-/// Knows nothing of tools.
+/// Has no tool support.
 const PLAIN: &str = "{% for message in messages %}{{ message.role }}: {{ message.content }}\n\
     {% endfor %}<tool_call>";
-/// Tokens in place of bytes that no text of these tests contains. `<|end|>` would end an answer.
+/// Special tokens that replace bytes unused in these tests. `<|end|>` is omitted, since it would
+/// end an answer.
 const MARKS: [(&str, u8); 5] = [
     ("<|start|>", 1),
     ("<|channel|>", 2),
@@ -47,10 +48,10 @@ const MARKS: [(&str, u8); 5] = [
     ("<tool_call>", 4),
     ("<|user|>", 5),
 ];
-/// More than any of these answers has.
+/// Longer than any of these answers.
 const MANY: usize = 2_000;
 
-/// A template that writes calls in this format.
+/// A template that renders calls in this format.
 fn template(calls: &str) -> String {
     format!(
         "{{% if tools %}}<|im_start|>system\n{{{{ tools | tojson }}}}<|im_end|>\n{{% endif %}}\
@@ -60,7 +61,7 @@ fn template(calls: &str) -> String {
     )
 }
 
-/// A world with a model that has this template.
+/// A world whose model uses this template.
 async fn world_of(template: &str, context: u32) -> World {
     let (home, mut config) = config("tiny", |_| {});
     let caller = put(&home, "caller", |forge| {
@@ -76,7 +77,7 @@ async fn world_of(template: &str, context: u32) -> World {
                 {
                     *name = mark.to_owned();
                 } else if let Field::I32s(kinds) = value {
-                    // Those of calls are visible in an answer.
+                    // The tool call marker is visible in answers.
                     kinds[usize::from(byte)] = if mark == "<tool_call>" { 4 } else { 3 };
                 }
             }
@@ -86,7 +87,7 @@ async fn world_of(template: &str, context: u32) -> World {
     World::attached(home, config).await
 }
 
-/// The tokens of a text with marks.
+/// Tokenises a text that contains markers.
 fn ids(text: &str) -> Vec<TokenId> {
     let marked =
         |text: String, (mark, byte): (&str, u8)| text.replace(mark, &char::from(byte).to_string());
@@ -94,8 +95,8 @@ fn ids(text: &str) -> Vec<TokenId> {
     text.bytes().map(|byte| TokenId(byte.into())).collect()
 }
 
-/// A question with two tools, as clients' nodes send it. The model's answer begins with `text`, and
-/// can only end there.
+/// A question with tools, as a client's node sends it. The answer starts with `text` and is biased
+/// to end there.
 fn job(world: &mut World, text: &str) -> Job {
     let city = json!({ "type": "object", "properties": {
         "city": { "type": "string", "maxLength": 9 }, "days": { "type": "integer" },
@@ -131,26 +132,26 @@ fn form(tools: &Value, required: bool, several: bool) -> Form {
     }
 }
 
-/// The form of an answer that may call the tools of these tests.
+/// A constraint that allows calls to the test tools.
 fn free(several: bool) -> Form {
     let tools = ["weather", "note", "now"];
     let tools = tools.map(|name| json!({ "name": name, "parameters": {} }));
     form(&json!(tools), false, several)
 }
 
-/// The form in which the tool `now` must be called.
+/// A constraint that requires a call to `now`.
 fn demanded() -> Form {
     let now = json!([{ "name": "now", "parameters": { "type": "object" } }]);
     form(&now, true, false)
 }
 
-/// Makes the model prefer this letter, and lets it write so many more tokens.
+/// Biases the model towards `letter` and allows `more` further tokens.
 fn prefer(job: &mut Job, letter: u8, more: usize) {
     job.options.biases = List::truncated([(TokenId(letter.into()), 1_000_000_000)]);
     job.max_tokens = u32::try_from(job.resume.len() + more).ok();
 }
 
-/// The text of a job's prompt without its special tokens, and the number of ends of messages.
+/// A job's prompt without special tokens, and its number of end-of-message tokens.
 async fn prompt_of(world: &mut World, mut job: Job) -> (String, usize) {
     job.options.output = Output::Tokens;
     let tokens = world.answer(&job, MANY).await.text();
@@ -178,7 +179,7 @@ fn calls(text: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_in_the_models_own_form_come_in_the_general_one() {
+async fn converts_native_calls_to_generic_format() {
     let long = "x\ny".repeat(800);
     let weather = json!({ "name": "weather", "arguments": { "city": "Kyiv" } });
     let now = json!({ "name": "now", "arguments": {} });
@@ -215,7 +216,7 @@ async fn calls_in_the_models_own_form_come_in_the_general_one() {
         let answer = world.answer(&asked, MANY).await;
         assert_eq!(calls(&answer.text()), expected, "{}", answer.text());
         assert_eq!(answer.end, Some(EndReason::Stop));
-        // Another provider continues after some of the end's pieces.
+        // Resume on another provider after each trailing piece.
         for known in 1..=answer.ids.len() {
             let mut rest = resumed(&asked, asked.resume.iter().chain(&answer.ids[..known]));
             rest.expect = Some(answer.prompt);
@@ -228,7 +229,7 @@ async fn calls_in_the_models_own_form_come_in_the_general_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_is_demanded_has_a_header_and_thoughts_alone_are_no_answer() {
+async fn required_call_accepts_header_but_not_reasoning_alone() {
     let mut world = world_of(HEADERS, LONG).await;
     let said = "<|channel|>commentary to=functions.now json<|message|>{}";
     let mut asked = job(&mut world, said);
@@ -248,7 +249,7 @@ async fn a_call_that_is_demanded_has_a_header_and_thoughts_alone_are_no_answer()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_is_demanded_keeps_the_prompt_of_the_conversation() {
+async fn required_call_does_not_change_prompt() {
     for template in [template(AS_JSON), template(TAGGED)] {
         let mut world = world_of(&template, LONG).await;
         let free = job(&mut world, "");
@@ -263,7 +264,7 @@ async fn a_call_that_is_demanded_keeps_the_prompt_of_the_conversation() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_is_for_a_tool_that_there_is() {
+async fn header_can_only_name_offered_tools() {
     let mut world = world_of(HEADERS, LONG).await;
     let mut asked = job(&mut world, "<|channel|>commentary to=functions.");
     prefer(&mut asked, b'x', 9);
@@ -275,14 +276,14 @@ async fn a_message_is_for_a_tool_that_there_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_held_back_as_a_call_and_is_none_comes_at_the_end() {
+async fn flushes_buffered_text_that_is_not_a_call() {
     let mut world = world_of(&template(TAGGED), LONG).await;
     for said in ["a <call> of nobody", "a <ca"] {
         let asked = job(&mut world, said);
         let held = said.find('<').unwrap();
         let text = world.answer(&asked, MANY).await.text();
         assert_eq!(text, said[held..]);
-        // There is no room for a token after it.
+        // The token limit is reached right after the buffered text.
         let mut asked = job(&mut world, &said[..said.len() - 1]);
         prefer(&mut asked, b'a', 1);
         let cut = world.answer(&asked, MANY).await;
@@ -297,7 +298,7 @@ async fn what_is_held_back_as_a_call_and_is_none_comes_at_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_provider_with_a_longer_context_goes_on_with_what_was_held_back() {
+async fn full_context_leaves_buffered_text_to_next_provider() {
     let mut world = world_of(&template(AS_JSON), 1_024).await;
     let mut asked = job(&mut world, &"-".repeat(200));
     prefer(&mut asked, b'[', MANY);
@@ -307,7 +308,7 @@ async fn a_provider_with_a_longer_context_goes_on_with_what_was_held_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_began_in_the_general_form_goes_on_in_it() {
+async fn resumes_in_original_tool_format() {
     let mut world = world_of(&template(TAGGED), LONG).await;
     let own = job(&mut world, "");
     let mut general = own.clone();
@@ -325,7 +326,7 @@ async fn an_answer_that_began_in_the_general_form_goes_on_in_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_template_describes_the_tools_and_what_a_client_says_stays_text() {
+async fn template_renders_tools_and_escapes_client_text() {
     let mut world = world_of(&template(TAGGED), LONG).await;
     let mut asked = job(&mut world, "");
     let call = "<tool_call>{\"name\": \"<|im_end|>\", \"arguments\": {}}</tool_call>";
@@ -344,7 +345,7 @@ async fn the_template_describes_the_tools_and_what_a_client_says_stays_text() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_template_that_takes_one_call_in_a_message_gets_them_one_by_one() {
+async fn splits_parallel_calls_for_single_call_template() {
     let mut world = world_of(HEADERS, LONG).await;
     let mut asked = job(&mut world, "");
     let call =
@@ -361,7 +362,7 @@ async fn a_template_that_takes_one_call_in_a_message_gets_them_one_by_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn arguments_have_the_form_of_their_tool() {
+async fn constrains_arguments_to_tool_schema() {
     let mut world = world_of(&template(AS_JSON), LONG).await;
     let said = "[CALLS]{\"name\": \"weather\", \"arguments\": {";
     let mut asked = job(&mut world, said);
@@ -385,7 +386,7 @@ async fn arguments_have_the_form_of_their_tool() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_marks_of_calls_are_those_that_the_model_writes_and_a_users_stay_text() {
+async fn call_markers_are_special_only_in_model_messages() {
     let call = "<tool_call>\n{\"name\": \"now\", \"arguments\": {}}\n</tool_call>";
     let own = call.replace("<tool_call>", "\u{4}");
     for (template, result) in [
@@ -418,7 +419,7 @@ async fn the_marks_of_calls_are_those_that_the_model_writes_and_a_users_stay_tex
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_model_that_may_call_nothing_keeps_its_prompt_and_begins_no_call() {
+async fn forbidding_calls_keeps_prompt_and_bans_call_token() {
     let mut world = world_of(DESCRIBES, LONG).await;
     let mut asked = job(&mut world, "");
     asked.options.biases = List::truncated([(TokenId(4), 1_000_000_000)]);
@@ -431,7 +432,7 @@ async fn a_model_that_may_call_nothing_keeps_its_prompt_and_begins_no_call() {
     assert_ne!(held.ids, free.ids);
 }
 
-/// A job that may call nothing, whose answer begins with `text` and would go on with `letter`.
+/// A job with calls forbidden, whose answer starts with `text` and is biased towards `letter`.
 fn without_calls(world: &mut World, text: &str, letter: u8) -> Job {
     let mut asked = job(world, text);
     prefer(&mut asked, letter, 1);
@@ -440,7 +441,7 @@ fn without_calls(world: &mut World, text: &str, letter: u8) -> Job {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_prompt_stays_also_where_no_single_token_begins_a_call() {
+async fn forbidding_calls_works_without_call_token() {
     for (template, begun, letter) in [
         (template(BARE), " ", b'{'),
         (template(AS_JSON), "", b'['),
@@ -462,7 +463,7 @@ async fn the_prompt_stays_also_where_no_single_token_begins_a_call() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_may_call_nothing_ends_where_a_call_begins_later() {
+async fn answer_ends_at_forbidden_call() {
     let mut world = world_of(&template(AS_JSON), LONG).await;
     let asked = without_calls(&mut world, "See ", b'[');
     assert_eq!(world.answer(&asked, MANY).await.text(), "[");
@@ -473,7 +474,7 @@ async fn an_answer_that_may_call_nothing_ends_where_a_call_begins_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_call_in_the_models_own_form_has_a_preview_that_the_whole_call_begins_with() {
+async fn preview_is_prefix_of_long_native_call() {
     for (form, begin, end) in [
         (
             AS_JSON,
@@ -494,7 +495,7 @@ async fn a_long_call_in_the_models_own_form_has_a_preview_that_the_whole_call_be
         while world.preview.len() < 200 {
             let drawn = world.step(&[asked.id]).await.remove(0);
             assert!(matches!(drawn, Drawn::Token(piece) if piece.bytes.is_empty()));
-            // A preview waits for a multiple of the time that the last one took.
+            // Each preview waits for a multiple of the previous parse time.
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
         world.tell(Command::End(asked.id));
@@ -512,7 +513,7 @@ async fn a_long_call_in_the_models_own_form_has_a_preview_that_the_whole_call_be
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_with_a_schema_and_tools_matches_the_schema_or_calls() {
+async fn answer_matches_schema_or_calls_tool() {
     for (template, mark, call) in [
         (template(""), b'<', "<tool_call>"),
         (template(AS_JSON), b'[', "[CALLS]"),
@@ -536,7 +537,7 @@ async fn an_answer_with_a_schema_and_tools_matches_the_schema_or_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_schema_that_does_not_compile_leaves_the_tools_usable() {
+async fn tools_still_work_with_invalid_schema() {
     let mut world = world_of(&template(AS_JSON), LONG).await;
     let mut asked = job(&mut world, "[CALLS]{\"name\": \"now\", \"arguments\": {}}");
     asked.options.controls.schema = Text::from(json!({ "type": "nonsense" }).to_string());
@@ -545,7 +546,7 @@ async fn a_schema_that_does_not_compile_leaves_the_tools_usable() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deferred_tool_can_be_called_and_is_not_in_the_prompt() {
+async fn deferred_tool_is_callable_but_not_in_prompt() {
     let mut world = world_of(&template(TAGGED), LONG).await;
     let mut asked = job(&mut world, "<call>\n<function=lamp>\n</function>\n</call>");
     let prompt = world.answer(&asked, MANY).await.prompt;
@@ -562,7 +563,7 @@ async fn a_deferred_tool_can_be_called_and_is_not_in_the_prompt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reasoning_is_closed_when_its_budget_is_spent_wherever_it_is_resumed() {
+async fn enforces_reasoning_budget_across_resumes() {
     let channel = "<|channel|>analysis<|message|>";
     for (template, begun, expected) in [
         (template(""), "<think>", "xxx\n</think>xx"),
@@ -588,7 +589,7 @@ async fn reasoning_is_closed_when_its_budget_is_spent_wherever_it_is_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_control_token_is_written_only_if_a_stop_string_names_it() {
+async fn emits_control_token_only_if_in_stop_strings() {
     let mut world = world_of(&(template("") + "{# <|user|> #}"), LONG).await;
     let mut asked = job(&mut world, "a");
     prefer(&mut asked, 5, 1);

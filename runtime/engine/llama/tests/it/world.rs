@@ -1,5 +1,4 @@
-//! A system of one engine and a probe in the worker's place, also for the tests of the scripted
-//! engine.
+//! A test harness with one engine and a probe as its worker. The scripted engine's tests share it.
 
 use host::{ActorSystem, ActorSystemConfig, Driver, Port};
 use kernel::{Child, Effect, Exit, Signal, StepInput};
@@ -14,19 +13,19 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 pub(crate) const DEVICE: DeviceId = DeviceId(3);
-/// Far longer than anything in these tests takes, even on a busy machine.
+/// A generous timeout, even for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 type Build = fn(&Seed, kernel::Ctx) -> Option<Box<dyn kernel::DynMachine>>;
 
-/// What the probe has received.
+/// An input received by the probe.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Seen {
     Event(Event),
     Down(Exit),
 }
 
-/// What the probe in the worker's place has received. It watches the engine as a worker does.
+/// Handles an input to the probe, which watches the engine as a worker does.
 fn received(port: &Port, input: StepInput) -> Option<Seen> {
     let seen = match input {
         StepInput::Message(Message::Worker(_, inference_worker::Input::Engine(event))) => {
@@ -44,20 +43,20 @@ fn received(port: &Port, input: StepInput) -> Option<Seen> {
 
 pub(crate) struct World {
     pub(crate) system: ActorSystem,
-    /// The folder of its models, if it has any.
+    /// The model directory, if any.
     pub(crate) home: Option<Home>,
-    /// The first model that it serves.
+    /// The first model served.
     pub(crate) advert: ModelAdvert,
     seen: mpsc::UnboundedReceiver<Seen>,
-    /// The last note for users.
+    /// The last user-facing note.
     note: String,
-    /// The names of the models that were still to be loaded, by each report.
+    /// The models still loading, as of each report.
     pub(crate) coming: Vec<Vec<String>>,
-    /// The number of prompt tokens that the engine had cached, by its last report.
+    /// The number of cached prompt tokens that the engine last reported.
     pub(crate) reused: u32,
     pub(crate) progress: Vec<u32>,
     pub(crate) preview: Vec<u8>,
-    /// What a server has counted last.
+    /// The last usage reported by a server.
     pub(crate) usage: Option<messages::Usage>,
     next_request: u64,
     has_scheduler: bool,
@@ -71,7 +70,7 @@ impl World {
         Self::behind(None, engine).await
     }
 
-    /// The same with a scheduler between the probe and the engine.
+    /// Like `of`, but with an optional scheduler between the probe and the engine.
     pub(crate) async fn behind<E>(scheduler: Option<Build>, engine: E) -> Self
     where
         E: Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync + 'static,
@@ -118,14 +117,13 @@ impl World {
         self.system.tell(Message::Scheduler(DEVICE, order));
     }
 
-    /// The next event at the probe.
+    /// The probe's next event.
     pub(crate) async fn any(&mut self) -> Seen {
         let seen = tokio::time::timeout(PATIENCE, self.seen.recv()).await;
         seen.unwrap().unwrap()
     }
 
-    /// The next event at the probe, except beacons, notes and reports of reused tokens and of
-    /// models that are being loaded.
+    /// The probe's next event, skipping beacons, notes and status reports.
     pub(crate) async fn seen(&mut self) -> Seen {
         loop {
             match self.any().await {
@@ -138,7 +136,7 @@ impl World {
                 Seen::Event(Event::Loading { models }) => {
                     let names = models.iter().map(|advert| advert.name.to_string());
                     self.coming.push(names.collect());
-                    // Reports of progress name the same models.
+                    // Progress reports repeat the same models.
                     self.coming.dedup();
                 }
                 seen @ (Seen::Event(_) | Seen::Down(_)) => return seen,
@@ -146,7 +144,7 @@ impl World {
         }
     }
 
-    /// The first note for users that contains this text: there is one after each model.
+    /// Waits for a note that contains this text. A note follows each model load.
     pub(crate) async fn note(&mut self, part: &str) -> String {
         while !self.note.contains(part) {
             if let Seen::Event(Event::Note { text }) = self.any().await {
@@ -169,7 +167,7 @@ impl World {
         models.remove(0)
     }
 
-    /// Waits until this many models are served: each is served as soon as it is loaded.
+    /// Attaches and waits until `count` models are served. Each is served as soon as it loads.
     pub(crate) async fn attach_all(&mut self, count: usize) -> Vec<ModelAdvert> {
         self.tell(Command::Attach);
         loop {
@@ -184,19 +182,19 @@ impl World {
         }
     }
 
-    /// Creates a job with this prompt and a number of its own.
+    /// Creates a job with this prompt and a unique id.
     pub(crate) fn job(&mut self, prompt: Prompt) -> Job {
         self.next_request += 1;
         job(self.next_request, self.advert.model, prompt)
     }
 
-    /// Begins a job and returns the answer.
+    /// Starts a job and returns the engine's reply.
     pub(crate) async fn begin(&mut self, job: &Job) -> Event {
         self.tell(Command::Begin(Box::new(job.clone())));
         self.event().await
     }
 
-    /// Begins a job that is accepted. Returns the digest and the number of its prompt's tokens.
+    /// Starts a job and asserts that it is accepted. Returns its prompt's digest and token count.
     pub(crate) async fn begun(&mut self, job: &Job) -> (Digest, u32) {
         let event = self.begin(job).await;
         let Event::Began {
@@ -211,13 +209,13 @@ impl World {
         (prompt, prompt_tokens)
     }
 
-    /// Begins a job with this prompt, and runs it to its end or for `max` tokens.
+    /// Runs this prompt to completion or for `max` tokens.
     pub(crate) async fn ask(&mut self, prompt: Prompt, max: usize) -> Answer {
         let job = self.job(prompt);
         self.answer(&job, max).await
     }
 
-    /// The next result of each of these jobs, after as many steps as necessary.
+    /// Steps until each of these jobs has a result.
     pub(crate) async fn step(&mut self, jobs: &[JobId]) -> Vec<Drawn> {
         let mut all = vec![Drawn::Later; jobs.len()];
         loop {
@@ -239,7 +237,7 @@ impl World {
         }
     }
 
-    /// Runs a job to its end or for `max` tokens.
+    /// Runs a job to completion or for `max` tokens.
     pub(crate) async fn answer(&mut self, job: &Job, max: usize) -> Answer {
         let (prompt, prompt_tokens) = self.begun(job).await;
         Answer {
@@ -249,7 +247,7 @@ impl World {
         }
     }
 
-    /// Runs a begun job to its end or for `max` tokens.
+    /// Runs a started job to completion or for `max` tokens.
     pub(crate) async fn finish(&mut self, job: JobId, max: usize) -> Answer {
         let mut answer = Answer::default();
         while answer.ids.len() < max && answer.end.is_none() {
@@ -267,7 +265,7 @@ impl World {
     }
 }
 
-/// A folder that is removed at the end.
+/// A directory that is removed on drop.
 pub(crate) struct Home(pub(crate) PathBuf);
 
 impl Drop for Home {
@@ -276,7 +274,7 @@ impl Drop for Home {
     }
 }
 
-/// The result of a run.
+/// A job's collected output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) prompt: Digest,
@@ -292,7 +290,7 @@ impl Answer {
     }
 }
 
-/// The job of this request.
+/// The job for request number `n`.
 pub(crate) fn job(n: u64, model: ModelId, prompt: Prompt) -> Job {
     let id = JobId {
         origin: NodeId([9; 32]),
@@ -308,7 +306,7 @@ pub(crate) fn job(n: u64, model: ModelId, prompt: Prompt) -> Job {
     job
 }
 
-/// A chat with a single message of the user.
+/// A chat with a single user message.
 pub(crate) fn says(text: &str) -> Prompt {
     chat(&[(Role::User, text)])
 }
