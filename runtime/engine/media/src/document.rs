@@ -1,4 +1,4 @@
-//! A document's text, as Markdown.
+//! Extracts a document's text as Markdown.
 
 mod body;
 mod headings;
@@ -13,16 +13,16 @@ use crate::guarded;
 use anydoc::{ConvertError, Format};
 use std::collections::BTreeSet;
 
-/// What a model can read of a document.
+/// The text extracted from a document.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Document {
-    /// Its text.
+    /// The text, as Markdown.
     pub text: String,
-    /// What the text lacks, each in some words.
+    /// Short descriptions of the omitted content.
     pub left_out: Vec<String>,
 }
 
-/// Reads a PDF, an office file, an e-mail or a text, and keeps at most `most` bytes of its text.
+/// Extracts at most `most` bytes of text from a PDF, office file, e-mail or text file.
 pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, crate::Error> {
     let mut document = guarded("document", || match Format::from_bytes(bytes) {
         Some(Format::Pdf) => pdf::read(bytes),
@@ -50,7 +50,7 @@ pub fn read_document(bytes: &[u8], most: usize) -> Result<Document, crate::Error
 }
 
 impl Document {
-    /// Adds text from outside the body under a heading. A text that repeats is added once.
+    /// Appends text from outside the body under a heading, without duplicates.
     fn add_section(&mut self, title: &str, texts: impl IntoIterator<Item = String>) {
         let mut seen = BTreeSet::new();
         let texts = texts.into_iter().map(|text| text.trim().to_owned());
@@ -62,7 +62,7 @@ impl Document {
         }
     }
 
-    /// Notes that so many things of a kind are not in the text.
+    /// Records that `count` items of this kind were omitted.
     fn leave_out(&mut self, count: usize, what: &str) {
         match count {
             0 => {}
@@ -72,7 +72,7 @@ impl Document {
     }
 }
 
-/// The body of an office file.
+/// Converts an office file's body to Markdown.
 fn markdown(bytes: &[u8], format: Format) -> Result<String, &'static str> {
     let text = anydoc::to_markdown_bytes(bytes, format).map_err(why)?;
     Ok(headings::find(&text))

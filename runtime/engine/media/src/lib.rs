@@ -1,7 +1,7 @@
-//! Decodes the files that people send: pictures, recordings and documents.
+//! Decodes uploaded images, audio and documents.
 //!
-//! Any of them may be hostile, so only the sandboxed processes of an engine call this crate. Each
-//! error is a sentence for the file's sender.
+//! The input is untrusted, so only an engine's sandboxed processes call this crate. Errors are
+//! user-facing messages.
 
 mod document;
 mod picture;
@@ -30,7 +30,7 @@ impl From<Error> for String {
     }
 }
 
-/// Runs a decoder. Its panic costs this file, and not the other jobs of the process.
+/// Runs a decoder. A panic fails only this file, not the other jobs in the process.
 fn guarded<T>(what: &'static str, decode: impl FnOnce() -> Result<T, String>) -> Result<T, Error> {
     catch_unwind(AssertUnwindSafe(decode))
         .map_err(|_| Error::Panicked(what))?

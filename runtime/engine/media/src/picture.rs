@@ -1,4 +1,4 @@
-//! A picture's pixels, as its sender sees them: upright, and on a background on which it shows.
+//! Decodes images, corrects their orientation and flattens them onto a contrasting background.
 
 use crate::guarded;
 use image::codecs::jpeg::JpegEncoder;
@@ -6,19 +6,19 @@ use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageError, ImageReader, Limits, RgbImage, RgbaImage};
 use std::io::Cursor;
 
-/// A decoded picture.
+/// A decoded image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Picture {
-    /// Pixels of a row.
+    /// The width in pixels.
     pub width: u32,
-    /// Rows.
+    /// The height in pixels.
     pub height: u32,
-    /// Red, green and blue of each pixel, row after row.
+    /// RGB bytes in row-major order.
     pub pixels: Vec<u8>,
 }
 
 impl Picture {
-    /// A smaller copy, whose sides have this percentage of their length.
+    /// Returns a copy with both sides scaled down to `percent` of their length.
     #[must_use]
     pub fn scaled(&self, percent: u32) -> Option<Self> {
         let view = image::ImageBuffer::<image::Rgb<u8>, _>::from_raw(
@@ -36,7 +36,7 @@ impl Picture {
     }
 }
 
-/// Decodes PNG, JPEG, WebP, HEIC, BMP or the first frame of a GIF, whatever its sender calls it.
+/// Decodes PNG, JPEG, WebP, HEIC, BMP or a GIF's first frame, detected by content.
 pub fn read_picture(bytes: &[u8]) -> Result<Picture, crate::Error> {
     guarded("picture", || {
         let mut image = match bytes.get(4..12).and_then(|it| it.strip_prefix(b"ftyp")) {
@@ -56,7 +56,7 @@ pub fn read_picture(bytes: &[u8]) -> Result<Picture, crate::Error> {
     })
 }
 
-/// Converts a picture to a JPEG that every browser shows, with sides of at most `side_max` pixels.
+/// Converts an image to a browser-compatible JPEG of at most `side_max` pixels per side.
 pub fn to_jpeg(bytes: &[u8], side_max: u32) -> Result<Vec<u8>, crate::Error> {
     let Picture {
         width,
@@ -106,7 +106,7 @@ fn heic(bytes: &[u8]) -> Result<DynamicImage, String> {
     let image = heic_rs::decode(bytes, &options).map_err(why)?;
     let image = RgbaImage::from_raw(image.width, image.height, image.data);
     let mut image = DynamicImage::from(image.ok_or(DAMAGED)?);
-    // Where the container turns it, as with phones, its EXIF only says the same again.
+    // If the container specifies a rotation, as on phones, the EXIF orientation duplicates it.
     if info.rotation == heic_rs::Rotation::None && info.mirror.is_none() {
         let file = heic_rs::context::Context::open(bytes).ok();
         let exif = file.and_then(|file| file.exif(info.primary_item).ok()?);
@@ -124,7 +124,7 @@ fn check_size((width, height): (u32, u32)) -> Result<(), &'static str> {
     }
 }
 
-/// Models take no transparency, and the colour of transparent pixels means nothing.
+/// Removes alpha. Models do not support it, and transparent pixels have arbitrary colours.
 fn flattened(image: DynamicImage) -> RgbImage {
     if !image.color().has_alpha() {
         return image.into_rgb8();
@@ -140,8 +140,8 @@ fn flattened(image: DynamicImage) -> RgbImage {
     flat
 }
 
-/// White, unless light parts touch the transparent ones: then the first shade on which all show, or
-/// the one that hides least.
+/// Picks white, unless light pixels border transparent ones. In that case, picks the first shade
+/// that keeps them all visible, or else the one that hides the fewest.
 fn background(image: &RgbaImage) -> u8 {
     let (mut all, mut hidden) = (0_u64, BACKGROUNDS.map(|shade| (0_u64, shade)));
     let pixels = image.as_raw().as_chunks::<4>().0;
@@ -176,15 +176,15 @@ fn background(image: &RgbaImage) -> u8 {
 }
 
 const BACKGROUNDS: [u8; 5] = [255, 0, 128, 180, 75];
-/// Fewer pixels than a small letter has may vanish.
+/// The number of pixels that may blend into the background: fewer than in a small letter.
 const SPECK_PIXELS: u64 = 16;
-/// A shape that differs less in brightness from its background is hard to read.
+/// Shapes with less luma contrast against the background are hard to read.
 const CONTRAST_MIN: u32 = 64;
-/// The 50 megapixels of a phone's largest usual setting, with room to spare: 256 MB of memory.
+/// Covers a typical phone's 50-megapixel maximum with headroom. Needs 256 MB of memory.
 const PIXELS_MAX: u64 = 64_000_000;
-/// No model looks at more, and each would scale the rest down more slowly.
+/// No model uses a higher resolution, and models downscale more slowly.
 const SIDE_MAX: u32 = 4_096;
-/// Small print stays readable, and a photo takes about a megabyte.
+/// Keeps small print legible and a photo at about one megabyte.
 const JPEG_QUALITY: u8 = 85;
 const UNKNOWN: &str =
     "the picture is not PNG, JPEG, WebP, HEIC, GIF or BMP. Send it in one of these formats";

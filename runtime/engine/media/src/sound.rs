@@ -1,5 +1,5 @@
-//! A recording's samples, as speech models take them: one channel at 16 kHz. It is decoded a packet
-//! at a time, so an hour takes no more memory than a minute.
+//! Decodes audio to the 16 kHz mono samples that speech models expect. Decoding is done packet by
+//! packet, so memory use does not grow with duration.
 
 mod chain;
 mod codec;
@@ -17,19 +17,19 @@ use resampling::Resampling;
 use std::collections::VecDeque;
 use std::fmt;
 
-/// Samples of a second.
+/// The sample rate in Hz.
 pub const RATE: u32 = 16_000;
 
-/// A packet has some hundredths of a second, and a listener bridges one in twenty.
+/// Packets last tens of milliseconds, and speech stays intelligible with one in 20 lost.
 const DAMAGED_PERCENT_MAX: u64 = 5;
 
-/// A recording that is being read.
+/// An audio recording open for decoding.
 pub struct Recording {
-    /// The files that were joined into it, and are not opened yet.
+    /// Concatenated files that are not open yet.
     files: VecDeque<Bytes>,
-    /// The stream that is being read.
+    /// The stream being decoded.
     stream: Option<Stream>,
-    /// Made for the rate of the last packet, unless that is [`RATE`].
+    /// Configured for the last packet's sample rate, unless that is [`RATE`].
     resampler: Option<Resampling>,
     seconds: f64,
 }
@@ -40,13 +40,13 @@ struct Stream {
     mixer: Mixer,
     decoded: u64,
     damaged: u64,
-    /// The rate and the length of the last packet that was decoded.
+    /// The sample rate and length of the last decoded packet.
     last: Option<(u32, usize)>,
 }
 
 impl Recording {
-    /// Opens WAV, MP3, M4A, MP4, AAC, WebM, Ogg, FLAC, AIFF or CAF, whatever its sender calls it,
-    /// or several such files in a row.
+    /// Opens WAV, MP3, M4A, MP4, AAC, WebM, Ogg, FLAC, AIFF or CAF, or a concatenation of them. The
+    /// format is detected by content.
     pub fn open(bytes: &Bytes) -> Result<Self, crate::Error> {
         guarded("recording", || {
             let files = chain::split(bytes)?;
@@ -70,13 +70,13 @@ impl Recording {
         })
     }
 
-    /// Its length, as its packets state it.
+    /// The duration according to the packet headers.
     #[must_use]
     pub const fn seconds(&self) -> f64 {
         self.seconds
     }
 
-    /// Appends samples until there are at least so many. Returns false once there are no more.
+    /// Fills `samples` to a length of at least `wanted`. Returns false at the end of the audio.
     pub fn read(&mut self, samples: &mut Vec<f32>, wanted: usize) -> Result<bool, crate::Error> {
         guarded("recording", || {
             while samples.len() < wanted {
@@ -131,7 +131,7 @@ impl Stream {
         })
     }
 
-    /// The next packet, in one channel. A damaged one is silence, so that later times stay true.
+    /// Decodes the next packet to mono. Corrupt packets become silence to preserve timing.
     fn next(&mut self) -> Result<Option<Decoded>, String> {
         while let Some(packet) = self.packets.next()? {
             let Some(decoded) = self.codec.decode(&packet) else {
@@ -153,7 +153,7 @@ impl Stream {
                 ..decoded
             }));
         }
-        // A transcript of what is left would pass for that of the whole recording.
+        // A partial transcript would be mistaken for a complete one.
         let percent = self.damaged * 100 / (self.damaged + self.decoded).max(1);
         if percent > DAMAGED_PERCENT_MAX && (self.damaged > 2 || self.decoded == 0) {
             return Err(format!("{percent} % of the recording is damaged"));

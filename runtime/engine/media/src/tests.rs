@@ -1,4 +1,4 @@
-//! Files of other people's encoders (`samples/make.sh`), whole and damaged.
+//! Tests with intact and corrupted files from third-party encoders (`samples/make.sh`).
 
 mod documents;
 mod pdfs;
@@ -33,7 +33,7 @@ fn samples(file: Vec<u8>) -> Result<(f64, Vec<f32>), String> {
 }
 
 #[test]
-fn each_picture_is_upright() {
+fn applies_image_orientation() {
     for name in PICTURES.split(' ') {
         let picture = read_picture(&sample(name)).unwrap();
         assert_eq!((picture.width, picture.height), (64, 128), "{name}");
@@ -43,7 +43,7 @@ fn each_picture_is_upright() {
 }
 
 #[test]
-fn what_is_transparent_is_white_and_a_long_side_is_scaled() {
+fn flattens_alpha_to_white_and_caps_image_size() {
     let clear = read_picture(&png(&RgbaImage::from_pixel(1, 1, Rgba([0, 0, 0, 0]))));
     assert_eq!(clear.unwrap().pixels, [255; 3]);
     let long = read_picture(&png(&RgbaImage::new(8_192, 2))).unwrap();
@@ -51,7 +51,7 @@ fn what_is_transparent_is_white_and_a_long_side_is_scaled() {
 }
 
 #[test]
-fn shapes_on_a_transparent_background_stay_visible() {
+fn shapes_on_transparent_background_stay_visible() {
     let [white, yellow, black] = [[255, 255, 255], [255, 240, 120], [0, 0, 0]];
     for colours in [
         [white, white],
@@ -72,7 +72,7 @@ fn shapes_on_a_transparent_background_stay_visible() {
 }
 
 #[test]
-fn a_picture_of_too_many_pixels_is_refused_by_its_header() {
+fn rejects_oversized_and_unsupported_images() {
     let mut gif = sample("upright.gif");
     gif[6..10].copy_from_slice(&[0x10, 0x27, 0x10, 0x27]);
     assert!(
@@ -90,7 +90,7 @@ fn a_picture_of_too_many_pixels_is_refused_by_its_header() {
 }
 
 #[test]
-fn each_recording_has_its_tone_and_its_length() {
+fn audio_formats_preserve_pitch_and_duration() {
     for name in TONES.split(' ') {
         let (seconds, all) = samples(sample(name)).unwrap();
         for seconds in [seconds, all.len() as f64 / f64::from(RATE)] {
@@ -103,7 +103,7 @@ fn each_recording_has_its_tone_and_its_length() {
 }
 
 #[test]
-fn a_recording_is_decoded_no_further_than_it_is_read() {
+fn decodes_audio_lazily() {
     let mut recording = Recording::open(&sample("tone.m4a").into()).unwrap();
     let mut some = Vec::new();
     assert_eq!(recording.read(&mut some, 2_000), Ok(true));
@@ -112,7 +112,7 @@ fn a_recording_is_decoded_no_further_than_it_is_read() {
 }
 
 #[test]
-fn documents_give_their_text_and_say_what_it_lacks() {
+fn extracts_document_text_and_reports_omissions() {
     for name in DOCUMENTS.split(' ') {
         let document = read_document(&sample(name), 1_000).unwrap();
         assert!(document.text.contains("under the blue pot"), "{document:?}");
@@ -129,7 +129,7 @@ fn documents_give_their_text_and_say_what_it_lacks() {
 }
 
 #[test]
-fn a_text_is_read_as_editors_save_it() {
+fn normalises_text_encodings_and_line_endings() {
     let wide = "\u{feff}Grüße\r\n"
         .encode_utf16()
         .flat_map(u16::to_le_bytes);
@@ -140,7 +140,7 @@ fn a_text_is_read_as_editors_save_it() {
 }
 
 #[test]
-fn a_damaged_file_is_read_or_refused() {
+fn corrupt_files_decode_or_fail_cleanly() {
     let (mut random, mut refused) = (0x9e37_79b9_7f4a_7c15_u64, 0);
     let mut below = |end: usize| {
         random = random

@@ -1,9 +1,9 @@
 //! Rewrites the parts of an office file's body that anydoc would get wrong.
 //!
-//! - It runs the comments of an `OpenDocument` file into the sentence around them.
-//! - It puts raised and lowered text on the line.
-//! - It leaves out Word's symbols and non-breaking hyphens, which turns 3×4 into 34.
-//! - It shows a blank or a zero if the program that wrote a formula did not compute it.
+//! - It merges `OpenDocument` comments into the surrounding sentence.
+//! - It flattens superscripts and subscripts.
+//! - It drops Word's symbols and non-breaking hyphens, turning 3×4 into 34.
+//! - It shows a blank or zero for formulas saved without a computed result.
 
 use super::office::attribute;
 use super::scripts::Script;
@@ -16,25 +16,25 @@ use std::ops::Range;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
-/// Far deeper than anydoc reads.
+/// Far beyond anydoc's own nesting limit.
 const DEPTH_MAX: usize = 4_096;
 
-/// The characters of the font Symbol from 0x20 on, and those from 0xa0 on.
+/// The Symbol font's characters, starting at 0x20 and at 0xa0.
 const SYMBOLS: [&str; 2] = [
     " !∀#∃%&∋()∗+,−./0123456789:;<=>?≅ΑΒΧΔΕΦΓΗΙϑΚΛΜΝΟΠΘΡΣΤΥςΩΞΨΖ[∴]⊥_‾\
      αβχδεφγηιϕκλμνοπθρστυϖωξψζ{|}∼",
     "€ϒ′≤⁄∞ƒ♣♦♥♠↔←↑→↓°±″≥×∝∂•÷≠≡≈…⏐⎯↵ℵℑℜ℘⊗⊕∅∩∪⊃⊇⊄⊂⊆∈∉∠∇®©™∏√⋅¬∧∨⇔⇐⇑⇒⇓◊⟨®©™∑",
 ];
 
-/// What is not in a rewritten file.
+/// Counts the content missing from a rewritten file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Missing {
     pub(super) results: usize,
     pub(super) symbols: usize,
 }
 
-/// The rewritten file. Nothing if no part needs a change, or if the parts are longer than `most`
-/// bytes: anydoc reports that.
+/// Returns the rewritten file, or `None` if nothing needs changing or the parts exceed `most`
+/// bytes, which anydoc reports itself.
 pub(super) fn rewrite(file: &[u8], mut most: u64) -> Option<(Vec<u8>, Missing)> {
     let mut archive = ZipArchive::new(Cursor::new(file)).ok()?;
     let mut names = Vec::from_iter(archive.file_names().map(str::to_owned));
@@ -67,32 +67,32 @@ pub(super) fn rewrite(file: &[u8], mut most: u64) -> Option<(Vec<u8>, Missing)> 
 
 #[derive(Debug, Default)]
 struct Editor {
-    /// The styles that raise or lower a text, and the style that is being defined.
+    /// The superscript and subscript styles, and the style currently being defined.
     styles: BTreeMap<String, Script>,
     style: Option<String>,
-    /// What applies within each open element.
+    /// The script in effect inside each open element.
     open: Vec<Option<Script>>,
     cell: Option<Cell>,
-    /// Whether the workbook says that its saved results were never computed.
+    /// Whether the workbook marks its saved results as not computed.
     is_uncomputed: bool,
     missing: Missing,
 }
 
-/// A cell that has shown no value so far.
+/// A cell for which no value has been seen yet.
 #[derive(Debug)]
 struct Cell {
     from: usize,
-    /// What goes before and after its formula, if it is replaced.
+    /// The XML around the formula if the cell is replaced.
     around: (String, String),
-    /// As XML.
+    /// The formula, XML-escaped.
     formula: Option<String>,
     is_in_formula: bool,
 }
 
 impl Editor {
-    /// The part with its changes, if it is well-formed and needs any.
+    /// Returns the edited part, or `None` if it is malformed or needs no changes.
     fn edit(&mut self, xml: &[u8]) -> Option<Vec<u8>> {
-        // The reader's positions do not count a byte order mark.
+        // The reader's offsets exclude the byte order mark.
         let xml = xml.strip_prefix(b"\xef\xbb\xbf").unwrap_or(xml);
         let (mut reader, mut kept, mut from) = (Reader::from_reader(xml), Vec::new(), 0);
         reader.config_mut().expand_empty_elements = true;
@@ -136,7 +136,7 @@ impl Editor {
             let cell = (self.cell).take_if(|_| matches!(name.as_ref(), b"c" | b"table-cell"))?;
             let ((before, after), formula) = (cell.around, cell.formula?);
             self.missing.results += 1;
-            // Cells that share a formula name it only in the first.
+            // A shared formula is only stored in its first cell.
             let formula = if formula.is_empty() { "…" } else { &formula };
             return Some((cell.from..place.end, format!("{before}={formula}{after}")));
         } else if matches!(event, Event::Text(_) | Event::GeneralRef(_)) {
@@ -153,7 +153,7 @@ impl Editor {
         None
     }
 
-    /// The text element for a character that Word writes as an element of its own.
+    /// Converts a character that Word stores as a separate element into a text element.
     fn text_for(&mut self, element: &BytesStart<'_>) -> Option<String> {
         let character = match element.name().as_ref() {
             b"w:noBreakHyphen" => '-',
@@ -173,7 +173,7 @@ impl Editor {
     fn on_style(&mut self, element: &BytesStart<'_>) {
         let value = |name: &[u8]| attribute(element, name);
         let styled = |name| self.styles.get(&value(name)?).copied();
-        // The script, and how many levels above this element it applies.
+        // The script, and how many ancestor levels it applies to.
         let found = match element.local_name().as_ref() {
             b"sup" if element.name().prefix().is_none() => Some((Some(Script::Raised), 0)),
             b"sub" if element.name().prefix().is_none() => Some((Some(Script::Lowered), 0)),
@@ -208,7 +208,7 @@ impl Editor {
             is_in_formula: false,
         };
         match (element.local_name().as_ref(), &mut self.cell) {
-            // The saved result of such a formula is an empty text.
+            // This formula type may have an empty string as its valid result.
             (b"c", _) if has(b"t").is_some_and(|it| it == "str") => self.cell = None,
             (b"c", _) => {
                 let tag = tag();
@@ -251,7 +251,7 @@ fn of_offset(half_points: &str) -> Option<Script> {
     Script::of_offset(half_points.parse().ok()?)
 }
 
-/// From a keyword, or from a distance above the line such as `-25000` or `33% 58%`.
+/// Parses a keyword or a baseline offset such as `-25000` or `33% 58%`.
 fn script_of(position: &str) -> Option<Script> {
     let height = position.split(['%', ' ']).next()?.parse().unwrap_or(0.0);
     if position.starts_with("super") || height > 0.0 {

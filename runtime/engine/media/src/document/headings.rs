@@ -1,9 +1,9 @@
-//! Gives headings to the tables for which anydoc has found none, as below a sheet's title.
+//! Finds the header row of tables where anydoc found none, such as below a sheet's title.
 
-/// Titles, dates and blank rows above the headings.
+/// How many rows to search, allowing for titles, dates and blank rows above the header.
 const TITLE_ROWS_MAX: usize = 12;
 
-/// The cells of a row that are not empty. anydoc escapes a bar within a cell.
+/// A row's non-empty cells. anydoc escapes pipes inside cells.
 fn filled(row: &str) -> Vec<&str> {
     let cells = row.trim_start_matches('|').split(" |").map(str::trim);
     cells.filter(|it| !it.is_empty()).collect()
@@ -13,7 +13,7 @@ pub(super) fn is_year(text: &str) -> bool {
     text.parse().is_ok_and(|it: u16| (1900..2200).contains(&it))
 }
 
-/// Headings are words, years or dates.
+/// Whether a cell looks like a heading: a word, year or date.
 fn is_label(cell: &str) -> bool {
     let is_date = ['-', '/', '.']
         .iter()
@@ -22,8 +22,8 @@ fn is_label(cell: &str) -> bool {
     cell.contains(char::is_alphabetic) || is_year(cell) || is_date
 }
 
-/// The place of the headings among a table's first rows. Rows such as an account's holder and
-/// number may come before them, and are narrower or set apart by a blank row.
+/// The index of the header row. Preamble rows, such as an account holder and number, are narrower
+/// or separated by a blank row.
 fn place(rows: &[Vec<&str>]) -> Option<usize> {
     let has_values = |row: &Vec<&str>| row.len() > 2 && !row.iter().all(|it| is_label(it));
     let above = &rows[..rows.iter().position(has_values).unwrap_or(rows.len())];
@@ -36,7 +36,7 @@ fn place(rows: &[Vec<&str>]) -> Option<usize> {
     (0..above.len()).rev().filter(is_candidate).max_by_key(rank)
 }
 
-/// The rows above a table's headings become paragraphs.
+/// Promotes each table's header row, turning the rows above it into paragraphs.
 pub(super) fn find(markdown: &str) -> String {
     let mut all = String::with_capacity(markdown.len());
     let lines = Vec::from_iter(markdown.split_inclusive('\n'));
@@ -67,7 +67,7 @@ pub(super) fn find(markdown: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn headings_are_found_below_an_accounts_details() {
+    fn finds_header_row_below_preamble() {
         let place = |rows: &[&str]| {
             super::place(&Vec::from_iter(
                 rows.iter().map(|it| it.split_whitespace().collect()),

@@ -1,7 +1,7 @@
-//! RTF, and the binary files of Office before 2007.
+//! Reads RTF and pre-2007 binary Office files.
 //!
-//! anydoc reads only the body of a text. So a copy of the file is changed to have its headers,
-//! footers and comments in the body.
+//! anydoc reads only the body, so a copy of the file is patched to move headers, footers and
+//! comments into it.
 
 use super::scripts::Script;
 use super::{DAMAGED, Document, markdown, why};
@@ -54,7 +54,7 @@ pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
     Ok(document)
 }
 
-/// Turns the groups of headers, footers and comments into paragraphs.
+/// Turns header, footer and comment groups into paragraphs.
 fn rtf_with_margins(bytes: &[u8]) -> Vec<u8> {
     let groups = [
         ("{\\header", "{\\par Header: "),
@@ -65,7 +65,7 @@ fn rtf_with_margins(bytes: &[u8]) -> Vec<u8> {
     for (group, replacement) in groups {
         let (mut changed, mut from) = (Vec::with_capacity(whole.len()), 0);
         for at in find_iter(&whole, group) {
-            // `\headerl` and its like are for some pages. `\headery720` is a distance.
+            // `\headerl` and similar apply to specific pages, but `\headery720` is a distance.
             let end = at + group.len();
             let end = end + usize::from(matches!(whole.get(end), Some(b'l' | b'r' | b'f')));
             if !whole.get(end).is_some_and(u8::is_ascii_alphanumeric) {
@@ -79,7 +79,7 @@ fn rtf_with_margins(bytes: &[u8]) -> Vec<u8> {
     whole
 }
 
-/// Replaces the digits and signs that are raised or lowered with Unicode's.
+/// Replaces superscript and subscript digits and signs with their Unicode forms.
 fn rtf_with_scripts(mut rest: &[u8]) -> Vec<u8> {
     let (mut all, mut script, mut outer) = (Vec::with_capacity(rest.len()), None, Vec::new());
     while let [first, after @ ..] = rest {
@@ -124,7 +124,7 @@ fn rtf_with_scripts(mut rest: &[u8]) -> Vec<u8> {
         };
         let is_alone = all.ends_with(b" ") && rest.starts_with(b"}") && first.is_ascii_alphabetic();
         match (script, script.and_then(|it| it.of_sign(sign))) {
-            // Its substitute for older readers follows.
+            // The fallback character for older readers follows in the input.
             (_, Some(it)) if sign == '−' => all.extend(format!("\\u{}", u32::from(it)).bytes()),
             (_, Some(it)) => all.extend(format!("{{\\uc0\\u{} }}", u32::from(it)).bytes()),
             (Some(it), None) if is_alone => all.extend(it.apply(&sign.to_string()).bytes()),
@@ -134,8 +134,8 @@ fn rtf_with_scripts(mut rest: &[u8]) -> Vec<u8> {
     all
 }
 
-/// anydoc ignores that a text is raised, but marks one that is struck out. So a copy of the file
-/// has the one property in place of the other.
+/// anydoc ignores superscripts but marks strikethrough, so a copy of the file swaps one property
+/// for the other.
 fn add_word_scripts(bytes: &[u8], to: &mut Document) -> Result<(), String> {
     let mut word = stream(bytes, WORD).unwrap_or_default();
     let mut raised = Vec::from_iter(find_iter(&word, RAISED).map(|at| (at, STRUCK)));
@@ -178,8 +178,8 @@ fn stream(bytes: &[u8], name: &str) -> Option<Vec<u8>> {
     Some(all)
 }
 
-/// The texts of a Word file follow each other, and its header has the length of each. So a text is
-/// what a body gains by reaching to its end.
+/// A Word file stores its texts back to back, with their lengths in the header. Each is extracted
+/// by extending the body over it and taking the added text.
 fn add_word_margins(bytes: &[u8], header: WordHeader, to: &mut Document) -> Result<(), String> {
     let lengths = header[LENGTHS_AT..].as_chunks().0.iter();
     let lengths: Vec<u32> = lengths.map(|it| u32::from_le_bytes(*it)).collect();
@@ -210,7 +210,7 @@ fn with_body_length(bytes: &[u8], mut header: WordHeader, length: u32) -> io::Re
     with_beginning(bytes, &header)
 }
 
-/// A copy of a Word file whose main stream begins with other bytes.
+/// Copies a Word file, overwriting the start of its main stream.
 fn with_beginning(bytes: &[u8], beginning: &[u8]) -> io::Result<Vec<u8>> {
     let mut file = CompoundFile::open(Cursor::new(bytes.to_vec()))?;
     let mut stream = file.open_stream(WORD)?;
@@ -220,14 +220,14 @@ fn with_beginning(bytes: &[u8], beginning: &[u8]) -> io::Result<Vec<u8>> {
     Ok(file.into_inner().into_inner())
 }
 
-/// The kinds and contents of a workbook's records, without the empty ones.
+/// The types and contents of a workbook's non-empty records.
 fn records(mut workbook: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         loop {
             let ([a, b, c, d], rest) = workbook.split_first_chunk()?;
             let length = usize::from(u16::from_le_bytes([*c, *d]));
             workbook = rest.get(length..)?;
-            // An empty text is its length and its flags.
+            // An empty string still has a length and flags.
             if length > 3 {
                 return Some((u16::from_le_bytes([*a, *b]), &rest[..length]));
             }
@@ -235,8 +235,8 @@ fn records(mut workbook: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     })
 }
 
-/// It ends with the lengths of the body, the footnotes, the margins, nothing, the comments, the
-/// endnotes, the text boxes and the margins' text boxes.
+/// Ends with the lengths of the body, footnotes, headers, a reserved field, comments, endnotes,
+/// text boxes and header text boxes.
 type WordHeader = [u8; LENGTHS_AT + 8 * 4];
 
 const WORD: &str = "WordDocument";
@@ -246,7 +246,8 @@ const LENGTHS_AT: usize = 0x4c;
 const RAISED: &[u8] = b"\x48\x2a\x01";
 const LOWERED: &[u8] = b"\x48\x2a\x02";
 const STRUCK: &[u8] = b"\x37\x08\x01";
-/// `sprmCHpsPos` and `sprmCHps`, each before two bytes. An empty `sprmCShd` fills their place.
+/// `sprmCHpsPos` and `sprmCHps`, each with a two-byte operand. An empty `sprmCShd` pads their
+/// replacement.
 const MOVED: &[u8] = b"\x45\x48";
 const SIZED: &[u8] = b"\x43\x4a";
 const STRUCK_AND_PADDED: &[u8] = b"\x37\x08\x01\x71\xca\x02\0\0";

@@ -1,18 +1,19 @@
-//! E-mails, as a mail program saves one, or a mailbox of them.
+//! Reads saved e-mails and mbox files.
 
 use super::Document;
 use mail_parser::decoders::html::html_to_text;
 use mail_parser::mailbox::mbox::MessageIterator;
 use mail_parser::{Address, Message, MessageParser, MessagePart, MimeHeaders, PartType};
 
-/// Of the headers: servers add long signatures.
+/// How much is scanned for headers. Servers add long signatures.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// The elements of HTML that begin a line.
+/// The HTML elements that start a new line.
 const BLOCKS: &str = "p br div table tr li dt dd h1 h2 h3 h4 h5 h6 blockquote pre hr";
-/// Messages that are forwarded within each other.
+/// The nesting limit for forwarded messages.
 const DEPTH_MAX: usize = 8;
 
-/// Nothing if the file is no MIME message. A text that merely begins like a mail stays as it is.
+/// Returns `None` unless the file is a MIME message, so text that only looks like mail is left
+/// alone.
 pub(super) fn read(bytes: &[u8]) -> Option<Document> {
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let head = String::from_utf8_lossy(&bytes[..bytes.len().min(HEAD_BYTES_MAX)]).to_lowercase();
@@ -38,7 +39,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Document> {
     Some(document)
 }
 
-/// Returns the number of attachments that are not read.
+/// Appends a message, and returns the number of skipped attachments.
 fn add(message: &Message<'_>, to: &mut Document, depth: usize) -> usize {
     let headers = [
         ("From", message.from().map(people)),
@@ -90,7 +91,8 @@ fn people(all: &Address<'_>) -> String {
     Vec::from_iter(written).join(", ")
 }
 
-/// The library removes tags without a trace, which would join the numbers of two cells.
+/// Converts HTML to text. The library strips tags without a separator, which would join adjacent
+/// cells.
 fn of_html(html: &str) -> String {
     let mut tags = html.split('<');
     let (mut marked, mut is_in_cell) = (tags.next().unwrap_or_default().to_owned(), false);

@@ -1,5 +1,5 @@
-//! Office files that are ZIP archives. anydoc reads their body; this adds the text around it, and
-//! counts what no text can hold.
+//! Reads ZIP-based office files. anydoc converts the body; this module adds the surrounding text
+//! and counts non-text content.
 
 use super::{DAMAGED, Document, TOO_LARGE, body, markdown};
 use anydoc::Format;
@@ -15,7 +15,7 @@ pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
         text: markdown(body.as_deref().unwrap_or(bytes), format)?,
         left_out: Vec::new(),
     };
-    // Only the original has the comments of an `OpenDocument` file.
+    // Use the original `OpenDocument` file, since the rewrite strips its comments.
     let is_open = matches!(format, Format::Odt | Format::Ods | Format::Odp);
     let bytes = body.as_deref().filter(|_| !is_open).unwrap_or(bytes);
     let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(|_| DAMAGED)?;
@@ -81,7 +81,7 @@ fn is_object(name: &str) -> bool {
         || name.starts_with("ObjectReplacements/Object")
 }
 
-/// What a text outside the body is.
+/// The kind of a text outside the body.
 #[derive(Clone, Copy, Debug)]
 enum Section {
     Header,
@@ -102,7 +102,7 @@ impl Section {
 
 #[derive(Debug, Default)]
 struct Found {
-    /// By [`Section`].
+    /// Indexed by [`Section`].
     texts: [Vec<String>; 4],
     has_hidden: bool,
 }
@@ -111,9 +111,9 @@ struct Found {
 #[derive(Debug)]
 struct Open {
     section: Section,
-    /// The elements that are open within it.
+    /// The nesting depth inside this element.
     depth: usize,
-    /// The depth of an element within it whose content is no text for readers.
+    /// The depth of the nested element whose content is being skipped.
     skipped: Option<usize>,
     text: String,
 }
@@ -121,7 +121,7 @@ struct Open {
 impl Found {
     fn scan(&mut self, xml: &[u8], is_sheet: bool) -> Result<(), quick_xml::Error> {
         let (mut reader, mut open) = (Reader::from_reader(xml), None::<Open>);
-        // What the text of a slide's current shape is.
+        // The section of the slide's current shape.
         let mut placeholder = None;
         reader.config_mut().expand_empty_elements = true;
         loop {
@@ -156,7 +156,7 @@ impl Found {
 }
 
 impl Open {
-    /// Elements are known by their names without a prefix, which each program chooses itself.
+    /// Matches elements by local name, since each program chooses its own prefixes.
     fn of(element: &BytesStart<'_>, shape: Option<Section>) -> Option<Self> {
         let section = match element.local_name().as_ref() {
             b"hdr" | b"header" | b"header-left" | b"header-first" | b"oddHeader"
@@ -167,7 +167,7 @@ impl Open {
             b"txBody" => shape?,
             _ => return None,
         };
-        // A comment's cell or its author.
+        // A comment's cell or author.
         let label = [b"ref".as_slice(), b"author"]
             .into_iter()
             .find_map(|it| attribute(element, it));
@@ -199,7 +199,7 @@ impl Open {
             };
         } else if let (Event::Text(text), true) = (&event, is_shown) {
             let text = text.decode()?;
-            // Line breaks between elements are the file's own layout.
+            // Line breaks between elements are only XML formatting.
             if !(text.contains('\n') && text.trim().is_empty()) {
                 self.text += &text;
             }
@@ -218,7 +218,7 @@ pub(super) fn attribute(element: &BytesStart<'_>, name: &[u8]) -> Option<String>
     Some(quick_xml::escape::unescape(&value).ok()?.into_owned())
 }
 
-/// anydoc leaves these out of a workbook.
+/// Whether this is a hidden sheet, row or column, which anydoc omits.
 fn is_hidden(element: &BytesStart<'_>) -> bool {
     let has =
         |name, values: [&str; 2]| attribute(element, name).is_some_and(|it| values.contains(&&*it));
@@ -229,7 +229,8 @@ fn is_hidden(element: &BytesStart<'_>) -> bool {
     }
 }
 
-/// The header of a sheet has codes for places, fonts and fields: `&C&"Arial,Bold"&12Title`.
+/// Strips the position, font and field codes from a sheet's header, as in
+/// `&C&"Arial,Bold"&12Title`.
 fn without_codes(text: &str) -> String {
     let (mut plain, mut characters) = (String::new(), text.chars().peekable());
     while let Some(character) = characters.next() {
@@ -245,8 +246,8 @@ fn without_codes(text: &str) -> String {
     plain
 }
 
-/// Elements with codes, positions, dates, deleted text, or a second copy of a text box.
+/// Elements to skip: field codes, positions, dates, deleted text and duplicate text boxes.
 const NO_TEXT: &str = "instrText delText posOffset align pctWidth pctHeight Fallback pPr rPh date \
                        date-string creator-initials sender-initials";
-/// anydoc's own limit for all parts of a file.
+/// anydoc's own limit on the total size of a file's parts.
 const XML_BYTES_MAX: u64 = 512 << 20;

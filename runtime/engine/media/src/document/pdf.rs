@@ -1,8 +1,8 @@
-//! The text of a PDF, and the pages on which something could not be read.
+//! Extracts a PDF's text and lists the pages with unreadable content.
 //!
-//! A PDF has only glyphs and lines at positions. `canvas` collects them, `spans` joins the glyphs,
-//! `layout` puts the spans into reading order, and `table` rebuilds tables with `bounds` and
-//! `columns`.
+//! A PDF contains only positioned glyphs and lines. `canvas` collects them, `spans` joins the
+//! glyphs, `layout` sorts the spans into reading order, and `table` rebuilds tables with `bounds`
+//! and `columns`.
 
 mod bounds;
 mod canvas;
@@ -19,7 +19,7 @@ use hayro_interpret::hayro_syntax::object::{self, Array, Dict, Name};
 use hayro_interpret::hayro_syntax::{LoadPdfError, Pdf};
 use std::collections::BTreeSet;
 
-/// The numbers of pages, counted from 1.
+/// One-based page numbers.
 type Pages = BTreeSet<u32>;
 
 pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
@@ -40,7 +40,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
         unreadable.extend(canvas.has_unreadable_text().then_some(number));
         let text = layout::text(canvas.glyphs, &canvas.lines, &mut earlier);
         if pdf.pages().len() > 1 && !text.is_empty() {
-            // The chat finds a page by this line.
+            // The chat uses this marker to locate pages.
             document.text += &format!("[Page {number}]\n\n");
         }
         document.text += &text;
@@ -64,7 +64,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
     Ok(document)
 }
 
-/// What the pages have besides the text that they draw.
+/// Page content other than the drawn text.
 #[derive(Debug, Default)]
 struct Annotations {
     comments: Vec<String>,
@@ -105,14 +105,14 @@ fn name(of: &Dict<'_>, key: &str) -> Option<String> {
     Some(of.get::<Name<'_>>(key)?.as_str().to_owned())
 }
 
-/// A text string that is not blank. Without a byte order mark, its letters are those of Latin-1.
+/// Reads a non-blank text string, as Latin-1 unless it has a byte order mark.
 fn text(of: &Dict<'_>, key: &str) -> Option<String> {
     let string = of.get::<object::String<'_>>(key)?;
     let text = encoding_rs::WINDOWS_1252.decode(string.as_bytes()).0;
     Some(text.into_owned()).filter(|it| !it.trim().is_empty())
 }
 
-/// `page 2`, or `pages 1–3, 7`.
+/// Formats pages as `page 2` or `pages 1–3, 7`.
 fn listed(pages: &Pages) -> Option<String> {
     let pages: Vec<u32> = pages.iter().copied().collect();
     let runs = pages
@@ -130,7 +130,7 @@ fn listed(pages: &Pages) -> Option<String> {
     (!pages.is_empty()).then(|| format!("{noun} {}", runs.join(", ")))
 }
 
-/// Ranges of pages that fit a line of the chat page.
+/// The most page ranges that fit on one line of the chat page.
 const RUNS_MAX: usize = 12;
-/// Each link is looked for in the whole text, so that only hidden addresses are listed.
+/// Caps the cost of searching the whole text for each link, which filters out visible addresses.
 const LINKS_MAX: usize = 2_000;

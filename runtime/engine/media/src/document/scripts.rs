@@ -1,4 +1,4 @@
-//! Raised and lowered text, which would otherwise turn 10⁶ into 106.
+//! Preserves superscripts and subscripts, so that 10⁶ does not become 106.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Script {
@@ -9,7 +9,7 @@ pub(super) enum Script {
 const PLAIN: &str = "0123456789+-−–=()";
 
 impl Script {
-    /// Word can also move a text by so many half points. Less only aligns it with a picture.
+    /// Classifies a Word baseline offset. Smaller offsets only align text with an image.
     pub(super) const fn of_offset(half_points: i16) -> Option<Self> {
         match half_points {
             4..=24 => Some(Self::Raised),
@@ -18,7 +18,7 @@ impl Script {
         }
     }
 
-    /// Unicode's form of a digit or a sign.
+    /// The Unicode superscript or subscript form of a digit or sign.
     pub(super) fn of_sign(self, sign: char) -> Option<char> {
         let shifted = match self {
             Self::Raised => "⁰¹²³⁴⁵⁶⁷⁸⁹⁺⁻⁻⁻⁼⁽⁾",
@@ -33,7 +33,7 @@ impl Script {
         )
     }
 
-    /// Words stay as they are: they are ordinals' endings, trademarks or small print.
+    /// Leaves words unchanged: they are ordinal suffixes, trademarks or small print.
     pub(super) fn apply(self, text: &str) -> String {
         let core = text.trim();
         let is_word = core.chars().filter(|it| it.is_alphabetic()).count() > 1;
@@ -52,5 +52,5 @@ impl Script {
     }
 }
 
-/// Anything longer is no exponent or index.
+/// Longer text is not treated as an exponent or index.
 const EXPRESSION_BYTES_MAX: usize = 24;

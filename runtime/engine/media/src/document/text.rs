@@ -1,4 +1,4 @@
-//! A plain text in the encoding that its editor chose.
+//! Reads plain text, detecting its encoding.
 
 use super::Document;
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
@@ -9,12 +9,12 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
         Some(([0xff, 0xfe, 0, 0], rest)) => (utf_32(rest, u32::from_le_bytes), true),
         Some(([0, 0, 0xfe, 0xff], rest)) => (utf_32(rest, u32::from_be_bytes), true),
         Some(_) | None => {
-            // A byte order mark wins over the guess.
+            // A byte order mark overrides the detected encoding.
             let (text, _, has_errors) = guess(bytes).decode(bytes);
             (text.into_owned(), has_errors)
         }
     };
-    // A crash leaves zeros at the end of a file, or within it.
+    // A crash can leave NUL bytes inside a file or at its end.
     let parts = text.trim_end_matches('\0').split('\0').enumerate();
     let parts = Vec::from_iter(
         parts
@@ -53,7 +53,7 @@ fn guess(bytes: &[u8]) -> &'static Encoding {
     if let Some(encoding) = utf_16(bytes) {
         return encoding;
     }
-    // A file that was cut, or that has a line from another program, is UTF-8 all the same.
+    // A truncated file, or one with a line in another encoding, still counts as UTF-8.
     let (mut valid, mut invalid) = (0, 0);
     for chunk in bytes.utf8_chunks() {
         valid += chunk.valid().bytes().filter(|byte| *byte >= 0xc0).count();
@@ -62,7 +62,7 @@ fn guess(bytes: &[u8]) -> &'static Encoding {
     if valid > invalid * VALID_PER_INVALID {
         return UTF_8;
     }
-    // A long text may be ASCII for its first megabytes.
+    // The first megabytes of a long text may be pure ASCII.
     let first = bytes
         .iter()
         .position(|byte| !byte.is_ascii() || *byte == ESCAPE);
@@ -75,7 +75,7 @@ fn guess(bytes: &[u8]) -> &'static Encoding {
     detector.guess(None, Utf8Detection::Allow)
 }
 
-/// UTF-16 without a byte order mark: most of its blanks and line ends have a zero beside them.
+/// Detects UTF-16 without a byte order mark by the zero bytes beside spaces and newlines.
 fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
     let sample = &bytes[..bytes.len().min(SAMPLE_BYTES)];
     let controls = sample.iter().filter(|it| is_control(it)).count();
@@ -107,7 +107,7 @@ fn utf_16(bytes: &[u8]) -> Option<&'static Encoding> {
 
 /// In other encodings, fewer than half of the characters are valid UTF-8 by chance.
 const VALID_PER_INVALID: usize = 3;
-/// Enough to tell encodings apart, and read in a moment.
+/// Large enough to distinguish encodings, and small enough to scan quickly.
 const SAMPLE_BYTES: usize = 256 * 1024;
-/// It switches between character sets in Japanese mail.
+/// Switches character sets in ISO-2022-JP, used in Japanese email.
 const ESCAPE: u8 = 0x1b;

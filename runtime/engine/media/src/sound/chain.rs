@@ -1,18 +1,18 @@
-//! Finds the files in a recording that was joined from several, and the true length of a WAV file.
+//! Splits concatenated audio files and repairs WAV length fields.
 //!
-//! Apps append each take or each spoken sentence to one file. A reader stops at the end that the
-//! first header names, so each part is opened as a file of its own. Frames of MP3 need no such cut.
+//! Some apps append each take or sentence to one file. A reader stops at the length in the first
+//! header, so each part is opened separately. MP3 frames need no splitting.
 
 use bytes::Bytes;
 use memchr::memmem::{find, find_iter};
 
-/// The files of a recording, in their order.
+/// Splits a recording into its files, in order.
 pub(super) fn split(bytes: &Bytes) -> Result<Vec<Bytes>, String> {
     let mut starts = headers(bytes)?;
     starts.sort_unstable();
     let (mut files, mut from) = (Vec::new(), 0);
     for start in starts.into_iter().chain([bytes.len()]) {
-        // A tag belongs to the file behind it, and its pictures may hold any bytes.
+        // A tag belongs to the file that follows it, and its cover art may contain any bytes.
         if start > from + tags_length(&bytes[from..]) || start == bytes.len() {
             files.extend(split_frames(bytes.slice(from..start)));
             from = start;
@@ -24,10 +24,10 @@ pub(super) fn split(bytes: &Bytes) -> Result<Vec<Bytes>, String> {
     Ok(files)
 }
 
-/// Whether a file begins with these bytes.
+/// Tests whether the bytes start with a file header.
 type IsHeader = fn(&[u8]) -> bool;
 
-/// Where files begin. Each test has enough fixed bits that sound does not pass it by chance.
+/// Finds file start offsets. Each signature is long enough not to match audio by chance.
 fn headers(bytes: &[u8]) -> Result<Vec<usize>, String> {
     let kinds: [(&[u8], usize, IsHeader); 8] = [
         (b"WAVE", 8, |file| file.starts_with(b"RIFF")),
@@ -50,7 +50,7 @@ fn headers(bytes: &[u8]) -> Result<Vec<usize>, String> {
     if starts.len() > FILES_MAX {
         return Err(too_many());
     }
-    // The first pages of an Ogg file's streams follow each other.
+    // An Ogg file starts with the first pages of all its streams, back to back.
     let next_pages: Vec<usize> = (starts.iter())
         .filter_map(|at| Some(at + ogg_page_length(&bytes[*at..])?))
         .collect();
@@ -58,7 +58,7 @@ fn headers(bytes: &[u8]) -> Result<Vec<usize>, String> {
     Ok(starts)
 }
 
-/// Ogg, Matroska and CAF keep the header of a FLAC stream within their own.
+/// Ogg, Matroska and CAF embed the FLAC stream header in their own headers.
 fn is_embedded_flac(bytes: &[u8], at: usize) -> bool {
     let before = &bytes[at.saturating_sub(EMBEDDED_WITHIN)..at];
     let is_announced = [&b"\x7fFLAC"[..], b"A_FLAC", b"kuki"]
@@ -72,7 +72,7 @@ fn is_matroska(file: &[u8]) -> bool {
     find(header, b"webm").is_some() || find(header, b"matroska").is_some()
 }
 
-/// WAV and AIFF have such tags too, in a chunk, and no frame follows those.
+/// WAV and AIFF also carry ID3 tags in a chunk, but no frame follows them.
 fn is_tagged_sound(file: &[u8]) -> bool {
     let after = tag_length(file).and_then(|length| file.get(length..));
     after.is_some_and(|it| is_frame(it) || it.starts_with(b"fLaC"))
@@ -92,7 +92,7 @@ fn ogg_page_length(page: &[u8]) -> Option<usize> {
     Some(27 + count + body)
 }
 
-/// The length of the ID3 tag that the bytes begin with.
+/// The length of the leading ID3 tag.
 fn tag_length(bytes: &[u8]) -> Option<usize> {
     let [b'I', b'D', b'3', 2..=4, 0, flags, size @ ..] = *bytes.first_chunk::<10>()? else {
         return None;
@@ -110,7 +110,7 @@ fn tags_length(bytes: &[u8]) -> usize {
     length
 }
 
-/// Cuts off frames that follow a WAV file, and cuts AAC frames where their rate or channels change.
+/// Splits off frames that trail a WAV file, and splits AAC at rate or channel changes.
 fn split_frames(mut file: Bytes) -> Vec<Bytes> {
     let mut files = Vec::new();
     let mut at = chunks(&file).last().map_or(0, |last| last.end());
@@ -140,7 +140,7 @@ fn split_frames(mut file: Bytes) -> Vec<Bytes> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chunk {
     pub(super) name: [u8; 4],
-    /// Where its content begins.
+    /// The offset of the chunk's payload.
     pub(super) body: usize,
     length: usize,
 }
@@ -151,7 +151,7 @@ impl Chunk {
     }
 }
 
-/// The chunks of a WAV file, as long as they have names. Nothing for another file.
+/// Iterates over WAV chunks up to the first invalid one. Empty for other formats.
 pub(super) fn chunks(file: &[u8]) -> impl Iterator<Item = Chunk> {
     let chunk_at = |at: usize| {
         let (name, rest) = file.get(at..)?.split_first_chunk::<4>()?;
@@ -159,7 +159,7 @@ pub(super) fn chunks(file: &[u8]) -> impl Iterator<Item = Chunk> {
         let is_named = name
             .iter()
             .all(|it| it.is_ascii_alphanumeric() || b" _".contains(it));
-        // Only the sound itself may claim more than there is.
+        // Only the data chunk may declare a length past the end of the file.
         let fits = name == b"data" || length <= file.len() - at - 8;
         (is_named && fits).then_some(Chunk {
             name: *name,
@@ -171,7 +171,7 @@ pub(super) fn chunks(file: &[u8]) -> impl Iterator<Item = Chunk> {
     std::iter::successors(first, move |chunk| chunk_at(chunk.end()))
 }
 
-/// Where a WAV file ends by its header.
+/// The end offset declared in the WAV header.
 fn riff_end(file: &[u8]) -> Option<usize> {
     let (length, rest) = file.strip_prefix(b"RIFF")?.split_first_chunk()?;
     let length = u32::from_le_bytes(*length) as usize;
@@ -182,8 +182,8 @@ fn has_data(file: &[u8]) -> bool {
     chunks(file).any(|chunk| chunk.name == *b"data" && chunk.length > 0)
 }
 
-/// A WAV file whose header has the length of its sound. A recorder that streams, or that is
-/// switched off, leaves zero there, or the most that fits, or the length of some time ago.
+/// Corrects the lengths in a WAV header. A recorder that streams or loses power leaves them at
+/// zero, at the maximum or at a stale value.
 pub(super) fn with_true_length(file: &Bytes) -> Bytes {
     let mut from_data = chunks(file).skip_while(|chunk| chunk.name != *b"data");
     let Some(data) = from_data.next() else {
@@ -215,7 +215,7 @@ fn too_many() -> String {
     )
 }
 
-/// A spoken sentence in each, for three hours. Each costs a decoder's start.
+/// Allows three hours at one sentence per file. Each file needs a new decoder.
 const FILES_MAX: usize = 4_096;
-/// The bytes between the name of a codec and its header, in a container's description of a track.
+/// The maximum distance, in bytes, from codec name to codec header in a track description.
 const EMBEDDED_WITHIN: usize = 128;

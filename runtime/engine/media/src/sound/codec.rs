@@ -1,4 +1,4 @@
-//! Turns packets into samples.
+//! Decodes packets into samples.
 
 use super::RATE;
 use opus_pure::OpusMSDecoder;
@@ -17,23 +17,23 @@ pub(super) enum Codec {
 pub(super) struct Decoded {
     pub(super) rate: u32,
     pub(super) channels: usize,
-    /// One of each channel, and then the next of each.
+    /// Interleaved by channel.
     pub(super) samples: Vec<f32>,
 }
 
 impl Codec {
-    /// Nothing if there is no decoder for such a stream.
+    /// Returns `None` if the codec is unsupported.
     pub(super) fn new(parameters: &AudioCodecParameters) -> Option<Self> {
         if parameters.codec != CODEC_ID_OPUS {
             return decoder(parameters).map(Self::Other);
         }
         let channels = parameters.channels.as_ref().map_or(1, |it| it.count());
-        // Opus changes the rate by itself. Its own mix would cancel opposite channels.
+        // Opus resamples internally. Its own downmix would cancel out-of-phase channels.
         let decoder = OpusMSDecoder::new(RATE.cast_signed(), channels, u8::from(channels > 2));
         decoder.ok().map(|it| Self::Opus(Box::new(it)))
     }
 
-    /// Nothing if the packet is damaged.
+    /// Returns `None` if the packet is corrupt.
     pub(super) fn decode(&mut self, packet: &Packet) -> Option<Decoded> {
         match self {
             Self::Opus(decoder) => {
@@ -48,7 +48,8 @@ impl Codec {
                 })
             }
             Self::Other(current) => decode(&mut **current, packet).or_else(|| {
-                // A decoder of MP3 keeps the rate and the channels of its first frame.
+                // The MP3 decoder is locked to the sample rate and channel count of its first
+                // frame.
                 let parameters = current.codec_params();
                 let mut fresh = decoder(Some(parameters).filter(|it| it.codec == CODEC_ID_MP3)?)?;
                 let decoded = decode(&mut *fresh, packet)?;
@@ -61,7 +62,7 @@ impl Codec {
 
 fn decoder(parameters: &AudioCodecParameters) -> Option<Box<dyn AudioDecoder>> {
     let mut parameters = parameters.clone();
-    // CAF states the 8 bits of a coded sample, and the decoder refuses all but its own 16.
+    // CAF reports 8 bits per coded sample, but the decoder only accepts 16.
     if [CODEC_ID_PCM_ALAW, CODEC_ID_PCM_MULAW].contains(&parameters.codec) {
         (parameters.bits_per_sample, parameters.bits_per_coded_sample) = (None, None);
     }
@@ -82,5 +83,5 @@ fn decode(decoder: &mut dyn AudioDecoder, packet: &Packet) -> Option<Decoded> {
     })
 }
 
-/// A packet of Opus has at most 120 ms.
+/// An Opus packet lasts at most 120 ms.
 const OPUS_SAMPLES_MAX: usize = RATE as usize * 120 / 1_000;

@@ -1,13 +1,13 @@
-//! Mixes channels into one, so that none cancels another. A microphone on a balanced cable in a
-//! stereo socket gives two channels that are each other's opposite, and their mean is silence.
+//! Downmixes to mono without phase cancellation. A balanced microphone in a stereo socket produces
+//! two channels of opposite polarity, which average to silence.
 
-/// The polarity of each channel, as far as it was heard.
+/// Tracks the estimated polarity of each channel.
 #[derive(Debug, Default)]
 pub(super) struct Mixer {
     channels: Vec<Polarity>,
 }
 
-/// Sums over the recent samples of a channel and of the mix of the channels before it.
+/// Decaying sums that correlate a channel with the mix of the preceding channels.
 #[derive(Clone, Copy, Debug, Default)]
 struct Polarity {
     product: f32,
@@ -17,7 +17,7 @@ struct Polarity {
 }
 
 impl Mixer {
-    /// The mean of interleaved channels.
+    /// Averages interleaved channels.
     pub(super) fn mix(&mut self, samples: &[f32], count: usize) -> Vec<f32> {
         self.channels.resize(count, Polarity::default());
         let mut mix = vec![0.0; samples.len() / count];
@@ -50,14 +50,14 @@ impl Polarity {
             self.own_energy += own * own;
             self.mix_energy += mixed * mixed;
         }
-        // Each change is a click, so unrelated channels keep the polarity that they have.
+        // Each polarity flip causes a click, so uncorrelated channels keep their polarity.
         if self.product.abs() > CORRELATED * (self.own_energy * self.mix_energy).sqrt() {
             self.is_inverted = self.product < 0.0;
         }
     }
 }
 
-/// A file of floating-point numbers may hold any.
+/// Floating-point files can contain NaN or out-of-range samples.
 const fn bounded(sample: f32) -> f32 {
     if sample.is_nan() {
         0.0
@@ -66,7 +66,7 @@ const fn bounded(sample: f32) -> f32 {
     }
 }
 
-/// Samples after which a sum has faded: a syllable or two at the usual rates.
+/// The decay time of the sums, in samples: a syllable or two at common rates.
 const MEMORY: f32 = 8_192.0;
-/// Below this correlation the mean loses at most 6 dB.
+/// Below this correlation, averaging loses at most 6 dB.
 const CORRELATED: f32 = 0.5;

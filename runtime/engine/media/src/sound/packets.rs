@@ -1,4 +1,4 @@
-//! The packets of one file's sound.
+//! Demuxes a file's audio packets.
 
 use super::{chain, unreadable};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ pub(super) struct Packets {
 
 impl Packets {
     pub(super) fn open(file: &Bytes) -> Result<Self, String> {
-        // The search for a known format would find frames of MP3 in the noise of another one.
+        // Probing an unsupported format would mistake some of its data for MP3 frames.
         if let Some(why) = unreadable::by_header(file) {
             return Err(why);
         }
@@ -48,7 +48,7 @@ impl Packets {
         &self.parameters
     }
 
-    /// The refusal of its codec.
+    /// The error message for an unsupported codec.
     pub(super) fn unreadable(&self) -> String {
         unreadable::by_codec(&self.parameters, &self.file)
     }
@@ -58,20 +58,20 @@ impl Packets {
             match self.reader.next_packet() {
                 Ok(Some(packet)) if packet.track_id != self.track.id => {}
                 Ok(Some(mut packet)) if self.parameters.codec == CODEC_ID_MP3 => {
-                    // Its length is a guess, or that of the first of several joined files. All that
-                    // follows would be trimmed as padding.
+                    // The declared length is an estimate, or covers only the first concatenated
+                    // file. Everything after it would be trimmed as padding.
                     packet.trim_end = Duration::ZERO;
                     return Ok(Some(packet));
                 }
                 Ok(packet) => return Ok(packet),
-                // Browsers, and recorders that were switched off, end a file without a word.
+                // Browsers, and recorders that lose power, leave files unterminated.
                 Err(Error::IoError(_)) => return Ok(None),
                 Err(_) => return Err(DAMAGED),
             }
         }
     }
 
-    /// Reads all packets without decoding them: browsers write no length into a recording.
+    /// Scans all packets without decoding, since browser recordings have no duration field.
     pub(super) fn seconds(mut self) -> Result<f64, String> {
         let (mut ticks, mut last, mut seconds) = (0_u64, 0, 0.0);
         let (first, codec) = (self.track.start_ts.get(), self.parameters.codec);
@@ -93,10 +93,10 @@ impl Packets {
     }
 }
 
-/// The length of a frame by its own header: the rate may change within a file.
+/// Reads a frame's duration from its own header, since the rate may change mid-file.
 fn mp3_seconds(frame: &[u8]) -> Option<f64> {
     let rate = [44_100.0, 48_000.0, 32_000.0].get(usize::from(frame.get(2)? >> 2 & 3))?;
-    // MPEG 2 has half the samples at half the rate, and MPEG 2.5 at a quarter.
+    // MPEG 2 has half the samples at half the rate; MPEG 2.5 at a quarter of the rate.
     let is_quarter = frame.get(1)? >> 3 & 3 == 0;
     Some(if is_quarter { 2_304.0 } else { 1_152.0 } / rate)
 }

@@ -1,4 +1,4 @@
-//! From a recording's rate to that of speech models.
+//! Resamples audio to the rate that speech models expect.
 
 use super::RATE;
 use rubato::audioadapter_buffers::direct::InterleavedSlice;
@@ -10,7 +10,7 @@ use rubato::{
 pub(super) struct Resampling {
     pub(super) rate: u32,
     filter: Async<f32>,
-    /// Less than a chunk.
+    /// Buffered input, shorter than one chunk.
     waiting: Vec<f32>,
 }
 
@@ -45,13 +45,13 @@ impl Resampling {
         Ok(())
     }
 
-    /// Fills the last chunk with silence.
+    /// Pads the last chunk with silence.
     pub(super) fn end(mut self, samples: &mut Vec<f32>) -> Result<(), String> {
         self.push(&vec![0.0; CHUNK - self.waiting.len()], samples)
     }
 }
 
-/// Samples that are resampled at once.
+/// The number of samples resampled at a time.
 const CHUNK: usize = 512;
-/// From a telephone to a studio.
+/// Telephone to studio quality.
 const RATES: std::ops::RangeInclusive<u32> = 8_000..=192_000;

@@ -1,11 +1,11 @@
-//! Names the codec of a recording that cannot be decoded, so that its sender knows what to change.
+//! Identifies unsupported audio codecs, so that the error tells the user what to change.
 
 use super::chain::chunks;
 use memchr::memmem::find;
 use symphonia::core::codecs::audio::AudioCodecParameters;
 use symphonia::core::codecs::audio::well_known as codec;
 
-/// The refusal of a file whose first bytes name such a codec.
+/// The error for a file whose header indicates an unsupported codec.
 pub(super) fn by_header(file: &[u8]) -> Option<String> {
     let headers: [(&[u8], &str); 6] = [
         (b"#!AMR", "AMR"),
@@ -40,7 +40,7 @@ fn in_wav(file: &[u8]) -> Option<&'static str> {
     )
 }
 
-/// The refusal of a file that was not opened, if its container names such a codec.
+/// The error for a file that failed to open, if its container names an unsupported codec.
 pub(super) fn by_tag(file: &[u8]) -> Option<String> {
     let tags: [(&[u8], &str); 6] = [
         (b"samr\0\0\0", "AMR"),
@@ -54,7 +54,7 @@ pub(super) fn by_tag(file: &[u8]) -> Option<String> {
     tag.map(|(_, name)| refusal(name))
 }
 
-/// The refusal of a stream for which there is no decoder.
+/// The error for a stream that has no decoder.
 pub(super) fn by_codec(parameters: &AudioCodecParameters, file: &[u8]) -> String {
     if parameters.codec == codec::CODEC_ID_AAC {
         return refusal(&kind_of_aac(parameters));
@@ -78,7 +78,7 @@ pub(super) fn by_codec(parameters: &AudioCodecParameters, file: &[u8]) -> String
     named.unwrap_or_else(|| refusal("an unknown codec"))
 }
 
-/// By the first five bits of its configuration.
+/// Names the AAC profile from the first five bits of its configuration.
 fn kind_of_aac(parameters: &AudioCodecParameters) -> String {
     let object_type = parameters
         .extra_data

@@ -1,4 +1,4 @@
-//! Documents give all their text, and name only what they have lost.
+//! Tests that text extraction is complete and that omissions are reported accurately.
 
 use super::pdfs::pdf_of;
 use super::sample;
@@ -9,7 +9,7 @@ fn read(bytes: &[u8]) -> Document {
     read_document(bytes, 1 << 20).unwrap()
 }
 
-/// A PDF with a page for each text, in a font that is not embedded and has this encoding.
+/// Builds a PDF with one page per text, in a non-embedded font with the given encoding.
 fn pdf(pages: &[(&str, &[u8])]) -> Vec<u8> {
     let page = |(encoding, text): &(&str, &[u8])| {
         let hex = Vec::from_iter(text.iter().map(|it| format!("{it:02x}"))).concat();
@@ -25,7 +25,7 @@ fn pdf(pages: &[(&str, &[u8])]) -> Vec<u8> {
 }
 
 #[test]
-fn standard_fonts_that_are_not_embedded_are_read() {
+fn reads_non_embedded_standard_fonts() {
     let document = read(&sample("more/standard-fonts.pdf"));
     for text in [
         "Rent is due",
@@ -47,7 +47,7 @@ fn standard_fonts_that_are_not_embedded_are_read() {
 }
 
 #[test]
-fn text_that_cannot_be_read_is_reported_with_its_page() {
+fn reports_unreadable_text_with_page_number() {
     let (known, glyphs) = (
         ("UniGB-UCS2-H", &b"\x62\x3f"[..]),
         &b"\x03\x21\x04\x87\x09\x12"[..],
@@ -64,7 +64,7 @@ fn text_that_cannot_be_read_is_reported_with_its_page() {
 }
 
 #[test]
-fn headers_footers_and_comments_are_read_once() {
+fn extracts_headers_footers_and_comments_once() {
     let all = ["Rent is due", "Invoice 4711", "Account 99", "Too high"];
     let slide = ["Rent is due", "Account 99"];
     let texts = "docx odt doc rtf xlsx ods"
@@ -84,7 +84,7 @@ fn headers_footers_and_comments_are_read_once() {
 }
 
 #[test]
-fn an_old_workbook_names_what_is_not_read() {
+fn reports_content_skipped_in_xls() {
     let document = read(&sample("more/margins.xls"));
     assert!(document.text.contains("Rent is due"), "{document:?}");
     assert_eq!(
@@ -94,7 +94,7 @@ fn an_old_workbook_names_what_is_not_read() {
 }
 
 #[test]
-fn the_encoding_of_a_text_is_detected() {
+fn detects_text_encoding() {
     let russian = "Имя;Город\nАнна;Москва\nБорис;Самара\n";
     for (encoding, text) in [
         (WINDOWS_1251, russian),
@@ -120,7 +120,7 @@ fn the_encoding_of_a_text_is_detected() {
 }
 
 #[test]
-fn a_zero_byte_costs_one_character_wherever_it_is() {
+fn nul_byte_corrupts_only_one_character() {
     let latin = b"Caf\xe9 rent is due on the first of May, and the water bill a week later.\n";
     for text in [
         &b"Rent is due on 1 May.\nPay it.\n"[..],
@@ -142,7 +142,7 @@ fn a_zero_byte_costs_one_character_wherever_it_is() {
 }
 
 #[test]
-fn a_mail_is_decoded_and_its_attachments_are_named() {
+fn decodes_email_and_lists_attachments() {
     let mail = "From: =?utf-8?Q?J=C3=BCrgen?= <j@example.org>\r\nSubject: Rent\r\n\
         Content-Type: multipart/mixed; boundary=b\r\n\r\n\
         --b\r\nContent-Transfer-Encoding: base64\r\n\r\nUGF5IDI0MDAuMDA=\r\n\
@@ -171,7 +171,7 @@ fn a_mail_is_decoded_and_its_attachments_are_named() {
 }
 
 #[test]
-fn raised_and_lowered_digits_stay_apart_from_their_base() {
+fn preserves_superscript_and_subscript_digits() {
     for kind in "docx odt rtf doc pptx odp xlsx ods".split(' ') {
         let document = read(&sample(&format!("more/numbers.{kind}")));
         assert!(document.text.contains("10⁶"), "{kind}: {document:?}");
@@ -185,7 +185,7 @@ fn raised_and_lowered_digits_stay_apart_from_their_base() {
 }
 
 #[test]
-fn a_sheet_has_its_headings_below_a_title_and_its_formulas_without_results() {
+fn reads_titled_sheet_with_uncomputed_formulas() {
     let document = read(&sample("more/numbers.xlsx"));
     let table = "Budget\n\n| Item | Debit | Credit |\n| --- | --- | --- |\n| Salary |  | 2400 |";
     assert!(document.text.contains(table), "{document:?}");
@@ -194,7 +194,7 @@ fn a_sheet_has_its_headings_below_a_title_and_its_formulas_without_results() {
     assert_eq!(read(&sample("more/numbers.ods")).left_out, [""; 0]);
 }
 
-/// A sample in whose parts one text is replaced.
+/// Reads a zipped sample after applying string replacements to each of its parts.
 fn edited(name: &str, changes: &[(&str, &str)]) -> Document {
     use std::io::{Cursor, Write};
     let mut old = zip::ZipArchive::new(Cursor::new(sample(name))).unwrap();
@@ -213,7 +213,7 @@ fn edited(name: &str, changes: &[(&str, &str)]) -> Document {
 }
 
 #[test]
-fn words_symbols_and_a_footers_exponent_are_read_or_named() {
+fn handles_word_symbols_and_footer_exponents() {
     let symbols = r#"3</w:t><w:sym w:font="Symbol" w:char="F0B4"/><w:t>4</w:t><w:noBreakHyphen/>
         <w:t>5</w:t><w:sym w:font="Symbol" w:char="F06D"/>
         <w:sym w:font="Wingdings" w:char="F0FC"/><w:t>"#;
@@ -236,7 +236,7 @@ fn words_symbols_and_a_footers_exponent_are_read_or_named() {
 }
 
 #[test]
-fn a_zero_that_was_never_computed_is_not_a_result() {
+fn ignores_placeholder_zero_of_uncomputed_formula() {
     let zero = [
         ("</f><v />", "</f><v>0</v>"),
         ("</f><v></v>", "</f><v>0</v>"),

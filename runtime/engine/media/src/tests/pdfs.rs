@@ -1,8 +1,8 @@
-//! PDFs that are drawn here. `make documents` checks those that Chromium and LibreOffice write.
+//! Tests with hand-built PDFs. `make documents` covers Chromium and LibreOffice output.
 
 use crate::read_document;
 
-/// Each page is its fonts besides `/F`, and what it draws. The file needs no table of objects.
+/// Builds a PDF, without an xref table, from each page's fonts (besides `/F`) and content.
 pub(super) fn pdf_of(pages: &[(String, String)]) -> Vec<u8> {
     let kids = Vec::from_iter((0..pages.len()).map(|at| format!("{} 0 R", 3 + 2 * at))).join(" ");
     let mut objects = vec![
@@ -27,7 +27,7 @@ pub(super) fn pdf_of(pages: &[(String, String)]) -> Vec<u8> {
     format!("%PDF-1.5\n{objects}trailer << /Root 1 0 R >>").into_bytes()
 }
 
-/// Each character is six points wide, and lines are twelve apart.
+/// Draws text on a grid of 6-point characters and 12-point lines.
 fn at(x: usize, line: usize, text: &str) -> String {
     format!("BT /F 10 Tf {x} {} Td ({text}) Tj ET\n", 800 - 12 * line)
 }
@@ -40,7 +40,7 @@ fn read(pages: &[String]) -> String {
 }
 
 #[test]
-fn each_value_of_a_random_table_stays_in_its_column_on_every_page() {
+fn random_tables_keep_columns_across_pages() {
     for seed in 0..200_usize {
         let mut state = seed;
         let mut below = |end: usize| {
@@ -87,13 +87,13 @@ fn each_value_of_a_random_table_stays_in_its_column_on_every_page() {
 }
 
 #[test]
-fn a_number_that_is_alone_on_its_line_is_kept() {
+fn keeps_standalone_number() {
     let page = at(50, 0, "Invoice number") + &at(50, 2, "4711");
     assert_eq!(read(&[page]), "Invoice number\n\n4711\n\n");
 }
 
 #[test]
-fn columns_of_prose_are_read_one_after_the_other() {
+fn reads_prose_columns_in_order() {
     let column =
         |x, name| (0..8).map(move |it| at(x, it, &format!("line {it} of the {name} column")));
     let text = read(&[column(50, "left").chain(column(300, "right")).collect()]);
@@ -102,7 +102,7 @@ fn columns_of_prose_are_read_one_after_the_other() {
 }
 
 #[test]
-fn a_cell_that_wraps_stays_in_its_row() {
+fn wrapped_cell_stays_in_its_row() {
     let cells = [
         (50, 0, "Text"),
         (200, 0, "Sum"),
@@ -115,12 +115,12 @@ fn a_cell_that_wraps_stays_in_its_row() {
 }
 
 #[test]
-fn an_exponent_is_raised() {
+fn renders_exponent_as_superscript() {
     let page = "BT /F 10 Tf 50 800 Td (10) Tj /F 7 Tf 4 Ts (-6) Tj /F 10 Tf 0 Ts ( m) Tj ET";
     assert_eq!(read(&[page.to_owned()]).trim(), "10⁻⁶ m");
 }
 
-/// Each character has its place, and each line is so many lines below the one before.
+/// Draws monospaced lines, `pitch` lines apart.
 fn typed(lines: &[&str], pitch: usize) -> String {
     let lines = lines
         .iter()
@@ -130,7 +130,7 @@ fn typed(lines: &[&str], pitch: usize) -> String {
 }
 
 #[test]
-fn a_statement_keeps_its_columns_in_roomy_rows_below_a_note_and_where_they_touch() {
+fn keeps_columns_in_irregular_bank_statement() {
     let lines = [
         "Text      Debit     Balance",
         "Salary              2400.00",
@@ -151,7 +151,7 @@ fn a_statement_keeps_its_columns_in_roomy_rows_below_a_note_and_where_they_touch
 }
 
 #[test]
-fn a_table_does_not_get_the_headings_or_a_row_of_another_one() {
+fn unrelated_tables_do_not_share_headings_or_rows() {
     let years = typed(&["Item    2023    2024", "Tea     1.00    2.00"], 1);
     let bare = typed(&["Rice    3.00    4.00", "Salt    5.00    6.00"], 1);
     let first = typed(&["Name    Debit   Credit", "Anna    7.00    8.00"], 1);
@@ -165,7 +165,7 @@ fn a_table_does_not_get_the_headings_or_a_row_of_another_one() {
 }
 
 #[test]
-fn amounts_keep_their_currency_and_their_rows() {
+fn amounts_keep_currency_and_row() {
     let cells = [
         (50, 0, "Net"),
         (50, 1, "VAT"),
@@ -185,7 +185,7 @@ fn amounts_keep_their_currency_and_their_rows() {
 }
 
 #[test]
-fn only_what_touches_its_base_is_an_exponent() {
+fn exponent_must_touch_its_base() {
     let beside = "BT /F 16 Tf 50 800 Td (Total ) Tj /F 10 Tf 3 Ts (456) Tj ET";
     let same_size = "BT /F 10 Tf 50 700 Td 0 Ts (10) Tj 5 Ts (6) Tj 0 Ts ( m) Tj ET";
     assert_eq!(
@@ -195,7 +195,7 @@ fn only_what_touches_its_base_is_an_exponent() {
 }
 
 #[test]
-fn numbers_to_the_left_of_their_headings_skip_an_empty_column() {
+fn numbers_left_of_headings_skip_empty_column() {
     let lines = [
         "Text        Debit       Credit        Fee",
         "Rent  1.00                      2.00",

@@ -1,11 +1,11 @@
-//! Recordings as apps and recorders leave them: joined, unfinished, or in a codec that is not read.
+//! Tests with concatenated, truncated and unsupported recordings.
 
 use super::{TONES, sample, samples};
 use crate::RATE;
 
 const HIGH_TONES: &str = "more/high.mp3 more/high.aac more/stereo.aac more/high.aiff more/high.caf";
 
-/// The frequency of the quarter of a second that begins at this time.
+/// Estimates the frequency over the quarter second starting at `seconds`.
 fn hertz(all: &[f32], seconds: f64) -> usize {
     let part = &all[(seconds * f64::from(RATE)) as usize..][..RATE as usize / 4];
     let rises = part.windows(2).filter(|it| it[0] < 0.0 && it[1] >= 0.0);
@@ -16,7 +16,7 @@ fn loudness(all: &[f32]) -> f32 {
     (all.iter().map(|it| it * it).sum::<f32>() / all.len() as f32).sqrt()
 }
 
-/// A file of 16 bits at 16 kHz, whose header states so many bytes of sound.
+/// Builds a 16-bit, 16 kHz WAV file whose header declares `stated` bytes of audio.
 fn wav(channels: &[f32], stated: Option<u32>) -> Vec<u8> {
     let wave = (0..RATE).map(|at| (at as f32 * 440.0 * std::f32::consts::TAU / RATE as f32).sin());
     let sound = wave.flat_map(|it| channels.iter().map(move |gain| (it * gain * 16e3) as i16));
@@ -45,7 +45,7 @@ fn wav(channels: &[f32], stated: Option<u32>) -> Vec<u8> {
 }
 
 #[test]
-fn every_part_of_a_joined_recording_is_read() {
+fn decodes_all_parts_of_concatenated_audio() {
     let all_tones = format!("{TONES} {HIGH_TONES}");
     let twice = all_tones.split(' ').map(|name| [name, name]);
     let mixed = [
@@ -68,7 +68,7 @@ fn every_part_of_a_joined_recording_is_read() {
 }
 
 #[test]
-fn a_part_that_cannot_be_read_is_named() {
+fn error_identifies_unreadable_part() {
     let refused = samples(["tone.wav", "more/gsm.wav"].map(sample).concat()).unwrap_err();
     assert!(
         refused.contains("part 2 of 2") && refused.contains("GSM"),
@@ -77,13 +77,13 @@ fn a_part_that_cannot_be_read_is_named() {
 }
 
 #[test]
-fn a_recording_of_too_many_files_is_refused() {
+fn rejects_too_many_concatenated_files() {
     let refused = samples(wav(&[1.0], None)[..48].repeat(50_000)).unwrap_err();
     assert!(refused.contains("more than 4096 files"), "{refused}");
 }
 
 #[test]
-fn a_wav_file_is_read_to_its_end_whatever_length_it_states() {
+fn reads_whole_wav_despite_wrong_header_length() {
     for stated in [
         None,
         Some(0),
@@ -97,7 +97,7 @@ fn a_wav_file_is_read_to_its_end_whatever_length_it_states() {
 }
 
 #[test]
-fn a_codec_that_is_not_read_is_named() {
+fn error_names_unsupported_codec() {
     for (name, codec) in [
         ("call.amr", "AMR"),
         ("call.3gp", "AMR"),
@@ -112,7 +112,7 @@ fn a_codec_that_is_not_read_is_named() {
             "{name}: {refused}"
         );
     }
-    // No free encoder writes HE-AAC, so this file only says that it is: 22.05 kHz, doubled by SBR.
+    // No free encoder writes HE-AAC, so patch the header to claim it: 22.05 kHz, doubled by SBR.
     let mut file = sample("tone.m4a");
     let at = memchr::memmem::find(&file, b"\x12\x10\x56\xe5\x00").unwrap();
     file[at..at + 5].copy_from_slice(b"\x2b\x92\x08\x00\x00");
@@ -120,7 +120,7 @@ fn a_codec_that_is_not_read_is_named() {
 }
 
 #[test]
-fn channels_do_not_cancel_each_other() {
+fn downmix_avoids_phase_cancellation() {
     let alone = loudness(&samples(wav(&[1.0], None)).unwrap().1);
     for gains in [&[1.0, -1.0][..], &[1.0, 1.0], &[1.0, -1.0, -1.0, 1.0]] {
         let mixed = loudness(&samples(wav(gains, None)).unwrap().1);
@@ -133,7 +133,7 @@ fn channels_do_not_cancel_each_other() {
 }
 
 #[test]
-fn a_damaged_packet_keeps_its_time_and_many_are_refused() {
+fn conceals_few_corrupt_packets_but_rejects_many() {
     let with_damage = |every: usize| {
         let (mut file, mut at) = (sample("more/stereo.aac"), 0);
         for index in 1.. {
@@ -142,7 +142,7 @@ fn a_damaged_packet_keeps_its_time_and_many_are_refused() {
             };
             let length = usize::from(a & 3) << 11 | usize::from(*b) << 3 | usize::from(c >> 5);
             if index % every == 0 {
-                // A coupling channel, which this stream cannot have.
+                // A coupling channel element, which is invalid in this stream.
                 file[at + 7..at + length].fill(0x40);
             }
             at += length;

@@ -1,4 +1,4 @@
-//! Finds the line at which a table ends.
+//! Finds the last line of a table.
 
 use super::columns::{extent_of, overlap};
 use super::layout::Line;
@@ -6,11 +6,11 @@ use super::rules::Rules;
 use super::spans::Span;
 use super::table::{LINE_PITCH_MAX, ROW_LINES_MAX, is_heading, is_number};
 
-/// Rows without borders are at most so many ems apart, or twice that if they are aligned.
+/// The maximum spacing of borderless rows, in ems. Doubled for aligned rows.
 const ROW_PITCH_MAX: f64 = 3.6;
 
 impl Line {
-    /// Whether one of its spans reaches over two of the other line's.
+    /// Whether any span overlaps two or more spans of the other line.
     fn bridges(&self, other: &Self) -> bool {
         let under = |it: &Span| {
             let others = other.spans.iter().map(extent_of);
@@ -22,10 +22,10 @@ impl Line {
     }
 }
 
-/// How many of these lines may form a table that begins with the first. It is at least one.
-/// The rest of an earlier table may begin with a row that has few values.
+/// How many of these lines, at least one, may form a table starting at the first. A table continued
+/// from earlier may start with a sparse row.
 pub(super) fn extent(lines: &[Line], rules: &Rules, may_continue: bool) -> usize {
-    // A cell of several lines may begin above its row's first cell, which is drawn before it.
+    // A multi-line cell may start above its row's first cell, which is still drawn first.
     let is_first = |it: &Line| it.is_ruled() || it.spans.len() > 1;
     let start = lines.iter().take(ROW_LINES_MAX / 2).position(is_first);
     let is_drawn_first = |at: &usize| {
@@ -42,7 +42,7 @@ pub(super) fn extent(lines: &[Line], rules: &Rules, may_continue: bool) -> usize
         let is_end = if let [left, .., right] = first.walls[..] {
             let has_side = |x: f64, y| rules.has_wall(y, (x - 3.5, x + 3.5));
             let is_inside = |y| has_side(left, y) && has_side(right, y);
-            // The borders of two cells may leave a gap.
+            // There may be a gap between the borders of two cells.
             let half = above.baseline.midpoint(line.baseline) - 0.3 * line.size;
             !is_inside(line.spans[0].middle()) || ![-3.0, 3.0].iter().any(|it| is_inside(half + it))
         } else {
@@ -74,7 +74,7 @@ pub(super) fn extent(lines: &[Line], rules: &Rules, may_continue: bool) -> usize
     count
 }
 
-/// A total may be alone in the last row.
+/// Whether a line is a number past the first column, such as a lone total in the last row.
 fn is_figure(line: &Line, first: &Line) -> bool {
     line.spans[0].left > first.spans[0].right && is_number(&line.spans[0].text())
 }

@@ -1,4 +1,4 @@
-//! Collects what a page draws, in the order in which it does.
+//! Collects a page's glyphs, lines and images in drawing order.
 
 use super::spans::{Glyph, UNREADABLE};
 use hayro_interpret::font::{self, GlyphRun};
@@ -14,16 +14,16 @@ use hayro_interpret::{TransformExt, interpret_page};
 use icu_normalizer::ComposingNormalizerBorrowed;
 use std::collections::BTreeSet;
 
-/// The units of a glyph's own space in one em.
+/// Glyph-space units per em.
 const EM: f64 = 1_000.0;
-/// A filled shape that is at most so many points thick is a line.
+/// Filled shapes up to this thickness, in points, count as lines.
 const THICKNESS_MAX: f64 = 3.0;
-/// More lines belong to a drawing, and would only slow the search for a table's cells.
+/// Any more lines indicate a drawing and would only slow down table cell detection.
 const LINES_MAX: usize = 20_000;
-/// A scan may have a page number, or the stamp of a signature.
+/// A scanned page may still have a page number or a signature stamp as text.
 const SCAN_GLYPHS_MAX: usize = 40;
 const STAMP_GLYPHS_MAX: usize = 300;
-/// The curves in a line of text that is drawn as shapes.
+/// The number of curves in one line of text converted to outlines.
 const OUTLINED_CURVES_MIN: usize = 300;
 
 /// Positions are in points, from the top left.
@@ -32,13 +32,13 @@ pub(super) struct Canvas {
     pub(super) glyphs: Vec<Glyph>,
     pub(super) lines: Vec<Line>,
     pub(super) pictures: BTreeSet<u128>,
-    /// The part of the page that pictures cover.
+    /// The fraction of the page covered by images.
     covered: f64,
     area: f64,
     curves: usize,
-    /// Whether a scanner has put its own reading over the picture.
+    /// Whether the page has an invisible OCR text layer.
     has_text_layer: bool,
-    /// For each open piece of marked content: its first glyph, and the text that replaces it.
+    /// The first glyph index and replacement text of each open marked-content sequence.
     marked: Vec<(usize, Option<String>)>,
     element: u32,
 }
@@ -58,7 +58,7 @@ impl Canvas {
         canvas
     }
 
-    /// Browsers write East Asian text downwards by placing one upright glyph below the other.
+    /// Browsers lay out vertical East Asian text as a stack of upright glyphs.
     fn turn_vertical_text(&mut self) {
         let is_below = |a: &Glyph, b: &Glyph| {
             let is_square =
@@ -77,7 +77,7 @@ impl Canvas {
     }
 
     pub(super) fn is_scan(&self) -> bool {
-        // A slide with a picture behind its text has larger letters than a stamp.
+        // A slide with a background image uses larger text than a stamp.
         let is_stamp =
             self.glyphs.len() <= STAMP_GLYPHS_MAX && self.glyphs.iter().all(|it| it.size < 13.0);
         let is_bare = self.glyphs.len() <= SCAN_GLYPHS_MAX || is_stamp;
@@ -102,7 +102,7 @@ fn text_of(glyph: &font::Glyph<'_>) -> String {
         '\u{f0b7}' | '\u{f0a7}' | '\u{f0d8}' | '\u{f076}' => "•".to_owned(),
         _ if it.is_whitespace() || it == '\u{f020}' => " ".to_owned(),
         '\0'..='\u{1f}' | '\u{e000}'..='\u{f8ff}' => UNREADABLE.to_string(),
-        // Fonts name some glyphs by a look-alike: a radical, a ligature, or a letter's joined form.
+        // Fonts map some glyphs to look-alikes: radicals, ligatures or presentation forms.
         '\u{2e80}'..='\u{2fdf}' | '\u{fb00}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}' => {
             (ComposingNormalizerBorrowed::new_nfkc().normalize_iter([it].into_iter())).collect()
         }
@@ -128,11 +128,11 @@ impl<'a> Device<'a> for Canvas {
             } else {
                 advance * a.hypot(b)
             };
-            // A font of bitmaps may have any scale.
+            // Bitmap fonts can use an arbitrary scale.
             if matches!(**glyph, font::Glyph::Type3(_)) && width > 3.0 * size {
                 size = 2.0 * width;
             }
-            // A scanner's own reading of a page is slightly askew.
+            // OCR text is slightly skewed.
             let tens = (b.atan2(a).to_degrees() / 10.0).round() as i32;
             let degrees = (tens * 10 + if is_vertical { 90 } else { 0 }).rem_euclid(360);
             let at = turned(degrees) * Point::new(x, y);
@@ -184,7 +184,7 @@ impl<'a> Device<'a> for Canvas {
         self.marked.push((self.glyphs.len(), actual));
     }
 
-    /// Scripts that join or reorder their letters give the text for a whole cluster of glyphs.
+    /// Scripts that join or reorder letters supply one text per glyph cluster.
     fn end_marked_content(&mut self) {
         let Some((from, Some(actual))) = self.marked.pop() else {
             return;
@@ -219,7 +219,7 @@ impl<'a> Device<'a> for Canvas {
     fn pop_transparency_group(&mut self) {}
 }
 
-/// Turns the page so that text at this angle runs from left to right.
+/// Rotates the page so that text at this angle runs left to right.
 pub(super) fn turned(degrees: i32) -> Affine {
     Affine::rotate(-f64::from(degrees).to_radians())
 }

@@ -1,12 +1,12 @@
-//! Finds the columns of a table. A value's column follows from its position, never from its rank in
-//! its row, so an empty cell moves nothing.
+//! Detects table columns. Values are assigned by position rather than by index in the row, so an
+//! empty cell does not shift the rest.
 
 use super::layout::Line;
 use super::spans::Span;
 use super::table::is_number;
 use std::ops::Range;
 
-/// From left to right.
+/// Left and right edges.
 pub(super) type Extent = (f64, f64);
 
 pub(super) const fn extent_of(span: &Span) -> Extent {
@@ -22,7 +22,7 @@ impl Line {
         !self.walls.is_empty()
     }
 
-    /// What its cells cover, the empty ones too. A span that is alone between two walls fills them.
+    /// The extents of all cells, including empty ones. A lone span fills its bordered cell.
     pub(super) fn cells(&self) -> Vec<Extent> {
         let (mut all, mut spans) = (Vec::new(), &self.spans[..]);
         for (at, wall) in self.walls.iter().enumerate() {
@@ -44,7 +44,7 @@ pub(super) fn under(cell: Extent, columns: &[Extent]) -> Range<usize> {
     from..columns.partition_point(|it| it.0 < cell.1).max(from)
 }
 
-/// The fullest lines come first, so that a cell which spans columns does not merge them.
+/// Processes the fullest lines first, so that a spanning cell does not merge columns.
 pub(super) fn columns(lines: &[Line]) -> Vec<Extent> {
     let mut cells = Vec::from_iter(lines.iter().map(Line::cells));
     cells.sort_by_key(|it| std::cmp::Reverse(it.len()));
@@ -63,11 +63,10 @@ pub(super) fn columns(lines: &[Line]) -> Vec<Extent> {
     columns
 }
 
-/// In a wide column, a heading need not overlap its values if the two are aligned differently.
-/// Words then are to the left of their heading. Numbers are to the right, unless those of an
-/// earlier column were not.
+/// Pairs headings with values that they do not overlap, as in a wide column with mixed alignment.
+/// Text lies left of its heading; numbers lie right, unless an earlier column's lay left.
 fn meet_headings(columns: &mut Vec<Extent>, lines: &[Line]) {
-    // For each column: whether it has a heading, and whether its values are numbers, if it has any.
+    // Per column: whether it has a heading, and whether its values (if any) are numeric.
     let mut kinds = vec![(false, None); columns.len()];
     let is_wrapped = |it: &&[Line]| {
         let is_near = it[1].baseline - it[0].baseline < 1.25 * it[0].size;
@@ -98,7 +97,7 @@ fn meet_headings(columns: &mut Vec<Extent>, lines: &[Line]) {
             _ => false,
         };
         if is_pair {
-            // Dates and ids in the first column are at the left in any table.
+            // Dates and ids in the first column are left-aligned in any table.
             are_left |= at > 0 && one == (false, Some(true));
             columns[at].1 = columns.remove(at + 1).1;
             kinds.remove(at + 1);
@@ -115,7 +114,7 @@ pub(super) fn column_of(span: &Span, columns: &[Extent]) -> usize {
         .unwrap_or(0)
 }
 
-/// In a font of fixed width, a single blank may separate a number from the next column.
+/// In a monospaced font, a single space may separate a number from the next column.
 pub(super) fn by_column(span: &Span, line: &Line, columns: &[Extent]) -> Vec<Span> {
     if line.is_ruled() || under(extent_of(span), columns).len() < 2 {
         return vec![span.clone()];

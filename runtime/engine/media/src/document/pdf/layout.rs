@@ -1,7 +1,7 @@
 //! Puts the spans of a page into reading order, as paragraphs and tables.
 //!
-//! Programs draw a column of prose to its end before they begin the next one, and a table row by
-//! row. So the order of drawing separates the columns of prose, and positions decide the rest.
+//! PDF writers draw prose column by column and tables row by row. Drawing order therefore separates
+//! prose columns, and position determines the rest.
 
 use super::bounds;
 use super::canvas::turned;
@@ -10,34 +10,34 @@ use super::spans::{Gap, Glyph, Spacing, Span};
 use super::table::{self, Headings};
 use std::collections::BTreeMap;
 
-/// A column of prose has at least so many lines, of at least so many ems.
+/// The minimum size of a prose column: its line count, and its line length in ems.
 const PROSE_LINES_MIN: usize = 5;
 const PROSE_EMS_MIN: f64 = 10.0;
-/// The spans that are looked at to recognise such a column.
+/// The maximum number of spans examined to detect a prose column.
 const PROSE_SPANS_MAX: usize = 400;
-/// Lines further apart than so many ems belong to different paragraphs.
+/// Line spacing, in ems, above which a new paragraph starts.
 const PARAGRAPH_PITCH: f64 = 1.7;
-/// More lines between two tables make them unrelated.
+/// Tables separated by more lines than this are unrelated.
 const INTERRUPTION_LINES_MAX: usize = 2;
-/// The lines above and below in which a column is looked for.
+/// The number of lines above and below to search for an aligned column.
 const NEIGHBOURS: usize = 4;
 
-/// Spans at one height, from left to right.
+/// Spans that share a baseline, from left to right.
 #[derive(Clone, Debug)]
 pub(super) struct Line {
     pub(super) spans: Vec<Span>,
     pub(super) baseline: f64,
     pub(super) size: f64,
-    /// The sides of its cells, if they are drawn.
+    /// The x positions of its cell borders, if drawn.
     pub(super) walls: Vec<f64>,
 }
 
-/// What the earlier pages of a document tell about the next one.
+/// Layout state carried over from earlier pages.
 #[derive(Debug, Default)]
 pub(super) struct Earlier {
-    /// Those of the last table on the page before.
+    /// The headings of the previous page's last table.
     headings: Option<Headings>,
-    /// Whether the first text had blanks. A page with only a table may have none.
+    /// Whether the first text had space glyphs. A page with only a table may have none.
     draws_blanks: Option<bool>,
 }
 
@@ -46,7 +46,7 @@ pub(super) fn text(
     drawn: &[hayro_interpret::kurbo::Line],
     pages: &mut Earlier,
 ) -> String {
-    // A figure in a paper from TeX may have a few.
+    // A figure in a TeX paper may contain a few space glyphs.
     let has_blanks = 100 * glyphs.iter().filter(|it| it.text == " ").count() > glyphs.len();
     pages.draws_blanks = (pages.draws_blanks).or_else(|| glyphs.first().map(|_| has_blanks));
     let draws_blanks = has_blanks || pages.draws_blanks == Some(true);
@@ -71,7 +71,7 @@ pub(super) fn text(
                 let count = bounds::extent(&lines[at..], rules, earlier.is_some());
                 if let Some(table) = table::read(&lines[at..at + count], rules, &mut earlier) {
                     text += &(paragraphs(&lines[from..at]) + &table.0);
-                    // It may go on below a line that spans its columns.
+                    // The table may continue below a line that spans its columns.
                     earlier.clone_from(&table.1);
                     (*headings, from) = (table.1, at + count);
                 } else if from > 0 && at >= from + INTERRUPTION_LINES_MAX {
@@ -86,7 +86,7 @@ pub(super) fn text(
     text
 }
 
-/// Cuts the spans where a column of prose ends and another begins beside it.
+/// Splits the spans where one prose column ends and the next begins beside it.
 fn flows(spans: Vec<Span>, rules: &Rules) -> Vec<Vec<Span>> {
     let mut all = vec![Vec::new()];
     for (at, span) in spans.iter().enumerate() {
@@ -136,7 +136,7 @@ fn lines(mut spans: Vec<Span>, spacing: &Spacing) -> Vec<Line> {
     }
     for line in &mut lines {
         line.spans.sort_by(|a, b| a.left.total_cmp(&b.left));
-        // A shadow.
+        // Removes drop shadows.
         (line.spans).dedup_by(|a, b| a.left - b.left < a.size / 8.0 && a.text() == b.text());
         line.join(spacing, false);
     }
@@ -147,7 +147,7 @@ fn lines(mut spans: Vec<Span>, spacing: &Spacing) -> Vec<Line> {
     lines
 }
 
-/// Whether a line has a clear gap, or a span after its first is aligned with such a span nearby.
+/// Whether a line has a clear column gap, or a non-initial span aligned with one nearby.
 fn is_row(lines: &[Line], at: usize, spacing: &Spacing) -> bool {
     let mut pairs = lines[at].spans.windows(2);
     if pairs.any(|it| spacing.gap(&it[0], &it[1]) == Gap::Column) {
@@ -155,7 +155,7 @@ fn is_row(lines: &[Line], at: usize, spacing: &Spacing) -> bool {
     }
     let edges = |it: &Span| [it.left, it.right, it.left.midpoint(it.right)];
     let aligns = |a: &Span, b: &Span| {
-        // Every line of justified prose ends at the same place.
+        // Justified lines all share a right edge.
         let count = if a.length() < PROSE_EMS_MIN { 3 } else { 1 };
         let mut pairs = edges(a).into_iter().zip(edges(b)).take(count);
         pairs.any(|(a, b)| (a - b).abs() < 0.6)
@@ -170,7 +170,7 @@ fn is_row(lines: &[Line], at: usize, spacing: &Spacing) -> bool {
 impl Line {
     fn join(&mut self, spacing: &Spacing, is_prose: bool) {
         let is_item = self.spans.len() == 2 && self.walls.is_empty() && is_marker(&self.spans[0]);
-        // After a number, the sign is that number's.
+        // A currency sign that follows a number belongs to that number.
         let leads = |it: &[Span]| is_currency(&it[0]) && is_amount(&it[1]);
         let follows = |it: &[Span]| is_amount(&it[0]) && is_currency(&it[1]);
         let first = self.spans.windows(2).find(|it| leads(it) || follows(it));
@@ -197,12 +197,12 @@ fn is_amount(span: &Span) -> bool {
     table::is_number(&span.text())
 }
 
-/// Accountants put it at the far side of its amount's cell.
+/// Accounting formats put the currency sign at the far edge of the amount's cell.
 fn is_currency(span: &Span) -> bool {
     span.length() < 1.2 && ["$", "€", "£", "¥", "₹"].contains(&&*span.text())
 }
 
-/// The bullet or the number of a list's item.
+/// Whether the span is a list bullet or item number.
 fn is_marker(span: &Span) -> bool {
     let text = if span.length() < 2.5 {
         span.text()

@@ -1,11 +1,11 @@
-//! The straight lines of a page, which show where the cells of a table end.
+//! The ruling lines on a page, which mark table cell boundaries.
 
 use hayro_interpret::kurbo::{Affine, Line};
 
-/// Lines within so many points are one: each cell may draw a border of its own.
+/// Lines within this many points are merged, since each cell may draw its own border.
 const SAME: f64 = 3.5;
 
-/// A line across one axis: where it is, and from where to where it goes.
+/// An axis-aligned line: its position, start and end.
 #[derive(Clone, Copy, Debug)]
 struct Rule {
     at: f64,
@@ -13,7 +13,7 @@ struct Rule {
     to: f64,
 }
 
-/// Both are sorted by `at`.
+/// Both lists are sorted by `at`.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
     vertical: Vec<Rule>,
@@ -41,17 +41,17 @@ impl Rules {
         all
     }
 
-    /// Whether a vertical line crosses this height between two places.
+    /// Whether a vertical line crosses `y` within the given x range.
     pub(super) fn has_wall(&self, y: f64, between: (f64, f64)) -> bool {
         crossing(&self.vertical, y, between).next().is_some()
     }
 
-    /// Whether a horizontal line crosses this place between two heights.
+    /// Whether a horizontal line crosses `x` within the given y range.
     pub(super) fn has_floor(&self, x: f64, between: (f64, f64)) -> bool {
         crossing(&self.horizontal, x, between).next().is_some()
     }
 
-    /// The sides of the cells at this height. A frame around a text has no cells.
+    /// The x positions of the cell borders at `y`. Empty for a plain box around text.
     pub(super) fn walls(&self, y: f64) -> Vec<f64> {
         let mut all = Vec::from_iter(crossing(&self.vertical, y, (f64::MIN, f64::MAX)));
         all.dedup_by(|next, kept| *next - *kept < SAME);

@@ -1,4 +1,4 @@
-//! Joins glyphs into spans: words that follow each other on one line and in one cell.
+//! Joins glyphs into spans: runs of consecutive words within one line and one cell.
 //!
 //! Distances are in ems.
 
@@ -7,13 +7,13 @@ use crate::document::scripts::Script;
 use unicode_bidi::{BidiClass, Level, ParagraphBidiInfo, bidi_class};
 
 pub(super) const UNREADABLE: char = char::REPLACEMENT_CHARACTER;
-/// Kerning stays below this.
+/// Kerning gaps are narrower than this.
 const WORD_GAP: f64 = 0.13;
-/// A blank in justified text is rarely wider, and columns are rarely closer.
+/// Spaces in justified text are rarely wider, and column gaps rarely narrower.
 const COLUMN_GAP: f64 = 0.9;
-/// The widest blank in a narrow, justified column.
+/// The widest space in a narrow, justified column.
 const STRETCHED_GAP: f64 = 2.5;
-/// An accent is drawn over the letter before it.
+/// The maximum overlap within a span. Accents are drawn over the preceding letter.
 const OVERLAP_MAX: f64 = 0.8;
 
 #[derive(Clone, Debug)]
@@ -23,42 +23,42 @@ pub(super) struct Glyph {
     pub(super) right: f64,
     pub(super) baseline: f64,
     pub(super) size: f64,
-    /// The direction of its line. Its position is on the page as turned to read that line.
+    /// The text direction. Coordinates refer to the page rotated to make this text upright.
     pub(super) degrees: i32,
-    /// Counts the elements of a tagged PDF, such as cells.
+    /// The index of the enclosing element, such as a cell, in a tagged PDF.
     pub(super) element: u32,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Span {
-    /// From left to right. Each has whether a blank is before it.
+    /// Ordered left to right. The flag is set if a space precedes the glyph.
     glyphs: Vec<(bool, Glyph)>,
     pub(super) left: f64,
     pub(super) right: f64,
-    /// Those of its largest glyph.
+    /// The baseline of the largest glyph.
     pub(super) baseline: f64,
     pub(super) size: f64,
-    /// Its place in the order of drawing.
+    /// The position in drawing order.
     pub(super) order: usize,
-    /// The blanks that were drawn at its two ends.
+    /// The number of space glyphs drawn at each end.
     blanks: [usize; 2],
 }
 
-/// What is between two spans of a line.
+/// The separation between two spans on a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gap {
     None,
     Blank,
-    /// A blank, unless other lines have a column here.
+    /// A space, unless other lines have a column boundary here.
     Unclear,
     Column,
 }
 
-/// What decides about gaps on one page.
+/// The per-page context for classifying gaps.
 #[derive(Debug)]
 pub(super) struct Spacing {
     pub(super) rules: Rules,
-    /// TeX only leaves room between words. Most programs draw a blank, so mere room ends a cell.
+    /// Whether spaces are drawn as glyphs, so a bare gap ends a cell. TeX only leaves gaps.
     pub(super) draws_blanks: bool,
 }
 
@@ -66,7 +66,7 @@ impl Spacing {
     pub(super) fn gap(&self, one: &Span, next: &Span) -> Gap {
         let width = (next.left - one.right) / one.size.max(next.size);
         let blanks = one.blanks[1].max(next.blanks[0]);
-        // A text that is cut off by its cell runs on, unseen, up to the next cell's number.
+        // Text clipped by its cell continues invisibly up to the next cell's number.
         let is_figure = width > WORD_GAP && next.glyphs[0].1.text.starts_with(char::is_numeric);
         let from = if is_figure {
             one.left + one.size / 2.0
@@ -91,7 +91,7 @@ impl Spacing {
         }
     }
 
-    /// The spans of glyphs that are drawn one after the other.
+    /// Groups consecutively drawn glyphs into spans.
     pub(super) fn spans(&self, glyphs: &[Glyph]) -> Vec<Span> {
         let (mut all, mut blanks) = (Vec::<Span>::new(), 0);
         for (order, glyph) in glyphs.iter().enumerate() {
@@ -121,7 +121,7 @@ impl Spacing {
         lines.flat_map(|it| self.unjustified(it)).collect()
     }
 
-    /// Joins the words of a line whose blanks are all stretched alike.
+    /// Joins the words of a line whose spaces are all equally stretched.
     fn unjustified(&self, line: &[Span]) -> Vec<Span> {
         let width = |it: &[Span]| it[1].left - it[0].right;
         let is_stretched = |it: &[Span]| {
@@ -138,7 +138,7 @@ impl Spacing {
     }
 }
 
-/// Whether the room before this glyph is also left before or after its neighbour.
+/// Whether the gap before this glyph matches the previous or the next gap.
 fn is_letter_spaced(glyphs: &[Glyph], at: usize) -> bool {
     let room = |at: usize| {
         let (one, next) = (glyphs.get(at.checked_sub(1)?)?, glyphs.get(at)?);
@@ -149,12 +149,12 @@ fn is_letter_spaced(glyphs: &[Glyph], at: usize) -> bool {
 }
 
 impl Glyph {
-    /// Some programs make a glyph bold by drawing it twice.
+    /// Some programs fake bold by drawing a glyph twice.
     fn is_overprinted_by(&self, next: &Self) -> bool {
         self.text == next.text && (next.left - self.left).abs() < (self.right - self.left) / 4.0
     }
 
-    /// Whether it is off the line of the largest glyph in its word.
+    /// Detects a superscript or subscript relative to `base`, the word's largest glyph.
     fn script_on(&self, base: &Self) -> Option<Script> {
         match (
             (base.baseline - self.baseline) / base.size,
@@ -189,12 +189,12 @@ impl Span {
         &self.glyphs[self.glyphs.len() - 1].1
     }
 
-    /// The height of the middle of its small letters.
+    /// The y position of the middle of its lowercase letters.
     pub(super) fn middle(&self) -> f64 {
         self.baseline - 0.3 * self.size
     }
 
-    /// Its length in ems.
+    /// The length in ems.
     pub(super) fn length(&self) -> f64 {
         (self.right - self.left) / self.size
     }
@@ -203,7 +203,7 @@ impl Span {
         self.shares_line(glyph) && glyph.left > self.right - self.size
     }
 
-    /// A smaller glyph may be raised or lowered, and so may any digit that touches the one before.
+    /// A smaller glyph, or a digit touching the previous glyph, may be a superscript or subscript.
     /// A drop cap is far larger than its line.
     fn shares_line(&self, glyph: &Glyph) -> bool {
         let (small, large) = (self.size.min(glyph.size), self.size.max(glyph.size));
@@ -226,7 +226,7 @@ impl Span {
         self.glyphs.append(&mut next.glyphs);
     }
 
-    /// The parts between its blanks.
+    /// Splits the span at spaces.
     pub(super) fn words(&self) -> impl Iterator<Item = Self> {
         self.glyphs.chunk_by(|_, next| !next.0).filter_map(|word| {
             let glyphs = word.iter().map(|it| Self::of(it.1.clone(), self.order, 0));
@@ -237,7 +237,7 @@ impl Span {
         })
     }
 
-    /// Its text, in the order of reading.
+    /// The text in reading order.
     pub(super) fn text(&self) -> String {
         let mut pieces = Vec::new();
         for word in self.glyphs.chunk_by(|_, next| !next.0) {
@@ -263,7 +263,7 @@ impl Span {
     }
 }
 
-/// Reordering a line for display a second time undoes the first.
+/// Recovers logical order: applying bidi reordering to visual order undoes it.
 fn reading_order<'a>(pieces: impl Iterator<Item = &'a str>, is_backwards: bool) -> Vec<usize> {
     let line: String = pieces.filter_map(|it| it.chars().next()).collect();
     let level = if is_backwards {

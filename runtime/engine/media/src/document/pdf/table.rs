@@ -1,4 +1,4 @@
-//! Rebuilds a table from its lines, and gives its continuation the same headings.
+//! Rebuilds a table from its lines, and repeats the headings where it continues.
 
 use super::columns::{Extent, by_column, column_of, columns, extent_of, under};
 use super::layout::Line;
@@ -7,21 +7,21 @@ use super::spans::Span;
 use crate::document::headings::is_year;
 use std::ops::Range;
 
-/// The lines within a cell are at most so many ems apart.
+/// The maximum line spacing within a cell, in ems.
 pub(super) const LINE_PITCH_MAX: f64 = 1.6;
-/// More lines in a row without borders mean that the table is drawn column by column.
+/// A borderless row with more lines means that the table is drawn column by column.
 pub(super) const ROW_LINES_MAX: usize = 12;
 
-/// The columns of a table and its first row, for its continuation on the next page.
+/// A table's columns and header row, kept for its continuation on the next page.
 #[derive(Clone, Debug)]
 pub(super) struct Headings {
     columns: Vec<Extent>,
     cells: Vec<String>,
-    /// The headings themselves, if the page has ended before the first row.
+    /// The heading line itself, if the page ended before the first data row.
     alone: Option<Line>,
 }
 
-/// A span in its table.
+/// A span and its position in the table.
 #[derive(Debug)]
 struct Entry {
     span: Span,
@@ -30,18 +30,18 @@ struct Entry {
     column: usize,
 }
 
-/// It may have a currency or a unit.
+/// Whether the text is a number, possibly with a currency or unit.
 pub(super) fn is_number(text: &str) -> bool {
     let count = |is: fn(char) -> bool| text.matches(is).count();
     count(char::is_alphabetic) < count(char::is_numeric).min(4)
 }
 
-/// A year may also be a heading.
+/// Excludes years, which can also be headings.
 fn is_amount(text: &str) -> bool {
     is_number(text) && !is_year(text)
 }
 
-/// The table as Markdown, if these lines are one. `earlier` is taken if they are.
+/// Renders the lines as a Markdown table, if they form one, and then consumes `earlier`.
 pub(super) fn read(
     lines: &[Line],
     rules: &Rules,
@@ -60,14 +60,14 @@ pub(super) fn read(
         return read(&[&[alone], lines].concat(), rules, earlier);
     }
     let continued = earlier.as_ref().filter(|it| count > 0 && it.fit(lines));
-    // A page may end after the headings, or have only the last row.
+    // A page may end after the headings, or contain only the last row.
     let is_last_row = continued.is_some() && lines.iter().any(|it| it.spans.len() > 2);
     if count < 2 && !is_last_row && !lines[0].is_ruled() {
         return None;
     }
     let columns = continued.map_or_else(|| columns(lines), |it| it.columns.clone());
     let mut table = cells(lines, &columns, rules);
-    // The same columns below other headings are another table.
+    // Matching columns under different headings belong to a new table.
     let has_values = table[0][1..]
         .iter()
         .any(|it| it.is_empty() || is_amount(it));
@@ -94,7 +94,7 @@ pub(super) fn read(
     ))
 }
 
-/// The texts of each row.
+/// The cell texts, row by row.
 fn cells(lines: &[Line], columns: &[Extent], rules: &Rules) -> Vec<Vec<String>> {
     let mut entries = Vec::new();
     for (at, line) in lines.iter().enumerate() {
@@ -119,7 +119,7 @@ fn cells(lines: &[Line], columns: &[Extent], rules: &Rules) -> Vec<Vec<String>> 
         }
         table.push(cells);
     }
-    // A heading above several columns is that of each.
+    // A heading that spans several columns applies to each.
     for cell in lines[0].cells().into_iter().filter(|_| lines[0].is_ruled()) {
         let cells = &mut table[0][under(cell, columns)];
         if let [text] =
@@ -135,7 +135,7 @@ fn cells(lines: &[Line], columns: &[Extent], rules: &Rules) -> Vec<Vec<String>> 
     table
 }
 
-/// Whether a line is three or more words apart from each other, without a digit.
+/// Whether a line has three or more separate spans and no digits.
 pub(super) fn is_heading(line: &Line) -> bool {
     line.spans.len() > 2
         && line
@@ -145,7 +145,7 @@ pub(super) fn is_heading(line: &Line) -> bool {
 }
 
 impl Headings {
-    /// Those that stand at the end of a page, above its footer at most.
+    /// Finds headings on the last line of a page, or just above its footer.
     pub(super) fn at_end_of(lines: &[Line]) -> Option<Self> {
         let mut line = lines
             .iter()
@@ -153,7 +153,7 @@ impl Headings {
             .take(2)
             .find(|it| is_heading(it))?
             .clone();
-        // They come before everything on the next page.
+        // Sorts the headings before everything on the next page.
         line.spans
             .iter_mut()
             .for_each(|it| (it.order, it.baseline) = (0, f64::MIN));
@@ -164,7 +164,7 @@ impl Headings {
         })
     }
 
-    /// Whether each cell of these lines has a column of its own here.
+    /// Whether every cell in these lines maps to its own column.
     fn fit(&self, lines: &[Line]) -> bool {
         lines.iter().all(|line| {
             let parts = line
@@ -188,17 +188,17 @@ fn of_lines<'a>(entries: &'a [Entry], lines: &Range<usize>) -> &'a [Entry] {
     &entries[at(lines.start)..at(lines.end)]
 }
 
-/// The lines of each row. A cell is drawn whole before the next one, so the lines that it wraps
-/// over are those between two spans that are drawn in turn without going on to a lower line.
+/// Groups lines into rows. Each cell is drawn in full before the next, so a row covers the lines
+/// between consecutive spans that wrap within a cell or jump back up.
 fn rows(lines: &[Line], entries: &[Entry], rules: &Rules) -> Vec<Range<usize>> {
     let mut drawn = Vec::from_iter(entries);
     drawn.sort_by_key(|it| it.span.order);
-    // The last line of the row that each line belongs to, as far as is known.
+    // For each line, the last line known to be in the same row.
     let mut ends = Vec::from_iter(0..lines.len());
     for pair in drawn.windows(2) {
         let (a, b) = (pair[0], pair[1]);
         let (top, bottom) = if a.line < b.line { (a, b) } else { (b, a) };
-        // An underline is closer to its text than a border.
+        // Skips underlines, which are closer to the text than borders are.
         let between = (
             top.span.baseline + 0.2 * top.span.size,
             bottom.span.middle(),
@@ -228,7 +228,7 @@ fn rows(lines: &[Line], entries: &[Entry], rules: &Rules) -> Vec<Range<usize>> {
     rows
 }
 
-/// Two numbers above each other belong to two rows, whatever the order of drawing suggests.
+/// Vertically stacked numbers are in separate rows, regardless of drawing order.
 fn has_two_numbers(entries: &[Entry]) -> bool {
     let numbers = entries.iter().filter(|it| is_number(&it.text));
     let mut places = Vec::from_iter(numbers.map(|it| (it.column, it.line)));
