@@ -1,4 +1,4 @@
-//! The settings of an engine, and how the memory that it may use is divided.
+//! Engine configuration and memory budgeting.
 
 use crate::files::{Checked, ModelFile};
 use crate::gguf::{Cache, Sequences};
@@ -21,119 +21,119 @@ pub use offload::{BATCH_MAX, BATCH_MIN};
 pub use rooms::{Room, Rooms};
 pub use together::CONTEXT_USUAL;
 
-/// How an engine serves its one model with helpers.
+/// Settings for splitting an engine's single model across helpers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {
-    /// The computers that its user has named. Without any, those of the group help.
+    /// The helpers chosen by the user. If empty, the group's computers are used.
     pub with: Vec<String>,
     /// The repository from which the model was downloaded.
     pub repo: Option<String>,
-    /// The node's folder.
+    /// The node's home directory.
     pub home: std::path::PathBuf,
 }
 
-/// The settings of an engine.
+/// The engine configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LlamaConfig {
     /// The device that the engine belongs to.
     pub device: DeviceId,
-    /// The models that it serves.
+    /// The models to serve.
     pub models: Vec<ModelFile>,
-    /// Those of its models that their first request loads, and not the start.
+    /// Models that load on their first request rather than at startup.
     pub on_demand: BTreeSet<ModelId>,
-    /// How far the files are digested, while that goes on. Until then the ids are provisional, and
-    /// nothing is served.
+    /// Progress while the files are being hashed. Until then, ids are provisional and nothing is
+    /// served.
     pub checked: Option<Checked>,
-    /// Requested models that cannot be served: they are shown in the engine's status.
+    /// Requested models that cannot be served, shown in the engine's status.
     pub unserved: Vec<Unserved>,
-    /// The program and its first arguments; [`ENGINE_MARKER`](crate::ENGINE_MARKER) follows. If it
-    /// is empty, no engine can be started, and the driver reports that.
+    /// The program and its leading arguments, followed by [`ENGINE_MARKER`](crate::ENGINE_MARKER).
+    /// If empty, the driver reports that no engine can start.
     pub engine_command: Vec<String>,
-    /// The GPUs that it computes on; if there are none, the processor computes.
+    /// The GPUs to use. If empty, the engine runs on the CPU.
     pub gpus: Vec<Device>,
-    /// A folder in which the GPU's driver keeps the programs that it has compiled.
+    /// The directory where the GPU driver caches compiled kernels.
     pub cache: Option<PathBuf>,
-    /// The maximum number of tokens that one computation reads, unless a model has its own.
+    /// The maximum batch size in tokens, unless the model overrides it.
     pub chunk: u32,
-    /// How each model is run, unless `own` has other settings for it.
+    /// The default run settings, which `own` overrides per model.
     pub all: Run,
-    /// The maximum number of bytes that may be used on each GPU, or by the processor.
+    /// The memory limit in bytes, per GPU or for the CPU.
     pub memory_max: u64,
-    /// Bytes of main memory that were free before any model was loaded. Without this number, all
-    /// models are in memory together.
+    /// Free RAM in bytes before any model was loaded. If unknown, all models stay loaded together.
     pub memory_free: Option<u64>,
-    /// Bytes of memory for the caches of running and ended requests. The weights come on top.
+    /// Bytes for the KV caches of active and finished requests, excluding weights.
     pub cache_bytes: u64,
-    /// The settings of single models, by the models' names.
+    /// Per-model overrides, keyed by model name.
     pub own: BTreeMap<String, ModelSettings>,
-    /// How long the child may owe an answer without sending a beacon. It sends one every 100 ms
+    /// How long to wait for a beacon while a reply is pending. The child sends one every 100 ms
     /// while it makes progress.
     pub silence_max: Micros,
-    /// Environment variables for the child besides the allowlist, such as `CUDA_VISIBLE_DEVICES`.
+    /// Environment variables passed to the child in addition to the allowlist, such as
+    /// `CUDA_VISIBLE_DEVICES`.
     pub environment: Vec<(String, String)>,
     /// Whether the child runs in a sandbox.
     pub is_confined: bool,
-    /// Whose kernels compute on the processor.
+    /// The CPU kernel selection.
     pub kernels: KernelConfig,
-    /// The models that their user has unloaded.
+    /// Models that the user has unloaded.
     pub unloaded: BTreeSet<ModelId>,
-    /// With whom it serves its one model; nothing if it computes its models alone.
+    /// The split settings, or `None` if the engine runs its models locally.
     pub split: Option<Split>,
-    /// What the status says besides about the models of these names.
+    /// Extra notes to show in the status, keyed by model name.
     pub advice: BTreeMap<String, String>,
 }
 
 /// A model that cannot be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unserved {
-    /// The name that its user gave it.
+    /// The name given by the user.
     pub name: String,
-    /// The reason, in a clause that follows the name and a colon.
+    /// The reason, phrased to follow the name and a colon.
     pub why: String,
 }
 
-/// How llama.cpp runs one model; what is absent is as for all models.
+/// Per-model llama.cpp settings. Unset fields use the engine's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ModelSettings {
-    /// Threads of computation.
+    /// The number of compute threads.
     pub threads: Option<u32>,
-    /// Tokens of a request with its answer at most.
+    /// The maximum tokens per request, including the response.
     pub context: Option<u32>,
-    /// Requests that are computed at once.
+    /// The number of concurrent requests.
     pub parallel: Option<u32>,
-    /// Layers that are put on GPUs.
+    /// The number of layers offloaded to GPUs.
     pub gpu_layers: Option<u32>,
-    /// The GPUs that are used, as llama.cpp calls them. An engine has those of all its models.
+    /// The GPUs to use, by their llama.cpp names. An engine uses the union over its models.
     pub devices: Vec<String>,
-    /// Bytes of memory for the model and its requests together.
+    /// The memory limit in bytes for the model and its requests.
     pub memory: Option<u64>,
     /// Whether resumed answers are byte-identical.
     pub exact: Option<bool>,
 }
 
-/// How one model is run.
+/// The effective run settings of a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Threads of computation.
+    /// The number of compute threads.
     pub threads: u32,
-    /// Requests that are computed at once.
+    /// The number of concurrent requests.
     pub slots: u32,
-    /// Whether a resumed answer is byte-identical to an uninterrupted one. Then each sequence is
-    /// computed alone, and resumed tokens are read one by one, as they were drawn. Otherwise all
-    /// requests of a model share each computation and resumed tokens are read in chunks, which is
-    /// several times as fast and rounds differently.
+    /// Whether a resumed answer is byte-identical to an uninterrupted one. If so, each sequence is
+    /// decoded separately and resumed tokens are replayed one at a time, as they were sampled.
+    /// Otherwise, requests are batched and resumed tokens are prefilled in chunks, which is several
+    /// times faster but rounds differently.
     pub exact: bool,
-    /// Layers on the GPUs; absent: as many as their memory holds, and as much context.
+    /// Layers to offload to GPUs. If unset, layers and context are fitted to GPU memory.
     pub gpu_layers: Option<u32>,
-    /// Tokens that a request may have, if the model and the memory allow as many.
+    /// The maximum tokens per request, subject to model and memory limits.
     pub context_max: u32,
-    /// Whether its user chose that number. Then a GPU without room for it leaves layers to the
-    /// processor, and does not shorten the context.
+    /// Whether the user set `context_max`. If so, a GPU that is short of memory moves layers to the
+    /// CPU instead of shrinking the context.
     pub keeps_context: bool,
 }
 
 impl LlamaConfig {
-    /// The defaults: one thread of the processor, and 32 requests at once that share a gibibyte.
+    /// The defaults: one CPU thread, and 32 concurrent requests sharing 1 GiB.
     #[must_use]
     pub fn new(device: DeviceId, models: Vec<ModelFile>, engine_command: Vec<String>) -> Self {
         Self {
@@ -168,7 +168,7 @@ impl LlamaConfig {
         }
     }
 
-    /// The tokens that a request of this model may have, with its answer.
+    /// The context length of the model at index `at`, including the response.
     #[must_use]
     pub fn context(&self, at: usize) -> u32 {
         self.rooms().get(at).map_or(0, |room| room.context)
@@ -179,7 +179,7 @@ impl LlamaConfig {
         self.models.iter().find(|model| model.id() == id)
     }
 
-    /// How a model is run.
+    /// Resolves a model's run settings.
     #[must_use]
     pub fn run(&self, model: &ModelFile) -> Run {
         let (all, own) = (self.all, self.own(model));
@@ -193,40 +193,38 @@ impl LlamaConfig {
         }
     }
 
-    /// The number of requests that the engine may have at once: the highest limit of its models.
+    /// The engine's concurrency limit: the highest among its models.
     #[must_use]
     pub fn slots_max(&self) -> u32 {
         let slots = self.models.iter().map(|model| self.run(model).slots);
         slots.max().unwrap_or(self.all.slots)
     }
 
-    /// Whether models and caches are in the main memory: on the processor, or on GPUs that share
-    /// it.
+    /// Whether weights and caches are in RAM, as on the CPU or on GPUs with unified memory.
     #[must_use]
     pub fn uses_main_memory(&self) -> bool {
         self.gpus.iter().all(Device::shares_memory)
     }
 
-    /// Whether the engine determines how much of a model and of its context the GPUs hold.
+    /// Whether the engine automatically fits the model's layers and context to the GPUs.
     pub fn is_fitted(&self, model: &ModelFile) -> bool {
         !self.gpus.is_empty() && self.run(model).gpu_layers.is_none()
     }
 
-    /// Bytes of the weights of all models on the devices that compute them.
+    /// The total bytes of model weights on the compute devices.
     #[cfg(all(test, feature = "llama"))]
     pub(crate) fn weights(&self) -> u64 {
         sum(self.footprints().iter().map(|it| it.weights))
     }
 
-    /// Bytes that models and requests may use on all GPUs together.
+    /// The bytes available to models and requests across all GPUs.
     #[must_use]
     pub fn gpu_room(&self) -> u64 {
         let rooms = self.gpus.iter();
         sum(rooms.map(|gpu| gpu_room(gpu.free, self.memory_max)))
     }
 
-    /// Bytes that models and requests may use on the GPUs and in `free` bytes of main memory
-    /// together. Shared memory counts once.
+    /// The bytes available across the GPUs and `free` bytes of RAM. Unified memory counts once.
     #[must_use]
     pub fn total_room(&self, free: u64) -> u64 {
         if self.uses_main_memory() && !self.gpus.is_empty() {
@@ -236,14 +234,13 @@ impl LlamaConfig {
         sum(own.map(|gpu| gpu_room(gpu.free, self.memory_max))).saturating_add(free)
     }
 
-    /// The bytes that stay free on each GPU once a model is loaded, with room for the models after
-    /// it.
+    /// For each model, the bytes to leave free per GPU, including space for later models.
     pub(crate) fn spares(&self) -> Vec<u64> {
         let count = u64::try_from(self.gpus.len()).unwrap_or(1).max(1);
         let free = sum(self.gpus.iter().map(|gpu| gpu.free));
-        // A reserve for other programs, and everything above the configured maximum.
+        // Reserved for other programs, plus anything above the configured limit.
         let least = free / count - gpu_room(free / count, self.memory_max);
-        // What its user took out of memory is for other programs.
+        // Memory that the user freed by unloading a model is left for other programs.
         let need = |(model, share): (&ModelFile, u64)| match self.unloaded.contains(&model.id()) {
             true => 0,
             false => model.bytes().saturating_add(share),
@@ -252,7 +249,7 @@ impl LlamaConfig {
         let spare = |at: usize| {
             let (loaded, later) = needs.split_at(at + 1);
             if self.uses_main_memory() {
-                // Its context is limited already, and layers on the processor would save nothing.
+                // The context is already capped, and moving layers to the CPU would save nothing.
                 return least.saturating_add(sum(later.iter().copied()) / count);
             }
             (free.saturating_sub(sum(loaded.iter().copied())) / count).max(least)
@@ -260,8 +257,7 @@ impl LlamaConfig {
         (0..needs.len()).map(spare).collect()
     }
 
-    /// Bytes for the states of each model's ended requests. They are in main memory, with or
-    /// without a GPU.
+    /// Each model's budget for saved states of finished requests. These are always kept in RAM.
     pub(crate) fn state_caches(&self) -> Vec<u64> {
         let count = u64::try_from(self.models.len()).unwrap_or(1).max(1);
         let shares = self.shares().into_iter();
@@ -272,7 +268,7 @@ impl LlamaConfig {
         }
     }
 
-    /// Bytes for each model's caches.
+    /// Each model's cache budget in bytes.
     fn shares(&self) -> Vec<u64> {
         memory::shares(self.cache_bytes, &self.footprints())
     }
@@ -281,18 +277,18 @@ impl LlamaConfig {
         self.own.get(&model.name).cloned().unwrap_or_default()
     }
 
-    /// The number of tokens that running requests may have together in this many bytes.
+    /// The total tokens available to active requests with a cache budget of `bytes`.
     fn affordable(&self, model: &ModelFile, cache: &Cache, bytes: u64) -> u32 {
         self.cells(model, cache, running(bytes))
     }
 
-    /// The number of tokens for which llama.cpp allocates at most this many bytes.
+    /// The largest cache, in tokens, that llama.cpp can allocate within `bytes`.
     fn cells(&self, model: &ModelFile, cache: &Cache, bytes: u64) -> u32 {
         u32::try_from(cache.cells(bytes, self.sequences(model))).unwrap_or(u32::MAX)
     }
 
-    /// The bytes that llama.cpp allocates for this many tokens of all running requests, and for a
-    /// draft model that its user insists on.
+    /// The bytes that llama.cpp allocates for `cells` tokens, plus the draft model if the user
+    /// forces speculation.
     fn cache(&self, model: &ModelFile, cells: u64) -> u64 {
         let cache = self.usual_layout(model).bytes(cells, self.sequences(model));
         cache.saturating_add(self.forced_draft_bytes(model))
@@ -306,7 +302,7 @@ impl LlamaConfig {
         }
     }
 
-    /// The longest context of a model that fills `memory`, with its weights and its computations.
+    /// The longest context that fits in `memory` alongside the weights and compute buffers.
     #[must_use]
     pub fn context_within(&self, model: &ModelFile, memory: u64) -> u32 {
         let (longest, mut context) = (self.longest(model), 0);
@@ -323,7 +319,7 @@ impl LlamaConfig {
         context
     }
 
-    /// The tokens of one request that fill `memory`, beside all else that the model needs.
+    /// The tokens per request that fit in `memory` after the model's other allocations.
     fn tokens_within(&self, model: &ModelFile, room: Room, memory: u64) -> u32 {
         let draft = self.draft_bytes(model) * u64::from(room.speculates);
         let taken = sum([model.bytes(), self.computing(model), draft].into_iter());
@@ -331,16 +327,16 @@ impl LlamaConfig {
         memory.checked_sub(taken).map_or(0, cells) / own_cells(self.run(model))
     }
 
-    /// Bytes that a model takes with its shortest context.
+    /// The bytes that a model needs at its minimum context.
     #[must_use]
     pub fn least(&self, model: &ModelFile) -> u64 {
         let context = self.cache(model, self.least_cells(model).into());
-        // The rest of its memory is for ended requests.
+        // A quarter of the cache budget is reserved for finished requests.
         let bytes = model.bytes().saturating_add(context / 3);
         bytes.saturating_add(context)
     }
 
-    /// Whether a model has less memory than its shortest context takes.
+    /// Whether a model's budget is too small for its minimum context.
     #[cfg(test)]
     fn lacks_memory(&self, at: usize) -> bool {
         let (model, share) = (&self.models[at], self.shares()[at]);
@@ -354,13 +350,13 @@ impl LlamaConfig {
         least.saturating_mul(own_cells(self.run(model)))
     }
 
-    /// The maximum number of tokens of a request, if there is memory for them.
+    /// The maximum tokens per request, ignoring memory limits.
     #[must_use]
     pub fn longest(&self, model: &ModelFile) -> u32 {
         let most = match self.own(model).context {
-            // The length of a recording costs no memory.
+            // Audio length does not affect memory use.
             _ if model.header.hears() => CONTEXT_MAX,
-            // Such a model reads a text at once, which takes memory quadratic in its length.
+            // These models process the input in one batch, using memory quadratic in its length.
             None if model.embeds() || model.header.reranks() => {
                 self.all.context_max.min(EMBEDDED_MAX)
             }
@@ -369,7 +365,7 @@ impl LlamaConfig {
         model.header.context_length.min(most).max(1)
     }
 
-    /// The error in the settings, in a sentence.
+    /// Returns an error message if the settings are invalid.
     pub fn complaint(&self) -> Option<&'static str> {
         if !cfg!(feature = "llama") {
             return Some("built without llama.cpp");
@@ -382,8 +378,7 @@ impl LlamaConfig {
     }
 }
 
-/// Bytes that models and requests may use on a GPU with `free` free bytes, if the user allows
-/// `most`.
+/// The usable bytes on a GPU with `free` bytes available and a user limit of `most`.
 #[must_use]
 pub fn gpu_room(free: u64, most: u64) -> u64 {
     let spare = (free / 8).min(GPU_SPARE);
@@ -394,42 +389,41 @@ fn sum(bytes: impl Iterator<Item = u64>) -> u64 {
     bytes.fold(0, u64::saturating_add)
 }
 
-/// The number of requests that cannot share memory: if results are exact, each has its own.
+/// The number of separate KV caches: one per slot in exact mode, otherwise one shared.
 fn own_cells(run: Run) -> u32 {
     if run.exact { run.slots.max(1) } else { 1 }
 }
 
-/// The part of a model's memory for running requests; ended ones have the rest.
+/// The share of a cache budget for active requests. The rest is for finished ones.
 const fn running(bytes: u64) -> u64 {
     bytes - bytes / 4
 }
 
 const NO_COMMAND: &str = "the llama engine needs its command line in the configuration, or \
     node::engine_main() first in main";
-/// The limit of the largest machines in use.
+/// Enough for the largest current machines.
 pub const THREADS_MAX: u32 = 512;
-/// llama.cpp's own limit of sequences (`LLAMA_MAX_SEQ`).
+/// llama.cpp's sequence limit (`LLAMA_MAX_SEQ`).
 pub const SLOTS_MAX: u32 = 256;
-/// llama.cpp's own default of a physical batch.
+/// llama.cpp's default physical batch size.
 pub const CHUNK_MAX: u32 = 512;
-/// Enough for a prompt and an answer of some words.
+/// Enough for a prompt and a response of a few words.
 pub const CONTEXT_MIN: u32 = 16;
-/// The limit of a request.
+/// The maximum context length of a request.
 pub const CONTEXT_MAX: u32 = messages::wire::stage::CONTEXT_MAX;
-/// If the memory holds less, loading fails with an error: a shorter context is of no use for chats.
+/// Loading fails if this context does not fit, since anything shorter is useless for chat.
 const CONTEXT_LEAST: u32 = 2_048;
-/// Tokens of a text that is turned into a vector: some pages.
+/// The default token limit for embedding input: a few pages.
 const EMBEDDED_MAX: u32 = 2_048;
-/// The share of each of many requests at once: a question, its answer, and a beginning that others
-/// share. A longer request uses what shorter ones leave.
+/// The KV cells budgeted per slot: a prompt, its response and a shared prefix. Longer requests use
+/// the cells that shorter ones leave free.
 const CELLS_PER_REQUEST: u32 = 1_024;
-/// The main memory up to which many requests get more room than one context, unless the user gives
-/// a number. All of it is taken while a model loads, and only Linux takes it back.
+/// The default RAM limit for growing the KV cache beyond one context to serve concurrent requests.
+/// All of it is committed at load time, and only Linux reclaims it.
 const SHARED_MAX: u64 = 2 << 30;
-/// The memory that stays free on a GPU for a desktop and its programs, as with llama.cpp's own
-/// server.
+/// GPU memory left free for the desktop and other programs, as in llama.cpp's server.
 const GPU_SPARE: u64 = 1 << 30;
-/// Enough for some conversations of a large model, or dozens of a small one.
+/// Holds a few conversations for a large model, or dozens for a small one.
 const STATE_CACHE_OF_GPUS: u64 = 2 << 30;
-/// Shorter than the worker's own 30 s, so that the worker learns the reason.
+/// Shorter than the worker's 30 s timeout, so that the worker receives the cause.
 const SILENCE_MAX: Micros = Micros::from_secs(20);

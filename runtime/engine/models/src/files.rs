@@ -40,44 +40,43 @@ pub use ollama::{Modelfile, OllamaManifest};
 pub use speakers::SpeakerModel;
 pub use speakers::{SPEAKERS_FILE, SPEAKERS_FOLDER, speaker_model};
 
-/// The reference of the model that is part of the program.
+/// The reference for the model embedded in the binary.
 pub const BUILTIN: &str = "builtin";
 
-/// A model file that was found, checked and digested.
+/// A model file that has been located, validated and hashed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModelFile {
-    /// Its name for users: `builtin`, or the file's name without its extension, and without the
-    /// number that a file of a split model has.
+    /// The display name: `builtin`, or the file name without its extension and part number.
     pub name: String,
-    /// The names of other files with the same bytes, which refer to the same model.
+    /// Aliases: the names of other files with identical contents.
     pub also: Vec<String>,
-    /// What Ollama keeps for some of these names. It is no part of the model's id.
+    /// Ollama's settings for some of these names. They do not affect the model id.
     pub modelfiles: BTreeMap<String, Modelfile>,
-    /// Its path: the first file of a split model, by whose name llama.cpp finds the others.
+    /// The path. For a multi-part model, the first file, from which llama.cpp finds the rest.
     pub path: PathBuf,
-    /// All its files in order, the first among them.
+    /// All of the model's files in order, including the first.
     pub parts: Vec<PathBuf>,
-    /// The digest of all its bytes.
+    /// The digest of the file contents.
     pub digest: Digest,
-    /// Its metadata.
+    /// The model's metadata.
     pub header: Header,
-    /// The state of each file when it was digested.
+    /// Each file's size and modification time when it was hashed.
     stamps: Vec<Stamp>,
-    /// The file that lets it see pictures.
+    /// The vision projector.
     pub projector: Option<Projector>,
-    /// Its draft model or MTP head.
+    /// The draft model or MTP head.
     pub draft: Option<Draft>,
-    /// The speaker model that goes with it, if it transcribes speech.
+    /// The diarisation model, if this is a speech model.
     pub speakers: Option<SpeakerModel>,
-    /// How its keys and values are stored.
+    /// The KV cache type setting.
     pub cache_choice: CacheChoice,
-    /// When it guesses tokens ahead.
+    /// The speculative decoding mode.
     pub speculation: Speculation,
-    /// The tokens of one computation, if its user has chosen them.
+    /// The batch size in tokens, if set by the user.
     pub batch: Option<u32>,
 }
 
-/// The metadata of a file in its file system, known without reading the file.
+/// A file's size and modification time, for change detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stamp {
     length: u64,
@@ -93,20 +92,19 @@ impl Stamp {
     }
 }
 
-/// Finds, checks and digests the model of a reference: `builtin`, the file that [`locate`] finds,
-/// or `NAME=PATH`, which gives the model of a file another name. It reads the whole file, unless
-/// the home remembers its digest.
+/// Locates, validates and hashes a model. `reference` is `builtin`, anything that [`locate`]
+/// accepts, or `NAME=PATH` to rename the model. Reads the whole file unless its digest is cached.
 ///
 /// # Errors
-/// Returns a sentence for users. It does not repeat the reference.
+/// Returns a user-facing message that does not repeat the reference.
 pub fn resolve(reference: &str, home: &Path) -> Result<ModelFile, String> {
     survey(reference, home)?.digest(home, &Checked::default())
 }
 
-/// Does what [`resolve`] does, except for the digest: this reads only the headers.
+/// Like [`resolve`], but reads only the headers and skips hashing.
 ///
 /// # Errors
-/// Returns a sentence for users. It does not repeat the reference.
+/// Returns a user-facing message that does not repeat the reference.
 pub fn survey(reference: &str, home: &Path) -> Result<Surveyed, String> {
     if reference == BUILTIN {
         return inspect(
@@ -118,7 +116,7 @@ pub fn survey(reference: &str, home: &Path) -> Result<Surveyed, String> {
     inspect(name, &path).map_err(|why| with_advice_for_ollama(&path, &why))
 }
 
-/// A reason, followed by advice. A status has little room, so a long reason is shortened.
+/// Appends advice to a reason, truncating the reason to fit the status length limit.
 pub fn advised(why: &str, advice: &str) -> String {
     let room = REASON_BYTES_MAX.saturating_sub(advice.len() + "…. ".len());
     let kept = &why[..why.floor_char_boundary(room)];
@@ -126,22 +124,22 @@ pub fn advised(why: &str, advice: &str) -> String {
     format!("{kept}{cut}. {advice}")
 }
 
-/// A model whose headers are checked, and whose digest is not known yet.
+/// A model whose headers are validated but whose files are not yet hashed.
 #[derive(Clone, Debug)]
 pub struct Surveyed {
-    /// Its digest is that of its path: good for plans, and for nothing that others see.
+    /// Has a placeholder digest derived from its path. Use it for planning; never publish it.
     pub provisional: ModelFile,
-    /// Its files, by the names under which they were found.
+    /// The model's files, before symlinks are resolved.
     files: Vec<PathBuf>,
 }
 
 impl Surveyed {
-    /// Its first file, by the name under which it was found.
+    /// The first file, before symlinks are resolved.
     pub fn path(&self) -> &Path {
         &self.files[0]
     }
 
-    /// A reference that means this model, under this name, from any folder.
+    /// A reference that resolves to this model and name from any working directory.
     pub fn reference(&self) -> String {
         let (name, path) = (&self.provisional.name, self.path().display());
         if *name == model_name(self.path()) {
@@ -151,7 +149,7 @@ impl Surveyed {
         }
     }
 
-    /// The bytes that must be read for its digest, because the home does not remember them.
+    /// The number of bytes left to hash, excluding files with a cached digest.
     #[must_use]
     pub fn unread(&self, home: &Path) -> u64 {
         let known = Digests::of(home);
@@ -162,10 +160,10 @@ impl Surveyed {
         unread.map(|(_, stamp)| stamp.length).sum()
     }
 
-    /// The model with its digest.
+    /// Hashes the files and returns the resolved model.
     ///
     /// # Errors
-    /// A sentence that names the file.
+    /// Returns a message that names the failing file.
     pub fn digest(self, home: &Path, checked: &Checked) -> Result<ModelFile, String> {
         let mut known = Digests::of(home);
         let mut digests = Vec::new();
@@ -174,7 +172,7 @@ impl Surveyed {
             let digest = known.get(path, *stamp, read);
             digests.push(digest.map_err(|error| format!("{}: {error}", path.display()))?);
         }
-        // A model is served without a projector that cannot be read.
+        // If the projector is unreadable, the model is served without it.
         let projector = self.provisional.projector.clone().and_then(|it| {
             let read = || digest(File::open(&it.path)?, it.stamp.length, checked);
             let digest = known.get(&it.path, it.stamp, read).ok()?;
@@ -185,13 +183,13 @@ impl Surveyed {
             projector,
             ..self.provisional
         };
-        // If a file is written while it is digested, the digest matches no version of it.
+        // A file modified during hashing yields a digest that matches neither version.
         model.unchanged()?;
         Ok(model)
     }
 }
 
-/// How much of some files is digested.
+/// Tracks the progress of hashing files.
 #[derive(Clone, Debug, Default)]
 pub struct Checked {
     done: Arc<AtomicU64>,
@@ -200,7 +198,7 @@ pub struct Checked {
 }
 
 impl Checked {
-    /// Nothing yet of so many bytes.
+    /// Starts at zero out of `all` bytes.
     #[must_use]
     pub fn of(all: u64) -> Self {
         Self {
@@ -209,7 +207,7 @@ impl Checked {
         }
     }
 
-    /// The same progress, for a digest that ends early once this flag is set.
+    /// Cancels hashing once this flag is set.
     pub fn until(self, is_cancelled: Arc<AtomicBool>) -> Self {
         Self {
             is_cancelled,
@@ -224,7 +222,7 @@ impl Checked {
     }
 }
 
-/// The progress is no part of a configuration.
+/// Progress is ignored when configurations are compared.
 impl PartialEq for Checked {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -233,7 +231,7 @@ impl PartialEq for Checked {
 
 impl Eq for Checked {}
 
-/// The name and the file of a reference.
+/// Resolves a reference to a model name and a file.
 fn find_named(reference: &str, home: &Path) -> Result<(String, PathBuf), String> {
     let path = locate(reference, home)?;
     let named = named(reference).filter(|_| !Path::new(reference).is_file());
@@ -241,7 +239,7 @@ fn find_named(reference: &str, home: &Path) -> Result<(String, PathBuf), String>
     Ok((name, path))
 }
 
-/// The name that the model of a reference has for users; nothing if there is no such file.
+/// The display name for a reference, or `None` if no such file exists.
 #[must_use]
 pub fn name_of(reference: &str, home: &Path) -> Option<String> {
     if reference == BUILTIN {
@@ -251,14 +249,14 @@ pub fn name_of(reference: &str, home: &Path) -> Option<String> {
     }
 }
 
-/// Whether a user means the model of this name, by its file's name or in other letters.
+/// Whether user input matches this model name, allowing file names and case differences.
 #[must_use]
 pub fn means(user: &str, name: &str) -> bool {
     messages::model_name::is_spelling_of(user, name)
 }
 
 impl ModelFile {
-    /// A model that is no file yet, to plan with.
+    /// A placeholder model without a file, for memory planning.
     #[must_use]
     pub fn planned(header: Header, length: u64) -> Self {
         Self {
@@ -282,7 +280,7 @@ impl ModelFile {
         }
     }
 
-    /// The same with a projector of this length, or with none for 0.
+    /// Sets a placeholder projector of this length, or none if `length` is 0.
     #[must_use]
     pub fn with_planned_projector(self, length: u64) -> Self {
         let modified = None;
@@ -294,20 +292,20 @@ impl ModelFile {
         Self { projector, ..self }
     }
 
-    /// Its files in order, each with its length.
+    /// The model's files in order, with their lengths.
     pub fn parts_with_lengths(&self) -> impl Iterator<Item = (&Path, u64)> {
         let lengths = self.stamps.iter().map(|stamp| stamp.length);
         self.parts.iter().map(PathBuf::as_path).zip(lengths)
     }
 
-    /// The file with which it sees, and its length.
+    /// The vision projector's path and length.
     #[must_use]
     pub fn projector(&self) -> Option<(&Path, u64)> {
         let projector = self.projector.as_ref()?;
         Some((&projector.path, projector.stamp.length))
     }
 
-    /// The file with which it sees and its length, unless that was changed or deleted.
+    /// The vision projector's path and length, unless the file was modified or deleted.
     #[must_use]
     pub fn unchanged_projector(&self) -> Option<(&Path, u64)> {
         let is_same = |it: &Projector| Stamp::of(&it.path).is_ok_and(|now| now == it.stamp);
@@ -315,15 +313,15 @@ impl ModelFile {
         self.projector().filter(|_| is_same)
     }
 
-    /// The length of its projector; 0 without one.
+    /// The projector's length, or 0 if there is none.
     pub fn projector_bytes(&self) -> u64 {
         self.projector().map_or(0, |(_, length)| length)
     }
 
-    /// Checks that its files are still those that were digested, by their lengths and times.
+    /// Checks, by size and modification time, that the files have not changed since hashing.
     ///
     /// # Errors
-    /// A sentence that names the file.
+    /// Returns a message that names the failing file.
     pub fn unchanged(&self) -> Result<(), String> {
         for (path, stamp) in self.parts.iter().zip(&self.stamps) {
             let now = Stamp::of(path);
@@ -335,7 +333,7 @@ impl ModelFile {
         Ok(())
     }
 
-    /// Where its layers are, if it can be split.
+    /// Reads the layer layout, if the model can be split.
     pub fn layout(&self) -> Result<gguf::Layout, String> {
         if self.header.hears() {
             return Err("speech models cannot be split".to_owned());
@@ -344,37 +342,37 @@ impl ModelFile {
         gguf::Layout::read(&mut of_each(&self.parts, |path| File::open(path))?)
     }
 
-    /// Whether both are the same files in the same state, under whatever names.
+    /// Whether both models have the same files, sizes and modification times, ignoring names.
     pub fn has_files_of(&self, other: &Self) -> bool {
         self.parts == other.parts && self.stamps == other.stamps && self.speakers == other.speakers
     }
 
-    /// Whether it turns texts into vectors, and writes no text.
+    /// Whether this is an embedding model.
     #[must_use]
     pub fn embeds(&self) -> bool {
         self.header.embeds() == Ok(true)
     }
 
-    /// The length of all its files together, with its projector.
+    /// The total size of the model's files, including the projector.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let parts: u64 = self.stamps.iter().map(|stamp| stamp.length).sum();
         parts.saturating_add(self.projector_bytes())
     }
 
-    /// The model's id: a digest of its weights and of everything that changes its output except the
-    /// sampling. It does not depend on the machine, so that one node can continue an answer of
-    /// another one, whatever context each of them serves.
+    /// The model id: a digest of the weights and everything else that affects output, except
+    /// sampling. It is machine-independent, so one node can resume another's answer even if they
+    /// serve different context lengths.
     #[must_use]
     pub fn id(&self) -> ModelId {
         let context = self.header.context_length.min(CONTEXT_OF_ID).to_le_bytes();
-        // The file's own template is part of its digest; no setting overrides it.
+        // The embedded template is covered by the file digest and cannot be overridden.
         let parts: [&[u8]; 3] = [&self.digest.0, b"template of the file", &context];
         ModelId(Digest::of("mesh-node llama model v1", &parts).0)
     }
 
-    /// The records to publish about it, one for each of its names, once an engine of this `compute`
-    /// serves it with this context.
+    /// The records to publish, one per name, when the model is served with this `compute` and
+    /// context.
     pub fn adverts(&self, context: u32, compute: Compute, sees: bool) -> Vec<ModelAdvert> {
         let names = std::iter::once(&self.name).chain(&self.also);
         let advert = |name: &String| ModelAdvert {
@@ -415,7 +413,7 @@ impl ModelFile {
         }
     }
 
-    /// What it does with a text.
+    /// Whether the model generates, embeds or reranks.
     pub fn purpose(&self) -> Purpose {
         if self.header.reranks() {
             Purpose::Rerank
@@ -426,8 +424,8 @@ impl ModelFile {
         }
     }
 
-    /// Its family and its purpose, by its own header. The default family is its architecture; the
-    /// default purpose is chat if it has a template for chats.
+    /// The family and purpose from the header. The family defaults to the architecture, and the
+    /// purpose to chat if there is a chat template.
     fn lineage(&self) -> Lineage {
         let header = &self.header;
         let family = header.basename.as_ref().unwrap_or(&header.architecture);
@@ -443,7 +441,7 @@ impl ModelFile {
     }
 }
 
-/// Checks the headers of all files of the model to which the file belongs.
+/// Validates the headers of all parts of the model that `path` belongs to.
 fn inspect(name: String, path: &Path) -> Result<Surveyed, String> {
     let files = parts_of(path);
     let parts = real(&files).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -476,8 +474,8 @@ fn inspect(name: String, path: &Path) -> Result<Surveyed, String> {
     Ok(Surveyed { provisional, files })
 }
 
-/// Resolves links to files. A file of a split model keeps its name, by which llama.cpp finds the
-/// others: caches of other tools link such names to files that are named by their digests.
+/// Resolves symlinks. Parts keep their file names, which llama.cpp needs to find the other parts:
+/// other tools' caches link these names to content-addressed blobs.
 fn real(files: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     if let [file] = files {
         return Ok(vec![files::whole(file)?]);
@@ -489,14 +487,14 @@ fn real(files: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     files.iter().map(one).collect()
 }
 
-/// Applies `look` to each file. Returns a sentence that names the first file for which it fails.
+/// Applies `look` to each file. The error names the first file that fails.
 fn of_each<T>(files: &[PathBuf], look: impl Fn(&Path) -> io::Result<T>) -> Result<Vec<T>, String> {
     let one = |file: &PathBuf| look(file).map_err(|error| format!("{}: {error}", file.display()));
     files.iter().map(one).collect()
 }
 
-/// Checks the header of each file, and that the files belong together. Returns the first header,
-/// with the number of tensors in all files.
+/// Validates each header and checks that the parts belong together. Returns the first header, with
+/// the tensor count summed over all parts.
 fn joint_header(files: &[PathBuf], stamps: &[Stamp]) -> Result<Header, String> {
     let fault = |at: usize, why: &dyn Display| format!("{}: {why}", files[at].display());
     let open = |at: usize| {
@@ -542,7 +540,7 @@ fn joint_header(files: &[PathBuf], stamps: &[Stamp]) -> Result<Header, String> {
     Ok(header)
 }
 
-/// The digest of a model. That of a single file is the file's own, which released nodes compare.
+/// Combines the part digests. A single file keeps its own digest, to match released nodes.
 fn joint_digest(digests: &[Digest]) -> Digest {
     if let [digest] = digests {
         return *digest;
@@ -563,17 +561,16 @@ fn digest(mut file: File, length: u64, checked: &Checked) -> io::Result<Digest> 
     Ok(hasher.finish())
 }
 
-/// Has the home remember the digest of a file that was just written, so that nobody reads the file
-/// for it.
+/// Caches the digest of a newly written file, so that it need not be hashed again.
 ///
 /// # Errors
-/// The system's.
+/// Returns the underlying I/O error.
 pub fn remember_digest(path: &Path, digest: Digest, home: &Path) -> io::Result<()> {
     Digests::of(home).get(path, Stamp::of(path)?, || Ok(digest))?;
     Ok(())
 }
 
-/// The built-in model's file. It is written if it is missing or has other contents.
+/// Returns the built-in model's path, writing the file if it is missing or differs.
 fn builtin(folder: &Path) -> Result<PathBuf, String> {
     if BUILTIN_BYTES.is_empty() {
         return Err("the built-in model is available only in builds with llama.cpp".to_owned());
@@ -583,7 +580,7 @@ fn builtin(folder: &Path) -> Result<PathBuf, String> {
     if fs::read(&path).is_ok_and(|bytes| bytes == BUILTIN_BYTES) {
         return Ok(path);
     }
-    // Two nodes may start at once with two homes, but never with one: a home has one lock.
+    // The home's lock prevents two nodes from writing this file concurrently.
     let written = fs::create_dir_all(folder).and_then(|()| durable::replace(&path, BUILTIN_BYTES));
     match written {
         Ok(()) => Ok(path),
@@ -603,7 +600,7 @@ const _: () = assert!(
 #[cfg(not(feature = "llama"))]
 const BUILTIN_BYTES: &[u8] = &[];
 
-/// The longest context that counts in a model's id: nodes of every release compute the same id.
+/// Caps the context length hashed into a model id, so that all releases compute the same id.
 const CONTEXT_OF_ID: u32 = 8_192;
-/// Bytes that are read at once: they are hashed while they are in the processor's cache.
+/// The read size, small enough for the data to stay in the CPU cache while it is hashed.
 const BUFFER_BYTES: usize = 512 << 10;

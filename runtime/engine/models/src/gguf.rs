@@ -1,8 +1,8 @@
-//! The header of a GGUF file, checked in safe Rust before llama.cpp sees the file.
+//! Parses and validates GGUF headers in safe Rust before llama.cpp opens the file.
 //!
-//! Every count, length and offset is compared with what the file can hold before anything is read
-//! or allocated for it. A file that passes is well-formed. Whether its model works is only known in
-//! the engine's process, which may crash because of it.
+//! Every count, length and offset is checked against the file size before reading or allocating.
+//! Passing only proves that the file is well-formed: the model may still fail in the engine
+//! process, or crash it.
 
 mod architectures;
 mod cache;
@@ -38,134 +38,132 @@ use view::Piece;
 /// The metadata of a GGUF file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// `general.architecture`: the type of the network.
+    /// `general.architecture`: the model architecture.
     pub architecture: String,
     /// `general.name`.
     pub name: Option<String>,
-    /// `general.basename`: the family of the model.
+    /// `general.basename`: the model family.
     pub basename: Option<String>,
-    /// `general.finetune`: the purpose of the model.
+    /// `general.finetune`: the task that the model was fine-tuned for.
     pub finetune: Option<String>,
-    /// `<architecture>.context_length`: the number of tokens that it was trained for.
+    /// `<architecture>.context_length`: the training context length in tokens.
     pub context_length: u32,
     /// `tokenizer.chat_template`.
     pub chat_template: Option<String>,
     /// The number of tensors.
     pub tensors: usize,
-    /// The sizes of its network.
+    /// The model's dimensions.
     pub shape: Shape,
-    /// The memory that its context takes.
+    /// The memory cost of its context.
     pub cache: Cache,
-    /// `<architecture>.attention.causal`: whether a token sees only those before it. That is the
-    /// default if the key is missing.
+    /// `<architecture>.attention.causal`: whether attention is causal. Defaults to true.
     pub causal: bool,
-    /// Whether each request that may run reserves memory, however short it is: recurrent layers
-    /// keep a state, and layers with a sliding window keep the window.
+    /// Whether each slot reserves memory regardless of request length, for recurrent state or a
+    /// sliding window.
     pub reserves: bool,
-    /// `<architecture>.pooling_type`, in llama.cpp's numbers: how the model pools a text. The
-    /// default is 0, for no pooling, or that of a reranker if an encoder has a classifier.
+    /// `<architecture>.pooling_type`, as llama.cpp's enum value. Defaults to 0 (no pooling), or to
+    /// rank pooling for an encoder with a classifier.
     pub pooling_type: u32,
-    /// Its place among the files of a split model; nothing if the file is a whole model.
+    /// The file's position in a multi-part model, or `None` for a single-file model.
     pub split: Option<Split>,
-    /// What clients list about it.
+    /// The details shown in model listings.
     pub summary: Summary,
 }
 
-/// The sizes of a network, as given in its file. A size that is missing is 0, or nothing if
-/// llama.cpp derives it from the others.
+/// A model's dimensions as declared in its file. Missing values are 0, or `None` if llama.cpp
+/// derives them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shape {
     /// `<architecture>.block_count`: the number of layers.
     pub block_count: u32,
-    /// `<architecture>.embedding_length`: numbers per token between two layers.
+    /// `<architecture>.embedding_length`: the hidden size.
     pub embedding_length: u32,
-    /// `<architecture>.attention.head_count`, the largest of all layers.
+    /// `<architecture>.attention.head_count`, the maximum over all layers.
     pub head_count: u32,
-    /// `<architecture>.attention.head_count_kv`, the largest of all layers: heads that keep keys
-    /// and values. If it is missing, each head does.
+    /// `<architecture>.attention.head_count_kv`, the maximum over all layers. Defaults to the head
+    /// count.
     pub head_count_kv: Option<u32>,
-    /// `<architecture>.attention.key_length`: numbers in one head's key. If it is missing, the
-    /// heads share the embedding.
+    /// `<architecture>.attention.key_length`: the key dimension per head. Defaults to the hidden
+    /// size divided by the head count.
     pub key_length: Option<u32>,
-    /// `<architecture>.attention.value_length`: numbers in one head's value. If it is missing, the
-    /// heads share the embedding.
+    /// `<architecture>.attention.value_length`: the value dimension per head. Defaults to the
+    /// hidden size divided by the head count.
     pub value_length: Option<u32>,
 }
 
-/// What decides whether a device has flash attention for a model.
+/// The attention shape, which determines whether a device supports flash attention.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Heads {
-    /// The numbers in one head's key.
+    /// The key dimension per head.
     pub key: u32,
-    /// The numbers in its value.
+    /// The value dimension per head.
     pub value: u32,
-    /// The heads of queries that share one key.
+    /// The number of query heads per KV head.
     pub group: u32,
 }
 
-/// The place of a file among those of a split model.
+/// A file's position in a multi-part model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Split {
-    /// `split.no`: the number of the part, counted from 0.
+    /// `split.no`: the zero-based part index.
     pub number: u16,
     /// `split.count`: the number of parts.
     pub count: u16,
-    /// `split.tensors.count`: the number of tensors of all parts together.
+    /// `split.tensors.count`: the total number of tensors in all parts.
     pub tensors: Option<u32>,
 }
 
-/// The reason why a file is refused.
+/// The reason for rejecting a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GgufError {
-    /// It is empty.
+    /// The file is empty.
     #[error("the file is empty. {DOWNLOAD_AGAIN}")]
     Empty,
-    /// It ends before its header does.
+    /// The file ends inside its header.
     #[error("the file ends inside its header. {DOWNLOAD_AGAIN}")]
     Truncated,
-    /// It cannot be read.
+    /// Reading the file failed.
     #[error("the file cannot be read: {0}")]
     Unreadable(String),
-    /// It is of another format.
+    /// The file has an unknown format.
     #[error("this is not a GGUF file: it does not begin with GGUF")]
     NotGguf,
-    /// It is of another known format; the text tells the user what to do.
+    /// The file has a known format other than GGUF. The text tells the user what to do.
     #[error("this is not a GGUF file: it {0}")]
     Foreign(&'static str),
-    /// It is of an unsupported kind.
+    /// The file is an unsupported kind of GGUF.
     #[error("this GGUF file is not supported: {0}")]
     Unsupported(String),
-    /// It contradicts itself or the format.
+    /// The file is inconsistent or violates the format.
     #[error("the GGUF file is damaged: {0}")]
     Damaged(String),
 }
 
 impl Header {
-    /// Whether the model turns speech into text.
+    /// Whether this is a speech-to-text model.
     #[must_use]
     pub fn hears(&self) -> bool {
         self.architecture == whisper::ARCHITECTURE
     }
 
-    /// Whether the file has layers for multi-token prediction that an engine can use.
+    /// Whether the file has usable multi-token prediction layers.
     #[must_use]
     pub fn has_mtp_head(&self) -> bool {
         self.cache.head_bytes_per_token > 0 || self.architecture == "gemma4-assistant"
     }
 
-    /// Whether the model scores documents for a query.
+    /// Whether this is a reranking model.
     #[must_use]
     pub fn reranks(&self) -> bool {
         self.pooling_type == POOLING_RANK && self.architecture != "clef"
     }
 
-    /// Whether the model turns texts into vectors, and does not continue them, by its architecture
-    /// and the keys `attention.causal` and `pooling_type`, as the pinned llama.cpp reads them. An
-    /// unknown architecture is taken for one that continues text.
+    /// Whether this is an embedding model, judging by the architecture, `attention.causal` and
+    /// `pooling_type` as the pinned llama.cpp does. Unknown architectures count as generative.
     ///
     /// # Errors
-    /// Returns what a model of another purpose is, as a clause that follows the model's name and a
-    /// colon. Only those for which [`Self::reranks`] holds are served.
+    /// If the model neither embeds nor generates text, returns a description phrased to follow its
+    /// name and a colon. Of these, only rerankers ([`Self::reranks`]) are served.
     pub fn embeds(&self) -> Result<bool, &'static str> {
         let embeds = match self.architecture.as_str() {
             "bert" | "modern-bert" | "nomic-bert" | "nomic-bert-moe" | "neo-bert"
@@ -178,8 +176,8 @@ impl Header {
             "eagle3" | "dflash" | "gemma4-assistant" => return Err(DRAFTING),
             _ => false,
         };
-        // Embedding and ranking models may also use networks that continue text: their pooling type
-        // distinguishes them.
+        // Embedding and reranking models may use generative architectures, so check the pooling
+        // type.
         match self.pooling_type {
             POOLING_RANK => Err(RANKING),
             POOLING_MEAN..=POOLING_LAST => Ok(true),
@@ -189,15 +187,14 @@ impl Header {
 }
 
 impl Shape {
-    /// An upper bound of the key/value cache for one token of context: as if all layers were alike
-    /// and attended to the whole context.
+    /// An upper bound on KV cache bytes per token, assuming identical full-attention layers.
     #[deprecated = "use `Header::cache`, which counts recurrent layers and sliding windows"]
     #[must_use]
     pub fn cache_bytes_per_token(&self) -> u64 {
         (self.layer_bytes_per_token()).saturating_mul(u64::from(self.block_count))
     }
 
-    /// The numbers in one head's key, and in its value.
+    /// The key and value dimensions per head.
     pub fn head_lengths(&self) -> (u32, u32) {
         let share = self.embedding_length.checked_div(self.head_count);
         let share = share.unwrap_or_default();
@@ -207,7 +204,7 @@ impl Shape {
         )
     }
 
-    /// The shape of its attention.
+    /// The attention shape.
     pub fn heads(&self) -> Heads {
         let (key, value) = self.head_lengths();
         let group = self
@@ -220,24 +217,23 @@ impl Shape {
         }
     }
 
-    /// Bytes of one token's keys and values in the largest layer. It is 0 if the file lacks the
-    /// necessary sizes.
+    /// KV cache bytes per token in the largest layer, or 0 if the file lacks the dimensions.
     pub(crate) fn layer_bytes_per_token(&self) -> u64 {
         let (key, value) = self.head_lengths();
         let (key, value) = (u64::from(key), u64::from(value));
         let heads = u64::from(self.head_count_kv.unwrap_or(self.head_count));
-        // The sizes in a hostile file may have a product that overflows.
+        // Sizes from a malicious file could overflow.
         (key + value)
             .saturating_mul(heads)
             .saturating_mul(HALF_BYTES)
     }
 }
 
-/// Reads and checks the header of a file of `length` bytes: a whole model, or the first part of a
-/// split one. A model of Whisper has a format of its own, and gets a header all the same.
+/// Reads and validates the header of a single-file model or first part of `length` bytes. Whisper
+/// models have their own format, from which a header is synthesised.
 ///
 /// # Errors
-/// Returns a [`GgufError`], which describes the problem in a sentence.
+/// Returns a [`GgufError`] describing the problem.
 pub fn read_header(mut file: impl Read, length: u64) -> Result<Header, GgufError> {
     let mut head = Vec::new();
     let mut beginning = file.by_ref().take(length.min(whisper::HEAD_BYTES));
@@ -248,12 +244,12 @@ pub fn read_header(mut file: impl Read, length: u64) -> Result<Header, GgufError
     let Parsed { facts, tensors, .. } = read(head.chain(file), length)?;
     let mut header = facts.header(tensors.len())?;
     header.summary.parameters = parameters_of(&tensors);
-    // Without an output matrix, the embeddings serve as one too.
+    // Without an output matrix, the embeddings are tied and serve as one.
     let place = |name| tensors.iter().position(|it| it.name == name);
     if let Some(table) = place(layout::OUTPUT).and_then(|_| place(layout::EMBEDDINGS)) {
         header.summary.table_parameters = parameters_of(&tensors[table..=table]);
     }
-    // Most files of rerankers name no pooling: llama.cpp's server is told by a flag.
+    // Most reranker files omit the pooling type, which llama.cpp's server takes from a flag.
     let is_classifier = |tensor: &Tensor| CLASSIFIERS.contains(&&*tensor.name);
     let names_none = !(POOLING_MEAN..=POOLING_RANK).contains(&header.pooling_type);
     if names_none && header.embeds() == Ok(true) && tensors.iter().any(is_classifier) {
@@ -267,24 +263,24 @@ fn parameters_of(tensors: &[Tensor]) -> u64 {
     counts.fold(0, u64::saturating_add)
 }
 
-/// Reads and checks the header of a projector. Returns the width of the model that it is for, or 0
-/// if it does not say; nothing if the file is no projector for pictures.
+/// Validates a projector's header. Returns the target model's hidden size, 0 if unspecified, or
+/// `None` if the file is not a vision projector.
 pub(crate) fn read_projector(file: impl Read, length: u64) -> Option<u32> {
     let facts = read(file, length).ok()?.facts;
     let width = facts.number("clip.vision.projection_dim").unwrap_or(0);
     (facts.number("clip.has_vision_encoder") == Some(1)).then_some(width)
 }
 
-/// Reads and checks the header of any part of a split model, of `length` bytes: only the first part
-/// describes the model. Returns its place, and the number of its tensors.
+/// Validates the header of any part of a multi-part model, and returns its position and tensor
+/// count. Only the first part has model metadata.
 ///
 /// # Errors
-/// Returns a [`GgufError`], which describes the problem in a sentence.
+/// Returns a [`GgufError`] describing the problem.
 pub fn read_part(file: impl Read, length: u64) -> Result<(Option<Split>, usize), GgufError> {
     read_later_part(file, length).map(|part| (part.split, part.tensors))
 }
 
-/// What a later file of a split model adds to the first one's header.
+/// The header data contributed by a later part of a multi-part model.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     pub(crate) split: Option<Split>,
@@ -314,7 +310,7 @@ fn read(file: impl Read, length: u64) -> Result<Parsed, GgufError> {
     }
     let mut source = Source::new(file, length);
     let magic = source.some(4)?;
-    // A shorter beginning of it ends inside the header.
+    // A mere prefix of the magic is reported as truncation below.
     if !b"GGUF".starts_with(&magic) {
         return Err(foreign::name(magic, &mut source)?);
     }
@@ -346,7 +342,7 @@ fn read(file: impl Read, length: u64) -> Result<Parsed, GgufError> {
     let tensors = if tensors > 0 {
         check_tensors(&mut source, tensors, alignment)?
     } else if facts.split()?.is_some() {
-        // The first part of a split model may contain only the keys.
+        // The first part of a multi-part model may contain only metadata.
         Vec::new()
     } else {
         return damaged("it holds no tensors");
@@ -358,8 +354,7 @@ fn read(file: impl Read, length: u64) -> Result<Parsed, GgufError> {
     })
 }
 
-/// Checks that each tensor begins where the one before it ends, as llama.cpp demands, and that all
-/// end within the file.
+/// Checks that the tensors are contiguous, as llama.cpp requires, and lie within the file.
 fn check_tensors<R: Read>(
     source: &mut Source<R>,
     tensors: usize,
@@ -410,7 +405,7 @@ fn check_tensors<R: Read>(
     ))
 }
 
-/// Reads a tensor's shape and type. Returns them with its size in bytes.
+/// Reads a tensor's shape and type, and computes its size in bytes.
 fn tensor_form<R: Read>(
     name: &str,
     source: &mut Source<R>,
@@ -444,8 +439,7 @@ fn tensor_form<R: Read>(
     )
 }
 
-/// Elements and bytes of a block of a tensor type, as the ggml of the pinned llama.cpp lays them
-/// out.
+/// The elements and bytes per block of a tensor type, as in the pinned llama.cpp's ggml.
 pub const fn block_of(kind: u32) -> Option<(u64, u64)> {
     Some(match kind {
         // F32, I32.
@@ -499,27 +493,27 @@ fn unsupported<T>(why: &str) -> Result<T, GgufError> {
     Err(GgufError::Unsupported(why.to_owned()))
 }
 
-/// The advice if a file is too short.
+/// The advice for a truncated file.
 const DOWNLOAD_AGAIN: &str = "Wait for its download to finish, or download it again";
-/// The largest published models hold some thousands.
+/// The largest published models have a few thousand tensors.
 const TENSORS_MAX: u64 = 65_536;
-/// Published models hold some dozens.
+/// Published models have a few dozen keys.
 const PAIRS_MAX: u64 = 4_096;
-/// A name's length, one letter, the number of dimensions, one of them, a type and an offset.
+/// Name length, one-byte name, dimension count, one dimension, type and offset.
 const TENSOR_BYTES_MIN: u64 = 8 + 1 + 4 + 8 + 4 + 8;
-/// A key's length, one letter, a type and one byte.
+/// Key length, one-byte key, type and one-byte value.
 const PAIR_BYTES_MIN: u64 = 8 + 1 + 4 + 1;
 /// Published keys are under 64 bytes.
 const KEY_BYTES_MAX: u64 = 256;
-/// llama.cpp's own limit (`GGML_MAX_NAME`), its closing zero byte left out.
+/// llama.cpp's limit (`GGML_MAX_NAME`), excluding the NUL terminator.
 const TENSOR_NAME_BYTES_MAX: u64 = 63;
-/// llama.cpp's own limit (`GGML_MAX_DIMS`).
+/// llama.cpp's limit (`GGML_MAX_DIMS`).
 const DIMENSIONS_MAX: u32 = 4;
-/// llama.cpp counts elements in a signed number.
+/// llama.cpp stores element counts as signed integers.
 const ELEMENTS_MAX: u64 = 1 << 62;
-/// The size of a half-precision number.
+/// The size of a half-precision float.
 const HALF_BYTES: u64 = 2;
-/// The tensors with which an encoder scores a text.
+/// The tensors of an encoder's classification head.
 const CLASSIFIERS: [&str; 2] = ["cls.weight", "cls.output.weight"];
 const RANKING: &str = "it is a ranking model, which scores texts and cannot answer chats";
 const DIFFUSION: &str = "it is a diffusion model, and only models that write token by token can be \
@@ -529,7 +523,7 @@ const REWRITING: &str = "it is an encoder-decoder model, and only models that co
 const SPEECH: &str = "it is a speech model, which produces audio and cannot answer chats";
 const DRAFTING: &str = "it is a draft model, which speeds up a larger one and cannot answer chats \
     alone";
-/// llama.cpp's `LLAMA_POOLING_TYPE_MEAN`. `LLAMA_POOLING_TYPE_CLS` lies between it and the next.
+/// llama.cpp's `LLAMA_POOLING_TYPE_MEAN`. `LLAMA_POOLING_TYPE_CLS` is the next value.
 const POOLING_MEAN: u32 = 1;
 /// llama.cpp's `LLAMA_POOLING_TYPE_LAST`.
 const POOLING_LAST: u32 = 3;

@@ -1,31 +1,30 @@
-//! What a model gets on GPUs that may be too small for it: its context, its batch, and whether
-//! layers stay on the processor. The engine takes the first two from here, and asks llama.cpp for
-//! the third.
+//! Plans context length, batch size and CPU offload for models that may not fit on the GPUs. The
+//! engine takes the first two from here and asks llama.cpp for the third.
 
 use super::rooms::{CONTEXT_LONG, Tried};
 use super::{CHUNK_MAX, CONTEXT_USUAL, LlamaConfig, Room, own_cells};
 use crate::files::ModelFile;
 use messages::memory::COMPUTING;
 
-/// llama.cpp hands no smaller batch to a GPU whose weights are in main memory.
+/// With weights in RAM, llama.cpp does not offload smaller batches to the GPU.
 pub const BATCH_MIN: u32 = 32;
-/// A computation of this size takes several gigabytes.
+/// A batch of this size needs several gigabytes of compute buffers.
 pub const BATCH_MAX: u32 = 8_192;
-/// Experts in main memory are copied to the card for each batch, whatever its size.
+/// Amortises copying experts from RAM to the GPU, which happens once per batch.
 const BATCH_LARGE: u32 = 2_048;
-/// A smaller card would give up layers for the memory of a large batch.
+/// A smaller GPU would have to give up layers to fit a large batch.
 const BATCH_LARGE_ROOM: u64 = 4 << 30;
-/// The tokens for which [`COMPUTING`] is enough.
+/// The batch size that [`COMPUTING`] covers.
 const COMPUTING_TOKENS: u32 = 1_024;
 
 impl LlamaConfig {
-    /// The maximum number of tokens that one computation of a model reads.
+    /// A model's maximum batch size in tokens.
     #[must_use]
     pub fn batch(&self, model: &ModelFile) -> u32 {
         match model.batch {
-            // The frames between computers limit it.
+            // Limited by the frame size between computers.
             _ if self.split.is_some() => self.chunk,
-            // Some models read a picture in one batch.
+            // Some models must prefill an image in a single batch.
             Some(chosen) if model.projector.is_some() => chosen.clamp(CHUNK_MAX, BATCH_MAX),
             Some(chosen) => chosen.clamp(BATCH_MIN, BATCH_MAX),
             None if self.streams_experts(model) => BATCH_LARGE,
@@ -33,7 +32,7 @@ impl LlamaConfig {
         }
     }
 
-    /// Whether a card computes a mixture's prompts with experts that it has no room for.
+    /// Whether prefill streams an MoE model's experts from RAM because the GPU cannot hold them.
     fn streams_experts(&self, model: &ModelFile) -> bool {
         let run = self.run(model);
         let has_card = !self.uses_main_memory() && self.gpu_room() >= BATCH_LARGE_ROOM;
@@ -55,14 +54,14 @@ impl LlamaConfig {
         }
     }
 
-    /// The memory in which a model computes.
+    /// The size of a model's compute buffers.
     pub(super) fn computing(&self, model: &ModelFile) -> u64 {
         COMPUTING * u64::from(self.batch(model).div_ceil(COMPUTING_TOKENS))
     }
 
-    /// The context that a model keeps before any of its layers gets a GPU's memory. An expert in
-    /// main memory costs little speed, so a mixture's context grows until it is enough for an agent
-    /// or has displaced all experts.
+    /// The context reserved on the GPU before any layers are offloaded. Keeping experts in RAM
+    /// costs little speed, so an MoE model's context grows until it suffices for an agent or has
+    /// displaced all experts.
     pub(super) fn floor(&self, model: &ModelFile, room: Room) -> u32 {
         let longest = self.longest(model);
         let usual = longest.min(CONTEXT_USUAL);
@@ -79,16 +78,15 @@ impl LlamaConfig {
         }
     }
 
-    /// The GPUs' memory, to be compared with all of a model's files. Its embeddings need none of
-    /// it, and its projector computes in half as much again.
+    /// GPU capacity, adjusted for comparison with the model's total file size. Embeddings need no
+    /// GPU memory, and the projector needs half its size again for compute buffers.
     fn room_on_gpus(&self, model: &ModelFile) -> u64 {
         let table = bytes_of(model, model.header.summary.table_parameters);
         let room = self.gpu_room().saturating_add(table);
         room.saturating_sub(model.projector_bytes() / 2)
     }
 
-    /// The room that the engine is expected to find for the model at this index, and whether GPUs
-    /// then compute all of it.
+    /// Predicts the allocation for the model at this index, and whether it fits entirely on GPUs.
     #[must_use]
     pub fn expected(&self, at: usize) -> (Room, bool) {
         let (model, (rooms, _)) = (&self.models[at], self.budget(at, &[]));
@@ -120,7 +118,7 @@ impl LlamaConfig {
     }
 }
 
-/// About the bytes of so many of a model's weights.
+/// The approximate size in bytes of `parameters` of the model's weights.
 fn bytes_of(model: &ModelFile, parameters: u64) -> u64 {
     let (all, weights) = (
         model.header.summary.parameters,
@@ -136,8 +134,8 @@ mod tests {
     use crate::gguf::CacheType::{F16, Q8_0};
 
     #[test]
-    fn a_mixture_gives_up_experts_for_its_context_but_no_other_weights() {
-        // Gibibytes of weights, of experts among them, and of the card; kibibytes for each token.
+    fn moe_context_displaces_only_experts() {
+        // Total weights, expert weights and GPU memory in GiB; KV cache per token in KiB.
         for (name, [weights, experts, card, token], expected) in [
             ("small cache", [20, 18, 12, 20], (32, F16, false, 2_048)),
             ("whole with 8 bits", [20, 19, 24, 96], (50, Q8_0, true, 512)),
@@ -163,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chosen_batch_has_room_for_a_picture() {
+    fn raises_configured_batch_size_for_vision_models() {
         let config = sized(&[1], false, 8);
         let mut model = config.models[0].clone();
         model.batch = Some(64);

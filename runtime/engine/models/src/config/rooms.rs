@@ -1,5 +1,4 @@
-//! How a model spends its memory: on context, on the precision of its cache, and on speculative
-//! decoding.
+//! Divides a model's memory between context length, KV cache precision and speculative decoding.
 
 use super::{
     CELLS_PER_REQUEST, CHUNK_MAX, CONTEXT_LEAST, CONTEXT_USUAL, LlamaConfig, SHARED_MAX, own_cells,
@@ -13,59 +12,59 @@ use serde::{Deserialize, Serialize};
 #[cfg(test)]
 mod tests;
 
-/// A context that agents and long documents fit into. Below it, length is worth more than the last
-/// eight bits of each key.
+/// Enough context for agents and long documents. Below this, length matters more than keeping the
+/// KV cache at 16 bits.
 pub(crate) const CONTEXT_LONG: u32 = 32_768;
-/// The tokens that a recurrent model can take back, and so guess at once. Each costs a copy of
-/// every request's state, and processors compute four rows at a time.
+/// The tokens that a recurrent model can roll back, and thus its maximum draft length. Each costs a
+/// copy of every request's state, and CPUs compute four rows at a time.
 pub const SNAPSHOTS: u32 = 3;
-/// The tokens that a draft model or an MTP head has room for. Reading a longer prompt again costs a
-/// draft model more than it gains, and a head needs only the end of it.
+/// The KV cache size of a draft model or MTP head. A draft model would spend more on prefilling a
+/// longer prompt than it saves, and a head only needs the end of the prompt.
 pub const DRAFT_CELLS: u32 = 16_384;
-/// Answers that are guessed for at once: more fill a batch by themselves.
+/// The maximum number of requests that speculate at once. More already fill a batch.
 pub const GUESSED_ANSWERS: u32 = 4;
-/// The memory in which a draft model computes, with a large vocabulary.
+/// The compute buffer size of a draft model with a large vocabulary.
 const DRAFT_COMPUTING: u64 = 128 << 20;
 
-/// One way to spend a model's memory.
+/// A candidate allocation of a model's memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Room {
-    /// The tokens of one request, its answer included.
+    /// The maximum tokens per request, including the response.
     pub context: u32,
-    /// The tokens of all requests together.
+    /// The total tokens across all requests.
     pub cells: u32,
-    /// The tokens of one request that it keeps on GPUs that are too small: layers give way first.
+    /// The minimum context on undersized GPUs. Layers move to the CPU to preserve it.
     pub floor: u32,
-    /// How keys and values are stored.
+    /// The KV cache's data type.
     pub cache_type: CacheType,
-    /// Whether speculative decoding has memory.
+    /// Whether memory is reserved for speculative decoding.
     pub speculates: bool,
 }
 
-/// The ways that a model may take. On a GPU, only the engine's process learns which of them fit.
+/// A model's candidate allocations. On a GPU, only the engine process can tell which fit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rooms {
-    /// Those with the more precise cache come first, and of those the one that speculates.
+    /// Ordered by descending cache precision. Within each precision, speculation comes first.
     pub all: Vec<Room>,
-    /// A less precise cache is taken for a context below this.
+    /// Below this context length, a less precise cache is preferred.
     pub(crate) long: u32,
-    /// Speculative decoding must leave this much context.
+    /// The minimum context that speculative decoding must leave.
     pub(crate) least: u32,
 }
 
-/// What has come of trying a [`Room`].
+/// The outcome of trying a [`Room`].
 #[derive(Debug)]
 pub struct Tried<T> {
     /// The context that fits.
     pub context: u32,
-    /// Whether all of the model fits.
+    /// Whether the whole model fits.
     pub is_whole: bool,
-    /// What the caller has made for it.
+    /// The value produced by the attempt.
     pub result: T,
 }
 
 impl Rooms {
-    /// No choice but this one.
+    /// Creates a set with a single candidate.
     pub fn only(room: Room) -> Self {
         Self {
             all: vec![room],
@@ -73,15 +72,15 @@ impl Rooms {
         }
     }
 
-    /// Tries as few rooms as it takes to find the best one, and fails with the last error if none
-    /// works. The cache's type is chosen first: speculative decoding is no reason for fewer bits.
+    /// Finds the best candidate in as few attempts as possible, or returns an error if all fail.
+    /// The cache type is chosen first: precision is never traded for speculative decoding.
     pub fn choose<T>(
         &self,
         mut attempt: impl FnMut(Room) -> Result<Tried<T>, String>,
     ) -> Result<T, String> {
         let mut best = Err("there is not enough memory for the model".to_owned());
         let is_enough = |it: &Tried<T>, context: u32| it.is_whole && it.context >= context;
-        // Whether an earlier type has a long context, with layers on the processor.
+        // Whether an earlier cache type reached a long context with some layers on the CPU.
         let mut is_long = false;
         for rooms in self
             .all
@@ -94,7 +93,7 @@ impl Rooms {
                     Ok(it) if is_enough(&it, self.long.max(self.least)) && guessing.is_none() => {
                         return Ok(it.result);
                     }
-                    // Fewer bits are then only worth it if they bring all layers to the GPUs.
+                    // Lower precision then only pays off if it fits all layers on the GPUs.
                     Ok(_) if is_long => {}
                     Ok(it) if room.speculates && is_enough(&it, self.least) => guessing = Some(it),
                     Ok(it) => (context, is_whole, best) = (it.context, it.is_whole, Ok(it.result)),
@@ -112,7 +111,7 @@ impl Rooms {
         best
     }
 
-    /// The best room, if each fits as it is planned.
+    /// The best candidate, assuming that each fits as planned.
     pub fn planned(&self) -> Room {
         let planned = |room: Room| {
             Ok(Tried {
@@ -126,15 +125,15 @@ impl Rooms {
 }
 
 impl LlamaConfig {
-    /// The room that each model is expected to take.
+    /// The expected allocation of each model.
     pub(crate) fn rooms(&self) -> Vec<Room> {
         let models = self.models.iter().zip(self.shares());
         let planned = |(model, share)| self.rooms_of(model, share).planned();
         models.map(planned).collect()
     }
 
-    /// The rooms of a model that has so many bytes beside its weights. A model that is fitted to
-    /// its GPUs may fill their own memory, but not the main memory.
+    /// The candidates for a model with `share` bytes in addition to its weights. An automatically
+    /// fitted model may fill dedicated GPU memory, but not RAM.
     pub(crate) fn rooms_of(&self, model: &ModelFile, share: u64) -> Rooms {
         let (run, longest) = (self.run(model), self.longest(model));
         let may_fill = self.is_fitted(model) && (!self.uses_main_memory() || run.keeps_context);
@@ -163,7 +162,7 @@ impl LlamaConfig {
         }
     }
 
-    /// A room, and whether it fits into these bytes: no context is shorter than a useful one.
+    /// Builds a candidate and reports whether it fits in `bytes`, given the minimum context.
     fn room(
         &self,
         model: &ModelFile,
@@ -195,7 +194,7 @@ impl LlamaConfig {
         (room, room.cells <= affordable)
     }
 
-    /// The types that a model's cache may have, the most precise one first.
+    /// The KV cache types allowed for a model, most precise first.
     pub(super) fn cache_types(&self, model: &ModelFile) -> Vec<CacheType> {
         let writes = model.purpose() == Purpose::Generate && self.split.is_none();
         match model.cache_choice {
@@ -206,7 +205,7 @@ impl LlamaConfig {
         }
     }
 
-    /// The costs of a model's context if memory does not force anything on it.
+    /// The model's KV cache layout in the absence of memory pressure.
     pub(super) fn usual_layout(&self, model: &ModelFile) -> Cache {
         let is_forced = self.speculation(model) == Speculation::Always;
         let snapshots = Self::snapshots(model) * u32::from(is_forced);
@@ -230,7 +229,7 @@ impl LlamaConfig {
         self.cache_of(model).with(room.cache_type, snapshots)
     }
 
-    /// When a model guesses. It never does where that would change results, or cannot be undone.
+    /// The effective speculation mode. Off if it would change results or cannot be rolled back.
     pub fn speculation(&self, model: &ModelFile) -> Speculation {
         let writes = model.purpose() == Purpose::Generate && !model.header.hears();
         let can_undo = model.header.cache.state_bytes == 0 || Self::snapshots(model) > 0;
@@ -240,12 +239,12 @@ impl LlamaConfig {
         }
     }
 
-    /// The earlier recurrent states that a model keeps if it guesses.
+    /// The number of recurrent state snapshots that a model keeps when speculating.
     pub fn snapshots(model: &ModelFile) -> u32 {
         SNAPSHOTS * u32::from(model.header.cache.rolls_back)
     }
 
-    /// The memory of a model's draft model or MTP head; 0 if it has none.
+    /// The bytes needed for a model's draft model or MTP head, or 0 if it has none.
     pub fn draft_bytes(&self, model: &ModelFile) -> u64 {
         let cells = u64::from(self.longest(model).min(DRAFT_CELLS));
         let head = |cache: &Cache| cache.head_bytes_per_token.saturating_mul(cells);
@@ -255,7 +254,7 @@ impl LlamaConfig {
             None => head(&model.header.cache),
             Some(draft) if draft.is_head() => draft.bytes.saturating_add(head(&draft.header.cache)),
             Some(draft) => {
-                // It keeps whole texts behind a sliding window too, so that it can go back in them.
+                // The draft model keeps tokens outside its sliding window so that it can roll back.
                 let cache = Cache {
                     window: DRAFT_CELLS,
                     ..draft.header.cache
@@ -267,7 +266,7 @@ impl LlamaConfig {
         bytes.saturating_add(DRAFT_COMPUTING)
     }
 
-    /// The bytes of a loaded model with so many tokens in its cache, and those of them on GPUs.
+    /// The total and GPU-resident bytes of a loaded model with `cells` tokens of KV cache.
     pub fn bytes_of(&self, model: &ModelFile, placed: Placed, cells: u32) -> (u64, u64) {
         let cache = self.layout(model, placed.room);
         let cache = cache.bytes(cells.into(), self.sequences(model));

@@ -5,7 +5,7 @@ use crate::gguf::forge::{Forge, Value};
 use crate::ipc::process::DeviceKind;
 use messages::{Digest, Label};
 
-/// A configuration with a tiny model under each of these names, on GPUs of these sizes.
+/// A configuration with one tiny model per name and GPUs of the given sizes.
 pub(crate) fn config(names: &[&str], gpus: &[u64]) -> LlamaConfig {
     let home = Home::new(std::thread::current().name().unwrap());
     let mut forge = Forge::tiny(1);
@@ -32,13 +32,13 @@ pub(crate) fn config(names: &[&str], gpus: &[u64]) -> LlamaConfig {
 
 #[cfg(not(feature = "llama"))]
 #[test]
-fn without_llama_cpp_no_engine_starts() {
+fn rejects_config_when_built_without_llama_cpp() {
     let config = LlamaConfig::new(DeviceId(0), Vec::new(), Vec::new());
     assert_eq!(config.complaint(), Some("built without llama.cpp"));
 }
 
 #[test]
-fn memory_is_shared_equally_but_for_models_with_their_own() {
+fn splits_memory_equally_unless_overridden() {
     let mut config = config(&["a", "b", "c"], &[]);
     config.cache_bytes = 90;
     assert_eq!(config.shares(), [30, 30, 30]);
@@ -55,7 +55,7 @@ fn memory_is_shared_equally_but_for_models_with_their_own() {
 }
 
 #[test]
-fn each_model_has_its_shortest_context_before_the_rest_is_divided() {
+fn reserves_minimum_context_before_splitting_memory() {
     let mut config = config(&["long", "short"], &[]);
     config.models[1].header.context_length = 64;
     let needs = |at: usize| config.least(&config.models[at]) - config.models[at].bytes();
@@ -68,7 +68,7 @@ fn each_model_has_its_shortest_context_before_the_rest_is_divided() {
 }
 
 #[test]
-fn what_does_not_fit_the_memory_is_left_out_of_the_context() {
+fn shrinks_context_to_fit_memory() {
     let mut config = config(&["a"], &[]);
     let per_token = config.models[0].header.cache.bytes_per_token;
     let longest = config.models[0].header.context_length;
@@ -79,11 +79,11 @@ fn what_does_not_fit_the_memory_is_left_out_of_the_context() {
 }
 
 #[test]
-fn each_model_on_a_gpu_leaves_room_for_those_behind_it() {
+fn reserves_gpu_memory_for_later_models() {
     let mut config = config(&["a", "b"], &[20 << 30, 20 << 30]);
     config.cache_bytes = 30 << 30;
     let weights = config.models[0].bytes();
-    // Of 40 GiB each model takes its weights and 15 GiB; half of the rest is on each GPU.
+    // Each model takes its weights plus 15 of the 40 GiB. The rest is split between the GPUs.
     let first = ((25 << 30) - weights) / 2;
     assert_eq!(config.spares(), [first, (5 << 30) - weights]);
     config.cache_bytes = 100 << 30;
@@ -96,20 +96,20 @@ fn each_model_on_a_gpu_leaves_room_for_those_behind_it() {
 }
 
 #[test]
-fn a_model_on_a_gpu_asks_for_all_the_context_that_it_may_have() {
+fn gpu_model_requests_maximum_context() {
     let mut config = config(&["a"], &[1 << 30]);
     config.cache_bytes = 1;
     let longest = config.models[0].header.context_length;
     assert_eq!(config.rooms()[0].context, longest);
-    // A fixed number of layers divides the memory beforehand.
+    // With a fixed layer count, the precomputed cache budget applies.
     config.all.gpu_layers = Some(1);
     assert_eq!(config.rooms()[0].context, longest.min(CONTEXT_LEAST));
 }
 
 #[test]
-fn many_requests_reserve_little_main_memory_unless_the_user_gives_more() {
+fn caps_shared_cache_unless_memory_is_configured() {
     let mut config = config(&["a"], &[]);
-    // A token takes as much as in SmolLM2-1.7B.
+    // The per-token KV cache size of SmolLM2-1.7B.
     config.models[0].header.cache.bytes_per_token = 192 << 10;
     config.divide_memory(64 << 30);
     assert_eq!(config.rooms()[0].cells, 8_192);
@@ -118,7 +118,7 @@ fn many_requests_reserve_little_main_memory_unless_the_user_gives_more() {
 }
 
 #[test]
-fn the_states_of_all_requests_come_before_the_context() {
+fn allocates_recurrent_state_before_context() {
     let mut config = config(&["a"], &[]);
     let cache = &mut config.models[0].header.cache;
     (cache.bytes_per_token, cache.state_bytes) = (1 << 10, 1 << 20);

@@ -1,21 +1,21 @@
-//! What each model of a device needs, and what it gets beside the others.
+//! Memory budgets for models that share a device.
 
 use super::{LlamaConfig, Rooms, own_cells, running, sum};
 use crate::files::ModelFile;
 use messages::ModelId;
 use messages::memory::{Budget, Footprint, MemoryKind};
 
-/// Tokens with which a chat about a document goes well.
+/// A typical context length, enough to chat about a document.
 pub const CONTEXT_USUAL: u32 = 8_192;
 
 impl LlamaConfig {
-    /// Gives the caches what the weights leave. `free` is the free main memory.
+    /// Sets the cache budget from the memory left after weights. `free` is the free RAM.
     pub fn divide_memory(&mut self, free: u64) {
         self.memory_free = Some(free);
         self.cache_bytes = self.memory().cache_bytes(&self.footprints());
     }
 
-    /// The memory of the device.
+    /// The device's memory budget.
     #[must_use]
     pub fn memory(&self) -> Budget {
         Budget {
@@ -29,7 +29,7 @@ impl LlamaConfig {
         }
     }
 
-    /// What a model needs with these settings.
+    /// A model's memory requirements under these settings.
     #[must_use]
     pub fn footprint(&self, model: &ModelFile) -> Footprint {
         let (bytes, layers) = (
@@ -39,7 +39,7 @@ impl LlamaConfig {
         let on_gpus = self.run(model).gpu_layers.filter(|_| !self.gpus.is_empty());
         let elsewhere = on_gpus.map_or(0, |some| layers.saturating_sub(some));
         let least = self.least(model);
-        // What a model for speech takes does not grow with more.
+        // A speech model has no use for extra memory.
         let fixed = model
             .header
             .hears()
@@ -59,7 +59,7 @@ impl LlamaConfig {
         self.models.iter().map(|it| self.footprint(it)).collect()
     }
 
-    /// The same engine with these models alone, in this order.
+    /// Returns a copy restricted to these models, in this order.
     #[must_use]
     pub fn with_only(&self, models: &[ModelId]) -> Self {
         let models = models.iter().filter_map(|id| self.model(*id));
@@ -73,14 +73,14 @@ impl LlamaConfig {
         only
     }
 
-    /// Whether the weights of a model exceed the memory of the GPUs and the main memory together.
+    /// Whether a model's weights exceed GPU memory and RAM combined.
     pub fn is_too_large(&self, model: &ModelFile) -> bool {
         self.memory_free
             .is_some_and(|free| model.bytes() > self.total_room(free))
     }
 
-    /// The rooms of the model at this index beside others that have taken these bytes, and the
-    /// bytes for the states of its ended requests.
+    /// The candidate allocations and saved-state budget of the model at this index, given the bytes
+    /// `taken` by other models.
     pub fn budget(&self, at: usize, taken: &[u64]) -> (Rooms, u64) {
         let (model, mut states) = (&self.models[at], self.state_caches()[at]);
         let mut share = self.shares()[at];
@@ -94,8 +94,8 @@ impl LlamaConfig {
         (self.rooms_of(model, share), states)
     }
 
-    /// The bytes that the model at this index keeps free on each GPU. Running models may have taken
-    /// more than this plan gives them, and then those that only rest go without.
+    /// The bytes that the model at this index leaves free on each GPU. If running models have
+    /// exceeded their planned share, less is reserved for idle ones.
     pub fn spare(&self, at: usize, taken: &[u64]) -> u64 {
         let (model, planned) = (&self.models[at], self.spares()[at]);
         if taken.is_empty() {
@@ -107,8 +107,7 @@ impl LlamaConfig {
         planned.min(reserve.saturating_add(self.memory().left(taken).saturating_sub(need)) / count)
     }
 
-    /// Bytes that a model takes beside its weights, for a usual conversation or for the context
-    /// that its user has chosen.
+    /// The bytes needed in addition to the weights, at the typical or user-configured context.
     fn usual_cache(&self, model: &ModelFile) -> u64 {
         if let Some(memory) = self.own(model).memory {
             return memory.saturating_sub(model.bytes());
@@ -120,7 +119,7 @@ impl LlamaConfig {
         }
         let cells = u64::from(context) * u64::from(own_cells(run));
         let running = self.cache(model, cells);
-        // In a GPU's own memory the computation counts too, and ended requests do not.
+        // Dedicated GPU memory holds the compute buffers, but not finished requests.
         running.saturating_add(if self.uses_main_memory() {
             running / 3
         } else {
@@ -138,7 +137,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::config::tests::config;
 
-    /// Models with so many gibibytes of weights, and a GPU of this size or as much main memory.
+    /// Models with the given weights in GiB, on a GPU or in RAM of the given size.
     pub(crate) fn sized(weights: &[u64], has_gpu: bool, gibibytes: u64) -> LlamaConfig {
         let names = &["a", "b", "c", "d"][..weights.len()];
         let gpus = [gibibytes << 30];
@@ -152,7 +151,7 @@ pub(crate) mod tests {
         config
     }
 
-    /// The models that are in memory together, if they are wanted in this order.
+    /// The models that can be loaded together, given this priority order.
     fn together(config: &LlamaConfig, order: &[usize]) -> Vec<usize> {
         config
             .memory()
@@ -160,7 +159,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_model_gets_no_more_than_the_running_ones_have_left() {
+    fn budget_excludes_memory_of_running_models() {
         let mut config = sized(&[4, 4], false, 16);
         for model in &mut config.models {
             model.header.context_length = 131_072;
@@ -174,7 +173,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_model_on_a_gpu_keeps_no_room_free_that_it_needs_itself() {
+    fn gpu_reserve_never_starves_loading_model() {
         let config = sized(&[4, 4, 4], true, 24);
         let taken = 14 << 30;
         assert!(config.spares()[1] > 8 << 30);
@@ -183,7 +182,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_model_is_too_large_for_the_gpu_and_the_main_memory_together() {
+    fn size_limit_is_gpu_memory_plus_ram() {
         let config = sized(&[30, 32], true, 16);
         assert_eq!(
             [0, 1].map(|at| config.is_too_large(&config.models[at])),
@@ -192,7 +191,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_first_model_and_those_that_fit_beside_it_are_together() {
+    fn loads_first_model_then_others_that_fit() {
         for has_gpu in [false, true] {
             let config = sized(&[8, 9, 4], has_gpu, 16);
             assert_eq!(together(&config, &[0, 1, 2]), [0, 2]);
@@ -203,14 +202,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_small_model_stays_beside_one_that_fills_the_gpu() {
+    fn small_model_stays_loaded_when_gpu_is_full() {
         let config = sized(&[20, 1, 5], true, 16);
         assert_eq!(together(&config, &[0, 2, 1]), [0, 1]);
         assert_eq!(together(&config, &[1, 0]), [1, 0]);
     }
 
     #[test]
-    fn the_users_limit_holds_for_small_models_too() {
+    fn memory_limit_applies_to_small_models() {
         let mut config = sized(&[20, 1], false, 64);
         assert_eq!(together(&config, &[0, 1]), [0, 1]);
         config.memory_max = 21 << 30;
@@ -218,7 +217,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_context_that_its_user_chose_takes_room_from_other_models() {
+    fn configured_context_displaces_other_models() {
         let mut config = sized(&[1, 1], false, 64);
         for model in &mut config.models {
             model.header.context_length = 131_072;
@@ -230,7 +229,7 @@ pub(crate) mod tests {
         assert_eq!(together(&config, &[0, 1]), [0]);
     }
 
-    /// A Mac with 16 GiB, of which 12 are free, and models with 128 KiB for each token.
+    /// A 16 GiB Mac with 12 GiB free, and models with 128 KiB of KV cache per token.
     fn mac(weights: &[u64]) -> LlamaConfig {
         let mut config = sized(weights, true, 11);
         config.gpus[0].description = messages::Label::truncated("Apple M2");
@@ -243,7 +242,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn memory_that_a_gpu_shares_with_the_processor_counts_once() {
+    fn counts_unified_memory_once() {
         let config = mac(&[13, 11]);
         assert!(config.is_too_large(&config.models[0]));
         assert!(!config.is_too_large(&config.models[1]));
@@ -256,7 +255,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_default_context_leaves_half_of_the_shared_memory_to_other_programs() {
+    fn default_context_leaves_half_of_unified_memory_free() {
         let mut config = mac(&[4]);
         let running = u64::from(config.rooms()[0].cells) * (128 << 10);
         assert_eq!(running + config.state_caches()[0], 4 << 30);
@@ -266,7 +265,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_context_of_a_later_model_takes_no_layers_of_an_earlier_one_off_a_shared_gpu() {
+    fn later_model_context_does_not_displace_gpu_layers() {
         let mut config = mac(&[5, 1]);
         config.divide_memory(30 << 30);
         let left_to_the_first = (11 << 30) - config.spares()[0];
@@ -274,7 +273,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_model_alone_gets_a_usual_conversation_before_other_programs_get_their_half() {
+    fn typical_context_takes_priority_over_system_reserve() {
         let mut config = mac(&[4]);
         config.divide_memory(6 << 30);
         assert_eq!(config.context(0), CONTEXT_USUAL);
@@ -283,7 +282,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_model_alone_has_the_memory_that_the_others_leave() {
+    fn sole_model_gets_memory_freed_by_others() {
         let config = sized(&[8, 9], false, 20);
         assert_eq!(config.cache_bytes, (3 << 30) / 2);
         let alone = config.with_only(&[config.models[0].id()]);

@@ -1,4 +1,4 @@
-//! Files in the format of models that only accompany one. Their names tell them apart.
+//! Identifies, by file name, auxiliary files that accompany a model.
 
 use std::path::Path;
 
@@ -10,16 +10,15 @@ pub fn is_companion(path: &Path) -> bool {
     is_speakers || name.contains("mmproj") || name.contains("imatrix") || is_draft(path)
 }
 
-/// Whether a file is a draft model, which proposes tokens for a larger one. `MTP` elsewhere in a
-/// name marks a whole model that has such layers built in.
+/// Whether a file is a draft model. `MTP` elsewhere in the name indicates a full model with
+/// built-in MTP layers.
 #[must_use]
 pub fn is_draft(path: &Path) -> bool {
     let name = lower_name(path);
     DRAFTS.iter().any(|prefix| name.starts_with(prefix)) || is_in_mtp_folder(path)
 }
 
-/// Whether a file is the kind of draft model that engines use by themselves: one for multi-token
-/// prediction.
+/// Whether a file is a multi-token prediction head, which engines use automatically.
 #[must_use]
 pub fn is_mtp_file(path: &Path) -> bool {
     let name = lower_name(path);
@@ -35,7 +34,7 @@ fn lower_name(path: &Path) -> String {
     name.to_string_lossy().to_ascii_lowercase()
 }
 
-/// The prefixes by which llama.cpp finds them.
+/// The prefixes by which llama.cpp recognises draft models.
 const DRAFTS: [&str; 4] = ["mtp-", "eagle3-", "dflash-", "dspark-"];
 
 #[cfg(test)]
@@ -43,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drafts_are_told_from_models_with_draft_layers() {
+    fn distinguishes_drafts_from_models_with_mtp_layers() {
         for (path, expected) in [
             ("mtp-gemma-4-12B-it.gguf", true),
             ("org/repo/Eagle3-Qwen3-8B-Q8_0.gguf", true),

@@ -1,7 +1,7 @@
-//! What files were digested to. A model is read as a whole once, and not at each start.
+//! Caches file digests, so that a model is not rehashed at every start.
 //!
-//! The file `cache/digests` in the home has a line for each: the digest, the length, the time of
-//! the last change, and the path. It can be deleted at any time.
+//! `cache/digests` in the home has one line per file: digest, length, modification time and path.
+//! It is safe to delete.
 
 use super::Stamp;
 use data_encoding::HEXLOWER;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
-/// The digests that a home remembers.
+/// A home's digest cache.
 #[derive(Debug)]
 pub(super) struct Digests {
     file: PathBuf,
@@ -43,7 +43,7 @@ impl Row {
         })
     }
 
-    /// Its line; nothing where a line cannot say it.
+    /// Serialises the row, or returns `None` if its time or path cannot be represented.
     fn line(&self) -> Option<String> {
         let since = self.stamp.modified?.duration_since(SystemTime::UNIX_EPOCH);
         let nanos = u64::try_from(since.ok()?.as_nanos()).ok()?;
@@ -54,7 +54,7 @@ impl Row {
 }
 
 impl Digests {
-    /// A file that is missing or damaged remembers nothing.
+    /// Loads the cache. A missing or corrupt file is treated as empty.
     pub(super) fn of(home: &Path) -> Self {
         Self::read(home.join(platform::home::CACHE).join("digests"))
     }
@@ -71,14 +71,14 @@ impl Digests {
         }
     }
 
-    /// The remembered digest of a file in this state.
+    /// The cached digest, if the file is unchanged.
     pub(super) fn find(&self, path: &Path, stamp: Stamp) -> Option<Digest> {
         let path = files::whole(path).ok()?;
         let known = self.rows.iter().find(|row| row.path == path)?;
         (known.stamp == stamp).then_some(known.digest)
     }
 
-    /// The digest of a file in this state, which `read` computes if it is not remembered.
+    /// Returns the cached digest, or computes it with `read` and caches it.
     pub(super) fn get(
         &mut self,
         path: &Path,
@@ -90,9 +90,9 @@ impl Digests {
         }
         let path = files::whole(path)?;
         let digest = read()?;
-        // A file that is written while it is read has no digest of its own.
+        // Do not cache the digest if the file changed while it was being read.
         if Stamp::of(&path)? == stamp {
-            // Other files may have been digested meanwhile.
+            // Reload, since other digests may have been added in the meantime.
             let _writing = WRITING.locked();
             *self = Self::read(self.file.clone());
             self.rows
@@ -104,7 +104,7 @@ impl Digests {
                 path,
             };
             self.rows.insert(0, row);
-            // Without this file the next start takes longer.
+            // A failed save only slows down the next start.
             let _ = self.save();
         }
         Ok(digest)
@@ -115,17 +115,17 @@ impl Digests {
             files::make_folder(folder)?;
         }
         let text: String = self.rows.iter().filter_map(Row::line).collect();
-        // A command may write it at the same time as the node.
+        // A CLI command and the node may write concurrently.
         let unfinished = self.file.with_extension(std::process::id().to_string());
         platform::durable::replace_through(&unfinished, &self.file, text.as_bytes())
     }
 }
 
-/// The threads of a process write through one temporary file.
+/// Serialises writes, since a process's threads share one temporary file.
 static WRITING: Mutex<()> = Mutex::new(());
-/// Files that are remembered: the models of a large collection, each in several files.
+/// Enough entries for a large collection of multi-part models.
 const ROWS_MAX: usize = 512;
-/// That many lines with paths of the longest kind.
+/// Enough for a full cache with maximum-length paths.
 const BYTES_MAX: u64 = 4 << 20;
 
 #[cfg(test)]
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_again_only_where_it_has_changed() {
+    fn rehashes_only_changed_files() {
         let home = Home::new("digests");
         let path = home.0.join("a model");
         fs::write(&path, "one").unwrap();

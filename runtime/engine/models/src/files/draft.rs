@@ -1,5 +1,5 @@
-//! Finds the file that guesses tokens for a model: a small model, or layers for multi-token
-//! prediction (MTP) that were published apart from it.
+//! Finds a model's drafter: a small model, or separately published multi-token prediction (MTP)
+//! layers.
 
 use super::find::ENTRIES_MAX;
 use super::projector::words;
@@ -9,23 +9,23 @@ use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-/// A draft model. It changes no answer, so it is no part of its model's id.
+/// A draft model. It does not affect output, so it is not part of the model id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
-    /// Its file.
+    /// The file path.
     pub path: PathBuf,
     pub(crate) bytes: u64,
     pub(crate) header: Box<Header>,
 }
 
 impl Draft {
-    /// The draft model that a user has named.
+    /// Loads the draft model specified by the user.
     pub fn named(reference: &str, home: &Path) -> Result<Self, String> {
         let draft = locate(reference, home).and_then(|path| Self::read(&path));
         draft.map_err(|why| format!("{reference}: {why}"))
     }
 
-    /// One that is no file yet, to plan with.
+    /// A placeholder without a file, for memory planning.
     #[must_use]
     pub fn planned(header: Header, bytes: u64) -> Self {
         Self {
@@ -35,8 +35,8 @@ impl Draft {
         }
     }
 
-    /// The MTP file beside a model's files, or in a folder `MTP` there. As with a projector, a
-    /// model of several files may have it one folder further up.
+    /// Finds an MTP file next to the model or in an `MTP` subdirectory. As with projectors,
+    /// multi-part models also search the parent directory.
     pub(super) fn beside(files: &[PathBuf], header: &Header) -> Option<Self> {
         let model = files.first()?;
         let folders = model.ancestors().skip(1).take(files.len().min(2));
@@ -74,21 +74,21 @@ impl Draft {
         }
     }
 
-    /// Whether it continues from the hidden state of its model, and is no model by itself.
+    /// Whether this is a head that uses the main model's hidden state, not a standalone model.
     pub fn is_head(&self) -> bool {
         let header = &self.header;
-        // Each layer of a whole model has more than eight tensors.
+        // A full model has more than eight tensors per layer.
         let lacks_layers = header.tensors / 8 < header.shape.block_count as usize;
         self.shares_cache() || header.cache.head_bytes_per_token > 0 && lacks_layers
     }
 
-    /// Whether it reads its model's own keys and values.
+    /// Whether the drafter reads the main model's KV cache.
     pub fn shares_cache(&self) -> bool {
         self.header.architecture == "gemma4-assistant"
     }
 }
 
-/// Whether a model's name has all words of a file's name, but for those that any file may have.
+/// Whether every non-generic word in the file's name also appears in the model's name.
 #[must_use]
 pub fn is_named_after(file: &Path, model: &Path) -> bool {
     let (Some(own), Some(model)) = (words(file), words(model)) else {
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_mtp_file_belongs_to_the_model_that_it_is_named_after() {
+    fn matches_mtp_file_to_model_by_name() {
         let model = Path::new("gemma-4-12B-it-UD-Q4_K_XL.gguf");
         for (file, expected) in [
             ("mtp-gemma-4-12B-it.gguf", true),

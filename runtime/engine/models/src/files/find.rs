@@ -1,5 +1,5 @@
-//! Finds the file of a model reference, and the files of a split model by llama.cpp's naming rule:
-//! `NAME-00001-of-00003.gguf`.
+//! Resolves model references to files, including multi-part models that follow llama.cpp's naming
+//! scheme: `NAME-00001-of-00003.gguf`.
 
 use super::BUILTIN;
 use messages::limits::NAME_BYTES_MAX;
@@ -11,14 +11,13 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::{MAIN_SEPARATOR, Path, PathBuf, absolute};
 
-/// The file of a reference: a path, the name of a file in the home's folder `models`, or else that
-/// of a `.gguf` file in the current folder. Each may leave out the ending `.gguf`. `NAME=PATH`
-/// gives the model of a file another name. For a model that is split into several files, the result
-/// is the first one, whether the reference names any of them or their common prefix; the others
-/// must exist. The path is absolute.
+/// Resolves a reference to an absolute path. It may be a path, a file name in the home's `models`
+/// directory or, failing that, a `.gguf` file in the working directory. The `.gguf` extension is
+/// optional, and `NAME=PATH` renames the model. Any part of a multi-part model, or their common
+/// prefix, resolves to the first part; all parts must exist.
 ///
 /// # Errors
-/// Returns a sentence that tells the user what to do. It does not repeat the reference.
+/// Returns an actionable message that does not repeat the reference.
 pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
     let folder = home.join(platform::home::MODELS);
     if let Some((scheme, rest)) = reference.split_once("://") {
@@ -41,8 +40,8 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
     {
         return Ok(found);
     }
-    // The home comes first, so that a file in the current folder never replaces one of the home's
-    // models. A bare name may be that of any file, so only a model is accepted here.
+    // The home is searched first, so that files in the working directory cannot shadow its models.
+    // A bare name could match any file, so only models are accepted here.
     let here = with_ending(Path::new(reference));
     if !is_path && let Some(found) = find(&here)? {
         return Ok(found);
@@ -60,8 +59,8 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
     Err(not_found(reference, &place, &here))
 }
 
-/// The models with this name for users in the home's folder `models`, or in one below it. Nothing
-/// else is looked at, whatever the name says.
+/// Finds models by display name under the home's `models` directory. The name is never treated as a
+/// path.
 #[must_use]
 pub fn in_home(name: &str, home: &Path) -> Vec<PathBuf> {
     let mut models = models_below(home.join(platform::home::MODELS), DEPTH_MAX);
@@ -69,29 +68,29 @@ pub fn in_home(name: &str, home: &Path) -> Vec<PathBuf> {
     models
 }
 
-/// The models that were downloaded into the home, each by its first file.
+/// The first file of each model downloaded into the home.
 #[must_use]
 pub fn downloads(home: &Path) -> Vec<PathBuf> {
     models_below(downloads_folder(home), DEPTH_MAX - 1)
 }
 
-/// Where a home keeps its downloads.
+/// The home's download directory.
 pub fn downloads_folder(home: &Path) -> PathBuf {
     home.join(platform::home::MODELS).join("hub")
 }
 
-/// The models in the home's folder `models` and below it, the nearest first.
+/// Lists the models under the home's `models` directory, shallowest first.
 pub fn home_files(home: &Path) -> Vec<HomeFile> {
     let home = absolute(home).unwrap_or_else(|_| home.to_owned());
     let hub = downloads_folder(&home);
     let mut paths = models_below(home.join(platform::home::MODELS), DEPTH_MAX);
-    // No link to a folder is followed, but the downloads may have been moved to another disk.
+    // Directory symlinks are skipped, but the downloads may have been moved to another disk.
     if hub.is_symlink() {
         paths.extend(downloads(&home));
     }
     let file = |path: PathBuf| {
         let is_download = path.starts_with(&hub);
-        // The name of a repository must not lead to its projector.
+        // A repository name must not resolve to its projector.
         let is_model = !(is_download && super::is_companion(&path));
         is_model.then_some(HomeFile {
             name: model_name(&path),
@@ -103,7 +102,7 @@ pub fn home_files(home: &Path) -> Vec<HomeFile> {
     paths.into_iter().filter_map(file).collect()
 }
 
-/// `ORG/REPO` for a file below `ORG/REPO` of a folder.
+/// Returns `ORG/REPO` for a file under `ORG/REPO` in `root`.
 #[must_use]
 pub fn repo_of(root: &Path, file: &Path) -> Option<String> {
     let mut folders = file.parent()?.strip_prefix(root).ok()?.iter();
@@ -111,7 +110,7 @@ pub fn repo_of(root: &Path, file: &Path) -> Option<String> {
     (org != MEMBERS_FOLDER).then(|| format!("{org}/{repo}"))
 }
 
-/// A file's path with the links among its folders resolved, so that two paths can be compared.
+/// Resolves symlinks in a file's parent directories, so that paths can be compared.
 #[must_use]
 pub fn real_path(file: &Path) -> PathBuf {
     let folder = file.parent().and_then(|it| platform::files::whole(it).ok());
@@ -119,7 +118,7 @@ pub fn real_path(file: &Path) -> PathBuf {
     real.map_or_else(|| file.to_owned(), |(folder, name)| folder.join(name))
 }
 
-/// The complete models in a folder and down to this depth below it, the nearest first.
+/// Lists complete models down to `depth_max` levels below `folder`, shallowest first.
 fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {
     let (mut found, mut folders) = (BTreeSet::new(), vec![(folder, 0)]);
     while let Some((folder, depth)) = folders.pop() {
@@ -137,32 +136,32 @@ fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {
     found.into_iter().map(|(_, path)| path).collect()
 }
 
-/// Folders below `models`: `hub/ORG/REPO/FOLDER`.
+/// The search depth below `models`: `hub/ORG/REPO/FOLDER`.
 const DEPTH_MAX: u32 = 4;
-/// Entries of a folder: more than any collection of models has.
+/// The limit on entries scanned per directory, larger than any real model collection.
 pub(super) const ENTRIES_MAX: usize = 10_000;
 
-/// The two parts of `NAME=PATH`.
+/// Splits `NAME=PATH`.
 pub(super) fn named(reference: &str) -> Option<(&str, &str)> {
     let named = reference.split_once('=');
     named.filter(|(name, path)| is_name(name) && Path::new(path).is_absolute())
 }
 
-/// Whether clients can write a model's name in any request.
+/// Whether a model name is safe to use in any request.
 fn is_name(name: &str) -> bool {
     let is_plain = |c: char| !c.is_control() && !c.is_whitespace();
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_plain)
 }
 
-/// Whether a file begins like a model, whatever its name.
+/// Whether a file starts with the GGUF magic bytes.
 fn is_gguf(path: &Path) -> bool {
     let mut magic = [0; 4];
     let read = File::open(path).and_then(|mut file| file.read_exact(&mut magic));
     read.is_ok() && magic == *b"GGUF"
 }
 
-/// The file at a path, or at the path with `.gguf` appended, or the first of the files into which
-/// that model is split; nothing if there is none.
+/// Looks for the path as given, then with `.gguf` appended, then for the first part of a multi-part
+/// model.
 fn find(place: &Path) -> Result<Option<PathBuf>, String> {
     let place = absolute(place).unwrap_or_else(|_| place.to_owned());
     let named = with_ending(&place);
@@ -172,7 +171,7 @@ fn find(place: &Path) -> Result<Option<PathBuf>, String> {
     let Some((folder, stem)) = named.parent().zip(named.file_stem()) else {
         return Ok(None);
     };
-    // A folder that cannot be read counts as empty.
+    // An unreadable directory counts as empty.
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let counts: BTreeSet<u16> = entries
         .filter_map(|entry| {
@@ -195,7 +194,7 @@ fn find(place: &Path) -> Result<Option<PathBuf>, String> {
     }
 }
 
-/// The first file of the model to which a file belongs, if all its files exist.
+/// Returns the first part of the file's model, after checking that all parts exist.
 fn whole(file: &Path) -> Result<PathBuf, String> {
     if is_piece(file) {
         return Err(format!(
@@ -224,8 +223,8 @@ fn whole(file: &Path) -> Result<PathBuf, String> {
     Ok(parts.into_iter().next().unwrap_or_else(|| file.to_owned()))
 }
 
-/// Whether a file is named like a piece of a GGUF file that was cut at some byte, which llama.cpp
-/// cannot load: `NAME.gguf.part1of2` or `NAME.gguf-split-a`.
+/// Whether the name indicates a raw byte-level split of a GGUF file, which llama.cpp cannot load:
+/// `NAME.gguf.part1of2` or `NAME.gguf-split-a`.
 fn is_piece(file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     name.rsplit_once(".gguf").is_some_and(|(_, rest)| {
@@ -239,19 +238,18 @@ fn is_named_gguf(path: &Path) -> bool {
     ending.is_some_and(|ending| ending.eq_ignore_ascii_case("gguf"))
 }
 
-/// The path with `.gguf` appended, unless it ends so already.
+/// Appends `.gguf` unless the path already has that extension.
 fn with_ending(path: &Path) -> PathBuf {
     if is_named_gguf(path) {
         return path.to_owned();
     }
-    // A name may contain dots: the ending is appended and replaces nothing.
+    // Names may contain dots, so append the extension instead of replacing one.
     let mut path = path.as_os_str().to_owned();
     path.push(".gguf");
     path.into()
 }
 
-/// The sentence for an unfinished download, which browsers and download tools mark by an ending;
-/// nothing if there is none.
+/// Returns an error message if a partial download of the file exists, judging by its suffix.
 fn unfinished(file: &Path) -> Option<String> {
     UNFINISHED.iter().find_map(|ending| {
         let mut path = file.as_os_str().to_owned();
@@ -267,12 +265,12 @@ fn unfinished(file: &Path) -> Option<String> {
     })
 }
 
-/// The reason why a reference leads to no file, and what to do.
+/// Explains why a reference was not found and how to fix it.
 fn not_found(reference: &str, place: &Path, here: &Path) -> String {
     let named = with_ending(place);
     let places = [place, &named, here];
     let hidden = places.into_iter().find(|path| {
-        // Only users who may read its folder can see whether a file exists.
+        // Without access to the directory, we cannot tell whether the file exists.
         let looked = fs::metadata(path);
         looked.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     });
@@ -316,7 +314,7 @@ fn not_found(reference: &str, place: &Path, here: &Path) -> String {
     )
 }
 
-/// The reason why a URL is not accepted, and what to do instead.
+/// Explains why a URL is rejected and what to do instead.
 fn not_downloaded(scheme: &str, rest: &str, folder: &Path) -> String {
     let rest = rest.trim_matches('/');
     let is_hub = ["huggingface.co/", "hf.co/"]
@@ -347,19 +345,18 @@ fn not_downloaded(scheme: &str, rest: &str, folder: &Path) -> String {
     )
 }
 
-/// The common prefix of the names of a split model's files, and their number, by the name of one of
-/// them; nothing if the file is a whole model. llama.cpp looks for exactly this form, including its
-/// lower case.
+/// Parses a part's file name into its prefix and part count, or `None` for a single-file model.
+/// llama.cpp requires exactly this format, in lower case.
 fn split(name: &str) -> Option<(&str, u16)> {
     let (rest, count) = name.strip_suffix(".gguf")?.rsplit_once("-of-")?;
     let (stem, number) = rest.rsplit_once('-')?;
     let (number, count) = (five_digits(number)?, five_digits(count)?);
-    // A file that is named as the first of one is a whole model, and keeps its name.
+    // A file named as part 1 of 1 is a complete model and keeps its name.
     let is_part = !stem.is_empty() && count > 1 && (1..=count).contains(&number);
     is_part.then_some((stem, count))
 }
 
-/// The name of the file with this number, counted from 1.
+/// The file name of a part. `number` starts at 1.
 fn part_name(stem: &str, number: u16, count: u16) -> String {
     format!("{stem}-{number:05}-of-{count:05}.gguf")
 }
@@ -369,8 +366,8 @@ fn five_digits(text: &str) -> Option<u16> {
     are_digits.then(|| text.parse().ok())?
 }
 
-/// All files of the model to which a file belongs, in order, derived from its name alone: only the
-/// file itself if it is a whole model.
+/// Derives the paths of all parts, in order, from the file name alone. A single-file model has one
+/// part.
 pub(super) fn parts_of(file: &Path) -> Vec<PathBuf> {
     let name = file.file_name().and_then(|name| name.to_str());
     match name.and_then(split) {
@@ -381,8 +378,7 @@ pub(super) fn parts_of(file: &Path) -> Vec<PathBuf> {
     }
 }
 
-/// The model's name for users: the file's name without `.gguf`, and without its number in a split
-/// model.
+/// The display name: the file name without `.gguf` and without any part number.
 pub(super) fn model_name(file: &Path) -> String {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     if let Some(name) = whisper_name(&name) {
@@ -392,11 +388,11 @@ pub(super) fn model_name(file: &Path) -> String {
     split(&name).map_or_else(|| whole().into_owned(), |(stem, _)| stem.to_owned())
 }
 
-/// The largest published models have some dozens, and the engine's process may have 256 files open
-/// for all its models.
+/// The largest published models have dozens of parts, and the engine process is limited to 256 open
+/// files across all its models.
 const PARTS_MAX: usize = 128;
-/// The endings that Firefox, Chromium and Safari, wrappers of curl and wget, and Hugging Face's
-/// client append to the name of an incomplete file.
+/// Partial-download suffixes used by Firefox, Chromium, Safari, curl and wget wrappers, and the
+/// Hugging Face client.
 const UNFINISHED: [&str; 5] = [
     ".part",
     ".crdownload",

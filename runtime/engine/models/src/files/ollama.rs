@@ -1,4 +1,4 @@
-//! Ollama's folder: files are named by their digests, and a manifest says which belong together.
+//! Reads Ollama's model store: content-addressed blobs, grouped by manifests.
 
 use super::advised;
 use super::find::ENTRIES_MAX;
@@ -11,16 +11,16 @@ use serde_json::{Map, Value};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What Ollama keeps beside the weights for one name.
+/// The settings that Ollama stores for a model name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Modelfile {
-    /// Its system prompt, messages and parameters.
+    /// The system prompt, messages and parameters.
     pub preset: Preset,
-    /// The names of what has no effect here.
+    /// The names of unsupported settings, which are ignored.
     pub unused: Vec<String>,
 }
 
-/// The manifests that name these weights, each with its path. None unless they are Ollama's.
+/// The manifests that reference these weights, with their paths. Empty for non-Ollama files.
 fn manifests(weights: &Path) -> Vec<(PathBuf, OllamaManifest)> {
     let blobs = weights.parent().filter(|it| it.ends_with("blobs"));
     let mut paths = Vec::from_iter(blobs.map(|it| it.with_file_name("manifests")));
@@ -36,13 +36,13 @@ fn manifests(weights: &Path) -> Vec<(PathBuf, OllamaManifest)> {
     all.filter(|(_, it)| is_own(it)).collect()
 }
 
-/// The projector that a manifest names together with these weights, if they are a file of Ollama.
+/// The projector listed with these weights in an Ollama manifest, if any.
 pub(super) fn projector(weights: &Path) -> Option<PathBuf> {
     let mut all = manifests(weights).into_iter();
     Some(weights.with_file_name(all.find_map(|(_, it)| it.file("projector"))?))
 }
 
-/// What Ollama keeps for these weights under this name, if it knows the name.
+/// Ollama's settings for these weights under this name, if any.
 pub(super) fn modelfile(name: &str, weights: &Path) -> Result<Option<Modelfile>, String> {
     let name = name.strip_suffix(":latest").unwrap_or(name);
     let is_named = |path: &Path| OllamaManifest::name(path).is_some_and(|it| it == name);
@@ -50,14 +50,14 @@ pub(super) fn modelfile(name: &str, weights: &Path) -> Result<Option<Modelfile>,
     found.map(|(_, it)| it.modelfile(weights)).transpose()
 }
 
-/// The reason why a model does not load, with the way out if it is a file of Ollama. Ollama patches
-/// some of its files while it loads them (gemma3, qwen35, gptoss and others); llama.cpp does not.
+/// Adds a workaround to a load error if the file is an Ollama blob. Ollama patches some of its
+/// files at load time (gemma3, qwen35, gptoss and others); llama.cpp does not.
 pub fn with_advice_for_ollama(file: &Path, why: &str) -> String {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     if !(name.starts_with("sha256-") && file.parent().is_some_and(|it| it.ends_with("blobs"))) {
         return why.to_owned();
     }
-    // The path is a digest, which tells a user nothing.
+    // Strip the path: it is a digest and means nothing to the user.
     let path = format!("{}: ", file.display());
     advised(why.strip_prefix(&path).unwrap_or(why), UPSTREAM)
 }
@@ -65,7 +65,7 @@ pub fn with_advice_for_ollama(file: &Path, why: &str) -> String {
 const UPSTREAM: &str = "Some of Ollama's files load only in Ollama. Serve them with `mesh-node \
     serve --upstream http://127.0.0.1:11434`";
 
-/// What Ollama keeps for one name of a model.
+/// Ollama's manifest for one model name.
 #[derive(Debug, Deserialize)]
 pub struct OllamaManifest {
     layers: Vec<Layer>,
@@ -79,7 +79,7 @@ struct Layer {
 }
 
 impl OllamaManifest {
-    /// Nothing if the file is no manifest.
+    /// Returns `None` if the file is not a valid manifest.
     #[must_use]
     pub fn read(path: &Path) -> Option<Self> {
         let facts = fs::metadata(path).ok()?;
@@ -87,7 +87,7 @@ impl OllamaManifest {
         serde_json::from_slice(&is_short.then(|| fs::read(path).ok())??).ok()
     }
 
-    /// The model's name, as `ollama list` shows it, by the path of its manifest.
+    /// Derives the model name, as `ollama list` shows it, from the manifest's path.
     #[must_use]
     pub fn name(path: &Path) -> Option<String> {
         let mut parts = path.iter().rev().map(|part| part.to_str());
@@ -144,7 +144,7 @@ impl OllamaManifest {
         }
     }
 
-    /// The name of the file with its weights, in the folder `blobs`.
+    /// The name of the weights file in the `blobs` directory.
     #[must_use]
     pub fn weights(&self) -> Option<String> {
         self.file("model")
@@ -159,7 +159,7 @@ impl OllamaManifest {
     }
 }
 
-/// A message of a Modelfile.
+/// A message in a Modelfile.
 #[derive(Deserialize)]
 struct Said {
     role: String,
@@ -178,7 +178,7 @@ impl From<Said> for ChatMessage {
     }
 }
 
-/// A layer in JSON. One that is missing is empty.
+/// Parses a JSON layer. A missing layer yields the default value.
 fn parse<T: DeserializeOwned + Default>(kind: &str, bytes: &[u8]) -> Result<T, String> {
     let read = (!bytes.is_empty()).then(|| serde_json::from_slice::<Option<T>>(bytes));
     let read = read.transpose().map(|it| it.flatten().unwrap_or_default());
@@ -190,7 +190,7 @@ fn too_long() -> String {
     format!("its system prompt and messages are longer than {most} KiB")
 }
 
-/// The room in a preset for the values of the weights' own file.
+/// Bytes reserved in a preset for the sampling defaults in the weights file.
 const FILE_VALUES_BYTES: usize = 128;
-/// Bytes of a manifest, which has a dozen rows.
+/// The manifest size limit. A typical manifest has about a dozen entries.
 const MANIFEST_MAX: u64 = 1 << 20;

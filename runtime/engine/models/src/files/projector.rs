@@ -1,5 +1,5 @@
-//! Finds the file with which a model sees: a projector, which has `mmproj` in its name, or a row in
-//! a manifest of Ollama.
+//! Finds a model's vision projector: a file with `mmproj` in its name, or a layer in an Ollama
+//! manifest.
 
 use super::find::ENTRIES_MAX;
 use super::{Stamp, is_companion, ollama};
@@ -9,8 +9,8 @@ use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-/// The projector of a model. It is no part of the model's id: a node without it serves the same
-/// model, and takes no pictures.
+/// A vision projector. It is not part of the model id: a node without it serves the same model but
+/// rejects images.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Projector {
     pub path: PathBuf,
@@ -18,8 +18,8 @@ pub struct Projector {
     pub(super) stamp: Stamp,
 }
 
-/// The projector beside a model's files, without its digest. Repositories keep a model of several
-/// files in a folder of its own, and its projector above that.
+/// Finds a projector next to the model, without hashing it. Repositories put multi-part models in a
+/// subdirectory, with the projector one level up.
 pub(super) fn beside(files: &[PathBuf], header: &Header) -> Option<Projector> {
     let model = files.first()?;
     let folders = model.ancestors().skip(1).take(files.len().min(2));
@@ -33,7 +33,7 @@ pub(super) fn beside(files: &[PathBuf], header: &Header) -> Option<Projector> {
         let path = platform::files::whole(path).ok()?;
         let stamp = Stamp::of(&path).ok().filter(|_| path.to_str().is_some())?;
         let width = gguf::read_projector(BufReader::new(File::open(&path).ok()?), stamp.length)?;
-        // Some state a width that is not their model's, and then their name has to do.
+        // Some projectors declare a different width from their model, so a name match suffices.
         let fits = is_named || width == header.shape.embedding_length;
         let digest = Digest::default();
         fits.then_some(Projector {
@@ -44,8 +44,8 @@ pub(super) fn beside(files: &[PathBuf], header: &Header) -> Option<Projector> {
     })
 }
 
-/// The files that may be a model's projector, the likeliest first, each with the number of words
-/// that it has of the model's name. Among models of several families one without any is nobody's.
+/// Candidate projectors, best first, with the number of words that match the model's name. If the
+/// directory mixes model families, candidates with no matching word are skipped.
 fn candidates<'a>(paths: &'a [PathBuf], model: &Path) -> impl Iterator<Item = (usize, &'a Path)> {
     let family = |path: &Path| {
         let words = words(path)?;
@@ -70,8 +70,8 @@ pub(super) fn words(path: &Path) -> Option<Vec<String>> {
     Some(words.map(str::to_owned).collect())
 }
 
-/// How many words of a model's name a projector's name has. Nothing if the file is no projector, or
-/// names another model.
+/// Counts the words that a projector's name shares with the model's. Returns `None` if the file is
+/// not a projector or names another model.
 fn words_in_common(file: &Path, model: &Path) -> Option<usize> {
     let (mut own, model) = (words(file)?, words(model)?);
     if own.pop()? != "gguf" || !own.iter().any(|word| word == "mmproj") {
@@ -83,7 +83,7 @@ fn words_in_common(file: &Path, model: &Path) -> Option<usize> {
     };
     let mut after_quant = false;
     own.retain(|word| {
-        // `Q8_0`, `Q4_K_M`.
+        // Skips quantisation suffixes such as `Q8_0` and `Q4_K_M`.
         after_quant = is_quant(word) || after_quant && word.len() == 1;
         !after_quant && !GENERAL.contains(&&**word)
     });
@@ -92,7 +92,7 @@ fn words_in_common(file: &Path, model: &Path) -> Option<usize> {
         .then_some(own.len())
 }
 
-/// Words that name no model.
+/// Generic words that do not identify a model.
 const GENERAL: [&str; 8] = ["", "mmproj", "model", "f16", "fp16", "bf16", "f32", "fp32"];
 
 #[cfg(test)]
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_projector_without_a_name_is_for_a_folder_of_one_family() {
+    fn generic_projector_requires_single_model_family() {
         let (any, named) = ("mmproj-F16.gguf", "mmproj-gemma-3.gguf");
         for (other, expected) in [
             ("gemma-3-Q8_0.gguf", &[named, any][..]),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_projector_is_for_the_model_that_it_names_or_for_any() {
+    fn projector_name_must_match_model_or_be_generic() {
         let model = Path::new("a/SmolVLM-256M-Instruct-Q4_K_M.gguf");
         for (file, expected) in [
             ("mmproj-SmolVLM-256M-Instruct-Q8_0.gguf", Some(3)),

@@ -1,14 +1,14 @@
-//! Finds the model that tells speakers apart. All Whisper models of a node share it.
+//! Finds the speaker diarisation model, which all Whisper models on a node share.
 
 use super::{Stamp, downloads_folder};
 use std::path::{Path, PathBuf};
 
-/// The file of the speaker model: Resemblyzer's package, as its makers publish it.
+/// The speaker model's file: the official Resemblyzer package.
 pub const SPEAKERS_FILE: &str = "Resemblyzer-0.1.4-py3-none-any.whl";
-/// Its folder among the downloads. No organisation has such a name.
+/// Its subdirectory in the downloads. The name cannot clash with an organisation's.
 pub const SPEAKERS_FOLDER: &str = "_speakers";
 
-/// The speaker model of a home, if it was downloaded or put into the folder `models`.
+/// Finds the speaker model in the home's downloads or `models` directory.
 #[must_use]
 pub fn speaker_model(home: &Path) -> Option<PathBuf> {
     let downloaded = downloads_folder(home).join(SPEAKERS_FOLDER);
@@ -18,16 +18,16 @@ pub fn speaker_model(home: &Path) -> Option<PathBuf> {
     files.find(|file| file.is_file() && file.to_str().is_some())
 }
 
-/// The speaker model in one state of its file.
+/// The speaker model, with its file's size and modification time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpeakerModel {
-    /// Its file.
+    /// The file path.
     pub path: PathBuf,
     stamp: Stamp,
 }
 
 impl SpeakerModel {
-    /// The one in a home.
+    /// Finds the speaker model in `home`.
     pub fn of(home: &Path) -> Option<Self> {
         let path = speaker_model(home)?;
         let stamp = Stamp::of(&path).ok()?;

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 #[test]
-fn a_name_a_file_name_and_a_path_lead_to_the_same_model() {
+fn resolves_by_name_file_name_or_path() {
     let home = Home::new("same");
     let path = home.put("small.gguf", 1);
     let by_name = resolve("small", &home.0).unwrap();
@@ -19,14 +19,14 @@ fn a_name_a_file_name_and_a_path_lead_to_the_same_model() {
 }
 
 #[test]
-fn a_reference_may_give_a_file_another_name() {
+fn reference_can_rename_model() {
     let home = Home::new("named");
     let path = home.put("sha256-12ab", 1);
     let reference = format!("llama3.2:1b={}", path.display());
     let model = resolve(&reference, &home.0).unwrap();
     assert_eq!((&*model.name, &model.path), ("llama3.2:1b", &path));
     assert_eq!(name_of(&reference, &home.0).unwrap(), "llama3.2:1b");
-    // A file may have such a name itself.
+    // A file name may itself contain `=`.
     home.put("a=b.gguf", 1);
     assert_eq!(resolve("a=b", &home.0).unwrap().name, "a=b");
     for bad in [format!("a b={}", path.display()), "name=small".to_owned()] {
@@ -35,13 +35,13 @@ fn a_reference_may_give_a_file_another_name() {
 }
 
 #[test]
-fn the_id_is_of_the_weights_and_the_context_and_not_of_the_name() {
+fn id_depends_on_weights_and_context_not_name() {
     let home = Home::new("id");
     home.put("one.gguf", 1);
     home.put("two.gguf", 1);
     let [one, two] = ["one", "two"].map(|name| resolve(name, &home.0).unwrap());
     assert_eq!(one.id(), two.id());
-    // The id as a released node computes it, which serves at most 8,192 tokens of a model.
+    // The id as computed by released nodes, which cap the context at 8,192 tokens.
     let id = |context: u32| {
         let (digest, context) = (&one.digest.0[..], context.to_le_bytes());
         let parts = [digest, b"template of the file", &context];
@@ -54,7 +54,7 @@ fn the_id_is_of_the_weights_and_the_context_and_not_of_the_name() {
 }
 
 #[test]
-fn what_cannot_be_served_is_refused_with_a_sentence() {
+fn rejects_invalid_references_with_explanation() {
     let home = Home::new("refused");
     let folder = home.0.join("models");
     symlink("nowhere.gguf", folder.join("link.gguf")).unwrap();
@@ -90,7 +90,7 @@ fn what_cannot_be_served_is_refused_with_a_sentence() {
 }
 
 #[test]
-fn a_url_is_refused_with_the_file_to_fetch_and_its_place() {
+fn rejects_urls_with_download_instructions() {
     let home = Home::new("urls");
     let folder = home.0.join("models");
     let named = |file: &str| {
@@ -127,9 +127,9 @@ fn a_url_is_refused_with_the_file_to_fetch_and_its_place() {
 }
 
 #[test]
-fn a_bare_name_of_another_file_is_not_taken_where_one_stands_but_said_how() {
+fn non_model_in_working_directory_needs_explicit_path() {
     let home = Home::new("here");
-    // Tests run in the folder of their package.
+    // Tests run in the package directory.
     let why = locate("Cargo.toml", &home.0).unwrap_err();
     assert!(why.ends_with("use ./Cargo.toml"), "{why}");
     let here = std::env::current_dir().unwrap();
@@ -144,9 +144,9 @@ fn a_bare_name_of_another_file_is_not_taken_where_one_stands_but_said_how() {
 }
 
 #[test]
-fn a_model_where_one_stands_is_taken_after_those_of_the_home() {
+fn home_takes_precedence_over_working_directory() {
     let home = Home::new("stands");
-    // Tests run in the folder of their package.
+    // Tests run in the package directory.
     let name = format!("stands-{}", std::process::id());
     let here = std::env::current_dir().unwrap().join(&name);
     let bare = Here::put(here.clone());
@@ -165,7 +165,7 @@ fn a_model_where_one_stands_is_taken_after_those_of_the_home() {
     }
 }
 
-/// A file in the current folder, removed at the end.
+/// A file in the working directory, removed on drop.
 struct Here(PathBuf);
 
 impl Here {
@@ -181,9 +181,9 @@ impl Drop for Here {
     }
 }
 
-/// The digests by which released nodes recognize that two files are one model.
+/// Released nodes compare these digests to recognise identical models.
 #[test]
-fn the_digest_of_a_whole_file_stays_what_it_is() {
+fn single_file_digest_is_stable() {
     let home = Home::new("digest");
     let path = home.put("small.gguf", 1);
     let digest = || resolve("small", &home.0).unwrap().digest.to_string();
@@ -198,11 +198,11 @@ fn the_digest_of_a_whole_file_stays_what_it_is() {
 
 #[cfg(feature = "llama")]
 #[test]
-fn the_builtin_model_is_written_once_and_repaired_where_it_is_damaged() {
+fn builtin_model_is_written_once_and_repaired() {
     let home = Home::new("builtin");
     let model = resolve(BUILTIN, &home.0).unwrap();
     assert_eq!(model.name, BUILTIN);
-    // The second time it is only read.
+    // The second call only reads the file.
     assert_eq!(resolve(BUILTIN, &home.0).unwrap(), model);
     fs::write(&model.path, b"damaged").unwrap();
     assert_eq!(resolve(BUILTIN, &home.0).unwrap().digest, model.digest);
@@ -210,12 +210,11 @@ fn the_builtin_model_is_written_once_and_repaired_where_it_is_damaged() {
 
 #[cfg(not(feature = "llama"))]
 #[test]
-fn without_llama_there_is_no_builtin_model() {
+fn builtin_model_requires_llama() {
     let home = Home::new("none");
     assert!(resolve(BUILTIN, &home.0).is_err());
 }
 
-/// The number of parts of a split model.
 const COUNT: u16 = 3;
 
 fn part_name(number: usize) -> String {
@@ -233,7 +232,7 @@ fn put_parts(folder: &Path, seed: u64) -> Vec<PathBuf> {
 }
 
 #[test]
-fn any_part_and_the_name_without_a_number_lead_to_the_same_model() {
+fn resolves_multi_part_model_by_any_part_or_prefix() {
     let home = Home::new("split");
     let folder = home.0.join("models");
     let parts = put_parts(&folder, 1);
@@ -256,13 +255,13 @@ fn any_part_and_the_name_without_a_number_lead_to_the_same_model() {
         assert_eq!(locate(reference, &home.0), Ok(parts[0].clone()));
         assert_eq!(resolve(reference, &home.0).as_ref(), Ok(&model));
     }
-    // A whole file of that name takes precedence over the parts.
+    // A single file with that name takes precedence over the parts.
     let whole = home.put("big.gguf", 1);
     assert_eq!(locate("big", &home.0), Ok(whole));
 }
 
 #[test]
-fn the_digest_is_of_all_parts_and_a_change_of_any_is_noticed() {
+fn digest_covers_all_parts_and_detects_changes() {
     let home = Home::new("split-digest");
     let folder = home.0.join("models");
     let parts = put_parts(&folder, 1);
@@ -287,7 +286,7 @@ fn the_digest_is_of_all_parts_and_a_change_of_any_is_noticed() {
 }
 
 #[test]
-fn parts_that_are_missing_or_do_not_belong_together_are_named() {
+fn reports_missing_or_mismatched_parts() {
     let home = Home::new("split-wrong");
     let folder = home.0.join("models");
     let parts = put_parts(&folder, 1);
@@ -321,7 +320,7 @@ fn parts_that_are_missing_or_do_not_belong_together_are_named() {
 }
 
 #[test]
-fn one_file_that_is_numbered_is_a_whole_model_under_its_own_name() {
+fn part_one_of_one_keeps_its_full_name() {
     let home = Home::new("split-one");
     let path = home.put("one-00001-of-00001.gguf", 1);
     let model = resolve("one-00001-of-00001", &home.0).unwrap();
@@ -329,9 +328,9 @@ fn one_file_that_is_numbered_is_a_whole_model_under_its_own_name() {
     assert_eq!(model.parts, [path]);
 }
 
-/// Caches of other tools store each file under its digest, with a link that has its name.
+/// Other tools' caches store each file under its digest, with a named symlink to it.
 #[test]
-fn links_keep_the_names_by_which_parts_are_found() {
+fn symlinked_parts_keep_their_names() {
     let home = Home::new("split-links");
     let (blobs, snapshot) = (home.0.join("blobs"), home.0.join("snapshot"));
     for folder in [&blobs, &snapshot] {
@@ -355,7 +354,7 @@ fn links_keep_the_names_by_which_parts_are_found() {
 }
 
 #[test]
-fn a_model_of_ollama_sees_by_the_projector_of_its_own_manifest() {
+fn ollama_model_uses_projector_from_its_manifest() {
     let home = Home::new("ollama");
     let blob = |digit: &str| home.0.join(format!("blobs/sha256-{}", digit.repeat(64)));
     let mut projector = Forge::tiny(3);
@@ -392,7 +391,7 @@ fn a_model_of_ollama_sees_by_the_projector_of_its_own_manifest() {
 }
 
 #[test]
-fn a_model_has_the_defaults_of_its_file_and_those_that_ollama_keeps_for_its_name() {
+fn combines_file_defaults_with_ollama_modelfile() {
     let home = Home::new("modelfile");
     let blob = |digit: usize| home.0.join(format!("blobs/sha256-{digit:064}"));
     let mut weights = Forge::tiny(1);

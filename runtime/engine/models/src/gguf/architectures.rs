@@ -1,25 +1,25 @@
-//! The architectures that can be split. A test computes each of them in stages and as a whole,
-//! and demands identical logits.
+//! The architectures that can be split. A test runs each one both staged and unsplit, and requires
+//! identical logits.
 
 use super::facts::Facts;
 use super::layout::MTP_LAYERS;
 
-/// What a cut must know of an architecture.
+/// The properties of an architecture that affect splitting.
 #[derive(Clone, Copy, Debug)]
 pub struct Architecture {
-    /// As `general.architecture` has it.
+    /// The value of `general.architecture`.
     pub name: &'static str,
-    /// llama.cpp derives the kind of a layer from its number, and the kinds repeat after so many.
+    /// The period of the layer pattern. llama.cpp derives a layer's type from its index.
     pub(super) period: u32,
-    /// Whether all layers of a period but the last have a sliding window, if the file states one.
+    /// Whether all but the last layer of each period use the file's sliding window, if any.
     pub(super) slides: bool,
-    /// Whether embeddings are multiplied by the root of their width.
+    /// Whether embeddings are scaled by the square root of the hidden size.
     pub(super) scales: bool,
-    /// From so many layers on, llama.cpp computes in another way, which a stage would lose.
+    /// From this layer count, llama.cpp takes a special code path that a stage would miss.
     pub(super) special: Option<u32>,
-    /// Whether it has recurrent layers. llama.cpp reorders the batches of such a model.
+    /// Whether it has recurrent layers. llama.cpp reorders batches for such models.
     pub(super) is_hybrid: bool,
-    /// Whether helpers of version 1 refuse it.
+    /// Whether version 1 helpers reject it.
     pub(super) needs_v2: bool,
 }
 
@@ -43,7 +43,7 @@ const fn sliding(name: &'static str, period: u32) -> Architecture {
     }
 }
 
-/// Three recurrent layers, and one with attention.
+/// Three recurrent layers followed by one attention layer.
 const fn hybrid(name: &'static str) -> Architecture {
     Architecture {
         period: 4,
@@ -94,15 +94,14 @@ pub const ARCHITECTURES: [Architecture; 23] = [
         special: Some(62),
         ..sliding("gemma3", 6)
     },
-    // Every fourth layer has no rotary positions.
+    // Every fourth layer omits RoPE.
     Architecture {
         period: 4,
         ..plain("smollm3")
     },
 ];
 
-/// The architecture of a model with these keys and its layers without those for MTP, or why it
-/// cannot be split.
+/// Returns the architecture and its layer count excluding MTP, or why it cannot be split.
 pub(super) fn find(facts: &Facts, name: &str) -> Result<(Architecture, u32), String> {
     let number = |key: &str| facts.number(&format!("{name}.{key}")).unwrap_or(0);
     let layers = number("block_count").saturating_sub(number(MTP_LAYERS));
@@ -122,7 +121,7 @@ pub(super) fn find(facts: &Facts, name: &str) -> Result<(Architecture, u32), Str
     }
 }
 
-/// Keys of models in which more than one row passes between layers, each with its reason.
+/// Keys indicating that layers exchange more than the hidden state, with error messages.
 const UNSPLIT: [(&str, &str); 3] = [
     (
         "n_deepstack_layers",
@@ -138,13 +137,13 @@ const UNSPLIT: [(&str, &str); 3] = [
     ),
 ];
 
-/// llama.cpp takes a `deepseek2` for a variant without compressed queries if it has so many layers.
+/// The layer counts at which llama.cpp assumes a `deepseek2` has no query compression.
 pub(super) fn lite_sizes(vocabulary: u64) -> Vec<u32> {
     let kanana = (vocabulary == 128_256).then_some(48);
     [26, 27].into_iter().chain(kanana).collect()
 }
 
-/// The gating function that llama.cpp gives a `deepseek2` whose file names none.
+/// llama.cpp's default gating function for a `deepseek2` file that specifies none.
 pub(super) const fn usual_gating(layers: u32, vocabulary: u64) -> u32 {
     const SOFTMAX: u32 = 1;
     const SIGMOID: u32 = 2;

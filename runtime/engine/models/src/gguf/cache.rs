@@ -1,32 +1,32 @@
-//! The memory that llama.cpp allocates for the tokens of a model: key/value caches, sliding windows
-//! and recurrent states. The rules follow `llama_model::create_memory` of the pinned version, and a
-//! test compares them with its allocations.
+//! Estimates the memory that llama.cpp allocates for KV caches, sliding windows and recurrent
+//! state. The rules mirror `llama_model::create_memory` in the pinned version, and a test compares
+//! them with actual allocations.
 
 use super::facts::Facts;
 use serde::{Deserialize, Serialize};
 
-/// What a model's context costs. The sizes in a hostile file may be anything, so all sums saturate.
+/// The memory cost of a model's context. Sizes are untrusted, so all arithmetic saturates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cache {
-    /// Bytes for each token, in the layers that attend to the whole context.
+    /// Bytes per token in full-attention layers.
     pub bytes_per_token: u64,
-    /// Tokens in a sliding window; 0 if the model has none.
+    /// The sliding window size in tokens, or 0 if there is none.
     pub window: u32,
-    /// Bytes for each token, in the layers that keep only their window.
+    /// Bytes per token in sliding-window layers.
     pub window_bytes_per_token: u64,
-    /// Bytes of the recurrent state of one sequence, however long it is.
+    /// Bytes of recurrent state per sequence, independent of its length.
     pub state_bytes: u64,
-    /// Whether llama.cpp can take the last tokens back out of that state.
+    /// Whether llama.cpp can roll back the last tokens of the recurrent state.
     pub rolls_back: bool,
-    /// Whether llama.cpp can store keys and values in a quantised type.
+    /// Whether llama.cpp supports a quantised KV cache for this model.
     pub quantizes: bool,
-    /// Bytes for each token in the layers that predict further tokens (MTP), if they can be used.
+    /// Bytes per token in the multi-token prediction (MTP) layers, if they are usable.
     pub head_bytes_per_token: u64,
-    /// Tokens by which a batch exceeds the usual one. A sliding window has room for a batch.
+    /// Batch tokens beyond the default size. A sliding-window cache must also hold one batch.
     pub extra_batch: u32,
 }
 
-/// How keys and values are stored.
+/// The KV cache's data type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CacheType {
     /// 16 bits.
@@ -34,12 +34,12 @@ pub enum CacheType {
     F16,
     /// 8 bits: about half the memory.
     Q8_0,
-    /// 4 bits: about a quarter of the memory. Answers can get noticeably worse.
+    /// 4 bits: about a quarter of the memory. Can noticeably degrade quality.
     Q4_0,
 }
 
 impl CacheType {
-    /// Its name in llama.cpp.
+    /// The llama.cpp name of this type.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -58,17 +58,17 @@ impl CacheType {
     }
 }
 
-/// The sequences that a context is created for.
+/// The sequence configuration of a context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sequences {
-    /// How many may run at once.
+    /// The maximum number of concurrent sequences.
     pub count: u32,
-    /// Whether they share their cells. In exact mode each has its own.
+    /// Whether sequences share one KV cache. In exact mode, each has its own.
     pub is_unified: bool,
 }
 
 impl Sequences {
-    /// This many, which share their cells.
+    /// `count` sequences sharing one KV cache.
     #[must_use]
     pub const fn unified(count: u32) -> Self {
         let is_unified = true;
@@ -77,7 +77,7 @@ impl Sequences {
 }
 
 impl Cache {
-    /// The same with keys and values of this type, and with so many earlier recurrent states.
+    /// Adjusts the costs for a cache type and a number of recurrent state snapshots.
     #[must_use]
     pub fn with(self, kind: CacheType, snapshots: u32) -> Self {
         let scaled = |bytes: u64| match kind {
@@ -94,7 +94,7 @@ impl Cache {
         }
     }
 
-    /// The bytes of a context with room for `cells` tokens of all sequences together.
+    /// The size in bytes of a context that holds `cells` tokens across all sequences.
     #[must_use]
     pub fn bytes(&self, cells: u64, sequences: Sequences) -> u64 {
         let windows = cells.min(self.window_cells(sequences));
@@ -104,7 +104,7 @@ impl Cache {
             .saturating_add(self.states(sequences))
     }
 
-    /// The most cells that fit into `bytes`: the inverse of [`Self::bytes`].
+    /// The maximum number of cells that fit in `bytes`: the inverse of [`Self::bytes`].
     #[must_use]
     pub fn cells(&self, bytes: u64, sequences: Sequences) -> u64 {
         let Some(left) = bytes.checked_sub(self.states(sequences)) else {
@@ -123,7 +123,7 @@ impl Cache {
         self.state_bytes.saturating_mul(sequences.count.into())
     }
 
-    /// The cells of a layer with a sliding window: each sequence's window, and a batch.
+    /// The cells in a sliding-window layer: one window per sequence, plus a batch.
     fn window_cells(&self, Sequences { count, is_unified }: Sequences) -> u64 {
         let (window, count) = (u64::from(self.window), u64::from(count));
         let padded = |cells: u64| {
@@ -135,15 +135,15 @@ impl Cache {
         }
     }
 
-    /// The costs of the model that these keys describe. Layers of an architecture that is not
-    /// listed here count as attending to the whole context, which is the most that they can take.
+    /// Derives the costs from the metadata. Unknown architectures are assumed to use full attention
+    /// in every layer, which is the worst case.
     pub(super) fn of(facts: &Facts, architecture: &str) -> Self {
         let model = Model {
             facts,
             architecture,
         };
         let all = model.number("block_count").unwrap_or(0);
-        // Layers that predict further tokens (MTP) have a context of their own.
+        // MTP layers use a separate context.
         let drafting = model.number("nextn_predict_layers").filter(|it| *it < all);
         let layers = (all - drafting.unwrap_or(0)).min(LAYERS_MAX);
         let window = window_of(
@@ -153,8 +153,8 @@ impl Cache {
         );
         let (mut cache, state) = (Self::default(), model.state_bytes());
         cache.rolls_back = ROLL_BACK.contains(&architecture);
-        // A quantised cache adds operations. With Granite's mixtures they do not fit in the graph
-        // that llama.cpp has planned, and it aborts.
+        // Cache quantisation adds graph nodes. For Granite MoE they overflow llama.cpp's
+        // preallocated graph, and it aborts.
         cache.quantizes = model.quantizes() && architecture != "granitemoe";
         if drafting == Some(1) && HEADS.contains(&architecture) {
             cache.head_bytes_per_token = model.token_bytes(layers, false);
@@ -181,7 +181,7 @@ impl Cache {
     }
 }
 
-/// The bytes that a layer caches for each token, and those of its state for each sequence.
+/// A layer's KV cache bytes per token and recurrent state bytes per sequence.
 pub(super) fn of_layer(facts: &Facts, architecture: &str, layer: u32) -> (u64, u64) {
     let model = Model {
         facts,
@@ -195,7 +195,7 @@ pub(super) fn of_layer(facts: &Facts, architecture: &str, layer: u32) -> (u64, u
     )
 }
 
-/// The keys of one architecture.
+/// Metadata scoped to one architecture.
 struct Model<'a> {
     facts: &'a Facts,
     architecture: &'a str,
@@ -210,13 +210,13 @@ impl Model<'_> {
         self.number(key).unwrap_or(0).into()
     }
 
-    /// A layer's entry, if the key has one for each layer.
+    /// A layer's value, if the key is a per-layer array.
     fn entry(&self, key: &str, layer: u32) -> Option<u32> {
         let key = format!("{}.{key}", self.architecture);
         self.facts.per_layer(&key)?.get(layer as usize).copied()
     }
 
-    /// A layer's entry, or the value for all layers.
+    /// A layer's value, falling back to the model-wide value.
     fn at(&self, key: &str, layer: u32) -> Option<u32> {
         self.entry(key, layer).or_else(|| self.number(key))
     }
@@ -227,7 +227,7 @@ impl Model<'_> {
         heads.unwrap_or(0)
     }
 
-    /// Whether a layer has a key/value cache, and whether it has a recurrent state.
+    /// Whether a layer has a KV cache, and whether it has recurrent state.
     fn kind_of(&self, layer: u32) -> (bool, bool) {
         let by_interval = |usual: u32| {
             let interval = self.number("full_attention_interval").unwrap_or(usual);
@@ -236,7 +236,7 @@ impl Model<'_> {
         };
         let recurs = match self.architecture {
             "falcon-h1" => return (true, true),
-            // Its feed-forward networks are layers of their own.
+            // Nemotron-H has standalone feed-forward layers.
             "nemotron_h" | "nemotron_h_moe" if self.at("feed_forward_length", layer) > Some(0) => {
                 return (false, false);
             }
@@ -248,7 +248,7 @@ impl Model<'_> {
         (!recurs, recurs)
     }
 
-    /// The layers after these reuse the caches of earlier ones.
+    /// The number of layers with their own cache. Later layers reuse earlier caches.
     fn layers_with_own_cache(&self, all: u32) -> u32 {
         match self.architecture {
             "gemma3n" => 20,
@@ -257,11 +257,11 @@ impl Model<'_> {
         }
     }
 
-    /// Whether a layer of a model with a sliding window keeps only that window.
+    /// Whether a layer uses sliding-window attention, given that the model has a window.
     fn slides(&self, layer: u32) -> bool {
         const PATTERN: &str = "attention.sliding_window_pattern";
         let stated = self.entry(PATTERN, layer).map(|it| it != 0);
-        // One layer of each period attends to everything: the last, or the first.
+        // One layer per period, either the first or the last, uses full attention.
         let (usual, is_first) = match self.architecture {
             "gemma2" | "gpt-oss" => (2, false),
             "afmoe" | "cohere2" | "exaone-moe" | "exaone4" | "llama4" | "mellum"
@@ -283,7 +283,7 @@ impl Model<'_> {
         })
     }
 
-    /// The numbers in one head's key or value.
+    /// The key or value dimension per head.
     fn head_length(&self, key: &str, slides: bool) -> u64 {
         let heads = self.at("attention.head_count", 0).filter(|it| *it > 0);
         let heads = heads.or_else(|| self.number("attention.head_count"));
@@ -299,7 +299,7 @@ impl Model<'_> {
         lengths.all(|length| length > 0 && length.is_multiple_of(BLOCK))
     }
 
-    /// The bytes of one token's keys and values in a layer.
+    /// A layer's KV cache bytes per token.
     fn token_bytes(&self, layer: u32, slides: bool) -> u64 {
         let length = |key: &str| self.head_length(key, slides);
         // Latent attention (MLA) derives the values from the keys.
@@ -311,7 +311,7 @@ impl Model<'_> {
         product([numbers, self.kv_heads(layer).into(), F16_BYTES])
     }
 
-    /// The bytes of one sequence's state in a recurrent layer.
+    /// A recurrent layer's state bytes per sequence.
     fn state_bytes(&self) -> u64 {
         let (width, heads) = (
             self.size("embedding_length"),
@@ -346,8 +346,7 @@ fn product(factors: [u64; 3]) -> u64 {
     factors.into_iter().fold(1, u64::saturating_mul)
 }
 
-/// The window that llama.cpp gives a model of this architecture, whose file states another one or
-/// none.
+/// The sliding window that llama.cpp actually uses, which may differ from the declared one.
 pub fn window_of(architecture: &str, layers: u32, stated: Option<u32>) -> Option<u32> {
     let window = match architecture {
         "gemma2" => stated.or(Some(4_096)),
@@ -360,17 +359,17 @@ pub fn window_of(architecture: &str, layers: u32, stated: Option<u32>) -> Option
     window.filter(|window| *window > 0)
 }
 
-/// llama.cpp's own limit (`LLAMA_MAX_LAYERS`).
+/// llama.cpp's limit (`LLAMA_MAX_LAYERS`).
 pub(super) const LAYERS_MAX: u32 = 512;
-/// Tokens of one computation.
+/// The default batch size in tokens.
 const BATCH: u64 = crate::config::CHUNK_MAX as u64;
-/// llama.cpp rounds the cells of a cache up to a multiple of this.
+/// llama.cpp rounds a cache's cell count up to a multiple of this.
 const CELLS_PADDING: u64 = 256;
-/// The recurrent architectures whose rollback is tested here. llama.cpp has it for a few more.
+/// Recurrent architectures with tested rollback. llama.cpp supports a few more.
 const ROLL_BACK: [&str; 3] = ["qwen35", "qwen35moe", "lfm2"];
-/// The same for layers that predict further tokens.
+/// Architectures with tested MTP layers.
 const HEADS: [&str; 2] = ["qwen35", "qwen35moe"];
-/// Numbers that a quantised type stores together.
+/// The number of values per quantisation block.
 const BLOCK: u64 = 32;
 const F16_BYTES: u64 = 2;
 const F32_BYTES: u64 = 4;
@@ -382,7 +381,7 @@ mod tests {
     use crate::gguf::read_header;
 
     #[test]
-    fn the_cells_of_some_bytes_fit_them_and_one_more_does_not() {
+    fn cells_returns_largest_count_that_fits() {
         let mut random = Random(11);
         let mut some = |end: usize| (random.below(3).min(1) * random.below(end)) as u32;
         for _ in 0..2_000 {
@@ -426,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mixture_of_granite_keeps_its_cache_in_f16() {
+    fn granite_moe_cache_is_not_quantised() {
         for (architecture, quantizes) in [("granite", true), ("granitemoe", false)] {
             let mut forge = Forge::tiny(1);
             forge.set("general.architecture", Value::Text(architecture.into()));
@@ -445,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_is_what_llama_cpp_takes_for_it() {
+    fn sliding_window_matches_llama_cpp() {
         for (architecture, stated, taken) in [
             ("gemma3", Some(512), Some(512)),
             ("gemma3", Some(0), None),

@@ -1,4 +1,4 @@
-//! Reads a file from its beginning, and never past its end; and its key-value pairs.
+//! A bounds-checked sequential reader, and the parser for GGUF key-value metadata.
 
 use super::cache::{Cache, LAYERS_MAX};
 use super::layout::EMBEDDING_SCALE;
@@ -8,7 +8,7 @@ use messages::preset::Values;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Take};
 
-/// The bytes of a file that may belong to its header.
+/// A reader limited to the part of a file that can contain the header.
 #[derive(Debug)]
 pub(super) struct Source<R> {
     left: Take<R>,
@@ -52,13 +52,13 @@ impl<R: Read> Source<R> {
         self.bytes().map(u64::from_le_bytes)
     }
 
-    /// The next bytes: `bytes`, or as many as the file has.
+    /// Reads up to `bytes` bytes, stopping at the end of the file.
     pub(super) fn some(&mut self, bytes: u64) -> Result<Vec<u8>, GgufError> {
         self.buffer(bytes.min(self.left.limit()))
     }
 
-    /// Reads a count of elements of at least `bytes_min` bytes each, which must fit into the rest
-    /// of the file.
+    /// Reads an element count and checks that it fits in the rest of the file at `bytes_min` bytes
+    /// per element.
     pub(super) fn count(
         &mut self,
         what: &str,
@@ -76,14 +76,14 @@ impl<R: Read> Source<R> {
         Ok(usize::try_from(count).unwrap_or(usize::MAX))
     }
 
-    /// Reads a text with its length before it.
+    /// Reads a length-prefixed string.
     pub(super) fn text(&mut self, what: &str, max: u64) -> Result<String, GgufError> {
         let length = self.length_of(what, max)?;
         let bytes = self.buffer(length)?;
         String::from_utf8(bytes).or_else(|_| damaged(&format!("{what} is not valid UTF-8")))
     }
 
-    /// Skips a text with its length before it.
+    /// Skips a length-prefixed string.
     pub(super) fn skip_text(&mut self, what: &str, max: u64) -> Result<(), GgufError> {
         let length = self.length_of(what, max)?;
         self.skip(length)
@@ -106,7 +106,7 @@ impl<R: Read> Source<R> {
     }
 
     fn buffer(&mut self, bytes: u64) -> Result<Vec<u8>, GgufError> {
-        // Nothing is allocated for bytes that are not there.
+        // Check the remaining length before allocating.
         if bytes > self.left.limit() {
             return Err(GgufError::Truncated);
         }
@@ -116,7 +116,7 @@ impl<R: Read> Source<R> {
     }
 }
 
-/// The beginnings of keys that only recurrent layers have, and that of a sliding window.
+/// Key prefixes that indicate recurrent layers or a sliding window.
 const STATES: [&str; 5] = [
     "ssm.",
     "wkv.",
@@ -125,21 +125,21 @@ const STATES: [&str; 5] = [
     "attention.sliding_window",
 ];
 
-/// The values of the keys that may be used.
+/// The metadata values retained from a header.
 #[derive(Debug, Default)]
 pub(super) struct Facts {
-    /// Numbers, the largest ones of arrays, and 0 or 1 for what is false or true.
+    /// Integer values. Arrays are stored as their maximum, and booleans as 0 or 1.
     numbers: BTreeMap<String, u32>,
-    /// The arrays that are short enough to have an entry for each layer.
+    /// Arrays short enough to hold per-layer values.
     per_layer: BTreeMap<String, Vec<u32>>,
     texts: BTreeMap<String, String>,
-    /// Whether one of its tokens has a name of [`INFILL_TOKENS`].
+    /// Whether the vocabulary contains one of [`INFILL_TOKENS`].
     has_infill_token: bool,
     sampling: Values,
 }
 
 impl Facts {
-    /// Reads the value of a key, with its type before it.
+    /// Reads a key's type tag and value.
     pub(super) fn take<R: Read>(
         &mut self,
         key: String,
@@ -194,8 +194,8 @@ impl Facts {
         }
     }
 
-    /// The place of the file in a split model; nothing if it is a whole one. A file that was joined
-    /// from parts has a count of 0.
+    /// The file's position in a multi-part model, or `None` for a single-file model. Merged files
+    /// have a count of 0.
     pub(super) fn split(&self) -> Result<Option<Split>, GgufError> {
         let short = |key: &str| u16::try_from(self.number(key)?).ok();
         let count = short("split.count").unwrap_or_default();
@@ -212,7 +212,7 @@ impl Facts {
         }))
     }
 
-    /// The header of a whole model, or of the first part of a split one.
+    /// Builds the header of a single-file model or a first part.
     pub(super) fn header(&self, tensors: usize) -> Result<Header, GgufError> {
         let split = self.split()?;
         if let Some(Split { number, count, .. }) = split
@@ -295,13 +295,13 @@ impl Facts {
         let own = self.numbers.iter();
         let mut own = own.filter_map(|(key, number)| Some((key.strip_prefix(&begin)?, number)));
         let is_state = |key: &str| STATES.iter().any(|state| key.starts_with(state));
-        // llama.cpp gives phi3 no window, whatever its file says.
+        // llama.cpp ignores phi3's sliding window.
         architecture != "phi3" && own.any(|(key, number)| *number > 0 && is_state(key))
-            // llama.cpp knows the window of these itself.
+            // llama.cpp hard-codes a window for these architectures.
             || ["gemma2", "llama4"].contains(&architecture)
     }
 
-    /// The kind of the file, if it belongs to a model but is not one.
+    /// Returns an explanation if this is an auxiliary file rather than a model.
     fn no_model(&self) -> Option<&'static str> {
         match (self.text("general.type"), self.text("general.architecture")) {
             (Some("mmproj"), _) | (_, Some("clip")) => Some(
@@ -333,8 +333,8 @@ impl Facts {
     }
 }
 
-/// Reads an array. Returns the largest number in it, if it holds any, and all of them if there may
-/// be one for each layer.
+/// Reads an array. Returns its largest number, if any, and all elements if it is short enough to be
+/// per-layer.
 fn read_array<R: Read>(
     key: &str,
     source: &mut Source<R>,
@@ -371,7 +371,7 @@ fn read_array<R: Read>(
     Ok((largest, entries))
 }
 
-/// Reads a value that is no array. Returns it if it is a number that may be used.
+/// Reads a non-array value. Returns it only if it is a supported integer or a boolean.
 fn read_value<R: Read>(
     kind: u32,
     key: &str,
@@ -381,7 +381,7 @@ fn read_value<R: Read>(
     match kind {
         U16 => Ok(Some(u16::from_le_bytes(source.bytes()?).into())),
         U32 => source.u32().map(Some),
-        // A negative number is not a count.
+        // Negative values are not valid counts.
         I32 => Ok(u32::try_from(source.u32()?.cast_signed()).ok()),
         BOOL => match source.bytes::<1>()? {
             [flag @ (0 | 1)] => Ok(Some(flag.into())),
@@ -392,19 +392,19 @@ fn read_value<R: Read>(
     }
 }
 
-/// The number of bytes that a value of a type has at least.
+/// The minimum encoded size of a value of this type.
 fn bytes_min(kind: u32) -> Result<u64, GgufError> {
     Ok(match kind {
         0 | 1 | BOOL => 1,
         U16 | 3 => 2,
         U32 | I32 | F32 => 4,
-        // The length of a text is before it.
+        // Strings have an 8-byte length prefix.
         TEXT | 10..=12 => 8,
         _ => return damaged(&format!("the value type {kind} is unknown")),
     })
 }
 
-// The numbers of types. No key that is used has another one.
+// GGUF value type tags, limited to those of the keys that we read.
 const U16: u32 = 2;
 const U32: u32 = 4;
 const I32: u32 = 5;
@@ -412,8 +412,8 @@ const F32: u32 = 6;
 const BOOL: u32 = 7;
 const TEXT: u32 = 8;
 const ARRAY: u32 = 9;
-/// The texts that are used, and their limits: enough for a word, for a line, and for a template, of
-/// which the longest published one is under 32 KiB.
+/// The retained string keys and their length limits, sized for a word, a line or a template. The
+/// longest published template is under 32 KiB.
 const TEXTS: [(&str, u64); 6] = [
     ("general.architecture", 64),
     ("general.type", 4_096),
@@ -422,15 +422,15 @@ const TEXTS: [(&str, u64); 6] = [
     ("general.finetune", 4_096),
     ("tokenizer.chat_template", 256 * 1024),
 ];
-/// The limit of a text that is not used: other templates, licences.
+/// The length limit for skipped strings, such as licences and other templates.
 const TEXT_BYTES_MAX: u64 = 1024 * 1024;
-/// The limit of one token or one merge.
+/// The length limit for a token or merge.
 const ELEMENT_BYTES_MAX: u64 = 64 * 1024;
 /// The largest published vocabularies have 300,000 tokens and half a million merges.
 const ELEMENTS_MAX: u64 = 4 * 1024 * 1024;
 /// The format's default.
 const ALIGNMENT_DEFAULT: u64 = 32;
-/// The size of a large page.
+/// The size of a huge page.
 const ALIGNMENT_MAX: u64 = 2 << 20;
-/// The maximum length of a header: the largest vocabularies take 20 MiB.
+/// The maximum header length. The largest vocabularies take 20 MiB.
 const HEADER_BYTES_MAX: u64 = 256 * 1024 * 1024;

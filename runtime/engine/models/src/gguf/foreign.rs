@@ -1,17 +1,16 @@
-//! Identifies a file that is not a GGUF file, by its first bytes.
+//! Identifies non-GGUF files by their leading bytes.
 
 use super::GgufError;
 use super::facts::Source;
 use std::io::Read;
 
-/// The error that names the format of a file that begins with `magic`. It reads no more than
-/// [`HEAD_BYTES`].
+/// Returns an error naming the file's format. Reads at most [`HEAD_BYTES`] after `magic`.
 pub(super) fn name<R: Read>(
     magic: Vec<u8>,
     source: &mut Source<R>,
 ) -> Result<GgufError, GgufError> {
     let head = [magic, source.some(HEAD_BYTES)?].concat();
-    // A few bytes may be anything.
+    // Fewer than four bytes cannot identify a format.
     let kind = kind(&head, source.length).filter(|_| head.len() >= 4);
     Ok(kind.map_or(GgufError::NotGguf, GgufError::Foreign))
 }
@@ -26,7 +25,7 @@ fn kind(head: &[u8], length: u64) -> Option<&'static str> {
         );
     }
     if head.starts_with(b"PK\x03\x04") {
-        // The first entry of a checkpoint is its description.
+        // A PyTorch checkpoint is a zip archive whose first entry is its pickle.
         let is_checkpoint = head.windows(8).any(|part| part == b"data.pkl");
         return Some(if is_checkpoint { PYTORCH } else { PACKED });
     }
@@ -50,13 +49,13 @@ fn kind(head: &[u8], length: u64) -> Option<&'static str> {
     })
 }
 
-/// Whether the file begins with the length of a JSON description, and then the description.
+/// Whether the file starts with a length-prefixed JSON header.
 fn is_safetensors(head: &[u8], length: u64) -> bool {
     head.split_first_chunk()
         .is_some_and(|(size, json)| u64::from_le_bytes(*size) < length && json.starts_with(b"{"))
 }
 
-/// The text of these bytes; nothing if they are not text.
+/// Decodes the bytes as text, or returns `None` if they look binary.
 fn text(head: &[u8]) -> Option<&str> {
     let text = match std::str::from_utf8(head) {
         Ok(text) => text,
@@ -70,27 +69,26 @@ fn text(head: &[u8]) -> Option<&str> {
     text.chars().all(is_text).then_some(text)
 }
 
-/// The number of bytes read of a file that is not a GGUF file: enough for the comments with which a
-/// web page may begin.
+/// Bytes to sniff from a non-GGUF file: enough to get past a web page's leading comments.
 const HEAD_BYTES: u64 = 512;
 const PYTORCH: &str = "is a PyTorch file. Download the model in the GGUF format. You can also \
     convert it with llama.cpp's `convert_hf_to_gguf.py`";
 const PACKED: &str = "is an archive. Unpack it first";
 const GGML: &str = "is a GGML file, the format before GGUF. Download the model in the GGUF format";
-/// The first bytes of known formats.
+/// The magic bytes of known formats.
 const MAGICS: [(&[u8], &str); 10] = [
     (
         b"version https://git-lfs",
         "is a Git LFS pointer. Download the file itself. You can also run `git lfs pull` in its \
          repository",
     ),
-    // A pickle of protocol 2, as PyTorch wrote them before its archives.
+    // Pickle protocol 2, PyTorch's format before zip archives.
     (b"\x80\x02", PYTORCH),
     (b"\x1f\x8b", PACKED),
     (b"\x28\xb5\x2f\xfd", PACKED),
     (b"\xfd7zXZ", PACKED),
     (b"7z\xbc\xaf", PACKED),
-    // The letters of `ggml`, `ggmf`, `ggjt` and `ggla`, as a number of four bytes.
+    // `ggml`, `ggmf`, `ggjt` and `ggla` as little-endian 32-bit integers.
     (b"lmgg", GGML),
     (b"fmgg", GGML),
     (b"tjgg", GGML),

@@ -1,10 +1,10 @@
-//! Writes GGUF files for tests: a tiny random model, and files with one error.
+//! Builds GGUF files for tests: a tiny random model, and variants with a single defect.
 
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A temporary home, removed at the end.
+/// A temporary home directory, removed on drop.
 pub(crate) struct Home(pub(crate) PathBuf);
 
 impl Home {
@@ -31,7 +31,7 @@ impl Drop for Home {
     }
 }
 
-/// A value of a key.
+/// A metadata value.
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     U16(u16),
@@ -45,18 +45,17 @@ pub(crate) enum Value {
     Bools(Vec<bool>),
 }
 
-/// One tensor.
 #[derive(Clone, Debug)]
 pub(crate) struct Tensor {
     pub(crate) name: String,
     pub(crate) shape: Vec<u64>,
     pub(crate) kind: u32,
     pub(crate) data: Vec<u8>,
-    /// Written in place of the true offset.
+    /// Overrides the computed offset.
     pub(crate) offset: Option<u64>,
 }
 
-/// The contents of a file to write.
+/// A GGUF file builder.
 #[derive(Clone, Debug)]
 pub(crate) struct Forge {
     pub(crate) version: u32,
@@ -65,9 +64,9 @@ pub(crate) struct Forge {
     pub(crate) alignment: usize,
 }
 
-/// The number of byte tokens, which come before the special ones.
+/// The number of byte tokens, which precede the special tokens.
 pub(crate) const BYTES: u32 = 256;
-/// The token that ends a message.
+/// The end-of-message token.
 pub(crate) const END: u32 = 257;
 /// The context length of the tiny model, in tokens.
 pub(crate) const CONTEXT: u32 = 256;
@@ -83,7 +82,7 @@ const SPECIALS: [&str; 2] = ["<|im_start|>", "<|im_end|>"];
 const VOCABULARY: u32 = BYTES + SPECIALS.len() as u32;
 
 impl Forge {
-    /// A byte-level LLaMA of random weights that llama.cpp loads.
+    /// A byte-level LLaMA with random weights that llama.cpp can load.
     pub(crate) fn tiny(seed: u64) -> Self {
         let mut forge = Self {
             version: 3,
@@ -120,7 +119,7 @@ impl Forge {
         self.pairs.push((key.to_owned(), value));
     }
 
-    /// Makes this a model whose first layer sees only the last 48 tokens.
+    /// Converts the model to use a 48-token sliding window in its first layer.
     pub(crate) fn slide(&mut self) {
         for (name, _) in &mut self.pairs {
             *name = name.replace("llama.", "cohere2.");
@@ -138,7 +137,7 @@ impl Forge {
         self.tensors.retain(|tensor| !foreign(&tensor.name));
     }
 
-    /// Makes this a recurrent model, with the weights of such.
+    /// Converts the model to a recurrent (Mamba) one, with matching weights.
     pub(crate) fn recur(&mut self) {
         let (inner, state, rank, kernel) = (2 * WIDTH, 8, 4, 4);
         for (name, _) in &mut self.pairs {
@@ -188,8 +187,8 @@ impl Forge {
         }
     }
 
-    /// The same model in several files, as llama.cpp's `llama-gguf-split` writes them: the keys are
-    /// in the first one, which holds no tensor.
+    /// Splits the model like llama.cpp's `llama-gguf-split`. The first file has the metadata and no
+    /// tensors.
     pub(crate) fn split(&self, count: u16) -> Vec<Self> {
         let per_file = self.tensors.len().div_ceil(usize::from(count) - 1);
         let mut tensors = self.tensors.chunks(per_file);
@@ -263,7 +262,7 @@ impl Forge {
 }
 
 impl Value {
-    /// The number of the type, and the bytes that follow it.
+    /// The type tag and the encoded value.
     fn bytes(&self) -> (u32, Vec<u8>) {
         match self {
             Self::U16(value) => (2, value.to_le_bytes().to_vec()),
@@ -279,7 +278,7 @@ impl Value {
     }
 }
 
-/// xorshift64*: the same numbers everywhere.
+/// xorshift64*, which is deterministic across platforms.
 #[derive(Debug)]
 pub(crate) struct Random(pub(crate) u64);
 
@@ -295,7 +294,7 @@ impl Random {
         usize::try_from(self.number() >> 33).unwrap() % end
     }
 
-    /// A half-precision number in `[-scale, scale)`, as its bits.
+    /// The bits of a half-precision float in `[-scale, scale)`.
     fn half(&mut self, scale: f32) -> u16 {
         let unit = (self.number() >> 40) as f32 / (1_u32 << 23) as f32 - 1.0;
         let bits = (unit * scale).to_bits();
@@ -309,7 +308,7 @@ impl Random {
     }
 }
 
-/// GPT-2's printable name of every byte, then the special tokens.
+/// GPT-2's printable character for each byte, followed by the special tokens.
 fn tokens() -> Vec<String> {
     let mut spare = 256..;
     let name = |byte: u32| match byte {

@@ -3,7 +3,7 @@ use crate::config::together::tests::sized;
 
 const GIB: u64 = 1 << 30;
 
-/// A model on the processor whose tokens take 64 KiB, and so many bytes for running requests.
+/// A CPU model with 64 KiB of KV cache per token and `running` bytes for active requests.
 fn attending(running: u64) -> LlamaConfig {
     let mut config = sized(&[4], false, 64);
     let header = &mut config.models[0].header;
@@ -19,7 +19,7 @@ fn chosen(config: &LlamaConfig) -> (u32, CacheType, bool) {
 }
 
 #[test]
-fn eight_bits_are_chosen_only_where_memory_alone_keeps_the_context_short() {
+fn quantises_cache_only_when_memory_limits_context() {
     assert_eq!(chosen(&attending(2 * GIB)), (32_768, CacheType::F16, true));
     assert_eq!(chosen(&attending(GIB)), (30_840, CacheType::Q8_0, true));
     type Change = fn(&mut LlamaConfig);
@@ -44,7 +44,7 @@ fn eight_bits_are_chosen_only_where_memory_alone_keeps_the_context_short() {
 }
 
 #[test]
-fn plans_count_the_type() {
+fn memory_estimates_account_for_cache_type() {
     let mut config = attending(GIB);
     let memory = 5 * GIB + crate::COMPUTING;
     assert_eq!(config.context_within(&config.models[0], memory), 30_840);
@@ -55,8 +55,8 @@ fn plans_count_the_type() {
 }
 
 #[test]
-fn speculation_takes_no_memory_that_a_usual_conversation_needs() {
-    // Four requests with a state of 64 MiB each: their snapshots take 768 MiB.
+fn auto_speculation_preserves_typical_context() {
+    // Four requests with 64 MiB of state each need 768 MiB for snapshots.
     let hybrid = |running, speculation| {
         let mut config = attending(running);
         config.all.slots = 4;
@@ -79,11 +79,11 @@ fn speculation_takes_no_memory_that_a_usual_conversation_needs() {
 }
 
 #[test]
-fn a_gpu_tries_rooms_until_one_is_good_enough() {
+fn stops_at_first_sufficient_allocation() {
     let mut config = attending(GIB);
     config.models[0].header.cache.head_bytes_per_token = 1;
     let rooms = config.rooms_of(&config.models[0], u64::MAX);
-    // The contexts that fit in 16 bits with and without speculation, and then in 8 bits.
+    // `contexts`: the length that fits at 16 bits with and without speculation, then at 8 bits.
     let choose = |contexts: [u32; 4], is_whole: bool| {
         let mut tries = 0;
         let chosen = rooms.choose(|room| {
@@ -109,7 +109,7 @@ fn a_gpu_tries_rooms_until_one_is_good_enough() {
 }
 
 #[test]
-fn a_draft_that_its_user_insists_on_counts_against_the_limit() {
+fn forced_draft_counts_towards_minimum_memory() {
     let mut config = attending(GIB);
     config.models[0].header.cache.head_bytes_per_token = 1;
     let least = config.least(&config.models[0]);
