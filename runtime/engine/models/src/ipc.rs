@@ -1,4 +1,4 @@
-//! What a node and an engine's process share: how that is started, and the frames between them.
+//! The interface between a node and its engine processes: spawning and the frame protocol.
 
 pub mod bench;
 pub mod confinement;

@@ -1,7 +1,7 @@
-//! Which kernels compute on the processor: ours or llama.cpp's.
+//! Chooses between our CPU kernels and llama.cpp's.
 //!
-//! An engine's process times both, and its parent remembers the result in the file `cache/kernels`
-//! of the home. That file can be deleted at any time.
+//! An engine process benchmarks both, and its parent caches the result in the home's
+//! `cache/kernels` file, which is safe to delete.
 
 use crate::plan::Kernels;
 use platform::files;
@@ -10,49 +10,49 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// The user's choice, and where timings are remembered. The default remembers none.
+/// The user's kernel setting and the timing cache location. The default caches nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KernelConfig {
     choice: Kernels,
     folder: Option<PathBuf>,
 }
 
-/// What an engine's process is told.
+/// The kernel settings sent to an engine process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KernelSetup {
     /// The user's choice.
     pub choice: Kernels,
-    /// The last timing in this home.
+    /// The most recent timing cached in this home.
     pub timing: Option<Timing>,
 }
 
-/// The operations that our kernels compute.
+/// The operations that use our kernels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KernelSet {
     /// Attention.
     pub attention: bool,
-    /// Products with weight matrices.
+    /// Matrix multiplication with weights.
     pub matmul: bool,
 }
 
-/// The result of timing both sides.
+/// The result of benchmarking both kernel sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
-    /// A digest of the program and the processor. With another one, the timing does not count.
+    /// A digest of the binary and the CPU. The timing is stale if it differs.
     pub key: u64,
-    /// Which of ours to use for one token, for fewer than 64, and for more.
+    /// The custom kernels to use for batches of one token, fewer than 64, and 64 or more.
     pub ours: [KernelSet; 3],
 }
 
 impl KernelConfig {
-    /// For the engines of this home.
+    /// Creates a configuration that caches timings in `home`.
     #[must_use]
     pub fn new(choice: Kernels, home: &Path) -> Self {
         let folder = Some(home.join(platform::home::CACHE));
         Self { choice, folder }
     }
 
-    /// Reads the last timing. A missing or damaged file has none.
+    /// Loads the cached timing, ignoring a missing or corrupt file.
     #[must_use]
     pub fn setup(&self) -> KernelSetup {
         let read = |folder: &PathBuf| {
@@ -66,7 +66,7 @@ impl KernelConfig {
         }
     }
 
-    /// Remembers a new timing, if there is one. If that fails, the next process times again.
+    /// Caches a new timing, if any. If that fails, the next process measures again.
     pub fn remember(&self, timing: Option<Timing>) {
         let write = |(folder, timing): (&PathBuf, Timing)| -> io::Result<()> {
             files::make_folder(folder)?;
@@ -82,5 +82,5 @@ impl KernelConfig {
 }
 
 const FILE: &str = "kernels";
-/// A timing takes under two hundred bytes.
+/// A serialised timing is under 200 bytes.
 const BYTES_MAX: u64 = 1_024;

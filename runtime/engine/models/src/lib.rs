@@ -1,4 +1,4 @@
-//! Model files: what they hold, where they are, and how they fit a computer. It needs no C++.
+//! Parses and locates model files, and plans their memory use. Needs no C++.
 //!
 //! | module      | its job                                                              |
 //! |-------------|----------------------------------------------------------------------|
@@ -30,11 +30,11 @@ pub use ipc::process::{Device, DeviceKind, confinement, convert_picture, devices
 pub use messages::memory::COMPUTING;
 pub use plan::{Computer, read_group};
 
-/// The argument with which the binary runs as the engine's process and nothing else.
+/// The argument that makes the binary run as an engine process.
 pub const ENGINE_MARKER: &str = "--mesh-engine-child";
 
 /// Whether the program was built with llama.cpp.
 pub const HAS_LLAMA: bool = cfg!(feature = "llama");
 
-/// Whether the program was built for a GPU.
+/// Whether the program was built with GPU support.
 pub const HAS_GPU: bool = cfg!(feature = "gpu");

@@ -1,5 +1,4 @@
-//! The resources of this machine that the engines may use: the user's settings, and defaults from
-//! the machine for all others.
+//! Plans the engines' resources from the user's settings, with hardware-based defaults.
 
 use crate::config::ModelSettings;
 use crate::gguf::Sequences;
@@ -36,22 +35,22 @@ mod splits;
 mod tests;
 mod tuning;
 
-/// The resources of a machine.
+/// A machine's compute and memory resources.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Capacity {
-    /// Cores that compute. All threads wait for the slowest, so neither efficiency cores nor the
-    /// second thread of a core count.
+    /// The number of cores to use. Threads wait for the slowest one, so efficiency cores and
+    /// hyperthreads are excluded.
     pub(crate) cores: u32,
-    /// Bytes of free memory.
+    /// Free RAM in bytes.
     pub(crate) memory: u64,
     pub(crate) gpus: Vec<Device>,
-    /// Which of them are used where a model's own settings name none.
+    /// The indices of the GPUs used by models that do not name their own.
     pub(crate) chosen: Vec<usize>,
     pub(crate) unused_gpu: Option<String>,
     pub(crate) limits: MemoryLimits,
 }
 
-/// Bytes of main memory that this process can have: the computer's, within the system's limits.
+/// The RAM available to this process in bytes: the physical total, capped by OS limits.
 #[must_use]
 pub fn memory_limit() -> u64 {
     let total = main_memory().map_or(MEMORY_UNKNOWN, |it| it.total_memory());
@@ -74,7 +73,7 @@ fn free_memory(system: Option<&System>) -> u64 {
 }
 
 impl Capacity {
-    /// The same machine with the main memory that is free now. No GPU is asked again.
+    /// Returns a copy with the current free RAM. GPUs are not queried again.
     #[must_use]
     pub fn refreshed(&self) -> Self {
         Self {
@@ -84,20 +83,20 @@ impl Capacity {
         .within(self.limits)
     }
 
-    /// The same machine with its owner's limits.
+    /// Applies the owner's memory limits.
     #[must_use]
     pub fn within(mut self, limits: MemoryLimits) -> Self {
         self.memory = self.memory.min(limits.main.unwrap_or(u64::MAX));
         Self { limits, ..self }
     }
 
-    /// Its owner's limits.
+    /// The owner's memory limits.
     #[must_use]
     pub const fn limits(&self) -> MemoryLimits {
         self.limits
     }
 
-    /// The limit on each of these GPUs, or on the processor if there are none.
+    /// The memory limit for each of these GPUs, or for the CPU if there are none.
     #[must_use]
     pub fn limit_on(&self, gpus: &[Device], settings: &LlamaSettings) -> u64 {
         let gpu = self.limits.gpu.filter(|_| !gpus.is_empty());
@@ -112,7 +111,7 @@ impl Capacity {
             .unwrap_or(u64::MAX)
     }
 
-    /// A machine with so many bytes of free main memory and these GPUs, to plan with.
+    /// A hypothetical machine with the given free RAM and GPUs, for planning.
     #[must_use]
     pub fn new(memory: u64, gpus: Vec<Device>) -> Self {
         Self {
@@ -125,13 +124,13 @@ impl Capacity {
         }
     }
 
-    /// The resources that are available now, within the limits that the system sets.
+    /// Detects the currently available resources, subject to OS limits.
     ///
     /// # Errors
-    /// The settings name a GPU that is not there.
+    /// Fails if the settings name an unknown GPU.
     pub fn of_this_machine(command: &[String], settings: &LlamaSettings) -> Result<Self, String> {
         let narrow = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        // This counts the processors that the process may use, and respects its quota.
+        // This respects the process's CPU affinity and quota.
         let allowed = available_parallelism().map_or(1, |count| narrow(count.get()));
         let physical = cores::for_computing().map_or(allowed, narrow);
         let system = main_memory();
@@ -152,25 +151,25 @@ impl Capacity {
         })
     }
 
-    /// Why models do not use a GPU that this computer has, in sentences for its user.
+    /// A user-facing explanation if this computer has a GPU that is not used.
     #[must_use]
     pub fn unused_gpu(&self) -> Option<&str> {
         self.unused_gpu.as_deref()
     }
 
-    /// The GPUs that models use, unless their own settings name others.
+    /// The GPUs that models use by default.
     pub fn gpus(&self) -> impl Iterator<Item = &Device> {
         self.chosen.iter().map(|at| &self.gpus[*at])
     }
 
-    /// The main memory of each engine. Those of the processor and of GPUs that share its memory
-    /// have one budget, which they divide by what their models need.
+    /// Each engine's RAM budget. CPU and unified-memory engines share one pool, in proportion to
+    /// their models' needs.
     fn budgets(&self, seats: &[Placement], needs: &[Need]) -> Vec<u64> {
         let demand = |seat: &Placement| {
             let is_shared = seat.gpus.iter().all(|at| self.gpus[*at].shares_memory());
             let models = seat.models.iter().map(|at| &needs[*at]);
             let bytes = |need: &Need| u128::from(need.bytes);
-            // Models that only a request loads take turns.
+            // On-demand models are swapped in and out, so only the largest counts.
             let served = models.clone().filter(|need| !need.is_on_demand);
             let demand = models.map(bytes).max()?.max(served.map(bytes).sum());
             is_shared.then_some(demand)
@@ -178,7 +177,7 @@ impl Capacity {
         let all: u128 = seats.iter().filter_map(demand).sum();
         let part = |demand: u128| u128::from(self.memory).saturating_mul(demand) / all.max(1);
         let budget = |seat: &Placement| {
-            // A model that fits by itself is not refused for the sake of another engine's.
+            // A model that fits on its own is never rejected to make room for another engine.
             let largest = seat.models.iter().map(|at| needs[*at].bytes).max()?;
             let part = u64::try_from(part(demand(seat)?)).ok()?;
             Some(part.max(largest).min(self.memory))
@@ -188,17 +187,17 @@ impl Capacity {
     }
 }
 
-/// macOS counts the memory of running programs as available too. It does compress idle ones, so a
-/// model can have five eighths of the memory in any case.
+/// macOS counts running programs' memory as available. It can compress idle programs, so at least
+/// five eighths of RAM is always usable.
 fn free_on_macos(total: u64, used: u64) -> u64 {
     total.saturating_sub(used).max(total / 8 * 5)
 }
 
-/// The settings with the names of the models whom they are for.
+/// Rewrites the keys of per-model settings to the models' canonical names.
 fn for_names(settings: &LlamaSettings, models: &[ModelFile]) -> LlamaSettings {
     let mut settings = settings.clone();
     for model in models {
-        // A key may be the very name of another model.
+        // Skip keys that exactly match another model's name.
         let is_free = |key: &&String| !models.iter().any(|it| it.name == **key);
         let mut keys = settings.models.keys().filter(is_free);
         let meant = keys.find(|key| means(key, &model.name)).cloned();
@@ -234,9 +233,8 @@ impl From<PlanError> for String {
     }
 }
 
-/// One engine for each GPU that holds a model, or for those that hold one together, and one for the
-/// models that the processor computes. An error where a model's settings name a GPU that is not
-/// there.
+/// Plans one engine per GPU or GPU group that holds a model, plus one for CPU models. Fails if a
+/// model's settings name an unknown GPU.
 pub fn engines(
     mut found: Found,
     command: &[String],
@@ -291,13 +289,13 @@ pub fn engines(
         config
     });
     let mut engines: Vec<LlamaConfig> = engines.collect();
-    // The first engine reports why the other models are not served.
+    // The first engine reports all unserved models.
     engines[0].unserved = found.unserved;
     Ok(engines)
 }
 
-/// The engine of a split model, which it takes out of `found`. It waits for its helpers at each
-/// token, so it has no other model.
+/// Plans the engine for a split model and removes the model from `found`. The engine waits for its
+/// helpers on every token, so it runs no other model.
 pub fn split_engine(
     found: &mut Found,
     (device, name, split): (DeviceId, &str, Split),
@@ -325,7 +323,7 @@ pub fn split_engine(
     Ok(config)
 }
 
-/// What a machine has for a stage of the model of this name.
+/// The resources that this machine can offer for a stage of the named model.
 pub fn computer(
     name: &str,
     command: &[String],
@@ -337,7 +335,7 @@ pub fn computer(
     let gpus = gpus_of(own, settings, machine)?.into_iter();
     let gpus: Vec<Device> = gpus.map(|at| machine.gpus[at].clone()).collect();
     let most = machine.limit_on(&gpus, settings);
-    // Other programs keep as much of the main memory as of a GPU's.
+    // RAM has the same reserve for other programs as GPU memory.
     let free = gpus
         .iter()
         .map(|gpu| gpu.free)
@@ -359,7 +357,7 @@ pub fn computer(
     })
 }
 
-/// The GPUs that a model with these settings of its own may use.
+/// The GPUs that a model may use, given its overrides.
 fn gpus_of(
     own: Option<&ModelSettings>,
     settings: &LlamaSettings,
@@ -376,13 +374,13 @@ fn gpus_of(
     })
 }
 
-/// A model that an engine cannot serve, not even in turns with its others, and why.
+/// Finds a model that the engine cannot serve even by swapping, and the reason.
 fn one_too_many(config: &LlamaConfig, settings: &LlamaSettings) -> Option<(usize, String)> {
     if config.models.len() > MODELS_MAX {
         let why = format!("one device can serve at most {MODELS_MAX} models");
         return Some((MODELS_MAX, why));
     }
-    // The processor computes the layers that have no room in a GPU's own memory.
+    // Layers that do not fit in dedicated GPU memory run on the CPU.
     if !config.uses_main_memory() {
         return None;
     }
@@ -423,8 +421,7 @@ fn need(
     })
 }
 
-/// Fills in the settings that the user left out. `memory` is the memory that the processor's models
-/// may share.
+/// Fills in defaults for unset settings. `memory` is the RAM budget for the engine's models.
 fn fit(
     config: &mut LlamaConfig,
     (settings, machine): (&LlamaSettings, &Capacity),
@@ -443,7 +440,7 @@ fn fit(
     config.environment.clone_from(&settings.environment);
     config.own.clone_from(&settings.models);
     for own in config.own.values_mut() {
-        // In exact mode requests only take turns.
+        // In exact mode, requests are time-sliced rather than batched.
         let parallel = own.parallel.or(settings.parallel);
         own.parallel = parallel.or_else(|| own.exact.map(requests));
     }
@@ -453,30 +450,29 @@ fn fit(
         own.parallel = own.parallel.or(few);
     }
     config.memory_max = machine.limit_on(&config.gpus, settings);
-    // The part of a model on a GPU depends on its own layers too.
+    // This comes last, since per-model layer settings affect GPU memory use.
     config.divide_memory(memory);
 }
 
-/// The resources of this machine that a node uses.
+/// The resources that a node uses on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InUse {
-    /// Threads of computation.
+    /// The number of compute threads.
     pub threads: u32,
-    /// Tokens of a request with its answer, where the model and the memory allow as many.
+    /// The maximum tokens per request, including the response, if model and memory allow.
     pub context: u32,
-    /// Requests of each model that are computed at once.
+    /// The number of concurrent requests per model.
     pub parallel: u32,
-    /// The GPUs, as llama.cpp calls them.
+    /// The GPUs, by their llama.cpp names.
     pub devices: Vec<String>,
-    /// Bytes of the computer's own memory that models and requests may take, or those that are free
-    /// now.
+    /// The configured memory limit in bytes, or else the currently free RAM.
     pub memory: u64,
 }
 
 /// The resources that a node with these settings uses.
 ///
 /// # Errors
-/// The settings name a GPU that is not there.
+/// Fails if the settings name an unknown GPU.
 pub fn in_use(settings: &LlamaSettings, command: &[String]) -> Result<InUse, String> {
     let machine = Capacity::of_this_machine(command, settings)?;
     let devices = machine.gpus().map(|gpu| gpu.name.to_string());
@@ -491,15 +487,15 @@ pub fn in_use(settings: &LlamaSettings, command: &[String]) -> Result<InUse, Str
     })
 }
 
-/// Requests that are computed at once where nothing else is set.
+/// The default number of concurrent requests.
 const fn requests(exact: bool) -> u32 {
     if exact { EXACT_REQUESTS } else { REQUESTS }
 }
 
-/// Checks the user's settings.
+/// Validates the user's settings.
 ///
 /// # Errors
-/// A sentence on the first wrong setting, which names its key.
+/// Returns a message naming the first invalid setting.
 pub fn check(settings: &LlamaSettings) -> Result<(), String> {
     let all = ModelSettings {
         threads: settings.threads,
@@ -528,17 +524,17 @@ pub fn check(settings: &LlamaSettings) -> Result<(), String> {
     Ok(())
 }
 
-/// Requests of a model that are computed at once: as many as the users of a small community send in
-/// the same minute. Each further one makes all of them slower, but none has to wait.
+/// Default concurrency per model, sized for a small community's requests in one minute. Each extra
+/// request slows down the others, but none has to queue.
 const REQUESTS: u32 = 32;
-/// The same where each reserves memory, as much as a conversation of thousands of tokens: as many
-/// as llama.cpp's own server has.
+/// Default concurrency when each slot reserves as much memory as thousands of tokens. Matches
+/// llama.cpp's server.
 const RESERVED_REQUESTS: u32 = 4;
-/// The same in exact mode, where requests only take turns: more would give each too little time.
+/// Default concurrency in exact mode. Requests are time-sliced, so more would be too slow.
 const EXACT_REQUESTS: u32 = 4;
-/// Tokens that a GPU must have room for beside a model's weights, to hold it alone.
+/// The context that must fit alongside the weights for a single GPU to hold a model.
 const CONTEXT_SHORT: u64 = 4_096;
-/// A smaller size lacks its unit: no model is as small.
+/// No model is this small, so a lower value must be missing its unit.
 const MEMORY_LEAST: u64 = 1 << 20;
-/// The assumed free memory where the system does not report it.
+/// The free memory assumed if the OS does not report it.
 const MEMORY_UNKNOWN: u64 = 2 << 30;

@@ -1,4 +1,4 @@
-//! Where the keys and tensors of a model are in its files, and what its layers cost.
+//! Locates a model's metadata and tensors in its files, and computes per-layer costs.
 
 use super::architectures::{self, Architecture};
 use super::facts::Facts;
@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 
-/// A key with its value.
+/// A key-value pair.
 #[derive(Clone, Debug)]
 pub(super) struct Pair {
     pub(super) key: String,
-    /// The value with its type before it, in the first file.
+    /// The byte range of the type tag and value in the first file.
     pub(super) value: Range<u64>,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Tensor {
 }
 
 impl Tensor {
-    /// Its layer, and the rest of its name.
+    /// The layer index and the rest of the tensor's name.
     pub(super) fn layer(&self) -> Option<(u32, &str)> {
         let (layer, rest) = self.name.strip_prefix("blk.")?.split_once('.')?;
         Some((layer.parse().ok()?, rest))
@@ -40,33 +40,33 @@ impl Tensor {
 pub struct Layout {
     pub(super) header: Header,
     pub(super) architecture: Architecture,
-    /// Those that compute the next token. Layers for further tokens (MTP) are in no stage.
+    /// The number of layers, excluding MTP layers, which belong to no stage.
     pub(super) layers: u32,
     pub(super) pairs: Vec<Pair>,
-    /// The values with an element for each layer: the type of an element, and their bytes.
+    /// The element type and raw bytes of each per-layer array.
     pub(super) by_layer: BTreeMap<String, (u32, Vec<u8>)>,
     pub(super) tensors: Vec<Tensor>,
     facts: Facts,
 }
 
-/// The embeddings of a helper, behind the tensors of its stage. llama.cpp does not see them: it
-/// would compute logits with them for each token.
+/// A helper's embedding table, stored after its stage's tensors. It is hidden from llama.cpp, which
+/// would otherwise use it to compute logits for every token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
-    /// Its offset in the file.
+    /// The offset in the file.
     pub at: u64,
-    /// Its tensor type.
+    /// The tensor type.
     pub kind: u32,
-    /// One for each token.
+    /// The number of rows, one per token.
     pub rows: u32,
-    /// The length of a row.
+    /// The row size in bytes.
     pub row_bytes: usize,
-    /// The bits of the `f32` by which each number is multiplied.
+    /// The bits of the `f32` scale factor applied to each element.
     pub scale_bits: u32,
 }
 
 impl Layout {
-    /// Reads and checks the headers of a model's files.
+    /// Reads and validates the headers of a model's files.
     pub fn read<R: Read + Seek>(files: &mut [R]) -> Result<Self, String> {
         let (mut first, mut tensors) = (None, Vec::new());
         for (index, file) in files.iter_mut().enumerate() {
@@ -140,7 +140,7 @@ impl Layout {
         Ok(found)
     }
 
-    /// A key of its architecture.
+    /// Prefixes a key with the architecture name.
     pub(super) fn key(&self, end: &str) -> String {
         format!("{}.{end}", self.architecture.name)
     }
@@ -166,12 +166,12 @@ impl Layout {
         self.tensor("blk.0.attn_q_a.weight").is_some()
     }
 
-    /// Whether helpers of version 1 cannot read it.
+    /// Whether the model requires helpers newer than version 1.
     pub const fn needs_v2(&self) -> bool {
         self.architecture.needs_v2 || self.layers < self.header.shape.block_count
     }
 
-    /// Its architecture, if only helpers that announce it can compute it.
+    /// The architecture name, if helpers must explicitly announce support for it.
     pub fn needs_announced(&self) -> Option<String> {
         let name = self.architecture.name;
         ANNOUNCED_ARCHITECTURES
@@ -179,7 +179,7 @@ impl Layout {
             .then(|| name.to_owned())
     }
 
-    /// The number of layers after which their kinds repeat, and the window of each.
+    /// The period of the layer pattern, and each layer's sliding window.
     fn windows(&self) -> (u32, Vec<Option<u32>>) {
         let Architecture { slides, period, .. } = self.architecture;
         let layers = self.header.shape.block_count;
@@ -200,7 +200,7 @@ impl Layout {
         (period.max(1), windows.collect())
     }
 
-    /// The memory that each part of the model takes.
+    /// The memory cost of each part of the model.
     pub fn costs(&self) -> Costs {
         let (period, windows) = self.windows();
         let layers = (0..self.layers).zip(windows).map(|(at, window)| {
@@ -238,7 +238,7 @@ impl Layout {
             let Some(layer) = costs.layers.get_mut(at as usize) else {
                 continue;
             };
-            // Latent attention has a matrix for each head, and uses all of them.
+            // Latent attention's third dimension is heads, not experts, and all of them are active.
             let experts = if name.contains("_exps") { experts } else { 1 };
             layer.bytes += bytes;
             layer.active += bytes / experts * used.min(experts);
@@ -249,7 +249,7 @@ impl Layout {
         costs
     }
 
-    /// Layers that are computed like this model's, and too large for a processor's caches.
+    /// Describes benchmark layers that resemble this model's and do not fit in CPU caches.
     pub fn sample(&self) -> Sample {
         let mut kinds = BTreeMap::new();
         for tensor in self.tensors.iter().filter(|it| it.layer().is_some()) {
@@ -270,7 +270,7 @@ impl Layout {
         sample
     }
 
-    /// The embeddings of a helper's stage, whose file has this length. Only a first stage has rows.
+    /// Locates the embedding table in a stage file of this length. Only the first stage has rows.
     pub fn table(&self, length: u64) -> Option<Table> {
         let (kind, rows) = (
             self.facts.number(TABLE_KIND)?,
@@ -306,17 +306,17 @@ pub(super) const OUTPUT: &str = "output.weight";
 /// The keys that describe a [`Table`].
 pub(super) const TABLE_KIND: &str = "mesh.table.type";
 pub(super) const TABLE_ROWS: &str = "mesh.table.rows";
-/// The key of a fraction, whose bits are kept as a number.
+/// A floating-point key, whose bits are stored as an integer.
 pub(super) const EMBEDDING_SCALE: &str = "embedding_scale";
 const PATTERN: &str = "attention.sliding_window_pattern";
 pub(super) const MTP_LAYERS: &str = "nextn_predict_layers";
-/// The bytes before the elements of an array: its type, theirs, and their number.
+/// The size of an array's header: type tag, element type and count.
 const ARRAY_HEAD: usize = 16;
-/// llama.cpp's own limit.
+/// llama.cpp's limit.
 const LAYERS_MAX: u32 = 512;
-/// That of the widest published model. The rows of a call then have 32 MiB.
+/// The hidden size of the widest published model, at which one call's activations are 32 MiB.
 pub(super) const WIDTH_MAX: u32 = 16_384;
-/// Several times the largest caches of processors and GPUs at home.
+/// Several times the largest cache of any consumer CPU or GPU.
 const SAMPLE_BYTES: u64 = 384 << 20;
-/// More layers tell nothing more.
+/// More layers would not improve the measurement.
 pub(super) const SAMPLE_LAYERS_MAX: u32 = 16;

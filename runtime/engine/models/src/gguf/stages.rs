@@ -1,5 +1,5 @@
-//! Some layers of a model as a GGUF file of their own: a made-up header before ranges of the
-//! model's files. llama.cpp takes it for a smaller model.
+//! Presents a range of layers as a standalone GGUF file: a synthetic header followed by ranges of
+//! the model's files. llama.cpp loads it as a smaller model.
 
 use super::layout::{
     EMBEDDINGS, Layout, MTP_LAYERS, OUTPUT, SAMPLE_LAYERS_MAX, TABLE_KIND, TABLE_ROWS, Tensor,
@@ -10,12 +10,12 @@ use super::{Sample, architectures, block_of};
 use messages::wire::stage::{SLOTS_MAX, Span};
 use std::ops::Range;
 
-/// Keys, each with the type and the bytes of its value.
+/// Keys with their encoded type tags and values.
 type Pairs = Vec<(String, Piece)>;
 
 impl Layout {
-    /// A helper's stage: some layers without a vocabulary. The first stage has the embeddings
-    /// behind them.
+    /// Builds a helper's stage: a range of layers without a vocabulary. The first stage has the
+    /// embedding table appended.
     pub fn stage(&self, span: Span) -> Result<View, String> {
         let table = self.tensor(EMBEDDINGS);
         let table = table.filter(|_| span.layers > 0 && span.end() < self.layers);
@@ -23,7 +23,7 @@ impl Layout {
         let (mut pairs, mut tensors) = self.range(span.first..span.end());
         pairs.retain(|(key, _)| !key.starts_with("tokenizer.") && *key != self.key("vocab_size"));
         tensors.retain(|tensor| tensor.name != "output.bias");
-        // A hybrid's token ids say which sequence of the batch they are of.
+        // For hybrid models, the token id identifies the sequence within the batch.
         let tokens = match self.architecture.is_hybrid {
             true => SLOTS_MAX as u32,
             false => UNUSED_TOKENS,
@@ -47,13 +47,13 @@ impl Layout {
         Ok(view)
     }
 
-    /// The owner's stage: the other layers, and all else.
+    /// Builds the owner's stage: the remaining layers and all non-layer tensors.
     pub fn last(&self, cut: u32) -> View {
         let (pairs, tensors) = self.range(cut..self.layers);
         write(pairs, tensors)
     }
 
-    /// The model with these layers alone, numbered from 0.
+    /// Restricts the model to these layers, renumbered from 0.
     fn range(&self, layers: Range<u32>) -> (Pairs, Vec<Tensor>) {
         let count = layers.end - layers.start;
         let (stated, heads) = (self.stated(layers.start), self.key(MTP_LAYERS));
@@ -91,7 +91,7 @@ impl Layout {
         (pairs.chain(stated.clone()).collect(), tensors.collect())
     }
 
-    /// What llama.cpp derives from the numbers of a `deepseek2`'s layers, which a stage changes.
+    /// Pins the `deepseek2` settings that depend on layer numbering, which a stage changes.
     fn stated(&self, first: u32) -> Pairs {
         if self.architecture.name != "deepseek2" {
             return Vec::new();
@@ -112,7 +112,7 @@ impl Layout {
     }
 }
 
-/// A helper's stage whose weights are zeros; nothing if there is no such sample.
+/// Builds a benchmark stage with zero weights, or returns `None` for invalid parameters.
 pub fn sample(
     Sample {
         kind,
@@ -167,7 +167,7 @@ pub fn sample(
     Some(view)
 }
 
-/// The keys of a stage whose embeddings are of this type and number.
+/// The keys for a stage without a vocabulary, given its embedding table's type and rows.
 fn no_vocabulary(architecture: &str, tokens: u32, (kind, rows): (u32, u32)) -> Pairs {
     vec![
         ("tokenizer.ggml.model".to_owned(), text("none")),
@@ -228,14 +228,14 @@ fn text(value: &str) -> Piece {
     Piece::Bytes([&TEXT.to_le_bytes(), &with_length(value)[..]].concat())
 }
 
-// The types of values.
+// GGUF value type tags.
 const U32: u32 = 4;
 const FLOAT: u32 = 6;
 const TEXT: u32 = 8;
 const ARRAY: u32 = 9;
-/// The type of a tensor.
+/// The ggml tensor type for `f32`.
 const F32: u32 = 0;
 /// The format's default.
 const ALIGNMENT: u64 = 32;
-/// The vocabulary that llama.cpp demands of a helper's stage.
+/// A dummy vocabulary size, since llama.cpp requires one even for a helper's stage.
 const UNUSED_TOKENS: u32 = 32;

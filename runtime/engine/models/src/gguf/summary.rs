@@ -1,29 +1,29 @@
-//! What a header says about a model beyond what is needed to run it.
+//! Descriptive model metadata that is not needed for inference.
 
 use messages::preset::{Parameter, Values};
 
-/// Facts that clients list.
+/// The details shown in model listings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// The number of weights.
+    /// The total parameter count.
     pub parameters: u64,
-    /// Those of them that are only looked up, by a token's id. They stay in main memory.
+    /// The parameters in embedding lookup tables, which stay in RAM.
     pub table_parameters: u64,
-    /// About those of them that are in experts.
+    /// The approximate number of parameters in experts.
     pub expert_parameters: u64,
-    /// Whether it is a mixture of experts, of which each token uses a few.
+    /// Whether this is a mixture-of-experts model.
     pub is_mixture: bool,
-    /// Why its keys rule out a split over several computers, if they do.
+    /// The reason, if any, that the metadata rules out splitting across computers.
     pub split_obstacle: Option<String>,
-    /// `general.file_type` by its name: `Q4_K_M`.
+    /// The name of `general.file_type`, such as `Q4_K_M`.
     pub quantization: Option<&'static str>,
-    /// Whether its vocabulary has a token that begins the code before a gap.
+    /// Whether the vocabulary has a fill-in-the-middle (FIM) prefix token.
     pub infills: bool,
-    /// The sampling that its makers recommend.
+    /// The sampling parameters recommended by the model's authors.
     pub sampling: Values,
 }
 
-/// The parameter of a key, as llama.cpp's server reads it.
+/// Maps a metadata key to a sampling parameter, as llama.cpp's server does.
 pub(super) fn sampling_parameter(key: &str) -> Option<Parameter> {
     Some(match key.strip_prefix("general.sampling.")? {
         "temp" => Parameter::Temperature,
@@ -38,13 +38,13 @@ pub(super) fn sampling_parameter(key: &str) -> Option<Parameter> {
     })
 }
 
-/// The keys by which a file names that token.
+/// The keys that specify the FIM prefix token.
 pub(super) const INFILL_KEYS: [&str; 2] = [
     "tokenizer.ggml.fim_pre_token_id",
     "tokenizer.ggml.prefix_token_id",
 ];
 
-/// The names by which the pinned llama.cpp finds that token without a key.
+/// The FIM prefix tokens that the pinned llama.cpp recognises without a key.
 pub(super) const INFILL_TOKENS: [&str; 8] = [
     "<|fim_prefix|>",
     "<fim-prefix>",
@@ -56,9 +56,9 @@ pub(super) const INFILL_TOKENS: [&str; 8] = [
     "<|prefix|>",
 ];
 
-/// The name of one of llama.cpp's `llama_ftype`.
+/// The name of a llama.cpp `llama_ftype` value.
 pub(super) fn quantization(file_type: u32) -> Option<&'static str> {
-    // A dash stands for a number that is not in use.
+    // Dashes mark unused values.
     const NAMES: &str = "F32 F16 Q4_0 Q4_1 - - - Q8_0 Q5_0 Q5_1 Q2_K Q3_K_S Q3_K_M Q3_K_L Q4_K_S \
         Q4_K_M Q5_K_S Q5_K_M Q6_K IQ2_XXS IQ2_XS Q2_K_S IQ3_XS IQ3_XXS IQ1_S IQ4_NL IQ3_S IQ3_M \
         IQ2_S IQ2_M IQ4_XS IQ1_M BF16 - - - TQ1_0 TQ2_0 MXFP4 NVFP4 Q1_0 Q2_0";
@@ -71,7 +71,7 @@ mod tests {
     use super::quantization;
 
     #[test]
-    fn file_types_have_the_names_of_llama_cpp() {
+    fn file_type_names_match_llama_cpp() {
         let names = [1, 7, 15, 32, 38].map(|number| quantization(number).unwrap());
         assert_eq!(names, ["F16", "Q8_0", "Q4_K_M", "BF16", "MXFP4"]);
         assert_eq!([4, 1_024].map(quantization), [None, None]);

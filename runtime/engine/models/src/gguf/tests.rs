@@ -2,7 +2,7 @@ use super::forge::{CONTEXT, Forge, Random, TEMPLATE, Tensor, Value};
 use super::{Header, Shape, Split, Summary, read_header, read_part};
 use std::io::Read;
 
-/// Counts the bytes read, and fails if it is read past its end.
+/// Counts the bytes read, and panics on oversized read buffers.
 struct Counted<'a> {
     bytes: &'a [u8],
     read: usize,
@@ -10,7 +10,7 @@ struct Counted<'a> {
 
 impl Read for Counted<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        // A buffer is allocated before it is filled: none may be larger than the file.
+        // Buffers are allocated before they are filled, so none may exceed the file size.
         assert!(buffer.len() <= self.bytes.len().max(8 * 1024));
         let take = (&self.bytes[self.read..]).read(buffer)?;
         self.read += take;
@@ -33,14 +33,14 @@ fn changed(change: impl FnOnce(&mut Forge)) -> Forge {
     forge
 }
 
-/// Checks that a file is refused with this sentence.
+/// Asserts that the file is rejected with an error containing `sentence`.
 fn refused(sentence: &str, forge: &Forge) {
     let why = read(&forge.bytes()).unwrap_err();
     assert!(why.contains(sentence), "expected '{sentence}' in '{why}'");
 }
 
 #[test]
-fn a_whole_file_says_what_it_is() {
+fn parses_valid_header() {
     let forge = Forge::tiny(1);
     let header = read(&forge.bytes()).unwrap();
     assert_eq!(header.architecture, "llama");
@@ -53,7 +53,7 @@ fn a_whole_file_says_what_it_is() {
 }
 
 #[test]
-fn a_key_that_is_wrong_is_refused_with_a_sentence() {
+fn rejects_invalid_metadata() {
     let text = |text: &str| Value::Text(text.to_owned());
     for (sentence, key, value) in [
         ("the wrong type", "general.architecture", Value::U32(1)),
@@ -93,7 +93,7 @@ fn a_key_that_is_wrong_is_refused_with_a_sentence() {
 }
 
 #[test]
-fn a_tensor_that_is_wrong_is_refused_with_a_sentence() {
+fn rejects_invalid_tensors() {
     refused("no tensors", &changed(|forge| forge.tensors.clear()));
     let last = Forge::tiny(1).tensors.len() - 1;
     let cases: [(&str, usize, Change); 13] = [
@@ -127,7 +127,7 @@ fn a_tensor_that_is_wrong_is_refused_with_a_sentence() {
 }
 
 #[test]
-fn values_that_lie_about_their_length_are_refused() {
+fn rejects_invalid_value_lengths() {
     let head = |count: u64| {
         let mut bytes = b"GGUF\x03\0\0\0".to_vec();
         bytes.extend(1_u64.to_le_bytes());
@@ -163,7 +163,7 @@ fn values_that_lie_about_their_length_are_refused() {
 }
 
 #[test]
-fn what_is_no_gguf_file_is_named_with_a_way_out() {
+fn identifies_other_formats_and_suggests_fix() {
     let checkpoint = [b"PK\x03\x04".as_slice(), &[0; 26], b"archive/data.pkl"].concat();
     let safetensors = [
         &1_000_u64.to_le_bytes()[..],
@@ -199,7 +199,7 @@ fn what_is_no_gguf_file_is_named_with_a_way_out() {
 }
 
 #[test]
-fn little_is_read_of_what_is_no_gguf_file() {
+fn reads_only_prefix_of_non_gguf_file() {
     let bytes = vec![b'x'; 1 << 20];
     let mut counted = Counted {
         bytes: &bytes,
@@ -210,14 +210,14 @@ fn little_is_read_of_what_is_no_gguf_file() {
 }
 
 #[test]
-fn a_file_that_is_still_downloaded_says_how_much_is_there() {
+fn partial_download_reports_percentage() {
     let bytes = Forge::tiny(1).bytes();
     let why = read(&bytes[..bytes.len() / 2]).unwrap_err();
     assert!(why.contains("only 50 % of it is there. Wait"), "{why}");
 }
 
 #[test]
-fn only_the_first_part_of_a_split_model_describes_it() {
+fn only_first_part_has_model_metadata() {
     let forge = Forge::tiny(1);
     let whole = read(&forge.bytes()).unwrap();
     assert_eq!(whole.split, None);
@@ -247,7 +247,7 @@ fn only_the_first_part_of_a_split_model_describes_it() {
         ..whole.clone()
     };
     assert_eq!(first, expected);
-    // Files that were joined again keep the keys.
+    // Merged files keep the split keys.
     let joined = changed(|forge| {
         forge.set("split.no", Value::U16(0));
         forge.set("split.count", Value::U16(0));
@@ -257,7 +257,7 @@ fn only_the_first_part_of_a_split_model_describes_it() {
 }
 
 #[test]
-fn it_is_known_which_models_reserve_memory_for_each_request() {
+fn detects_models_with_per_request_memory() {
     let [plain, mut recurrent, mut sliding] = [1; 3].map(Forge::tiny);
     recurrent.recur();
     sliding.slide();
@@ -268,7 +268,7 @@ fn it_is_known_which_models_reserve_memory_for_each_request() {
 
 #[test]
 #[expect(deprecated, reason = "released names keep working")]
-fn the_network_s_sizes_give_the_memory_of_a_token() {
+fn computes_cache_bytes_per_token_from_shape() {
     let header = read(&Forge::tiny(1).bytes()).unwrap();
     let tiny = Shape {
         block_count: 2,
@@ -301,7 +301,7 @@ fn the_network_s_sizes_give_the_memory_of_a_token() {
 }
 
 #[test]
-fn a_size_may_be_missing_or_given_for_each_layer() {
+fn accepts_missing_and_per_layer_dimensions() {
     let heads = |value| {
         let forge = changed(|forge| forge.set("llama.attention.head_count_kv", value));
         read(&forge.bytes()).unwrap().shape.head_count_kv
@@ -320,7 +320,7 @@ fn a_size_may_be_missing_or_given_for_each_layer() {
 }
 
 #[test]
-fn a_header_tells_what_the_model_is_for() {
+fn detects_model_purpose_from_header() {
     let purpose = |architecture: &str, keys: &[(&str, Value)]| {
         let forge = changed(|forge| {
             forge.set("general.architecture", Value::Text(architecture.into()));
@@ -340,7 +340,7 @@ fn a_header_tells_what_the_model_is_for() {
     for (architecture, keys, expected) in [
         ("llama", &[][..], "text"),
         ("qwen3", &pooling(0), "text"),
-        // llama.cpp's own writer uses -1 for a type that was never set.
+        // llama.cpp's writer uses -1 for an unset pooling type.
         ("qwen3", &pooling(u32::MAX), "text"),
         ("qwen3", &causal(true), "text"),
         ("qwen3", &pooling(3), "embedding"),
@@ -367,11 +367,11 @@ fn header_bytes(forge: &Forge) -> usize {
 }
 
 #[test]
-fn a_file_that_is_cut_anywhere_is_refused() {
+fn rejects_truncation_at_any_offset() {
     let forge = Forge::tiny(1);
     let bytes = forge.bytes();
     let header = header_bytes(&forge);
-    // All bytes of a tensor are equivalent, so only some are tried; all of the header is.
+    // Truncates at every header byte, but only at a sample of the tensor data.
     let ends = (0..header).chain((header..bytes.len()).step_by(61));
     for end in ends.chain([bytes.len() - 1]) {
         assert!(read(&bytes[..end]).is_err(), "{end} bytes were taken");
@@ -379,7 +379,7 @@ fn a_file_that_is_cut_anywhere_is_refused() {
 }
 
 #[test]
-fn flipped_bytes_never_panic_and_never_read_past_the_file() {
+fn corrupt_headers_never_panic_or_overread() {
     let whole = Forge::tiny(1).bytes();
     let header = header_bytes(&Forge::tiny(1));
     let mut random = Random(7);
@@ -404,7 +404,7 @@ fn flipped_bytes_never_panic_and_never_read_past_the_file() {
 }
 
 #[test]
-fn an_encoder_with_a_classifier_reranks_unless_it_names_another_pooling() {
+fn encoder_with_classifier_defaults_to_reranking() {
     let reranks = |pooling: Option<u32>, has_classifier| {
         let forge = changed(|forge| {
             forge.set("general.architecture", Value::Text("bert".into()));
@@ -421,7 +421,7 @@ fn an_encoder_with_a_classifier_reranks_unless_it_names_another_pooling() {
 }
 
 #[test]
-fn tokens_for_a_gap_in_code_are_found_by_their_key_or_their_name() {
+fn detects_infill_token_by_key_or_name() {
     let infills = |key: &str, value: Value| {
         let forge = changed(|forge| forge.set(key, value));
         read(&forge.bytes()).unwrap().summary.infills
@@ -433,7 +433,7 @@ fn tokens_for_a_gap_in_code_are_found_by_their_key_or_their_name() {
 }
 
 #[test]
-fn the_heads_that_share_a_key_are_counted() {
+fn computes_query_heads_per_kv_head() {
     for (name, head_count, head_count_kv, group) in [
         ("latent attention", 20, Some(1), 20),
         ("grouped", 16, Some(2), 8),

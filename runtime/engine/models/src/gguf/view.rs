@@ -1,23 +1,23 @@
-//! A file that exists nowhere: made-up bytes between ranges of real files.
+//! Virtual files composed of synthetic bytes and ranges of real files.
 
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
-/// The contents of such a file.
+/// The contents of a virtual file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
-    /// Each piece, behind the position at which it ends.
+    /// The pieces, each with its end offset.
     pieces: Vec<(u64, Piece)>,
 }
 
-/// Some bytes of a view.
+/// A contiguous segment of a view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Piece {
     Bytes(Vec<u8>),
     Zeros(u64),
-    /// A range of the file with this index.
+    /// A byte range of the file at index `file`.
     Range {
         file: usize,
         at: u64,
@@ -35,14 +35,14 @@ impl Piece {
 }
 
 impl View {
-    /// One file as it is.
+    /// A view of one unmodified file.
     pub fn whole(length: u64) -> Self {
         let (file, at) = (0, 0);
         let pieces = vec![(length, Piece::Range { file, at, length })];
         Self { pieces }
     }
 
-    /// Its length in bytes.
+    /// The length in bytes.
     #[expect(clippy::len_without_is_empty, reason = "it always has a header")]
     pub fn len(&self) -> u64 {
         self.pieces.last().map_or(0, |(end, _)| *end)
@@ -60,12 +60,12 @@ impl View {
         }
     }
 
-    /// Adds zeros up to the next multiple.
+    /// Pads with zeros to the next multiple of `to`.
     pub(crate) fn align(&mut self, to: u64) {
         self.push(Piece::Zeros(self.len().next_multiple_of(to) - self.len()));
     }
 
-    /// Opens the files that its ranges are of.
+    /// Opens the backing files.
     pub fn open(&self, files: &[impl AsRef<Path>]) -> io::Result<Reader> {
         Ok(Reader {
             files: files.iter().map(File::open).collect::<Result<_, _>>()?,
@@ -75,7 +75,7 @@ impl View {
     }
 }
 
-/// Reads a view like a file.
+/// A seekable reader over a view.
 #[derive(Debug)]
 pub struct Reader {
     files: Vec<File>,
@@ -84,7 +84,7 @@ pub struct Reader {
 }
 
 impl Read for Reader {
-    /// Reads from one piece, so that a buffer takes no bytes that nobody wants.
+    /// Stops at piece boundaries, so that buffered readers do not prefetch unneeded data.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let pieces = &self.view.pieces;
         let next = pieces.partition_point(|(end, _)| *end <= self.position);

@@ -1,21 +1,21 @@
-//! The header of a model of Whisper, in the format of whisper.cpp: a magic number and eleven sizes.
+//! Parses whisper.cpp model headers: a magic number followed by eleven hyperparameters.
 
 use super::{Cache, GgufError, Header, Shape};
 use messages::limits::TOKENS_MAX;
 
-/// No GGUF file of llama.cpp has a slash in its architecture.
+/// The slash prevents a clash with any llama.cpp architecture name.
 pub(super) const ARCHITECTURE: &str = "openai/whisper";
 pub(super) const HEAD_BYTES: u64 = 48;
 
-/// The header of a file of `length` bytes that begins so; nothing if it is of another kind. The
-/// language models of that time have the same magic number, and other sizes.
+/// Parses a Whisper header, or returns `None` for other formats. GGML language models have the same
+/// magic number but different hyperparameters.
 pub(super) fn header(head: &[u8], length: u64) -> Option<Result<Header, GgufError>> {
     let (numbers, _) = head.strip_prefix(b"lmgg")?.as_chunks();
     let numbers: Vec<u32> = numbers.iter().map(|it| u32::from_le_bytes(*it)).collect();
     let [51_864..=51_866, 1_500, width, _, layers, _, _, _, _, _, _] = numbers[..] else {
         return None;
     };
-    // whisper.cpp takes a file without weights for a model that hears nothing.
+    // whisper.cpp would load a file without weights and then transcribe nothing.
     if length < LENGTH_MIN {
         return Some(Err(GgufError::Truncated));
     }
@@ -41,7 +41,7 @@ pub(super) fn header(head: &[u8], length: u64) -> Option<Result<Header, GgufErro
     }))
 }
 
-/// The smallest model has twice as much, with four bits a weight.
+/// Half the size of the smallest model at four bits per weight.
 const LENGTH_MIN: u64 = 10_000_000;
 
 #[cfg(test)]
@@ -49,7 +49,7 @@ mod tests {
     use super::super::{GgufError, read_header};
 
     #[test]
-    fn a_model_of_whisper_is_told_from_other_files_of_ggml() {
+    fn distinguishes_whisper_from_other_ggml_files() {
         let read = |vocabulary: u32, length| {
             let sizes = [vocabulary, 1_500, 384, 6, 4, 448, 384, 6, 4, 80, 1];
             let head = [*b"lmgg"].into_iter().chain(sizes.map(u32::to_le_bytes));

@@ -1,4 +1,4 @@
-//! What a process that measures a model is asked, and what it reports.
+//! The requests and results of a benchmark process.
 
 use messages::limits::REASON_BYTES_MAX;
 use messages::{Label, List};
@@ -8,43 +8,43 @@ use serde::{Deserialize, Serialize};
 /// What to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Task {
-    /// Its predictions, and then its speed.
+    /// Predictions first, then speed.
     All,
-    /// Only its predictions.
+    /// Predictions only.
     Predictions,
 }
 
-/// The likeliest next tokens at one position of a fixed text, with their probabilities.
+/// The top tokens and their probabilities at one position in a fixed text.
 pub type Prediction = List<(u32, f32), LIKELIEST>;
 
-/// A result, or a step towards one.
+/// A benchmark result or progress update.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Event {
-    /// The build of llama.cpp, and what its back ends say about their devices.
+    /// The llama.cpp build and the device features that its backends report.
     Backend(List<Label<{ 4 * REASON_BYTES_MAX }>, FEATURES_MAX>),
-    /// Its predictions, after a prompt and after single tokens.
+    /// The predictions after prefill and after single-token decode steps.
     Predictions(List<Prediction, POSITIONS>),
-    /// So many percent of the next speed are measured.
+    /// The progress of the current speed measurement, in percent.
     Progress(u8),
-    /// The speed at a short context, and then at a long one.
+    /// A speed result, sent first for a short context and then for a long one.
     Speed(Speed),
-    /// There are no more results.
+    /// The benchmark has finished.
     Done,
 }
 
-/// How fast a model is at one length of its context.
+/// A model's throughput at one context length.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Speed {
-    /// The tokens that it has read.
+    /// The context length in tokens.
     pub context: u32,
-    /// Tokens of the prompt a second, on the way there.
+    /// Prefill tokens per second, up to this length.
     pub reading: f32,
-    /// Tokens of an answer a second, from there on.
+    /// Decode tokens per second, starting at this length.
     pub writing: f32,
 }
 
-/// How far two devices' predictions are apart, from 0 for the same to 1 for nothing in common: the
-/// share of the probability that they give to different tokens.
+/// The share of probability mass on which two devices' predictions disagree, from 0 (identical) to
+/// 1 (disjoint).
 #[must_use]
 pub fn distance(one: &[Prediction], other: &[Prediction]) -> f32 {
     let mass = |all: &[Prediction]| all.iter().flatten().map(|it| it.1).sum::<f32>();
@@ -54,7 +54,7 @@ pub fn distance(one: &[Prediction], other: &[Prediction]) -> f32 {
             .map(move |(token, own)| own.min(of_other(*token)))
     });
     let distance = 1.0 - 2.0 * shared.sum::<f32>() / (mass(one) + mass(other));
-    // A device that has computed NaN agrees with nothing.
+    // NaN counts as complete disagreement.
     if distance.is_finite() {
         distance.clamp(0.0, 1.0)
     } else {
@@ -62,13 +62,13 @@ pub fn distance(one: &[Prediction], other: &[Prediction]) -> f32 {
     }
 }
 
-/// Devices round differently, which moves a few percent. A fault moves nearly everything.
+/// Rounding differences shift a few percent of the mass; a fault shifts nearly all of it.
 pub const DISTANCE_MAX: f32 = 0.2;
-/// Tokens of a prediction. They have nearly all of the probability in an ordinary text.
+/// The tokens per prediction. In ordinary text, they cover nearly all the probability mass.
 pub const LIKELIEST: usize = 32;
-/// Enough that one close call does not decide, and few enough for a large model on a processor.
+/// Enough positions to outweigh one near tie, and few enough for a large model on a CPU.
 pub const POSITIONS: usize = 16;
-/// Metal has fifteen lines, and the others one for each GPU.
+/// Metal reports fifteen lines; other backends report one per GPU.
 pub const FEATURES_MAX: usize = 32;
 
 #[cfg(test)]
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rounding_is_a_small_distance_and_a_fault_a_large_one() {
+    fn distance_separates_rounding_from_faults() {
         let of = |tokens: &[(u32, f32)]| vec![Prediction::truncated(tokens.iter().copied()); 2];
         let reference = of(&[(1, 0.5), (2, 0.45)]);
         for (name, other, expected) in [

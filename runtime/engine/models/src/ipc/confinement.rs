@@ -1,29 +1,29 @@
-//! What keeps the engine's process from harm, as it reads files of unknown authors.
+//! Describes the sandbox around the engine process, which parses untrusted files.
 
 use crate::ipc::protocol::FromChild;
 use messages::{Label, List};
 
-/// What the system enforces.
+/// The sandbox restrictions on this system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Confinement {
-    /// What holds. Each is the end of a sentence about that process.
+    /// The enforced restrictions, each phrased to complete a sentence about the process.
     pub holds: Vec<String>,
-    /// What this system does not enforce, and why.
+    /// The restrictions that this system does not enforce, with reasons.
     pub lacks: Vec<String>,
 }
 
 impl Confinement {
-    /// Adds a rule that is enforced.
+    /// Records an enforced restriction.
     pub fn holds(&mut self, what: &str) {
         self.holds.push(what.to_owned());
     }
 
-    /// Adds one that is not.
+    /// Records an unenforced restriction.
     pub fn lacks(&mut self, what: impl Into<String>) {
         self.lacks.push(what.into());
     }
 
-    /// The answer to the parent.
+    /// Builds the reply to the parent.
     pub fn to_frame(&self) -> FromChild {
         let list = |all: &[String]| List::truncated(all.iter().map(|one| Label::truncated(one)));
         FromChild::Confined {

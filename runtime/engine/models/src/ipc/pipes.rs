@@ -1,26 +1,26 @@
-//! The connection of two processes: a pipe for each direction, which every system has.
+//! A portable duplex connection between two processes, using one pipe per direction.
 
 use std::io::{self, PipeReader, PipeWriter, Read, Write, pipe};
 use std::process::Command;
 
-/// One end of it.
+/// One end of the connection.
 #[derive(Debug)]
 pub struct Pipes {
-    /// What the other end writes.
+    /// Reads from the other end.
     pub input: PipeReader,
-    /// What the other end reads.
+    /// Writes to the other end.
     pub output: PipeWriter,
 }
 
 impl Pipes {
-    /// Both ends.
+    /// Creates a connected pair.
     pub fn pair() -> io::Result<(Self, Self)> {
         let ((ours, their_output), (theirs, our_output)) = (pipe()?, pipe()?);
         let end = |input, output| Self { input, output };
         Ok((end(ours, our_output), end(theirs, their_output)))
     }
 
-    /// The end that a parent gave this process as its standard input and output.
+    /// The end inherited from the parent as stdin and stdout.
     pub fn own() -> io::Result<Self> {
         #[cfg(unix)]
         let (input, output) = {
@@ -40,7 +40,7 @@ impl Pipes {
         })
     }
 
-    /// Gives this end to a process that is to be started.
+    /// Attaches this end to the command's stdin and stdout.
     pub fn give(self, command: &mut Command) -> &mut Command {
         command.stdin(self.input).stdout(self.output)
     }

@@ -1,4 +1,4 @@
-//! Starts and ends an engine's process, and asks it single questions.
+//! Spawns and stops engine processes, and runs one-shot queries in them.
 
 use crate::ENGINE_MARKER;
 use crate::ipc::confinement::{Confinement, SANDBOX_EXIT};
@@ -15,24 +15,23 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// A device on which llama.cpp computes.
+/// A llama.cpp compute device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
-    /// Its name in llama.cpp: `CUDA0`.
+    /// The llama.cpp device name, such as `CUDA0`.
     pub name: Label<NAME_BYTES_MAX>,
-    /// Its name by its manufacturer.
+    /// The manufacturer's product name.
     pub description: Label<NAME_BYTES_MAX>,
-    /// Its kind.
+    /// The device type.
     pub kind: DeviceKind,
-    /// Bytes of memory.
+    /// Total memory in bytes.
     pub total: u64,
-    /// Bytes of it that are free.
+    /// Free memory in bytes.
     pub free: u64,
 }
 
 impl Device {
-    /// Whether this is a GPU whose memory is the computer's main memory. llama.cpp lists Apple's
-    /// GPUs like those with memory of their own.
+    /// Whether this GPU uses unified memory. llama.cpp reports Apple GPUs as discrete.
     #[must_use]
     pub fn shares_memory(&self) -> bool {
         match self.kind {
@@ -43,25 +42,25 @@ impl Device {
     }
 }
 
-/// The kind of a device.
+/// The type of a compute device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeviceKind {
-    /// A GPU with memory of its own, or one of Apple.
+    /// A discrete GPU, or an Apple GPU.
     Gpu,
-    /// A GPU that uses the processor's memory.
+    /// An integrated GPU that uses system RAM.
     Integrated,
-    /// The processor, or a library that computes on it.
+    /// The CPU, or a library that runs on it.
     Processor,
 }
 
-/// The connections to a started child.
+/// The pipes to a spawned child.
 #[derive(Debug)]
 pub struct Lines {
-    /// Its process id.
+    /// The process id.
     pub id: u32,
-    /// Its standard input and output.
+    /// The child's stdin and stdout.
     pub pipes: Pipes,
-    /// Its standard error.
+    /// The child's stderr.
     pub log: PipeReader,
 }
 
@@ -94,8 +93,8 @@ impl From<ProcessError> for String {
     }
 }
 
-/// Starts the engine's process at once, for as long as this thread lives. `environment` are its
-/// variables besides the allowlist.
+/// Spawns an engine process that is tied to the lifetime of the calling thread. `environment` holds
+/// variables in addition to the allowlist.
 pub fn spawn(
     command: &[String],
     environment: &[(String, String)],
@@ -112,11 +111,11 @@ pub fn spawn(
         .args(words)
         .env_clear()
         .envs(environment.iter().map(|(name, value)| (name, value)))
-        // Otherwise an abort starts a debugger and hangs.
+        // Otherwise, an abort launches a debugger and hangs.
         .env("GGML_NO_BACKTRACE", "1")
         .env("GOMP_SPINCOUNT", SPINS)
         .stderr(errors);
-    // A key that interrupts the node at a terminal must not reach the child: the node handles it.
+    // Ctrl-C in a terminal must reach only the node, which handles it.
     #[cfg(unix)]
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
     #[cfg(windows)]
@@ -131,8 +130,8 @@ pub fn spawn(
     Ok((child, Lines { id, pipes, log }))
 }
 
-/// Whether the child gets this variable on Windows. Programs find their libraries by the first
-/// ones, and the drivers of GPUs their caches of compiled shaders by the others.
+/// Whether the child inherits this variable on Windows. The first ones locate libraries, and the
+/// rest locate GPU shader caches.
 #[cfg(any(windows, test))]
 fn is_passed_on_windows(name: &std::ffi::OsStr) -> bool {
     let passed = "SYSTEMROOT SYSTEMDRIVE WINDIR PATH TEMP TMP \
@@ -140,9 +139,9 @@ fn is_passed_on_windows(name: &std::ffi::OsStr) -> bool {
     passed.split(' ').any(|it| name.eq_ignore_ascii_case(it))
 }
 
-/// This process's own program under the path that stays, if `program` names it and another file has
-/// taken its place since: both ends of the pipes are of one version. That does not help a program
-/// with llama.cpp in files beside it, for they are of the new version too.
+/// Picks the executable so that parent and child have the same version. If `program` was replaced
+/// on disk, returns a stable path to the running binary. Fails if llama.cpp is in separate
+/// libraries, since those were replaced too.
 fn running<'a>(
     program: &'a str,
     own: Option<&str>,
@@ -156,18 +155,18 @@ fn running<'a>(
     }
 }
 
-/// The child's environment besides the variables that the user allows: where a GPU's driver keeps
-/// the programs that it compiles at the first start, and their maximum size.
+/// Builds the child's environment: the variables that the user allows, plus the location and size
+/// limit of the GPU driver's kernel cache.
 pub fn environment(allowed: &[(String, String)], cache: Option<&Path>) -> Vec<(String, String)> {
     let mut all = allowed.to_vec();
     let Some(cache) = cache else {
-        // An engine without GPUs must not depend on their drivers. Linux' sandbox sees to that.
+        // A CPU-only engine must not load GPU drivers. On Linux, the sandbox enforces this.
         let without = WITHOUT_GPUS.iter().filter(|_| !cfg!(target_os = "linux"));
         all.extend(without.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
         return all;
     };
     if let Err(error) = std::fs::create_dir_all(cache) {
-        // Without this folder, each start compiles them again.
+        // Without this directory, kernels are recompiled at every start.
         tracing::warn!("{}: {error}", cache.display());
     }
     let folder = cache.display().to_string();
@@ -177,10 +176,10 @@ pub fn environment(allowed: &[(String, String)], cache: Option<&Path>) -> Vec<(S
     all
 }
 
-/// The devices on which llama.cpp can compute, each under its first name.
+/// Lists llama.cpp's compute devices, keeping only the first name of each.
 ///
 /// # Errors
-/// Returns a sentence if llama.cpp does not say.
+/// Returns a message if the query fails.
 pub fn devices(
     command: &[String],
     environment: &[(String, String)],
@@ -190,19 +189,19 @@ pub fn devices(
     Ok(first.map(|(device, _)| device).collect())
 }
 
-/// Asks llama.cpp for its devices, in a process that `command` starts, and for each whether it came
-/// before under another name: several libraries can compute on one GPU. Querying a GPU's driver
-/// takes memory of each GPU, and may crash. This process reads no model, so it keeps its
-/// privileges: some drivers create their device files at the first query.
+/// Lists llama.cpp's devices in a child process, flagging duplicates: several backends can expose
+/// one GPU. Querying a driver allocates memory on every GPU and may crash. The child loads no
+/// model, so it runs unsandboxed: some drivers create device files on first use.
 ///
 /// # Errors
-/// Returns a sentence if that process does not start, or ends without an answer.
+/// Returns a message if the process fails to start or exits without replying.
 pub(crate) fn named_devices(
     command: &[String],
     environment: &[(String, String)],
 ) -> Result<Vec<(Device, bool)>, String> {
     let list = |wait| ask_within(command, environment, &[ToChild::List], wait);
-    // Downloads and split models ask too, and should not each wait minutes for a driver that hangs.
+    // Downloads and split models also query devices, and should not each wait minutes on a hung
+    // driver.
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let waits = if HAS_FAILED.load(Relaxed) {
         &[ANSWER_WAIT][..]
@@ -220,7 +219,7 @@ pub(crate) fn named_devices(
     answer.map_err(|why| format!("llama.cpp could not list the devices: {why}"))
 }
 
-/// Makes an attempt with each of these waits, until one succeeds.
+/// Retries with each timeout in turn until an attempt succeeds.
 fn patiently<T>(
     waits: &[Duration],
     pause: Duration,
@@ -240,10 +239,10 @@ fn patiently<T>(
     Err(last.unwrap_or_default())
 }
 
-/// Asks what keeps an engine's process from harm here. That process drops its privileges for it.
+/// Queries which sandbox restrictions apply here, by having a child drop its privileges.
 ///
 /// # Errors
-/// Returns a sentence if that process does not start, or ends without an answer.
+/// Returns a message if the process fails to start or exits without replying.
 pub fn confinement(
     command: &[String],
     environment: &[(String, String)],
@@ -251,8 +250,8 @@ pub fn confinement(
     ask(command, environment, &[ToChild::Confine])?.try_into()
 }
 
-/// The text of a document, of at most `most` bytes, and what it lacks. A confined process that
-/// `command` starts reads it.
+/// Extracts up to `most` bytes of a document's text, and a list of omissions, in a sandboxed child
+/// process.
 pub fn read_document(
     command: &[String],
     file: &[u8],
@@ -275,7 +274,7 @@ pub fn read_document(
     read.map_err(ProcessError::Rejected)
 }
 
-/// A picture as a JPEG. A confined process that `command` starts decodes it.
+/// Converts an image to JPEG in a sandboxed child process.
 pub fn convert_picture(command: &[String], file: &[u8]) -> Result<Vec<u8>, ProcessError> {
     if !crate::HAS_LLAMA || command.is_empty() {
         return Err(ProcessError::Unsupported(
@@ -293,7 +292,7 @@ pub fn convert_picture(command: &[String], file: &[u8]) -> Result<Vec<u8>, Proce
     jpeg.map(Into::into).map_err(ProcessError::Rejected)
 }
 
-/// Starts an engine's process for one question.
+/// Spawns an engine process for a single query.
 fn ask(
     command: &[String],
     environment: &[(String, String)],
@@ -323,7 +322,7 @@ fn ask_within(
             answer.recv_timeout(later)
         });
         answer.unwrap_or_else(|_| {
-            // Its end wakes the thread.
+            // Killing the child unblocks the I/O thread.
             let _ = child.kill();
             Err("it took too long".to_owned())
         })
@@ -332,7 +331,7 @@ fn ask_within(
     answer.map_err(|why| format!("{why}; it {ended}: {}", last_line(lines.log)))
 }
 
-/// Reads a process's log to its end, and returns the last line.
+/// Reads a process's log to EOF and returns the last line.
 pub fn last_line(log: impl Read) -> String {
     let (mut log, mut last) = (BufReader::new(log), String::new());
     loop {
@@ -355,35 +354,35 @@ fn exchange(mut pipes: &Pipes, question: &[ToChild]) -> Result<FromChild, String
     Ok(decode(&body)?)
 }
 
-/// Kills the child if it is alive, and collects its exit status in any case.
+/// Kills the child if it is still running, and reaps it.
 pub fn leave(child: &mut Child) -> Ending {
-    // This fails only if the child has ended.
+    // This fails only if the child has already exited.
     let _ = child.kill();
     child.wait().map_or(Ending::Unknown, Ending::of)
 }
 
-/// How a process has ended. Its text continues a sentence about the process.
+/// How a process exited. Its display text completes a sentence about the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
 pub enum Ending {
-    /// It could not enter its sandbox.
+    /// The process could not enter its sandbox.
     #[error("could not start in its sandbox")]
     NoSandbox,
-    /// The filter of system calls killed it.
+    /// The system call filter killed the process.
     #[error("could not start in its sandbox: one of its system calls was blocked")]
     BlockedCall,
-    /// SIGKILL, which the system sends when memory runs out.
+    /// SIGKILL, typically from the OOM killer.
     #[error("was ended by signal 9")]
     Killed,
-    /// Another signal.
+    /// Any other signal.
     #[error("was ended by signal {0}")]
     Signal(i32),
-    /// An exception of Windows. Their numbers are known in hexadecimal.
+    /// A Windows exception code, conventionally shown in hexadecimal.
     #[error("exited with {0:#x}")]
     Exception(i32),
-    /// Its exit code.
+    /// A normal exit with this code.
     #[error("exited with {0}")]
     Code(i32),
-    /// There is no exit status: it may be waiting for a device.
+    /// No exit status is available. The process may be blocked on a device.
     #[default]
     #[error("did not exit")]
     Unknown,
@@ -408,43 +407,41 @@ impl Ending {
     }
 }
 
-/// What keeps Vulkan's loader and Metal from starting a driver.
+/// Variables that stop the Vulkan loader and Metal from loading a driver.
 const WITHOUT_GPUS: [(&str, &str); 2] = [
     ("VK_LOADER_DRIVERS_DISABLE", "*"),
     ("GGML_METAL_DEVICES", "0"),
 ];
-/// Where drivers keep compiled programs.
+/// Variables that set the drivers' kernel cache directories.
 const CACHE_FOLDERS: [&str; 3] = [
     "XDG_CACHE_HOME",
     "CUDA_CACHE_PATH",
     "__GL_SHADER_DISK_CACHE_PATH",
 ];
-/// A quarter of a gibibyte, in the notation of each driver: several times what llama.cpp's programs
-/// take.
+/// 256 MiB in each driver's notation, several times the size of llama.cpp's kernels.
 const CACHE_SIZES: [(&str, &str); 3] = [
     ("MESA_SHADER_CACHE_MAX_SIZE", "256M"),
     ("CUDA_CACHE_MAXSIZE", "268435456"),
     ("__GL_SHADER_DISK_CACHE_SIZE", "268435456"),
 ];
-/// How often a thread of llama.cpp checks whether the others have finished before it sleeps: for
-/// about as long as a wake-up takes. OpenMP's default is dozens of times as much. On a computer
-/// with other work, each thread then takes the time that the others need, and answers take twice as
-/// long.
+/// The spin count before a llama.cpp thread sleeps at a barrier, roughly the cost of a wake-up.
+/// OpenMP's default is dozens of times higher: on a busy computer, spinning threads starve the
+/// others and responses take twice as long.
 const SPINS: &str = "4000";
 /// `CREATE_NEW_PROCESS_GROUP` and `CREATE_NO_WINDOW`.
 #[cfg(windows)]
 const OWN_GROUP: u32 = 0x200 | 0x0800_0000;
-/// This process's program, also where its file has been replaced.
+/// The running executable, even if its file has been replaced.
 const OWN: &str = "/proc/self/exe";
 const REPLACED: &str = "another version of mesh-node has been installed. Restart mesh-node";
-/// A large document takes seconds.
+/// A large document takes several seconds.
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
-/// The first query of the GPUs can take minutes: a virus scanner reads the libraries, or Metal
-/// compiles its shaders. Both keep their results, so a second attempt needs less.
+/// The first GPU query can take minutes while a virus scanner checks the libraries or Metal
+/// compiles shaders. Both cache their results, so a retry is faster.
 const LIST_WAITS: [Duration; 2] = [Duration::from_secs(120), Duration::from_secs(60)];
-/// A driver may still be starting when a user logs in.
+/// The GPU driver may still be starting just after login.
 const RETRY_PAUSE: Duration = Duration::from_secs(if cfg!(feature = "gpu") { 5 } else { 0 });
-/// Of a longer line, only the end is shown.
+/// Longer lines are truncated to their end.
 const LINE_BYTES_MAX: u64 = 4_096;
 
 #[cfg(test)]
@@ -452,8 +449,8 @@ mod tests {
     use super::{LIST_WAITS, OWN, REPLACED, patiently, running};
 
     #[test]
-    fn a_slow_driver_is_waited_for_and_a_failed_one_is_asked_again() {
-        // The seconds that each attempt needs; nothing for a crash.
+    fn waits_for_slow_driver_and_retries_on_failure() {
+        // The seconds that each attempt takes, or `None` for a crash.
         for (needs, expected) in [
             ([Some(1), None], Ok(0)),
             ([Some(100), None], Ok(0)),
@@ -472,20 +469,20 @@ mod tests {
     }
 
     #[test]
-    fn on_windows_drivers_find_their_caches_and_no_secret_is_passed() {
+    fn windows_child_inherits_cache_paths_but_no_secrets() {
         let names = ["SystemRoot", "LocalAppData", "APPDATA", "HF_TOKEN", ""];
         let passed = names.map(|name| super::is_passed_on_windows(name.as_ref()));
         assert_eq!(passed, [true, true, true, false, false]);
     }
 
     #[test]
-    fn an_engine_is_of_the_version_of_its_node() {
+    fn engine_runs_same_version_as_node() {
         let program = "/usr/bin/mesh-node";
         let replaced = Some("/usr/bin/mesh-node (deleted)");
         assert_eq!(running(program, Some(program), true).unwrap(), program);
         assert_eq!(running(program, replaced, false).unwrap(), OWN);
         assert_eq!(running(program, replaced, true).unwrap_err(), REPLACED);
-        // Somebody chose another one.
+        // A different executable was configured.
         assert_eq!(running("/bin/other", replaced, true).unwrap(), "/bin/other");
     }
 }

@@ -1,8 +1,7 @@
-//! The frames between the driver and its child: a length of four bytes, then postcard.
+//! The frames between the driver and its child: a four-byte length, then a postcard body.
 //!
-//! Both ends are the same binary, so nothing is versioned. The child reads files of unknown
-//! authors, and one of them may take it over: the parent decodes its frames like those of an
-//! untrusted peer.
+//! Both ends are the same binary, so the protocol is unversioned. The child parses untrusted files
+//! and could be compromised, so the parent treats its frames as untrusted.
 #![expect(missing_docs, reason = "the comment on a frame describes its fields")]
 
 use crate::config::{Room, Rooms, Run};
@@ -25,76 +24,76 @@ use std::io::{ErrorKind, Read};
 /// A message to the child.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToChild {
-    /// The first frame, sent once: load this model.
+    /// Loads this model. Sent once, as the first frame.
     Load(Box<(Setup, ModelSetup)>),
-    /// A command of the worker, except Attach.
+    /// Any worker command except Attach.
     Command(Command),
-    /// The first frame, instead of Load: report the devices that can compute, and end.
+    /// Lists the compute devices and exits. Sent instead of Load.
     List,
-    /// The first frame, instead of Load: drop all privileges, report what holds, and end.
+    /// Drops all privileges, reports the restrictions and exits. Sent instead of Load.
     Confine,
-    /// A pass of the owner, to a helper's process. So many bytes of its rows follow in pieces.
+    /// A pass from the owner to a helper, with the byte length of the rows that follow in pieces.
     Pass(Pass, usize),
-    /// A part of the helper's reply, to the owner's process.
+    /// A chunk of a helper's reply, forwarded to the owner's process.
     Reply(Reply),
-    /// The first frame, instead of Load: turn a file of `length` bytes into a text of at most
-    /// `most`, and end.
+    /// Extracts up to `most` bytes of text from a file of `length` bytes and exits. Sent instead of
+    /// Load.
     Document { length: usize, most: usize },
-    /// The first frame, instead of Load: turn a picture of so many bytes into a JPEG, and end.
+    /// Converts an image of this many bytes to JPEG and exits. Sent instead of Load.
     Picture(usize),
-    /// A part of the files that follow a job, or of a document.
+    /// A chunk of a job's attachments or of a document.
     Piece(Bytes),
-    /// Whether other models of the device have jobs. Then it computes only when it has the turn.
+    /// Whether other models on the device have jobs. If so, the child must wait for its turn.
     Shares(bool),
-    /// It may run one computation.
+    /// Grants a turn to run one batch.
     Turn,
-    /// The disk has this state of a conversation.
+    /// Announces a conversation state that is saved on disk.
     OnDisk(Saved),
-    /// A part of the state that it has asked for. An empty one ends it, even if parts are missing.
+    /// A chunk of a requested state. An empty chunk ends the transfer, even if it is incomplete.
     State(Bytes),
-    /// The last frame: end all jobs, and send the states of conversations.
+    /// Ends all jobs and exports the conversation states. This is the last frame.
     Export,
-    /// The first frame, instead of Load: measure this model, and end.
+    /// Benchmarks this model and exits. Sent instead of Load.
     Bench(Box<(Setup, ModelSetup)>, bench::Task),
 }
 
-/// What decides whether a conversation is of use to a prompt.
+/// The metadata for matching a cached conversation against a prompt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outline {
     pub tenant: Digest,
     pub tokens: Vec<i32>,
-    /// How many of them were its last prompt.
+    /// The length of the last prompt, in tokens.
     pub prompt: usize,
-    /// The fewest of them that it can be cut back to without a checkpoint.
+    /// The shortest length to which the cache can be truncated without a checkpoint.
     pub floor: usize,
-    /// With exact results, the index from which its tokens were read one by one.
+    /// In exact mode, the index from which tokens were decoded one at a time.
     pub singly: usize,
-    /// The last request that has worked on it. A permit names it by this.
+    /// The last request that used the conversation. Permits refer to it by this id.
     pub request: Option<RequestId>,
 }
 
-/// What is known of a conversation's state without reading it.
+/// The metadata of a saved conversation state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
     pub outline: Outline,
-    /// The tokens and bytes of each checkpoint. They follow the state, and count in `bytes`.
+    /// Each checkpoint's token count and size. Checkpoints follow the state and count in `bytes`.
     pub checkpoints: Vec<(usize, usize)>,
     pub bytes: u64,
-    /// The type of its cache, and the layers that GPUs have computed. It is of use only to a
-    /// process with the same.
+    /// The KV cache type and GPU layer count. Only a process that matches both can use the state.
     pub layout: (CacheType, u32),
-    /// Which processes on other computers can use it; `None` if it cannot move.
+    /// Identifies compatible processes on other computers. `None` if the state is not portable.
     pub format: Option<Digest>,
 }
 
 impl Saved {
-    /// Its name. Both sides derive it, so a child can ask for a state that is still being written.
+    /// The state's key. Both sides derive it, so a child can request a state that is still being
+    /// written.
     pub fn key(&self) -> u64 {
         let encoded = postcard::to_extend(self, Vec::new()).unwrap_or_default();
         Digest::of("mesh-node saved state", &[&encoded]).short()
     }
 
-    /// What precedes its bytes on the way to another computer.
+    /// The header that precedes the state when it is sent to another computer.
     pub fn head(&self) -> Bytes {
         let head = Head {
             tokens: self.outline.tokens.clone(),
@@ -109,8 +108,8 @@ impl Saved {
     }
 }
 
-/// The first part of a cache that moves, with the fields of [`Outline`] and [`Saved`]. Other
-/// computers read it, so a change needs a new digest of the format.
+/// The header of a transferred cache, with fields from [`Outline`] and [`Saved`]. Other computers
+/// parse it, so any change requires a new format digest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
     pub tokens: Vec<i32>,
@@ -121,7 +120,7 @@ pub struct Head {
 }
 
 impl Outline {
-    /// Whether a permit names this conversation, and its target would gain from a copy.
+    /// Whether the permit refers to this conversation and its target would benefit from a copy.
     pub fn is_asked_for(&self, export: &Export) -> bool {
         let tokens = u32::try_from(self.tokens.len()).unwrap_or(0);
         (self.tenant, self.request) == (export.tenant, Some(export.request))
@@ -129,79 +128,79 @@ impl Outline {
     }
 }
 
-/// The frames of a file.
+/// Splits a file into frames.
 pub fn pieces(file: &[u8]) -> impl Iterator<Item = ToChild> {
     let pieces = file.chunks(PIECE_BYTES);
     pieces.map(|piece| ToChild::Piece(Bytes::copy_from_slice(piece)))
 }
 
-/// The configuration of the child.
+/// The child's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setup {
-    /// The maximum number of tokens that one computation reads.
+    /// The maximum batch size in tokens.
     pub chunk: u32,
-    /// The names of the GPUs that it computes on; if there are none, the processor computes.
+    /// The names of the GPUs to use. If empty, the child runs on the CPU.
     pub gpus: Vec<String>,
-    /// The folder in which a GPU's driver keeps what it has compiled.
+    /// The directory where the GPU driver caches compiled kernels.
     pub cache: Option<String>,
-    /// The bytes that the parent's disk has for conversations.
+    /// The parent's disk budget for saved conversations, in bytes.
     pub disk_cache: u64,
-    /// All files that it may read.
+    /// The files that the child may read.
     pub files: Vec<String>,
-    /// Whether the user has turned the sandbox off.
+    /// Whether the user has disabled the sandbox.
     pub is_unconfined: bool,
     pub kernels: KernelSetup,
 }
 
-/// One model, with the metadata of its file.
+/// A model to load, with its metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelSetup {
     pub id: ModelId,
-    /// All files of the model. llama.cpp is told the first.
+    /// The model's files. Only the first is passed to llama.cpp.
     pub parts: Vec<String>,
     pub rooms: Rooms,
     pub template: Option<String>,
     pub run: Run,
-    /// Bytes that stay free on each GPU.
+    /// Bytes to leave free on each GPU.
     pub spare: u64,
-    /// Bytes for checkpoints, and for conversations that have left the context.
+    /// Bytes for checkpoints and for conversations evicted from the context.
     pub state_cache: u64,
     pub purpose: Purpose,
-    /// Whether it turns speech into text.
+    /// Whether this is a speech-to-text model.
     pub hears: bool,
-    /// The file with which it sees.
+    /// The vision projector's path.
     pub projector: Option<String>,
-    /// The file with which it tells speakers apart.
+    /// The diarisation model's path.
     pub speakers: Option<String>,
     pub heads: Heads,
     pub speculation: Speculation,
-    /// The earlier recurrent states that it keeps if it guesses.
+    /// The number of recurrent state snapshots to keep when speculating.
     pub snapshots: u32,
     pub draft: Option<DraftSetup>,
-    /// The layers that are computed here, if the model is split.
+    /// The local stage, if the model is split.
     pub stage: Option<StageSetup>,
 }
 
-/// What a model does with a text.
+/// The task that a model performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
-    /// It continues the text.
+    /// Text generation.
     Generate,
-    /// It turns the text into a vector.
+    /// Text embedding.
     Embed,
-    /// It scores how well a document matches a query.
+    /// Scoring documents against a query.
     Rerank,
 }
 
 impl Purpose {
-    /// Whether the model reads a text in one computation, and draws no tokens.
+    /// Whether the model processes its input in one batch and samples no tokens.
     pub fn pools(self) -> bool {
         self != Self::Generate
     }
 }
 
 impl ModelSetup {
-    /// All files that its process reads.
+    /// All files that the model's process reads.
     pub fn files(&self) -> Vec<String> {
         let draft = self.draft.iter().flat_map(|draft| &draft.path);
         let all = self.parts.iter().chain(&self.projector).chain(draft);
@@ -209,109 +208,108 @@ impl ModelSetup {
     }
 }
 
-/// What guesses tokens for a model.
+/// The drafter for speculative decoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DraftSetup {
-    /// Its file; nothing for layers of the model's own.
+    /// The drafter's path, or `None` for the model's built-in MTP layers.
     pub path: Option<String>,
     pub kind: DraftKind,
-    /// The memory that it takes.
+    /// The memory required, in bytes.
     pub bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DraftKind {
-    /// A whole model with the same vocabulary.
+    /// A standalone model with the same vocabulary.
     Model,
-    /// Layers that continue from the model's hidden state (MTP).
+    /// MTP layers that take the main model's hidden state as input.
     Head,
-    /// The same, but they read the model's cache and have none of their own.
+    /// MTP layers that also read the main model's KV cache instead of keeping their own.
     SharingHead,
 }
 
 /// A stage of a split model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageSetup {
-    /// Its file, in ranges of the model's files.
+    /// The stage's virtual file, backed by ranges of the model's files.
     pub view: View,
-    /// The embeddings of a helper; nothing at the owner.
+    /// A helper's embedding table, or `None` on the owner.
     pub table: Option<Table>,
     /// The number of helpers before the owner's stage.
     pub helpers: u32,
 }
 
-/// Where a model is, and how much of it.
+/// The placement and memory allocation of a loaded model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
     pub room: Room,
-    /// Whether its draft model or its MTP head is loaded.
+    /// Whether the draft model or MTP head is loaded.
     pub drafts: bool,
-    /// The number of layers that are wholly on the GPUs.
+    /// The number of layers fully offloaded to GPUs.
     pub layers: u32,
-    /// The number of layers of the model.
+    /// The total number of layers.
     pub layers_all: u32,
-    /// Bytes of the GPUs' memory that are in use, by this model and by others, and all of them.
+    /// Used and total GPU memory in bytes, including other models' usage.
     pub memory: Option<(u64, u64)>,
-    /// Whether its projector is loaded.
+    /// Whether the vision projector is loaded.
     pub sees: bool,
-    /// Whether its speaker model is loaded.
+    /// Whether the diarisation model is loaded.
     pub diarizes: bool,
-    /// Those of our kernels that have computed its first token. A stage has computed none.
+    /// The custom kernels that ran for the first token. Empty for a stage.
     pub kernels: KernelSet,
-    /// The result, if the process has timed the kernels.
+    /// The kernel timings, if this process measured them.
     pub timing: Option<Timing>,
 }
 
 /// A message from the child.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum FromChild {
-    /// It loads its model. So much of it is in memory.
+    /// The progress of loading the model into memory.
     Loading { permille: u16 },
-    /// It serves its model from this place, or cannot load it for this reason. Identical results
-    /// depend on the build: versions and processor features.
+    /// The model's placement, or the reason that loading failed. `build` lists the versions and CPU
+    /// features that identical results depend on.
     Loaded {
         placed: Result<Placed, Label<REASON_BYTES_MAX>>,
         build: Label<BUILD_BYTES_MAX>,
     },
-    /// The answer to List: the devices that can compute, and whether each of them came before under
-    /// another name.
+    /// The reply to List: the compute devices, each flagged if it duplicates an earlier one.
     Devices(List<(Device, bool), DEVICES_MAX>),
-    /// An event for the worker, except Ready and Failed.
+    /// Any event for the worker except Ready and Failed.
     Event(Event),
-    /// The answer to Confine: what the system enforces, and what it does not.
+    /// The reply to Confine: the enforced and unenforced restrictions.
     Confined {
         holds: List<Label<REASON_BYTES_MAX>, RULES_MAX>,
         lacks: List<Label<REASON_BYTES_MAX>, RULES_MAX>,
     },
-    /// The owner's process needs its helpers.
+    /// A pass that the owner's process needs its helpers to run.
     Pass(Pass),
-    /// The next bytes of the rows of its next pass.
+    /// A chunk of the rows for the next pass.
     Rows(Bytes),
-    /// A part of the reply of a helper's process.
+    /// A chunk of a helper process's reply.
     Reply(Reply),
-    /// The text of a document and what it lacks, or why there is none.
+    /// A document's text and its omissions, or an error.
     Document(Result<(String, Vec<String>), String>),
-    /// A picture as a JPEG, or why there is none.
+    /// The converted JPEG, or an error.
     Picture(Result<Bytes, String>),
-    /// It has something to compute, and waits for its turn.
+    /// The child has work and is waiting for its turn.
     WantsTurn,
-    /// It has used its turn.
+    /// The child has finished its turn.
     TurnOver,
-    /// It needs the state with this key from the disk.
+    /// Requests the state with this key from disk.
     Fetch(u64),
-    /// A state for the disk begins.
+    /// Starts a state to be saved to disk.
     Saved(Saved),
-    /// A part of that state.
+    /// A chunk of the state being saved.
     State(Bytes),
-    /// There are no more states.
+    /// All states have been exported.
     Exported,
-    /// So many tokens were guessed since it started, and so many of those were right.
+    /// The number of tokens drafted since startup, and the number accepted.
     Guessed { all: u64, right: u64 },
-    /// A part of the answer to Bench.
+    /// Part of the reply to Bench.
     Bench(bench::Event),
 }
 
-/// A frame with its length before it.
+/// Encodes a length-prefixed frame.
 pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, FrameError> {
     let mut frame =
         postcard::to_extend(message, vec![0; LENGTH_BYTES]).map_err(|_| FrameError::Malformed)?;
@@ -321,7 +319,7 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, FrameError> {
     Ok(frame)
 }
 
-/// The length of a frame's body, from the number before it.
+/// Validates a frame's length prefix against `max`.
 pub fn body_length(length: u32, max: usize) -> Result<usize, FrameError> {
     let length = usize::try_from(length).ok();
     length
@@ -329,7 +327,7 @@ pub fn body_length(length: u32, max: usize) -> Result<usize, FrameError> {
         .ok_or(FrameError::TooLong)
 }
 
-/// The body of the next frame; nothing if the other end is closed.
+/// Reads the next frame's body, or returns `None` at EOF.
 pub fn receive(mut socket: impl Read, max: usize) -> Result<Option<Vec<u8>>, FrameError> {
     let mut length = [0; LENGTH_BYTES];
     match socket.read_exact(&mut length) {
@@ -343,7 +341,7 @@ pub fn receive(mut socket: impl Read, max: usize) -> Result<Option<Vec<u8>>, Fra
         .map_err(|error| FrameError::Pipe(error.to_string()))
 }
 
-/// Decodes a frame's body, which must be one whole message.
+/// Decodes a frame's body, which must contain exactly one message.
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, FrameError> {
     match postcard::take_from_bytes(body) {
         Ok((message, [])) => Ok(message),
@@ -370,20 +368,20 @@ impl From<FrameError> for String {
     }
 }
 
-/// The number of bytes of the length before each frame.
+/// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
-/// A job with the longest prompt (960 KiB) and the longest resume log (131,072 ids of up to five
-/// bytes), or a model's template, with room for the rest.
+/// Fits a job with the longest prompt (960 KiB) and resume log (131,072 ids of up to five bytes),
+/// or a chat template, with headroom.
 pub const FRAME_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A part of a file: small beside the limit of a frame, and large beside its cost.
+/// The file chunk size: well below the frame limit, but enough to amortise frame overhead.
 pub const PIECE_BYTES: usize = 256 * 1024;
-/// Each state keeps a file open.
+/// Each saved state holds a file open.
 pub const STATES_MAX: usize = 64;
-/// llama.cpp takes 16 GPUs.
+/// llama.cpp supports up to 16 GPUs.
 pub(crate) const DEVICES_MAX: usize = 32;
-/// One each for files, system calls and limits, and room for as many again.
+/// One rule each for files, system calls and limits, doubled for headroom.
 pub(crate) const RULES_MAX: usize = 6;
-/// llama.cpp's line about the processor's features takes some hundred bytes.
+/// llama.cpp's CPU feature string is a few hundred bytes long.
 pub(crate) const BUILD_BYTES_MAX: usize = 1_024;
 
 #[cfg(test)]
@@ -391,7 +389,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_frame_is_refused() {
+    fn rejects_malformed_and_oversized_frames() {
         assert_eq!(
             body_length(u32::MAX, FRAME_BYTES_MAX),
             Err(FrameError::TooLong)

@@ -1,11 +1,11 @@
-//! How many of the processor's cores compute.
+//! Chooses the number of CPU cores to use for inference.
 
 use sysinfo::{CpuRefreshKind, RefreshKind, System};
 
-/// A thin laptop has two performance cores and eight others, which together are worth the wait.
+/// With fewer performance cores, such as a thin laptop's two of ten, using all cores is faster.
 const PERFORMANCE_CORES_MIN: usize = 4;
 
-/// Nothing if the system does not say.
+/// Returns `None` if the OS does not report a core count.
 pub(super) fn for_computing() -> Option<usize> {
     let is_amd = || {
         let look = RefreshKind::nothing().with_cpu(CpuRefreshKind::nothing());
@@ -20,7 +20,7 @@ pub(super) fn for_computing() -> Option<usize> {
     choose(performance, System::physical_core_count().ok(), is_amd)
 }
 
-/// AMD's compact cores differ only in their clock, although Windows ranks them lower.
+/// AMD's compact cores differ only in clock speed, although Windows ranks them lower.
 fn choose(
     performance: Option<usize>,
     all: Option<usize>,
@@ -33,7 +33,7 @@ fn choose(
 #[cfg(test)]
 mod tests {
     #[test]
-    fn efficiency_cores_compute_only_where_they_help() {
+    fn uses_efficiency_cores_only_when_beneficial() {
         for (name, performance, all, expected) in [
             ("Core i7-13700K", Some(8), 16, 8),
             ("Apple M4", Some(4), 10, 4),

@@ -1,4 +1,4 @@
-//! How well a model would fit a machine, by the plan that its engine would get.
+//! Estimates how well a model would fit a machine, by planning its engine.
 
 use super::{Capacity, LlamaSettings, for_names, gpus_of, one_too_many};
 use crate::gguf::Header;
@@ -8,16 +8,16 @@ use messages::DeviceId;
 /// How well this computer can serve a model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fit {
-    /// Tokens of a request with its answer; 0 where the model has no room.
+    /// The maximum tokens per request, including the response, or 0 if the model does not fit.
     pub context: u32,
-    /// Whether GPUs compute all of it.
+    /// Whether the model runs entirely on GPUs.
     pub is_on_gpu: bool,
 }
 
-/// How well this computer can serve a model that it does not have yet, by its header and length.
+/// Estimates the fit of a model that is not yet downloaded, from its header and size.
 ///
 /// # Errors
-/// The settings name a GPU that is not there.
+/// Fails if the settings name an unknown GPU.
 pub fn fit_of(
     header: &Header,
     length: u64,
@@ -27,10 +27,10 @@ pub fn fit_of(
     Ok(machine.fit(header, length, settings))
 }
 
-/// The same for several models, each by itself.
+/// Estimates the fit of several models, each independently.
 ///
 /// # Errors
-/// The settings name a GPU that is not there.
+/// Fails if the settings name an unknown GPU.
 pub fn fits_of(
     models: &[(Header, u64)],
     (settings, command): (&LlamaSettings, &[String]),
@@ -43,13 +43,13 @@ pub fn fits_of(
 }
 
 impl Capacity {
-    /// How well this machine can serve a model with this header and `length` bytes of files. Pure.
+    /// Estimates the fit of a model with this header and `length` bytes of files. Does no I/O.
     #[must_use]
     pub fn fit(&self, header: &Header, length: u64, settings: &LlamaSettings) -> Fit {
         self.fit_file(ModelFile::planned(header.clone(), length), settings)
     }
 
-    /// The same for a model with its tuning, its projector and its draft model.
+    /// Estimates the fit of a model, including its tuning, projector and draft model.
     #[must_use]
     pub fn fit_file(&self, model: ModelFile, settings: &LlamaSettings) -> Fit {
         let settings = &for_names(settings, std::slice::from_ref(&model));
@@ -71,11 +71,11 @@ impl Capacity {
         }
     }
 
-    /// The engine that a model would have by itself, on all GPUs that it may use.
+    /// Plans an engine that runs only this model, on all GPUs that it may use.
     #[must_use]
     pub fn engine_for(&self, model: ModelFile, settings: &LlamaSettings) -> LlamaConfig {
         let settings = &for_names(settings, std::slice::from_ref(&model));
-        // A node says so when it starts, if the settings name a GPU that is not there.
+        // An unknown GPU in the settings is reported at node startup instead.
         let gpus = gpus_of(settings.models.get(&model.name), settings, self).unwrap_or_default();
         let mut config = LlamaConfig::new(DeviceId(0), vec![model], Vec::new());
         config.gpus = gpus.into_iter().map(|at| self.gpus[at].clone()).collect();

@@ -1,4 +1,4 @@
-//! The models that a node is to serve, as they were found on the disk.
+//! The models that a node should serve, as found on disk.
 
 use crate::files::SpeakerModel;
 use crate::{Checked, ModelFile, Unserved};
@@ -6,25 +6,25 @@ use messages::ModelId;
 use messages::library::Inventory;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The models of a node, and those that cannot be served, which do not affect the others.
+/// A node's models, and those that failed. A failure does not affect other models.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
     pub(super) models: Vec<ModelFile>,
-    /// Those of them that only a request loads.
+    /// The models that load only on demand.
     pub(super) on_demand: BTreeSet<ModelId>,
     pub(super) unserved: Vec<Unserved>,
-    /// The progress of the digests, while some models have provisional ids.
+    /// Hashing progress, while some models still have provisional ids.
     pub checked: Option<Checked>,
-    /// With whom the models of these names would fit.
+    /// Advice by model name, such as which computers it could be split with.
     pub advice: BTreeMap<String, String>,
 }
 
 impl Found {
-    /// The models of an inventory. `files` has the file of each entry.
+    /// Collects an inventory's models. `files` maps each entry's reference to its file.
     pub fn of(inventory: &Inventory, files: &BTreeMap<String, ModelFile>) -> Self {
         let mut found = Self::default();
         for entry in &inventory.entries {
-            // An unloaded copy gives its name up, and its file may be deleted.
+            // An unloaded duplicate releases its name, and its file may be deleted.
             let is_replaced = entry.is_unloaded && !inventory.is_unloaded(entry.file.id);
             match files.get(&entry.file.reference).filter(|_| !is_replaced) {
                 Some(model) if entry.is_on_demand => found.offer(model.clone()),
@@ -40,13 +40,13 @@ impl Found {
         found
     }
 
-    /// Adds a model that is loaded at the start, if it has room.
+    /// Adds a model that loads at startup, memory permitting.
     pub(super) fn add(&mut self, model: ModelFile) {
         self.on_demand.remove(&model.id());
         self.insert(model);
     }
 
-    /// Adds a model that its first request loads.
+    /// Adds a model that loads on its first request.
     fn offer(&mut self, model: ModelFile) {
         if self.model(model.id()).is_none() {
             self.on_demand.insert(model.id());
@@ -54,7 +54,7 @@ impl Found {
         self.insert(model);
     }
 
-    /// The same weights are in memory once, whatever their files are called.
+    /// Deduplicates by digest, so identical weights load once regardless of file name.
     fn insert(&mut self, mut model: ModelFile) {
         let mut models = self.models.iter_mut();
         let Some(known) = models.find(|known| known.digest == model.digest) else {
@@ -64,7 +64,7 @@ impl Found {
             known.also.push(model.name.clone());
         }
         known.modelfiles.append(&mut model.modelfiles);
-        // Its file was deleted and is there again, or its projector has come since.
+        // Refresh the entry if its file was replaced or a projector has since appeared.
         let has_gained = known.unchanged_projector().is_none() && model.projector().is_some();
         if has_gained || known.unchanged().is_err() {
             model.name.clone_from(&known.name);
@@ -83,14 +83,14 @@ impl Found {
         self.on_demand.contains(&id)
     }
 
-    /// Gives each model that transcribes speech this speaker model.
+    /// Assigns the diarisation model to every speech model.
     pub fn set_speakers(&mut self, file: Option<&SpeakerModel>) {
         for model in self.models.iter_mut().filter(|it| it.header.hears()) {
             model.speakers = file.cloned();
         }
     }
 
-    /// Keeps only such models.
+    /// Keeps only the models that match the predicate.
     pub fn retain(&mut self, such: impl Fn(&ModelFile) -> bool) {
         self.models.retain(such);
     }
@@ -100,14 +100,14 @@ impl Found {
         self.models.iter()
     }
 
-    /// The models that are loaded at the start.
+    /// The models that load at startup.
     pub fn served(&self) -> impl Iterator<Item = &ModelFile> {
         self.models
             .iter()
             .filter(|model| !self.is_on_demand(model.id()))
     }
 
-    /// Whether some model is loaded at the start.
+    /// Whether any model loads at startup.
     pub fn serves_any(&self) -> bool {
         self.models.len() > self.on_demand.len()
     }

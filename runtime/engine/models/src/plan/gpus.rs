@@ -1,21 +1,20 @@
-//! Finds the GPUs of this machine, chooses among them, and says why one is not used.
+//! Detects and selects GPUs, and explains why any is unused.
 
 use super::LlamaSettings;
 use crate::{Device, DeviceKind};
 use platform::hardware::Maker;
 
-/// The GPUs that llama.cpp has listed.
+/// The GPUs reported by llama.cpp.
 #[derive(Debug, Default)]
 pub(super) struct Listed {
     pub(super) gpus: Vec<Device>,
-    /// How many there are. The rest of the list has other names of the same ones, for settings
-    /// that use them.
+    /// The number of distinct GPUs. Later entries are aliases that settings may refer to.
     pub(super) separate: usize,
-    /// Whether the driver gave no answer.
+    /// Whether the driver query failed.
     has_failed: bool,
 }
 
-/// A driver that fails does not prevent the start: the processor serves.
+/// Lists the GPUs. If the driver fails, the node starts anyway and uses the CPU.
 pub(super) fn list(command: &[String], settings: &LlamaSettings) -> Result<Listed, String> {
     if !crate::HAS_GPU {
         if asks_for_layers(settings) {
@@ -30,7 +29,7 @@ pub(super) fn list(command: &[String], settings: &LlamaSettings) -> Result<Liste
     }
     let mut of_models = settings.models.values();
     let names_none = settings.devices.is_empty() && of_models.all(|it| it.devices.is_empty());
-    // This is how a user avoids the wait for a driver that hangs.
+    // This lets users skip the wait for a hanging driver.
     if is_turned_off(settings) && names_none {
         return Ok(Listed::default());
     }
@@ -60,8 +59,8 @@ fn is_turned_off(settings: &LlamaSettings) -> bool {
     settings.gpu_layers == Some(0) && !asks_for_layers(settings)
 }
 
-/// Why models do not use a GPU that this computer has, and what to do. `makers` are those of the
-/// GPUs that the system knows, and `has_support` says whether the program was built for any.
+/// Explains why an installed GPU is unused, and how to fix it. `makers` are the vendors that the OS
+/// reports, and `has_support` is whether this build supports GPUs.
 pub(super) fn why_unused(
     makers: &[Maker],
     listed: &Listed,
@@ -70,7 +69,7 @@ pub(super) fn why_unused(
 ) -> Option<String> {
     let has_card = listed.gpus.iter().any(|it| it.kind == DeviceKind::Gpu);
     let missing = makers.iter().find_map(|maker| match maker {
-        // A laptop's integrated GPU may work while NVIDIA's lacks its driver.
+        // A laptop's integrated GPU may work while its NVIDIA GPU has no driver.
         Maker::Nvidia => (!has_card).then_some("NVIDIA"),
         Maker::Amd => listed.gpus.is_empty().then_some("AMD"),
         Maker::Apple => listed.gpus.is_empty().then_some("Apple"),
@@ -100,16 +99,16 @@ pub(super) fn why_unused(
 const NO_ANSWER: &str =
     "the graphics driver did not answer. Restart mesh-node, and update the driver if that fails.";
 
-/// Firmware can reserve memory for an integrated GPU, which the system then does not see. A GPU
-/// that has more than the `total` main memory is planned like one with memory of its own.
+/// Firmware can reserve memory for an integrated GPU, hiding it from the OS. A GPU with more memory
+/// than the `total` RAM is therefore treated as discrete.
 pub(super) fn mark_reserved(gpus: &mut [Device], total: u64) {
     for gpu in gpus.iter_mut().filter(|gpu| gpu.total > total) {
         gpu.kind = DeviceKind::Gpu;
     }
 }
 
-/// Chooses the GPUs that the user names, or all separate ones; those that use the processor's
-/// memory only where there are no others.
+/// Selects the GPUs named by the user, or else all distinct ones. Integrated GPUs are used only if
+/// there is no discrete GPU.
 pub(super) fn choose(
     gpus: &[Device],
     separate: usize,
@@ -150,7 +149,7 @@ mod tests {
     use Maker::{Amd, Apple, Nvidia};
 
     #[test]
-    fn a_gpu_that_is_there_and_not_used_is_named_with_the_reason() {
+    fn explains_why_installed_gpu_is_unused() {
         let said = |makers: &[Maker], found: Option<&[DeviceKind]>, gpu_layers, has_support| {
             let gpu = |kind: &DeviceKind| crate::plan::tests::gpu(0, *kind, 1);
             let listed = Listed {

@@ -1,20 +1,19 @@
-//! The memory that Linux leaves this process and its engines: by its control groups, as a service
-//! or a container has them, and by `ulimit`.
+//! Reads Linux memory limits from cgroups (as set for services and containers) and `ulimit`.
 
 use std::fs::read_to_string;
 use std::path::Path;
 
-/// Bytes that an engine may still take; nothing if no limit is set. `root` has `proc` and `sys`.
+/// The bytes still available, or `None` if unlimited. `root` contains `proc` and `sys`.
 pub(super) fn left(root: &Path) -> Option<u64> {
     least(root, u64::saturating_sub)
 }
 
-/// The same without regard to what is in use now.
+/// The tightest limit, ignoring current usage.
 pub(super) fn total(root: &Path) -> Option<u64> {
     least(root, |limit, _| limit)
 }
 
-/// `room` gets a group's limit and its usage.
+/// `room` is called with each cgroup's limit and usage.
 fn least(root: &Path, room: fn(u64, u64) -> u64) -> Option<u64> {
     let own = |name: &str| read_to_string(root.join("proc/self").join(name)).unwrap_or_default();
     let groups = own("cgroup");
@@ -24,7 +23,7 @@ fn least(root: &Path, room: fn(u64, u64) -> u64) -> Option<u64> {
     groups.chain(by_ulimit(&own("limits"))).min()
 }
 
-/// By a line of `/proc/self/cgroup`: the least that its group, or one above it, leaves.
+/// The minimum over the cgroup in this `/proc/self/cgroup` line and its ancestors.
 fn by_groups(root: &Path, line: &str, room: fn(u64, u64) -> u64) -> Option<u64> {
     let mut fields = line.splitn(3, ':').skip(1);
     let (mount, [limit, usage], prefix) = match fields.next()? {
@@ -41,7 +40,7 @@ fn by_groups(root: &Path, line: &str, room: fn(u64, u64) -> u64) -> Option<u64> 
         let text = |name: &str| read_to_string(folder.join(name)).ok();
         let number = |name: &str| text(name)?.trim().parse::<u64>().ok();
         let stat = text("memory.stat").unwrap_or_default();
-        // The system gives up the cache of files before it ends a process.
+        // The kernel reclaims the page cache before it kills a process.
         let cached = ["active_file ", "inactive_file "]
             .map(|key| first_number(&stat, &format!("{prefix}{key}")));
         let used = number(usage)?.saturating_sub(cached.into_iter().flatten().sum());
@@ -51,7 +50,7 @@ fn by_groups(root: &Path, line: &str, room: fn(u64, u64) -> u64) -> Option<u64> 
     group.ancestors().filter_map(left).min()
 }
 
-/// By `/proc/self/limits`, which hold for each process alone.
+/// Parses the per-process limits in `/proc/self/limits`.
 fn by_ulimit(limits: &str) -> Option<u64> {
     let limits = ["Max data size", "Max address space"].map(|key| first_number(limits, key));
     Some(
@@ -63,13 +62,13 @@ fn by_ulimit(limits: &str) -> Option<u64> {
     )
 }
 
-/// The number behind a key at the beginning of a line.
+/// Parses the number after `key` on the first line that starts with it.
 fn first_number(text: &str, key: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(key))?;
     rest.split_whitespace().next()?.parse().ok()
 }
 
-/// What an engine reserves and does not use: the stack and the heap of each thread.
+/// Address space that an engine reserves but does not use, for thread stacks and heaps.
 const ADDRESSES: u64 = 512 << 20;
 
 #[cfg(test)]
@@ -77,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tightest_limit_holds_and_cached_files_count_as_free() {
+    fn applies_tightest_limit_and_ignores_page_cache() {
         let root = std::env::temp_dir().join(format!("mesh-limits-{}", std::process::id()));
         let with = |files: &[(&str, &str)]| {
             for (name, text) in files {

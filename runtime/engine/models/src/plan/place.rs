@@ -1,30 +1,29 @@
-//! Which GPUs hold which models. Pure.
+//! Assigns models to GPUs. Does no I/O.
 
 use std::cmp::Reverse;
 
-/// A model that needs a place.
+/// A model's placement requirements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Need {
-    /// Bytes of its weights and a short context.
+    /// The bytes needed for the weights and a short context.
     pub(super) bytes: u64,
-    /// The GPUs that it may use; none: the processor.
+    /// The GPUs that the model may use. Empty for the CPU.
     pub(super) gpus: Vec<usize>,
-    /// Whether only a request loads it.
+    /// Whether the model loads only on demand.
     pub(super) is_on_demand: bool,
 }
 
-/// One engine: its GPUs, and its models. Without GPUs it computes on the processor.
+/// One engine's GPUs and models. An engine without GPUs runs on the CPU.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Placement {
     pub(super) gpus: Vec<usize>,
     pub(super) models: Vec<usize>,
 }
 
-/// Gives each model a place, those with the fewest GPUs to choose from first, then the largest: the
-/// GPU with the most room, or several as one where it fits no single one. A GPU that is left
-/// without a model gets a copy of the model with the fewest places, so that requests share both.
-/// Models that only a request loads change no place of the others. `free` has the free bytes of
-/// each GPU.
+/// Places models greedily: the most constrained first, then the largest. Each goes to the GPU with
+/// the most free memory, or spans several if no single one can hold it. A GPU left empty gets a
+/// replica of the least replicated model, to share the load. On-demand models never affect the
+/// placement of others. `free` holds each GPU's free bytes.
 pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     let placements = (0..free.len()).map(|gpu| Placement {
         gpus: vec![gpu],
@@ -49,7 +48,7 @@ pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     for placement in 0..plan.placements.len() {
         plan.repeat(placement, &on_gpus);
     }
-    // Engines keep their numbers when another download comes.
+    // Keep engine ids stable when another model is downloaded.
     let is_for_guests = |placement: &Placement| {
         let mut guests = guests.iter().filter(|_| on_gpus.is_empty());
         guests.any(|guest| within(&placement.gpus, &models[*guest].gpus))
@@ -81,14 +80,14 @@ struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    /// Bytes that no model of this placement needs.
+    /// The bytes still unclaimed in this placement.
     fn room(&self, placement: usize) -> u64 {
         let Placement { gpus, models } = &self.placements[placement];
         let used = sum(models.iter().map(|model| self.models[*model].bytes));
         sum(gpus.iter().map(|gpu| self.free[*gpu])).saturating_sub(used)
     }
 
-    /// The placement for a model. Where it needs several placements, they become one.
+    /// Picks a placement for a model, merging several if it needs more than one.
     fn placement_for(&mut self, need: &Need) -> Option<usize> {
         let placements = 0..self.placements.len();
         let mut allowed: Vec<usize> = placements
@@ -96,7 +95,7 @@ impl Plan<'_> {
             .collect();
         allowed.sort_by_key(|placement| Reverse(self.room(*placement)));
         let Some(emptiest) = allowed.first().copied() else {
-            // Its GPUs are among those that another model spans.
+            // Its GPUs belong to a group that another model spans.
             let mut placements = self.placements.iter();
             return placements.position(|placement| within(&need.gpus[..1], &placement.gpus));
         };
@@ -104,12 +103,12 @@ impl Plan<'_> {
             let gpus = &self.placements[*placement].gpus;
             sum(gpus.iter().map(|gpu| self.free[*gpu])) >= need.bytes
         };
-        // Where other models take the room, the processor computes a part of this one: two GPUs as
-        // one would give each of their models half the speed.
+        // If other models use up the memory, part of this one runs on the CPU: merging two GPUs
+        // would halve the speed of each of their models.
         if self.room(emptiest) >= need.bytes || allowed.iter().any(holds) {
             return Some(emptiest);
         }
-        // The models that are placed there already must be allowed on the other GPUs.
+        // Models already placed there must also be allowed on the other GPUs.
         allowed.retain(|placement| {
             let mut there = self.placements[*placement].models.iter();
             there.all(|other| within(&need.gpus, &self.models[*other].gpus))
@@ -133,8 +132,7 @@ impl Plan<'_> {
         Some(*first)
     }
 
-    /// The placement for a model that takes turns with those that are there: one that holds it,
-    /// with the most room.
+    /// Picks a placement for an on-demand model: one large enough, with the most free memory.
     fn host_for(&self, need: &Need) -> Option<usize> {
         let placements = self.placements.iter().enumerate();
         let allowed =
@@ -146,7 +144,7 @@ impl Plan<'_> {
         best.map(|(at, _)| at)
     }
 
-    /// Gives a GPU without a model another copy of one.
+    /// Replicates a model onto an empty GPU.
     fn repeat(&mut self, placement: usize, models: &[usize]) {
         if !self.placements[placement].models.is_empty() {
             return;
@@ -181,8 +179,7 @@ mod tests {
 
     const BOTH: &[usize] = &[0, 1];
 
-    /// Checks which GPUs and which models each engine has: `models` are their bytes and the GPUs
-    /// that they may use.
+    /// Asserts each engine's GPUs and models. `models` lists each model's size and allowed GPUs.
     #[track_caller]
     fn check(free: &[u64], models: &[(u64, &[usize])], expected: &[(&[usize], &[usize])]) {
         let models = models.iter().map(|(bytes, gpus)| Need {
@@ -198,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn downloads_take_no_gpu_from_a_model_that_is_served() {
+    fn on_demand_models_do_not_displace_served_models() {
         let need = |bytes, is_on_demand| Need {
             bytes,
             gpus: BOTH.to_vec(),
@@ -218,13 +215,13 @@ mod tests {
     }
 
     #[test]
-    fn one_model_is_served_by_each_gpu_that_holds_it() {
+    fn replicates_model_on_every_gpu_that_fits() {
         check(&[24, 24], &[(8, BOTH)], &[(&[0], &[0]), (&[1], &[0])]);
         check(&[24, 4], &[(8, BOTH)], &[(&[0], &[0])]);
     }
 
     #[test]
-    fn several_models_are_spread_and_the_largest_has_the_first_choice() {
+    fn spreads_models_largest_first() {
         let models = [(8, BOTH), (20, BOTH)];
         check(&[12, 24], &models, &[(&[0], &[0]), (&[1], &[1])]);
         let all: &[usize] = &[0, 1, 2];
@@ -233,28 +230,28 @@ mod tests {
     }
 
     #[test]
-    fn a_model_that_no_gpu_holds_spans_as_few_as_hold_it_or_all() {
-        // The small one is of no use.
+    fn oversized_model_spans_fewest_gpus_possible() {
+        // The small GPU is not needed.
         check(&[24, 8, 24], &[(40, &[0, 1, 2])], &[(&[0, 2], &[0])]);
         check(&[24, 8], &[(90, BOTH)], &[(BOTH, &[0])]);
         check(&[24, 24], &[(40, BOTH), (2, BOTH)], &[(BOTH, &[0, 1])]);
     }
 
     #[test]
-    fn one_model_too_many_joins_no_gpus() {
+    fn overcommitting_does_not_merge_gpus() {
         let models = [(20, BOTH), (20, BOTH), (10, BOTH)];
         check(&[24, 24], &models, &[(&[0], &[0, 2]), (&[1], &[1])]);
     }
 
     #[test]
-    fn a_model_keeps_to_its_gpus_and_to_the_processor() {
+    fn respects_device_restrictions() {
         check(
             &[24, 24],
             &[(8, &[1]), (1, &[])],
             &[(&[1], &[0]), (&[], &[1])],
         );
         check(&[], &[(8, &[])], &[(&[], &[0])]);
-        // The processor computes what has no room beside another one's GPU.
+        // A GPU reserved by another model is not merged, so the overflow runs on the CPU.
         let models: [(u64, &[usize]); 2] = [(40, BOTH), (2, &[1])];
         check(&[24, 24], &models, &[(&[0], &[0]), (&[1], &[1])]);
         let expected: &[(&[usize], &[usize])] = &[(&[0], &[0]), (&[1], &[0])];

@@ -1,42 +1,40 @@
-//! What users can set about their engines.
+//! User-configurable engine settings.
 
 use crate::ModelSettings;
 use std::collections::BTreeMap;
 
-/// How llama.cpp runs the models. What is left open follows the machine: its cores, its free
-/// memory, and each model's own context.
+/// llama.cpp settings. Defaults depend on core count, free memory and each model's context length.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LlamaSettings {
-    /// Threads of computation.
+    /// The number of compute threads.
     pub threads: Option<u32>,
-    /// Tokens of a request with its answer at most.
+    /// The maximum tokens per request, including the response.
     pub context: Option<u32>,
-    /// Requests of each model that are computed at once.
+    /// The number of concurrent requests per model.
     pub parallel: Option<u32>,
-    /// Layers that are put on GPUs, where the program was built for them; 0: the processor
-    /// computes all.
+    /// The number of layers to offload, in builds with GPU support. 0 runs entirely on the CPU.
     pub gpu_layers: Option<u32>,
-    /// The GPUs that are used, as llama.cpp calls them; none: all.
+    /// The GPUs to use, by their llama.cpp names. Empty means all.
     pub devices: Vec<String>,
-    /// Bytes of memory that models and running requests may use together on each device.
+    /// The per-device memory limit in bytes, for models and active requests together.
     pub memory: Option<u64>,
-    /// Whether an answer that goes on at another node of the same build, processor and settings is
-    /// byte-identical to an unbroken one. It costs most of the speed where several requests run at
-    /// once.
+    /// Whether an answer resumed on another node with the same build, CPU and settings is
+    /// byte-identical to an uninterrupted one. This forfeits most of the throughput of concurrent
+    /// requests.
     pub exact: bool,
-    /// Variables for the engine's process, which has no others: `CUDA_VISIBLE_DEVICES` and the
-    /// like.
+    /// Environment variables for the engine process, such as `CUDA_VISIBLE_DEVICES`. It inherits no
+    /// others.
     pub environment: Vec<(String, String)>,
-    /// What holds for single models instead, by their names.
+    /// Per-model overrides, keyed by model name.
     pub models: BTreeMap<String, ModelSettings>,
 }
 
-/// The members that compute the first layers of models, each by the name of a person or a computer,
-/// or by an id. Such a model is split over this computer and one of them.
+/// The members that run a model's first layers, given by user name, computer name or id. The model
+/// is split between this computer and one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Helpers {
-    /// Those of the largest model that the node serves at its start.
+    /// Helpers for the largest model served at startup.
     pub largest: Vec<String>,
-    /// Those of single models, by the models' names.
+    /// Helpers for individual models, keyed by model name.
     pub models: BTreeMap<String, Vec<String>>,
 }

@@ -1,4 +1,4 @@
-//! Which models are split over several computers.
+//! Decides which models are split across computers.
 
 use super::{Found, Helpers};
 use crate::gguf::{Header, Sequences};
@@ -9,27 +9,27 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// What a computer has for a stage.
+/// The resources that a computer offers for a stage.
 #[derive(Clone, Debug, Default)]
 pub struct Computer {
-    /// Bytes of memory: that of its GPUs, if it has any.
+    /// The available memory in bytes: GPU memory if it has GPUs, otherwise RAM.
     pub room: u64,
     /// The GPUs.
     pub gpus: Vec<Device>,
-    /// Threads of computation.
+    /// The number of compute threads.
     pub threads: u32,
-    /// The program of an engine's process, and its first arguments.
+    /// The engine process's program and leading arguments.
     pub command: Vec<String>,
-    /// That process's variables.
+    /// The engine process's environment variables.
     pub environment: Vec<(String, String)>,
-    /// The node's folder.
+    /// The node's home directory.
     pub home: PathBuf,
-    /// Whose kernels compute on its processor.
+    /// The CPU kernel selection.
     pub kernels: crate::kernels::KernelConfig,
 }
 
 impl Computer {
-    /// Its memory, without a measured speed.
+    /// An offer of this computer's memory, without a measured speed.
     #[must_use]
     pub fn offer(&self) -> Offer {
         Offer {
@@ -40,7 +40,7 @@ impl Computer {
     }
 }
 
-/// The group of a home. Without a readable file nobody has the user's consent.
+/// Reads the home's group. If the file is unreadable, no computer has the user's consent.
 #[must_use]
 pub fn read_group(home: &Path) -> Option<Group> {
     let path = home.join(platform::home::GROUP);
@@ -56,7 +56,7 @@ pub fn read_group(home: &Path) -> Option<Group> {
     })
 }
 
-/// The helpers of each model that is split, by its name.
+/// The helpers for each split model, keyed by model name.
 pub fn helpers_of(
     helpers: &Helpers,
     found: &Found,
@@ -83,7 +83,7 @@ pub fn helpers_of(
     Ok(splits)
 }
 
-/// Bytes of a whole model with the shortest context that is of use.
+/// The bytes needed for the whole model at the minimum useful context.
 #[must_use]
 pub fn least(model: &ModelFile) -> u64 {
     let context = model.header.context_length.min(split::CONTEXT_LEAST);
@@ -97,7 +97,7 @@ pub fn can_split(header: &Header) -> bool {
     why_unsplittable(header).is_none()
 }
 
-/// Why they cannot, as a clause.
+/// The reason, if any, that a model with this header cannot be split.
 #[must_use]
 pub fn why_unsplittable(header: &Header) -> Option<&str> {
     match header.hears() || header.embeds() != Ok(false) {
@@ -107,7 +107,7 @@ pub fn why_unsplittable(header: &Header) -> Option<&str> {
 }
 
 impl ModelFile {
-    /// Whether it is too large for so many bytes, and could be split.
+    /// Whether the model is too large for `room` bytes and can be split.
     #[must_use]
     pub fn needs_split(&self, room: u64) -> bool {
         least(self) > room && can_split(&self.header)

@@ -42,21 +42,21 @@ fn found(references: &[String], home: &Path) -> Found {
     found
 }
 
-/// What holds for all models.
+/// Builds settings that apply to all models.
 fn for_all(change: impl FnOnce(&mut LlamaSettings)) -> LlamaSettings {
     let mut settings = LlamaSettings::default();
     change(&mut settings);
     settings
 }
 
-/// What holds for the built-in model alone.
+/// Builds settings that apply only to the built-in model.
 fn for_builtin(change: impl FnOnce(&mut ModelSettings)) -> LlamaSettings {
     let mut own = ModelSettings::default();
     change(&mut own);
     for_all(|it| it.models = [("builtin".to_owned(), own)].into())
 }
 
-/// The built-in model on this machine.
+/// Plans the engines for the built-in model on `machine`.
 fn fitted(settings: &LlamaSettings, machine: &Capacity) -> Result<Vec<LlamaConfig>, String> {
     let home = std::env::temp_dir().join(format!("fit-{}", std::process::id()));
     let found = found(&["builtin".to_owned()], &home);
@@ -65,7 +65,7 @@ fn fitted(settings: &LlamaSettings, machine: &Capacity) -> Result<Vec<LlamaConfi
 
 #[test]
 #[cfg(feature = "llama")]
-fn a_model_that_reserves_memory_for_each_request_takes_few_at_once_unless_told() {
+fn per_request_memory_lowers_default_concurrency() {
     let home = std::env::temp_dir().join(format!("few-{}", std::process::id()));
     let here = machine(Vec::new());
     for (settings, expected) in [
@@ -83,7 +83,7 @@ fn a_model_that_reserves_memory_for_each_request_takes_few_at_once_unless_told()
 
 #[test]
 #[cfg(feature = "llama")]
-fn a_file_that_cannot_be_served_costs_no_other_and_equal_ones_are_loaded_once() {
+fn skips_bad_files_and_deduplicates_identical_ones() {
     let home = std::env::temp_dir().join(format!("found-{}", std::process::id()));
     let builtin = crate::resolve("builtin", &home).unwrap();
     let folder = home.join("models");
@@ -113,7 +113,7 @@ fn a_file_that_cannot_be_served_costs_no_other_and_equal_ones_are_loaded_once() 
 
 #[test]
 #[cfg(feature = "llama")]
-fn a_model_that_is_larger_than_the_memory_allowed_is_not_served() {
+fn rejects_model_exceeding_memory_limit() {
     let engine = |memory, own| {
         let mut settings = for_builtin(|it| it.memory = own);
         settings.memory = memory;
@@ -132,7 +132,7 @@ fn a_model_that_is_larger_than_the_memory_allowed_is_not_served() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn without_settings_the_machine_is_used() {
+fn derives_defaults_from_hardware() {
     let engines = fitted(&LlamaSettings::default(), &machine(Vec::new())).unwrap();
     let config = &engines[0];
     assert_eq!((config.all.threads, config.all.slots), (6, REQUESTS));
@@ -143,7 +143,7 @@ fn without_settings_the_machine_is_used() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn each_gpu_has_an_engine_and_the_cores_are_shared() {
+fn plans_one_engine_per_gpu_and_divides_cores() {
     let gpus = [0, 1].map(|n| gpu(n, DeviceKind::Gpu, 4 << 30)).to_vec();
     let engines = fitted(&LlamaSettings::default(), &machine(gpus.clone())).unwrap();
     let seen = engines
@@ -158,8 +158,8 @@ fn each_gpu_has_an_engine_and_the_cores_are_shared() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn a_model_spans_two_gpus_where_loading_leaves_too_little_of_one() {
-    // Room for the model and its computations, but not beside what stays free.
+fn spans_two_gpus_when_reserve_leaves_too_little() {
+    // Enough for the model and its compute buffers, but not for the reserve as well.
     let free = COMPUTING + (48 << 20);
     let gpus = [0, 1].map(|n| gpu(n, DeviceKind::Gpu, free)).to_vec();
     let engines = fitted(&LlamaSettings::default(), &machine(gpus)).unwrap();
@@ -168,7 +168,7 @@ fn a_model_spans_two_gpus_where_loading_leaves_too_little_of_one() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn what_the_user_says_holds_and_for_one_model_more_than_for_all() {
+fn per_model_settings_override_global_settings() {
     let settings = LlamaSettings {
         threads: Some(2),
         context: Some(4_096),
@@ -197,7 +197,7 @@ fn what_the_user_says_holds_and_for_one_model_more_than_for_all() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn gpus_are_chosen_by_name_or_by_what_they_are() {
+fn selects_gpus_by_name_or_kind() {
     let gpus = [
         gpu(0, DeviceKind::Integrated, 1),
         gpu(1, DeviceKind::Gpu, 1),
@@ -214,14 +214,14 @@ fn gpus_are_chosen_by_name_or_by_what_they_are() {
         "device CUDA0 was not found. Available devices: Vulkan0, Vulkan1"
     );
     assert_eq!(super::choose(&gpus[..1], 1, &[]), Ok(vec![0]));
-    // The second is another name of the first: it is used where the user names it.
+    // The second entry is an alias of the first, and is used only if the user names it.
     let names = [gpu(1, DeviceKind::Gpu, 1), gpu(0, DeviceKind::Gpu, 1)];
     assert_eq!(super::choose(&names, 1, &[]), Ok(vec![0]));
     assert_eq!(
         super::choose(&names, 1, &["Vulkan0".to_owned()]),
         Ok(vec![1])
     );
-    // A model may use a GPU that the others do not use.
+    // A model may use a GPU outside the default selection.
     let settings = for_builtin(|it| it.devices = vec!["Vulkan0".to_owned()]);
     let gpus = [DeviceKind::Integrated, DeviceKind::Gpu].map(|kind| gpu(0, kind, 4 << 30));
     let engines = fitted(&settings, &machine(gpus.to_vec())).unwrap();
@@ -230,7 +230,7 @@ fn gpus_are_chosen_by_name_or_by_what_they_are() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn what_a_gpu_may_give_is_kept_when_layers_are_counted_by_hand_too() {
+fn gpu_budget_applies_with_manual_layer_count() {
     let gpus = vec![gpu(0, DeviceKind::Gpu, 16 << 30)];
     let room = |memory, gpu_layers| {
         let settings = for_all(|it| (it.memory, it.gpu_layers) = (memory, gpu_layers));
@@ -244,7 +244,7 @@ fn what_a_gpu_may_give_is_kept_when_layers_are_counted_by_hand_too() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn a_models_own_layers_decide_what_the_gpu_has_left() {
+fn per_model_layer_count_determines_cache_budget() {
     let gpus = vec![gpu(0, DeviceKind::Gpu, 16 << 30)];
     let here = machine(gpus);
     let all = fitted(&LlamaSettings::default(), &here).unwrap().remove(0);
@@ -256,12 +256,12 @@ fn a_models_own_layers_decide_what_the_gpu_has_left() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn models_that_have_no_room_together_are_all_served() {
+fn serves_all_models_even_if_only_one_fits_at_a_time() {
     let home = std::env::temp_dir().join(format!("room-{}", std::process::id()));
     let builtin = crate::resolve("builtin", &home).unwrap();
     let mut bytes = std::fs::read(&builtin.path).unwrap();
     for name in ["two", "three"] {
-        // Other weights.
+        // Changes the weights, so that the digests differ.
         *bytes.last_mut().unwrap() ^= 1 + u8::try_from(name.len()).unwrap();
         std::fs::write(home.join(format!("models/{name}.gguf")), &bytes).unwrap();
     }
@@ -280,7 +280,7 @@ fn models_that_have_no_room_together_are_all_served() {
 }
 
 #[test]
-fn a_setting_out_of_range_is_named() {
+fn error_names_out_of_range_setting() {
     let why = check(&for_all(|it| it.parallel = Some(0))).unwrap_err();
     assert!(why.starts_with("parallel"), "{why}");
     let why = check(&for_builtin(|it| it.parallel = Some(0))).unwrap_err();
@@ -291,7 +291,7 @@ fn a_setting_out_of_range_is_named() {
 }
 
 #[test]
-fn this_machine_has_cores_and_memory() {
+fn detects_cores_and_memory() {
     let here = Capacity::of_this_machine(&[], &LlamaSettings::default()).unwrap();
     let threads = available_parallelism().unwrap().get();
     assert!(here.cores >= 1 && here.cores as usize <= threads);
@@ -299,7 +299,7 @@ fn this_machine_has_cores_and_memory() {
 }
 
 #[test]
-fn an_integrated_gpu_and_the_processor_have_one_budget() {
+fn integrated_gpu_shares_budget_with_cpu() {
     let here = machine(vec![gpu(0, DeviceKind::Integrated, 16 << 30)]);
     let settings = LlamaSettings::default();
     let lent = computer("any", &[], (&settings, &here), Path::new("")).unwrap();
@@ -323,7 +323,7 @@ fn an_integrated_gpu_and_the_processor_have_one_budget() {
 }
 
 #[test]
-fn memory_that_firmware_reserves_for_a_gpu_is_its_own() {
+fn firmware_reserved_memory_counts_as_dedicated() {
     let mut gpus = [16, 96].map(|gib| gpu(0, DeviceKind::Integrated, gib << 30));
     mark_reserved(&mut gpus, 32 << 30);
     assert_eq!(gpus.map(|gpu| gpu.shares_memory()), [true, false]);
@@ -331,7 +331,7 @@ fn memory_that_firmware_reserves_for_a_gpu_is_its_own() {
 
 #[test]
 #[cfg(feature = "llama")]
-fn the_memory_limit_holds_for_a_gpu_that_shares_the_main_memory() {
+fn memory_limit_applies_to_integrated_gpu() {
     let settings = for_all(|it| it.memory = Some(MEMORY_LEAST));
     for (kind, served) in [(DeviceKind::Integrated, 0), (DeviceKind::Gpu, 1)] {
         let engines = fitted(&settings, &machine(vec![gpu(0, kind, 4 << 30)])).unwrap();
@@ -340,13 +340,13 @@ fn the_memory_limit_holds_for_a_gpu_that_shares_the_main_memory() {
 }
 
 #[test]
-fn a_macs_running_programs_keep_most_of_their_memory() {
+fn macos_free_memory_accounts_for_running_programs() {
     assert_eq!([2, 7, 15].map(|used| free_on_macos(16, used)), [14, 10, 10]);
 }
 
 #[test]
 #[cfg(feature = "llama")]
-fn each_kind_of_memory_has_its_own_limit() {
+fn limits_gpu_memory_and_ram_separately() {
     let limits = MemoryLimits {
         gpu: Some(6 << 30),
         main: Some(2 << 30),

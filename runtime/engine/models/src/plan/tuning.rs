@@ -1,4 +1,4 @@
-//! The settings that trade memory, speed and precision against each other.
+//! Settings that trade off memory, speed and precision.
 
 use super::Found;
 use crate::files::draft::Draft;
@@ -8,91 +8,91 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
 
-/// How the engines are tuned. Begin with the default: it gets more fields.
+/// Engine tuning. Start from the default, since fields may be added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tuning {
-    /// The settings of all models. Its `draft` is for the largest one that is served at the start.
+    /// Defaults for all models. `draft` applies only to the largest model served at startup.
     pub all: ModelTuning,
-    /// What holds for single models instead, by their names.
+    /// Per-model overrides, keyed by model name.
     pub models: BTreeMap<String, ModelTuning>,
-    /// Bytes of disk for the caches of unloaded models; 0 keeps none. The default is 4 GiB.
+    /// Disk budget in bytes for unloaded models' caches. 0 disables it; the default is 4 GiB.
     pub disk_cache: Option<u64>,
-    /// Whose kernels compute on the processor, also for the stages of other members' models.
+    /// The CPU kernel selection, which also applies to stages of other members' models.
     pub kernels: Kernels,
-    /// Limits for each kind of memory. `LlamaSettings::memory` holds as well.
+    /// Limits per memory type, in addition to `LlamaSettings::memory`.
     pub limits: MemoryLimits,
 }
 
-/// The most bytes that models and their requests may take.
+/// Memory limits in bytes for models and their requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryLimits {
-    /// On each GPU.
+    /// The limit per GPU.
     pub gpu: Option<u64>,
-    /// In main memory, of which an integrated GPU's is a part.
+    /// The RAM limit, which includes integrated GPU memory.
     pub main: Option<u64>,
 }
 
-/// How a model is tuned. What is absent is left to the engine.
+/// Tuning for one model. The engine chooses any unset values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ModelTuning {
-    /// How its keys and values are stored.
+    /// The KV cache type.
     pub cache_type: Option<CacheChoice>,
-    /// When it guesses tokens ahead.
+    /// The speculative decoding mode.
     pub speculation: Option<Speculation>,
-    /// The path or the name of a small model that guesses for it.
+    /// The path or name of a draft model.
     pub draft: Option<String>,
-    /// The maximum number of tokens that one computation reads.
+    /// The maximum batch size in tokens.
     pub batch: Option<u32>,
 }
 
-/// The type of a model's key/value cache.
+/// The KV cache type setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CacheChoice {
-    /// 16 bits, or 8 if memory would keep the context short.
+    /// 16 bits, or 8 bits if memory would otherwise force a short context.
     #[default]
     Auto,
-    /// This type.
+    /// Always uses this type.
     Fixed(CacheType),
 }
 
 /// When a model uses speculative decoding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Speculation {
-    /// If there is memory for it, and while it is measured to be faster.
+    /// Enabled if memory allows and while it is measurably faster.
     #[default]
     Auto,
-    /// Whatever it costs.
+    /// Always enabled, regardless of cost.
     Always,
-    /// Never.
+    /// Disabled.
     Off,
 }
 
-/// Whose kernels compute on the processor. An exact model always has llama.cpp's.
+/// The CPU kernel implementation. Exact mode always uses llama.cpp's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Kernels {
-    /// Those that are measured to be faster on this computer.
+    /// Whichever kernels benchmark faster on this computer.
     #[default]
     Auto,
-    /// mesh-node's, for all operations that they support.
+    /// mesh-node's kernels, for every operation that they support.
     MeshNode,
-    /// llama.cpp's.
+    /// llama.cpp's kernels.
     LlamaCpp,
 }
 
 impl Kernels {
-    /// The words for it in settings.
+    /// The values accepted in settings.
     pub const WORDS: [&str; 3] = ["auto", "mesh-node", "llama.cpp"];
 }
 
 impl CacheChoice {
-    /// The words for it in settings.
+    /// The values accepted in settings.
     pub const WORDS: [&str; 4] = ["auto", "f16", "q8_0", "q4_0"];
 }
 
 impl Speculation {
-    /// The words for it in settings.
+    /// The values accepted in settings.
     pub const WORDS: [&str; 3] = ["auto", "always", "off"];
 }
 
@@ -132,7 +132,7 @@ impl FromStr for Kernels {
 }
 
 impl Tuning {
-    /// Gives a model its settings, except for a draft model.
+    /// Applies all settings except the draft model.
     pub fn apply(&self, model: &mut ModelFile) {
         let own = self.models.iter().find(|(key, _)| is_for(key, model));
         let (own, all) = (own.map(|(_, own)| own), &self.all);
@@ -143,7 +143,8 @@ impl Tuning {
         model.batch = own.and_then(|it| it.batch).or(all.batch);
     }
 
-    /// The same with its draft model. `is_largest`: among those that are served at the start.
+    /// Applies all settings, including the draft model. `is_largest` is whether this is the largest
+    /// model served at startup.
     pub fn apply_with_draft(&self, model: &mut ModelFile, is_largest: bool, home: &Path) {
         self.apply(model);
         let mut own = self.models.iter().filter(|(key, _)| is_for(key, model));
@@ -155,16 +156,16 @@ impl Tuning {
     }
 }
 
-/// The user's tuning, with the files of its draft models.
+/// The user's tuning, with its draft models resolved.
 #[derive(Debug)]
 pub struct Tuner {
     tuning: Tuning,
-    /// Each draft model or why it cannot be read, by the name of the model that it is for.
+    /// Each draft model or its load error, with the name of its target model.
     drafts: Vec<(String, Result<Draft, String>)>,
 }
 
 impl Tuner {
-    /// Reads the headers of the draft models. `found` are the models at the start.
+    /// Reads the draft models' headers. `found` holds the models present at startup.
     pub fn new(tuning: Tuning, found: &Found, home: &Path) -> Self {
         let largest = found.served().max_by_key(|model| model.bytes());
         let largest = largest.map(|model| (&model.name, &tuning.all));
@@ -181,7 +182,7 @@ impl Tuner {
         }
     }
 
-    /// Gives each model its settings.
+    /// Applies the tuning to every model.
     pub fn apply(&self, found: &mut Found) {
         for model in &mut found.models {
             self.tuning.apply(model);
