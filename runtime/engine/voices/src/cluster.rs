@@ -1,8 +1,8 @@
-//! Groups the windows of a whole recording by voice, so that a speaker keeps one number throughout.
+//! Clusters a whole recording's windows by voice, so that speaker ids stay consistent.
 //!
-//! Hierarchical clustering proposes voices. Then each window goes to its nearest voice, and voices
-//! that turn out to be alike are merged. The similarities below are cosines, chosen with the talks
-//! of `tools/bench/speakers.py`.
+//! Hierarchical clustering proposes voices. Each window is then assigned to its nearest voice, and
+//! similar voices are merged. The thresholds below are cosine similarities, tuned on the recordings
+//! in `tools/bench/speakers.py`.
 
 use crate::windows::{LONG, Window};
 use crate::{SPEAKERS_MAX, Turn};
@@ -10,26 +10,26 @@ use kodama::{Method, linkage};
 use ndarray::{Array1, Array2, ArrayView1, ArrayView2, Axis};
 use std::cmp::Reverse;
 
-/// Groups of windows that are this similar on average are proposed as one voice.
+/// Clusters with at least this average similarity merge into one candidate voice.
 const WINDOWS_ALIKE: f32 = 0.67;
-/// Voices whose mean vectors are this similar are one.
+/// Voices whose centroids are at least this similar are merged.
 const VOICES_ALIKE: f32 = 0.8;
-/// A shorter window says too little about a voice to define one.
+/// Shorter windows are too unreliable to define a voice.
 const RELIABLE_LENGTH: u32 = 100;
-/// Clustering takes quadratic time and memory, so it sees an even sample: 16 MB of similarities.
+/// Clustering is quadratic, so it runs on an evenly spaced sample: 16 MB of similarities.
 const SAMPLE_MAX: usize = 2_000;
-/// A voice needs four windows, about 3 s, and a two-hundredth of the recording. Otherwise each
-/// cough of a long recording would be a speaker.
+/// A voice needs four windows (about 3 s) and 1/200 of the recording. Otherwise, every cough in a
+/// long recording would become a speaker.
 const WINDOWS_MIN: usize = 4;
 const SHARE_MIN: usize = 200;
-/// The similarity that a change of speaker must gain, within speech and after a pause.
+/// The similarity penalty for a speaker change, mid-speech and after a pause.
 const CHANGE_COST: f32 = 0.05;
 const CHANGE_COST_AFTER_PAUSE: f32 = 0.006;
 
-/// The windows of one voice.
+/// The window indices of one voice.
 type Group = Vec<usize>;
 
-/// Gives each window to one of these voices, and joins the windows into turns.
+/// Assigns each window to one of `voices`, and merges the windows into speaker turns.
 pub(crate) fn turns(
     windows: &[Window],
     vectors: ArrayView2<'_, f32>,
@@ -60,14 +60,14 @@ pub(crate) fn turns(
     turns
 }
 
-/// The mean vector of each voice.
+/// Finds the voices and returns their centroids.
 pub(crate) fn voices(windows: &[Window], vectors: ArrayView2<'_, f32>) -> Array2<f32> {
     let is_reliable = |at: &usize| windows[*at].length() >= RELIABLE_LENGTH;
     let reliable: Group = (0..windows.len()).filter(is_reliable).collect();
     let step = reliable.len().div_ceil(SAMPLE_MAX).max(1);
     let sample: Group = reliable.iter().copied().step_by(step).collect();
     let mut voices = mean_vectors(proposed(&sample, vectors), vectors);
-    // Each round but the last merges two voices.
+    // Every iteration except the last merges two voices.
     while voices.nrows() > 1 {
         let speakers = assigned(windows, &vectors.dot(&voices.t()));
         let mut groups = vec![Group::new(); voices.nrows()];
@@ -107,7 +107,7 @@ fn proposed(sample: &[usize], vectors: ArrayView2<'_, f32>) -> Vec<Group> {
     largest(groups)
 }
 
-/// The groups that are large enough for a voice.
+/// Keeps the groups that are large enough to be a voice.
 fn largest(mut groups: Vec<Group>) -> Vec<Group> {
     let all: usize = groups.iter().map(Vec::len).sum();
     groups.retain(|it| it.len() >= WINDOWS_MIN.max(all / SHARE_MIN));
@@ -128,8 +128,8 @@ fn mean_vectors(groups: Vec<Group>, vectors: ArrayView2<'_, f32>) -> Array2<f32>
     means
 }
 
-/// The sequence of speakers with the most similarity and the fewest changes (Viterbi). `similar`
-/// has a row for each window, and a column for each voice.
+/// Finds the speaker sequence that maximises similarity minus change penalties (Viterbi). `similar`
+/// has one row per window and one column per voice.
 fn assigned(windows: &[Window], similar: &Array2<f32>) -> Vec<usize> {
     let mut scores = Array1::<f32>::zeros(similar.ncols());
     let mut came_from = Array2::<usize>::zeros(similar.dim());
@@ -143,7 +143,7 @@ fn assigned(windows: &[Window], similar: &Array2<f32>) -> Vec<usize> {
             best(scores.view()),
             window.length() as f32 / LONG.length as f32,
         );
-        // Scores are kept near zero, where they are precise.
+        // Normalise the scores towards zero to preserve precision.
         scores -= scores[leader];
         for (voice, score) in scores.iter_mut().enumerate() {
             came_from[[at, voice]] = if *score >= -cost { voice } else { leader };
@@ -167,8 +167,8 @@ fn best(scores: ArrayView1<'_, f32>) -> usize {
 mod tests {
     use super::*;
 
-    /// Windows that follow each other without a pause. Each voice has a direction of its own, and
-    /// each window leans towards one of eight others.
+    /// Clusters contiguous windows. Each voice has its own axis, and each window adds noise along
+    /// one of eight other axes.
     fn heard(speakers: &[usize]) -> Vec<Turn> {
         let windows = (0..speakers.len() as u32).map(|at| Window {
             start: at * 60,
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn speakers_keep_their_numbers_through_an_hour() {
+    fn speaker_ids_stay_stable_for_an_hour() {
         let voices = Vec::from_iter((0..6_000).map(|at| at / 10 % 3));
         let turns = heard(&voices);
         assert_eq!(turns.len(), 600);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stray_sound_is_no_speaker_and_little_speech_has_one() {
+    fn outliers_and_short_input_yield_one_speaker() {
         let mut voices = vec![0; 50];
         voices[20] = 1;
         for voices in [&voices[..], &[0], &[0, 1]] {
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_is_divided_among_the_most_speakers() {
+    fn caps_number_of_speakers() {
         let turns = heard(&Vec::from_iter((0..200).map(|at| at / 10)));
         let highest = turns.iter().map(|it| it.speaker).max();
         assert_eq!(highest, Some(SPEAKERS_MAX - 1));

@@ -8,26 +8,26 @@ use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
 use std::io::{Read, Seek};
 
-/// The length of a voice's vector, and of each layer's state.
+/// The size of a speaker embedding and of each layer's state.
 pub(crate) const WIDTH: usize = 256;
-/// A layer has four gates.
+/// An LSTM layer has four gates.
 const GATES: usize = 4 * WIDTH;
 
-/// The checkpoint is a Python pickle, which is a program. None is interpreted here: only this very
-/// file is accepted, and its tensors are read at their known offsets.
+/// The checkpoint is a Python pickle, which can execute code, so it is never interpreted. Only this
+/// exact file is accepted, and its tensors are read at known offsets.
 const CHECKPOINT: &str = "resemblyzer/pretrained.pt";
 const CHECKPOINT_BYTES: u64 = 17_090_379;
 const CHECKPOINT_SHA256: &str = "39373b86598fa3da9fcddee6142382efe09777e8d37dc9c0561f41f0070f134e";
-/// For each layer: the weights of its input and of its state, and their biases.
+/// Per layer: the offsets of the input weights, the recurrent weights and their biases.
 const LAYER_OFFSETS: [[usize; 4]; 3] = [
     [269_883, 433_723, 5_676_603, 5_680_699],
     [1_482_299, 2_530_875, 5_684_795, 5_688_891],
     [3_579_451, 4_628_027, 5_692_987, 5_697_083],
 ];
-/// The weights of the projection, and its bias.
+/// The offsets of the projection's weights and bias.
 const PROJECTION_OFFSETS: [usize; 2] = [7_731, 6_699];
 
-/// The model that turns speech into vectors. Those of one voice point in nearly one direction.
+/// Maps speech to embeddings, which have high cosine similarity for the same speaker.
 #[derive(Debug)]
 pub struct Encoder {
     pub(crate) spectrum: Spectrum,
@@ -43,7 +43,7 @@ struct Layer {
     bias: Array1<f32>,
 }
 
-/// A layer's output and memory, with a row for each window.
+/// A layer's hidden and cell state, with one row per window.
 #[derive(Clone)]
 struct State {
     hidden: Array2<f32>,
@@ -66,7 +66,7 @@ fn unreadable(why: impl std::fmt::Display) -> LoadError {
 }
 
 impl Encoder {
-    /// Reads the model from Resemblyzer's package, a wheel.
+    /// Loads the model from Resemblyzer's Python wheel.
     pub fn read(wheel: impl Read + Seek) -> Result<Self, LoadError> {
         let mut archive = zip::ZipArchive::new(wheel).map_err(unreadable)?;
         let entry = archive.by_name(CHECKPOINT).map_err(unreadable)?;
@@ -79,7 +79,7 @@ impl Encoder {
         let number = |at: usize| f32::from_le_bytes([0, 1, 2, 3].map(|byte| bytes[at + byte]));
         let vector =
             |at: usize, length: usize| Array1::from_shape_fn(length, |n| number(at + 4 * n));
-        // PyTorch has a row for each output.
+        // PyTorch stores one row per output.
         let matrix = |at: usize, inputs: usize, outputs: usize| {
             Array2::from_shape_fn((inputs, outputs), |(i, o)| {
                 number(at + 4 * (o * inputs + i))
@@ -99,16 +99,16 @@ impl Encoder {
         })
     }
 
-    /// The unit vector of the voice in these samples, at 16 kHz.
+    /// Computes the unit-length speaker embedding of 16 kHz samples.
     #[must_use]
     pub fn voice_of(&self, samples: &[f32]) -> Vec<f32> {
         let (mel, _) = self.spectrum.of(samples);
         self.embed(&[mel]).into_iter().collect()
     }
 
-    /// A unit vector for each spectrogram.
+    /// Computes a unit-length embedding for each spectrogram.
     pub(crate) fn embed(&self, inputs: &[Array2<f32>]) -> Array2<f32> {
-        // With the longest first, those that still have frames are the first rows of each step.
+        // Sort longest first, so that the unfinished inputs are always the leading rows.
         let mut order: Vec<usize> = (0..inputs.len()).collect();
         order.sort_by_key(|at| Reverse(inputs[*at].nrows()));
         let zeros = Array2::zeros((inputs.len(), WIDTH));
@@ -135,7 +135,7 @@ impl Encoder {
 }
 
 impl Layer {
-    /// Advances the first rows of the state by one frame.
+    /// Advances the leading rows of the state by one frame.
     fn step(&self, input: ArrayView2<'_, f32>, state: &mut State) {
         let before = state.hidden.slice(s![..input.nrows(), ..]);
         let mut gates = input.dot(&self.of_input) + &self.bias;
@@ -147,7 +147,7 @@ impl Layer {
                 let [admit, keep, new, show] = [0, 1, 2, 3].map(|gate| gates[gate * WIDTH + unit]);
                 let cell = &mut state.cell[[row, unit]];
                 *cell = sigmoid(keep) * *cell + sigmoid(admit) * tanh(new);
-                // Processors are many times slower with subnormal numbers.
+                // Flush to zero: subnormal numbers are many times slower on CPUs.
                 *cell = if cell.abs() < 1e-10 { 0.0 } else { *cell };
                 state.hidden[[row, unit]] = sigmoid(show) * tanh(*cell);
             }
@@ -162,7 +162,7 @@ mod tests {
     use zip::write::SimpleFileOptions;
 
     #[test]
-    fn another_file_is_refused() {
+    fn rejects_unexpected_model_file() {
         assert!(Encoder::read(Cursor::new(b"no archive")).is_err());
         let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
         let options = SimpleFileOptions::default();

@@ -1,4 +1,4 @@
-//! Speaker diarization: who speaks when. It runs in an engine's sandbox.
+//! Speaker diarisation: determines who speaks when. Runs in the engine's sandbox.
 //!
 //! | module     | job |
 //! |------------|-----|
@@ -7,7 +7,7 @@
 //! | `encoder`  | Resemblyzer's model: a vector for the voice in each window |
 //! | `cluster`  | groups the vectors into speakers, and the windows into turns |
 //!
-//! All times are hundredths of a second.
+//! All times are in hundredths of a second.
 
 mod cluster;
 mod encoder;
@@ -19,21 +19,21 @@ pub use encoder::{Encoder, LoadError};
 use ndarray::{Array2, ArrayView2};
 use windows::{Cut, LONG, SHORT, Window};
 
-/// The most speakers that a recording is divided among. The model confuses voices well before that.
+/// The maximum number of speakers per recording. The model confuses voices well below this.
 pub const SPEAKERS_MAX: usize = 15;
 
-/// A stretch in which one person speaks.
+/// An interval in which one person speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
-    /// When it begins.
+    /// The start time.
     pub start: u32,
-    /// When it ends.
+    /// The end time.
     pub end: u32,
-    /// The same number for the same voice, below [`SPEAKERS_MAX`].
+    /// The speaker id, which is consistent for a voice and less than [`SPEAKERS_MAX`].
     pub speaker: usize,
 }
 
-/// The voices of a recording, as far as it has been read. An hour takes about 13 MB.
+/// Accumulates speaker embeddings for a recording. An hour of audio takes about 13 MB.
 #[derive(Debug, Default)]
 pub struct Diarizer {
     long: Series,
@@ -41,11 +41,11 @@ pub struct Diarizer {
     read: u32,
 }
 
-/// The windows of one cut.
+/// The windows and embeddings for one window size.
 #[derive(Debug, Default)]
 struct Series {
     windows: Vec<Window>,
-    /// The vector of each window, one after the other.
+    /// The windows' embeddings, concatenated.
     vectors: Vec<f32>,
 }
 
@@ -64,7 +64,7 @@ impl Series {
 }
 
 impl Diarizer {
-    /// Reads the next samples, at 16 kHz. Half a minute is enough to tell speech from noise.
+    /// Processes the next 16 kHz samples. Half a minute is enough to separate speech from noise.
     pub fn push(&mut self, encoder: &Encoder, samples: &[f32]) {
         let spectrum = encoder.spectrum.of(samples);
         self.long.extend(encoder, &spectrum, LONG, self.read);
@@ -72,13 +72,13 @@ impl Diarizer {
         self.read += spectrum.1.len() as u32;
     }
 
-    /// How much of the recording has been read.
+    /// The duration processed so far.
     #[must_use]
     pub const fn time_read(&self) -> u32 {
         self.read
     }
 
-    /// The turns, in order. They do not overlap.
+    /// The speaker turns, in order and non-overlapping.
     #[must_use]
     pub fn turns(&self) -> Vec<Turn> {
         let Some((long, short)) = self.long.vectors().zip(self.short.vectors()) else {

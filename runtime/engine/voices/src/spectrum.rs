@@ -1,20 +1,20 @@
-//! The mel spectrogram on which the model was trained: librosa's, with 40 bands and no logarithm.
+//! Computes the mel spectrogram that the model was trained on: librosa's, 40 bands, no log.
 
 use ndarray::{Array2, Axis, s};
 use std::f64::consts::TAU;
 
 pub(crate) const BANDS: usize = 40;
-/// Samples from one frame to the next.
+/// The hop length in samples.
 const HOP: usize = 160;
-/// Samples in a frame.
+/// The frame length in samples.
 const FRAME: usize = 400;
 const BINS: usize = FRAME / 2 + 1;
 const NYQUIST_HZ: f64 = 8_000.0;
 
 #[derive(Debug)]
 pub(crate) struct Spectrum {
-    /// The Fourier transform of a frame under a Hann window: cosines, then sines. As a matrix it
-    /// costs a twentieth of what the model does, and needs no library for FFTs.
+    /// The Hann-windowed DFT as a matrix: cosines, then sines. It costs a twentieth of the model's
+    /// time and avoids an FFT dependency.
     transform: Array2<f32>,
     filters: Array2<f32>,
 }
@@ -35,11 +35,11 @@ impl Spectrum {
         Self { transform, filters }
     }
 
-    /// A row of bands for each hundredth of a second, and the mean square of its samples.
+    /// Returns the mel bands and the mean power of each 10 ms frame.
     pub(crate) fn of(&self, samples: &[f32]) -> (Array2<f32>, Vec<f32>) {
         let frames = Array2::from_shape_fn((samples.len() / HOP, FRAME), |(frame, sample)| {
             let at = (frame * HOP + sample).checked_sub(FRAME / 2);
-            // A file of floating-point samples can hold any number.
+            // Floating-point files can contain NaN or out-of-range samples.
             let sample = at
                 .and_then(|at| samples.get(at))
                 .filter(|it| it.is_finite());
@@ -53,7 +53,7 @@ impl Spectrum {
     }
 }
 
-/// The edges of the bands, on Slaney's scale: linear up to 1 kHz, and logarithmic above.
+/// Band edges on the Slaney scale: linear up to 1 kHz and logarithmic above.
 fn edge_hz(edge: usize) -> f64 {
     let (knee, step) = (15.0, 6.4_f64.ln() / 27.0);
     let top = knee + (NYQUIST_HZ / 1e3).ln() / step;
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tone_has_the_bands_that_librosa_gives_it() {
+    fn tone_spectrum_matches_librosa() {
         let tone = (0..1_600).map(|at| (TAU * 1_000.0 * f64::from(at) / 16e3).sin() as f32);
         let (mel, power) = Spectrum::new().of(&Vec::from_iter(tone));
         assert!(power.len() == 10 && (power[5] - 0.5).abs() < 1e-3);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn samples_that_are_no_numbers_do_not_spread() {
+    fn non_finite_samples_do_not_propagate() {
         let (mel, power) = Spectrum::new().of(&[f32::NAN, f32::INFINITY, f32::MAX].repeat(200));
         assert!(mel.iter().chain(&power).all(|it| it.is_finite()));
     }

@@ -1,38 +1,38 @@
-//! Finds speech by its loudness, and cuts it into windows that have no pause in them.
+//! Detects speech by loudness and splits it into windows without pauses.
 
 use ndarray::{Array2, s};
 
-/// How speech is cut.
+/// Parameters for splitting speech into windows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cut {
     pub(crate) length: u32,
     step: usize,
-    /// No window spans a longer silence.
+    /// The longest silence that a window may span.
     pause: u32,
 }
 
-/// For telling voices apart: the length that the model was trained on, across gaps within words.
+/// For identifying voices: the model's training length, bridging gaps within words.
 pub(crate) const LONG: Cut = Cut {
     length: 160,
     step: 60,
     pause: 20,
 };
-/// For finding where the speaker changes: a quick "Yes" gets a window of its own.
+/// For locating speaker changes: a quick "Yes" gets its own window.
 pub(crate) const SHORT: Cut = Cut {
     length: 100,
     step: 50,
     pause: 8,
 };
-/// Anything shorter is a click.
+/// Shorter sounds are treated as clicks.
 const SPEECH_MIN: u32 = 12;
-/// The mean square that windows are brought to, -25 dBFS, so that loudness is no mark of a voice.
+/// The target power, -25 dBFS. Normalising keeps loudness from affecting the embedding.
 const LEVEL: f32 = 0.003_162;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Window {
     pub(crate) start: u32,
     pub(crate) end: u32,
-    /// Otherwise it overlaps the window before it.
+    /// If false, the window overlaps the previous one.
     pub(crate) follows_pause: bool,
 }
 
@@ -49,7 +49,7 @@ impl Window {
         }
     }
 
-    /// Its rows of a spectrogram, at the usual loudness.
+    /// The window's spectrogram rows, normalised to the target loudness.
     pub(crate) fn levelled(self, mel: &Array2<f32>, power: &[f32]) -> Array2<f32> {
         let rows = self.start as usize..self.end as usize;
         let mean = power[rows.clone()].iter().sum::<f32>() / rows.len() as f32;
@@ -57,12 +57,12 @@ impl Window {
     }
 }
 
-/// The windows of a stretch, given the mean square of each hundredth of a second.
+/// Finds the speech windows, given the mean power of each 10 ms frame.
 pub(crate) fn find(power: &[f32], cut: Cut) -> Vec<Window> {
     let mut sorted = power.to_vec();
     sorted.sort_by(f32::total_cmp);
     let percentile = |percent: usize| *sorted.get(sorted.len() * percent / 100).unwrap_or(&0.0);
-    // Speech is within 30 dB of the loud parts, 5 dB above the noise, and above -70 dBFS.
+    // Speech is within 30 dB of the peaks, 5 dB above the noise floor and above -70 dBFS.
     let quiet = (percentile(95) / 1e3).max(percentile(5) * 3.0).max(1e-7);
     let loud = (0..).zip(power).filter(|(_, it)| **it > quiet);
     let loud: Vec<u32> = loud.map(|(time, _)| time).collect();
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn windows_cover_speech_and_leave_out_pauses_clicks_and_noise() {
+    fn windows_skip_pauses_clicks_and_noise() {
         let (noise, speech) = (1e-4, 1e-2);
         let lengths = [100, 250, 50, 5, 50, 40, 10, 40, 100];
         let levels = [noise, speech].into_iter().cycle();
