@@ -1,4 +1,4 @@
-//! Writes a test for each file of `scenarios`, so that they run in parallel.
+//! Generates one test per file in `scenarios`, so that they run in parallel.
 
 use std::error::Error;
 use std::path::Path;
@@ -25,7 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             format!("#[test]\nfn {name}() {{\n    {check}({source});\n}}\n")
         };
         all.push_str(&test("holds"));
-        // The test itself reads the value.
+        // Only the key is detected here. The test checks its value.
         let asks = |line: &str| line.trim_start().starts_with("hosts");
         if fs::read_to_string(&path)?.lines().any(asks) {
             on_hosts.push_str(&test("super::is_equal_on_hosts"));

@@ -1,4 +1,4 @@
-//! Chats and file transfers in scenarios: the real actors, their disks, and three invariants.
+//! Simulates chats and file transfers with the real actors, in-memory disks and three invariants.
 
 pub(crate) mod chat_disk;
 mod ledger;
@@ -20,39 +20,39 @@ use std::collections::BTreeMap;
 use transfers::{State, TRANSFERS, Transfers};
 use user::{Command, USER};
 
-/// A copy of it takes twenty steps.
+/// A file of this size takes twenty steps to copy.
 const FILE_BYTES: usize = 20_000;
 
-/// What a user does.
+/// A user action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Action {
-    /// Shows a code here, and enters it on that node.
+    /// Generates a link code on this node and enters it on the given node.
     Link(usize),
-    /// Adds a message to a chat that is new, or is kept here.
+    /// Adds a message to a new or locally stored chat.
     Say { chat: u64, text: String },
-    /// The same in place of the chat's second message, which makes a branch.
+    /// Replaces the chat's second message, creating a branch.
     Edit { chat: u64, text: String },
-    /// Makes that node an operator here.
+    /// Makes the given node an operator of this one.
     Grant(usize),
-    /// Moves a chat here.
+    /// Moves a chat to this node.
     Pull(u64),
     /// Deletes a chat.
     Delete(u64),
-    /// Turns copies on all linked computers on or off.
+    /// Enables or disables replication to all linked computers.
     Copies(bool),
-    /// Changes the folder of chats by hand.
+    /// Modifies the chat directory externally.
     Folder(FolderChange),
     /// Offers a new file to a node.
     Send { to: usize, name: String },
-    /// Accepts all files that are offered.
+    /// Accepts all pending file offers.
     Accept,
-    /// Does something with the answers of chats. The node needs `turns`.
+    /// Acts on chat turns. The node must have `turns` enabled.
     Turn(TurnAction),
 }
 
 impl Action {
-    /// The other node that it names.
+    /// The other node involved in the action, if any.
     pub(crate) const fn other(&self) -> Option<usize> {
         if let Self::Link(to) | Self::Grant(to) | Self::Send { to, .. } = self {
             Some(*to)
@@ -64,14 +64,14 @@ impl Action {
     }
 }
 
-/// The disks outlast their nodes' crashes.
+/// Application state for the simulation. The disks survive node crashes.
 #[derive(Debug, Default)]
 pub(crate) struct Apps {
     pub(crate) disks: BTreeMap<NodeIndex, Disk>,
     pub(crate) files: MemoryFiles,
     pub(crate) desks: BTreeMap<NodeIndex, Desk>,
     ledger: Ledger,
-    /// How often each received file was there when its node was restored.
+    /// For each received file, the number of node restores since it arrived.
     restored: BTreeMap<(NodeIndex, String), usize>,
 }
 
@@ -106,7 +106,7 @@ impl Apps {
         true
     }
 
-    /// A node's database has lost what it knew, or its links have ended.
+    /// Records that a node lost its database state or was unlinked.
     pub(crate) fn forget(&self, node: NodeIndex) {
         let mut all = self.ledger.promises();
         all.tombstones.retain(|(of, _)| *of != node);
@@ -118,7 +118,7 @@ impl Apps {
             .inspect(|it| it.files().inspected.clear());
     }
 
-    /// A stored tombstone stays, and a node that has one shows the deleted messages in no chat.
+    /// Stored tombstones persist, and a node with one never shows the deleted messages in any chat.
     fn check_deletions(&self, mesh: &Mesh) -> Result<(), String> {
         let all = self.ledger.promises();
         for ((node, disk), (chat, deleted)) in self
@@ -147,7 +147,7 @@ impl Apps {
         Ok(())
     }
 
-    /// No node destroys the last copy of a stored message, unless its chat was deleted after it.
+    /// The last copy of a stored message is never lost, unless its chat is deleted later.
     fn check_chats(&self) -> Result<(), String> {
         let all = self.ledger.promises();
         let lost = all
@@ -160,15 +160,15 @@ impl Apps {
         })
     }
 
-    /// A restored database may be from a time when a file was still on its way.
+    /// A restored database may predate the completion of a transfer.
     pub(crate) fn note_restore(&mut self, node: NodeIndex) {
         for name in self.received(node) {
             *self.restored.entry((node, name)).or_default() += 1;
         }
     }
 
-    /// A file arrives whole, and once: a second copy would get another name. Only a restore after
-    /// its arrival can bring one more.
+    /// Each file arrives intact and only once; a duplicate would get a new name. Each restore after
+    /// its arrival permits one duplicate.
     fn check_files(&self) -> Result<(), String> {
         for node in self.disks.keys() {
             let is_copy = |name: &str, bytes: &[u8]| {
@@ -223,7 +223,7 @@ impl MeshBuilder {
 }
 
 impl Mesh {
-    /// Edits the file of grants, as `mesh-node admin grant` does.
+    /// Edits the grants file, like `mesh-node admin grant`.
     fn grant(&mut self, node: NodeIndex, to: NodeIndex) -> bool {
         let (to, held) = (self.id(to), self.credential(self.id(to)));
         let binding = Binding::Memberships(vec![(self.network, held.person(), held.basis())]);
@@ -234,7 +234,7 @@ impl Mesh {
         true
     }
 
-    /// Begins an action, and does not wait for it. Returns whether there was anything to do.
+    /// Starts an action without waiting for it. Returns false if there was nothing to do.
     pub(crate) fn act(&mut self, node: NodeIndex, action: &Action) -> bool {
         let apps = &self.world.plan.apps;
         let commands = match action.clone() {

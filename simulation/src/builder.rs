@@ -19,30 +19,29 @@ use messages::{Digest, HIGH_WATERMARK_MAX, Micros, Neighbourhood, NodeId, networ
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A random stream of its own for a part of a run: a draw in one part never shifts another.
+/// An independent RNG stream for one part of a run, so that its draws never affect other parts.
 pub(crate) fn section(seed: u64, name: &str) -> Entropy {
     let digest = Digest::of("mesh-sim swarm", &[&seed.to_le_bytes(), name.as_bytes()]);
     Entropy::from_seed(digest.0)
 }
 
-/// The plan of a mesh: [`Mesh::seed`] begins one.
+/// A mesh builder, created by [`Mesh::seed`].
 #[derive(Debug)]
 #[must_use]
 pub struct MeshBuilder {
     pub(crate) seed: u64,
     pub(crate) nodes: usize,
     pub(crate) engines: Vec<NodeIndex>,
-    /// The nodes that serve the model `second`, on a device of its own.
+    /// The nodes that serve the model `second` on a separate device.
     pub(crate) second: Vec<NodeIndex>,
-    /// Nodes whose tickets expire this long after the world's start, by the clock of the node that
-    /// checks it.
+    /// Ticket expiry times, relative to the simulation's start on the verifying node's clock.
     pub(crate) expires: BTreeMap<NodeIndex, Micros>,
     pub(crate) step: Micros,
-    /// How many answers each device computes at once.
+    /// The number of concurrent requests per device.
     pub(crate) slots: u32,
-    /// The time of a decode step of these nodes, and what each further answer adds to it.
+    /// Per-node decode step time, and the extra time per additional request.
     pub(crate) speeds: BTreeMap<NodeIndex, (Micros, Micros)>,
-    /// The time that these nodes need for the first token of a prompt.
+    /// Per-node prefill time for the first token of a prompt.
     pub(crate) prefill: BTreeMap<NodeIndex, Micros>,
     pub(crate) net: Plan,
     pub(crate) shuffled: bool,
@@ -53,39 +52,38 @@ pub struct MeshBuilder {
     pub(crate) saved: bool,
     pub(crate) traced: bool,
     pub(crate) one_ticket: bool,
-    /// The nodes that each controller invited by tickets of its own.
+    /// The nodes that each controller invited with its own tickets.
     pub(crate) controllers: BTreeMap<NodeIndex, Vec<NodeIndex>>,
     pub(crate) clocks: BTreeMap<NodeIndex, Clock>,
     pub(crate) costs: Costs,
     pub(crate) checked: bool,
     pub(crate) neighbourhood: Neighbourhood,
     pub(crate) nostr: Option<NostrRelay>,
-    /// Several networks: the members of each, the owner first; node 0 owns the first one. Without
-    /// any there is one of all nodes. With several, tests take over what the agreement checker
-    /// covers.
+    /// The members of each network, owner first; node 0 owns the first. If empty, all nodes share
+    /// one network. With several, tests must check agreement themselves.
     pub(crate) networks: Vec<Vec<NodeIndex>>,
-    /// The nodes whose first model is split. With any, each node has a name and a stage host.
+    /// The nodes whose first model is split. If non-empty, every node has a name and a stage host.
     pub(crate) splits: BTreeMap<NodeIndex, SplitPlan>,
     /// Whether each node has a name and a steward, and the owner knows the first tickets.
     pub(crate) steward: bool,
     /// Whether each node has a name, a waker and a locator.
     pub(crate) lan: bool,
-    /// The providers that have a device for the models of their library.
+    /// The providers that have a device for their library's models.
     pub(crate) scheduled: Vec<NodeIndex>,
-    /// The chats and files of a scenario's nodes. It is lazy because `Mesh::seed` is const.
+    /// The scenario's chats and files. Lazy because `Mesh::seed` is const.
     pub(crate) apps: std::sync::LazyLock<crate::apps::Apps>,
-    /// The application actors of each node that has any.
+    /// The application actors, by node.
     pub(crate) actors: BTreeMap<NodeIndex, Vec<actor::Registration>>,
     pub(crate) invariants: Vec<crate::mesh::actors::Invariant>,
 }
 
-/// The helpers that a user has named.
+/// The helpers specified by a user.
 #[derive(Clone, Debug)]
 pub(crate) struct SplitPlan {
     pub(crate) with: Vec<NodeIndex>,
-    /// Otherwise the user has written their ids.
+    /// Whether the helpers are given by name rather than by id.
     pub(crate) by_name: bool,
-    /// Those of the model.
+    /// The model's layer count.
     pub(crate) layers: u32,
 }
 
@@ -112,103 +110,101 @@ impl MeshBuilder {
         self
     }
 
-    /// Sets the time of a decode step; the default is 20 ms.
+    /// Sets the decode step time. The default is 20 ms.
     pub const fn step(mut self, step: Micros) -> Self {
         self.step = step;
         self
     }
 
-    /// Sets the time of a decode step of one node, and what each further answer adds to it.
+    /// Sets one node's decode step time, and the extra time per additional request.
     pub fn speed(mut self, node: NodeIndex, step: Micros, further: Micros) -> Self {
         self.speeds.insert(node, (step, further));
         self
     }
 
-    /// Sets the model of every path; by default a packet takes 2 ms, and up to 3 ms more.
+    /// Sets the path model for all links. The default is 2 ms of latency plus up to 3 ms of jitter.
     pub const fn path(mut self, path: PathModel) -> Self {
         self.net.path = path;
         self
     }
 
-    /// Puts a NAT box or firewall of its own before a node. A second one stands before the first:
-    /// double NAT. Every box gives the same private addresses to the nodes behind it.
+    /// Puts a node behind its own NAT or firewall. Calling this again adds an outer box (double
+    /// NAT). All boxes assign the same private addresses.
     pub fn nat(self, node: NodeIndex, nat: Nat) -> Self {
         self.nat_of(&[node], nat)
     }
 
-    /// Puts one box before all of these nodes, or before the boxes that they are behind.
+    /// Puts these nodes, and any boxes that they already have, behind one shared NAT.
     pub fn nat_of(mut self, nodes: &[NodeIndex], nat: Nat) -> Self {
         self.net.boxes.push((nodes.to_vec(), nat));
         self
     }
 
-    /// Lets nodes learn their outside address from the peers that they dial, and publish it.
+    /// Lets nodes learn their public address from the peers that they dial, and publish it.
     ///
-    /// The product does not do this yet: iroh's QUIC can report it inside a connection, but is not
-    /// asked to, and nothing listens.
+    /// The real node does not do this yet: iroh's QUIC can report the observed address, but the
+    /// node neither requests nor reads it.
     pub const fn reflection(mut self) -> Self {
         self.net.reflection = true;
         self
     }
 
-    /// Sets which nodes speak as the first release does: without the abilities that a Hello names.
+    /// Sets which nodes emulate the first release, without the capabilities announced in Hello.
     pub fn first_release(mut self, nodes: &[NodeIndex]) -> Self {
         self.net.releases = nodes.iter().map(|it| (*it, Release::First)).collect();
         self
     }
 
-    /// Adds a relay at this distance from every node. Every dial goes through it too, and a
-    /// connection that was made through it looks for a direct path.
+    /// Adds a relay with this path to every node. Every dial also tries the relay, and relayed
+    /// connections then look for a direct path.
     pub const fn relay(mut self, leg: PathModel) -> Self {
         self.net.relay = Some(leg);
         self
     }
 
-    /// Draws the order in which simultaneous inputs are processed. Guaranteed orders still hold.
+    /// Randomises the order of simultaneous inputs, while preserving ordering guarantees.
     pub const fn shuffled(mut self) -> Self {
         self.shuffled = true;
         self
     }
 
-    /// Sets which nodes are not started at the beginning.
+    /// Sets which nodes are initially stopped.
     pub fn absent(mut self, nodes: &[NodeIndex]) -> Self {
         self.absent = nodes.to_vec();
         self
     }
 
-    /// Lets all nodes join by one ticket. By default, each has its own.
+    /// Makes all nodes join with the same ticket. By default, each has its own.
     pub const fn one_ticket(mut self) -> Self {
         self.one_ticket = true;
         self
     }
 
-    /// Sets the clock error of a node; by default its clocks are right.
+    /// Sets a node's clock error. By default, clocks are exact.
     pub fn clock(mut self, node: NodeIndex, clock: Clock) -> Self {
         self.clocks.insert(node, clock);
         self
     }
 
-    /// Sets how long it takes to process an input, to start an actor and to load a model. By
-    /// default all of this takes no time.
+    /// Sets the time to process an input, start an actor and load a model. All default to zero.
     pub const fn costs(mut self, costs: Costs) -> Self {
         self.costs = costs;
         self
     }
 
-    /// Saves and reads the state of each actor after each of its steps.
+    /// Round-trips each actor's state through serialisation after every step.
     pub const fn saved(mut self) -> Self {
         self.saved = true;
         self
     }
 
-    /// Takes no trace and asserts no invariants. This is for measuring what those cost.
+    /// Disables tracing and invariant checks, to measure their overhead.
     pub const fn bare(mut self) -> Self {
         self.bare = true;
         self.untraced()
     }
 
-    /// Counts the trace's entries without digesting them. This is for runs that are compared with
-    /// no other.
+    /// Counts trace entries without hashing them, for runs that are not compared with others.
     pub const fn untraced(mut self) -> Self {
         self.traced = false;
         self
@@ -229,7 +225,7 @@ impl MeshBuilder {
         self.neighbourhood(neighbourhood.unwrap_or(Neighbourhood::DEFAULT))
     }
 
-    /// Sets the low and high watermark of each node's sessions.
+    /// Sets the low and high watermarks for each node's session count.
     pub const fn neighbourhood(mut self, neighbourhood: Neighbourhood) -> Self {
         self.neighbourhood = neighbourhood;
         self
@@ -242,7 +238,7 @@ impl MeshBuilder {
         self
     }
 
-    /// The nodes that are up from the beginning.
+    /// The nodes that run from the start.
     pub(crate) fn present(&self) -> Vec<NodeIndex> {
         let is_here = |node: &NodeIndex| !self.absent.contains(node);
         (0..self.nodes).filter(is_here).collect()
@@ -253,8 +249,8 @@ impl MeshBuilder {
         speed.unwrap_or((self.step, Micros::ZERO))
     }
 
-    /// Starts the mesh and lets time pass until the condition holds. Returns the mesh as it is
-    /// then, or `None` if the condition does not hold within this time.
+    /// Starts the mesh and runs it until the condition holds. Returns `None` if `limit` elapses
+    /// first.
     #[must_use]
     pub fn run_until(self, limit: Micros, holds: impl FnMut(&Mesh) -> bool) -> Option<Mesh> {
         let mut mesh = self.build();

@@ -1,8 +1,8 @@
-//! Invariants of the whole world: one file per invariant, checked after every event.
+//! Global invariants, one per file, checked after every event.
 //!
-//! A checker knows the world by what it is shown ([`Seen`]) and by what it inspects after an event.
-//! It keeps its own small model and does not rely on the state of actors, so that it does not
-//! repeat an actor's mistake. Its cost is proportional to what happened.
+//! A checker observes events ([`Seen`]) and inspects the world after each one. It keeps its own
+//! small model instead of trusting actor state, so that it cannot repeat an actor's bug. Its cost
+//! is proportional to the number of events.
 
 mod acknowledgements;
 mod admission;
@@ -41,19 +41,19 @@ use messages::{Address, Message, NodeId, RequestId, request_proxy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The most violations that are kept of one run: the first ones show what went wrong.
+/// The violations kept per run. The earliest ones point to the cause.
 const VIOLATIONS_MAX: usize = 100;
 
-/// A broken invariant.
+/// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// World time in microseconds.
     pub at_us: u64,
-    /// The node on which it was found.
+    /// The node on which it was detected.
     pub node: usize,
-    /// The checker that found it.
+    /// The checker that detected it.
     pub checker: &'static str,
-    /// A sentence that describes it.
+    /// A description of the violation.
     pub sentence: String,
 }
 
@@ -68,58 +68,58 @@ impl fmt::Display for Violation {
     }
 }
 
-/// When and where something was seen.
+/// The time and node of an observed event.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EventContext {
     pub(crate) time: Time,
     pub(crate) node: NodeIndex,
-    /// The node's own clocks.
+    /// The node's local clocks.
     pub(crate) now: Now,
 }
 
-/// What the checkers are shown.
+/// An event observed by the checkers.
 #[derive(Debug)]
 pub(crate) enum Seen<'a> {
-    /// An actor's entry of the trace.
+    /// An actor's trace entry.
     Step(Address, Incarnation, &'a TraceEvent),
-    /// A driver or a leaf is about to process this.
+    /// A driver or leaf is about to process this mail.
     Takes(Address, &'a Mail),
-    /// A driver or a leaf carries out this effect.
+    /// A driver or leaf performs this effect.
     Does(Address, &'a Effect),
     /// The node sends this packet.
     Sends(&'a crate::network::Packet),
-    /// A leaf becomes reachable, or stops being reachable.
+    /// A leaf becomes reachable or unreachable.
     Leaf(Address, bool),
     /// A client sends a request.
     Asked(&'a request_proxy::Seed),
-    /// A client goes away.
+    /// A client disconnects.
     HungUp(RequestId),
-    /// A client is about to read what it was given.
+    /// A client is about to read its buffered response.
     Reads(RequestId),
     /// The test is about to kill this incarnation.
     Planned(Address),
     /// The node boots.
     Boots,
-    /// The node loses its power.
+    /// The node loses power.
     Dies,
-    /// The node was frozen and resumes, and its clock has missed this much time.
+    /// The node resumes from a freeze, during which its clock lost this much time.
     Thaws(Time),
-    /// From now on the node's disk may lose data that it has confirmed.
+    /// From now on, the node's disk may lose acknowledged writes.
     Spoiled,
-    /// The node's database is emptied, or replaced by a copy.
+    /// The node's database is wiped or replaced by a copy.
     Replaced,
-    /// Whether the node's disk takes seconds for each operation from now on.
+    /// Whether each disk operation on the node now takes seconds.
     SlowDisk(bool),
-    /// The node has a new address.
+    /// The node's address changes.
     Moved,
-    /// Some fault begins or ends, here or on a path of this node.
+    /// A fault starts or ends on this node or on one of its paths.
     Disturbed,
-    /// A scenario applies a fault of any kind.
+    /// A scenario injects a fault of any kind.
     Fault,
 }
 
 impl Seen<'_> {
-    /// The effects of an actor's step, or of a driver or a leaf.
+    /// The effects produced by an actor's step, a driver or a leaf.
     fn effects(&self) -> impl Iterator<Item = (Address, &Effect)> {
         let (who, effects) = if let Self::Step(who, _, TraceEvent::Effects(effects)) = self {
             (Some(*who), effects.as_slice())
@@ -133,7 +133,7 @@ impl Seen<'_> {
             .filter_map(move |effect| Some((who?, effect)))
     }
 
-    /// The messages among them, and who sends them.
+    /// The messages among the effects, with their senders.
     fn told(&self) -> impl Iterator<Item = (Address, &Message)> {
         self.effects().filter_map(|(who, effect)| match effect {
             Effect::Tell(message) => Some((who, message)),
@@ -143,15 +143,15 @@ impl Seen<'_> {
 }
 
 pub(crate) trait Checker {
-    /// Is shown something that happens.
+    /// Observes an event.
     fn see(&mut self, _at: &EventContext, _seen: &Seen<'_>, _found: &mut Findings) {}
-    /// Inspects the world after an event of this node.
+    /// Inspects the world after an event on this node.
     fn after(&mut self, _world: &World, _node: NodeIndex, _found: &mut Findings) {}
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    /// The time of the event that is checked, and who checks it.
+    /// The time of the current event, and the name of the running checker.
     time: Time,
     checker: &'static str,
     ids: BTreeMap<NodeId, NodeIndex>,
@@ -160,7 +160,7 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Reports a violation, once per node even if its numbers change: the first report tells most.
+    /// Reports a violation once per node, ignoring repeats that differ only in their numbers.
     pub(crate) fn report(&mut self, node: NodeIndex, sentence: impl Into<String>) {
         let sentence = sentence.into();
         let kind = sentence.replace(|c: char| c.is_ascii_digit(), "");
@@ -184,24 +184,24 @@ impl Findings {
         found.map(|(id, _)| *id)
     }
 
-    /// The name of a node in a sentence.
+    /// A node's name for use in messages.
     pub(crate) fn name(&self, id: NodeId) -> String {
         self.index(id)
             .map_or_else(|| id.short(), |index| format!("node {index}"))
     }
 }
 
-/// All checkers of one world, by their names.
+/// All of a world's checkers, with their names.
 pub(crate) struct Checks {
     checkers: Vec<(&'static str, Box<dyn Checker>)>,
     found: Findings,
-    /// The node on which an application actor has last taken a step or ended.
+    /// The node on which an application actor most recently stepped or exited.
     pub(crate) app_changed: Option<NodeIndex>,
 }
 
 impl Checks {
-    /// Every checker, for a world of these nodes. With several networks the agreement checker is
-    /// left out: it knows which nodes must meet only where all share one network.
+    /// Creates the checkers for these nodes. The agreement checker is omitted if there are several
+    /// networks, since it assumes that all nodes share one.
     pub(crate) fn new(ids: impl IntoIterator<Item = NodeId>, plan: &MeshBuilder) -> Self {
         let mut checkers: Vec<(_, Box<dyn Checker>)> = vec![
             (
@@ -230,7 +230,7 @@ impl Checks {
         ];
         if !plan.prefill.is_empty() {
             let checker = wasted_work::WastedWork::new(plan.prefill.clone());
-            // An earlier release reports no progress, and may read a long prompt twice.
+            // Older releases report no progress, so they may prefill a long prompt twice.
             if plan.net.releases.values().all(|it| it.moves_caches()) {
                 checkers.push(("wasted work", Box::new(checker)));
             }
@@ -252,12 +252,12 @@ impl Checks {
         }
     }
 
-    /// What was found so far, in order.
+    /// The violations found so far, in order.
     pub(crate) fn violations(&self) -> &[Violation] {
         &self.found.violations
     }
 
-    /// Adds a violation of a test's own invariant.
+    /// Records a violation of a test-specific invariant.
     pub(crate) fn report(&mut self, time: Time, node: NodeIndex, name: &'static str, what: String) {
         (self.found.time, self.found.checker) = (time, name);
         self.found.report(node, what);

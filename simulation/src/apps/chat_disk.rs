@@ -1,4 +1,4 @@
-//! A computer's chats: the real store, on a folder in memory.
+//! The real chat store, backed by an in-memory directory.
 
 use actor::Registration;
 use chat_store::{Area, Base, Change, Chat, FileName, Folder, Memory, Messages, Store};
@@ -9,26 +9,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Small, so that a chat takes several.
+/// Small, so that a chat spans several chunks.
 const CHUNK_BYTES: usize = 128;
 
-/// What happens to the folder of chats behind the node's back.
+/// An external change to the chat directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum FolderChange {
-    /// It is copied to a backup.
+    /// Takes a backup.
     BackUp,
-    /// The last backup replaces it. Without one it becomes empty.
+    /// Restores the last backup, or empties the directory if there is none.
     Restore,
-    /// The file of this chat is lost.
+    /// Deletes this chat's file.
     Lose(u64),
-    /// The file of this chat becomes empty.
+    /// Empties this chat's file.
     Empty(u64),
-    /// The file of this chat loses its second half.
+    /// Truncates this chat's file to half its length.
     Cut(u64),
 }
 
-/// The texts of messages, each with its chat.
+/// Message texts, each with its chat id.
 pub(crate) type Texts = BTreeSet<(ChatId, String)>;
 
 #[derive(Debug, Default)]
@@ -37,13 +37,13 @@ pub(crate) struct Files {
     pub(crate) backup: Memory,
     pub(crate) operations: usize,
     pub(crate) bytes_sent: usize,
-    /// A bug that a test has planted.
+    /// A bug injected by a test.
     pub(crate) tamper: Option<fn(&mut Operation)>,
-    /// The messages that the actor was told of.
+    /// The messages that were reported to the actor.
     pub(super) inspected: Texts,
-    /// Those that were read back so that another copy can be deleted.
+    /// The messages that were read back before deleting another copy.
     read_back: Texts,
-    /// Those on the disk, unless it may have changed since.
+    /// The messages on disk. Cleared whenever the disk may have changed.
     texts: Option<Texts>,
 }
 
@@ -75,7 +75,7 @@ impl Files {
             .collect()
     }
 
-    /// Each branch of each chat, as one text.
+    /// Every branch of every chat, each joined into one string.
     pub(crate) fn branches(&self) -> Vec<String> {
         let mut all = Vec::new();
         for chat in self.saved().into_values() {
@@ -119,7 +119,7 @@ impl Files {
         self.texts().iter().any(|(_, it)| it == text)
     }
 
-    /// Prepares a message after at most so many of the current branch. Returns its ticket.
+    /// Stages a message after at most `after` messages of the current branch. Returns its ticket.
     pub(crate) fn stage(&mut self, id: ChatId, after: usize, text: &str) -> u64 {
         let parent = self
             .chat(Area::Chats, id)
@@ -137,8 +137,8 @@ impl Files {
             .stage(FileName::own(id), Change::Messages(new.into()))
     }
 
-    /// Returns the messages that were lost after they had been read back. Their other copy may be
-    /// about to be deleted, which no protocol can prevent.
+    /// Applies the change and returns the messages lost after being read back. Their other copy may
+    /// be about to be deleted, a loss that no protocol can prevent.
     pub(crate) fn change(&mut self, change: FolderChange) -> Vec<String> {
         let (files, file) = (&mut self.store.folder.files, |id| {
             (Area::Chats, FileName::own(ChatId(id)).text())

@@ -1,4 +1,4 @@
-//! What users were promised about their chats.
+//! Tracks the durability and deletion guarantees given to users for their chats.
 
 use super::chat_disk::{Disk, Texts};
 use crate::event::NodeIndex;
@@ -9,34 +9,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Its reply is a ticket, where one is needed.
+/// Replies with a ticket where one is needed.
 pub(super) const PAGE: Name<Driver<Note, u64>> = Name::new("page");
 
-/// What the page does around its requests to the actor.
+/// A step that the web page performs before or after a request to the actor.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Note {
-    /// The last field here and in `Deleting` is the time by the node's own clock.
+    /// The last field here and in `Deleting` is the node's local time.
     Stage(ChatId, usize, String, Duration),
     Collect(ChatId, u64, String),
     Deleting(ChatId, Duration),
-    /// Whether its tombstone is on the disk, and is meant for linked computers.
+    /// The flag is whether the tombstone is durable and destined for linked computers.
     Deleted(ChatId, bool),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Promises {
-    /// Acknowledged messages that no user can have deleted.
+    /// Acknowledged messages that no user could have deleted.
     pub(super) kept: Texts,
-    /// Messages that are being written, and that no deletion has overtaken.
+    /// In-flight writes that no deletion has superseded.
     pub(super) staged: Texts,
-    /// What was on the disk where each chat was deleted. Nothing after a second deletion, which a
-    /// computer that knows of the first may not have heard of.
+    /// The messages on the deleting node's disk, per chat. Cleared on a second deletion, since a
+    /// computer may know only of the first.
     pub(super) deleted: BTreeMap<ChatId, Texts>,
     /// The computers that have stored a tombstone.
     pub(super) tombstones: BTreeSet<(NodeIndex, ChatId)>,
-    /// When each computer deleted a chat by its own clock, and whether it has lost that knowledge.
+    /// The local time at which each computer deleted a chat, and whether it has since lost that
+    /// record.
     pub(super) deleted_at: BTreeMap<(NodeIndex, ChatId), (Duration, bool)>,
-    /// Deletions without an answer.
+    /// Deletions still in flight.
     deleting: Vec<ChatId>,
 }
 
@@ -60,7 +61,8 @@ impl Ledger {
         let (mut files, mut all) = (disk.files(), self.promises());
         match note {
             Note::Stage(chat, after, text, now) => {
-                // A restored disk whose clock is set back too is in the past in every respect.
+                // If the disk is restored and the clock set back too, the write predates the
+                // deletion.
                 let deletion = all.deleted_at.get(&(node, chat));
                 let precedes = deletion.is_some_and(|(at, is_lost)| *is_lost && now <= *at);
                 if !all.deleting.contains(&chat) && !precedes {

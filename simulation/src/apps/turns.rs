@@ -1,5 +1,5 @@
-//! A chat's turns in scenarios: the real actors, what their user does, and the twins of their
-//! drivers. The twins keep their own account of the rights, and report each call that breaks it.
+//! Simulates chat turns with the real actors, user actions and fake drivers. The drivers track
+//! permissions independently and report any tool call that violates them.
 
 #[cfg(test)]
 mod planted;
@@ -15,41 +15,41 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use turns::{Message, Place, Question, Request, Rule, Selection, TURNS, Turn, TurnId, Turns};
 
-/// The built-in tool, and the server, whose tool has the same name.
+/// The built-in tool, and an MCP server that has a tool of the same name.
 const SHELL: &str = "shell";
 const SERVER: &str = "notes";
 
-/// What a user does with the answers of chats, or what happens to their tools.
+/// A user action on chat turns, or a fault in their tools.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum TurnAction {
-    /// Asks in a chat. The model first writes so many rounds of a command and a server's call.
+    /// Sends a prompt. The model first makes `rounds` rounds of one shell and one server call.
     Ask { chat: u64, rounds: u32 },
-    /// Approves the calls that wait, or declines them.
+    /// Approves or declines the pending calls.
     Approve(bool),
-    /// Stops all answers.
+    /// Stops all running turns.
     Stop,
     /// Sets all chats to "Only mine", or back to any computer.
     OnlyMine(bool),
-    /// Links that node, or unlinks it.
+    /// Links or unlinks the given node.
     Own { node: usize, is: bool },
-    /// Sets the permission of all tools: `true` accepts them, `false` denies them.
+    /// Sets the permission for all tools: `true` allows them and `false` denies them.
     Accept(bool),
-    /// Makes all tools need an approval.
+    /// Requires approval for all tools.
     Confirm,
-    /// Turns the shell off in all running answers.
+    /// Disables the shell in all running turns.
     Untick,
-    /// Fills the disk of the chats, or frees it.
+    /// Fills or frees the chat disk.
     Full(bool),
-    /// The running servers answer nothing any more.
+    /// The running servers stop responding.
     HangServers,
-    /// The running servers forget their sessions.
+    /// The running servers expire their sessions.
     ExpireSessions,
     /// The running servers exit.
     KillServers,
 }
 
-/// One node's chats, tools and settings. They outlast its crashes.
+/// One node's chats, tools and settings, which survive its crashes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Desk(Arc<Mutex<State>>);
 
@@ -61,7 +61,7 @@ pub(crate) struct State {
     is_only_mine: bool,
     rule: Option<Rule>,
     is_full: bool,
-    /// The sessions that have been opened, and whether each is still running and answering.
+    /// The health of every session opened so far.
     pub(crate) sessions: BTreeMap<u64, Health>,
     pub(crate) turns: BTreeMap<TurnId, Record>,
     broken: Option<String>,
@@ -71,26 +71,26 @@ pub(crate) struct State {
 pub(crate) enum Health {
     Well,
     Hung,
-    /// It refuses its session, but the connection stays open.
+    /// The server rejects the session, but the connection stays open.
     Expired,
     Ended,
 }
 
-/// What the twins know of a turn.
+/// The fake drivers' record of a turn.
 #[derive(Debug, Default)]
 pub(crate) struct Record {
     rounds: u32,
     draft: Option<String>,
-    /// Whether it was stored by its turn, or else from its draft.
+    /// True if the turn stored itself, false if it was recovered from its draft.
     pub(crate) stored: Option<bool>,
-    /// Calls are counted through all rounds.
+    /// The approved calls, numbered consecutively across rounds.
     approved: BTreeSet<usize>,
     pub(crate) ran: BTreeSet<usize>,
-    /// The first call that had not been ordered when the shell was turned off.
+    /// The first call not yet issued when the shell was disabled.
     unticked_from: Option<usize>,
-    /// The last check: its call, the permission, the user's computers, and the draft's length.
+    /// The last permission check: the call, the rule, the user's computers and the draft length.
     checked: Option<(u64, Option<Rule>, BTreeSet<NodeIndex>, usize)>,
-    /// Who may see the next prompt, by the rights that the turn has read.
+    /// The audience of the next prompt, based on the rights that the turn has read.
     audience: Option<BTreeSet<NodeIndex>>,
 }
 
@@ -152,7 +152,7 @@ impl Record {
     }
 }
 
-/// The calls that have ended, by the lines of a journal.
+/// Counts the finished calls in a journal.
 fn settled(journal: &str) -> usize {
     let results = journal.lines().filter(|it| it.starts_with(r#"{"result":"#));
     let ended = results.filter(|it| !it.contains(r#""running""#) && !it.contains(r#""waiting""#));
@@ -179,7 +179,7 @@ impl Mesh {
         ids.filter_map(named).collect()
     }
 
-    /// Returns whether there was anything to do.
+    /// Returns false if there was nothing to do.
     pub(crate) fn act_on_turns(&mut self, node: NodeIndex, action: &TurnAction) -> bool {
         let Some(desk) = self.world.plan.apps.desks.get(&node).cloned() else {
             return false;
@@ -218,7 +218,7 @@ impl Mesh {
     }
 }
 
-/// What the page tells a running turn for an action.
+/// The request that the web page would send to a running turn for this action.
 fn request_of(desk: &Desk, (id, turn): (TurnId, &Turn), action: &TurnAction) -> Option<Request> {
     let (mut state, current) = (desk.state(), settled(turn.journal()));
     let record = state.turns.get_mut(&id)?;
@@ -227,7 +227,7 @@ fn request_of(desk: &Desk, (id, turn): (TurnId, &Turn), action: &TurnAction) -> 
         record.approved.extend(is_approved.then_some(current));
         Some(Request::Approve(step, is_approved))
     } else if *action == TurnAction::Untick {
-        // The current call may have been ordered already.
+        // The current call may already have been issued.
         let first = current + usize::from(turn.proposal().is_none());
         record.unticked_from.get_or_insert(first);
         Some(Request::Keep(vec![SERVER.to_owned()]))

@@ -1,4 +1,4 @@
-//! Stands in for the page and the command line, whose actions take several steps.
+//! Simulates the multi-step actions of the web page and the CLI.
 
 use super::ledger::{Note, PAGE};
 use actor::{Actor, Context, Name, NodeId, Outcome, Registration, Reply, Sender};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use transfers::TRANSFERS;
 
 pub(super) const USER: Name<User> = Name::new("user");
-/// As long as a command waits.
+/// Matches the CLI's timeout.
 const WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Serialize, Deserialize)]
@@ -16,16 +16,16 @@ pub(super) struct User;
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Command {
-    /// The code is for this node.
+    /// Generates a link code for the given node to enter.
     ShowCode(NodeId),
-    /// After at most so many messages.
+    /// Adds a message after at most the given number of messages.
     Say(ChatId, usize, String),
     Delete(ChatId),
     Chats(Request),
     Transfers(transfers::Request),
 }
 
-/// What a reply leads to.
+/// The next step after a reply.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Next {
     EnterCode(NodeId),
@@ -117,7 +117,7 @@ impl Actor for User {
     }
 }
 
-/// An action that fails is given up, as a user would.
+/// Failed actions are abandoned, not retried.
 fn ask(ctx: &mut Context<User>, request: Request, next: Option<Next>) {
     let _ = ctx.ask(
         CHATS.at(ctx.node()),

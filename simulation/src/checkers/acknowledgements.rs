@@ -1,5 +1,5 @@
-//! What a user is told is stored is on the disk at that moment, so it would survive a power cut
-//! right behind the answer. It stays there until a later command changes the same thing.
+//! Every write acknowledged to a user is already durable, so it survives an immediate power
+//! failure. It stays on disk until a later command overwrites it.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::drivers::store::DiskFault;
@@ -20,7 +20,7 @@ use messages::{
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
-/// How often a node's disk is read between two acknowledgements.
+/// The interval at which a node's disk is rechecked between acknowledgements.
 const LOOK_US: Time = 2_000_000;
 
 #[derive(Default)]
@@ -28,10 +28,10 @@ pub(super) struct Acknowledgements(BTreeMap<NodeIndex, Commands>);
 
 #[derive(Default)]
 struct Commands {
-    /// In the order of their arrival, without those that a confirmed one has replaced.
+    /// In arrival order, excluding writes superseded by an acknowledged one.
     writes: Vec<Write>,
     look: Time,
-    /// Whether the disk may have lost what it had confirmed.
+    /// Whether the disk may have lost acknowledged writes.
     is_spoiled: bool,
 }
 
@@ -51,15 +51,15 @@ enum Value {
     Group(Option<Group>),
     NetworkName(NetworkId, String),
     Revocation(NetworkId, TicketKey),
-    /// By its name.
+    /// A ticket, identified by name.
     Ticket(NetworkId, String),
 }
 
-/// Each may undo any other.
+/// Any phone change may supersede any other.
 #[derive(Debug)]
 enum PhoneChange {
     Added(Digest),
-    /// One, or all.
+    /// One phone, or all if `None`.
     Removed(Option<u64>),
 }
 
@@ -89,7 +89,7 @@ impl Checker for Acknowledgements {
             return;
         };
         let place = &world.nodes[node];
-        // A full disk refuses writes, and loses none.
+        // A full disk rejects writes but does not lose them.
         if commands.is_spoiled && place.disk.fault != DiskFault::Full || place.disk.discards {
             commands.is_spoiled = !matches!(place.disk.fault, DiskFault::None | DiskFault::Slow(_));
             return commands.writes.clear();
@@ -124,7 +124,7 @@ impl Commands {
 }
 
 impl Value {
-    /// Whether both are values of the same thing.
+    /// Whether both values have the same key.
     fn replaces(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Rule(Change::Key(one, _)), Self::Rule(Change::Key(two, _)))
@@ -193,7 +193,7 @@ impl Value {
     }
 }
 
-/// What a message asks to store.
+/// The writes requested by a message.
 fn command_of(message: &Message) -> Option<(QueryId, Vec<Value>)> {
     if let Message::Lender(lender::Input::Admin { query, changes, .. }) = message {
         Some((*query, changes.iter().cloned().map(Value::Rule).collect()))
@@ -209,7 +209,7 @@ fn command_of(message: &Message) -> Option<(QueryId, Vec<Value>)> {
         };
         Some((*query, values))
     } else if let Message::GossipStore(id, gossip_store::Input::Publish(facts)) = message {
-        // Nobody confirms these, but they may replace a confirmed record.
+        // These writes are never acknowledged, but may supersede an acknowledged record.
         let replaces = facts.iter().filter(|it| it.kind != messages::Kind::USAGE);
         let values = replaces.map(|it| Value::Record(*id, it.clone()));
         Some((QueryId(u64::MAX), values.collect()))
@@ -250,7 +250,7 @@ fn value_of(request: &access::Request) -> Option<Value> {
     }
 }
 
-/// The command of which a message says that it is stored.
+/// The command that this message acknowledges as stored, if any.
 fn confirmed_by(message: &Message) -> Option<QueryId> {
     if let Message::AccessStore(access_store::Command::Answer(query, answer)) = message {
         return (*answer == access::Answer::Done).then_some(*query);

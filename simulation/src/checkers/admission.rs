@@ -1,8 +1,7 @@
 //! No peer is served before its admission or after its revocation.
 //!
-//! The checker verifies credentials itself. It learns of a revocation from the owner's signed
-//! record when a node receives that: from then on the node has [`REVOKED_WITHIN_US`] to end what it
-//! serves.
+//! The checker verifies credentials independently. Once a node receives the owner's signed
+//! revocation, it has [`REVOKED_WITHIN_US`] to stop serving the peer.
 
 use super::deadlines::Deadlines;
 use super::{Checker, EventContext, Findings, Seen};
@@ -24,35 +23,35 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The time from the moment a node learns of a revocation until it serves nothing by that ticket.
+/// How long a node may keep serving a ticket after learning of its revocation.
 const REVOKED_WITHIN_US: Time = 1_000_000;
-/// The time between checks of a session that has not yet processed the message that cuts it.
+/// The recheck interval while a session has yet to process its disconnect message.
 const CUT_LOOK: Time = 100_000;
-/// The slowest session processes a full mailbox within this time: 5,120 messages of 6 ms.
+/// The time for the slowest session to drain a full mailbox: 5,120 messages at 6 ms each.
 const CUT_MAX: Time = 31_000_000;
-/// The number of inputs that are processed between the two, each of which may wait for a round on a
-/// busy node: the roster's, the session's, and the transport's.
+/// The hops from revocation to disconnect: roster, session and transport. On a busy node, each may
+/// wait one scheduling round.
 const STEPS: Time = 3;
 
 type Pair = (NodeIndex, NetworkId, NodeId);
 
 #[derive(Default)]
 pub(super) struct Admission {
-    /// Sessions whose peer the roster admits.
+    /// Sessions whose peer the roster has admitted.
     admitted: BTreeSet<Pair>,
-    /// The credential that a peer presented last.
+    /// Each peer's most recently presented credential.
     shown: BTreeMap<Pair, Credential>,
-    /// Credentials that were verified, and until when they are valid.
+    /// Cached verification results: the expiry of each valid credential.
     verified: BTreeMap<(NetworkId, NodeId, Option<TicketKey>), Option<Wall>>,
     /// The peer that opened each stream.
     streams: BTreeMap<(NodeIndex, StreamId), (NetworkId, NodeId)>,
-    /// Tickets that a node knows to be revoked, and since when.
+    /// The time at which each node learned of each revocation.
     revoked: BTreeMap<(NodeIndex, NetworkId, TicketKey), Time>,
-    /// Revocations that are being written.
+    /// Revocations with a write in flight.
     writing: BTreeMap<(NodeIndex, NetworkId, Token), Vec<TicketKey>>,
-    /// Nodes that were busy: the last time at which they were, and the length of their rounds.
+    /// For each busy node: when it was last busy, and its round length.
     busy: BTreeMap<NodeIndex, (Time, Time)>,
-    /// The times by which revocations must have taken effect.
+    /// The deadlines for revocations to take effect.
     due: Deadlines<(NetworkId, TicketKey), REVOKED_WITHIN_US>,
 }
 
@@ -105,7 +104,7 @@ impl Checker for Admission {
             for (_, _, peer) in by_it {
                 let late = world.time >= since + CUT_MAX;
                 if !late && is_about_to_be_cut(world, node, (network, *peer)) {
-                    // The mailbox of a slow actor is full, and it processes earlier messages first.
+                    // A slow actor must first work through the earlier messages in its mailbox.
                     self.due.set(world.time + CUT_LOOK, node, (network, ticket));
                 } else {
                     let peer = found.name(*peer);
@@ -117,7 +116,7 @@ impl Checker for Admission {
     }
 }
 
-/// Whether the message that cuts a session still waits in its mailbox.
+/// Whether the disconnect message is still queued in the session's mailbox.
 fn is_about_to_be_cut(world: &World, node: NodeIndex, peer: (NetworkId, NodeId)) -> bool {
     let who = Address::Session(peer.0, peer.1);
     let boot = world.nodes[node].boot.as_ref();
@@ -133,20 +132,19 @@ impl Admission {
         self.admitted.retain(|(of, ..)| *of != node);
         self.shown.retain(|(of, ..), _| *of != node);
         self.streams.retain(|(of, _), _| *of != node);
-        // The node reads again what is durable.
+        // After a restart, the node reloads only the durable revocations.
         self.revoked.retain(|(of, ..), _| *of != node);
         self.writing.retain(|(of, ..), _| *of != node);
         self.due.dies(node);
     }
 
-    /// The time by which a node must have stopped serving a peer whose revocation it has known
-    /// since then.
+    /// The deadline to stop serving a peer whose revocation the node learned of at `since`.
     fn end_of(&self, node: NodeIndex, since: Time) -> Time {
         let busy = self.busy.get(&node).filter(|(last, _)| *last >= since);
         since + REVOKED_WITHIN_US + busy.map_or(0, |(_, round)| STEPS * round)
     }
 
-    /// An actor processes a message.
+    /// Observes a message being processed.
     fn takes(&mut self, at: &EventContext, message: &Message, found: &Findings) {
         if let Message::Session(network, peer, input) = message {
             let pair = (at.node, *network, *peer);
@@ -160,8 +158,8 @@ impl Admission {
         }
     }
 
-    /// A revocation by a user of this node counts once it is durable. Until then it is not
-    /// answered, and the user repeats it if it was lost.
+    /// A local user's revocation counts only once it is durable. It is not acknowledged before
+    /// then, so the user retries if it is lost.
     fn roster_takes(
         &mut self,
         at: &EventContext,
@@ -193,7 +191,7 @@ impl Admission {
         }
     }
 
-    /// An actor or driver sends a message.
+    /// Observes a message being sent.
     fn told(&mut self, at: &EventContext, message: &Message, found: &mut Findings) {
         if let Message::Roster(network, Roster::Judge { peer, credential }) = message {
             let pair = (at.node, *network, *peer);
@@ -222,7 +220,7 @@ impl Admission {
         }
     }
 
-    /// The roster admits the peer that presented this credential.
+    /// Checks the credential of a peer that the roster has just admitted.
     fn judged(&mut self, at: &EventContext, pair: Pair, found: &mut Findings) {
         let (node, network, peer) = pair;
         let Some(shown) = self.shown.get(&pair) else {
@@ -242,7 +240,7 @@ impl Admission {
         }
     }
 
-    /// Since when a node knows that a ticket is revoked on which this credential depends.
+    /// When the node first learned that a ticket behind this credential was revoked.
     fn revoked_since(
         &self,
         node: NodeIndex,
@@ -254,7 +252,7 @@ impl Admission {
         known.min().copied()
     }
 
-    /// A worker receives a job of a peer.
+    /// Checks that a job arriving at a worker comes from an admitted peer.
     fn begun(&self, at: &EventContext, stream: StreamId, found: &mut Findings) {
         let Some((network, peer)) = self.streams.get(&(at.node, stream)) else {
             return;
@@ -265,8 +263,8 @@ impl Admission {
         }
     }
 
-    /// A peer receives what a worker generated for it. A stream outlives a session that restarts,
-    /// so this check needs no session. No stream may outlive a revocation.
+    /// Checks output sent to a peer. Streams survive session restarts, so no session is required,
+    /// but no stream may outlive a revocation.
     fn served(&self, at: &EventContext, stream: StreamId, found: &mut Findings) {
         let Some((network, peer)) = self.streams.get(&(at.node, stream)) else {
             return;
@@ -280,8 +278,8 @@ impl Admission {
     }
 }
 
-/// The ticket that this record revokes, if its author may revoke it: the owner may revoke any, a
-/// controller its own.
+/// The ticket that this record revokes, if its author is authorised: the owner for any ticket, a
+/// controller for its own.
 fn withdrawn(network: NetworkId, signed: &SignedRecord) -> Option<TicketKey> {
     let record = &signed.record;
     let author = record.author;
@@ -303,7 +301,7 @@ fn revoked_row(key: &messages::ports::store::Key) -> Option<TicketKey> {
     (key.table == Table::Revoked).then_some(TicketKey(bytes))
 }
 
-/// Until when a credential makes this peer a member; `None` if it does not.
+/// Verifies a peer's credential and returns its expiry, or `None` if it is invalid.
 fn verify(network: NetworkId, peer: NodeId, credential: &Credential) -> Option<Wall> {
     let held_by = |peer: NodeId, joined: &Joined| {
         let grant = &joined.grant.grant;

@@ -1,7 +1,7 @@
-//! A stated time after the last fault all nodes agree. A session that is active at one end is
-//! active at the other; nodes that know and can reach each other are connected, by a session or,
-//! where neighbourhoods are bounded, by a path of sessions; and each node knows all members that
-//! its peers could tell it of. Nobody has to learn of a peer that went away.
+//! All nodes converge within a fixed time after the last fault. Sessions are active at both ends or
+//! at neither. Nodes that know and can reach each other are connected, directly or, with bounded
+//! neighbourhoods, through other nodes. Each node knows every member that it could learn of from
+//! its peers. Departed peers are exempt.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::{NodeIndex, Time};
@@ -16,45 +16,42 @@ use messages::wire::latest::{ControlFrame, Deny};
 use messages::{Address, Message, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time from the last fault, or the last restart of an actor, to agreement. A peer that was
-/// away for long is dialled every half minute, and the first dial may reach a peer that has not yet
-/// noticed.
+/// The convergence time after the last fault or actor restart. A long-absent peer is dialled every
+/// 30 s, and the first dial may arrive before that peer has noticed the outage.
 const CALM_US: Time = 60_000_000;
-/// The time from the last fault to one connected mesh, where neighbourhoods are bounded: a node
-/// with enough neighbours dials one more each minute, which it draws.
+/// The convergence time with bounded neighbourhoods, where a node with enough neighbours dials one
+/// random extra peer per minute.
 const BOUNDED_CALM_US: Time = 240_000_000;
-/// The additional time for each node that cannot be reached: a new node dials at once four of those
-/// that it knows of, each for five seconds, and some of them twice.
+/// Extra time per unreachable node. A new node dials four known peers at a time, for five seconds
+/// each, and some of them twice.
 const PER_DEAD_US: Time = 2_500_000;
-/// A difference counts when it is still there after this time.
+/// A discrepancy is reported only if it persists for this long.
 const AGAIN_US: Time = 5_000_000;
-/// The time from one check to the next while nothing differs.
+/// The check interval while there are no discrepancies.
 const LOOK_US: Time = 60_000_000;
-/// A session of this length is remembered: the roster requires 10 s, and its disk takes a while.
+/// A session this long is persisted: the roster requires 10 s, plus time for the disk write.
 const REMEMBERED_US: Time = 15_000_000;
-/// How long a session may stay active over a link that carries nothing: the link's idle time, and a
-/// second.
+/// How long a session may stay active on a dead link: the idle timeout plus one second.
 const DEAD_US: Time = 11_000_000;
-/// This many messages in the mailbox of one actor of a busy node show that it is behind: it
-/// processes fewer in a round.
+/// A mailbox depth that shows a busy node is lagging, since it processes fewer per round.
 const UNREAD: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Agreement {
     disturbed: Time,
     look: Option<Time>,
-    /// Active sessions, and since when they are.
+    /// Active sessions and their start times.
     active: BTreeMap<(NodeIndex, NodeId), Time>,
     /// The peers that a node remembers, even across a restart.
     met: BTreeSet<(NodeIndex, NodeId)>,
-    /// How many members a node knows.
+    /// The number of members that each node knows.
     members: BTreeMap<NodeIndex, u32>,
-    /// Nodes that have left the address in the tickets.
+    /// Nodes whose address differs from the one in the tickets.
     moved: BTreeSet<NodeIndex>,
-    /// Nodes that were told for good that they are no members, and by whom. One that knows of its
-    /// own revocation counts as told by itself.
+    /// Permanent rejections, as (rejecting node, rejected node). A node that knows of its own
+    /// revocation counts as rejecting itself.
     gone: BTreeSet<(NodeIndex, NodeId)>,
-    /// The differences that the last check found.
+    /// The discrepancies found by the last check.
     suspected: BTreeSet<(NodeIndex, String)>,
 }
 
@@ -67,8 +64,7 @@ impl Checker for Agreement {
             if let (Address::Session(_, peer), TraceEvent::Exit(_)) = (who, event) {
                 self.parted(at, *peer);
             } else if matches!(event, TraceEvent::Start) && !comes_and_goes(*who) {
-                // Sessions start and end all the time; any other actor that restarts has much to
-                // learn.
+                // Session churn is normal, but any other restarted actor needs time to catch up.
                 self.disturb(at.time);
             }
         } else if matches!(seen, Seen::Dies) {
@@ -93,13 +89,13 @@ impl Checker for Agreement {
         if world.time < look {
             return;
         }
-        // A clog ends only with time.
+        // Clogs expire without an event.
         let unclogged = world.network.faults.unclogged(world.time);
         if unclogged > self.disturbed {
             return self.disturb(unclogged);
         }
-        // A busy node runs for a tenth of the time, so it processes a full mailbox late. The calm
-        // begins once it has done so.
+        // A busy node runs only a tenth of the time, so it is slow to drain its mailboxes. The
+        // convergence period starts once it has caught up.
         if world.nodes.iter().any(|node| is_behind(world, node)) {
             return self.disturb(world.time);
         }
@@ -130,12 +126,12 @@ impl Agreement {
             .map(|(_, peer)| peer)
     }
 
-    /// Whether a node has a session with another, as that node sees it.
+    /// Whether `one` considers its session with `two` active.
     fn sees(&self, one: &Node, two: &Node) -> bool {
         self.active.contains_key(&(one.index, two.me))
     }
 
-    /// Whether both nodes see a session with each other.
+    /// Whether both nodes consider their session active.
     fn agree(&self, one: &Node, two: &Node) -> bool {
         self.sees(one, two) && self.sees(two, one)
     }
@@ -147,8 +143,7 @@ impl Agreement {
         }
     }
 
-    /// A node has left the address that others remember. A session with it may stay active until
-    /// its link has been idle for long enough.
+    /// Handles an address change. Existing sessions may stay active until their links time out.
     fn moved(&mut self, at: &EventContext, me: Option<NodeId>) {
         self.disturb(at.time);
         self.moved.insert(at.node);
@@ -175,7 +170,7 @@ impl Agreement {
         } else if let Message::Transport(Command::Send { frame, .. }) = message
             && let (Address::Session(_, peer), ControlFrame::Deny(why)) = (who, frame.as_ref())
         {
-            // A node may hear of its own revocation before any peer has refused it.
+            // A node may learn of its own revocation before any peer has rejected it.
             let is_out = matches!(why, Deny::Protocol(it) if it.ends_with("no longer a member"));
             let own = found.id(at.node).filter(|_| is_out);
             self.gone.extend(own.map(|me| (at.node, me)));
@@ -224,12 +219,12 @@ impl Agreement {
         wrong
     }
 
-    /// Whether no node has rejected this one for good without admitting it again since.
+    /// Whether this node has no outstanding permanent rejection.
     fn belongs(&self, id: NodeId) -> bool {
         !self.gone.iter().any(|(_, gone)| *gone == id)
     }
 
-    /// Reports a node that knows fewer members than one of its peers has sessions with.
+    /// Reports a node that knows fewer members than one of its peers is connected to.
     fn unknown(&self, node: &Node, up: &[&Node]) -> Option<(NodeIndex, String)> {
         let known = *self.members.get(&node.index)?;
         let known = usize::try_from(known).unwrap_or(usize::MAX);
@@ -244,8 +239,7 @@ impl Agreement {
         })
     }
 
-    /// Whether two nodes must be connected by now: both are members, and at least one can find the
-    /// other.
+    /// Whether two nodes must be connected by now: both are members, and one can find the other.
     fn must_meet(&self, world: &World, up: &[&Node], pair: [&Node; 2], calm: Time) -> bool {
         let [one, two] = pair;
         world.time >= self.disturbed + calm + dead(world, pair) * PER_DEAD_US
@@ -253,32 +247,31 @@ impl Agreement {
             && (self.finds(world, up, one, two) || self.finds(world, up, two, one))
     }
 
-    /// Whether a node knows an address at which it can reach the other.
+    /// Whether `from` knows a reachable address for `to`.
     fn finds(&self, world: &World, up: &[&Node], from: &Node, to: &Node) -> bool {
         let moved = |node: &Node| self.moved.contains(&node.index);
         let open = |node: &Node| !world.network.is_boxed(node.index);
-        // A node that has sessions with both introduces them to each other.
+        // A common neighbour introduces them.
         let mut by = up
             .iter()
             .filter(|by| self.agree(by, from) && self.agree(by, to));
         match world.network.reach(from.index, to.index) {
-            // `from` knows the address of `to` in three cases: `to` is the owner and still where
-            // the tickets say; the two have met since `to` last moved; or a common neighbour
-            // introduces them.
+            // `from` knows the address of `to` if `to` is the owner and still at the address in the
+            // tickets, if they have met since `to` last moved, or if a common neighbour introduces
+            // them.
             Reach::Known => {
                 to.index == 0 && !moved(to)
                     || self.met.contains(&(from.index, to.me))
                     || by.next().is_some()
             }
-            // A common neighbour in the open tells both their outside addresses.
+            // A publicly reachable common neighbour tells both their public addresses.
             Reach::Learnt => !moved(from) && !moved(to) && by.any(|by| open(by)),
             Reach::Never => false,
         }
     }
 }
 
-/// The part of a graph that each of its nodes is in: edges connect the nodes of a part. The part of
-/// the first node is 0.
+/// Labels each node with its connected component. The first node's component is 0.
 pub(crate) fn parts_of(nodes: usize, is_edge: impl Fn(usize, usize) -> bool) -> Vec<usize> {
     let mut parts: Vec<usize> = (0..nodes).collect();
     for one in 0..nodes {
@@ -313,15 +306,15 @@ const fn comes_and_goes(who: Address) -> bool {
     )
 }
 
-/// Whether there is room for every node behind a box. Any node in the open has room for all of
-/// them, because its high watermark is four times the low one.
+/// Whether there is capacity for all nodes behind NAT. Any public node can accept them all, since
+/// its high watermark is four times the low one.
 fn has_places(world: &World, up: &[&Node], one: &Node, two: &Node) -> bool {
     let known = |from: &Node, to: &Node| world.network.reach(from.index, to.index) == Reach::Known;
     let boxed = up.iter().filter(|node| world.network.is_boxed(node.index));
     known(one, two) && known(two, one) || boxed.count() < world.full_max()
 }
 
-/// How many nodes each of the two cannot reach: the larger number counts.
+/// The larger of the two nodes' counts of unreachable peers.
 fn dead(world: &World, pair: [&Node; 2]) -> Time {
     let gone = |node: &Node, other: &Node| {
         !is_up(other)

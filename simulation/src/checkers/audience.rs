@@ -1,8 +1,8 @@
-//! Marked text reaches no node outside its audience, and an answer names each node that it reached.
+//! Marked text never leaves its audience, and each response lists every node that saw it.
 //!
-//! A mark lists its audience itself, so the check does not depend on what the actors were told. It
-//! is looked for in the bytes of every packet. Caches and the passes of a split model have no text
-//! here, so they inherit the marks of their jobs.
+//! A mark encodes its own audience, so the check is independent of actor state. Every packet is
+//! scanned for marks. Caches and split-model passes carry no text in the simulator, so they inherit
+//! their jobs' marks.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::drivers::transport::actors::Part;
@@ -20,7 +20,7 @@ type Nodes = BTreeSet<NodeIndex>;
 
 const OPEN: &str = "{only:";
 
-/// A text that only these nodes may see.
+/// Builds a marker for text that only these nodes may see.
 pub(crate) fn marked(nodes: &Nodes) -> String {
     let nodes = Vec::from_iter(nodes.iter().map(ToString::to_string));
     format!("{OPEN}{}}}", nodes.join(","))
@@ -45,7 +45,7 @@ fn mark_of(job: &Job) -> Option<Nodes> {
 pub(super) struct Audiences {
     has_marks: bool,
     requests: BTreeMap<(NodeIndex, RequestId), Request>,
-    /// The mark of the request whose cache each permit moves.
+    /// The mark of the request whose cache each permit transfers.
     permits: BTreeMap<Token, Nodes>,
     splits: BTreeMap<NodeIndex, Split>,
 }
@@ -53,7 +53,7 @@ pub(super) struct Audiences {
 #[derive(Default)]
 struct Request {
     mark: Option<Nodes>,
-    /// What it has been told since it began.
+    /// The audience restrictions received since the request started.
     narrowed: Audience,
     jobs: u32,
     asked: BTreeSet<NodeId>,
@@ -61,12 +61,12 @@ struct Request {
     named: BTreeSet<NodeId>,
 }
 
-/// The jobs of a node's engines, and the connections of its splitter.
+/// A node's engine jobs and splitter connections.
 #[derive(Default)]
 struct Split {
     marks: BTreeMap<JobId, Nodes>,
     steps: BTreeMap<DeviceId, Vec<JobId>>,
-    /// The marks of the pass that is under way, and the jobs that wait for it.
+    /// The marks of the in-flight pass, and the jobs waiting for it.
     pass: (Vec<Nodes>, Vec<JobId>),
     links: BTreeMap<Token, NodeId>,
 }
@@ -200,8 +200,8 @@ impl Audiences {
         } else if let Finished { .. } | Failed { .. } = command
             && let Some(mut request) = self.requests.remove(&of)
         {
-            // A provider that is lost or left may have used a helper that it could not report. A
-            // request with a mark has no released split.
+            // A lost or abandoned provider may have used a helper without reporting it. Marked
+            // requests never use a split on an older release.
             let is_whole = matches!(
                 command,
                 Finished {

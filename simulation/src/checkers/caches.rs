@@ -1,5 +1,5 @@
-//! A cache moves only by its asker's permit: once, from the source and to the target that the
-//! permit names. It is the cache of that asker's tenant, and reaches only a job of the same one.
+//! A cache is transferred only under the requester's permit: once, and only from its source to its
+//! target. The cache must belong to the requester's tenant and reach only that tenant's job.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct Caches {
     permits: BTreeMap<Token, Issued>,
-    /// The tenant of each job, as its request has sent it.
+    /// Each job's tenant, as sent by its request.
     tenants: BTreeMap<JobId, Digest>,
-    /// The permit that each job names.
+    /// The permit that each job references.
     named: BTreeMap<JobId, Token>,
-    /// The asker and its tenant behind each tenant of an engine.
+    /// Maps each engine-side tenant to the requester and its original tenant.
     owners: BTreeMap<(NodeIndex, Digest), Owner>,
 }
 

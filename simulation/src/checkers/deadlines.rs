@@ -1,11 +1,10 @@
-//! What must have happened on a node by some time. A frozen node gets more time.
+//! Per-node deadlines for expected events, extended while a node is frozen.
 
 use crate::event::{NodeIndex, Time};
 use crate::world::World;
 use std::collections::BTreeSet;
 
-/// Deadlines in order, each reported once per node. A frozen node that resumes has `GRACE` left for
-/// each.
+/// Ordered deadlines, each reported once per node. A thawed node gets at least `GRACE` for each.
 #[derive(Debug)]
 pub(super) struct Deadlines<K, const GRACE: Time>(BTreeSet<(Time, NodeIndex, K)>);
 
@@ -21,18 +20,18 @@ impl<K: Ord + Copy, const GRACE: Time> Deadlines<K, GRACE> {
         self.0.insert((due, node, what));
     }
 
-    /// It has happened, or is not expected any more.
+    /// Cancels a deadline.
     pub(super) fn remove(&mut self, node: NodeIndex, what: K) {
         self.0.retain(|(_, of, it)| (*of, *it) != (node, what));
     }
 
-    /// The node is down, and its deadlines are void.
+    /// Drops the deadlines of a crashed node.
     pub(super) fn dies(&mut self, node: NodeIndex) {
         self.0.retain(|(_, of, _)| *of != node);
     }
 
-    /// The node resumes. What became due while it was frozen is due soon after now, and every
-    /// deadline moves by what its clock has missed.
+    /// Shifts a thawed node's deadlines by the time that its clock lost, to at least `GRACE` from
+    /// now.
     pub(super) fn thaws(&mut self, now: Time, node: NodeIndex, slept: Time) {
         let later = |(due, of, what): (Time, NodeIndex, K)| match of == node {
             true => ((now + GRACE).max(due + slept), of, what),
@@ -41,7 +40,7 @@ impl<K: Ord + Copy, const GRACE: Time> Deadlines<K, GRACE> {
         self.0 = std::mem::take(&mut self.0).into_iter().map(later).collect();
     }
 
-    /// Removes and returns something that is overdue.
+    /// Pops an expired deadline.
     pub(super) fn over(&mut self, world: &World) -> Option<(NodeIndex, K)> {
         while let Some((due, node, what)) = self.0.first().copied()
             && due <= world.time

@@ -1,7 +1,7 @@
-//! A download that is cut loses nothing, and one that is done has its model.
+//! An interrupted download loses no data, and a completed one yields its model.
 //!
-//! Each piece is written at its own place. A model that is announced is whole and sound. A download
-//! with bytes on the disk stays in the stored list until it is done or its user forgets it.
+//! Each piece is written at the correct offset, and announced models are complete and intact. A
+//! partial download stays in the persisted list until it completes or the user removes it.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::drivers::fetcher::is_in_place;
@@ -19,11 +19,11 @@ pub(super) struct Downloads(BTreeMap<NodeIndex, Model>);
 
 #[derive(Default)]
 struct Model {
-    /// The models that were announced during the current event.
+    /// The models announced during the current event.
     announced: Vec<String>,
-    /// The stored list after the last event.
+    /// The persisted list as of the last event.
     list: Vec<Unfinished>,
-    /// What its user has forgotten since it was last missing from that list.
+    /// Downloads that the user has removed, until they disappear from the list.
     forgotten: BTreeSet<String>,
 }
 

@@ -1,5 +1,5 @@
-//! No grant is in force once its node knows that the membership behind it was revoked. The
-//! simulator's renewals name another person, so they keep no grant either.
+//! No grant stays in force once its node knows that the underlying membership was revoked.
+//! Simulated renewals name a different person, so they do not preserve grants either.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -15,9 +15,9 @@ pub(super) struct Grants(BTreeMap<NodeIndex, Access>);
 
 #[derive(Default)]
 struct Access {
-    /// The membership that each computer was first given a grant for.
+    /// The membership under which each computer first received a grant.
     given: BTreeMap<NodeId, Basis>,
-    /// What this incarnation was told, and what it has published.
+    /// The revocations that this incarnation has received, and the grants that it has published.
     revoked: BTreeMap<NetworkId, Vec<TicketKey>>,
     in_force: BTreeSet<NodeId>,
 }
@@ -64,7 +64,7 @@ impl Checker for Grants {
     }
 
     fn after(&mut self, world: &World, node: NodeIndex, found: &mut Findings) {
-        // A membership in a second network keeps a grant.
+        // Membership of a second network would keep the grant valid.
         let Some(access) = self
             .0
             .get(&node)

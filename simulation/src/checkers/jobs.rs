@@ -1,4 +1,4 @@
-//! A device's slots go to the origins in turn, and a leaving node begins no job.
+//! A device's slots rotate fairly between origins, and a draining node starts no jobs.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -14,9 +14,9 @@ pub(super) struct Jobs(BTreeMap<(NodeIndex, Address), Worker>);
 #[derive(Default)]
 struct Worker {
     is_draining: bool,
-    /// The origin of each job that has begun.
+    /// The origin of each started job, in order.
     begun: Vec<NodeId>,
-    /// How many had begun when each of the others arrived.
+    /// For each waiting job, the number of jobs started before it arrived.
     arrivals: BTreeMap<JobId, usize>,
 }
 

@@ -1,9 +1,8 @@
-//! What an owner was told about the rules is true, and stored usage is never lost.
+//! Lending rules acknowledged to the owner are enforced, and stored usage is never lost.
 //!
-//! No job is admitted during a confirmed pause, or beyond a confirmed limit or cap, also after
-//! a crash or with a clock that was set back, and none that is admitted still waits for its turn.
-//! Rules that are confirmed as stored were written. The stored usage of a day never shrinks, and
-//! has no more requests than were served.
+//! No job is admitted or left queued during an acknowledged pause, or admitted beyond an
+//! acknowledged limit or cap, even after a crash or a clock rollback. Rules acknowledged as stored
+//! are on disk. A day's stored usage never decreases or exceeds the requests served.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -21,22 +20,22 @@ pub(super) struct Lending(BTreeMap<NodeIndex, Model>);
 
 #[derive(Default)]
 struct Model {
-    /// What the owner was last told; `None` while a command is unanswered.
+    /// The last status reported to the owner, or `None` while a command is in flight.
     confirmed: Option<Status>,
     unanswered: u64,
-    /// The day that the lender counts for, and the requests that it has counted since its start.
+    /// The lender's current day, and the requests that it has counted since it started.
     day: Day,
     begun: BTreeMap<Account, u64>,
     accounts: BTreeMap<Work, Account>,
-    /// The jobs that are admitted, and have neither begun nor ended.
+    /// Admitted jobs that have not yet started or ended.
     queued: BTreeSet<Work>,
-    /// The admitted jobs of other people than the owner, until they end.
+    /// Unfinished jobs admitted for anyone other than the owner.
     capped: BTreeSet<Work>,
-    /// The store's current write, and what it has written.
+    /// The store's in-flight write, and its committed state.
     writing: Option<Save>,
     stored_rules: Rules,
     stored_requests: BTreeMap<Day, u64>,
-    /// The requests that all incarnations were told of.
+    /// The total requests reported across all incarnations.
     served: u64,
 }
 
@@ -91,7 +90,7 @@ impl Model {
             | TraceEvent::Park(_)
             | TraceEvent::Shed(_) => return,
         };
-        // A clock that goes back by one day begins no new day.
+        // Setting the clock back by one day does not start a new day.
         if today > self.day || today.0 + 1 < self.day.0 {
             self.day = today;
             self.begun.clear();
@@ -120,7 +119,7 @@ impl Model {
             self.queued
                 .extend(verdict.is_ok().then_some(Work::Job(*stream)));
             let account = self.accounts.remove(&Work::Job(*stream))?;
-            // A person's own requests pass the cap. The members all belong to one person.
+            // A person's own requests are exempt from the cap. All members belong to one person.
             let is_member = [PERSON, "kept"]
                 .map(|it| Account::Person(Name::new(it)))
                 .contains(&account);

@@ -1,7 +1,7 @@
-//! What the library has confirmed stays true until its owner asks for the opposite.
+//! Acknowledged library changes persist until the owner reverses them.
 //!
-//! A confirmed load is in the file `served`, and a confirmed unload is not, whatever crashes and
-//! whatever is asked about other models. No request is answered twice.
+//! An acknowledged load stays in the `served` file and an acknowledged unload stays out of it,
+//! despite crashes and requests about other models. No request is answered twice.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -23,7 +23,7 @@ struct Change {
 }
 
 impl Change {
-    /// Whether it can undo what was confirmed about this file. Errs on the side of yes.
+    /// Whether this change might undo an acknowledged one for this file. May give false positives.
     fn may_undo(&self, path: &str, is_served: bool) -> bool {
         let name = path.rsplit('/').next().unwrap_or(path);
         let is_repository = self.text.contains('/') && !self.text.starts_with('/');
@@ -33,14 +33,14 @@ impl Change {
 
 #[derive(Default)]
 struct Model {
-    /// The changes that this incarnation was asked for, in order, and which have no answer yet.
+    /// The requested changes in order, and the requests that are still unanswered.
     asked: Vec<Change>,
     unanswered: BTreeMap<QueryId, Option<usize>>,
-    /// Those that it has confirmed during the current event.
+    /// The changes acknowledged during the current event.
     confirmed: Vec<usize>,
-    /// Whether each of these files has to be served.
+    /// Whether each file must be served or must not be.
     promises: BTreeMap<String, bool>,
-    /// A path of each model. A request about a copy changes the other files too.
+    /// One path per model. A request for one copy also affects the others.
     paths: BTreeMap<ModelId, String>,
     copies: Vec<String>,
 }
@@ -110,7 +110,7 @@ impl Model {
         self.asked.push(change);
     }
 
-    /// Turns the confirmed changes into promises about files.
+    /// Converts acknowledged changes into per-file expectations.
     fn follow(&mut self, in_force: &Inventory) {
         for file in in_force.files() {
             let first = (self.paths.entry(file.id)).or_insert_with(|| file.path.clone());

@@ -1,5 +1,5 @@
-//! A device's processes fit in its memory, and load one at a time. None stays frozen: its model
-//! would be shown as ready and never answer.
+//! A device's processes fit in its memory and load one at a time. None stays frozen, which would
+//! leave its model reported as ready but unresponsive.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::drivers::processes::{DEVICE, Health, MEMORY};
@@ -7,13 +7,13 @@ use crate::event::{NodeIndex, Time};
 use crate::world::World;
 use messages::Address;
 
-/// A probe after 5 s, 20 s of silence, and 6 s if it is told to stop at the last moment. The rest
-/// is for a busy node.
+/// A probe after 5 s, a 20 s timeout, and 6 s for a last-moment stop request, plus slack for a busy
+/// node.
 const FROZEN_MAX_US: Time = 40_000_000;
 
 #[derive(Default)]
 pub(super) struct Processes {
-    /// When a scheduler was last unable to act.
+    /// The last time that a scheduler was unable to act.
     hindered: Time,
 }
 

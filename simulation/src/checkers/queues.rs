@@ -1,21 +1,18 @@
-//! Every mailbox, every queue of a driver and every table that an actor shows stays within its
-//! limit.
+//! Every mailbox, driver queue and table exposed by an actor stays within its limit.
 //!
-//! This checker covers the messages and bytes in mailboxes. In the transport it covers what waits
-//! in a stream, on a link before its session sends, and on a dial before its answer, and the closed
-//! links that are remembered. It covers commits that wait for the disk, and text that waits for a
-//! slow client. It covers the jobs of an engine, and the commands that reach it while it is
-//! stalled. It covers the tables of [`tables`], by the figures that a console is shown.
+//! Covered: messages and bytes in mailboxes; transport buffers for streams, new links and pending
+//! dials; remembered closed links; pending disk commits; text buffered for slow clients; engine
+//! jobs and commands queued for a stalled engine; and the tables in [`tables`], as reported to the
+//! console.
 //!
-//! It does not cover what no actor shows. The machine that owns these asserts their limits after
-//! every step: messages and bytes that are parked for a restart (the switchboard, whose tables
-//! [`super::supervision`] has asserted); a roster's writes in flight, tickets, revocations, shares
-//! of those known indirectly, contacts, and links per session; a session's ended links and what it
-//! owes its roster; a worker's networks and neighbours; what a request has ruled out, its attempts,
-//! its pace and the text that it holds back. A roster's handshakes have no such limit: those that
-//! it begins do, and those of sessions that crash are added to them. Streams per peer and open
-//! requests are limited by the real endpoint and server; the simulated ones leave that to the
-//! workload.
+//! State that actors do not expose is not covered; its owner asserts the limits after every step.
+//! This includes messages and bytes parked for a restart (the switchboard, asserted via
+//! [`super::supervision`]); a roster's in-flight writes, tickets, revocations, shares of indirectly
+//! learned members, contacts and links per session; a session's closed links and pending roster
+//! updates; a worker's networks and neighbours; and a request's exclusions, attempts, pace and
+//! held-back text. A roster limits only the handshakes that it starts, not those added by crashed
+//! sessions. The real endpoint and server limit streams per peer and open requests; the simulated
+//! ones leave that to the workload.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -25,24 +22,23 @@ use kernel::Mail;
 use messages::{Address, Class};
 use std::collections::BTreeSet;
 
-/// The jobs that an engine may hold: the slots of its worker, and as many that are cancelled while
-/// the engine has not yet processed the cancellation.
+/// An engine's job limit: its worker's slots, plus as many jobs with pending cancellations.
 const ENGINE_JOBS_MAX: usize = 2 * 16;
-/// The most commands that wait for a stalled engine: what its mailbox has room for.
+/// The command limit for a stalled engine: its mailbox capacity.
 const COMMANDS_MAX: usize = 2 * 8_192;
-/// The most commits that wait for a disk.
+/// The limit on pending disk commits.
 const COMMITS_MAX: usize = 1_024;
-/// The most bytes that wait for one client: what is being sent, and what follows it.
+/// The bytes buffered per client: the data in flight plus the data queued behind it.
 const CLIENT_BYTES_MAX: usize = 2 * (8 << 20);
-/// The most frames of a link whose session has not yet sent one, and the most packets that wait for
-/// the answer to a dial.
+/// The limit on frames buffered before a link's session first sends, and on packets buffered for a
+/// pending dial.
 const EARLY_MAX: usize = 16;
-/// The most links that are remembered after their end.
+/// The limit on remembered closed links.
 const LINKS_GONE_MAX: usize = 1_024;
 
 #[derive(Default)]
 pub(super) struct Queues {
-    /// Actors that processed an input in this event.
+    /// Actors that processed an input during this event.
     stepped: BTreeSet<Address>,
 }
 
@@ -76,9 +72,9 @@ impl Checker for Queues {
 fn mailbox_holds(node: NodeIndex, who: Address, mailbox: &Mailbox, found: &mut Findings) {
     let (depth, limits) = (mailbox.depth, mailbox.limits);
     let room = limits.messages + limits.reserve;
-    // Signals are accepted however full a mailbox is: each answers a watch or a message of the
-    // actor's own. If a full mailbox of questions from askers that do not exist is answered in one
-    // burst, as many signals return, and as many again for what was accepted meanwhile.
+    // Signals bypass the mailbox limit, since each responds to the actor's own watch or message.
+    // Replying in one burst to a full mailbox of requests from dead senders yields one signal each,
+    // and as many again for requests accepted in the meantime.
     if mailbox.mail.len() > room {
         let signal = |mail: &&Mail| matches!(mail, Mail::Signal(_));
         let signals = mailbox.waiting().filter(signal).count();
@@ -88,8 +84,7 @@ fn mailbox_holds(node: NodeIndex, who: Address, mailbox: &Mailbox, found: &mut F
             found.report(node, what);
         }
     }
-    // A message that exceeds the byte limit by itself may enter a mailbox that holds no other of
-    // its class.
+    // A single oversized message is allowed if the mailbox has no other of its class.
     let data = depth.data_bytes > limits.data_bytes;
     if data && weighing(mailbox, |class| matches!(class, Class::Data(_))) > 1 {
         found.report(node, format!("{} bytes wait for {who}", depth.data_bytes));
@@ -107,7 +102,7 @@ fn mailbox_holds(node: NodeIndex, who: Address, mailbox: &Mailbox, found: &mut F
     }
 }
 
-/// The number of waiting messages of a class.
+/// The number of queued messages of a class.
 fn weighing(mailbox: &Mailbox, of: impl Fn(&Class) -> bool) -> usize {
     let weighs = |mail: &&Mail| match mail {
         Mail::Message(message) => of(&message.class()),
@@ -164,14 +159,14 @@ fn tables_hold(world: &World, node: NodeIndex, who: Address, found: &mut Finding
     }
 }
 
-/// The tables that an actor shows, and the most entries of each.
+/// The tables that an actor exposes, with their size limits.
 const fn tables(who: Address) -> &'static [(&'static str, usize)] {
     match who {
         Address::Roster(_) => &[("members", 16_384), ("dials", 8)],
         Address::GossipStore(_) => &[("records", 278_528), ("neighbours", 1_024)],
-        // Streams that an earlier incarnation requested may still open beside those of this one.
+        // Streams requested by a previous incarnation may still open alongside the current ones.
         Address::Session(..) => &[("links", 4), ("jobs here", 1_024), ("jobs there", 2_048)],
-        // Every simulated node is configured so.
+        // All simulated nodes use these limits.
         Address::Worker(_) => &[("active", 16), ("queued", 64)],
         Address::Router => &[("providers", 32_768), ("models", 256), ("waiting", 1_024)],
         Address::Proxy(_) => &[("tokens", 131_072), ("providers", 16)],

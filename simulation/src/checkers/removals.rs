@@ -1,6 +1,6 @@
-//! A removal is complete or goes on: the steward revokes only what its row names, only after the
-//! new tickets, and deletes the row only when the revocations are on the disk. No replacement
-//! ticket has more rights, or a later expiry, than the one that it replaces.
+//! A removal either completes or remains in progress. The steward revokes only the tickets in its
+//! row, only after issuing replacements, and deletes the row only once the revocations are durable.
+//! A replacement ticket never has more rights or a later expiry than the original.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -16,17 +16,17 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub(super) struct Removals(BTreeMap<NodeIndex, Steward>);
 
-/// What one incarnation of a steward has written, read and asked.
+/// The writes, reads and requests of one steward incarnation.
 #[derive(Default)]
 struct Steward {
     rows: BTreeMap<Key, Change>,
-    /// The ticket that each of its revocations is about.
+    /// The ticket targeted by each revocation request.
     revocations: BTreeMap<QueryId, TicketKey>,
-    /// Tickets that stay valid because the roster has refused a step.
+    /// Tickets that stay valid because the roster rejected a step.
     excused: BTreeSet<TicketKey>,
-    /// The changes whose rows were deleted in this event.
+    /// The changes whose rows were deleted during this event.
     deleted: Vec<Change>,
-    /// Each member, as it was last reported.
+    /// The last reported state of each member.
     members: BTreeMap<(NetworkId, NodeId), MemberFact>,
 }
 
@@ -53,7 +53,8 @@ impl Steward {
             match (self.revocations.get(query), answer) {
                 (Some(ticket), RosterAnswer::Failed(_)) => drop(self.excused.insert(*ticket)),
                 (None, RosterAnswer::Failed(_) | RosterAnswer::Later(_)) => {
-                    // Without its new tickets a removal may end before it has revoked anything.
+                    // If issuing replacement tickets fails, a removal may end without revoking
+                    // anything.
                     let renewing = self.rows.values().filter(|it| !it.renewals.is_empty());
                     (self.excused).extend(renewing.flat_map(|it| it.revocations.iter()));
                 }
@@ -62,9 +63,9 @@ impl Steward {
         }
     }
 
-    /// Why a member who stays must not get this ticket.
+    /// Checks the replacement ticket for a remaining member and returns any violation.
     fn fault_of_replacement(&self, peer: NodeId, ticket: &str) -> Option<&'static str> {
-        // A change that revokes nothing is a promotion that an owner has asked for.
+        // A change without revocations is a promotion requested by an owner.
         let removals = self.rows.values().filter(|it| !it.revocations.is_empty());
         removals
             .flat_map(|it| it.renewals.iter())
@@ -80,7 +81,7 @@ impl Steward {
         outlasts.then_some("a replacement ticket expires later than the old one")
     }
 
-    /// Why it must not revoke this ticket now.
+    /// Returns the violation, if any, of revoking this ticket now.
     fn fault_of(&self, ticket: TicketKey) -> Option<&'static str> {
         let rows = || (self.rows.values()).filter(|it| it.revocations.contains(&ticket));
         if rows().next().is_none() {

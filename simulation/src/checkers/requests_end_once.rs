@@ -1,5 +1,5 @@
-//! Each client request ends exactly once, nothing follows its end, and none is silent for too long.
-//! Its text has no hole and no repetition.
+//! Each client request ends exactly once, sends nothing afterwards and never stalls for too long.
+//! Its text has no gaps or duplicates.
 
 use super::deadlines::Deadlines;
 use super::unbroken::Unbroken;
@@ -10,33 +10,33 @@ use kernel::{Effect, Mail, Signal, TraceEvent};
 use messages::{Address, Message, RequestId};
 use std::collections::BTreeMap;
 
-/// The time from a request's deadline to its final message. One input has to be processed for it,
-/// even on a node that was frozen.
+/// The allowed delay from a request's deadline to its final message. This takes one input, even on
+/// a node that was frozen.
 const GRACE_US: Time = 5_000_000;
 
 #[derive(Default)]
 pub(super) struct RequestsEndOnce {
     known: BTreeMap<(NodeIndex, RequestId), Known>,
     due: Deadlines<RequestId, GRACE_US>,
-    /// Requests whose clients may have been sent something in this event.
+    /// Requests whose clients may have received data during this event.
     new: Vec<(NodeIndex, RequestId)>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
-    /// What its text must be, as long as it grows.
+    /// The expected text, while the response is streaming.
     text: Option<Unbroken>,
-    /// How long it may wait for its next token.
+    /// The inter-token timeout.
     silence: Time,
-    /// When its gateway was last told of it.
+    /// The time of the gateway's last message about this request.
     heard: Time,
-    /// Whether it has started: a frozen node starts nothing.
+    /// Whether the request has started. It cannot start on a frozen node.
     begun: bool,
-    /// Whether its final message is on the way to the gateway, behind the others that wait there.
+    /// Whether the final message is queued for the gateway.
     told: bool,
-    /// Whether its end was reported.
+    /// Whether the end was reported.
     ended: bool,
-    /// The bytes of text that the client had when it had read the end.
+    /// The length of the client's text when it read the end of the response.
     read: Option<usize>,
 }
 
@@ -52,7 +52,7 @@ impl Checker for RequestsEndOnce {
             self.known.insert((at.node, seed.request), known);
             self.due.set(due, at.node, seed.request);
         } else if let Seen::HungUp(request) = seen {
-            // A client that went away receives nothing and waits for nothing.
+            // A disconnected client neither receives nor expects anything.
             self.known.remove(&(at.node, *request));
             self.due.remove(at.node, *request);
         } else if let Seen::Takes(Address::Gateway, mail) = seen {
@@ -80,7 +80,7 @@ impl Checker for RequestsEndOnce {
             self.due.thaws(at.time, at.node, *slept);
             let mine = self.known.iter_mut().filter(|((of, _), _)| *of == at.node);
             for ((_, request), known) in mine {
-                // Its clock has missed that time.
+                // The node's clock did not advance during that time.
                 known.heard += *slept;
                 if !known.begun {
                     let due = at.time + known.silence + GRACE_US;
@@ -104,7 +104,7 @@ impl Checker for RequestsEndOnce {
             if due > world.time {
                 self.due.set(due, node, request);
             } else if known.told && is_behind(world, node) {
-                // A gateway that is slow with each message of others reports the end later.
+                // A gateway with a backlog reports the end late.
                 self.due.set(world.time + GRACE_US, node, request);
             } else {
                 found.report(node, format!("request {request} is silent for too long"));
@@ -132,7 +132,7 @@ impl RequestsEndOnce {
             found.report(node, format!("request {request}: {what}"));
             known.text = None;
         }
-        // A slow client may still be reading when everything is sent.
+        // A slow client may still be reading after everything has been sent.
         let length = answer.text.len();
         match known.read {
             None if !answer.is_open() => {
@@ -151,14 +151,14 @@ impl RequestsEndOnce {
     }
 }
 
-/// Whether messages wait for a node's gateway.
+/// Whether a node's gateway has queued messages.
 fn is_behind(world: &World, node: NodeIndex) -> bool {
     let boot = world.nodes[node].boot.as_ref();
     let mailbox = boot.and_then(|boot| boot.mailboxes.get(&Address::Gateway));
     mailbox.is_some_and(|mailbox| !mailbox.mail.is_empty())
 }
 
-/// Whether an effect tells a client the end.
+/// Whether an effect sends a client its final message.
 const fn is_end(effect: &Effect) -> bool {
     use messages::ports::gateway::Command;
     matches!(
@@ -169,7 +169,7 @@ const fn is_end(effect: &Effect) -> bool {
     )
 }
 
-/// The request that a message to the gateway is about.
+/// The request that a gateway message refers to.
 const fn request_of(mail: &Mail) -> Option<RequestId> {
     use messages::ports::gateway::Command;
     match mail {

@@ -1,9 +1,8 @@
-//! Only the owner of a fact changes it.
+//! Checks that each piece of state has a single writer.
 //!
-//! The checker has two halves. Messages: each kind of message has one kind of writer, and its
-//! subject is the writer's own (a session writes about its peer, a worker about its device, a
-//! request about itself). Records: a register's value at a stamp is what its author wrote, on
-//! whatever node it is seen.
+//! Each kind of message has one kind of sender, which reports only on its own subject: a session on
+//! its peer, a worker on its device, a request on itself. On every node, a register's value at a
+//! given stamp must match what its author wrote.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -20,12 +19,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub(super) struct SingleWriter {
-    /// What authors wrote: stamps and the signatures over them.
+    /// The stamps and signatures of the records that each author has published.
     written: BTreeMap<(NetworkId, RecordKey), BTreeMap<Stamp, Signature>>,
-    /// The signatures of their own records that authors gave to their disks. A neighbour in a tree
-    /// may ask for one of them after a newer one.
+    /// Signatures of the records that authors submitted to their own stores. A tree neighbour may
+    /// request one of these after a newer one was sent.
     stored: BTreeSet<[u8; 64]>,
-    /// Nodes whose disks may have lost what they wrote last.
+    /// Nodes whose disks may have lost their latest writes.
     forgetful: BTreeSet<NodeIndex>,
 }
 
@@ -70,7 +69,7 @@ impl SingleWriter {
         }
     }
 
-    /// A node sends a record: its own, or one that its author has published before.
+    /// Checks an outgoing record: it must be the sender's own, or already published by its author.
     fn passes_on(
         &mut self,
         at: &EventContext,
@@ -108,7 +107,7 @@ impl SingleWriter {
     }
 }
 
-/// The records that a message to a peer contains.
+/// Returns the records in a message to a peer.
 fn records_in(input: &peer_session::Input) -> Vec<&SignedRecord> {
     if let peer_session::Input::Introduce(entries) = input {
         return entries.iter().map(|entry| &entry.record).collect();
@@ -130,7 +129,7 @@ fn records_in(input: &peer_session::Input) -> Vec<&SignedRecord> {
     }
 }
 
-/// Whether this actor may write a message of this content.
+/// Whether `who` is allowed to send this message.
 fn is_written_by(who: Address, message: &Message) -> bool {
     match message {
         Message::Roster(network, input) => roster_hears(who, *network, input),
@@ -201,7 +200,7 @@ fn store_hears(who: Address, command: &Stored) -> bool {
     match command {
         Stored::Load(asker) => who == asker.address(),
         Stored::Commit { asker, writes, .. } => {
-            // A child marks its root as having written.
+            // A child's commit also sets a marker key on its root actor.
             let root = who.as_child().map(messages::ActorName::root);
             let marker = root.map(|it| messages::ports::store::app_key(it, ""));
             let own = |key: &Key| {
@@ -293,7 +292,7 @@ fn stage_host_hears(who: Address, input: &messages::stage_host::Input) -> bool {
     }
 }
 
-/// The actor at the end of a connection that a command is about.
+/// The actor that owns the end of the connection that the command refers to.
 fn actor_of(command: &stage_link::Command) -> Address {
     let is_owner = *command == stage_link::Command::Reset(stage_link::End::Owner)
         || command
@@ -427,7 +426,7 @@ const fn stream_hears(who: Address, command: &stream::Command) -> bool {
             matches!(who, Address::Session(..))
         }
         Command::Reply(_) => matches!(who, Address::Worker(_)),
-        // A session cancels the stream of a request that is gone.
+        // A session cancels a stream whose request has already ended.
         Command::Cancel => matches!(who, Address::Proxy(_) | Address::Session(..)),
         Command::Read(_) => matches!(who, Address::Proxy(_)),
         Command::Verdict(_) => matches!(who, Address::Lender),
@@ -473,7 +472,7 @@ fn roster_hears(who: Address, network: NetworkId, input: &roster::Input) -> bool
         Input::Introduced { .. } if who == Address::Signaler(network) => who,
         Input::Seek { at: Some(_), .. } => Address::Locator,
         Input::Seek { at: None, .. } => Address::Waker,
-        // A session that has ended returns a link that arrived too late for it.
+        // A closed session hands back a link that arrived too late.
         Input::LinkUp { peer, .. }
         | Input::Judge { peer, .. }
         | Input::Active { peer }

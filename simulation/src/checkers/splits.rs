@@ -1,5 +1,5 @@
-//! An engine gets the rows of its own call, whichever helper is lost meanwhile, and a helper takes
-//! no more than its user lends.
+//! Checks that an engine receives the correct rows for its call even if helpers fail, and that
+//! helpers stay within their lending limits.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::drivers::stages::rows_of;
@@ -16,18 +16,18 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct Splits {
-    /// The call that each engine waits for, with its run.
+    /// Each engine's pending call and its run.
     calls: BTreeMap<NodeIndex, (Token, Call)>,
-    /// The layers that its helpers compute.
+    /// The number of layers that each node offloads to its helpers.
     layers: BTreeMap<NodeIndex, u32>,
     helpers: BTreeMap<NodeIndex, Helper>,
 }
 
 #[derive(Default)]
 struct Helper {
-    /// What its stage host was told last.
+    /// The last terms sent to its stage host.
     terms: Option<Terms>,
-    /// The highest limit so far. A process takes time to end after a lower one.
+    /// The highest memory limit so far. A process takes time to exit after the limit is lowered.
     limit: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Restart budgets are respected, no actor disappears unnoticed, and none crashes unless the test
-//! kills it or makes its write fail. No child of an application actor outlives its parent.
+//! Checks that restart budgets are respected, no actor exits unnoticed, and none crashes unless the
+//! test kills it or fails its write. No child of an application actor may outlive its parent.
 
 use super::deadlines::Deadlines;
 use super::{Checker, EventContext, Findings, Seen};
@@ -10,35 +10,33 @@ use messages::{ActorName, Address, Message, Micros, Mono, Restart, app};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The failures in a row after which a child is not restarted for a minute.
+/// After this many consecutive failures, a child is parked for a minute.
 const FAILURES_MAX: u32 = 14;
-/// An incarnation that lasts this long resets the count of failures.
+/// An incarnation that runs this long resets the failure count.
 const HEALTHY: Micros = Micros::from_secs(5);
-/// The waits between restarts: 10 ms, then twice as long each time, at most 2 s; a minute once the
-/// budget is spent.
+/// Restart backoff: starts at 10 ms and doubles up to 2 s; a minute once the budget is spent.
 const WAIT_FIRST: Micros = Micros::from_millis(10);
 const WAIT_MAX: Micros = Micros::from_secs(2);
 const WAIT_SPENT: Micros = Micros::from_secs(60);
-/// The time from the end of its wait to a child's new incarnation: what its start may cost, on a
-/// clock that drifts.
+/// Time allowed for a restart after the backoff expires. Covers startup cost and clock drift.
 const BIRTH_US: Time = 10_000_000;
-/// The last slow operation of a disk ends within this time of its repair.
+/// Slow disk operations still in flight complete within this time after the fault is cleared.
 const DISK_US: Time = 10_000_000;
 /// How often the actors of a node are checked.
 const COUNT_US: Time = 1_000_000;
 
-/// How an application actor fails whose load waits behind many others on a slow disk.
+/// The error of an application actor whose load times out in the queue of a slow disk.
 pub(crate) const DISK_IS_LATE: &str = "the disk has not answered for 30 s";
 
 #[derive(Default)]
 pub(super) struct Supervision {
     children: BTreeMap<(NodeIndex, Address), Child>,
-    /// The actors that must be restarted, and by when.
+    /// Restart deadlines of the actors that have exited.
     due: Deadlines<Address, BIRTH_US>,
     planned: BTreeSet<(NodeIndex, Address)>,
-    /// The children of each application actor, each with whether a failure restarts it.
+    /// Each application actor's children, and whether they restart on failure.
     families: BTreeMap<(NodeIndex, Address), BTreeMap<ActorName, bool>>,
-    /// Until when each node's actors may fail because its disk is slow.
+    /// Per node, the time until which a slow disk excuses actor failures.
     slow_disks: BTreeMap<NodeIndex, Time>,
     counted: BTreeMap<NodeIndex, Time>,
 }
@@ -48,9 +46,9 @@ struct Child {
     incarnation: Incarnation,
     alive: bool,
     failures: u32,
-    /// It must not be started before this. An incarnation begins then.
+    /// The earliest allowed restart time. Uptime is measured from here.
     not_before: Mono,
-    /// It must not be started again.
+    /// The child must not be restarted.
     stopped: bool,
 }
 
@@ -68,7 +66,7 @@ impl Checker for Supervision {
             && message.to() == Address::Store
             && who.as_child().is_none()
         {
-            // Like a failed write, a write that the store had no room for fails its actor.
+            // A write rejected by a full store mailbox fails the actor, like any failed write.
             self.planned.insert((at.node, *who));
         } else if let Seen::Planned(who) = seen {
             self.planned.insert((at.node, *who));
@@ -118,7 +116,7 @@ impl Supervision {
             found.report(at.node, what);
         }
         if child.stopped {
-            // This is another child at the same address.
+            // A new child is reusing the address.
             *child = Child::default();
         }
         child.incarnation = incarnation;
@@ -176,7 +174,7 @@ impl Supervision {
     }
 
     fn done(&mut self, at: &EventContext, effect: &Effect) {
-        // An application actor whose write fails must fail too, so that it confirms nothing.
+        // A failed write must crash an application actor, so that it acknowledges nothing.
         if let Effect::Tell(message @ Message::App(_, app::Input::CommitFailed(_))) = effect {
             self.planned.insert((at.node, message.to()));
         }
@@ -219,7 +217,7 @@ impl Supervision {
     }
 }
 
-/// Whether its supervisor restarts it.
+/// Whether the actor's supervisor restarts it after this exit.
 const fn comes_again(who: Address, exit: &Exit) -> bool {
     match who {
         Address::Proxy(_) | Address::Stream(_) => false,

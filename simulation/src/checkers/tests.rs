@@ -1,5 +1,5 @@
-//! Each checker catches a bug that is planted in the world around the actors, and reports nothing
-//! in the same world without the bug.
+//! Each checker must catch a bug injected into the simulated environment, and report nothing when
+//! the same run has no bug.
 
 mod acknowledgements;
 mod apps;
@@ -27,14 +27,14 @@ use kernel::Effect;
 use messages::{Address, Message, Micros};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Nodes that have connected, with an engine at node 0.
+/// Builds a connected mesh with an engine on node 0.
 fn met(builder: MeshBuilder) -> Mesh {
     let mut mesh = builder.engines(&[0]).checked().build();
     mesh.run_for(secs(2));
     mesh
 }
 
-/// Changes the effects of drivers and machines.
+/// Installs a hook that rewrites the effects of drivers and machines.
 pub(crate) fn hands(
     mesh: &mut Mesh,
     hands: impl FnMut(usize, Address, Effect) -> Vec<Effect> + 'static,
@@ -42,7 +42,7 @@ pub(crate) fn hands(
     mesh.world.plants.hands = Some(Box::new(hands));
 }
 
-/// Changes the messages of drivers and machines. Those for which it returns false are lost.
+/// Rewrites the messages of drivers and machines. A message is dropped if `change` returns false.
 pub(crate) fn intercept(
     mesh: &mut Mesh,
     mut change: impl FnMut(usize, Address, &mut Message) -> bool + 'static,
@@ -56,7 +56,7 @@ pub(crate) fn intercept(
     });
 }
 
-/// Asserts that this checker's first violation has this sentence, then forgets all violations.
+/// Asserts that the checker's first violation contains `sentence`.
 fn caught(mesh: &Mesh, checker: &str, sentence: &str) {
     let found = mesh.violations().iter().find(|it| it.checker == checker);
     let said = found.map(ToString::to_string).unwrap_or_default();
@@ -67,13 +67,13 @@ fn caught(mesh: &Mesh, checker: &str, sentence: &str) {
     );
 }
 
-/// The same after a while.
+/// Runs for `span`, then asserts the violation.
 fn caught_after(mesh: &mut Mesh, span: Micros, checker: &str, sentence: &str) {
     mesh.run_for(span);
     caught(mesh, checker, sentence);
 }
 
-/// The same where a bug is planted. Where there is none, asserts that nothing is violated.
+/// Asserts the violation if the bug is planted, and a clean run otherwise.
 fn caught_if(planted: bool, mesh: &Mesh, checker: &str, sentence: &str) {
     match planted {
         true => caught(mesh, checker, sentence),
@@ -82,7 +82,7 @@ fn caught_if(planted: bool, mesh: &Mesh, checker: &str, sentence: &str) {
 }
 
 #[test]
-fn only_a_checked_mesh_is_clean() {
+fn assert_clean_requires_checked_mesh() {
     let mesh = Mesh::seed(1).build();
     let text = catch_unwind(AssertUnwindSafe(|| mesh.assert_clean())).unwrap_err();
     let text = text.downcast_ref::<String>().unwrap();

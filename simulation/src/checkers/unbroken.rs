@@ -1,21 +1,21 @@
-//! What a client was sent is always the beginning of what an unbroken run of the scripted engine
-//! generates, and at the end it is the whole of it.
+//! The text sent to a client must always be a prefix of the scripted engine's uninterrupted output,
+//! and must equal it once the request finishes.
 
 use crate::drivers::gateway::{Answer, State};
 use crate::models::Model;
 use kernel::scripted;
 use messages::{EndReason, Label, request_proxy};
 
-/// The answer of an unbroken run.
+/// The expected output of an uninterrupted run.
 #[derive(Debug)]
 pub(crate) struct Unbroken {
     seed: u64,
     max_tokens: Option<u32>,
     stops: Vec<String>,
-    /// The text of the script, as far as it was needed.
+    /// The expected text, generated lazily.
     script: Vec<u8>,
     tokens: u32,
-    /// The bytes of the client's text that were compared.
+    /// How many bytes of the client's text have been checked.
     compared: usize,
 }
 
@@ -31,7 +31,7 @@ impl Unbroken {
         }
     }
 
-    /// The answer to a request. Without a seed from the client there is nothing to compare with.
+    /// Returns the expected output for a request, or `None` if the client set no seed.
     pub(super) fn of(seed: &request_proxy::Seed) -> Option<Self> {
         let model = Model::of(&seed.model)?;
         Some(Self {
@@ -40,7 +40,7 @@ impl Unbroken {
         })
     }
 
-    /// Whether an answer is the beginning of it or, if it is finished, the whole of it.
+    /// Checks that `answer` is a prefix of the expected output, or equal to it if finished.
     pub(crate) fn compare(&mut self, answer: &Answer) -> Result<(), String> {
         let text = answer.text.as_bytes();
         self.extend(text.len());
@@ -90,13 +90,13 @@ impl Unbroken {
         }
     }
 
-    /// Its tokens, if no text stops it.
+    /// The output length in tokens, unless a stop sequence matches.
     fn length(&self) -> u32 {
         let most = self.max_tokens.unwrap_or(scripted::ANSWER_TOKENS);
         most.min(scripted::CONTEXT_TOKENS)
     }
 
-    /// Extends the script to this length, as far as it goes.
+    /// Extends the script to `length` bytes, or to its end.
     fn extend(&mut self, length: usize) {
         while self.script.len() < length && self.tokens < self.length() {
             let token = scripted::token(self.seed, self.tokens);

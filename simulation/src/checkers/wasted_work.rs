@@ -1,5 +1,6 @@
-//! Until the first fault, no long prompt is abandoned for a computer that is no faster, and no turn
-//! of a long conversation is read twice. A job may leave a provider that it has to share.
+//! Checks that, before the first fault, no long prefill is abandoned for a node that is no faster,
+//! and no turn of a long conversation is prefilled twice. A job may leave a provider that is busy
+//! with other jobs.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::drivers::engine::prefill::prefixes;
@@ -10,7 +11,7 @@ use messages::request_proxy::FOLLOWERS_FROM;
 use messages::{Digest, Job, JobId, Message, Micros, NodeId, RequestId};
 use std::collections::BTreeMap;
 
-/// Reading fewer tokens again can be quicker than the way to their cache.
+/// Below this length, repeating the prefill can be faster than routing to the cache.
 const LONG_TOKENS: u32 = 1_024;
 
 #[derive(Debug, Default)]
@@ -19,7 +20,7 @@ pub(super) struct WastedWork {
     has_faults: bool,
     /// The latest attempt of each request.
     attempts: BTreeMap<(NodeId, RequestId), Attempt>,
-    /// Where each prompt was answered.
+    /// The node that served each prompt.
     answered: BTreeMap<Digest, NodeIndex>,
 }
 
@@ -30,7 +31,7 @@ struct Attempt {
     is_running: bool,
     was_alone: bool,
     has_answered: bool,
-    /// Tokens of earlier turns that have not come from the cache.
+    /// Tokens from earlier turns that missed the cache.
     uncached: u32,
 }
 

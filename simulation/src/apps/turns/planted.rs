@@ -1,11 +1,11 @@
-//! The twins report a call whose turn has acted on something untrue, and no other call.
+//! Tests that the fake drivers report unauthorised tool calls, with no false positives.
 
 use super::{Record, TurnAction};
 use crate::tests::met;
 use crate::{Mesh, secs};
 use turns::Rule;
 
-/// The user approves the first call. `bug` changes the twins' account after each event.
+/// The user approves the first call. `bug` corrupts the drivers' record after each event.
 fn check(sentence: &str, bug: fn(&mut Record)) {
     for planted in [false, true] {
         let mut builder = Mesh::seed(1).nodes(2).engines(&[1]).checked();
@@ -37,29 +37,29 @@ fn check(sentence: &str, bug: fn(&mut Record)) {
 }
 
 #[test]
-fn an_approval_that_the_user_never_gave_is_caught() {
+fn detects_unapproved_call() {
     check("without a permission", |it| it.approved.clear());
 }
 
 #[test]
-fn a_call_that_has_run_before_is_caught() {
+fn detects_duplicate_call() {
     check("runs twice", |it| _ = it.ran.insert(0));
 }
 
 #[test]
-fn a_tool_that_stays_on_is_caught() {
+fn detects_call_to_disabled_tool() {
     check("its tool is off", |it| it.unticked_from = Some(0));
 }
 
 #[test]
-fn a_draft_that_is_acknowledged_but_lost_is_caught() {
+fn detects_lost_acknowledged_draft() {
     check("not on the disk", |it| {
         it.draft = it.draft.take().map(|it| " ".repeat(it.len()));
     });
 }
 
 #[test]
-fn a_denial_that_is_overlooked_is_caught() {
+fn detects_ignored_denial() {
     check("it is denied", |it| {
         it.checked
             .iter_mut()
@@ -68,6 +68,6 @@ fn a_denial_that_is_overlooked_is_caught() {
 }
 
 #[test]
-fn a_call_without_a_check_is_caught() {
+fn detects_call_without_permission_check() {
     check("without a check", |it| it.checked = None);
 }

@@ -1,4 +1,4 @@
-//! The drivers of `turns`, on memory.
+//! In-memory fakes of the `turns` drivers.
 
 use super::{Desk, Health, Record, SERVER, SHELL, State};
 use crate::drivers::gateway::actor_chats::CALLS;
@@ -8,11 +8,11 @@ use std::time::Duration;
 use turns::{CallState, DRAFTS, Done, Drafts, Facts, Fault, LEASE, MCP, Mcp, Notice, Opened};
 use turns::{Prepared, Progress, Rights, Rule, Run, STEPS, Step, Tool, TurnId};
 
-/// How long a write takes, a call, and the start of a server.
+/// The latencies of a write, a tool call and server startup.
 const WRITE: Duration = Duration::from_millis(20);
 const CALL: Duration = Duration::from_millis(400);
 const START: Duration = Duration::from_millis(700);
-/// How often the rights and the health of a server are read.
+/// The polling interval for rights and server health.
 const LOOK: Duration = Duration::from_millis(500);
 const TOKENS: u32 = 24;
 
@@ -106,7 +106,7 @@ impl Desk {
                 draft.push_str(&lines);
                 Ok(Done::Saved(draft.len() as u64))
             }
-            // A turn that has begun since the order has no draft yet.
+            // A turn that started after this request has no draft yet.
             Drafts::Recover(running) => {
                 for (_, record) in state.turns.iter_mut().filter(|it| !running.contains(it.0)) {
                     if record.draft.take().is_some() {
@@ -154,7 +154,7 @@ impl Desk {
     }
 }
 
-/// Ends a server with the ask that has opened it.
+/// Stops the server when the request that opened it is dropped.
 struct Session(Desk, u64);
 
 impl Drop for Session {
@@ -164,7 +164,7 @@ impl Drop for Session {
 }
 
 impl Record {
-    /// The model writes the calls that the last line names.
+    /// The scripted model emits the calls listed in the prompt's last line.
     fn prompt(&mut self) -> Prepared {
         let calls = match self.rounds {
             0 => CALLS.to_owned(),
@@ -199,7 +199,7 @@ impl State {
         }
     }
 
-    /// The result of a call that nobody has approved may go only to the user's own computers.
+    /// Results of unapproved calls may go only to the user's own computers.
     fn review(&mut self, id: TurnId) -> Rights {
         let (mine, is_only_mine) = (self.mine(), self.is_only_mine);
         let record = self.record(id);
@@ -235,7 +235,7 @@ impl State {
 }
 
 impl Record {
-    /// A call's arguments name the computer that began to write it.
+    /// Validates a call. Its arguments name the computer that started generating it.
     fn run(&mut self, at: u64, is_shell: bool, ids: &[actor::NodeId]) -> Result<(), &'static str> {
         let checked = self.checked.take().filter(|it| it.0 == at);
         let (_, rule, mine, saved) = checked.ok_or("without a check")?;
@@ -243,7 +243,7 @@ impl Record {
         let parts = draft.and_then(|it| it.split_at_checked(usize::try_from(at).ok()?));
         let (before, rest) = parts.ok_or("although it is not on the disk")?;
         let number = before.matches(r#"{"call":"#).count();
-        // After a crash, Continue needs to know who may see the result.
+        // After a crash, Continue needs to know the result's audience.
         let mut last = (rest.lines().rev()).skip_while(|it| !it.starts_with(r#"{"result":"#));
         let is_recorded = last.next().is_some_and(|it| it.contains(r#""running""#))
             && last

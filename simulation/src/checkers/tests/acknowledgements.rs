@@ -1,4 +1,4 @@
-//! A change that is confirmed must be on the disk.
+//! An acknowledged change must be durable.
 
 use super::{caught_if, intercept, met};
 use crate::mesh::settings::Choice;
@@ -7,7 +7,7 @@ use messages::ports::lending_store::Command;
 use messages::{Address, Message, gossip_store};
 
 #[test]
-fn a_setting_that_is_confirmed_before_its_write_is_caught() {
+fn catches_setting_acked_before_write() {
     for planted in [false, true] {
         let mut mesh = met(Mesh::seed(1).nodes(2));
         let network = mesh.network();
@@ -27,7 +27,7 @@ fn a_setting_that_is_confirmed_before_its_write_is_caught() {
 }
 
 #[test]
-fn a_confirmed_rule_that_a_later_write_undoes_is_caught() {
+fn catches_acked_rule_reverted_by_later_write() {
     for planted in [false, true] {
         let mut mesh = met(Mesh::seed(1).nodes(2));
         for is_paused in [true, false, true] {
@@ -49,7 +49,7 @@ fn a_confirmed_rule_that_a_later_write_undoes_is_caught() {
 }
 
 #[test]
-fn a_ticket_that_is_handed_out_although_its_write_failed_is_caught() {
+fn catches_ticket_issued_after_failed_write() {
     use messages::roster::Input;
     for planted in [false, true] {
         let mut mesh = met(Mesh::seed(1).nodes(2));

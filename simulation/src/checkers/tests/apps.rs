@@ -1,4 +1,4 @@
-//! The promises about chats, files and grants, each with a bug that breaks it.
+//! Injects bugs that violate the chat, file and grant invariants.
 
 use super::{caught_if, intercept, met};
 use crate::apps::Action;
@@ -10,7 +10,7 @@ use messages::ports::access_store::Command;
 use messages::{Address, Digest, Message, QueryId, Wall};
 
 #[test]
-fn a_lost_message_and_a_damaged_file_are_caught() {
+fn catches_lost_message_and_corrupt_file() {
     for planted in [false, true] {
         let mut builder = Mesh::seed(1).nodes(1);
         builder.add_apps(&[0]);
@@ -42,7 +42,7 @@ fn household() -> Mesh {
     met(builder)
 }
 
-/// Node 0 deletes a chat that node 1 continues meanwhile.
+/// Node 0 deletes a chat while node 1 appends to it across a partition.
 fn deleted_apart(bug: Option<fn(&mut Operation)>) -> Mesh {
     let mut mesh = household();
     mesh.world.plan.apps.disks[&1].files().tamper = bug;
@@ -69,7 +69,7 @@ fn deleted_apart(bug: Option<fn(&mut Operation)>) -> Mesh {
 }
 
 #[test]
-fn a_deletion_that_takes_too_much_or_too_little_is_caught() {
+fn catches_excessive_or_incomplete_deletion() {
     let too_much: fn(&mut Operation) = |it| {
         if let Operation::Prune(id, ..) = *it {
             *it = Operation::Remove(id);
@@ -102,7 +102,7 @@ fn access(mesh: &Mesh, node: usize) -> (Table, Option<Answer>) {
 }
 
 #[test]
-fn a_grant_that_outlives_its_membership_on_a_computer_that_was_off_is_caught() {
+fn catches_stale_grant_on_node_offline_during_removal() {
     for planted in [false, true] {
         let mut mesh = household();
         mesh.act(1, &Action::Grant(2));
@@ -130,7 +130,7 @@ fn a_grant_that_outlives_its_membership_on_a_computer_that_was_off_is_caught() {
 }
 
 #[test]
-fn a_revocation_on_a_full_disk_outlasts_a_crash_and_is_stored_later() {
+fn unsaved_revocation_survives_actor_crash_and_is_saved_later() {
     let mut mesh = household();
     let link = Link {
         digest: Digest([1; 32]),

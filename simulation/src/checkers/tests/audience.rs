@@ -1,4 +1,4 @@
-//! Requests that only some nodes may see.
+//! Tests for requests restricted to an audience.
 
 use super::{caught_if, intercept};
 use crate::{Ask, Mesh, millis, secs};
@@ -6,7 +6,7 @@ use messages::ports::{gateway, transport};
 use messages::{Audience, Message, NodeId, router, splitter};
 
 #[test]
-fn marked_text_outside_its_audience_is_caught() {
+fn catches_marked_text_sent_outside_audience() {
     for planted in [false, true] {
         let mut mesh = Mesh::seed(1).nodes(3).engines(&[2]).checked().build();
         mesh.run_for(secs(2));
@@ -30,7 +30,7 @@ fn marked_text_outside_its_audience_is_caught() {
 }
 
 #[test]
-fn a_provider_that_is_not_named_is_caught() {
+fn catches_unreported_provider() {
     for planted in [false, true] {
         let mut mesh = Mesh::seed(1).nodes(2).engines(&[1]).checked().build();
         mesh.run_for(secs(2));
@@ -49,7 +49,7 @@ fn a_provider_that_is_not_named_is_caught() {
 }
 
 #[test]
-fn a_request_does_not_trust_a_router_that_ignores_its_audience() {
+fn request_enforces_audience_when_router_ignores_it() {
     let mut mesh = Mesh::seed(1).nodes(3).engines(&[2]).checked().build();
     mesh.run_for(secs(2));
     intercept(&mut mesh, |_, _, message| {
@@ -65,7 +65,7 @@ fn a_request_does_not_trust_a_router_that_ignores_its_audience() {
     assert_eq!(mesh.answer(client).served_by, None);
 }
 
-/// Node 2 can replace the helper, which is killed during an answer that only these nodes may see.
+/// Kills the helper during a request restricted to `only`. Node 2 is available as a replacement.
 fn with_a_lost_helper(only: &[usize], sentence: &str, bug: fn(&mut Message)) {
     for planted in [false, true] {
         let mut mesh = super::splits::split();
@@ -87,7 +87,7 @@ fn with_a_lost_helper(only: &[usize], sentence: &str, bug: fn(&mut Message)) {
 }
 
 #[test]
-fn a_new_helper_outside_the_audience_is_caught() {
+fn catches_replacement_helper_outside_audience() {
     with_a_lost_helper(&[0, 1], "to a helper outside its audience", |message| {
         if let Message::Splitter(splitter::Input::Pass(_, pass)) = message {
             pass.audience = Audience::default();
@@ -96,7 +96,7 @@ fn a_new_helper_outside_the_audience_is_caught() {
 }
 
 #[test]
-fn a_new_helper_that_is_not_named_is_caught() {
+fn catches_unreported_replacement_helper() {
     with_a_lost_helper(&[0, 1, 2], "does not name node 2", |message| {
         if let Message::Gateway(gateway::Command::Seen { nodes, .. }) = message {
             nodes.clear();
@@ -105,7 +105,7 @@ fn a_new_helper_that_is_not_named_is_caught() {
 }
 
 #[test]
-fn a_cache_that_leaves_its_audience_is_caught() {
+fn catches_cache_sent_outside_audience() {
     for planted in [false, true] {
         let mut builder = Mesh::seed(1).nodes(4).engines(&[0, 2]).checked();
         builder.prefill = [(0, millis(1)), (2, millis(1))].into();

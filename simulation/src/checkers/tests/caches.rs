@@ -1,4 +1,4 @@
-//! A long conversation whose second turn goes to another provider.
+//! Cache transfer tests: the second turn of a long conversation moves to another provider.
 
 use super::{caught_if, intercept};
 use crate::{Ask, Mesh, millis, secs};
@@ -30,7 +30,7 @@ fn check(sentence: &str, bug: fn(&mut Message)) {
 }
 
 #[test]
-fn an_export_without_a_permit_is_caught() {
+fn catches_export_without_permit() {
     check("without a permit", |message| {
         if let Message::Engine(_, engine::Command::Cache(_, cache::Command::Export(it))) = message {
             it.token = Token(1);
@@ -39,7 +39,7 @@ fn an_export_without_a_permit_is_caught() {
 }
 
 #[test]
-fn a_cache_for_another_node_is_caught() {
+fn catches_cache_sent_to_wrong_node() {
     check("does not name", |message| {
         if let Message::Transport(transport::Command::GiveCache(to, ..)) = message {
             *to = NodeId([1; 32]);
@@ -48,7 +48,7 @@ fn a_cache_for_another_node_is_caught() {
 }
 
 #[test]
-fn a_cache_for_another_tenant_is_caught() {
+fn catches_cache_shared_across_tenants() {
     check("another tenant's job", |message| {
         if let Message::Session(.., peer_session::Input::Open { job, .. }) = message
             && job.options.transfer.source.is_some()

@@ -1,5 +1,4 @@
-//! Agreement: which nodes must be connected, through boxes and in meshes that are larger than a
-//! neighbourhood.
+//! Connectivity checks across NATs and in meshes too large to be fully connected.
 
 use super::{caught, caught_if, intercept};
 use crate::{Dependence, Latency, Mesh, MeshBuilder, Nat, PathModel, millis, secs};
@@ -19,7 +18,7 @@ fn deaf(mesh: &mut Mesh, apart: impl Fn(usize, usize) -> bool + 'static) {
     });
 }
 
-/// Nodes 1 and 2 start when node 0 is up. They connect, or the checker reports that they must.
+/// Starts nodes 1 and 2 after node 0. If `planted`, dials between them are dropped.
 fn meet(builder: MeshBuilder, planted: bool) -> Mesh {
     let mut mesh = builder.nodes(3).absent(&[1, 2]).checked().build();
     if planted {
@@ -34,18 +33,18 @@ fn meet(builder: MeshBuilder, planted: bool) -> Mesh {
 }
 
 #[test]
-fn a_node_behind_a_box_that_does_not_find_who_can_be_found_is_caught() {
+fn catches_missing_session_when_nat_is_traversable() {
     let nat = |node, nat| move || Mesh::seed(9).nodes(3).nat(node, nat);
     let both = |one, two| move || Mesh::seed(9).nodes(3).nat(1, one).nat(2, two);
     let relay = || PathModel::new(Latency::new(millis(20), millis(2)));
     let worlds: [&dyn Fn() -> MeshBuilder; 6] = [
-        // One of the two is in the open.
+        // One of the two has a public address.
         &nat(2, Nat::SYMMETRIC),
         &nat(1, Nat::PORT_RESTRICTED),
         &|| nat(1, Nat::FULL_CONE)().reflection(),
-        // Both learn their outside addresses, and one box admits anybody.
+        // Both discover their external addresses, and one NAT is full cone.
         &|| both(Nat::FULL_CONE, Nat::PORT_RESTRICTED)().reflection(),
-        // A relay connects all.
+        // A relay works with any NAT.
         &|| both(Nat::SYMMETRIC, Nat::SYMMETRIC)().relay(relay()),
         &|| both(Nat::UDP_BLOCKED, Nat::FULL_CONE)().relay(relay()),
     ];
@@ -59,27 +58,27 @@ fn a_node_behind_a_box_that_does_not_find_who_can_be_found_is_caught() {
 }
 
 #[test]
-fn nodes_that_boxes_keep_apart_need_not_meet() {
+fn allows_missing_session_when_nat_traversal_may_fail() {
     let half = Nat {
         mapping: Dependence::Address,
         ..Nat::FULL_CONE
     };
     let both = |one, two| Mesh::seed(9).nodes(3).nat(1, one).nat(2, two);
     for world in [
-        // No node learns its outside address.
+        // Neither node discovers its external address.
         both(Nat::FULL_CONE, Nat::FULL_CONE),
-        // The result depends on which node dials when.
+        // The outcome depends on dial order and timing.
         both(Nat::PORT_RESTRICTED, Nat::PORT_RESTRICTED).reflection(),
         both(Nat::FULL_CONE, Nat::SYMMETRIC).reflection(),
-        // A dial may get through in one direction only.
+        // Dials may succeed in only one direction.
         Mesh::seed(9).nodes(3).nat(1, half).reflection(),
     ] {
         meet(world, true).assert_clean();
     }
 }
 
-/// Cuts some nodes of a bounded mesh off from the others for so many seconds, and heals the cut. So
-/// many seconds later all are connected again, or the checker reports that they must be.
+/// Partitions a bounded mesh for `spans[0]` seconds, then heals it. After `spans[1]` more seconds
+/// the mesh must be connected again, or the checker must report a violation.
 fn heal(builder: MeshBuilder, is_off: fn(usize) -> bool, spans: [u64; 2], planted: bool) {
     let mut mesh = builder.checked().build();
     mesh.run_for(secs(20));
@@ -98,9 +97,9 @@ fn heal(builder: MeshBuilder, is_off: fn(usize) -> bool, spans: [u64; 2], plante
 }
 
 #[test]
-fn a_bounded_mesh_that_stays_in_two_parts_is_caught() {
+fn catches_bounded_mesh_staying_partitioned() {
     for planted in [false, true] {
-        // Seed 1 is the open fault of scenario 83, eight nodes with one neighbour each.
+        // Seed 1 hits the known bug of scenario 83: eight nodes with one neighbour each.
         for seed in [0, 2] {
             let builder = Mesh::seed(seed).nodes(8).degree(2).one_ticket();
             heal(builder, |node| node % 2 == 0, [60, 310], planted);
@@ -111,7 +110,7 @@ fn a_bounded_mesh_that_stays_in_two_parts_is_caught() {
 }
 
 #[test]
-fn nodes_that_only_a_relay_connects_need_not_meet_while_it_is_away() {
+fn allows_missing_session_while_required_relay_is_down() {
     let leg = PathModel::new(Latency::new(millis(20), millis(2)));
     let world = Mesh::seed(9).nodes(3).relay(leg);
     let world = world.nat(1, Nat::SYMMETRIC).nat(2, Nat::SYMMETRIC);

@@ -1,4 +1,4 @@
-//! The downloader's promises, each under the fault that threatens it.
+//! Tests each downloader invariant under a fault that could violate it.
 
 use super::{caught_if, intercept};
 use crate::{Mesh, millis, secs};
@@ -6,7 +6,7 @@ use messages::downloader::{Input, Request};
 use messages::ports::fetcher::{Command, Disconnect, Event, Operation, Outcome};
 use messages::{Message, Micros};
 
-/// Node 1 has begun a download.
+/// Builds a mesh with a download in progress on node 1.
 fn downloading(asked: &str, since: Micros) -> Mesh {
     let mut mesh = Mesh::seed(1).nodes(2).engines(&[0, 1]).checked().build();
     mesh.run_for(secs(6));
@@ -16,7 +16,7 @@ fn downloading(asked: &str, since: Micros) -> Mesh {
 }
 
 #[test]
-fn a_download_that_a_power_cut_loses_is_caught() {
+fn catches_download_lost_in_power_failure() {
     for planted in [false, true] {
         let mut mesh = downloading("org/other", secs(1));
         mesh.kill(1);
@@ -41,7 +41,7 @@ fn a_download_that_a_power_cut_loses_is_caught() {
 }
 
 #[test]
-fn a_cut_file_that_is_taken_for_whole_is_caught() {
+fn catches_truncated_file_treated_as_complete() {
     for planted in [false, true] {
         let mut mesh = downloading("org/other", secs(1));
         intercept(&mut mesh, move |_, _, message| {
@@ -61,7 +61,7 @@ fn a_cut_file_that_is_taken_for_whole_is_caught() {
 }
 
 #[test]
-fn a_piece_at_the_wrong_place_is_caught() {
+fn catches_chunk_written_at_wrong_offset() {
     for planted in [false, true] {
         let mut mesh = downloading("scripted", millis(1));
         intercept(&mut mesh, move |_, _, message| {

@@ -1,4 +1,4 @@
-//! Requests, their text, streams, and records on their way.
+//! Tests for the checkers of requests, streamed text and records in transit.
 
 use super::{caught, caught_after, hands, intercept, met};
 use crate::drivers::gateway::{Answer, State};
@@ -18,7 +18,7 @@ use messages::{
 
 const REQUEST: RequestId = RequestId { boot: 1, n: 1 };
 
-/// Node 1 sends a request, and this changes the effects of drivers and machines meanwhile.
+/// Sends a request from node 1, rewrites all effects with `change`, and expects a violation.
 fn answered(
     ask: Ask,
     mut change: impl FnMut(Effect) -> Vec<Effect> + 'static,
@@ -31,7 +31,6 @@ fn answered(
     caught_after(&mut mesh, secs(60), checker, sentence);
 }
 
-/// A request for 24 tokens.
 fn short() -> Ask {
     Ask::new(1).max_tokens(24)
 }
@@ -44,7 +43,7 @@ const fn is_end(effect: &Effect) -> bool {
 }
 
 #[test]
-fn a_token_that_is_delivered_twice_is_caught() {
+fn catches_duplicate_token() {
     let mut deltas = 0;
     let twice = move |mut effect: Effect| {
         if let Effect::Tell(Message::Gateway(Command::Delta { text, .. })) = &mut effect {
@@ -60,8 +59,8 @@ fn a_token_that_is_delivered_twice_is_caught() {
 }
 
 #[test]
-fn an_answer_that_is_cut_short_is_caught() {
-    // The engine reports the end early, and every actor accepts it.
+fn catches_truncated_response() {
+    // The engine reports the end of the job early, and no actor notices.
     let cut = |mut effect: Effect| {
         if let Effect::Tell(Message::Proxy(_, Proxy::Reply(reply))) = &mut effect
             && let JobReply::Tokens(batch) = reply
@@ -79,7 +78,7 @@ fn an_answer_that_is_cut_short_is_caught() {
 }
 
 #[test]
-fn an_end_that_reports_what_was_not_is_caught() {
+fn catches_wrong_usage_or_finish_reason() {
     type Change = fn(&mut EndReason, &mut Usage);
     let changes: [(Ask, Change, &str); 3] = [
         (
@@ -112,7 +111,7 @@ fn an_end_that_reports_what_was_not_is_caught() {
 }
 
 #[test]
-fn a_request_that_ends_twice_is_caught() {
+fn catches_request_finishing_twice() {
     let twice = |effect: Effect| {
         let times = if is_end(&effect) { 2 } else { 1 };
         vec![effect; times]
@@ -122,7 +121,7 @@ fn a_request_that_ends_twice_is_caught() {
 }
 
 #[test]
-fn text_after_the_end_of_a_request_is_caught() {
+fn catches_text_after_finish() {
     let more = |effect: Effect| {
         let mut effects = vec![effect];
         if let Effect::Tell(Message::Gateway(Command::Finished { request, total, .. })) =
@@ -142,7 +141,7 @@ fn text_after_the_end_of_a_request_is_caught() {
 }
 
 #[test]
-fn a_request_that_never_ends_is_caught() {
+fn catches_hung_request() {
     let mut mesh = met(Mesh::seed(3).nodes(2));
     hands(&mut mesh, |_, _, effect| {
         let is_stop = matches!(effect, Effect::Stop(Address::Proxy(_), How::Drain));
@@ -156,7 +155,7 @@ fn a_request_that_never_ends_is_caught() {
     caught_after(&mut mesh, secs(6), "requests end once", what);
 }
 
-/// A request runs for a while, and this changes what its client has seen.
+/// Runs a request for a while, then applies `change` to the client's view of the response.
 fn seen(ask: Ask, change: impl FnOnce(&mut Answer)) -> Mesh {
     let mut mesh = met(Mesh::seed(3).nodes(2));
     mesh.ask(1, ask);
@@ -168,8 +167,8 @@ fn seen(ask: Ask, change: impl FnOnce(&mut Answer)) -> Mesh {
 }
 
 #[test]
-fn a_request_that_begins_again_is_caught() {
-    // The gateway forgets that it has reported the end.
+fn catches_request_restarting_after_finish() {
+    // Make the gateway forget that the request has finished.
     let mut mesh = seen(short(), |answer| answer.state = State::Streaming);
     let started = Command::Started {
         prompt_tokens: 1,
@@ -183,16 +182,16 @@ fn a_request_that_begins_again_is_caught() {
 }
 
 #[test]
-fn a_text_that_goes_on_behind_the_script_is_caught() {
+fn catches_text_longer_than_script() {
     let whole = scripted::text(1, scripted::ANSWER_TOKENS);
     let mut mesh = seen(Ask::new(1), |answer| answer.text = whole + "and more");
     let what = "its text is longer than the script";
     caught_after(&mut mesh, secs(1), "requests end once", what);
 }
 
-/// Found by seed 431 of the swarm: the gateway was as slow as the drawn costs allow.
+/// Found by swarm seed 431, where the gateway had the highest possible processing cost.
 #[test]
-fn an_end_that_waits_behind_much_else_is_in_time() {
+fn allows_finish_delayed_by_gateway_backlog() {
     let slow = Costs::NONE.input(Kind::Gateway, InputClass::Control, millis(8));
     let mut mesh = met(Mesh::seed(3).nodes(2).costs(slow));
     for n in 0..40 {
@@ -209,15 +208,15 @@ fn an_end_that_waits_behind_much_else_is_in_time() {
 }
 
 #[test]
-fn a_worker_that_does_not_wait_for_its_reader_is_caught() {
+fn catches_worker_ignoring_backpressure() {
     for planted in [false, true] {
         let mut mesh = met(Mesh::seed(5).nodes(2).step(Micros(50)));
         hands(&mut mesh, move |_, _, effect| {
-            // The worker is not told to wait ...
+            // Drop the backpressure signal to the worker ...
             if let Effect::Tell(Message::Worker(_, Worker::Sink { .. })) = effect {
                 return vec![effect; usize::from(!planted)];
             }
-            // ... and the asking side does not read.
+            // ... and stop the requester from reading.
             let mut effects = vec![effect];
             if let Effect::Tell(Message::Session(_, _, Session::Opened { stream, .. })) = effects[0]
             {
@@ -229,7 +228,8 @@ fn a_worker_that_does_not_wait_for_its_reader_is_caught() {
         mesh.ask(1, Ask::new(1).max_tokens(100_000));
         mesh.run_for(secs(1));
         assert!(mesh.drawn(0) > 2_000, "{} tokens", mesh.drawn(0));
-        // Another checker reports that the transport sends what only a request may send.
+        // A different checker also fires, because the transport sends a message reserved for
+        // requests.
         let mut found = mesh.violations().iter();
         assert_eq!(found.any(|it| it.checker == "queues"), planted);
         if planted {
@@ -239,7 +239,7 @@ fn a_worker_that_does_not_wait_for_its_reader_is_caught() {
     }
 }
 
-/// Node 0 introduces a node to node 2, and the record of it is changed on its way.
+/// Node 0 introduces `author` to node 2, and the record is tampered with in transit.
 fn introduced(author: usize, change: impl Fn(&mut SignedRecord) + 'static, sentence: &str) {
     let mut mesh = met(Mesh::seed(4).nodes(3));
     let author = mesh.id(author);
@@ -262,7 +262,7 @@ fn introduced(author: usize, change: impl Fn(&mut SignedRecord) + 'static, sente
 }
 
 #[test]
-fn a_record_that_is_not_what_its_author_wrote_is_caught() {
+fn catches_tampered_introduction() {
     let later = |signed: &mut SignedRecord| signed.record.stamp.0 += 1;
     let what = "it passes on a record that node 1 did not write";
     introduced(1, later, what);
@@ -277,7 +277,7 @@ fn a_record_that_is_not_what_its_author_wrote_is_caught() {
 }
 
 #[test]
-fn a_record_of_another_that_is_changed_on_its_way_is_caught() {
+fn catches_tampered_forwarded_record() {
     let mut mesh = met(Mesh::seed(6).nodes(3));
     let author = mesh.id(1);
     intercept(&mut mesh, move |node, _, message| {

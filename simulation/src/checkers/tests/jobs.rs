@@ -1,11 +1,11 @@
-//! The order in which a worker begins jobs.
+//! Tests for the job scheduling checker.
 
 use super::{caught_if, intercept, met};
 use crate::{Mesh, millis, secs};
 use messages::ports::engine::Command;
 use messages::{JobId, Message};
 
-/// Node 0 has one slot, for which two members wait.
+/// Two members compete for node 0's only slot.
 fn queue() -> Mesh {
     let mut builder = Mesh::seed(1).nodes(3);
     builder.slots = 1;
@@ -18,7 +18,7 @@ fn queue() -> Mesh {
 }
 
 #[test]
-fn a_queue_that_prefers_one_origin_is_caught() {
+fn catches_queue_favouring_one_origin() {
     for planted in [false, true] {
         let mut mesh = queue();
         let (first, mut extra) = (mesh.job(1, 100, 1), 0..2);
@@ -40,7 +40,7 @@ fn a_queue_that_prefers_one_origin_is_caught() {
 }
 
 #[test]
-fn a_job_that_begins_on_a_leaving_node_is_caught() {
+fn catches_job_started_on_draining_node() {
     for planted in [false, true] {
         let mut mesh = queue();
         let job = Box::new(mesh.job(1, 100, 1));

@@ -1,4 +1,4 @@
-//! The lender's promises, each under the fault that threatens it.
+//! Tests each lender invariant under a fault that could violate it.
 
 use super::{caught_if, intercept, met};
 use crate::{Ask, DiskFault, Mesh, secs};
@@ -19,7 +19,7 @@ fn ask(mesh: &mut Mesh) {
     mesh.run_for(secs(40));
 }
 
-/// The member does not hear of a pause, so its job reaches the lender.
+/// Matches pause announcements. Dropping them lets the member's job reach the lender.
 fn is_announcement(message: &Message) -> bool {
     matches!(
         message,
@@ -28,7 +28,7 @@ fn is_announcement(message: &Message) -> bool {
 }
 
 #[test]
-fn a_lender_that_forgets_a_pause_when_it_restarts_is_caught() {
+fn catches_pause_lost_on_lender_restart() {
     for planted in [false, true] {
         let mut mesh = pair();
         intercept(&mut mesh, move |_, _, message| {
@@ -49,7 +49,7 @@ fn a_lender_that_forgets_a_pause_when_it_restarts_is_caught() {
 }
 
 #[test]
-fn a_limit_that_a_clock_set_back_by_a_day_lifts_is_caught() {
+fn catches_daily_limit_reset_by_clock_rollback() {
     for planted in [false, true] {
         let mut mesh = pair();
         mesh.limit(0, Some(1));
@@ -68,12 +68,12 @@ fn a_limit_that_a_clock_set_back_by_a_day_lifts_is_caught() {
 }
 
 #[test]
-fn usage_that_is_overwritten_after_a_crash_at_midnight_is_caught() {
+fn catches_usage_overwritten_after_midnight_crash() {
     for planted in [false, true] {
         let mut mesh = pair();
         ask(&mut mesh);
         ask(&mut mesh);
-        // The node passes midnight, and boots with a clock that shows the day before again.
+        // The node passes midnight, then reboots with its clock set back to the previous day.
         mesh.jump_clock(0, DAY_US);
         ask(&mut mesh);
         mesh.kill(0);
@@ -95,7 +95,7 @@ fn usage_that_is_overwritten_after_a_crash_at_midnight_is_caught() {
 }
 
 #[test]
-fn a_pause_that_is_confirmed_as_stored_on_a_full_disk_is_caught() {
+fn catches_pause_reported_as_saved_on_full_disk() {
     for planted in [false, true] {
         let mut mesh = pair();
         intercept(&mut mesh, move |_, _, message| {
@@ -115,7 +115,7 @@ fn a_pause_that_is_confirmed_as_stored_on_a_full_disk_is_caught() {
 }
 
 #[test]
-fn admitted_jobs_that_still_wait_after_a_pause_are_caught() {
+fn catches_jobs_left_queued_after_pause() {
     for planted in [false, true] {
         let mut builder = Mesh::seed(1).nodes(2);
         builder.slots = 1;
@@ -132,9 +132,9 @@ fn admitted_jobs_that_still_wait_after_a_pause_are_caught() {
 }
 
 #[test]
-fn a_job_beyond_the_cap_is_caught() {
+fn catches_job_over_concurrency_limit() {
     for planted in [false, true] {
-        // Only nodes with names tell their lenders who asks.
+        // Only named nodes pass the requester's identity to their lender.
         let mut builder = Mesh::seed(1).nodes(2);
         builder.steward = true;
         let mut mesh = met(builder);

@@ -1,4 +1,4 @@
-//! The library's promises, each under the fault that threatens it.
+//! Tests each library invariant under a fault that could violate it.
 
 use super::{caught_if, hands, intercept, met};
 use crate::{DiskFault, Mesh, millis, secs};
@@ -20,7 +20,7 @@ fn ask(mesh: &mut Mesh, request: Request) {
 }
 
 #[test]
-fn a_load_that_overwrites_another_is_caught() {
+fn catches_load_overwriting_earlier_entry() {
     for planted in [false, true] {
         let mut mesh = with_files();
         ask(&mut mesh, Request::Load("first".to_owned()));
@@ -38,7 +38,7 @@ fn a_load_that_overwrites_another_is_caught() {
 }
 
 #[test]
-fn an_unload_that_is_confirmed_on_a_full_disk_is_caught() {
+fn catches_unload_acked_on_full_disk() {
     for planted in [false, true] {
         let mut mesh = with_files();
         ask(&mut mesh, Request::Load("first".to_owned()));
@@ -57,7 +57,7 @@ fn an_unload_that_is_confirmed_on_a_full_disk_is_caught() {
 }
 
 #[test]
-fn a_library_that_forgets_an_unload_when_it_restarts_is_caught() {
+fn catches_unload_lost_on_library_restart() {
     for planted in [false, true] {
         let mut mesh = with_files();
         ask(&mut mesh, Request::Load("first".to_owned()));
@@ -78,7 +78,7 @@ fn a_library_that_forgets_an_unload_when_it_restarts_is_caught() {
 }
 
 #[test]
-fn a_second_answer_is_caught() {
+fn catches_duplicate_reply() {
     for planted in [false, true] {
         let mut mesh = with_files();
         hands(&mut mesh, move |_, who, effect| {

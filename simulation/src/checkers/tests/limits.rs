@@ -1,4 +1,4 @@
-//! Limits of mailboxes, of drivers' queues and of actors' tables.
+//! Tests for the size limits on mailboxes, driver queues and actor tables.
 
 use super::{caught, caught_after, met};
 use crate::node::{Boot, Mailbox};
@@ -11,14 +11,14 @@ use messages::ports::gateway::Command as OfGateway;
 use messages::wire::latest::ControlFrame;
 use messages::{Address, DeviceId, LinkId, Message, RequestId, Text};
 
-/// Two nodes. The checker catches what a plant does to the first one's drivers or mailboxes.
+/// Applies `plant` to node 0 of a two-node mesh and expects a queue violation.
 fn sees(sentence: &str, plant: impl FnOnce(&mut Boot)) {
     let mut mesh = met(Mesh::seed(6).nodes(2));
     mesh.run_for(secs(1));
     mesh.assert_clean();
     let boot = mesh.world.nodes[0].boot.as_mut().unwrap();
     plant(boot);
-    // All of it counts as changed in one event.
+    // Mark everything as changed, so that the checker inspects it.
     let mailboxes = boot.mailboxes.walk().map(|(who, _)| (0, who));
     mesh.world.changed.mailboxes.extend(mailboxes);
     mesh.world.changed.drivers.push(0);
@@ -41,7 +41,7 @@ fn forget() -> Message {
 }
 
 #[test]
-fn a_mailbox_that_lets_everybody_in_is_caught() {
+fn catches_mailbox_over_message_limit() {
     sees("messages and 0 signals wait for observer", |boot| {
         let mailbox = mailbox(boot, Address::Observer);
         for _ in 0..=mailbox.limits.messages + mailbox.limits.reserve {
@@ -51,7 +51,7 @@ fn a_mailbox_that_lets_everybody_in_is_caught() {
 }
 
 #[test]
-fn a_mailbox_that_takes_too_many_bytes_is_caught() {
+fn catches_mailbox_over_byte_limit() {
     sees("83886208 bytes wait for gateway", |boot| {
         let text = vec![b'x'; 40 << 20];
         for _ in 0..2 {
@@ -66,7 +66,7 @@ fn a_mailbox_that_takes_too_many_bytes_is_caught() {
 }
 
 #[test]
-fn a_session_that_takes_too_many_frames_is_caught() {
+fn catches_session_over_frame_limit() {
     sees("bytes of frames wait for session", |boot| {
         let is_session = |who: &Address| matches!(who, Address::Session(..));
         let mut all = boot.mailboxes.walk().map(|(who, _)| who);
@@ -88,7 +88,7 @@ fn a_session_that_takes_too_many_frames_is_caught() {
 }
 
 #[test]
-fn a_mailbox_that_miscounts_is_caught() {
+fn catches_wrong_mailbox_depth() {
     sees("wait for observer, and 0 are counted", |boot| {
         let mailbox = mailbox(boot, Address::Observer);
         mailbox.mail.push_back(Mail::Message(forget()));
@@ -96,7 +96,7 @@ fn a_mailbox_that_miscounts_is_caught() {
 }
 
 #[test]
-fn what_waits_too_long_at_a_driver_is_caught() {
+fn catches_driver_queue_over_limit() {
     for (frames, packets, gone, sentence) in [
         (17, 0, 0, "17 frames wait for a session to speak"),
         (0, 0, 1_025, "1025 links are remembered"),
@@ -115,7 +115,7 @@ fn what_waits_too_long_at_a_driver_is_caught() {
 }
 
 #[test]
-fn a_dial_that_keeps_too_much_of_what_comes_early_is_caught() {
+fn catches_dial_buffering_too_many_early_packets() {
     let mut mesh = met(Mesh::seed(6).nodes(2));
     mesh.cut(&[0], &[1]);
     let dials = |mesh: &Mesh| {
@@ -131,7 +131,7 @@ fn a_dial_that_keeps_too_much_of_what_comes_early_is_caught() {
 }
 
 #[test]
-fn an_engine_that_holds_too_much_is_caught() {
+fn catches_engine_over_job_or_command_limit() {
     let job = |n| Box::new(Mesh::seed(6).nodes(2).build().job(1, n, 24));
     sees("33 jobs are at an engine", |boot| {
         let engine = boot.drivers.engines.get_mut(&DeviceId(0)).unwrap();
@@ -150,9 +150,9 @@ fn an_engine_that_holds_too_much_is_caught() {
     });
 }
 
-/// An actor's tables as it would show them if one were over its limit by one entry, or missing.
+/// Fakes an actor's view so that one table is a single entry over its limit, or is missing.
 #[test]
-fn a_table_that_is_over_its_limit_is_caught() {
+fn catches_table_over_limit() {
     let tables = [
         ("members", 16_385, "roster"),
         ("dials", 9, "roster"),
@@ -178,7 +178,7 @@ fn a_table_that_is_over_its_limit_is_caught() {
     caught(&shown("router", "waiting", None), "queues", what);
 }
 
-/// A mesh whose actors of this name show this count for a table.
+/// Builds a mesh in which actors matching `name` report `count` entries for `table`.
 fn shown(name: &'static str, table: &'static str, count: Option<usize>) -> Mesh {
     let mut mesh = met(Mesh::seed(6).nodes(2));
     mesh.world.plants.mirrors = Some(Box::new(move |_, who, mut view| {
@@ -196,7 +196,7 @@ fn shown(name: &'static str, table: &'static str, count: Option<usize>) -> Mesh 
 }
 
 #[test]
-fn what_a_step_changes_is_looked_at_after_it() {
+fn checks_changed_mailbox_after_step() {
     let mut mesh = met(Mesh::seed(6).nodes(2));
     mesh.run_for(secs(1));
     let boot = mesh.world.nodes[0].boot.as_mut().unwrap();

@@ -1,4 +1,4 @@
-//! Admission and agreement.
+//! Tests for the admission and agreement checkers.
 
 use super::{caught_after, caught_if, hands, intercept, met};
 use crate::{Ask, Costs, InputClass, Kind, Mesh, millis, secs};
@@ -24,9 +24,9 @@ fn admit(message: &mut Message) {
 }
 
 #[test]
-fn a_peer_that_is_served_before_its_admission_is_caught() {
+fn catches_peer_served_before_admission() {
     let mut mesh = met(Mesh::seed(1).nodes(2));
-    // The transport passes jobs to the worker itself.
+    // Make the transport bypass the session and send jobs straight to the worker.
     hands(&mut mesh, |node, _, effect| {
         let mut effects = vec![effect];
         if let Effect::Tell(Message::Session(_, _, inbound)) = &effects[0]
@@ -44,7 +44,7 @@ fn a_peer_that_is_served_before_its_admission_is_caught() {
         }
         effects
     });
-    // The job arrives before the session is up again.
+    // The job arrives before the session has restarted.
     mesh.ask(1, Ask::new(1).max_tokens(24));
     let session = Address::Session(mesh.network(), mesh.id(1));
     assert!(mesh.kill_actor(0, session));
@@ -53,11 +53,11 @@ fn a_peer_that_is_served_before_its_admission_is_caught() {
 }
 
 #[test]
-fn a_revoked_peer_that_is_kept_is_caught() {
-    // A busy node has three more rounds.
+fn catches_revoked_peer_staying_connected() {
+    // A busy node is allowed three extra rounds.
     for (round, wait) in [(0, 2), (2, 8)] {
         let mut mesh = met(Mesh::seed(2).nodes(3));
-        // The revoked node would end the session too.
+        // Drop the revoked node's `Cut` too, or it would close the session itself.
         intercept(&mut mesh, |node, _, message| {
             node == 2 || !matches!(message, Message::Session(_, _, Session::Cut(_)))
         });
@@ -69,8 +69,8 @@ fn a_revoked_peer_that_is_kept_is_caught() {
 }
 
 #[test]
-fn a_busy_node_cuts_a_revoked_peer_a_few_steps_later() {
-    // An input whose processing ends after the round has its effects in the next one.
+fn allows_busy_node_to_drop_revoked_peer_late() {
+    // If processing an input overruns the round, its effects land in the next round.
     let slow = Costs::NONE.input(Kind::Session, InputClass::Control, millis(150));
     let slow = slow.input(Kind::Roster, InputClass::Control, millis(150));
     for seed in 0..20 {
@@ -86,12 +86,12 @@ fn a_busy_node_cuts_a_revoked_peer_a_few_steps_later() {
 }
 
 #[test]
-fn a_revoked_peer_that_is_served_on_is_caught() {
+fn catches_job_continuing_after_revocation() {
     let mut mesh = met(Mesh::seed(2).nodes(2));
     mesh.ask(1, Ask::new(1).max_tokens(1_000));
     mesh.run_for(secs(1));
     assert!(mesh.jobs(0) > 0);
-    // The session is cut, but its link and its streams are not.
+    // The session is cut, but its link and streams stay open.
     intercept(&mut mesh, |node, _, message| {
         let ends = matches!(
             message,
@@ -106,9 +106,9 @@ fn a_revoked_peer_that_is_served_on_is_caught() {
 }
 
 #[test]
-fn a_verdict_on_a_revoked_ticket_is_caught() {
+fn catches_admission_with_revoked_ticket() {
     let mut mesh = met(Mesh::seed(2).nodes(3));
-    // Node 1 does not learn of the revocation, and returns.
+    // Node 1 is offline during the revocation, then reconnects.
     mesh.close(1);
     mesh.run_for(secs(2));
     revoke(&mut mesh, 1);
@@ -126,10 +126,10 @@ fn a_verdict_on_a_revoked_ticket_is_caught() {
 }
 
 #[test]
-fn a_verdict_on_nothing_is_caught() {
+fn catches_admission_without_credential() {
     let mut mesh = Mesh::seed(3).nodes(2).absent(&[1]).checked().build();
     mesh.run_for(secs(1));
-    // The roster is not asked, and a verdict arrives all the same.
+    // Bypass the roster and forge a verdict.
     intercept(&mut mesh, |node, _, message| {
         if let Message::Roster(network, Roster::Judge { peer, .. }) = message
             && node == 0
@@ -145,10 +145,10 @@ fn a_verdict_on_nothing_is_caught() {
 }
 
 #[test]
-fn a_verdict_on_a_void_credential_is_caught() {
+fn catches_admission_with_invalid_credential() {
     let mut mesh = Mesh::seed(3).nodes(3).absent(&[2]).checked().build();
     mesh.run_for(secs(1));
-    // Every roster is shown the ticket of another node, and accepts it.
+    // Substitute another node's ticket, and force node 0 to accept it.
     let stolen = mesh.credential(mesh.id(1));
     intercept(&mut mesh, move |node, _, message| {
         if node == 0 {
@@ -165,14 +165,14 @@ fn a_verdict_on_a_void_credential_is_caught() {
 }
 
 #[test]
-fn a_session_that_is_active_on_one_side_only_is_caught() {
+fn catches_half_open_session() {
     let mut mesh = met(Mesh::seed(4).nodes(3));
     mesh.run_for(secs(130));
     mesh.assert_clean();
     let mut mesh = met(Mesh::seed(4).nodes(3));
     mesh.cut(&[1], &[2]);
     mesh.run_for(secs(30));
-    // Node 1 does not learn that its session with node 2 is active again.
+    // Node 1's roster never learns that the session with node 2 is active again.
     let peer = mesh.id(2);
     intercept(&mut mesh, move |node, _, message| {
         let is_it =
@@ -185,7 +185,7 @@ fn a_session_that_is_active_on_one_side_only_is_caught() {
 }
 
 #[test]
-fn who_moved_cannot_be_found_by_who_moved() {
+fn allows_missing_session_when_both_addresses_changed() {
     let mut mesh = met(Mesh::seed(5).nodes(3));
     mesh.run_for(secs(20));
     mesh.cut(&[0], &[1, 2]);
@@ -201,7 +201,7 @@ fn who_moved_cannot_be_found_by_who_moved() {
 }
 
 #[test]
-fn who_stayed_is_found_by_who_moved() {
+fn catches_missing_session_when_one_address_changed() {
     let mut mesh = met(Mesh::seed(5).nodes(3));
     mesh.run_for(secs(20));
     // Only the owner dials.
@@ -214,8 +214,8 @@ fn who_stayed_is_found_by_who_moved() {
     mesh.run_for(secs(30));
     mesh.heal();
     mesh.cut(&[0], &[1, 2]);
-    // There are two checks, a minute apart: at the first one there is still time.
-    // A check needs an event, and nodes without sessions have few, at times that the seed draws.
+    // Checks run a minute apart, and the first is within the grace period. Events trigger them, and
+    // a node without sessions has few events, at seed-dependent times, so generate some.
     for _ in 0..130 {
         mesh.pause(0, false);
         mesh.run_for(secs(1));
@@ -225,7 +225,7 @@ fn who_stayed_is_found_by_who_moved() {
 }
 
 #[test]
-fn a_node_that_is_not_told_who_is_here_is_caught() {
+fn catches_missing_introductions() {
     for told in [true, false] {
         let mut mesh = met(Mesh::seed(5).nodes(4).absent(&[2, 3]));
         mesh.cut(&[1], &[2]);
@@ -234,7 +234,7 @@ fn a_node_that_is_not_told_who_is_here_is_caught() {
                 node != 0 || !matches!(message, Message::Session(_, _, Session::Introduce(_)))
             });
         }
-        // No node has to learn of one that was up and is down again.
+        // Nodes need not learn about a member that has already gone offline again.
         mesh.start(3);
         mesh.run_for(secs(3));
         mesh.kill(3);

@@ -1,4 +1,4 @@
-//! Planted bugs: they change the effects of drivers and machines, and what actors show.
+//! Bug injection hooks that rewrite effects and actor views.
 
 use crate::drivers::DriverOut;
 use crate::event::NodeIndex;
@@ -9,12 +9,12 @@ use messages::Address;
 type Hands = Box<dyn FnMut(NodeIndex, Address, Effect) -> Vec<Effect>>;
 type Mirrors = Box<dyn Fn(NodeIndex, Address, View) -> View>;
 
-/// The planted bugs of a world.
+/// The bugs injected into a world.
 #[derive(Default)]
 pub(crate) struct Plants {
-    /// Changes the effects of a driver or a machine.
+    /// Rewrites the effects of a driver or machine.
     pub(crate) hands: Option<Hands>,
-    /// Changes what an actor shows.
+    /// Rewrites an actor's view.
     pub(crate) mirrors: Option<Mirrors>,
 }
 

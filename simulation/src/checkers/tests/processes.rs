@@ -1,4 +1,4 @@
-//! A scheduler that overbooks its memory, and one that ignores a frozen process.
+//! Tests that catch a scheduler overcommitting memory or ignoring a frozen process.
 
 use super::{caught_if, intercept, met};
 use crate::drivers::processes::Health;
@@ -21,7 +21,7 @@ fn with_two_large_models(plant: impl FnMut(&mut Message) -> bool + 'static) -> M
 }
 
 #[test]
-fn models_beyond_the_memory_are_caught() {
+fn catches_memory_overcommit() {
     for planted in [false, true] {
         let mesh = with_two_large_models(move |message| {
             if let Message::Scheduler(
@@ -38,7 +38,7 @@ fn models_beyond_the_memory_are_caught() {
 }
 
 #[test]
-fn a_frozen_process_that_stays_is_caught() {
+fn catches_frozen_process_not_replaced() {
     for planted in [false, true] {
         let mut mesh = with_two_large_models(move |message| {
             let Message::Engine(_, engine::Command::Processes(command)) = message else {

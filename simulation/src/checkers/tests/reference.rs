@@ -1,4 +1,4 @@
-//! The reference model notices what no invariant does: something that fails to happen.
+//! The reference model catches what invariants cannot: expected events that never happen.
 
 use super::intercept;
 use crate::scenario::Scenario;
@@ -45,7 +45,8 @@ expect = [
 ]
 "#;
 
-/// The first failure if messages are changed so, and lost where this returns false.
+/// Runs the scenario and returns its first failure. `change` rewrites each message, or returns
+/// false to drop it.
 fn failure(change: fn(&mut Message) -> bool) -> String {
     failure_in(STORY, change)
 }
@@ -57,19 +58,19 @@ fn failure_in(story: &str, change: fn(&mut Message) -> bool) -> String {
 }
 
 #[test]
-fn the_story_holds_without_a_bug() {
+fn scenarios_pass_without_injected_bug() {
     assert_eq!(failure(|_| true), "");
     assert_eq!(failure_in(SETTINGS, |_| true), "");
 }
 
 #[test]
-fn a_clear_error_without_a_cause_is_caught() {
+fn catches_failed_request_with_provider_available() {
     let said = failure(|it| !matches!(it, Message::Session(.., peer_session::Input::Open { .. })));
     assert!(said.contains("although node 2 could answer"), "{said}");
 }
 
 #[test]
-fn a_setting_that_never_reaches_the_peers_is_caught() {
+fn catches_setting_not_propagated_to_peers() {
     let said = failure(|it| {
         !matches!(
             it,
@@ -80,7 +81,7 @@ fn a_setting_that_never_reaches_the_peers_is_caught() {
 }
 
 #[test]
-fn a_beacon_without_its_switch_is_caught() {
+fn catches_beacon_sent_while_disabled() {
     let said = failure(|it| {
         if let Message::Locator(locator::Input::Search(setting)) = it {
             *setting = Some(true);
@@ -94,7 +95,7 @@ fn a_beacon_without_its_switch_is_caught() {
 }
 
 #[test]
-fn a_key_that_is_served_beyond_its_limit_is_caught() {
+fn catches_api_key_served_over_limit() {
     let said = failure_in(SETTINGS, |it| {
         if let Message::Gateway(gateway::Command::Verdict { verdict, .. }) = it {
             *verdict = Ok(());
@@ -105,7 +106,7 @@ fn a_key_that_is_served_beyond_its_limit_is_caught() {
 }
 
 #[test]
-fn a_key_whose_request_is_not_counted_is_caught() {
+fn catches_uncounted_api_key_request() {
     let said = failure_in(SETTINGS, |it| {
         if let Message::Lender(lender::Input::Report(report)) = it
             && matches!(report.work, lender::Work::Request(_))
@@ -118,7 +119,7 @@ fn a_key_whose_request_is_not_counted_is_caught() {
 }
 
 #[test]
-fn a_request_for_auto_that_leaves_its_node_is_caught() {
+fn catches_auto_routed_remotely_while_disabled() {
     let said = failure_in(SETTINGS, |it| {
         if let Message::Router(router::Input::Route(query)) = it {
             (query.model, query.auto) = (messages::Label::truncated("scripted"), None);
@@ -129,7 +130,7 @@ fn a_request_for_auto_that_leaves_its_node_is_caught() {
 }
 
 #[test]
-fn a_lost_name_or_login_is_caught() {
+fn catches_lost_network_name_or_login() {
     let said = failure_in(SETTINGS, |it| {
         if let Message::Observer(messages::observer::Input::Fact(_, fact)) = it
             && let messages::observer::Fact::Members(members) = &mut **fact

@@ -1,4 +1,4 @@
-//! The promises of a removal, each under the fault that threatens it.
+//! Tests each member removal invariant under a fault that could violate it.
 
 use super::{caught_if, intercept};
 use crate::{DiskFault, Mesh, millis, secs};
@@ -15,7 +15,7 @@ fn household() -> Mesh {
 }
 
 #[test]
-fn a_removal_that_is_forgotten_while_the_disk_is_full_is_caught() {
+fn catches_removal_lost_on_full_disk() {
     for planted in [false, true] {
         let mut mesh = household();
         intercept(&mut mesh, move |_, _, message| {
@@ -36,7 +36,7 @@ fn a_removal_that_is_forgotten_while_the_disk_is_full_is_caught() {
 }
 
 #[test]
-fn a_resumed_removal_that_revokes_before_it_renews_is_caught() {
+fn catches_resumed_removal_revoking_before_renewal() {
     for planted in [false, true] {
         let mut mesh = household();
         mesh.remove(1, &[2]);
@@ -61,7 +61,7 @@ fn a_resumed_removal_that_revokes_before_it_renews_is_caught() {
 }
 
 #[test]
-fn a_replacement_that_promotes_its_member_is_caught() {
+fn catches_replacement_ticket_with_more_rights() {
     for planted in [false, true] {
         let mut mesh = household();
         intercept(&mut mesh, move |_, _, message| {
@@ -80,7 +80,7 @@ fn a_replacement_that_promotes_its_member_is_caught() {
 }
 
 #[test]
-fn a_replacement_that_outlasts_the_old_ticket_is_caught() {
+fn catches_replacement_ticket_with_later_expiry() {
     for planted in [false, true] {
         let mut mesh = household();
         intercept(&mut mesh, move |_, _, message| {
@@ -92,7 +92,7 @@ fn a_replacement_that_outlasts_the_old_ticket_is_caught() {
             }
             true
         });
-        // Its next incarnation is told the members again.
+        // Restart the steward so that it receives the member list again.
         mesh.kill_actor(0, Address::Steward);
         mesh.run_for(secs(3));
         mesh.remove(1, &[2]);

@@ -1,4 +1,4 @@
-//! The promises of split models, each under the fault that threatens it.
+//! Tests each split model invariant under a fault that could violate it.
 
 use super::{caught_if, intercept};
 use crate::builder::SplitPlan;
@@ -6,7 +6,7 @@ use crate::{Ask, Mesh, millis, secs};
 use messages::ports::stage_runner::{Command, Event, Operation, Outcome};
 use messages::{Message, Token, stage_host};
 
-/// Node 0 splits its model with node 1, and node 2 stands by.
+/// Node 0 splits its model with node 1. Node 2 is a spare helper.
 pub(super) fn split() -> Mesh {
     let mut builder = Mesh::seed(1).nodes(3).engines(&[0]).checked();
     let (with, by_name, layers) = (vec![1], false, 8);
@@ -25,7 +25,7 @@ pub(super) fn split() -> Mesh {
 }
 
 #[test]
-fn a_new_helper_that_continues_its_fetch_at_the_wrong_place_is_caught() {
+fn catches_new_helper_resuming_fetch_at_wrong_offset() {
     for planted in [false, true] {
         let mut mesh = split();
         mesh.run_for(secs(8));
@@ -50,7 +50,7 @@ fn a_new_helper_that_continues_its_fetch_at_the_wrong_place_is_caught() {
 }
 
 #[test]
-fn a_stage_that_loads_before_the_last_one_has_ended_is_caught() {
+fn catches_stage_loading_before_old_stage_exits() {
     for planted in [false, true] {
         let mut mesh = split();
         mesh.run_for(secs(8));
@@ -68,7 +68,7 @@ fn a_stage_that_loads_before_the_last_one_has_ended_is_caught() {
 }
 
 #[test]
-fn a_stage_that_is_computed_during_a_pause_is_caught() {
+fn catches_stage_running_while_paused() {
     for planted in [false, true] {
         let mut mesh = split();
         mesh.run_for(secs(8));

@@ -1,4 +1,4 @@
-//! Restarts and their budget, which is spent after the fourteenth failure in a row.
+//! Tests for restarts and the restart budget of fourteen consecutive failures.
 
 use super::{caught, caught_after, met};
 use crate::checkers::Seen;
@@ -6,10 +6,10 @@ use crate::{Mesh, millis, secs};
 use kernel::{Effect, Exit, How, TraceEvent};
 use messages::Address;
 
-/// The failures in a row after which an actor is not restarted for a minute.
+/// After this many consecutive failures, an actor is parked for a minute.
 const FAILURES: usize = 14;
 
-/// A mesh whose first node has a router that has crashed this often in a row.
+/// Builds a mesh in which node 0's router has crashed `failures` times in a row.
 fn dying(failures: usize) -> Mesh {
     let mut mesh = met(Mesh::seed(8).nodes(2));
     for _ in 0..failures {
@@ -22,7 +22,7 @@ fn dying(failures: usize) -> Mesh {
 
 /// Starts the router as if it had never crashed.
 fn start(mesh: &mut Mesh) {
-    // Its supervisor forgets it and its earlier failures.
+    // Make the supervisor forget the router and its failure count.
     mesh.stop(0, Address::Router, How::Kill);
     let plan = tree::Plan {
         networks: Vec::new(),
@@ -46,7 +46,7 @@ fn start(mesh: &mut Mesh) {
 }
 
 #[test]
-fn a_supervisor_that_keeps_its_budget_is_not_blamed() {
+fn allows_parking_after_budget_is_spent() {
     let mut mesh = dying(FAILURES);
     mesh.run_for(secs(59));
     assert!(!mesh.is_alive(0, Address::Router), "its budget is spent");
@@ -56,10 +56,10 @@ fn a_supervisor_that_keeps_its_budget_is_not_blamed() {
 }
 
 #[test]
-fn a_restart_that_does_not_wait_is_caught() {
+fn catches_restart_before_backoff_expires() {
     for (failures, waited, what) in [
         (4, millis(0), "early after failure 4"),
-        // The fourteenth failure in a row has a longer wait than the thirteenth.
+        // The fourteenth consecutive failure has a longer backoff than the thirteenth.
         (FAILURES, millis(2_100), "router was started 57"),
         (FAILURES, secs(59), "early after failure 0"),
     ] {
@@ -71,7 +71,7 @@ fn a_restart_that_does_not_wait_is_caught() {
 }
 
 #[test]
-fn a_next_try_that_does_not_come_after_the_minute_is_caught() {
+fn catches_parked_actor_never_retried() {
     let mut mesh = dying(FAILURES);
     mesh.stop(0, Address::Router, How::Kill);
     mesh.run_for(secs(65));
@@ -81,8 +81,8 @@ fn a_next_try_that_does_not_come_after_the_minute_is_caught() {
 }
 
 #[test]
-fn a_node_that_stood_still_is_given_time() {
-    // These moments are around the time at which the observer must be up again.
+fn freeze_extends_restart_deadline() {
+    // Sweep the freeze duration across the observer's restart deadline.
     for moment in 0..40 {
         let mut mesh = met(Mesh::seed(6).nodes(2));
         mesh.kill_actor(0, Address::Observer);
@@ -95,12 +95,12 @@ fn a_node_that_stood_still_is_given_time() {
 }
 
 #[test]
-fn an_actor_that_is_not_started_again_is_caught() {
+fn catches_missing_restart() {
     let mut mesh = met(Mesh::seed(6).nodes(2));
     mesh.kill_actor(0, Address::Observer);
     mesh.run_for(secs(20));
     mesh.assert_clean();
-    // Its supervisor forgets it.
+    // Make the supervisor forget the observer.
     mesh.kill_actor(0, Address::Observer);
     mesh.stop(0, Address::Observer, How::Kill);
     let what = "ended and was not started again";
@@ -108,7 +108,7 @@ fn an_actor_that_is_not_started_again_is_caught() {
 }
 
 #[test]
-fn an_actor_that_is_silently_gone_is_caught() {
+fn catches_silent_actor_exit() {
     let mut mesh = met(Mesh::seed(6).nodes(2));
     let boot = mesh.world.nodes[0].boot.as_mut().unwrap();
     boot.mailboxes.remove(&Address::Router);
@@ -117,7 +117,7 @@ fn an_actor_that_is_silently_gone_is_caught() {
 }
 
 #[test]
-fn a_crash_that_nobody_planned_is_caught() {
+fn catches_unplanned_crash() {
     let mut mesh = met(Mesh::seed(7).nodes(2));
     let incarnation = mesh.world.nodes[0].boot.as_ref().unwrap();
     let incarnation = incarnation.switchboard.live(Address::Router).unwrap();
@@ -131,7 +131,7 @@ fn a_crash_that_nobody_planned_is_caught() {
 }
 
 #[test]
-fn a_second_start_of_a_live_actor_is_caught() {
+fn catches_live_actor_started_twice() {
     let mut mesh = met(Mesh::seed(8).nodes(2));
     let boot = mesh.world.nodes[0].boot.as_ref().unwrap();
     let incarnation = boot.switchboard.live(Address::Router).unwrap();
@@ -142,10 +142,10 @@ fn a_second_start_of_a_live_actor_is_caught() {
 }
 
 #[test]
-fn a_switchboard_that_contradicts_itself_is_caught() {
-    // The next wait for a restart is longer than the time between two checks.
+fn catches_inconsistent_switchboard() {
+    // After ten failures, the backoff exceeds the interval between checks.
     let mut mesh = dying(10);
-    // An actor that waits for its restart becomes a leaf, and its restart stays scheduled.
+    // Turn the router into a leaf while its restart is still scheduled.
     let boot = mesh.world.nodes[0].boot.as_mut().unwrap();
     boot.switchboard.leaf_up(Address::Router);
     let what = "the switchboard's tables contradict each other";

@@ -1,4 +1,4 @@
-//! Two turns of a long conversation, with two equal providers.
+//! Runs two turns of a long conversation against two equally fast providers.
 
 use super::{caught_if, intercept};
 use crate::{Ask, Mesh, millis, secs};
@@ -28,7 +28,7 @@ fn check(sentence: &str, bug: fn(&mut Message)) {
 }
 
 #[test]
-fn a_long_prompt_that_gets_the_wait_of_a_short_one_is_caught() {
+fn catches_long_prefill_timing_out_early() {
     check("which is as fast", |message| {
         if let Message::Stream(_, Command::Reply(JobReply::Accepted(accepted))) = message {
             accepted.prompt_tokens = 1;
@@ -37,7 +37,7 @@ fn a_long_prompt_that_gets_the_wait_of_a_short_one_is_caught() {
 }
 
 #[test]
-fn a_turn_that_misses_its_cache_is_caught() {
+fn catches_prompt_cache_miss() {
     check("3000 tokens read again", |message| {
         if let Message::Session(.., peer_session::Input::Open { job, .. }) = message {
             job.tenant.0[0] = job.id.request.n as u8;

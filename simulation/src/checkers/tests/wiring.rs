@@ -1,4 +1,4 @@
-//! Code that runs worlds receives the violations that the checkers found.
+//! Tests that checker violations reach the code that runs the simulation.
 
 use super::intercept;
 use crate::Mesh;
@@ -6,8 +6,7 @@ use crate::swarm::Plan;
 use messages::observer::{FactKey, Input as Observed};
 use messages::{Address, DeviceId, Message};
 
-/// The router writes a fact about a device, which only the worker may write. Nothing else goes
-/// wrong.
+/// Makes the router write a device fact, which only the worker may do. Has no other effect.
 pub(crate) fn plant(mesh: &mut Mesh) {
     intercept(mesh, |_, who, message| {
         if let Message::Observer(Observed::Fact(key, _)) = message
@@ -19,11 +18,11 @@ pub(crate) fn plant(mesh: &mut Mesh) {
     });
 }
 
-/// The violation that follows.
+/// The resulting violation.
 pub(crate) const SAID: &str = "single writer: router told observer what is not its to write";
 
 #[test]
-fn a_violation_fails_a_seed_of_the_swarm_unless_nobody_looks() {
+fn violation_fails_swarm_seed_only_when_checked() {
     let mut plan = Plan::draw(5);
     let output = plan.run_watched(plant).failures;
     assert!(output.iter().any(|it| it.contains(SAID)), "{output:?}");
