@@ -1,28 +1,27 @@
-//! The clocks of a node. Both run from one crystal, which may be wrong, and neither is world time.
+//! A node's wall and monotonic clocks. They share one crystal, which may drift from world time.
 
 use crate::event::Time;
 use kernel::Wall;
 use serde::{Deserialize, Serialize};
 
-/// Wall time at the world's start: 2026-01-01 00:00 UTC.
+/// Wall time at the start of the simulation: 2026-01-01 00:00 UTC.
 pub(crate) const EPOCH_US: u64 = 1_767_225_600_000_000;
 const MILLION: u64 = 1_000_000;
-/// The largest error of a crystal: half its rate. Real ones have an error of less than a
-/// thousandth.
+/// The maximum drift: 50%. Real crystals drift by less than 0.1%.
 const DRIFT_MAX_PPM: i32 = 500_000;
 
-/// The error of a node's clocks.
+/// A node's clock offset and drift.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clock {
     /// How far the wall clock is ahead of the world's, in microseconds.
     pub offset_us: i64,
-    /// How much the crystal gains, in parts per million, and both clocks with it.
+    /// How fast both clocks drift ahead, in parts per million.
     pub drift_ppm: i32,
 }
 
-/// A crystal that counts microseconds, more or less, and the clocks that it drives. It keeps
-/// running while the node is frozen or down. While the computer sleeps the wall clock continues,
-/// and the monotonic clock stands still, as on Linux.
+/// A crystal that ticks about once per microsecond and drives both clocks. It keeps running while
+/// the node is frozen or down. During sleep the wall clock advances but the monotonic clock stops,
+/// as on Linux.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NodeClock {
     /// Ticks at `base`.
@@ -31,9 +30,9 @@ pub(crate) struct NodeClock {
     base: Time,
     ppm: i32,
     offset_us: i64,
-    /// The ticks of all sleeps so far.
+    /// Total ticks spent asleep.
     slept: u64,
-    /// The ticks at the start of the current sleep.
+    /// The tick count when the current sleep began.
     asleep: Option<u64>,
     /// The world times at which the last sleep began and ended.
     sleep: (Time, Time),
@@ -49,7 +48,7 @@ impl NodeClock {
         new
     }
 
-    /// What the monotonic clock has counted. It never goes back.
+    /// Reads the monotonic clock.
     pub(crate) fn ticks(&self, time: Time) -> u64 {
         let counted = self.counted(time);
         self.asleep.map_or(counted, |at| counted.min(at)) - self.slept
@@ -64,8 +63,7 @@ impl NodeClock {
         self.ticks + u64::try_from(ticks).unwrap_or(u64::MAX)
     }
 
-    /// The first world time at which the monotonic clock has counted this much, if no sleep comes
-    /// in between.
+    /// The earliest world time at which the monotonic clock reaches `ticks`, assuming no sleep.
     pub(crate) fn time_of(&self, ticks: u64) -> Time {
         let more = (ticks + self.slept).saturating_sub(self.ticks);
         if self.ppm == 0 {
@@ -75,12 +73,12 @@ impl NodeClock {
         self.base + u64::try_from(passed).unwrap_or(u64::MAX)
     }
 
-    /// The wall clock. It stops at zero and does not go below.
+    /// Reads the wall clock, saturating at zero.
     pub(crate) fn wall(&self, time: Time) -> Wall {
         Wall((EPOCH_US + self.counted(time)).saturating_add_signed(self.offset_us))
     }
 
-    /// Sets the wall clock, as a user or a time server does. Deadlines are not affected.
+    /// Steps the wall clock, as a user or NTP would. Deadlines are not affected.
     pub(crate) const fn jump(&mut self, by_us: i64) {
         self.offset_us = self.offset_us.saturating_add(by_us);
     }
@@ -98,7 +96,7 @@ impl NodeClock {
         }
     }
 
-    /// The computer wakes. Returns since when it slept, if it did.
+    /// Wakes the computer. Returns when the sleep began, or `None` if it was awake.
     pub(crate) fn resume(&mut self, time: Time) -> Option<Time> {
         let at = self.asleep.take()?;
         self.slept += self.counted(time) - at;
@@ -110,14 +108,14 @@ impl NodeClock {
         self.asleep.map(|_| self.sleep.0)
     }
 
-    /// How much of the time since then the monotonic clock has missed. Only the last sleep is
-    /// remembered: no measured time is long enough to include an earlier one.
+    /// Time spent asleep between `since` and `now`. Only the last sleep is tracked, since no
+    /// measured interval is long enough to include an earlier one.
     pub(crate) fn missed(&self, since: Time, now: Time) -> Time {
         let (from, to) = self.sleep;
         to.min(now).saturating_sub(from.max(since))
     }
 
-    /// Ticks in a million microseconds of world time.
+    /// Ticks per second of world time.
     fn rate(&self) -> u64 {
         MILLION.saturating_add_signed(i64::from(self.ppm))
     }
@@ -128,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crystal_counts_on_without_a_step_and_its_inverse_is_exact() {
+    fn ticks_are_monotonic_and_invertible_under_drift() {
         let mut clock = NodeClock::new(Clock::default());
         let mut last = 0;
         let mut time = 0;
@@ -153,14 +151,14 @@ mod tests {
     }
 
     #[test]
-    fn a_wall_clock_is_not_set_below_zero() {
+    fn wall_clock_saturates_at_zero() {
         let mut clock = NodeClock::new(Clock::default());
         clock.jump(i64::MIN);
         assert_eq!(clock.wall(0), Wall(0));
     }
 
     #[test]
-    fn a_sleep_stops_the_monotonic_clock_alone() {
+    fn sleep_stops_only_monotonic_clock() {
         let mut clock = NodeClock::new(Clock {
             offset_us: 7,
             drift_ppm: 200_000,

@@ -1,20 +1,20 @@
-//! What work costs: how long it takes to process an input, to start an actor and to load a model.
+//! The cost model: time to process an input, start an actor or load a model.
 
 use crate::event::Time;
 use kernel::Entropy;
 use messages::{Address, Class, Micros};
 use serde::{Deserialize, Serialize};
 
-/// Kinds of actors and drivers, each with costs of its own.
+/// The kinds of actors and drivers that have separate costs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(alias = "actor_type")]
 pub enum Kind {
-    /// The disk's driver.
+    /// The disk driver.
     Store,
-    /// The network's driver.
+    /// The network driver.
     Transport,
-    /// The ends of job streams.
+    /// Job stream endpoints.
     #[serde(skip)]
     Stream,
     /// Engines.
@@ -30,26 +30,26 @@ pub enum Kind {
     /// Each `RequestProxy`.
     #[serde(rename = "request")]
     Proxy,
-    /// The driver that clients talk to.
+    /// The client-facing driver.
     Gateway,
     /// The control socket.
     #[serde(skip)]
     Control,
     /// The `Observer`.
     Observer,
-    /// All other actors of a network. `"publisher"`, `"signaler"` and `"nostr"` mean the same.
+    /// All other per-network actors. `"publisher"`, `"signaler"` and `"nostr"` are aliases.
     #[serde(alias = "publisher", alias = "signaler", alias = "nostr")]
     Records,
 }
 
-/// What an input is, as far as its cost goes.
+/// The cost class of an input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InputClass {
-    /// A control message, or one that a newer one replaces.
+    /// A control or coalescing message.
     Control,
     /// A frame from a peer.
     Frame,
-    /// A message that counts by its bytes.
+    /// A data message, accounted by size.
     Data,
     /// A signal.
     Signal,
@@ -60,21 +60,21 @@ pub enum InputClass {
 const KINDS: usize = 13;
 const CLASSES: usize = 5;
 
-/// Processing time per actor kind and input class. The effects of an input take place when its
-/// processing time is over; what arrives meanwhile waits in the mailbox. Each input takes between
-/// half and one and a half times its cost, drawn.
+/// Processing time per actor kind and input class. An input's effects apply once it has been
+/// processed; meanwhile, new messages queue in the mailbox. Each input takes a random 0.5 to 1.5
+/// times its cost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Costs {
     inputs: [[u64; CLASSES]; KINDS],
     starts: [u64; KINDS],
     load: u64,
-    /// Whether any processing time is more than zero.
+    /// Whether any processing time is nonzero.
     any: bool,
 }
 
 impl Costs {
-    /// Processing takes no time: a mailbox never holds more than what arrives at one instant.
+    /// Instant processing: a mailbox only holds messages that arrive at the same instant.
     pub const NONE: Self = Self {
         inputs: [[0; CLASSES]; KINDS],
         starts: [0; KINDS],
@@ -82,8 +82,8 @@ impl Costs {
         any: false,
     };
 
-    /// Draws the costs of a world. Most are some microseconds, as measured. Now and then one is
-    /// hundreds of times that, as on a computer that is small or busy with other work.
+    /// Generates random costs. Most are a few microseconds, matching measurements. Some are
+    /// hundreds of times higher, as on a slow or overloaded computer.
     pub fn drawn(entropy: &mut Entropy) -> Self {
         let mut costs = Self::NONE;
         let mut cost = |usual, slow| {
@@ -101,7 +101,7 @@ impl Costs {
         costs
     }
 
-    /// Sets the cost of one class of input for one kind of actor.
+    /// Sets the cost of one input class for one kind of actor.
     pub const fn input(mut self, kind: Kind, class: InputClass, cost: Micros) -> Self {
         self.inputs[kind as usize][class as usize] = cost.0;
         self.any |= cost.0 > 0;
@@ -115,7 +115,7 @@ impl Costs {
             .fold(self, |costs, class| costs.input(kind, class, cost))
     }
 
-    /// Sets the time that it takes to start one kind of actor.
+    /// Sets the startup time for one kind of actor.
     pub const fn start_cost(mut self, kind: Kind, cost: Micros) -> Self {
         self.starts[kind as usize] = cost.0;
         self
@@ -145,7 +145,7 @@ impl Costs {
     }
 }
 
-/// The class of a message, as far as its cost goes.
+/// Maps a message class to its cost class.
 pub(crate) const fn input_of(class: &Class) -> InputClass {
     match class {
         Class::Control | Class::Coalesce(_) => InputClass::Control,
@@ -176,7 +176,7 @@ const fn kind_of(who: Address) -> Kind {
         Address::Proxy(_) => Kind::Proxy,
         Address::Gateway => Kind::Gateway,
         Address::Control => Kind::Control,
-        // Like the observer, they keep a table and do little with each message.
+        // These resemble the observer: each maintains a table and does little work per message.
         Address::Observer
         | Address::Lender
         | Address::IdleProbe
@@ -195,7 +195,7 @@ const fn kind_of(who: Address) -> Kind {
     }
 }
 
-/// A cost of zero draws nothing.
+/// Adds ±50% jitter. A zero cost consumes no entropy.
 fn spread(cost: u64, entropy: &mut Entropy) -> Time {
     match cost {
         0 => 0,
@@ -207,18 +207,17 @@ fn between(entropy: &mut Entropy, (low, high): (u64, u64)) -> u64 {
     low + entropy.below(high - low)
 }
 
-/// How many classes of inputs and starts are slow, in a million: a few in each world.
+/// The chance that an input class or a startup is slow, in ppm. Yields a few per world.
 const SLOW_PPM: u64 = 80_000;
-/// The cost of an input on a healthy computer, in microseconds: a hop through a mailbox and some
-/// work.
+/// Input cost on a healthy computer, in microseconds: one mailbox hop plus a little work.
 const INPUT: (u64, u64) = (1, 40);
-/// The cost of an input that is starved of processor time or does much.
+/// The cost of an expensive or CPU-starved input.
 const INPUT_SLOW: (u64, u64) = (200, 4_000);
-/// Starting an actor: a spawn, and a file or a socket.
+/// Actor startup cost: a spawn, plus opening a file or socket.
 const START: (u64, u64) = (5, 500);
-/// Starting an actor that waits for a disk or a port.
+/// Startup cost when the actor blocks on a disk or port.
 const START_SLOW: (u64, u64) = (10_000, 400_000);
-/// Loading a model, whose file may be in memory or not.
+/// Model load time, with the file either cached or cold.
 const LOAD: (u64, u64) = (50_000, 4_000_000);
 
 #[cfg(test)]
@@ -226,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_costs_are_drawn_for_nothing() {
+    fn zero_costs_consume_no_entropy() {
         let (mut one, mut two) = (Entropy::from_number(1), Entropy::from_number(1));
         for class in [InputClass::Control, InputClass::Data, InputClass::Deadline] {
             assert_eq!(Costs::NONE.of_input(Address::Router, class, &mut one), 0);
@@ -236,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn costs_are_per_kind_and_class_and_spread() {
+    fn costs_are_jittered_per_kind_and_class() {
         let costs = Costs::NONE.input(Kind::Proxy, InputClass::Data, Micros(100));
         let who = Address::Proxy(messages::RequestId { boot: 1, n: 1 });
         let mut entropy = Entropy::from_number(1);

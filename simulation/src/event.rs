@@ -1,4 +1,4 @@
-//! What happens in the world, and when.
+//! Simulation events.
 
 use crate::network::{KEEP_ALIVE, Packet};
 use kernel::{Child, Incarnation, Mono};
@@ -12,84 +12,83 @@ pub(crate) type NodeIndex = usize;
 /// An incarnation of an actor or driver of a node.
 pub(crate) type Instance = (Address, Incarnation);
 
-/// Something that happens on one node.
+/// The payload of an event on one node.
 #[derive(Debug)]
 pub(crate) enum Occurrence {
-    /// An actor or driver processes the next message or signal of its mailbox.
+    /// An actor or driver processes the next message or signal in its mailbox.
     Step(Instance),
-    /// A machine's deadline arrives.
+    /// A machine's deadline expires.
     Wake(Instance, Mono),
     /// The switchboard restarts children.
     Restarts,
-    /// A child has been started.
+    /// A child finishes starting.
     Start(Arc<Child>, Incarnation),
-    /// Something happens to a driver.
+    /// A driver event.
     Driven(Driven),
 }
 
-/// Something that happens to a driver, besides its mail.
+/// A driver event that does not come through its mailbox.
 #[derive(Debug)]
 pub(crate) enum Driven {
     /// A packet arrives.
     Arrive(Box<Packet>),
-    /// A dial has no answer yet.
+    /// A dial's retransmission timer expires.
     DialTimeout(u64),
-    /// The reader of a job stream continues.
+    /// A job stream delivers its next batch of replies.
     Read(StreamId),
-    /// Checks whether the path of this connection has been silent for too long.
+    /// Checks a connection for an idle timeout.
     IdleCheck(u64),
-    /// A job is still being sent over a slow path, until this time.
+    /// Upload progress for a job on a slow path, with its completion time.
     Sending(StreamId, Time),
-    /// Checks whether a job on a stream that a peer opened was accepted or rejected.
+    /// Checks that an inbound job has been accepted or rejected.
     Decided(StreamId),
-    /// Checks whether the peer of this connection has read nothing for too long although data
-    /// waits.
+    /// Checks a connection for a stalled peer.
     StallCheck(u64),
-    /// The peer of this connection reads again.
+    /// A stalled peer resumes reading.
     Window(u64),
-    /// This node sends again what it holds back of a connection.
+    /// Retransmits a connection's held packets.
     Resend(u64),
-    /// A relayed connection looks for a direct path.
+    /// A relayed connection attempts hole punching.
     Punch(u64),
-    /// A connection has another path now.
+    /// A connection's path has changed.
     Path(u64),
-    /// An engine has finished work that takes time.
+    /// An engine's timer expires.
     Engine(DeviceId, u64),
-    /// A disk has finished its work.
+    /// A disk operation completes.
     Disk(u64),
-    /// The model store has finished an operation.
+    /// A model store operation completes.
     ModelStore(Box<crate::drivers::model_store::Running>),
-    /// The hub has sent more to this job of the fetcher.
+    /// More data arrives from the hub for a fetcher job.
     Hub(messages::Token),
-    /// A member's answer about files arrives, unless the member cannot be reached.
+    /// A member's reply to a file request arrives, if the member is reachable.
     MemberAnswers(Box<messages::downloader::Question>),
-    /// The frames of this connection for a stage reach its peer, if they can.
+    /// A stage connection's frames arrive, if the peer is reachable.
     StageFlight(messages::ports::stage_link::Link),
-    /// The process of this loan has ended.
+    /// A loan's stage process has exited.
     StageEnded(messages::Token),
-    /// This driver has finished some work, and sends the result.
+    /// A driver sends a delayed result.
     Tells(messages::Address, Box<messages::Message>),
-    /// A client has read the text that it was given.
+    /// A slow client performs its next read.
     Reads(RequestId),
-    /// A relay of Nostr delivers a call of the node with this key.
+    /// The Nostr relay delivers a call from the node with this key.
     Called(NostrKey, Box<Call>),
 }
 
-/// An occurrence on a node in one of its boots.
+/// An occurrence scheduled for a specific node and boot.
 #[derive(Debug)]
 pub(crate) struct Event {
     pub(crate) at: Time,
-    /// Among simultaneous events: drawn where the schedule is shuffled, else 0.
+    /// The tie-breaker for simultaneous events: random if the schedule is shuffled, otherwise 0.
     pub(crate) tie: u64,
     pub(crate) node: NodeIndex,
-    /// The boot of the node; events of an earlier boot are void.
+    /// The node's boot number. Events from earlier boots are discarded.
     pub(crate) boot: u64,
     pub(crate) what: Occurrence,
 }
 
 impl Event {
-    /// The time that a machine's timer had left when its clock stopped at `stopped`. An occurrence
-    /// that comes from outside or looks at the clock itself happens as soon as the computer wakes.
+    /// The time left on this event's timer when the clock stopped at `stopped`. External events,
+    /// and those that check the clock themselves, fire as soon as the computer wakes.
     pub(crate) fn left(&self, stopped: Time) -> Time {
         let left = self.at.saturating_sub(stopped);
         let driven = match &self.what {
@@ -99,8 +98,8 @@ impl Event {
         };
         match driven {
             Driven::Arrive(_) | Driven::Called(..) | Driven::Window(_) => 0,
-            // The network began some of these while the computer slept: the transport finds out
-            // with its next keep-alive.
+            // The network may schedule these during sleep. The transport notices by its next
+            // keep-alive.
             Driven::IdleCheck(_) | Driven::Resend(_) | Driven::Punch(_) | Driven::Path(_) => {
                 left.min(KEEP_ALIVE.0)
             }

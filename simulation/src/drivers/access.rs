@@ -1,4 +1,4 @@
-//! The driver of the actor for access. It answers at once.
+//! The simulated driver for the access actor. It replies immediately.
 
 use super::DriverOut;
 use super::store::{Disk, DiskFault};
@@ -6,14 +6,14 @@ use messages::access::{Answer, Clients, Grants, Input, Table, Visitors};
 use messages::ports::access_store::Command;
 use messages::{Address, Message};
 
-/// The actor's files on a disk. Each is replaced whole, so no write is torn.
+/// The actor's files on disk. Each is replaced atomically, so writes are never torn.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     pub(crate) visitors: Visitors,
     pub(crate) grants: Grants,
 }
 
-/// What the driver keeps during one boot: the last table, and the last answer.
+/// Per-boot driver state: the last published table and the last reply.
 #[derive(Debug, Default)]
 pub(crate) struct AccessStore {
     pub(crate) table: Option<Table>,

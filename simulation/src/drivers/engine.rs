@@ -1,7 +1,6 @@
-//! An engine whose tokens are scripted and whose time is configured.
+//! A simulated engine with scripted tokens and configurable timing.
 //!
-//! It fails as engines do: it accepts commands without an answer, stalls for a while, reads prompts
-//! slowly, or loses its process and has to load again.
+//! It can fail like a real engine: hang, stall temporarily, prefill slowly, or crash and reload.
 
 pub(crate) mod caches;
 pub(crate) mod prefill;
@@ -21,53 +20,53 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Time between two progress reports of an engine that reads a long prompt: one chunk of it.
+/// The duration of a prefill chunk, which is also the interval between progress reports.
 const CHUNK_US: u64 = 250_000;
-/// How the loss of an engine's process is reported.
+/// The error reported when the engine's process dies.
 const PROCESS_LOST: &str = "the engine's process was killed";
 
-/// The fault of an engine.
+/// A fault to inject into an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EngineFault {
-    /// None: the engine works as it was built.
+    /// No fault: the engine works normally.
     #[serde(rename = "well")]
     None,
-    /// It accepts commands without an answer, until it is restarted or the fault ends.
+    /// The engine accepts commands but never replies, until it restarts or the fault is cleared.
     #[serde(rename = "wedged")]
     Wedge,
-    /// Its process ends. Its jobs are lost, and it is started and loaded again.
+    /// The process dies and its jobs are lost. The engine then restarts and reloads.
     #[serde(rename = "crashed")]
     Crash,
-    /// It stalls for this long, and then continues.
+    /// The engine stalls for this long, then resumes.
     #[serde(rename = "stalled")]
     Stall(#[serde(with = "span")] Micros),
-    /// From now on it takes this long to read a prompt, and reports its progress meanwhile.
+    /// Each prefill takes this long, with progress reports along the way.
     SlowPrefill(#[serde(with = "span")] Micros),
-    /// From now on it reads each prompt as other tokens than other engines do.
+    /// The engine tokenises prompts differently from other engines.
     OtherTokens,
-    /// From now on it gives no token ids, so that no other engine can go on with its answers.
+    /// The engine reports no token ids, so no other engine can resume its responses.
     NoTokenIds,
-    /// From now on its model takes pictures.
+    /// The model accepts images.
     Sees,
-    /// From now on its caches have another format than those of other engines.
+    /// The KV cache format is incompatible with other engines.
     OtherCache,
-    /// From now on its context has only so many tokens.
+    /// The context is limited to this many tokens.
     Context(u32),
-    /// From now on it also offers 63 other models. Engines with the same number offer the same.
+    /// The engine advertises 63 extra models. Engines given the same number share the same set.
     ManyModels(u16),
 }
 
 /// The properties of a device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Device {
-    /// The model that it serves.
+    /// The model served by this device.
     pub(crate) model: Model,
     pub(crate) step_us: u64,
-    /// What each further job adds to a step.
+    /// Extra step time for each additional job in the batch.
     pub(crate) further_us: u64,
     pub(crate) prefill_us: u64,
-    /// The time for a prompt's first token. With 0, no cost depends on the context.
+    /// Prefill time for the first prompt token. If 0, costs are independent of context length.
     pub(crate) token_us: u64,
     pub(crate) other_tokens: bool,
     pub(crate) no_token_ids: bool,
@@ -78,7 +77,7 @@ pub(crate) struct Device {
 }
 
 impl Device {
-    /// Sets what a fault changes for good.
+    /// Applies the persistent part of a fault.
     pub(crate) const fn set(&mut self, fault: EngineFault) {
         match fault {
             EngineFault::None => {
@@ -112,39 +111,39 @@ impl Device {
     }
 }
 
-/// The engine of one device, in one of its incarnations.
+/// One incarnation of a device's engine.
 #[derive(Debug, Default)]
 pub(crate) struct Engine {
     id: DeviceId,
     device: Device,
-    /// When it has loaded and can serve.
+    /// The time at which loading completes.
     loaded: Time,
-    /// The id of the latest work in progress. No two incarnations use the same ids.
+    /// The most recent work id. Ids are unique across incarnations.
     ticks: u64,
     under_way: BTreeMap<u64, Work>,
     /// The number of completed chunks and steps.
     chunks: u64,
     jobs: BTreeMap<JobId, Progress>,
-    /// The prompts that it has read.
+    /// Digests of the cached prompts.
     cached: BTreeSet<Digest>,
     caches: caches::Caches,
-    /// A step whose jobs all wait for their caches.
+    /// A step deferred because all its jobs are waiting for cache transfers.
     held_step: Option<Vec<JobId>>,
     stall: Option<Stall>,
     split: Option<split::Split>,
-    /// Whether it accepts commands without an answer.
+    /// Whether the engine is hung: it accepts commands but never replies.
     pub(crate) wedged: bool,
-    /// Tokens drawn since it started.
+    /// Tokens generated since startup.
     pub(crate) drawn: u64,
 }
 
-/// A time in which the engine stands still.
+/// An ongoing engine stall.
 #[derive(Debug, Default)]
 struct Stall {
     until: Time,
-    /// The commands that it received meanwhile.
+    /// Commands received during the stall.
     told: Vec<Command>,
-    /// The work that would have been done meanwhile.
+    /// Work that came due during the stall.
     works: Vec<Work>,
 }
 
@@ -152,15 +151,15 @@ struct Stall {
 enum Work {
     Load,
     Step(Vec<JobId>),
-    /// A prompt that is being read, and the time that this still takes.
+    /// A prefill in progress, with its remaining time.
     Read(Box<Job>, u64),
-    /// A part of a long step.
+    /// A progress report during a long step.
     Beacon,
     /// The end of a stall.
     Resume,
-    /// A split model waits for its helper.
+    /// A heartbeat while a split model waits for its helper.
     Beat,
-    /// A split model looks for a helper again.
+    /// A split model retries its search for a helper.
     Split,
 }
 
@@ -187,7 +186,7 @@ impl Engine {
         }
     }
 
-    /// Its model is split.
+    /// Configures the engine to run a split model.
     pub(crate) fn split(&mut self, model: messages::splitter::Model) {
         self.split = Some(split::Split::new(model));
     }
@@ -256,7 +255,7 @@ impl Engine {
         }
     }
 
-    /// Some work has taken its time.
+    /// Handles the timer of a work item.
     pub(crate) fn tick(&mut self, now: Time, tick: u64, out: &mut DriverOut) {
         let Some(work) = self.under_way.remove(&tick) else {
             return;
@@ -282,7 +281,7 @@ impl Engine {
         self.jobs.len()
     }
 
-    /// The number of commands that wait while it is stalled.
+    /// The number of commands queued during a stall.
     pub(crate) fn untold(&self) -> usize {
         self.stall.as_ref().map_or(0, |stall| stall.told.len())
     }
@@ -292,7 +291,7 @@ impl Engine {
         self.under_way.is_empty()
     }
 
-    /// Starts work, which may take no time at all.
+    /// Schedules work, or completes it immediately if `span` is zero.
     fn start(&mut self, span: u64, work: Work, out: &mut DriverOut) {
         match span {
             0 => self.done(work, out),
@@ -346,7 +345,7 @@ impl Engine {
     }
 
     fn draw(&mut self, job: JobId) -> Stepped {
-        // Of a job that ended while the step ran, the worker ignores what is reported.
+        // The worker ignores results for a job that ended during the step.
         let progress = self.jobs.get_mut(&job);
         let drawn = match progress.filter(|progress| progress.position < progress.end) {
             Some(it) if !it.prefill.is_done() || it.moving.is_held => Drawn::Later,
@@ -377,7 +376,7 @@ impl Engine {
             let why = Refusal::Unsupported(Label::truncated("it does not see the picture"));
             return self.event(Event::Rejected { job: job.id, why }, out);
         }
-        // An engine that is not fit to go on with an answer goes on with a wrong text.
+        // An incompatible engine resumes with the wrong text.
         let seed = self.device.model.seed(job.sampling.seed);
         let progress = Progress {
             prefill: prefill::Prefill::default(),
@@ -402,7 +401,7 @@ impl Engine {
         self.start(chunk, Work::Read(job, left - chunk), out);
     }
 
-    /// A chunk of a prompt is read. If its job was cancelled, it is dropped.
+    /// Completes one prefill chunk, or drops the prefill if its job was cancelled.
     fn read(&mut self, job: Box<Job>, left: u64, out: &mut DriverOut) {
         if !self.jobs.contains_key(&job.id) {
             return;

@@ -1,7 +1,7 @@
-//! The downloader's driver, with the hub and with what members answer about files.
+//! The simulated download driver, including the hub and members' replies to file requests.
 //!
-//! A piece is five bytes that say whose weights it has and where it belongs. Every provider has a
-//! file of the scripted model, which the hub has too.
+//! A piece is represented by five bytes: a weights id and its index. Every provider has the
+//! scripted model's file, and so does the hub.
 
 use super::DriverOut;
 use super::model_store::ModelFile;
@@ -21,40 +21,40 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const PIECE: u64 = PIECE_BYTES as u64;
-/// More pieces than a download holds, and a shorter last one.
+/// More pieces than a download can buffer, plus a partial last piece.
 const FILE_BYTES: u64 = 30 * PIECE + PIECE / 2;
 const SCRIPTED_FILE: &str = "scripted.gguf";
-/// The weights of every sound piece.
+/// The weights id of a valid piece.
 const SOUND: u8 = 1;
-/// A member's answer; six at once are twice as fast as the hub.
+/// A member's response time. Six parallel requests are twice as fast as the hub.
 pub(crate) const MEMBER_US: Time = 300_000;
-/// Half a piece from the hub.
+/// Time to fetch half a piece from the hub.
 const HUB_US: Time = 50_000;
-/// The halves after which a hub that `Cuts` does so.
+/// The number of half pieces after which a `Cutting` hub drops the connection.
 const CUT_AFTER: u32 = 7;
 
-/// How a node reaches the hub.
+/// The hub's behaviour as seen from one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum HubIs {
-    /// It sends 10 MB a second.
+    /// The hub serves 10 MB/s.
     #[default]
     Well,
-    /// It cannot be reached.
+    /// The hub is unreachable.
     Gone,
-    /// Each connection is cut after three and a half pieces.
+    /// Each connection drops after three and a half pieces.
     Cutting,
 }
 
-/// The downloads on a disk, and what else outlives a boot.
+/// Downloaded files and other download state that survives a reboot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     pub(crate) list: Vec<Unfinished>,
-    /// By their paths below the folder of downloads.
+    /// Keyed by path relative to the downloads folder.
     pub(crate) files: BTreeMap<String, File>,
     pub(crate) hub: HubIs,
     pub(crate) bytes_from_hub: u64,
-    /// Whether this node gives members another file than that of its model.
+    /// Whether this node serves members a file that does not match its model.
     pub(crate) gives_wrong_file: bool,
 }
 
@@ -62,12 +62,12 @@ pub(crate) struct Files {
 pub(crate) struct File {
     done: u64,
     pub(crate) is_wrong: bool,
-    /// Whether it has its name.
+    /// Whether the file is complete and has its final name.
     pub(crate) is_whole: bool,
 }
 
 impl Files {
-    /// Whether a model of this name has all its files, and all are sound.
+    /// Whether all files of the named model are present and valid.
     pub(crate) fn has(&self, name: &str) -> bool {
         let sound = self
             .files
@@ -77,7 +77,7 @@ impl Files {
         count >= if name == "other" { 2 } else { 1 }
     }
 
-    /// This node's answer to a member.
+    /// Answers a member's file request.
     pub(crate) fn answer(&self, question: FileQuestion) -> FileAnswer {
         let weights = SOUND + u8::from(self.gives_wrong_file);
         match question {
@@ -130,7 +130,7 @@ fn piece(weights: u8, index: u32) -> Bytes {
     Vec::from_iter([weights].into_iter().chain(index.to_le_bytes())).into()
 }
 
-/// Whether a piece belongs at this byte of a file.
+/// Whether the piece belongs at this file offset.
 pub(crate) fn is_in_place(piece: &[u8], offset: u64) -> bool {
     let index = u32::try_from(offset / PIECE).unwrap_or(u32::MAX);
     offset.is_multiple_of(PIECE) && piece.get(1..) == Some(&index.to_le_bytes())
@@ -143,16 +143,16 @@ fn downloaded(name: &str) -> Downloaded {
     }
 }
 
-/// What the driver keeps during one incarnation.
+/// Per-incarnation driver state.
 #[derive(Debug, Default)]
 pub(crate) struct Fetcher(BTreeMap<Token, Job>);
 
 #[derive(Debug, Default)]
 struct Job {
     plan: Option<Plan>,
-    /// The file that it has locked.
+    /// The file locked by this job.
     open: Option<String>,
-    /// What its connection to the hub has brought.
+    /// Half pieces received on the current hub connection.
     halves: u32,
 }
 
@@ -256,7 +256,7 @@ impl Fetcher {
         })
     }
 
-    /// The hub's next half of a piece arrives, or its connection ends.
+    /// Receives the next half piece from the hub, or ends the connection.
     pub(crate) fn receive(&mut self, disk: &mut Disk, token: Token, out: &mut DriverOut) {
         let (files, Some(job)) = (&mut disk.downloads, self.0.get_mut(&token)) else {
             return;

@@ -1,5 +1,5 @@
-//! Clients and the HTTP server that they use. As in the real server, all text that waits for a slow
-//! client goes to its socket at once, when the socket is empty.
+//! The simulated HTTP server and its clients. As in the real server, text buffered for a slow
+//! client is flushed in one write once its socket drains.
 
 pub(crate) mod actor_chats;
 mod tabs;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 #[must_use]
 pub struct Ask {
     model: String,
-    /// What was said before: questions and answers in turn.
+    /// Earlier messages, alternating between user and assistant.
     said: Vec<String>,
     prompt: String,
     seed: Option<u64>,
@@ -35,30 +35,30 @@ pub struct Ask {
     media: Media,
     silence: Micros,
     pub(crate) account: Account,
-    /// Whether the client asks for `auto`, which then has to choose `model`.
+    /// Whether the client requests `auto`, which is expected to resolve to `model`.
     pub(crate) is_auto: bool,
-    /// The only nodes that may see it.
+    /// If set, only these nodes may see the request.
     pub(crate) only: Option<BTreeSet<NodeIndex>>,
     audience: Audience,
 }
 
 /// How long a client waits for the next token.
 const PATIENCE: Micros = Micros::from_secs(600);
-/// Above this the request receives Full, as from the real server.
+/// Above this many buffered bytes the request is sent `Full`, as in the real server.
 const HIGH_BYTES: usize = 16 << 10;
-/// Above this the request has ignored Full, and is given up.
+/// Above this many buffered bytes the request is aborted for ignoring `Full`.
 const HARD_BYTES: usize = 8 << 20;
-/// What a piece of text counts in addition to its bytes.
+/// The accounting overhead per text chunk, in bytes.
 const EVENT_BYTES: usize = 64;
-/// A client that reads nothing for this long is given up, as by the real server.
+/// A client that reads nothing for this long is disconnected, as in the real server.
 const STALL_US: u64 = 30_000_000;
-/// How an answer ends whose text has a hole.
+/// The final state of a response with a gap in its text.
 const DEFECT: State = State::Failed(Failure::Internal);
-/// How often a slow client reads what has arrived, in microseconds.
+/// The interval between a slow client's reads, in microseconds.
 const LOOK_US: u64 = 250_000;
 
 impl Ask {
-    /// A request to the scripted model, with this seed.
+    /// Creates a request for the scripted model with the given seed.
     pub fn new(seed: u64) -> Self {
         Self {
             model: "scripted".to_owned(),
@@ -84,8 +84,7 @@ impl Ask {
         self
     }
 
-    /// Makes it this turn of a conversation, which sends all that was said before. The first one
-    /// is 0.
+    /// Makes this the given turn (zero-based) of a conversation, including all earlier messages.
     pub fn turn(mut self, conversation: u64, turn: u32) -> Self {
         let question = |n| format!("{conversation}: question {n}");
         let said = (0..turn).flat_map(|n| [question(n), format!("answer {n}")]);
@@ -93,20 +92,20 @@ impl Ask {
         self
     }
 
-    /// Pads the conversation's first question to this many bytes, as a pasted document does.
+    /// Pads the conversation's first message to `bytes`, simulating a pasted document.
     pub(crate) fn document(mut self, bytes: usize) -> Self {
         let first = self.said.first_mut().unwrap_or(&mut self.prompt);
         first.push_str(&"x".repeat(bytes.saturating_sub(first.len())));
         self
     }
 
-    /// Sets another model.
+    /// Sets the model name.
     pub fn model(mut self, model: &str) -> Self {
         model.clone_into(&mut self.model);
         self
     }
 
-    /// Sets the most tokens of the answer.
+    /// Sets the maximum number of tokens to generate.
     pub const fn max_tokens(mut self, tokens: u32) -> Self {
         self.max_tokens = Some(tokens);
         self
@@ -118,31 +117,31 @@ impl Ask {
         self
     }
 
-    /// Limits the choice of each token. Nodes of the first release cannot do so.
+    /// Sets top-k sampling, which nodes of the first release do not support.
     pub const fn top_k(mut self, tokens: u32) -> Self {
         self.top_k = tokens;
         self
     }
 
-    /// Limits the model's reasoning, which providers before version 0.5 do not.
+    /// Sets the reasoning budget, which providers before version 0.5 do not support.
     pub const fn reasoning_budget(mut self, tokens: Option<u32>) -> Self {
         self.reasoning_budget = tokens;
         self
     }
 
-    /// Adds a picture of so many bytes.
+    /// Attaches an image of the given size.
     pub fn picture(mut self, bytes: usize) -> Self {
         self.media = Media::of([Attachment::new(MediaKind::Picture, vec![1; bytes].into())]);
         self
     }
 
-    /// Adds a text that ends the answer.
+    /// Adds a stop sequence.
     pub fn stop(mut self, text: &str) -> Self {
         self.stops.push(text.to_owned());
         self
     }
 
-    /// Gives it the audience of `only`, and marks its text for the checker.
+    /// Restricts the audience to `only`, and marks the prompt for the checker.
     pub(crate) fn restrict(&mut self, id: impl Fn(NodeIndex) -> NodeId) {
         if let Some(only) = &self.only {
             self.prompt.push_str(&crate::checkers::marked(only));
@@ -160,8 +159,8 @@ impl Ask {
             },
             content: Text::from(text.as_str()),
         });
-        // The trace id comes from the ids and is not drawn, so that a client's request changes no
-        // other draw.
+        // Derive the trace id instead of drawing it, so that requests do not perturb the random
+        // stream.
         let trace = Digest::of("simulated trace", &[&me.0]).short();
         Seed {
             request,
@@ -200,69 +199,68 @@ impl Ask {
 /// The state of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum State {
-    /// No provider has accepted it.
+    /// No provider has accepted the request yet.
     #[default]
     Waiting,
-    /// Text may arrive.
+    /// The response is streaming.
     Streaming,
-    /// The answer is complete.
+    /// The response is complete.
     Finished {
-        /// Why it ended.
+        /// The finish reason.
         reason: EndReason,
-        /// Tokens spent.
+        /// Token usage.
         usage: Usage,
-        /// How many providers contributed to its text, and whether it is exact.
+        /// How many providers contributed to the text, and whether it is exact.
         resumption: Resumption,
     },
-    /// It ended with an error.
+    /// The request failed.
     Failed(Failure),
-    /// The request's actor, the server or the node died: one clear error.
+    /// The request actor, server or node died. The client sees a single error.
     Broken,
-    /// The client went away.
+    /// The client disconnected.
     Gone,
 }
 
-/// What a client has seen so far.
+/// The response as the client has seen it so far.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
-    /// The text.
+    /// The text received.
     pub text: String,
-    /// Where it is.
+    /// The request's state.
     pub state: State,
-    /// The provider that began to serve it.
+    /// The first provider to serve the request.
     pub served_by: Option<NodeId>,
-    /// Pieces of text that arrived.
+    /// The number of text chunks received.
     pub deltas: u64,
-    /// The longest wait, in microseconds: from the request to the first piece of text, between two
-    /// pieces, or from the last one to the end.
+    /// The longest wait in microseconds: before the first chunk, between chunks, or after the last.
     pub pause_us_max: u64,
-    /// The longest wait between two pieces of text, in microseconds.
+    /// The longest gap between two chunks, in microseconds.
     pub gap_us_max: u64,
-    /// The time from the request to the first piece of text, in microseconds.
+    /// Time to first chunk, in microseconds.
     pub first_us: Option<u64>,
-    /// The number of ends that were reported: more than one is a defect.
+    /// The number of terminal events received. More than one is a bug.
     pub ends: u32,
-    /// When the request was sent, or the last piece arrived.
+    /// When the last chunk arrived, or initially when the request was sent.
     pub(crate) last: Time,
-    /// The bytes of text that the client was sent.
+    /// Bytes of text sent to the client.
     taken: u64,
-    /// Whether its text has a hole: the client was told so, and nothing follows.
+    /// Whether the response was aborted. The client has its error and receives nothing more.
     broken_off: bool,
 }
 
-/// The HTTP server of one boot, and the clients that use it.
+/// The HTTP server and its clients, for one boot.
 #[derive(Debug, Default)]
 pub(crate) struct Gateway {
     pub(crate) answers: BTreeMap<RequestId, Answer>,
     pub(crate) models: Vec<ModelAdvert>,
-    /// Clients that read slowly, and how their answers end once they have read everything.
+    /// Slow clients, each with the final state to deliver once its buffer drains.
     readers: BTreeMap<RequestId, (Reader, Option<State>)>,
     chats: BTreeMap<(messages::ActorName, u64), actor_chats::ActorChat>,
     tabs: BTreeMap<RequestId, tabs::Tab>,
 }
 
 impl Answer {
-    /// The answer to a new request: it has no text yet.
+    /// An empty response for a new request.
     pub(crate) fn asked(now: Time) -> Self {
         Self {
             last: now,
@@ -270,7 +268,7 @@ impl Answer {
         }
     }
 
-    /// The answer when no server is up to take the request.
+    /// The response when the server is down.
     pub(crate) fn refused() -> Self {
         Self {
             state: State::Broken,
@@ -279,7 +277,7 @@ impl Answer {
         }
     }
 
-    /// Whether the client waits for more.
+    /// Whether the client is still waiting for output.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self.state, State::Waiting | State::Streaming)
     }
@@ -294,13 +292,13 @@ impl Answer {
         self.text.push_str(text);
     }
 
-    /// The client receives the end.
+    /// Delivers the final state to the client.
     fn close(&mut self, now: Time, state: State) {
         self.pause(now);
         self.state = state;
     }
 
-    /// A wait is over. Returns how long it was.
+    /// Records the time since the last event and returns it.
     fn pause(&mut self, now: Time) -> u64 {
         let pause = now - self.last;
         self.pause_us_max = self.pause_us_max.max(pause);
@@ -342,14 +340,14 @@ impl Gateway {
                 model,
             } => {
                 self.begin_tab(request, (model.model, served_by), out);
-                // A client whose connection is gone does not take part in a second start.
+                // Ignore a repeated start if the client's connection has closed.
                 let answer = self.answers.get_mut(&request);
                 if let Some(answer) = answer.filter(|answer| answer.is_open()) {
                     answer.served_by = Some(served_by);
                     answer.state = State::Streaming;
                 }
             }
-            // Clients ask which provider began.
+            // Simulated clients track only the first provider.
             Command::Moved { .. }
             | Command::Ignored { .. }
             | Command::Seen { .. }
@@ -386,7 +384,7 @@ impl Gateway {
             Command::Failed { request, why } => self.end(now, request, State::Failed(why), out),
             Command::Verdict { request, verdict } => self.on_verdict(now, request, &verdict, out),
             Command::Answer { .. } | Command::LenderReady => {}
-            // The world gives it a request's id.
+            // The world handles these, since it assigns request ids.
             Command::Chat(..) | Command::StreamChat(..) => {}
             Command::ContinueChat(actor, id) => self.continue_chat((actor, id)),
             Command::NarrowChat(actor, id, to) => self.narrow_chat((actor, id), to, out),
@@ -418,8 +416,7 @@ impl Gateway {
         let answer = self.answers.get_mut(&request);
         let hears = |answer: &&mut Answer| !answer.broken_off && answer.state != State::Gone;
         let Some(answer) = answer.filter(hears) else {
-            // A request that started while the server restarted does not know of clients that went
-            // away.
+            // A request that started during a server restart may not know that its client is gone.
             return out.tell(Address::Gateway, Message::Proxy(request, Input::ClientGone));
         };
         match Place::of(answer.taken, offset, text.len()) {
@@ -445,7 +442,7 @@ impl Gateway {
         }
     }
 
-    /// Text is missing. The client gets one clear error, and nothing after it.
+    /// Aborts the response. The client receives one error and nothing further.
     fn break_off(&mut self, now: Time, request: RequestId, end: State, out: &mut DriverOut) {
         self.readers.remove(&request);
         self.end(now, request, end, out);
@@ -469,8 +466,7 @@ impl Gateway {
         }
     }
 
-    /// Sets the pace at which a client reads from now on. Without a pace it reads text as fast as
-    /// it arrives.
+    /// Sets a client's read rate. With `None` it reads text as fast as it arrives.
     pub(crate) fn set_pace(
         &mut self,
         now: Time,
@@ -488,14 +484,14 @@ impl Gateway {
         }
     }
 
-    /// A slow client has read for a while.
+    /// Performs a slow client's next read.
     pub(crate) fn reads(&mut self, now: Time, request: RequestId, out: &mut DriverOut) {
         let answer = self.answers.get_mut(&request);
         let (Some(answer), Some((reader, end))) = (answer, self.readers.get_mut(&request)) else {
             return;
         };
         let Some((text, flow)) = reader.read() else {
-            // The client has read nothing for so long that it counts as dead.
+            // The client has stalled past the timeout.
             return self.break_off(now, request, State::Broken, out);
         };
         if !text.is_empty() {
@@ -520,7 +516,7 @@ impl Gateway {
         waiting.max().unwrap_or(0)
     }
 
-    /// The server is gone, and every connection with it. Clients keep what they have seen.
+    /// Breaks all connections when the server dies. Clients keep the text they have received.
     pub(crate) fn cut_off(mut self) -> BTreeMap<RequestId, Answer> {
         for answer in self.answers.values_mut().filter(|answer| answer.is_open()) {
             answer.state = State::Broken;
@@ -530,7 +526,7 @@ impl Gateway {
         self.answers
     }
 
-    /// The next incarnation of the server.
+    /// Returns the server's next incarnation.
     pub(crate) fn renewed(self) -> Self {
         Self {
             answers: self.cut_off(),
@@ -548,16 +544,16 @@ impl Gateway {
     }
 }
 
-/// One client's pace, and the text that waits for it.
+/// A slow client's read rate and buffered text.
 #[derive(Debug, Default)]
 struct Reader {
-    /// The bytes that it reads per second.
+    /// Read rate in bytes per second.
     rate: u64,
     lane: String,
-    /// The size of the lane as it is counted.
+    /// The accounted size of `lane`, including per-chunk overhead.
     bytes: usize,
     full: bool,
-    /// The text that is being read.
+    /// Text written to the socket but not yet read.
     socket: String,
     /// Whether the next read is already scheduled.
     looks: bool,
@@ -566,7 +562,7 @@ struct Reader {
 struct Overflow;
 
 impl Reader {
-    /// Adds text. The result may include a message for the request.
+    /// Buffers text. Returns a backpressure signal if the high watermark is crossed.
     fn push(&mut self, text: &str) -> Result<Option<Flow>, Overflow> {
         self.bytes += text.len() + EVENT_BYTES;
         if self.bytes > HARD_BYTES {
@@ -580,7 +576,7 @@ impl Reader {
         Ok(crossed.then_some(Flow::Full))
     }
 
-    /// Passes waiting text on if the socket is empty. The request may then continue.
+    /// Flushes buffered text to the socket if it is empty, releasing backpressure.
     fn pump(&mut self) -> Option<Flow> {
         if !self.socket.is_empty() || self.lane.is_empty() {
             return None;
@@ -597,8 +593,8 @@ impl Reader {
         waits.then_some(if self.rate == 0 { STALL_US } else { LOOK_US })
     }
 
-    /// What the client has read since the last time, and whether the request may continue. `None`
-    /// if it reads nothing at all.
+    /// Returns the text read in this interval and any flow signal, or `None` if the client is
+    /// stalled.
     fn read(&mut self) -> Option<(String, Option<Flow>)> {
         self.looks = false;
         if self.rate == 0 && !self.socket.is_empty() {
@@ -609,7 +605,7 @@ impl Reader {
         let mut most = usize::try_from(most).unwrap_or(usize::MAX).max(1);
         let (mut text, mut flow) = (String::new(), None);
         while most > 0 && !self.is_empty() {
-            // Characters are not split.
+            // Never split a character.
             let end = self.socket.ceil_char_boundary(most.min(self.socket.len()));
             text.extend(self.socket.drain(..end));
             most = most.saturating_sub(end);
@@ -628,7 +624,7 @@ impl Reader {
 }
 
 impl DriverOut {
-    /// Tells a request whether its client can take more.
+    /// Sends the flow control signal, if any, to the request.
     fn flow(&mut self, request: RequestId, flow: Option<Flow>) {
         if let Some(flow) = flow {
             let input = Input::Client(flow);

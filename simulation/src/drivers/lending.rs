@@ -1,4 +1,4 @@
-//! The lender's drivers: its files, and the idle probe. Both answer at once.
+//! The lender's simulated drivers: its store and the idle probe. Both reply immediately.
 
 use super::DriverOut;
 use super::store::{Disk, DiskFault};
@@ -9,19 +9,19 @@ use messages::ports::lending_store::{Command, DayRows, Loaded, Save, Saved, Stor
 use messages::{Address, Message};
 use std::collections::BTreeMap;
 
-/// The lender's files on a disk. Each is replaced whole, so no write is torn.
+/// The lender's files on disk. Each is replaced atomically, so writes are never torn.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     pub(crate) rules: Rules,
     pub(crate) usage: BTreeMap<Day, Vec<Row>>,
 }
 
-/// What the two drivers keep during one boot.
+/// Per-boot state of both drivers.
 #[derive(Debug, Default)]
 pub(crate) struct LendingDrivers {
-    /// Rules whose write has failed.
+    /// Rules that could not be saved.
     pub(crate) unsaved: Option<Rules>,
-    /// What the probe measures.
+    /// The sample that the probe reports.
     pub(crate) sample: Sample,
 }
 

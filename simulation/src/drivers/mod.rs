@@ -1,4 +1,4 @@
-//! The simulated drivers: the same ports, in virtual time.
+//! Simulated drivers, which implement the production ports in virtual time.
 
 pub(crate) mod access;
 pub(crate) mod engine;
@@ -18,33 +18,33 @@ use crate::network::Packet;
 use kernel::{Effect, Exit};
 use messages::{Address, Call, Message, NostrKey};
 
-/// What a driver does with one input.
+/// A driver's output for one input.
 #[derive(Debug, Default)]
 pub(crate) struct DriverOut {
-    /// Effects in the name of the driver or of a leaf, in order.
+    /// Effects in order, each attributed to the driver or one of its leaves.
     pub(crate) effects: Vec<(Address, Effect)>,
-    /// Leaves that become reachable before `effects`.
+    /// Leaves to register before `effects` are applied.
     pub(crate) leaves_up: Vec<Address>,
-    /// Leaves that end after `effects`.
+    /// Leaves that exit after `effects` are applied.
     pub(crate) leaves_down: Vec<(Address, Exit)>,
     pub(crate) packets: Vec<Packet>,
-    /// Connections on which this node sends nothing more.
+    /// Connections on which this node has stopped sending.
     pub(crate) forgotten: Vec<u64>,
-    /// Calls for the nodes with these keys.
+    /// Outgoing Nostr calls, with their recipients' keys.
     pub(crate) calls: Vec<(NostrKey, Box<Call>)>,
-    /// Drivens on this node, after a delay.
+    /// Driver events to schedule on this node, with their delays.
     pub(crate) later: Vec<(Time, Driven)>,
-    /// Whether the node's power fails at once.
+    /// Whether the node loses power immediately.
     pub(crate) power_fails: bool,
 }
 
 impl DriverOut {
-    /// Sends a message in this name.
+    /// Sends a message on behalf of `from`.
     pub(crate) fn tell(&mut self, from: Address, message: Message) {
         self.effects.push((from, Effect::Tell(message)));
     }
 
-    /// Watches an actor in this name.
+    /// Watches an actor on behalf of `from`.
     pub(crate) fn watch(&mut self, from: Address, who: Address) {
         self.effects.push((from, Effect::Watch(who)));
     }

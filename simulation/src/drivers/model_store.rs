@@ -1,4 +1,4 @@
-//! The library's driver: model files, the file `served`, and the inventory that is in force.
+//! The library's simulated driver: model files, the `served` file and the active inventory.
 
 use super::DriverOut;
 use super::processes::Processes;
@@ -11,27 +11,26 @@ use messages::ports::model_store::{
 use messages::{Address, Digest, Message, ModelId};
 use std::collections::BTreeMap;
 
-/// The home's folder of models, and that of its downloads.
+/// The models and downloads folders in the node's home.
 const MODELS: &str = "/models/";
 const DOWNLOADS: &str = "/models/hub/";
-/// An operation that reads no large file.
+/// The duration of an operation that reads no large file.
 const OPERATION_US: Time = 5_000;
-/// A hard disk.
+/// Hashing time at hard disk speed.
 const DIGEST_US_PER_GIB: Time = 5_000_000;
-/// No device serves a larger model.
+/// Larger models are rejected as unservable.
 const SERVED_GIB_MAX: u64 = 8;
 
-/// A model's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ModelFile {
-    /// Files with the same number are copies.
+    /// Files with the same value are identical copies.
     pub(crate) weights: u64,
-    /// A file of no gibibyte is digested at once.
+    /// The file size. A file of size 0 is hashed instantly.
     pub(crate) gib: u64,
     pub(crate) is_digested: bool,
 }
 
-/// The library's files on a disk.
+/// The library's files on disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     pub(crate) models: BTreeMap<String, ModelFile>,
@@ -60,7 +59,7 @@ impl Files {
         })
     }
 
-    /// What a node serves when it boots.
+    /// The inventory at boot.
     fn first_inventory(&self) -> Inventory {
         let mut inventory = Inventory::default();
         for path in &self.served {
@@ -92,20 +91,20 @@ fn home_file(path: &str) -> HomeFile {
     }
 }
 
-/// An operation that is under way. Like a thread, it outlives the driver's incarnation.
+/// An operation in flight. Like a thread, it outlives the driver's incarnation.
 #[derive(Debug)]
 pub(crate) struct Running {
     command: Command,
     epoch: u64,
 }
 
-/// What the driver keeps during one boot.
+/// Per-boot driver state.
 #[derive(Debug, Default)]
 pub(crate) struct ModelStore {
-    /// `None` until the library first asks for it.
+    /// `None` until the library first requests it.
     pub(crate) inventory: Option<Inventory>,
     epoch: u64,
-    /// The requests that the node's users have sent.
+    /// The number of requests sent by the node's users.
     pub(crate) requests: u64,
 }
 

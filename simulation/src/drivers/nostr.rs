@@ -1,4 +1,4 @@
-//! Relays of Nostr: all of a world's are one, which delivers each call after a delay.
+//! Simulates all Nostr relays as a single relay that delivers each call after a delay.
 
 use super::DriverOut;
 use crate::event::Time;
@@ -12,16 +12,16 @@ use std::net::SocketAddr;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NostrRelay {
-    /// The time from a node to it.
+    /// One-way latency from a node to the relay.
     pub(crate) delay: Time,
     pub(crate) is_gone: bool,
-    /// Whether it belongs to a community: it knows where members are, and tells both ends of a
-    /// call.
+    /// Whether this is a community relay, which tracks members' addresses and notifies both ends of
+    /// a call.
     pub(crate) is_community: bool,
 }
 
 impl NostrRelay {
-    /// The relay as the network's owner names it.
+    /// The relay's entry as configured by the network's owner.
     pub(crate) fn named(self) -> Relay {
         Relay {
             url: Label::truncated("wss://nostr.simulated/"),
@@ -33,13 +33,12 @@ impl NostrRelay {
     }
 }
 
-/// The key of a simulated node. Nothing is encrypted here.
+/// A simulated node's Nostr key. The simulation encrypts nothing.
 pub(crate) const fn key_of(node: NodeId) -> NostrKey {
     NostrKey(node.0)
 }
 
-/// The clients of one node, by the networks that have a relay, and where the node is, as it has
-/// reported to the relay.
+/// A node's clients, one per network with a relay, and the addresses that each last reported.
 #[derive(Debug, Default)]
 pub(crate) struct Clients(pub(crate) BTreeMap<NetworkId, Option<List<SocketAddr, ADDRS_MAX>>>);
 
@@ -70,7 +69,7 @@ impl Clients {
         out.tell(Address::Nostr(network), connected);
     }
 
-    /// A call of the node with this key arrives.
+    /// Delivers a call from the node with this key.
     pub(crate) fn hear(&self, key: NostrKey, call: Box<Call>, out: &mut DriverOut) {
         let network = call.network;
         if self.0.contains_key(&network) {
@@ -79,7 +78,7 @@ impl Clients {
         }
     }
 
-    /// The relay is back.
+    /// Reconnects all clients after a relay outage.
     pub(crate) fn connect(&self, out: &mut DriverOut) {
         for network in self.0.keys() {
             Self::connected(*network, out);

@@ -1,4 +1,4 @@
-//! The scheduler's driver: a device whose models are those of the library, each in a process.
+//! The scheduler's simulated driver: a device that runs each library model in its own process.
 
 use super::DriverOut;
 use crate::event::{Driven, Time};
@@ -18,49 +18,49 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// No simulated node has so many other devices.
+/// High enough not to collide with a node's other devices.
 pub(crate) const DEVICE: DeviceId = DeviceId(99);
-/// Room for one model of three gibibytes, or for several small ones.
+/// Fits one 3 GiB model or several small ones.
 pub(crate) const MEMORY: u64 = 4 << 30;
-/// What each model takes beside its file.
+/// Memory used by each model in addition to its weights.
 const CACHE: u64 = 1 << 30;
-/// As in production.
+/// Matches the production value.
 const SILENCE_MAX: Micros = Micros::from_secs(20);
-/// Longer than it takes to find a frozen process, so that unloading does not hide one.
+/// Longer than the detection time for a frozen process, so that unloading cannot mask one.
 const KEEP_LOADED: Micros = Micros::from_secs(60);
-/// A tenth of loading, and the time to save the conversations.
+/// The duration of 10% of a load, and of saving the conversations on unload.
 const WORK_US: Time = 200_000;
 const TOKEN_US: Time = 20_000;
-/// The real driver kills a process that has not stopped by then.
+/// The real driver kills a process that has not stopped within this time.
 const STOP_MAX_US: Time = 6_000_000;
-/// How much slower a process is while the computer swaps.
+/// The slowdown factor of a process while the computer is swapping.
 const SWAPPING: Time = 50;
 
-/// What happens to a model's process.
+/// A fault to inject into a model's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Health {
-    /// It works again.
+    /// The process runs normally.
     #[default]
     Well,
-    /// It gets SIGKILL.
+    /// The process receives SIGKILL.
     Killed,
-    /// It gets SIGSTOP.
+    /// The process receives SIGSTOP.
     Frozen,
-    /// Memory runs out: it fails if it is loading, and is otherwise fifty times slower.
+    /// Out of memory: a loading process fails, and a loaded one runs 50 times slower.
     Starved,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Processes {
-    /// The scheduler's, once the processes of an earlier one have ended.
+    /// The attached scheduler's token. Set once the earlier scheduler's processes have exited.
     token: Option<Token>,
     plan: Plan,
     pub(crate) all: BTreeMap<ModelId, Process>,
     ticks: u64,
-    /// How long clients want single models to stay in memory.
+    /// Per-model keep-alive times requested by clients.
     keep_alive: BTreeMap<ModelId, Micros>,
-    /// The same for all others, if the user has set it. With zero they stay.
+    /// The idle timeout for all other models, if the user has set one. Zero disables unloading.
     idle_unload: Option<Micros>,
 }
 
@@ -73,25 +73,25 @@ pub(crate) struct Process {
     pub(crate) since: Time,
     permille: u16,
     inbox: VecDeque<Feed>,
-    /// The seed, the position and the end of each answer.
+    /// Each job's seed, current position and end position.
     jobs: BTreeMap<JobId, (u64, u32, u32)>,
     shares: bool,
-    /// The step that waits for its turn.
+    /// The step waiting for its turn on the device.
     waiting: Option<Vec<JobId>>,
-    /// The tick at which it works next.
+    /// The timer id of its next unit of work.
     tick: Option<u64>,
-    /// The tick at which it is killed, if it is stopping.
+    /// The timer id of its forced kill, if it is stopping.
     kill: Option<u64>,
 }
 
 impl Processes {
-    /// A new incarnation of the driver. The plan outlives it.
+    /// Resets the driver for a new incarnation, keeping the plan.
     pub(crate) fn renew(&mut self) {
         self.token = None;
         self.all.clear();
     }
 
-    /// The library has put an inventory into force.
+    /// Updates the plan when the library applies an inventory.
     pub(crate) fn follow(&mut self, inventory: &Inventory) {
         self.plan = plan_of(inventory);
     }
@@ -103,7 +103,7 @@ impl Processes {
         }
     }
 
-    /// How long a model may stay in memory without a request. `None` if it stays for good.
+    /// A model's idle timeout, or `None` if it stays loaded indefinitely.
     pub(crate) fn idle_max(&self, model: ModelId) -> Option<Micros> {
         let own = self.keep_alive.get(&model).copied();
         let usual = self.idle_unload.unwrap_or(KEEP_LOADED);
@@ -172,7 +172,8 @@ impl Processes {
                     .and_modify(|it| it.kill = Some(self.ticks));
             }
             Command::Kill(model, why) => match self.all.get(&model).map(|it| it.since > 0) {
-                // Runs excuse a restart with these last words, so only a faulted process gets them.
+                // Scenarios tolerate exit reasons ending in "killed", so use one only after an
+                // injected fault.
                 Some(true) => self.exit(model, Cause::Faulty, "a frozen process was killed", out),
                 Some(false) => self.exit(model, Cause::Faulty, &why, out),
                 None => {}
@@ -187,7 +188,7 @@ impl Processes {
         self.wake(out);
     }
 
-    /// Changes the health of the processes that are meant. Returns whether there are any.
+    /// Sets the health of all matching processes. Returns whether any changed.
     pub(crate) fn strike(
         &mut self,
         now: Time,
@@ -238,7 +239,7 @@ impl Processes {
         self.wake(out);
     }
 
-    /// Schedules the next work of each process that has some.
+    /// Schedules a timer for each process with pending work.
     fn wake(&mut self, out: &mut DriverOut) {
         for it in self
             .all
@@ -285,7 +286,7 @@ impl Process {
         self.permille == 1_000
     }
 
-    /// One that is being stopped loads no further.
+    /// A process that is stopping does not count as loading.
     pub(crate) const fn is_loading(&self) -> bool {
         !self.is_loaded() && self.kill.is_none()
     }
@@ -306,7 +307,7 @@ impl Process {
         let mut reports = Vec::new();
         while let Some(feed) = self.inbox.pop_front() {
             match feed {
-                // The real process may skip a job that is cancelled, too.
+                // Like the real process, skip a job that is already cancelled.
                 Feed::Begin(job) if self.inbox.contains(&Feed::End(job.id)) => {}
                 Feed::Begin(job) => {
                     let end = job.max_tokens.map_or(scripted::ANSWER_TOKENS, |_| u32::MAX);
@@ -321,7 +322,7 @@ impl Process {
                 }
                 Feed::End(job) => drop(self.jobs.remove(&job)),
                 Feed::Shares(shares) => self.shares = shares,
-                // It announces no cache, so nobody asks for one.
+                // This engine announces no cache, so none is ever requested.
                 Feed::Cache(_) => {}
                 Feed::Step(jobs) if self.shares => {
                     self.waiting = Some(jobs);

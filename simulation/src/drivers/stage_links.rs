@@ -1,7 +1,8 @@
-//! The transport's connections for stages.
+//! Simulated stage connections of the transport.
 //!
-//! Their frames take no packets. They arrive in order after the usual delay of a path, wait while
-//! that is cut or the peer is frozen, and are lost with the last session of the two nodes.
+//! Frames bypass the packet layer. They arrive in order after the path's usual delay, are held
+//! while the path is cut or the peer is frozen, and are lost when the last session between the two
+//! nodes ends.
 
 use super::DriverOut;
 use crate::event::{Driven, Time};
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 const ENDED: &str = "the connection has ended";
 
-/// Names a connection at both ends.
+/// Identifies a connection at both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Id {
     owner_token: Token,
@@ -25,7 +26,7 @@ enum Frame {
     ToOwner(FromHelper),
 }
 
-/// What one end passes to the other at once.
+/// Frames delivered together from one end to the other.
 #[derive(Debug)]
 pub(crate) struct Flight {
     id: Id,
@@ -40,7 +41,7 @@ struct Connection {
     id: Id,
     peer: NodeId,
     batches: Vec<Vec<Frame>>,
-    /// Frames that wait for the actor's window.
+    /// Frames waiting for space in the actor's receive window.
     inbox: VecDeque<Frame>,
     window: usize,
     is_new: bool,
@@ -69,7 +70,7 @@ impl Connection {
 #[derive(Debug, Default)]
 pub(crate) struct StageLinks {
     links: BTreeMap<Link, Connection>,
-    /// The delay of a flight.
+    /// The latency of a flight.
     delay: Time,
     accepted: u64,
 }
@@ -121,7 +122,7 @@ impl StageLinks {
         }
     }
 
-    /// Closes a connection, and tells its actor unless that has closed it.
+    /// Closes a connection and notifies its actor, unless the actor already closed it.
     pub(crate) fn lose(&mut self, link: Link, out: &mut DriverOut) {
         if let Some(connection) = self.links.get_mut(&link) {
             if !std::mem::replace(&mut connection.is_closed_here, true) {
@@ -131,7 +132,7 @@ impl StageLinks {
         }
     }
 
-    /// The peer has no such connection, or no session any more.
+    /// Resets a connection because the peer does not know it or the session has ended.
     pub(crate) fn reset(&mut self, link: Link, out: &mut DriverOut) {
         if let Some(connection) = self.links.get_mut(&link) {
             connection.is_closed_there = true;
@@ -139,7 +140,7 @@ impl StageLinks {
         }
     }
 
-    /// Takes what a connection has to send.
+    /// Drains a connection's outgoing frames into a flight.
     pub(crate) fn depart(&mut self, link: Link, out: &mut DriverOut) -> Option<Flight> {
         let connection = self.links.get_mut(&link)?;
         let (batches, is_last) = (
@@ -167,7 +168,7 @@ impl StageLinks {
         Some(flight)
     }
 
-    /// Takes a flight of a peer that these networks have admitted. Returns whether it has a place.
+    /// Delivers a flight from a peer admitted by `networks`. Returns whether its connection exists.
     pub(crate) fn arrive(
         &mut self,
         peer: NodeId,
@@ -201,7 +202,7 @@ impl StageLinks {
         true
     }
 
-    /// Gives the actor what its window takes, and schedules the next flight.
+    /// Delivers as many frames as the actor's window allows, and schedules the next flight.
     fn advance(&mut self, link: Link, out: &mut DriverOut) {
         let Some(it) = self.links.get_mut(&link) else {
             return;
@@ -227,7 +228,7 @@ impl StageLinks {
     }
 }
 
-/// A frame for the actor of a connection, or else the confirmation of a batch.
+/// Builds the message that delivers a frame, or acknowledges a batch if `frame` is `None`.
 fn message(Link(end, link): Link, frame: Option<Frame>) -> Message {
     let to_owner = |event| Message::Splitter(splitter::Input::Link(link, event));
     let to_helper = |event| Message::StageHost(stage_host::Input::Link(link, event));

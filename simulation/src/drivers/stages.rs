@@ -1,8 +1,8 @@
-//! The drivers of the splitter and of the stage host.
+//! Simulated drivers for the splitter and the stage host.
 //!
-//! Each layer of a split model has a gibibyte, and each computer has six gibibytes free. A stage's
-//! file has a hundred bytes a layer, and each byte says where it belongs. A token's row says its
-//! position, and how many layers it has passed.
+//! Each layer of a split model needs 1 GiB, and each computer has 6 GiB free. A stage file has 100
+//! bytes per layer, each derived from its offset. A token's row encodes its position and the number
+//! of layers it has passed through.
 
 use super::DriverOut;
 use super::store::{Disk, DiskFault};
@@ -31,10 +31,10 @@ const READ_US: Time = 50_000;
 const MEASURE_US: Time = 200_000;
 const LOAD_US: Time = 400_000;
 const CALL_US: Time = 1_000;
-/// What a process takes to end.
+/// Time for a process to exit.
 const FREE_US: Time = 300_000;
 
-/// The split model, with the helpers that its user has named.
+/// Builds the split model with the helpers chosen by the user.
 pub(crate) fn model(with: Vec<String>, layers: u32) -> Model {
     Model {
         id: scripted::advert().model,
@@ -76,7 +76,7 @@ fn costs(layers: u32) -> Costs {
     }
 }
 
-/// The rows of a call's tokens behind so many layers.
+/// The expected rows for a call's tokens after `layers` layers.
 pub(crate) fn rows_of(call: &Call, layers: u32) -> Bytes {
     let rows = call.tokens.iter().map(|it| it.position * 1_000 + layers);
     rows.flat_map(|row| (row as f32).to_le_bytes()).collect()
@@ -90,14 +90,14 @@ const fn byte_at(offset: u64) -> u8 {
     (offset % 251).to_le_bytes()[0]
 }
 
-/// The files of split models on a disk.
+/// Split model files on disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     names: Resolutions,
     pub(crate) group: Option<Group>,
-    /// The bytes of each stage, by its owner and its layers.
+    /// Stage file contents, keyed by owner and layer span.
     pub(crate) stages: BTreeMap<(NodeId, Span), Vec<u8>>,
-    /// The one that was written last.
+    /// The most recently written stage.
     newest: Option<(NodeId, Span)>,
 }
 
@@ -151,11 +151,11 @@ pub(crate) fn split_store(disk: &mut Disk, command: split_store::Command, out: &
     tell(after, event);
 }
 
-/// What the stage runner keeps during one incarnation.
+/// Per-incarnation state of the stage runner.
 #[derive(Debug, Default)]
 pub(crate) struct StageRunner {
     loans: BTreeMap<Token, Loan>,
-    /// The bytes of each process, until it has ended.
+    /// Memory held by each process until it exits, in bytes.
     memory: BTreeMap<Token, u64>,
 }
 
@@ -163,12 +163,12 @@ pub(crate) struct StageRunner {
 struct Loan {
     owner: NodeId,
     stage: Option<Stage>,
-    /// The tokens that its process has read.
+    /// The number of tokens in the process's KV cache.
     length: u32,
 }
 
 impl StageRunner {
-    /// Bytes that its processes take.
+    /// Total memory held by the stage processes, in bytes.
     pub(crate) fn lent(&self) -> u64 {
         self.memory.values().sum()
     }
@@ -294,7 +294,7 @@ impl StageRunner {
 }
 
 impl Loan {
-    /// A damaged file or a wrong input gives rows that look fine.
+    /// Computes a pass. A corrupt file or bad input silently yields plausible but wrong rows.
     fn compute(&mut self, pass: &Pass, is_sound: bool) -> Computed {
         let (call, span) = (&pass.call, self.stage.unwrap_or_default().span);
         let is_sound = is_sound && (span.first == 0 || pass.rows == rows_of(call, span.first));

@@ -1,6 +1,5 @@
-//! A disk, and the database on it. The database carries out commands in order, one at a time. A
-//! write that is reported as Committed is complete and in order, and it survives a power cut unless
-//! the disk confirms writes that it loses.
+//! A simulated disk and database. Commands execute one at a time, in order. A write reported as
+//! `Committed` is atomic, ordered and durable, unless the disk is set to lose syncs.
 
 #[cfg(test)]
 mod tests;
@@ -15,19 +14,19 @@ use messages::{Address, Micros, NetworkId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Time from a commit to its confirmation: the flush of a fast disk.
+/// Commit latency: one fsync on a fast disk.
 const COMMIT_US: u64 = 1_000;
-/// The most commands that may wait, as at the real database.
+/// The command queue limit, matching the real database.
 const QUEUE_MAX: usize = 1_024;
 
 type Writes = Vec<(Key, Option<Bytes>)>;
 
-/// The database driver in one of its incarnations.
+/// One incarnation of the database driver.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
-    /// The id of the disk's current work. No two incarnations use the same ids.
+    /// The id of the operation in flight. Ids are unique across incarnations.
     ticks: u64,
-    /// The first command is being carried out.
+    /// The command at the front is in flight.
     queue: VecDeque<Command>,
 }
 
@@ -52,7 +51,7 @@ impl Store {
         }
     }
 
-    /// The disk has finished the first command.
+    /// Completes the command in flight.
     pub(crate) fn tick(&mut self, disk: &mut Disk, tick: u64, out: &mut DriverOut) {
         if tick != self.ticks {
             return;
@@ -65,7 +64,7 @@ impl Store {
         self.begin(disk, out);
     }
 
-    /// The number of commits that are being carried out or wait.
+    /// The number of commits queued or in flight.
     pub(crate) fn commits(&self) -> usize {
         let commit = |command: &&Command| matches!(command, Command::Commit { .. });
         self.queue.iter().filter(commit).count()
@@ -78,7 +77,7 @@ impl Store {
         }
     }
 
-    /// Begins the first command. A fast disk reads at once.
+    /// Starts the next command. Reads are instant unless the disk is slow.
     fn begin(&mut self, disk: &mut Disk, out: &mut DriverOut) {
         let slow = if let DiskFault::Slow(span) = disk.fault {
             span.0
@@ -112,67 +111,68 @@ impl Store {
     }
 }
 
-/// The fault of a disk.
+/// A fault to inject into a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskFault {
-    /// The disk works again, and earlier writes that it had only confirmed are written.
+    /// The disk works normally. Any acknowledged but unsynced writes become durable.
     #[default]
     #[serde(rename = "well")]
     None,
-    /// The disk has no room: every write fails, and is reported as failed.
+    /// The disk is full: every write fails with an error.
     Full,
-    /// The node's power fails in the middle of the next write, and a part of that is on the disk.
+    /// Power fails during the next write, leaving it torn.
     TornNext,
-    /// The power fails in the middle of a later write, after this many others.
+    /// Power fails during a later write, after this many have succeeded.
     TornAfter(u32),
-    /// It confirms writes that are not durable: a power cut loses some of the last ones.
+    /// Writes are acknowledged before they are durable, so a power failure may lose the latest
+    /// ones.
     #[serde(rename = "loses_syncs")]
     LoseSyncs,
     /// Every command takes this much longer.
     Slow(#[serde(with = "span")] Micros),
 }
 
-/// What has happened to a disk.
+/// Disk statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskReport {
-    /// The rows that it holds.
+    /// Rows currently stored.
     pub rows: usize,
-    /// The writes that it confirmed.
+    /// Writes acknowledged.
     pub commits: u64,
-    /// The writes that were torn when the node started, and were left out.
+    /// Torn writes discarded during recovery.
     pub torn: u64,
-    /// The writes that were complete when the node started, though they had not been confirmed.
+    /// Unacknowledged writes found complete during recovery.
     pub whole: u64,
-    /// The writes that were confirmed and lost.
+    /// Acknowledged writes that were lost.
     pub lost: u64,
 }
 
-/// The data that outlives a process.
+/// A node's persistent storage.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     rows: BTreeMap<Key, Bytes>,
-    /// How to undo the confirmed writes that are not durable, the oldest first.
+    /// The undo log of acknowledged but unsynced writes, oldest first.
     unsynced: Vec<Writes>,
-    /// The write during which the power failed, if all of it is on the disk.
+    /// The write in flight at a power failure, if it reached the disk in full.
     whole: Option<Writes>,
-    /// Whether only a part of it is.
+    /// Whether that write was torn instead.
     torn: bool,
     pub(crate) fault: DiskFault,
-    /// Whether it confirms writes and stores nothing.
+    /// Whether writes are acknowledged but silently discarded.
     pub(crate) discards: bool,
-    /// What somebody copied of it.
+    /// A backup of the rows.
     copied: Option<BTreeMap<Key, Bytes>>,
     report: DiskReport,
-    /// The lender's files, which lie beside the database.
+    /// The lender's files. These and the files below live outside the database.
     pub(crate) lending: super::lending::Files,
-    /// So do the library's.
+    /// The library's files.
     pub(crate) library: super::model_store::Files,
-    /// And the downloader's.
+    /// The downloader's files.
     pub(crate) downloads: super::fetcher::Files,
-    /// And those of split models.
+    /// Split model files.
     pub(crate) splits: super::stages::Files,
-    /// And those of phones, guests and grants.
+    /// Access files for phones, guests and grants.
     pub(crate) access: super::access::Files,
 }
 
@@ -192,7 +192,7 @@ impl Disk {
         }
     }
 
-    /// The node leaves a network: all its rows are deleted.
+    /// Deletes all rows of a network when the node leaves it.
     pub(crate) fn leave(&mut self, network: NetworkId) {
         let askers = Asker::all(network).into_iter();
         let rows: Vec<_> = askers.flat_map(|asker| self.load(asker)).collect();
@@ -201,7 +201,7 @@ impl Disk {
         }
     }
 
-    /// A row that was written before the time of this world.
+    /// Inserts a row that predates the simulation.
     pub(crate) fn add(&mut self, (key, value): Item) {
         self.rows.insert(key, value);
     }
@@ -214,7 +214,7 @@ impl Disk {
         self.copied.is_some()
     }
 
-    /// The disk of a node that is down holds what was copied of it again.
+    /// Restores the backup. The node must be down.
     pub(crate) fn restore(&mut self) {
         if let Some(copied) = &self.copied {
             self.rows.clone_from(copied);
@@ -222,7 +222,7 @@ impl Disk {
         }
     }
 
-    /// All rows of a network that belong to this asker.
+    /// Returns all rows owned by this asker in its network.
     pub(crate) fn load(&self, asker: Asker) -> Vec<Item> {
         let is_its = |key: &Key| key.network == asker.network() && asker.owns(key);
         let of_it = self.rows.iter().filter(|(key, _)| is_its(key));
@@ -231,7 +231,7 @@ impl Disk {
             .collect()
     }
 
-    /// Carries out a write. Returns false if it failed: then nothing has changed.
+    /// Applies a write atomically. Returns false, changing nothing, if it fails.
     pub(crate) fn commit(&mut self, writes: Writes) -> bool {
         if self.fault == DiskFault::Full {
             return false;
@@ -250,7 +250,7 @@ impl Disk {
         true
     }
 
-    /// The power fails during this write. Any part of it may be on the disk.
+    /// Simulates a power failure. Any prefix of the write in flight may reach the disk.
     pub(crate) fn lose_power(&mut self, writing: Option<&Writes>, entropy: &mut Entropy) {
         let kept = entropy.below(self.unsynced.len() as u64 + 1);
         while self.unsynced.len() as u64 > kept {
@@ -259,7 +259,7 @@ impl Disk {
             self.apply(undo);
         }
         self.unsynced.clear();
-        // What follows a lost record is lost too.
+        // The write in flight may land in part or in full, unless the disk is full.
         if self.fault != DiskFault::Full
             && let Some(writes) = writing
         {
@@ -272,7 +272,7 @@ impl Disk {
             } else {
                 entropy.below(whole)
             };
-            // After a part of a write there is nothing, or what was there before.
+            // A partial write is followed by either nothing or stale data.
             let stale = entropy.chance(HALF_PPM);
             self.whole = (end == whole).then(|| writes.clone());
             self.torn = end < whole && (end > 0 || stale);
@@ -282,7 +282,7 @@ impl Disk {
         }
     }
 
-    /// Recovers the disk when the node starts: a complete write counts, a torn one does not.
+    /// Runs recovery at startup: applies a complete write and discards a torn one.
     pub(crate) fn recover(&mut self) {
         self.report.torn += u64::from(std::mem::take(&mut self.torn));
         if let Some(writes) = self.whole.take() {
@@ -291,7 +291,7 @@ impl Disk {
         }
     }
 
-    /// Writes, and returns how to undo it.
+    /// Applies the writes and returns their undo log.
     fn apply(&mut self, writes: Writes) -> Writes {
         let mut undo: Writes = writes
             .into_iter()
@@ -303,16 +303,14 @@ impl Disk {
                 (key, before)
             })
             .collect();
-        // A key that was written twice gets its first value back last.
+        // Undo in reverse order, so a key written twice ends up with its original value.
         undo.reverse();
         undo
     }
 }
 
-/// What a write has on the disk before its rows: its length and its digest, by which a node that
-/// starts recognises a torn one.
+/// The size of a write's header, whose length and digest let recovery detect a torn write.
 const HEADER_BYTES: u64 = 40;
-/// How often a write is complete though it was not confirmed: the confirmation takes this
-/// part of a millisecond.
+/// The chance that an unacknowledged write is complete: the ack's share of the 1 ms commit.
 const WHOLE_PPM: u64 = 125_000;
 const HALF_PPM: u64 = 500_000;

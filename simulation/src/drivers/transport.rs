@@ -1,8 +1,8 @@
-//! The endpoint of a simulated node: connections, control streams and job streams, with the same
-//! frames, encoded and decoded, as the real one.
+//! A simulated node's endpoint: connections, control streams and job streams. It uses the same
+//! frames and encoding as the real transport.
 //!
-//! Inbound control frames wait until the session has sent its first frame on that link. Before that
-//! the session does not read them.
+//! Inbound control frames are buffered until the session sends its first frame on the link, since
+//! it does not read any before then.
 
 pub(crate) mod actors;
 mod caches;
@@ -27,12 +27,12 @@ use messages::{Address, Label, LinkId, Message, Micros, NetworkId, NodeId, Strea
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// The most control frames that may wait for a session to begin: a handshake and its first adverts.
+/// Control frames buffered before a session starts: enough for a handshake and the first adverts.
 const WAITING_MAX: usize = 16;
-/// The most ended links that are remembered: as many as there are sessions that may ask about them.
+/// How many closed links are remembered: one for each session that might still use one.
 const GONE_MAX: usize = 1_024;
 
-/// What an endpoint works with: the time, the network that it sends on, and its output.
+/// The endpoint's context: the current time, the network and the output buffer.
 pub(crate) struct DriverCtx<'a> {
     pub(crate) now: Time,
     pub(crate) network: &'a mut Network,
@@ -40,21 +40,21 @@ pub(crate) struct DriverCtx<'a> {
 }
 
 impl DriverCtx<'_> {
-    /// Sends a message in the transport's name.
+    /// Sends a message from the transport.
     fn tell(&mut self, message: Message) {
         self.out.tell(Address::Transport, message);
     }
 
-    /// Lets something happen to the transport after this time.
+    /// Schedules a transport event after a delay.
     fn later(&mut self, after: Micros, what: Driven) {
         self.out.later.push((after.0, what));
     }
 }
 
-/// The endpoint of one boot.
+/// The endpoint state for one boot.
 #[derive(Debug, Default)]
 pub(crate) struct Transport {
-    /// Whether the owner lends nothing, as the lender has last announced.
+    /// Whether lending is on hold, as last announced by the lender.
     is_held: bool,
     persons: BTreeMap<(NetworkId, NodeId), messages::Name>,
     index: NodeIndex,
@@ -63,19 +63,19 @@ pub(crate) struct Transport {
     networks: BTreeSet<NetworkId>,
     links: BTreeMap<LinkId, Link>,
     by_connection: BTreeMap<u64, LinkId>,
-    /// The outside address of this node, and the peer that reported it.
+    /// This node's external address, and the peer that reported it.
     outside: Option<(NodeId, SocketAddr)>,
     own: Option<SocketAddr>,
-    /// The public address that the locator has announced.
+    /// The public address announced by the locator.
     public: Option<Ipv4Addr>,
-    /// The links that ended last: a session that still sends on one is told.
+    /// Recently closed links. A session that sends on one receives `LinkDown`.
     gone: BTreeMap<LinkId, NodeId>,
     dials: BTreeMap<u64, Dial>,
     streams: BTreeMap<StreamId, Stream>,
-    /// The packets that this node does not read.
+    /// Packets held back while this node is not reading.
     unread: Vec<Packet>,
     actor_streams: actors::ActorStreams,
-    /// The device that waits for the answer to each question about a cache.
+    /// The device that issued each pending cache query.
     cache_askers: BTreeMap<(NodeId, messages::wire::cache::Question), messages::DeviceId>,
     pub(crate) stages: super::stage_links::StageLinks,
 }
@@ -87,7 +87,7 @@ struct Link {
     peer_index: NodeIndex,
     /// Whether this node dialled.
     dialled: bool,
-    /// The address from which it was dialled. `None` if this node dialled, or through a relay.
+    /// The dialler's address. `None` for outbound and relayed links.
     source: Option<Ipv4Addr>,
     /// Whether a session has admitted the peer.
     is_admitted: bool,
@@ -95,7 +95,7 @@ struct Link {
 }
 
 impl Link {
-    /// Tells a network's roster of this link.
+    /// Builds the `LinkUp` message for a network's roster.
     fn up(&self, link: LinkId, network: NetworkId) -> Message {
         let (peer, dialled) = (self.peer, self.dialled);
         let up = Roster::LinkUp {
@@ -115,7 +115,7 @@ struct Carried {
 }
 
 impl Transport {
-    /// Ids of different incarnations differ: none is used twice in a boot.
+    /// Ids include the incarnation, so none is reused within a boot.
     pub(crate) fn new(index: NodeIndex, incarnation: u64) -> Self {
         Self {
             index,
@@ -125,7 +125,7 @@ impl Transport {
         }
     }
 
-    /// The next incarnation. Like the real driver, it remembers whose links it has had.
+    /// Returns the next incarnation. Like the real driver, it remembers the peers of closed links.
     pub(crate) fn renewed(&self, index: NodeIndex, incarnation: u64) -> Self {
         let live = self.links.iter().map(|(id, link)| (*id, link.peer));
         let latest_first = self.gone().into_iter().chain(live).rev();
@@ -145,7 +145,7 @@ impl Transport {
         networks.into_iter().collect()
     }
 
-    /// Every open stream. Streams end with the endpoint.
+    /// The addresses of all open streams, which exit together with the endpoint.
     pub(crate) fn stream_addresses(&self) -> Vec<Address> {
         self.streams.keys().copied().map(Address::Stream).collect()
     }
@@ -170,7 +170,7 @@ impl Transport {
                 peer,
                 person,
             } => drop(self.persons.insert((network, peer), person)),
-            // The simulated network has one relay, which authenticates no node.
+            // The simulated network has a single relay, with no authentication.
             Command::Relays { .. }
             | Command::Revoked { .. }
             | Command::Offer { .. }
@@ -227,7 +227,7 @@ impl Transport {
         } else if let Session::Frame { link, .. } = input
             && why.is_full()
         {
-            // Without the frame the stream would have a hole.
+            // Dropping the frame would leave a gap in the stream, so end the session.
             kernel::sometimes!(true, "transport: a session has no room for a frame");
             self.end_session(link, network, Some(LinkLoss::Overrun), ctx);
         }
@@ -254,7 +254,7 @@ impl Transport {
                 | Body::Actors { .. }
         );
         if speaks && self.link_of(connection).is_none() {
-            // This end has given up the connection, so the endpoint resets it.
+            // The connection is already closed at this end, so reply with a reset.
             kernel::sometimes!(true, "transport: a packet of an unknown connection");
             return self.packet_to(from, connection, Body::Close, ctx);
         }
@@ -297,7 +297,7 @@ impl Transport {
         }
     }
 
-    /// Checks whether a connection has been silent for too long.
+    /// Checks a connection for a reset or an idle timeout.
     pub(crate) fn check(&mut self, connection: u64, hears: Hearing, ctx: &mut DriverCtx<'_>) {
         let Some(link) = self.link_of(connection) else {
             return;
@@ -319,8 +319,8 @@ impl Transport {
         }
     }
 
-    /// `source` is the address from which the peer dialled. If this node dialled, `networks` are
-    /// those for which it did.
+    /// `source` is the dialler's address for an inbound link. `networks` lists the networks that
+    /// requested an outbound one.
     fn add_link(
         &mut self,
         connection: u64,
@@ -392,7 +392,7 @@ impl Transport {
         self.write((link, network), frame, ctx);
     }
 
-    /// Tells sessions by what path they communicate now.
+    /// Notifies a connection's sessions of its current path.
     pub(crate) fn tell_path(&self, connection: u64, ctx: &mut DriverCtx<'_>) {
         let path = ctx.network.path_info(connection, self.index);
         let (Some((link, entry)), Some(path)) = (self.link_on(connection), path) else {
@@ -427,7 +427,7 @@ impl Transport {
             OnWire::Bytes(bytes) => decode::<ControlFrame>(&bytes),
         };
         if !entry.carried.contains_key(&network) {
-            // A real session has a stream of its own, so its late frames begin no other session.
+            // Real sessions have separate streams, so a late frame cannot start a new session.
             let is_late = !matches!(frame, Ok(Some(ControlFrame::Hello(_))));
             if is_late && !entry.carried.is_empty() {
                 return;
@@ -455,13 +455,13 @@ impl Transport {
         ctx.tell(Message::Session(network, peer, input));
     }
 
-    /// The connections that this node has with a peer.
+    /// This node's connections to a peer.
     pub(crate) fn connections_with(&self, peer: NodeId) -> Vec<u64> {
         let with_peer = self.links.values().filter(|link| link.peer == peer);
         with_peer.map(|link| link.connection).collect()
     }
 
-    /// The first job stream on which this node serves a peer: its connection, and its id there.
+    /// The connection and stream id of the first job that this node is serving for `peer`.
     pub(crate) fn serves(&self, peer: NodeIndex) -> Option<(u64, StreamId)> {
         let is_with = |stream: &&Stream| {
             let link = self.link_on(stream.connection);
@@ -472,7 +472,7 @@ impl Transport {
         Some((stream.connection, stream.number))
     }
 
-    /// The links that this node has lost, and their peers.
+    /// Recently closed links and their peers.
     pub(crate) fn gone(&self) -> Vec<(LinkId, NodeId)> {
         self.gone
             .iter()
@@ -480,8 +480,8 @@ impl Transport {
             .collect()
     }
 
-    /// The most frames of a link that wait for a session to send, the most packets that wait for
-    /// the answer to a dial, and the number of ended links that are remembered.
+    /// Returns the longest queue of frames waiting for a session to start, the longest queue of
+    /// packets waiting for a dial to complete, and the number of remembered closed links.
     pub(crate) fn crowds(&self) -> (usize, usize, usize) {
         let carried = self.links.values().flat_map(|link| link.carried.values());
         let unheard = carried.map(|carried| carried.waiting.len()).max();
@@ -489,7 +489,7 @@ impl Transport {
         (unheard.unwrap_or(0), early.unwrap_or(0), self.gone.len())
     }
 
-    /// Closes a connection, as this node decided.
+    /// Closes a connection from this end.
     pub(super) fn drop_link(&mut self, link: LinkId, ctx: &mut DriverCtx<'_>) {
         let Some(entry) = self.links.get(&link) else {
             return;
@@ -498,7 +498,7 @@ impl Transport {
         self.lose(link, LinkLoss::ClosedHere, ctx);
     }
 
-    /// A connection is gone. Its sessions and streams are told.
+    /// Removes a closed connection and notifies its sessions and streams.
     pub(super) fn lose(&mut self, link: LinkId, why: LinkLoss, ctx: &mut DriverCtx<'_>) {
         let Some(entry) = self.links.remove(&link) else {
             return;
@@ -524,8 +524,8 @@ impl Transport {
         ctx.out.forgotten.push(entry.connection);
     }
 
-    /// Ends a session's use of a link, and tells it why unless it wanted this. The link ends with
-    /// its last session.
+    /// Detaches a session from a link, notifying it if `why` is set. The link closes with its last
+    /// session.
     pub(super) fn end_session(
         &mut self,
         link: LinkId,
@@ -537,7 +537,7 @@ impl Transport {
             return;
         };
         if entry.carried.remove(&network).is_none() {
-            // An earlier frame has already ended it.
+            // An earlier frame already ended the session.
             return;
         }
         let (peer, is_last) = (entry.peer, entry.carried.is_empty());
@@ -571,7 +571,7 @@ impl Transport {
     }
 }
 
-/// Tells a session by what path it communicates.
+/// Builds the message that reports a session's path.
 fn path_of(link: LinkId, path: PathInfo) -> Session {
     let traffic = Traffic::default();
     Session::Path {
@@ -581,7 +581,7 @@ fn path_of(link: LinkId, path: PathInfo) -> Session {
     }
 }
 
-/// Decodes one complete frame. `None` if its kind is unknown.
+/// Decodes one complete frame. Returns `None` if its kind is unknown.
 pub(crate) fn decode<F: Frame>(bytes: &[u8]) -> Result<Option<F>, String> {
     let (header, body) = bytes
         .split_first_chunk::<HEADER_BYTES>()

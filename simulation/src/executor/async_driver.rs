@@ -1,4 +1,4 @@
-//! An asynchronous driver in the simulator: a machine that polls its futures within its steps.
+//! Runs an async driver in the simulator, as a machine that polls its futures during each step.
 
 use actor::Error;
 use actor::runtime::{BoxFuture, Handler, TASKS_MAX, TaskHost, Work, later};
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-/// The wait for room at the exchange.
+/// Retry delay when the exchange's mailbox is full.
 const SEND_AGAIN: Micros = Micros::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub(crate) struct Simulated {
     seed: Seed,
     incarnation: u64,
     watched: Watched,
-    /// What the exchange had no room for, and when it is sent again.
+    /// Messages rejected by a full exchange, and when to retry them.
     unsent: (Vec<Message>, Option<Mono>),
     #[serde(skip)]
     handler: Option<Handler>,
@@ -30,7 +30,7 @@ pub(crate) struct Simulated {
 
 struct Running {
     asker: ActorName,
-    /// Nothing for a tell.
+    /// `None` for a tell.
     ask: Option<u64>,
     work: Work,
     shared: Arc<Shared>,
@@ -42,11 +42,11 @@ struct Shared(Mutex<State>);
 #[derive(Default)]
 struct State {
     now: Mono,
-    /// When the task is to be polled.
+    /// When to poll the task next.
     wake_at: Option<Mono>,
     item: Option<Payload>,
     awaits_next: bool,
-    /// Those of its waits. A set of futures polls only the ones that were woken.
+    /// Wakers of the task's pending futures. A future set polls only those that were woken.
     wakers: Vec<Waker>,
 }
 
@@ -71,7 +71,7 @@ impl Shared {
         poll_fn(poll).await;
     }
 
-    /// Whether the task is to be polled now. If so, its waits are woken.
+    /// Returns whether the task is due, and if so wakes its pending futures.
     fn take_due(&self, now: Mono) -> bool {
         self.state().now = now;
         let is_due = self.state().wake_at.is_some_and(|at| at <= now);
@@ -119,7 +119,7 @@ impl TaskHost for Shared {
     }
 }
 
-/// The wakers refer to their own task.
+/// Breaks the reference cycle between the wakers and their task.
 impl Drop for Running {
     fn drop(&mut self) {
         self.shared.state().wakers.clear();
@@ -178,7 +178,7 @@ impl Simulated {
         out.tell(Message::Exchange(send));
     }
 
-    /// Polls each task that is due, once.
+    /// Polls each due task once.
     fn poll(&mut self, now: Mono, out: &mut Outbox) -> Result<(), Failure> {
         let from = self.seed.name;
         for mut task in std::mem::take(&mut self.tasks) {
@@ -232,7 +232,7 @@ impl Machine for Simulated {
                 self.attach(out);
             }
             Signal::Down { who, why, .. } => {
-                // All asks end with the exchange.
+                // If the exchange exits, all asks are cancelled.
                 let is_lost = |asker| who == Address::App(asker) || who == Address::Exchange;
                 (self.tasks).retain(|task| task.ask.is_none() || !is_lost(task.asker));
                 if who == Address::Exchange && self.watched.on_down(now.mono, who, &why) {
@@ -254,7 +254,7 @@ impl Machine for Simulated {
     fn deadline(&self) -> Option<Deadline> {
         let wakes = self.tasks.iter().filter_map(|task| {
             let state = task.shared.state();
-            // A task that only yields still lets virtual time pass.
+            // Advance at least 1 µs, so that a task that only yields cannot freeze virtual time.
             Some(state.wake_at?.max(state.now + Micros(1)))
         });
         Deadline::earliest([

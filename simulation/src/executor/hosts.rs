@@ -1,7 +1,8 @@
 //! Tier 2: machines in real hosts under real supervisors, one input at a time.
 //!
-//! The world keeps mailboxes and time. Each input is one envelope to a real `ractor` actor. Its
-//! effects leave through a replaced [`Post`], and exits reach the world through the supervisor.
+//! The world owns the mailboxes and the clock. Each input is sent as one envelope to a real
+//! `ractor` actor. A substitute [`Post`] captures its effects, and the supervisor reports exits to
+//! the world.
 
 use super::{Executor, Outcome};
 use crate::event::Instance;
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::runtime::{Builder, Runtime};
 
-/// What one envelope counts here: the world has already limited its mailbox by bytes.
+/// The mailbox weight of every envelope. The world has already enforced the byte limit.
 const ONE: Depth = Depth::of(&Class::Control);
 
 /// The hosts of one node.
@@ -27,7 +28,7 @@ pub(crate) struct Hosts {
     incarnations: BTreeMap<Address, (Incarnation, ActorRef<Envelope>, Arc<Gauge>)>,
 }
 
-/// Receives the reports of hosts and supervisors.
+/// Collects reports from hosts and supervisors.
 #[derive(Clone, Default)]
 struct Stage(Arc<Mutex<Scene>>, Registry);
 
@@ -66,7 +67,7 @@ impl Hosts {
         }
     }
 
-    /// Lets the actors run until the scene has the expected result.
+    /// Runs the actors until `found` returns a result.
     fn until<T>(&self, mut found: impl FnMut(&mut Scene) -> Option<T>) -> T {
         self.runtime.block_on(async {
             loop {

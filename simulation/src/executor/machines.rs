@@ -1,4 +1,4 @@
-//! Tier 1: machines that are called directly.
+//! Tier 1: the world calls machines directly.
 
 use super::{Executor, Outcome};
 use crate::event::Instance;
@@ -13,14 +13,14 @@ pub(crate) struct Machines {
     incarnations: Directory<(Incarnation, Box<dyn DynMachine>)>,
     out: Outbox,
     apps: Registry,
-    /// Whether their invariants are not asserted.
+    /// Whether to skip invariant checks.
     trusted: bool,
-    /// Whether the state of each is saved and read again after each of its steps.
+    /// Whether to save and restore each machine's state after every step.
     saved: bool,
 }
 
 impl Machines {
-    /// Creates machines whose invariants are asserted after each step, unless they are trusted.
+    /// Creates the executor. Invariants are checked after each step unless `trusted` is set.
     pub(crate) fn new(apps: Registry, trusted: bool, saved: bool) -> Self {
         Self {
             apps,
@@ -57,7 +57,7 @@ impl Executor for Machines {
             }
             result
         }));
-        // The list has no spare capacity: the outbox keeps its own for the next step.
+        // Drain into an exactly sized list, so the outbox keeps its capacity for the next step.
         let effects = self.out.effects_mut().drain(..).collect();
         let exit = match result {
             Ok(Ok(())) => return Ok((effects, machine.deadline())),
@@ -86,13 +86,13 @@ impl Executor for Machines {
     }
 }
 
-/// Runs a world. If it panics, this is a failure in a sentence.
+/// Runs a simulation, converting a panic into an error message.
 pub(crate) fn caught<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     let ran = catch_unwind(AssertUnwindSafe(run));
     ran.map_err(|panic| format!("the world panicked: {}", panic_text(&*panic)))
 }
 
-/// The text of a panic.
+/// Extracts the message from a panic payload.
 pub(crate) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())

@@ -1,5 +1,5 @@
-//! Caches that move. A piece takes its whole length on the network, but carries only a description
-//! of its conversation.
+//! Simulated KV cache transfer. A piece costs its full size on the network, but contains only a
+//! description of its conversation.
 
 use super::Engine;
 use super::prefill::{Prefill, prefixes};
@@ -11,29 +11,29 @@ use messages::{Digest, Job, JobId, RequestId, Token, read_whole};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// As Qwen 3.5 4B.
+/// KV cache bytes per token, as for Qwen 3.5 4B.
 pub(crate) const TOKEN_BYTES: u64 = 32 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Caches {
-    /// What each request has left, by its tenant.
+    /// The caches of ended jobs, keyed by tenant and request.
     kept: BTreeMap<(Digest, RequestId), State>,
     snapshots: BTreeMap<Token, State>,
 }
 
-/// The content of a cache.
+/// The contents of a KV cache.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct State {
-    /// Its prompt, whoever has asked it.
+    /// The prompt's digest, independent of the tenant.
     prompt: Digest,
     tokens: u32,
 }
 
-/// A job's part in this.
+/// A job's cache transfer state.
 #[derive(Debug, Default)]
 pub(super) struct Moving {
     tenant: Digest,
-    /// Each prefix of its prompt: its digest without a tenant, and its tokens.
+    /// The tenant-independent digest and token count of each prompt prefix.
     prefixes: Vec<(Digest, u32)>,
     pub(super) follows: bool,
     pub(super) is_held: bool,
@@ -51,7 +51,8 @@ impl Moving {
         Some(State { prompt, tokens })
     }
 
-    /// The job's tokens that a state has. An answer is of use only to its own prompt.
+    /// How many tokens of `state` this job can reuse. Generated tokens count only if the whole
+    /// prompt matches.
     fn usable(&self, state: State) -> u32 {
         match self.prefixes.iter().rposition(|it| it.0 == state.prompt) {
             Some(at) if at + 1 == self.prefixes.len() => state.tokens,
@@ -70,7 +71,7 @@ impl Engine {
         self.device.token_us > 0 && self.split.is_none() && !self.device.no_token_ids
     }
 
-    /// The tokens of a job that its own request has left here.
+    /// The number of tokens cached here by an earlier attempt of the same request.
     pub(super) fn left_for(&self, job: &Job) -> u32 {
         let kept = self.caches.kept.get(&(job.tenant, job.id.request));
         kept.map_or(0, |it| it.tokens)
@@ -115,7 +116,7 @@ impl Engine {
             .for_each(|job| self.cache_event(Event::Keeps(job), out));
     }
 
-    /// Ends a job, and keeps what it has read.
+    /// Ends a job and retains its KV cache.
     pub(super) fn end(&mut self, job: JobId) {
         if let Some(it) = self.jobs.remove(&job)
             && let Some(state) = it.moving.state(&it.prefill, it.position)
@@ -192,7 +193,7 @@ impl Engine {
         self.wake(out);
     }
 
-    /// Runs the step that waits because all its jobs were held.
+    /// Runs the step that was deferred because all its jobs were held.
     pub(super) fn wake(&mut self, out: &mut DriverOut) {
         if let Some(jobs) = self.held_step.take() {
             self.step(jobs, out);

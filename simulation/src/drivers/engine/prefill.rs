@@ -1,8 +1,8 @@
-//! Prompts that take time, as in the real engine: a job is accepted at once, its prompt is read in
-//! batches between the tokens of other answers, and a conversation's earlier turns are cached.
+//! Models chunked prefill as in the real engine: a job is accepted immediately, its prefill is
+//! interleaved with other jobs' decode steps, and earlier turns are cached.
 //!
-//! Costs grow with the context as they do for Granite 3.1 1B on a processor. It reads 142 tokens a
-//! second at a context of 200 and 70 at 4,000, and writes 49 and 12.
+//! Costs scale with context length like Granite 3.1 1B on a CPU. Prefill runs at 142 tokens/s at a
+//! context of 200 and 70 at 4,000; decode runs at 49 and 12.
 
 use super::{CHUNK_US, Engine, Work};
 use crate::drivers::DriverOut;
@@ -10,14 +10,14 @@ use kernel::scripted;
 use messages::ports::engine::Event;
 use messages::{Digest, Hasher, Job, JobId, Pace};
 
-/// The context at which a prompt token takes twice as long as the first.
+/// The context length at which the prefill cost per token doubles.
 const READING_DOUBLES: u32 = 3_500;
-/// The same for a token of an answer.
+/// The context length at which the decode cost per token doubles.
 const WRITING_DOUBLES: u64 = 1_000;
-/// Cached prompts: more than a run asks for, so that there is no memory pressure.
+/// Prompt cache capacity. No run fills it, so there is no memory pressure.
 const CACHED_MAX: usize = 4_096;
 
-/// The prompt of one job.
+/// A job's prefill progress.
 #[derive(Debug, Default)]
 pub(super) struct Prefill {
     pub(super) key: Digest,
@@ -31,7 +31,7 @@ impl Prefill {
     }
 }
 
-/// For each message of a job: the digest of its conversation up to there, and the tokens.
+/// Returns the digest and token count of the conversation up to each message of the job.
 pub(crate) fn prefixes(job: &Job, tenant: &[u8]) -> Vec<(Digest, u32)> {
     let (mut hasher, mut bytes) = (Hasher::new("simulated cache"), 0);
     hasher.part(tenant);
@@ -45,7 +45,7 @@ pub(crate) fn prefixes(job: &Job, tenant: &[u8]) -> Vec<(Digest, u32)> {
 }
 
 impl Engine {
-    /// Takes what it can of an accepted job's prompt from the cache.
+    /// Starts an accepted job's prefill, reusing the longest cached prefix.
     pub(super) fn begin_prefill(&mut self, job: &Job, out: &mut DriverOut) {
         let left = self.left_for(job);
         let progress = self.jobs.get_mut(&job.id);
@@ -69,7 +69,7 @@ impl Engine {
         }
     }
 
-    /// Starts a step. The prompts in it share one batch.
+    /// Starts a step. All prefills in the step share one batch.
     pub(super) fn step(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
         let is_held = |job| self.jobs.get(job).is_some_and(|it| it.moving.is_held);
         if !jobs.is_empty() && jobs.iter().all(is_held) {

@@ -1,6 +1,6 @@
-//! The engine of a split model: each step waits for the helpers' row.
+//! Split model support: each step waits for a row of activations from the helpers.
 //!
-//! All jobs share one sequence, which gets a token for each step.
+//! All jobs share one sequence, which grows by one token per step.
 
 use super::{CHUNK_US, Engine, Work};
 use crate::drivers::DriverOut;
@@ -12,24 +12,24 @@ use messages::wire::stage::{Call, Change, Reply, TOKENS_MAX, Token as Read};
 use messages::{Address, JobId, Label, List, Message, NetworkId, NodeId, Token};
 use std::collections::VecDeque;
 
-/// The sequence begins again at this length, so that a replay takes two calls at most.
+/// The sequence resets at this length, so a replay takes at most two calls.
 const SEQUENCE_MAX: u32 = 1_000;
-/// The wait before the splitter is asked again.
+/// Delay before retrying the splitter.
 const AGAIN_US: Time = 1_000_000;
 
 #[derive(Debug)]
 pub(super) struct Split {
     model: Model,
-    /// `None` between two runs.
+    /// `None` between runs.
     run: Option<Token>,
-    /// The only network that may use the model. A restarted worker is told it again.
+    /// The only network allowed to use the model. Sent again when the worker restarts.
     network: Option<NetworkId>,
-    /// The pass that waits for its reply.
+    /// The pass in flight.
     call: Option<Pass>,
     pub(super) audiences: Audiences,
     pub(super) helpers: Vec<NodeId>,
     length: u32,
-    /// The steps that wait for their rows.
+    /// Steps waiting for their rows.
     steps: VecDeque<Vec<JobId>>,
     is_beating: bool,
 }
@@ -53,12 +53,12 @@ impl Split {
         self.model.has_served
     }
 
-    /// The call for the next step, or for the tokens that a helper with so many lacks.
+    /// Builds the next step's call, or a replay if the helper is missing tokens.
     fn next_call(&mut self, helper_has: u32) -> Call {
         if helper_has >= SEQUENCE_MAX {
             self.length = 0;
         }
-        // Stages before one that is behind have read more than it.
+        // Stages upstream of a lagging stage have processed more tokens than it has.
         let helper_has = helper_has.min(self.length);
         let (slot, count) = (0, helper_has);
         let changes = List::truncated([Change::Keep { slot, count }]);
@@ -83,7 +83,7 @@ impl Split {
 }
 
 impl Engine {
-    /// A worker has attached, and the engine has forgotten its work.
+    /// Resets the split state when a worker attaches, since pending work is discarded.
     pub(super) fn attach_split(&mut self, out: &mut DriverOut) {
         if let Some(network) = self.split.as_ref().and_then(|split| split.network) {
             self.event(Event::Network(network), out);
@@ -117,7 +117,7 @@ impl Engine {
         }
     }
 
-    /// The step of a whole model ends at once.
+    /// Finishes the step once the helpers reply, or immediately if the model is not split.
     pub(super) fn step_when_helped(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
         let Some(split) = self.split.as_mut().filter(|it| it.is_helped()) else {
             return self.finish_step(jobs, out);
@@ -148,7 +148,7 @@ impl Engine {
         }
     }
 
-    /// Tells the worker that the engine is alive, for as long as it waits for its helper.
+    /// Sends heartbeats to the worker while waiting for a helper.
     pub(super) fn beat(&mut self, out: &mut DriverOut) {
         let Some(split) = &mut self.split else { return };
         split.is_beating = split.call.is_some();

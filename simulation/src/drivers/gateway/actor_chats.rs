@@ -1,4 +1,4 @@
-//! The chats of application actors: each is a client that reads without delay.
+//! Chats started by application actors. Each acts as a client that reads immediately.
 
 use super::{Answer, Ask, Gateway, State};
 use crate::drivers::DriverOut;
@@ -8,30 +8,30 @@ use messages::request_proxy::{Failure, Input, Seed};
 use messages::{ActorName, Address, Chat, List, Message, ModelError, NodeId, Prompt, RequestId};
 use messages::{Audience, ChatEvent, ChatRequest, EndReason, ToolCall, Wall, app};
 
-/// The length of an answer that has no limit: the scripted engine never stops by itself.
+/// The default token limit, since the scripted engine never stops by itself.
 const TOKENS: u32 = 64;
-/// If a streamed chat's last message begins with this, the model ends its answer with calls of
-/// the tools that it names.
+/// If a streamed chat's last message has this prefix, the response ends with calls to the tools
+/// listed after it.
 pub(crate) const CALLS: &str = "Call:";
 
-/// The actor, and its id for the chat.
+/// The actor and its chat id.
 type Key = (ActorName, u64);
 
 #[derive(Debug)]
 pub(super) struct ActorChat {
     request: RequestId,
-    /// Bytes of the answer that have become events, and whether its end has.
+    /// Bytes of the response converted to events so far, and whether `Done` was queued.
     streamed: (usize, bool),
-    /// What the actor has yet to get, if it streams the answer.
+    /// Events not yet delivered to the actor. `None` if the chat is not streamed.
     events: Option<Vec<ChatEvent>>,
-    /// Whether it has yet to take the last events.
+    /// Whether the actor has yet to acknowledge the last batch of events.
     is_waiting: bool,
-    /// The tools that the model calls after its text, if its chat has said so.
+    /// The tools that the model calls after its text, if the prompt scripted any.
     calls: Option<Vec<String>>,
 }
 
-/// The chat that a command begins, and its request if it is streamed. The texts of tools travel
-/// with the prompt.
+/// Returns the chat that a command starts, plus its request if streamed. Tool descriptions,
+/// arguments and results are appended to the prompt.
 pub(crate) fn asked_by(command: &Command) -> Option<(Key, Chat, Option<&ChatRequest>)> {
     if let Command::StreamChat(actor, id, request) = command {
         let tools = request.tools.iter().map(|it| &it.description);
@@ -98,7 +98,7 @@ fn events_of(command: &Command) -> Option<(RequestId, Vec<ChatEvent>)> {
     })
 }
 
-/// The request for a chat.
+/// Builds the request for a chat.
 pub(crate) fn seed_of(chat: &Chat, request: RequestId, me: NodeId, now: Wall) -> Seed {
     let ask = Ask::new(0).model(&chat.model);
     Seed {
@@ -166,7 +166,7 @@ impl Gateway {
         self.ask(now, seed, out);
     }
 
-    /// Notes what a command means for a streamed chat.
+    /// Queues the events that a command produces for a streamed chat.
     pub(super) fn follow_chats(&mut self, command: &Command) {
         if !self.chats.is_empty()
             && let Some((request, more)) = events_of(command)
@@ -198,7 +198,7 @@ impl Gateway {
         }
     }
 
-    /// Tells actors of new events, and of the answers that have ended.
+    /// Delivers pending events and finished responses to their actors.
     pub(crate) fn answer_chats(&mut self, out: &mut DriverOut) {
         self.chats.retain(|&(actor, id), chat| {
             let Some(answer) = self.answers.get(&chat.request) else {

@@ -1,4 +1,4 @@
-//! Requests of keys and guests. The lender admits each before it begins, and counts it.
+//! Requests from API keys and guests. The lender admits each one first and meters its usage.
 
 use super::{Answer, Gateway, State};
 use crate::drivers::DriverOut;
@@ -9,7 +9,7 @@ use messages::lender::{Admit, Input, Report, Verdict, Work};
 use messages::request_proxy::{Failure, Seed};
 use messages::{Address, Message, ModelId, NodeId, RequestId};
 
-/// How a request ends that the lender denies.
+/// The final state of a request denied by the lender.
 const DENIED: State = State::Failed(Failure::Busy { retry_after_ms: 0 });
 
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(super) struct Tab {
 }
 
 impl Tab {
-    /// `None` until a provider has taken the request.
+    /// Returns `None` until a provider has accepted the request.
     fn report(&self, request: RequestId, used: Used, is_last: bool) -> Option<Input> {
         let (model, node) = self.served?;
         Some(Input::Report(Box::new(Report {
@@ -68,7 +68,7 @@ impl Gateway {
         tell(Input::Admit(Box::new(admit)), out);
     }
 
-    /// A denial may follow an admission, but never cuts a request that has begun.
+    /// A denial may follow an admission, but never aborts a request that has started.
     pub(super) fn on_verdict(
         &mut self,
         now: Time,
@@ -90,7 +90,7 @@ impl Gateway {
         }
     }
 
-    /// The lender's successor knows no request, so those that have not begun are denied.
+    /// A restarted lender has forgotten all requests, so deny those that have not started.
     pub(super) fn follow_lender(&mut self, now: Time, signal: &Signal, out: &mut DriverOut) {
         let mut unbegun = self.tabs.iter().filter(|(_, it)| it.served.is_none());
         let denied = if let Signal::Down { who, .. } = signal
@@ -123,7 +123,7 @@ impl Gateway {
         }
     }
 
-    /// Releases what a request has reserved, and counts its tokens.
+    /// Releases a request's reservation and reports its token usage.
     pub(super) fn close_tab(&mut self, request: RequestId, end: &State, out: &mut DriverOut) {
         let Some(tab) = self.tabs.remove(&request) else {
             return;

@@ -1,10 +1,10 @@
-//! The simulated server handles text as the real one does: an answer with a hole is never complete.
+//! Like the real server, the simulated one never completes a response that has a gap.
 
 use super::*;
 
 const REQUEST: RequestId = RequestId { boot: 1, n: 1 };
 
-/// What a client sees of these commands, and how often its request is told that the client is gone.
+/// Applies the commands. Returns the client's response and the number of `ClientGone` messages.
 fn after(commands: impl IntoIterator<Item = Command>) -> (Answer, usize) {
     let mut gateway = Gateway::default();
     gateway.answers.insert(REQUEST, Answer::asked(0));
@@ -37,7 +37,7 @@ fn finished(total: u64) -> Command {
 }
 
 #[test]
-fn a_repeat_is_skipped() {
+fn skips_duplicate_deltas() {
     let deltas = [
         delta(0, "one"),
         delta(0, "one"),
@@ -50,7 +50,7 @@ fn a_repeat_is_skipped() {
 }
 
 #[test]
-fn a_hole_is_one_error_and_nothing_follows() {
+fn gap_aborts_response_with_single_error() {
     let gap = vec![
         delta(0, "one"),
         delta(4, "wo"),
@@ -67,7 +67,7 @@ fn a_hole_is_one_error_and_nothing_follows() {
 }
 
 #[test]
-fn a_client_whose_server_died_sees_one_end() {
+fn server_crash_ends_response_exactly_once() {
     let mut gateway = Gateway::default();
     gateway.answers.insert(REQUEST, Answer::asked(0));
     let mut gateway = gateway.renewed();
@@ -83,7 +83,7 @@ fn a_client_whose_server_died_sees_one_end() {
 }
 
 impl Gateway {
-    /// Makes this many bytes wait for a client: a bug that the checkers must catch.
+    /// Injects a bug for the checkers to catch: buffers `bytes` for a client.
     pub(crate) fn stuff(&mut self, bytes: usize) {
         let (reader, _) = self.readers.entry(REQUEST).or_default();
         reader.lane = "x".repeat(bytes);

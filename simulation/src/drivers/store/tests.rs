@@ -1,4 +1,4 @@
-//! What a disk guarantees.
+//! Tests for the simulated disk's durability guarantees.
 
 use super::*;
 use crate::event::Time;
@@ -15,7 +15,7 @@ fn key(row: u8) -> Key {
     }
 }
 
-/// One row counts the writes; others are added and removed.
+/// Builds the nth write. One row holds the counter, and others are inserted or deleted.
 fn writes(n: u64) -> Writes {
     let value = Bytes::from(n.to_le_bytes().to_vec());
     let other = (!n.is_multiple_of(3)).then(|| Bytes::from(vec![0x5A; 40]));
@@ -31,7 +31,7 @@ fn after(n: u64) -> Vec<(Key, Bytes)> {
     disk.load(Asker::Roster(NETWORK))
 }
 
-/// How many writes a disk holds: it holds all of each, and none without those before it.
+/// Returns the number of writes on disk, asserting that they form a complete, gapless prefix.
 fn count(disk: &Disk) -> u64 {
     let rows = disk.load(Asker::Roster(NETWORK));
     let value = rows.iter().find(|(row, _)| *row == key(0));
@@ -42,7 +42,7 @@ fn count(disk: &Disk) -> u64 {
     count
 }
 
-/// A store with a disk, and the time at which the disk finishes its work.
+/// A test harness with a store, its disk and a virtual clock.
 #[derive(Default)]
 struct Bench {
     disk: Disk,
@@ -89,7 +89,7 @@ impl Bench {
         assert!(!self.take(out));
     }
 
-    /// Lets time pass. Returns true if the power fails now.
+    /// Advances time. Returns true if the power fails.
     fn pass(&mut self, span: Time) -> bool {
         let until = self.now + span;
         while let Some((at, tick)) = self.due.filter(|(at, _)| *at <= until) {
@@ -114,7 +114,7 @@ impl Bench {
 }
 
 #[test]
-fn what_was_confirmed_survives_a_power_cut_at_any_time() {
+fn acked_writes_survive_power_failure() {
     let (mut torn, mut whole) = (0, 0);
     for seed in 0..2_000 {
         let mut entropy = Entropy::from_number(seed);
@@ -137,7 +137,7 @@ fn what_was_confirmed_survives_a_power_cut_at_any_time() {
 }
 
 #[test]
-fn a_disk_that_lies_loses_the_last_writes_and_keeps_their_order() {
+fn lost_syncs_drop_only_latest_writes() {
     let mut lost = 0;
     for seed in 0..500 {
         let mut entropy = Entropy::from_number(seed);
@@ -160,7 +160,7 @@ fn a_disk_that_lies_loses_the_last_writes_and_keeps_their_order() {
 }
 
 #[test]
-fn a_disk_that_is_well_again_has_written_what_it_lied_about() {
+fn clearing_fault_flushes_unsynced_writes() {
     let mut bench = Bench::default();
     bench.disk.set(DiskFault::LoseSyncs);
     bench.write();
@@ -171,7 +171,7 @@ fn a_disk_that_is_well_again_has_written_what_it_lied_about() {
 }
 
 #[test]
-fn a_torn_write_takes_the_power_with_it_and_is_never_confirmed() {
+fn torn_write_cuts_power_and_is_never_acked() {
     for seed in 0..50 {
         let mut bench = Bench::default();
         bench.write();
@@ -187,7 +187,7 @@ fn a_torn_write_takes_the_power_with_it_and_is_never_confirmed() {
 }
 
 #[test]
-fn a_load_waits_for_the_writes_before_it_and_a_slow_disk_takes_its_time() {
+fn load_waits_for_earlier_writes_on_slow_disk() {
     let mut bench = Bench::default();
     bench.disk.set(DiskFault::Slow(messages::Micros(500_000)));
     bench.write();
@@ -211,7 +211,7 @@ fn a_load_waits_for_the_writes_before_it_and_a_slow_disk_takes_its_time() {
 }
 
 #[test]
-fn a_new_incarnation_is_not_answered_by_what_an_earlier_one_began() {
+fn ignores_completion_from_earlier_incarnation() {
     let mut bench = Bench::default();
     bench.write();
     let (_, old) = bench.due.take().unwrap();
@@ -223,7 +223,7 @@ fn a_new_incarnation_is_not_answered_by_what_an_earlier_one_began() {
 }
 
 #[test]
-fn a_queue_that_is_full_refuses_a_write_at_once() {
+fn full_queue_rejects_write_immediately() {
     let mut bench = Bench::default();
     for _ in 0..QUEUE_MAX + 1 {
         bench.write();
@@ -232,7 +232,7 @@ fn a_queue_that_is_full_refuses_a_write_at_once() {
 }
 
 impl Store {
-    /// Makes this many commits wait: a bug that the checkers must catch.
+    /// Injects a bug for the checkers to catch: queues this many commits.
     pub(crate) fn stuff(&mut self, commits: usize) {
         let commit = |n| Command::Commit {
             asker: Asker::Roster(NETWORK),

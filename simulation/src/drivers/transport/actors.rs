@@ -1,4 +1,4 @@
-//! Actor streams. Their bytes cross the simulated network in packets, within a stream's window.
+//! Actor streams, sent over the simulated network as packets with per-stream flow control.
 
 use super::flow::{READ_TOLD_BYTES, STREAM_WINDOW};
 use super::{DriverCtx, Transport};
@@ -8,15 +8,15 @@ use messages::wire::latest::actors::{decode_frames, encode_frames};
 use messages::{LinkId, NetworkId, NodeId, Token};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The most bytes of one simulated packet. Others' packets may come between two.
+/// The maximum packet size. Packets of other streams may be interleaved.
 const PACKET_BYTES: usize = 8 * 1024;
 
-/// What a packet of an actor stream carries.
+/// The payload of an actor stream packet.
 #[derive(Clone, Debug)]
 pub(crate) enum Part {
     Open,
     Bytes(Vec<u8>),
-    /// So many bytes were read: the window moves on.
+    /// A window update: this many bytes were consumed.
     Read(usize),
     Reset,
 }
@@ -28,18 +28,18 @@ pub(super) type ActorStreams = BTreeMap<(NetworkId, NodeId), End>;
 pub(super) struct End {
     stream: Stream,
     connection: u64,
-    /// The id at the side that has opened it.
+    /// The stream id assigned by the opening side.
     number: Token,
     unsent: VecDeque<VecDeque<u8>>,
-    /// Bytes that the peer has not read, as far as this side knows.
+    /// Bytes sent but not yet reported as read by the peer.
     in_flight: usize,
-    /// Batches that are written and not confirmed.
+    /// Batches written since the last `Written` event.
     written: usize,
-    /// Bytes that have arrived and wait for the exchange's window.
+    /// Received bytes waiting for space in the exchange's window.
     unread: Vec<u8>,
-    /// The beginning of a frame.
+    /// A partial frame.
     buffer: Vec<u8>,
-    /// Bytes that were read, and of which the peer was not told.
+    /// Bytes consumed since the last window update.
     read: usize,
     window: usize,
 }
@@ -60,7 +60,7 @@ impl End {
         }
     }
 
-    /// Writes and reads what the windows allow. Nothing if the peer's bytes are no frames.
+    /// Sends and receives as much as the windows allow. Returns `None` on a malformed frame.
     fn advance(&mut self, ctx: &mut DriverCtx<'_>) -> Option<Vec<Part>> {
         let mut parts = Vec::new();
         while let Some(batch) = (self.unsent.front_mut()).filter(|_| self.in_flight < STREAM_WINDOW)
@@ -189,7 +189,7 @@ impl Transport {
         }
     }
 
-    /// Resets a stream and tells the exchange, unless another stream has replaced it.
+    /// Resets a stream and notifies the exchange, unless the stream has been replaced.
     pub(super) fn lose_actors(&mut self, stream: Stream, ctx: &mut DriverCtx<'_>) {
         let session = (stream.network, stream.peer);
         let found = (self.actor_streams).extract_if(session..=session, |_, it| it.stream == stream);
@@ -205,7 +205,7 @@ impl Transport {
         }
     }
 
-    /// A session's end of a connection is gone, and its stream with it.
+    /// Closes a session's actor stream when the session leaves the connection.
     pub(super) fn end_actors(
         &mut self,
         connection: u64,

@@ -1,5 +1,5 @@
-//! Questions about caches, and their answers. They share the queue of the link, which delays tokens
-//! more than the real driver's connection of its own does.
+//! KV cache queries and replies. They share the link's queue, so they delay tokens more than in the
+//! real driver, which uses a separate connection.
 
 use super::{DriverCtx, Transport};
 use crate::network::Body;

@@ -1,4 +1,4 @@
-//! Dials and their answers, and the addresses that this node publishes.
+//! Dialling, accepting connections and publishing this node's addresses.
 
 use super::{DriverCtx, Transport};
 use crate::event::{Driven, NodeIndex};
@@ -9,31 +9,31 @@ use messages::{List, Message, NetworkId, NodeId};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// The most first packets of a dial: as many as its time allows.
+/// How often a dial's initial packet is sent before the dial times out.
 const DIAL_TRIES: u64 = DIAL_TIMEOUT.0 / DIAL_RETRY.0;
 
-/// The most packets that may overtake an answer: a greeting and what follows it.
+/// The limit on packets that overtake the handshake reply: a hello and the frames after it.
 const EARLY_MAX: usize = 16;
 
-/// The most links at once, the most whose peer is not yet admitted, and the most of those from one
-/// address, as in the real driver.
+/// Limits on all links, unauthenticated links, and unauthenticated links per source address. These
+/// match the real driver.
 const LINKS_MAX: usize = 1_024;
 const UNAUTHENTICATED_MAX: usize = 2 * messages::limits::HANDSHAKES_MAX;
 const UNAUTHENTICATED_PER_SOURCE_MAX: usize = 16;
 
-/// A dial that has no answer yet.
+/// A pending dial.
 #[derive(Debug)]
 pub(super) struct Dial {
     peer: NodeId,
     addrs: Vec<SocketAddr>,
     tries: u64,
-    /// Packets that overtook the answer. The answer brings the keys to read them.
+    /// Packets that arrived before the handshake reply, which carries the keys to decrypt them.
     pub(super) early: Vec<Packet>,
     networks: BTreeSet<NetworkId>,
 }
 
 impl Transport {
-    /// Sends a dial's first packet again if it has no answer yet, until its time is over.
+    /// Retransmits a pending dial's initial packet, or fails the dial on timeout.
     pub(crate) fn dial_again(&mut self, connection: u64, ctx: &mut DriverCtx<'_>) {
         let Some(dial) = self.dials.get_mut(&connection) else {
             return;
@@ -49,7 +49,7 @@ impl Transport {
         ctx.later(DIAL_RETRY, again);
     }
 
-    /// The node has a new address.
+    /// Handles a change of this node's address.
     pub(crate) fn moved(&mut self, ctx: &mut DriverCtx<'_>) {
         let own = ctx.network.address(self.index);
         self.outside = None;
@@ -58,7 +58,7 @@ impl Transport {
         }
     }
 
-    /// The relay is back.
+    /// Notifies the rosters that the relay is reachable again.
     pub(crate) fn relayed(&self, ctx: &mut DriverCtx<'_>) {
         for network in &self.networks {
             ctx.tell(Message::Roster(*network, Roster::Relayed));
@@ -83,8 +83,8 @@ impl Transport {
         ctx.tell(Message::Roster(network, bound));
     }
 
-    /// The peer that answered saw this node at an address. The first report counts as long as there
-    /// is a link to its peer: behind a symmetric box every peer sees another address.
+    /// Records this node's address as observed by a peer. The first report is kept while its peer
+    /// stays connected, because behind a symmetric NAT every peer sees a different address.
     fn reflect(&mut self, peer: NodeId, addr: SocketAddr, ctx: &mut DriverCtx<'_>) {
         let stays = self.outside.is_some_and(|(witness, _)| {
             witness != peer && self.links.values().any(|link| link.peer == witness)
@@ -153,7 +153,7 @@ impl Transport {
         ctx.out.forgotten.push(connection);
     }
 
-    /// The first packet of a dial arrives, perhaps again.
+    /// Handles a dial's initial packet, which may be a retransmission.
     pub(super) fn dialled(
         &mut self,
         from: NodeIndex,
@@ -178,8 +178,7 @@ impl Transport {
         self.packet_to(from, connection, Body::Answer { way, verdict }, ctx);
     }
 
-    /// Whether there is no room for another unauthenticated peer, or for another one from this
-    /// address.
+    /// Whether a new link would exceed the total, unauthenticated or per-source limit.
     fn is_crowded(&self, source: Option<Ipv4Addr>) -> bool {
         let unauthenticated = || self.links.values().filter(|link| !link.is_admitted);
         let alike = || unauthenticated().filter(|link| source.is_some() && link.source == source);
@@ -188,7 +187,7 @@ impl Transport {
             || alike().count() >= UNAUTHENTICATED_PER_SOURCE_MAX
     }
 
-    /// Returns a packet that can be read. One that is too early waits for the answer to the dial.
+    /// Returns the packet if it can be processed now, or buffers it until the dial completes.
     pub(super) fn not_too_early(&mut self, packet: Packet) -> Option<Packet> {
         let Some(dial) = self.dials.get_mut(&packet.connection) else {
             return Some(packet);
@@ -204,7 +203,7 @@ impl Transport {
         None
     }
 
-    /// An answer arrives. Only the first counts: the others belong to the same handshake.
+    /// Completes a dial on the first reply. Duplicate replies are ignored.
     pub(super) fn accepted(
         &mut self,
         from: NodeIndex,

@@ -1,8 +1,8 @@
-//! Flow control, and peers that do not read. What the asking side of a job stream does not read
-//! fills the stream's window, then the serving side's queue. Then the worker is told.
+//! Flow control and stalled peers. If the requester stops reading a job stream, replies fill the
+//! stream's window, then the provider's queue, and finally apply backpressure to the worker.
 //!
-//! The transport of a node that does not read continues: it acknowledges packets and closes
-//! connections. What waits for such a node is limited, in bytes and in time.
+//! A stalled node's transport still acknowledges packets and closes connections. Data queued for
+//! such a node is bounded in both size and time.
 
 use super::jobs::{End, Stream};
 use super::{DriverCtx, Transport};
@@ -15,33 +15,32 @@ use messages::wire::latest::{Frame, JobReply};
 use messages::{Address, DeviceId, LinkId, Message, Micros, NetworkId, StreamId};
 use std::collections::VecDeque;
 
-/// The most bytes of a stream that may be unread at the asking side, as the real transport is
-/// configured.
+/// The per-stream receive window, matching the real transport's configuration.
 pub(super) const STREAM_WINDOW: usize = 64 * 1024;
-/// After this many bytes the asking side reports what it has read: noq's share of the window.
+/// The requester sends a window update after reading this much, the same fraction that noq uses.
 pub(super) const READ_TOLD_BYTES: usize = 8 * 1024;
-/// The worker receives Full at the first mark, and Ready below the second, as from the real driver.
+/// The worker is sent `Full` at the high watermark and `Ready` at the low one, as in the real
+/// driver.
 const HIGH_WATER: usize = 64 * 1024;
 const LOW_WATER: usize = 16 * 1024;
-/// A worker that waits when it is told to never has more than this in the queue: the real driver
-/// rejects it.
+/// The real driver's queue limit. A worker that respects backpressure never exceeds it.
 const QUEUE_BYTES_MAX: usize = 128 * 1024;
-/// A peer that reads nothing for this long is dropped, as by the real driver.
+/// A peer that reads nothing for this long is dropped, as in the real driver.
 pub(super) const STALL_WAIT: Micros = Micros::from_secs(10);
-/// The most bytes of a session's control frames that may wait for its peer, as in the real driver.
+/// The limit on control frame bytes queued per session, as in the real driver.
 pub(crate) const CONTROL_BYTES_MAX: usize = 1024 * 1024;
 
-/// Replies that are being sent.
+/// A job stream's outgoing replies.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     queue: VecDeque<Vec<u8>>,
     pub(super) queued: usize,
-    /// The bytes that were sent and are unread as far as this side knows.
+    /// Bytes sent but not yet reported as read.
     unread: usize,
-    /// The worker that serves the job, once it is known.
+    /// The device serving the job, once assigned.
     pub(super) device: Option<DeviceId>,
     told_full: bool,
-    /// Since when the asking side has read nothing although replies wait.
+    /// When the requester stopped reading, if replies are queued.
     stuck: Option<Time>,
     /// Whether the last reply has been queued.
     pub(super) last: bool,
@@ -56,8 +55,8 @@ impl Outbox {
         }
     }
 
-    /// Takes the next reply for which the window has room. A large one is sent when nothing is
-    /// unread.
+    /// Pops the next reply if it fits the window. An oversized reply is sent once nothing is in
+    /// flight.
     fn next(&mut self) -> Option<Vec<u8>> {
         let size = self.queue.front()?.len();
         if self.unread > 0 && self.unread + size > STREAM_WINDOW {
@@ -69,14 +68,14 @@ impl Outbox {
         self.queue.pop_front()
     }
 
-    /// Notes since when replies wait. Returns whether a new wait has begun.
+    /// Updates the stall timer. Returns whether it was started or restarted.
     fn wait(&mut self, now: Time, moved: bool) -> bool {
         let waited = self.stuck.filter(|_| !moved);
         self.stuck = (!self.queue.is_empty()).then(|| waited.unwrap_or(now));
         self.stuck.is_some() && waited.is_none()
     }
 
-    /// The change of flow that the worker has to be told, if there is one.
+    /// Returns the flow signal for the worker if a watermark was crossed.
     fn turn(&mut self) -> Option<(DeviceId, Flow)> {
         let device = self.device?;
         let full = match self.told_full {
@@ -93,24 +92,24 @@ impl Outbox {
     }
 }
 
-/// Control frames of a session that are being sent.
+/// A session's outgoing control frames.
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
-    /// The bytes that were sent and not read.
+    /// Bytes sent but not yet read.
     sent: usize,
     waiting: VecDeque<OnWire>,
     bytes: usize,
-    /// Since when the peer has read nothing although frames wait.
+    /// When the peer stopped reading, if frames are queued.
     stuck: Option<Time>,
 }
 
-/// Whether data has waited for too long since then.
+/// Whether the stall timeout has expired.
 fn is_stalled(stuck: Option<Time>, now: Time) -> bool {
     stuck.is_some_and(|since| now >= since + STALL_WAIT.0)
 }
 
 impl Transport {
-    /// The worker sends a reply to the asking side.
+    /// Sends a worker's reply to the requester.
     pub(super) fn reply(&mut self, stream: StreamId, reply: &JobReply, ctx: &mut DriverCtx<'_>) {
         let Ok(bytes) = reply.encode() else { return };
         if let Some(outbox) = self.outbox(stream) {
@@ -119,7 +118,7 @@ impl Transport {
         self.flush(stream, ctx);
     }
 
-    /// The asking side has read a part of a stream.
+    /// Handles a window update from the requester.
     pub(super) fn job_read(
         &mut self,
         connection: u64,
@@ -137,8 +136,8 @@ impl Transport {
         self.flush(stream, ctx);
     }
 
-    /// How far the fullest stream exceeds its limit here. One reply may exceed the window, and the
-    /// last one is always queued.
+    /// The largest amount by which any stream exceeds its buffer limit. One extra reply is allowed:
+    /// a reply may exceed the window, and the final one is always queued.
     pub(crate) fn stream_excess(&self) -> usize {
         let excess = self.streams.values().map(|stream| match &stream.end {
             End::Asking(it) => beyond(STREAM_WINDOW, it.held.iter().map(|(_, size)| *size)),
@@ -147,7 +146,7 @@ impl Transport {
         excess.max().unwrap_or(0)
     }
 
-    /// Sends what the window has room for.
+    /// Sends as many queued replies as the window allows.
     fn flush(&mut self, stream: StreamId, ctx: &mut DriverCtx<'_>) {
         let Some(entry) = self.streams.get_mut(&stream) else {
             return;
@@ -178,7 +177,7 @@ impl Transport {
         }
     }
 
-    /// Sends a session's frame if the peer has room for it. Otherwise the frame waits.
+    /// Sends a session's frame, or queues it if the peer's window is full.
     pub(super) fn write(
         &mut self,
         (link, network): (LinkId, NetworkId),
@@ -211,7 +210,7 @@ impl Transport {
         outgoing.waiting.push_back(frame);
     }
 
-    /// Drops a peer that has read nothing for too long although data waits for it.
+    /// Ends the streams and sessions of a connection whose peer has stalled for too long.
     pub(crate) fn check_stalls(&mut self, connection: u64, ctx: &mut DriverCtx<'_>) {
         let Some(link) = self.link_of(connection) else {
             return;
@@ -234,7 +233,7 @@ impl Transport {
         }
     }
 
-    /// The peer has read everything that was sent, and continues to read.
+    /// Flushes queued control frames once the peer resumes reading.
     pub(crate) fn window(&mut self, connection: u64, ctx: &mut DriverCtx<'_>) {
         let link = self.link_of(connection);
         let Some(entry) = link.and_then(|link| self.links.get_mut(&link)) else {
@@ -254,7 +253,7 @@ impl Transport {
         }
     }
 
-    /// Reads a packet, unless this node reads no streams from its sender.
+    /// Returns the packet, or holds it back if this node has stopped reading from its sender.
     pub(super) fn take_in(&mut self, packet: Packet, ctx: &DriverCtx<'_>) -> Option<Packet> {
         let on_stream = matches!(
             packet.body,
@@ -272,13 +271,13 @@ impl Transport {
         None
     }
 
-    /// Takes the unread packets from a node, in order.
+    /// Removes and returns the packets held back from a node, in order.
     pub(crate) fn take_unread(&mut self, from: NodeIndex) -> Vec<Packet> {
         let theirs = self.unread.extract_if(.., |packet| packet.from == from);
         theirs.collect()
     }
 
-    /// The bytes that wait here because peers do not read.
+    /// Total bytes queued for stalled peers.
     pub(crate) fn unsent(&self) -> usize {
         let sessions = self.links.values().flat_map(|link| link.carried.values());
         let frames = sessions.map(|carried| carried.outgoing.bytes);
@@ -297,7 +296,7 @@ impl Transport {
     }
 }
 
-/// How far these sizes, without the greatest of them, exceed a limit.
+/// The amount by which the sum of `sizes`, excluding the largest, exceeds `limit`.
 fn beyond(limit: usize, sizes: impl Iterator<Item = usize>) -> usize {
     let (sum, most) = sizes.fold((0, 0), |(sum, most), size| (sum + size, size.max(most)));
     (sum - most).saturating_sub(limit)
@@ -307,13 +306,13 @@ fn beyond(limit: usize, sizes: impl Iterator<Item = usize>) -> usize {
 mod tests {
     use super::*;
 
-    /// Sends the replies for which there is room. Returns how many they are.
+    /// Sends the replies that fit the window and returns their count.
     fn sent(outbox: &mut Outbox) -> usize {
         std::iter::from_fn(|| outbox.next()).count()
     }
 
     #[test]
-    fn what_is_not_read_fills_the_window_and_then_the_queue() {
+    fn unread_replies_fill_window_then_queue() {
         const DEVICE: DeviceId = DeviceId(0);
         let mut outbox = Outbox {
             device: Some(DEVICE),
@@ -339,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_larger_than_the_window_goes_alone() {
+    fn oversized_reply_is_sent_alone() {
         let mut outbox = Outbox::default();
         outbox.put(vec![0; STREAM_WINDOW + 1], false);
         outbox.put(vec![0; 1], true);

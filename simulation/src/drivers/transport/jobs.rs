@@ -1,4 +1,4 @@
-//! Job streams: a leaf at each end.
+//! Job streams. Each end is a leaf actor.
 
 use super::flow::{Outbox, READ_TOLD_BYTES};
 use super::{DriverCtx, Transport, decode};
@@ -15,33 +15,32 @@ use messages::{
     Address, Job, LinkId, Message, Micros, NetworkId, NodeId, Refusal, RequestId, StreamId,
 };
 
-/// The most replies that are read at once: the request's mailbox has room for them.
+/// Replies delivered per batch, small enough to fit the request's mailbox.
 const READ_AT_ONCE: usize = 64;
-/// Then the request can process them for as long as the real reader waits for room.
+/// The delay between batches, equal to the real reader's wait for mailbox space.
 const READ_PAUSE: Micros = Micros::from_millis(5);
 
-/// How often the asking side is told that its job is arriving, as by the real driver.
+/// The interval between upload progress reports to the requester, as in the real driver.
 const ARRIVING_EVERY: Micros = Micros::from_millis(300);
 
-/// If neither a worker nor a rejection is known after this time, the session that had to decide is
-/// gone, as in the real driver.
+/// If a job is neither assigned nor rejected within this time, its session is presumed dead, as in
+/// the real driver.
 const DECIDE_WAIT: Micros = Micros::from_secs(5);
 
-/// The wait that a peer is told if its session is full of jobs: one of them ends within about a
-/// second.
+/// The retry hint when a session has too many jobs. One usually finishes within a second.
 const RETRY_AFTER_MS: u32 = 1_000;
 
 /// One end of a job stream.
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) connection: u64,
-    /// The asking side's id of the stream, which identifies it on the connection.
+    /// The requester's stream id, which identifies the stream on the connection.
     pub(super) number: StreamId,
     attempt: u32,
     pub(super) end: End,
-    /// At the serving end: what counts the job.
+    /// The job's usage meter. Serving end only.
     meter: Option<Meter>,
-    /// The message to the session, until the lender has admitted the job.
+    /// The message for the session, held until the lender admits the job.
     inbound: Option<Box<Message>>,
 }
 
@@ -51,16 +50,16 @@ pub(super) enum End {
     Serving(Outbox),
 }
 
-/// Replies that arrive.
+/// A job stream's incoming replies.
 #[derive(Debug)]
 pub(super) struct Inbox {
     request: RequestId,
     paused: bool,
-    /// The replies that are not read, and their sizes: no more than the stream's window.
+    /// Unread replies and their sizes, bounded by the stream's window.
     pub(super) held: Vec<(JobReply, usize)>,
-    /// The bytes that were read since the serving side was last told.
+    /// Bytes read since the last window update.
     read: usize,
-    /// Whether the serving side has ended the stream.
+    /// Whether the provider has closed the stream.
     ended: bool,
 }
 
@@ -113,7 +112,7 @@ impl Transport {
         self.packet_to(to, connection, body, ctx);
     }
 
-    /// A job takes a while to arrive: its provider reports from time to time that it does.
+    /// Schedules the next progress report for a job that is still uploading.
     fn job_is_sent(&self, stream: StreamId, until: Time, ctx: &mut DriverCtx<'_>) {
         if until > ctx.now + ARRIVING_EVERY.0 {
             let again = Driven::Sending(stream, until);
@@ -121,7 +120,7 @@ impl Transport {
         }
     }
 
-    /// More of a job has arrived, unless a fault is on the path.
+    /// Reports upload progress, unless a fault blocks the path.
     pub(crate) fn job_arrives(&mut self, stream: StreamId, until: Time, ctx: &mut DriverCtx<'_>) {
         let Some(entry) = self.streams.get(&stream) else {
             return;
@@ -165,7 +164,7 @@ impl Transport {
         ctx.later(DECIDE_WAIT, Driven::Decided(stream));
     }
 
-    /// Passes an admitted job on to its session, or refuses a job that has not begun.
+    /// Forwards an admitted job to its session, or rejects a denied job that has not started.
     fn on_verdict(&mut self, stream: StreamId, verdict: Verdict, ctx: &mut DriverCtx<'_>) {
         let Some(entry) = self.streams.get_mut(&stream) else {
             return;
@@ -181,7 +180,7 @@ impl Transport {
         }
     }
 
-    /// Counts a reply and sends it, with a request to move the answer if the owner lends nothing.
+    /// Meters and sends a reply. If lending is on hold, also asks the requester to move the job.
     fn metered_reply(&mut self, stream: StreamId, reply: &JobReply, ctx: &mut DriverCtx<'_>) {
         let entry = self.streams.get_mut(&stream);
         let meter = entry.and_then(|entry| entry.meter.as_mut());
@@ -207,7 +206,7 @@ impl Transport {
         }
     }
 
-    /// The session that had to decide about a job did not receive it.
+    /// Rejects a job that could not be delivered to its session.
     pub(super) fn not_decided(
         &mut self,
         stream: StreamId,
@@ -229,7 +228,7 @@ impl Transport {
         self.stream_command(stream, Command::Refuse(why), ctx);
     }
 
-    /// Processes a message to one end of a stream.
+    /// Handles a command for one end of a stream.
     pub(crate) fn stream_command(
         &mut self,
         stream: StreamId,
@@ -264,7 +263,7 @@ impl Transport {
         }
     }
 
-    /// The owner of a stream went down, or a message of the stream was returned.
+    /// Handles the exit of a stream's owner, or a returned message.
     pub(crate) fn stream_signal(
         &mut self,
         stream: StreamId,
@@ -272,7 +271,7 @@ impl Transport {
         ctx: &mut DriverCtx<'_>,
     ) {
         match signal {
-            // The stream ends by itself once its last reply is sent.
+            // The stream will close once its final reply is sent.
             Signal::Down { .. } if self.outbox(stream).is_some_and(|outbox| outbox.last) => {
                 kernel::sometimes!(true, "transport: a worker dies behind its last reply");
             }
@@ -298,9 +297,9 @@ impl Transport {
                 inbox.held.push((reply, bytes.len()));
                 self.deliver(number, ctx);
             }
-            // An unknown kind is skipped.
+            // Skip unknown frame kinds.
             Ok(None) => {}
-            // A provider sends frames, and only for its own attempt.
+            // A malformed frame or a reply to another attempt is a protocol violation.
             Ok(Some(_)) | Err(_) => {
                 kernel::sometimes!(true, "transport: a reply is none");
                 self.end_stream(number, ctx);
@@ -308,13 +307,13 @@ impl Transport {
         }
     }
 
-    /// The serving side has ended the stream. The request knows whether a last reply arrived: it
-    /// ignores the end of an attempt that is over.
+    /// Handles the provider closing the stream. The request is always notified, and ignores this if
+    /// the attempt has already finished.
     pub(super) fn job_end(&mut self, number: StreamId, ctx: &mut DriverCtx<'_>) {
         if let Some(inbox) = self.inbox(number)
             && !inbox.held.is_empty()
         {
-            // What arrived before the end is read first.
+            // Deliver the buffered replies before closing.
             kernel::sometimes!(true, "transport: a stream ends before it is read");
             inbox.ended = true;
             return;
@@ -333,7 +332,7 @@ impl Transport {
         }
     }
 
-    /// This side's id of a stream that it serves.
+    /// Maps the requester's stream id to the local id of the serving end.
     pub(super) fn served(&self, connection: u64, number: StreamId) -> Option<StreamId> {
         let found = self.streams.iter().find(|(_, stream)| {
             stream.connection == connection
@@ -343,7 +342,7 @@ impl Transport {
         found.map(|(id, _)| *id)
     }
 
-    /// Ends a stream from this side.
+    /// Closes a stream from this end.
     pub(super) fn end_stream(&mut self, stream: StreamId, ctx: &mut DriverCtx<'_>) {
         let Some(entry) = self.streams.get(&stream) else {
             return;
@@ -357,8 +356,8 @@ impl Transport {
         self.forget_stream(stream, ctx);
     }
 
-    /// Reads the replies that arrived, as far as the request wants them. Reads the rest a moment
-    /// later, or ends the stream if the serving side has ended it.
+    /// Delivers a batch of buffered replies unless the request is paused. Then schedules the next
+    /// batch, or closes the stream if it is drained and the provider has finished.
     pub(crate) fn deliver(&mut self, stream: StreamId, ctx: &mut DriverCtx<'_>) {
         let Some(inbox) = self.inbox(stream) else {
             return;
@@ -417,7 +416,7 @@ impl Transport {
         }
     }
 
-    /// Begins one end of a stream. The asking side has no `number` yet: its own id becomes that.
+    /// Creates one end of a stream. The requester passes no `number`, and its own id is used.
     fn begin_stream(
         &mut self,
         connection: u64,
@@ -427,7 +426,7 @@ impl Transport {
         ctx: &mut DriverCtx<'_>,
     ) -> StreamId {
         self.streams_minted += 1;
-        // The node's index keeps the ids of both ends of a connection apart.
+        // Include the node index so that the two ends never generate the same id.
         let id = StreamId(self.streams_minted * 65_536 + self.index as u64);
         let stream = Stream {
             connection,
@@ -449,12 +448,12 @@ fn tell_lender(stream: StreamId, input: Option<lender::Input>, ctx: &mut DriverC
     }
 }
 
-/// The world's date.
+/// The world's wall time.
 const fn wall(ctx: &DriverCtx<'_>) -> messages::Wall {
     messages::Wall(crate::clock::EPOCH_US + ctx.now)
 }
 
-/// The job of a request's frame, with the files that follow it.
+/// Decodes a job from its request frame and the attachments that follow.
 fn job_of(bytes: &[u8]) -> Option<Box<Job>> {
     let header = Header::parse(*bytes.first_chunk()?, JobRequest::BYTES_MAX).ok()?;
     let (frame, files) = bytes.split_at_checked(HEADER_BYTES + header.body)?;

@@ -1,4 +1,4 @@
-//! What the endpoint does when a session has no room.
+//! Tests for the endpoint's backpressure and overflow handling.
 
 use super::flow::{CONTROL_BYTES_MAX, STREAM_WINDOW};
 use super::{DriverCtx, Transport};
@@ -18,7 +18,7 @@ use messages::{Address, DeviceId, LinkId, Message, Micros, NetworkId, NodeId, Re
 const NETWORK: NetworkId = NetworkId([7; 32]);
 const PEER: NodeId = NodeId([2; 32]);
 
-/// An endpoint with a link on which the session has sent a frame, and the network that it sends on.
+/// A test harness: an endpoint with one active link, and its network.
 struct Bench {
     transport: Transport,
     network: Network,
@@ -27,7 +27,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Lets the endpoint do something at this time.
+    /// Runs `act` on the endpoint at time `now` and returns the output.
     fn with(
         &mut self,
         now: Time,
@@ -48,7 +48,7 @@ impl Bench {
         self.with(0, |transport, ctx| transport.arrive(packet, ctx))
     }
 
-    /// The session sends a frame.
+    /// Sends a frame as the session.
     fn send(&mut self, now: Time, frame: ControlFrame) -> DriverOut {
         let send = Command::Send {
             link: self.link,
@@ -87,7 +87,7 @@ const fn packet(connection: u64, body: Body) -> Packet {
     }
 }
 
-/// The messages to sessions.
+/// Extracts the messages addressed to sessions.
 fn told(out: DriverOut) -> Vec<Message> {
     let mut told = Vec::new();
     for (_, effect) in out.effects {
@@ -99,7 +99,7 @@ fn told(out: DriverOut) -> Vec<Message> {
 }
 
 #[test]
-fn a_frame_without_room_ends_the_sessions_end_of_the_link_and_says_why() {
+fn full_session_mailbox_closes_link_with_overrun() {
     let mut bench = linked();
     let mut session = Mailbox::new(Address::Session(NETWORK, PEER), Incarnation::default());
     let bytes = ControlFrame::Ping(2).encode().unwrap();
@@ -125,7 +125,7 @@ fn a_frame_without_room_ends_the_sessions_end_of_the_link_and_says_why() {
 }
 
 #[test]
-fn room_for_frames_comes_back_as_they_are_taken() {
+fn taking_frames_frees_mailbox_capacity() {
     let (network, peer, link) = (NETWORK, PEER, LinkId(1));
     let mut session = Mailbox::new(Address::Session(network, peer), Incarnation::default());
     let frame = ControlFrame::Ping(1);
@@ -138,14 +138,14 @@ fn room_for_frames_comes_back_as_they_are_taken() {
     assert_eq!(session.depth, kernel::Depth::default());
 }
 
-/// What the session is told when its link is gone.
+/// The `LinkDown` message expected by the session.
 fn down(bench: &Bench, why: LinkLoss) -> Message {
     let link = bench.link;
     Message::Session(NETWORK, PEER, Input::LinkDown { link, why })
 }
 
 #[test]
-fn a_session_that_sends_on_a_link_of_the_last_incarnation_is_told() {
+fn send_on_link_from_before_restart_reports_reset() {
     let mut bench = linked();
     bench.transport = bench.transport.renewed(0, 2);
     let out = bench.send(0, ControlFrame::Ping(1));
@@ -153,7 +153,7 @@ fn a_session_that_sends_on_a_link_of_the_last_incarnation_is_told() {
 }
 
 #[test]
-fn a_peer_that_reads_nothing_is_dropped_ten_seconds_after_its_window_is_full() {
+fn drops_stalled_peer_ten_seconds_after_window_fills() {
     let mut bench = linked();
     bench.network.read(0, 0, 1, false);
     let is_full = |out: &DriverOut| matches!(out.later[..], [(10_000_000, Driven::StallCheck(_))]);
@@ -170,7 +170,7 @@ fn a_peer_that_reads_nothing_is_dropped_ten_seconds_after_its_window_is_full() {
 }
 
 #[test]
-fn a_peer_that_reads_nothing_is_dropped_at_once_when_its_queue_is_full() {
+fn drops_stalled_peer_when_queue_overflows() {
     let mut bench = linked();
     bench.network.read(0, 0, 1, false);
     let why = messages::Label::truncated(&"x".repeat(200));
@@ -185,7 +185,7 @@ fn a_peer_that_reads_nothing_is_dropped_at_once_when_its_queue_is_full() {
 }
 
 #[test]
-fn what_waited_is_sent_when_the_peer_reads_again() {
+fn flushes_queue_when_peer_resumes_reading() {
     let mut bench = linked();
     bench.network.read(0, 0, 1, false);
     let size = ControlFrame::Ping(1).encode().unwrap().len();
@@ -201,7 +201,7 @@ fn what_waited_is_sent_when_the_peer_reads_again() {
     assert_eq!(bench.transport.unsent(), 0);
 }
 
-/// A job stream that the peer opens and the lender admits, and the messages about it.
+/// Opens a job stream from the peer and admits it. Returns the stream and the resulting output.
 fn opened(bench: &mut Bench) -> (StreamId, Message, DriverOut) {
     let job = crate::Mesh::seed(1).nodes(2).build().job(1, 1, 5);
     let bytes = JobRequest::from(Box::new(job)).encode().unwrap();
@@ -228,14 +228,14 @@ fn opened(bench: &mut Bench) -> (StreamId, Message, DriverOut) {
     (stream, inbound, out)
 }
 
-/// Whether the peer is told that its stream is over, and how many leaves end here.
+/// Returns whether `JobEnd` was sent to the peer, and how many leaves exited.
 fn is_over(out: &DriverOut) -> (bool, usize) {
     let ended = |packet: &Packet| matches!(packet.body, Body::JobEnd { .. });
     (out.packets.iter().any(ended), out.leaves_down.len())
 }
 
 #[test]
-fn a_stream_of_which_nobody_decides_is_over_after_five_seconds() {
+fn unassigned_stream_times_out_after_five_seconds() {
     for is_served in [false, true] {
         let mut bench = linked();
         let (stream, _, out) = opened(&mut bench);
@@ -254,7 +254,7 @@ fn a_stream_of_which_nobody_decides_is_over_after_five_seconds() {
 }
 
 #[test]
-fn a_job_that_its_session_does_not_take_is_refused_with_the_reason() {
+fn undeliverable_job_is_refused_with_reason() {
     let busy = Refusal::Busy {
         retry_after_ms: 1_000,
     };
@@ -286,7 +286,7 @@ fn a_job_that_its_session_does_not_take_is_refused_with_the_reason() {
 }
 
 #[test]
-fn replies_beyond_the_window_of_their_stream_are_too_many() {
+fn reports_replies_exceeding_stream_window() {
     let mut bench = linked();
     let job = crate::Mesh::seed(1).nodes(2).build().job(1, 1, 5);
     let (link, attempt) = (bench.link, job.id.attempt);
@@ -294,7 +294,7 @@ fn replies_beyond_the_window_of_their_stream_are_too_many() {
         transport.open(link, (NETWORK, PEER), job.id.request, &job, ctx);
     });
     let stream = *bench.transport.streams.keys().next().unwrap();
-    // The request reads nothing.
+    // Stall the reader.
     let read = stream::Command::Read(Flow::Full);
     bench.with(0, |transport, ctx| {
         transport.stream_command(stream, read, ctx)
@@ -313,12 +313,12 @@ fn replies_beyond_the_window_of_their_stream_are_too_many() {
 }
 
 impl Transport {
-    /// The number of dials that have no answer yet.
+    /// The number of pending dials.
     pub(crate) fn dialling(&self) -> usize {
         self.dials.len()
     }
 
-    /// Puts this much into each of its queues: a bug that the checkers must catch.
+    /// Injects a bug for the checkers to catch: fills each queue to the given length.
     pub(crate) fn stuff(&mut self, frames: usize, packets: usize, gone: usize) {
         let carried = self.links.values_mut().flat_map(|link| &mut link.carried);
         for (_, carried) in carried {
