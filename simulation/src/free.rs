@@ -1,8 +1,8 @@
-//! Nodes that run freely: real directories, supervisors and actors over simulated drivers.
+//! Free-running nodes: real directories, supervisors and actors on top of simulated drivers.
 //!
-//! The world has network, disks, engines and clients. Each node's actors run as in `mesh-node`, on
-//! a runtime whose clock is paused and jumps when all of them wait. The runtime chooses the order
-//! in which actors run, so there is no trace to compare, only what clients see.
+//! The world provides the network, disks, engines and clients. Each node's actors run as in
+//! `mesh-node`, on a runtime with a paused clock that auto-advances when all are idle. The runtime
+//! controls scheduling, so only client-visible results can be compared, not traces.
 
 use crate::builder::MeshBuilder;
 use crate::event::{NodeIndex, Time};
@@ -24,22 +24,22 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// A mesh whose actors run freely.
+/// A mesh with free-running actors.
 pub struct FreeMesh {
     mesh: Mesh,
     runtime: Runtime,
-    /// When world time began.
+    /// The runtime instant of world time zero.
     start: Instant,
     calls: UnboundedReceiver<Call>,
     caller: UnboundedSender<Call>,
     /// The actors of each node's latest boot.
     running: BTreeMap<NodeIndex, Rc<RefCell<Actors>>>,
-    /// Stopped actor systems that still shut down. Nobody waits for them.
+    /// Actor systems still shutting down. They are never awaited.
     ending: JoinSet<()>,
 }
 
-/// A request of a node to the world. The queue has no limit: the world takes each request before
-/// time goes on, and mailboxes limit what nodes send.
+/// A request from a node to the world. The queue is unbounded because the world drains it before
+/// advancing time, and mailboxes limit what nodes can send.
 struct Call {
     node: NodeIndex,
     boot: u64,
@@ -48,16 +48,16 @@ struct Call {
 }
 
 enum Want {
-    /// A driver's incarnation starts.
+    /// A driver incarnation has started.
     Begin(Port),
-    /// Mail for a driver's incarnation, or for a leaf of the transport.
+    /// Mail for a driver incarnation or a transport leaf.
     Take(Option<Incarnation>, Mail),
-    /// A driver's incarnation has ended.
+    /// A driver incarnation has exited.
     End(Incarnation),
 }
 
 impl MeshBuilder {
-    /// Starts the mesh with actors that run freely.
+    /// Starts the mesh with free-running actors.
     ///
     /// # Errors
     /// The runtime cannot be created.
@@ -86,9 +86,9 @@ impl MeshBuilder {
 }
 
 impl FreeMesh {
-    /// The world: what clients ask and see, and faults of disks, engines and paths. Do not let time
-    /// pass through it, and do not start or kill its nodes and actors: use [`Self::start`],
-    /// [`Self::kill`] and [`Self::kill_actor`] for these.
+    /// The underlying mesh, for issuing requests and injecting disk, engine and path faults. Do not
+    /// use it to advance time or to start or kill nodes and actors: use [`Self::start`],
+    /// [`Self::kill`] and [`Self::kill_actor`] instead.
     pub const fn mesh(&mut self) -> &mut Mesh {
         &mut self.mesh
     }
@@ -96,7 +96,7 @@ impl FreeMesh {
     /// Boots a node that is down.
     ///
     /// # Errors
-    /// The node is up, or its actors could not be spawned.
+    /// The node is already up, or its actors could not be spawned.
     pub fn start(&mut self, node: NodeIndex) -> Result<(), std::io::Error> {
         let place = &self.mesh.world.nodes[node];
         if place.boot.is_some() {
@@ -132,7 +132,7 @@ impl FreeMesh {
         Ok(())
     }
 
-    /// The power of a node fails. Messages that its actors still send are lost.
+    /// Cuts a node's power. Any further messages from its actors are dropped.
     pub fn kill(&mut self, node: NodeIndex) {
         self.mesh.kill(node);
         if let Some(actors) = self.running.remove(&node).and_then(Rc::into_inner) {
@@ -141,26 +141,26 @@ impl FreeMesh {
         }
     }
 
-    /// Kills an actor of a node. Returns whether it was alive.
+    /// Kills an actor on a node. Returns whether it was alive.
     pub fn kill_actor(&mut self, node: NodeIndex, who: Address) -> bool {
         let _entered = self.runtime.enter();
         let directory = self.directory(node);
         directory.is_some_and(|directory| directory.kill(who))
     }
 
-    /// Every address that is in use on a node.
+    /// All addresses in use on a node.
     #[must_use]
     pub fn addresses(&self, node: NodeIndex) -> Vec<Address> {
         let directory = self.directory(node);
         directory.map_or_else(Vec::new, |directory| directory.addresses())
     }
 
-    /// Lets time pass.
+    /// Advances time by `span`.
     pub fn run_for(&mut self, span: Micros) {
         self.run_until(span, |_| false);
     }
 
-    /// Lets time pass until the condition holds, at most this long. Returns whether it holds.
+    /// Runs until the condition holds or `limit` elapses. Returns whether it holds.
     pub fn run_until(&mut self, limit: Micros, mut holds: impl FnMut(&Mesh) -> bool) -> bool {
         let end = self.mesh.world.time + limit.0;
         let start = self.start;
@@ -191,7 +191,7 @@ impl FreeMesh {
     }
 }
 
-/// Carries out a request, unless its boot is over.
+/// Handles a node's request, ignoring those from an earlier boot.
 fn answer(mesh: &mut Mesh, running: &BTreeMap<NodeIndex, Rc<RefCell<Actors>>>, call: Call) {
     let (node, at) = (call.node, call.at);
     let actors = running.get(&node);
@@ -219,7 +219,7 @@ fn micros_since(start: Instant) -> Time {
     u64::try_from(start.elapsed().as_micros()).unwrap_or(Time::MAX)
 }
 
-/// How a node's drivers reach the world.
+/// The channel from a node's drivers to the world.
 #[derive(Clone)]
 struct Sender {
     node: NodeIndex,
@@ -229,7 +229,7 @@ struct Sender {
 
 impl Sender {
     fn call(&self, at: Address, what: Want) {
-        // The send fails when the world is gone, and then nobody needs the request.
+        // The send fails only if the world was dropped, in which case the request is moot.
         let _ = self.world.send(Call {
             node: self.node,
             boot: self.boot,
@@ -291,7 +291,7 @@ impl Leaf for End {
     }
 }
 
-/// The actors of one boot, as the world addresses them.
+/// The world's handles to the actors of one boot.
 struct Actors {
     system: ActorSystem,
     sender: Sender,
@@ -305,7 +305,7 @@ impl Actors {
         leaf.or_else(|| self.ports.get(&who).map(Port::incarnation))
     }
 
-    /// Removes a driver whose incarnation has ended. The transport's streams end with it.
+    /// Removes a driver that has exited. Removing the transport also removes its streams.
     fn end(&mut self, at: Address, incarnation: Incarnation) {
         if self
             .ports
@@ -320,7 +320,6 @@ impl Actors {
     }
 }
 
-/// The world's own handle to a node's actors.
 impl Outlet for Rc<RefCell<Actors>> {
     fn live(&self, who: Address) -> Option<Incarnation> {
         self.borrow().live(who)

@@ -1,5 +1,5 @@
-//! Members that break the rules, connections that the network resets, and a user's requests to a
-//! node. All are written as packets and messages, so that they pass the same checks as all others.
+//! Simulates misbehaving members, connection resets and user commands. All are injected as ordinary
+//! packets and messages, so they go through the normal checks.
 
 mod frames;
 mod misdeeds;
@@ -31,18 +31,19 @@ use messages::{
     SignedRecord, Stamp, StreamId, Text, TraceContext, Wall, inference_worker,
 };
 
-/// Stream numbers of a hostile member start here. No honest peer uses any as high.
+/// The first stream id for a hostile member, above any that an honest peer uses.
 const STREAMS_FROM: u64 = 1 << 60;
 
 impl Mesh {
-    /// The connections that a node has with another, as that node sees it.
+    /// The connections to `peer`, as seen by `node`.
     #[must_use]
     pub fn links(&self, node: NodeIndex, peer: NodeIndex) -> Vec<u64> {
         let transport = self.boot(node).map(|boot| &boot.drivers.transport);
         transport.map_or_else(Vec::new, |it| it.connections_with(self.id(peer)))
     }
 
-    /// Resets every connection between two nodes at both ends, at once. Returns how many ends.
+    /// Immediately resets both ends of all connections between two nodes. Returns the number of
+    /// ends.
     pub fn reset_links(&mut self, one: NodeIndex, two: NodeIndex) -> usize {
         self.disturb();
         let mut ends = 0;
@@ -56,8 +57,7 @@ impl Mesh {
         ends
     }
 
-    /// Sends these bytes as a control frame from one node to another. Returns whether they are
-    /// connected.
+    /// Sends raw bytes as a control frame. Returns whether the nodes are connected.
     pub fn send_control(&mut self, from: NodeIndex, to: NodeIndex, bytes: Vec<u8>) -> bool {
         self.disturb();
         let network = self.network;
@@ -65,8 +65,7 @@ impl Mesh {
         self.send_on_link(from, to, |_| Body::Control { network, frame })
     }
 
-    /// Opens a job stream from one node to another with these bytes as its request. Returns whether
-    /// they are connected.
+    /// Opens a job stream with raw bytes as its request. Returns whether the nodes are connected.
     pub fn send_job(&mut self, from: NodeIndex, to: NodeIndex, bytes: Vec<u8>) -> bool {
         let network = self.network;
         self.send_on_link(from, to, |number| Body::JobOpen {
@@ -76,8 +75,7 @@ impl Mesh {
         })
     }
 
-    /// A well-formed job for this many tokens: the `number`th of a member that bypasses its own
-    /// request actors.
+    /// Builds a valid job with id `number` for a member that bypasses its own request actors.
     pub(crate) fn job(&self, from: NodeIndex, number: u64, tokens: u32) -> Job {
         let request = RequestId {
             boot: u64::MAX,
@@ -110,8 +108,8 @@ impl Mesh {
         }
     }
 
-    /// Opens `count` job streams from one member to another: jobs for this many tokens each, or
-    /// streams without a request. Returns whether they are connected.
+    /// Opens `count` job streams between two members. Each requests `tokens` tokens, or is empty if
+    /// that is `None`. Returns whether the nodes are connected.
     pub fn send_jobs(
         &mut self,
         (from, to): (NodeIndex, NodeIndex),
@@ -127,8 +125,8 @@ impl Mesh {
         any
     }
 
-    /// Delivers late messages from every connection that a node has lost: frames, and the loss of
-    /// the link. Returns how many such connections there are.
+    /// Delivers stale frames and a link loss for each of a node's closed connections. Returns the
+    /// number of such connections.
     pub fn stale_messages(&mut self, node: NodeIndex) -> usize {
         let boot = self.boot(node);
         let gone = boot.map_or_else(Vec::new, |boot| boot.drivers.transport.gone());
@@ -140,7 +138,8 @@ impl Mesh {
         gone.len()
     }
 
-    /// Delivers a reply to a request, without a stream. Returns whether the request is alive.
+    /// Delivers a reply directly to a request, bypassing streams. Returns whether the request is
+    /// alive.
     fn forge_reply(&mut self, client: ClientId, reply: JobReply) -> bool {
         let who = Address::Proxy(client.request);
         let is_alive = self.addresses(client.node).contains(&who);
@@ -149,7 +148,7 @@ impl Mesh {
         is_alive
     }
 
-    /// A node's engines stop serving models. Its workers get no earlier notice.
+    /// Makes a node's engines drop all models without warning their workers.
     pub fn unload(&mut self, node: NodeIndex) {
         for who in self.addresses(node) {
             if let Address::Engine(device) = who
@@ -162,7 +161,7 @@ impl Mesh {
         }
     }
 
-    /// Makes a node's engines report that they are loading their models again.
+    /// Makes a node's engines report that they are reloading their models.
     pub(crate) fn report_loading(&mut self, node: NodeIndex) {
         self.unload(node);
         for (id, device) in (0..).zip(self.world.nodes[node].engines.clone()) {
@@ -174,8 +173,8 @@ impl Mesh {
         }
     }
 
-    /// Makes a node leave as the real one does when it stops: new work is refused, running answers
-    /// have ten seconds to end, and then its process ends gracefully.
+    /// Drains a node as a real shutdown does: new work is rejected, running jobs get ten seconds to
+    /// finish, and then the process exits gracefully.
     pub fn drain(&mut self, node: NodeIndex) {
         self.disturb();
         for who in self.addresses(node) {
@@ -189,7 +188,7 @@ impl Mesh {
         self.end_when_idle(node);
     }
 
-    /// Makes a node's sessions tell their peers that it leaves.
+    /// Makes a node's sessions announce its departure to their peers.
     pub(crate) fn leave_peers(&mut self, node: NodeIndex) {
         for who in self.addresses(node) {
             if let Address::Session(network, peer) = who {
@@ -198,7 +197,7 @@ impl Mesh {
         }
     }
 
-    /// A record for all members. Its stamp is this moment, by the clock of node 0.
+    /// Builds a public record, stamped with node 0's current time.
     pub(crate) fn written(
         &self,
         author: NodeId,
@@ -216,7 +215,7 @@ impl Mesh {
         }
     }
 
-    /// How the holder of this key introduces itself, with these capabilities.
+    /// Builds an introduction with these capabilities, signed by `key`.
     pub(crate) fn introduction(
         &self,
         key: &SigningKey,
@@ -232,7 +231,7 @@ impl Mesh {
         }
     }
 
-    /// The issuer of a node's ticket revokes it: the revocation goes to the issuer's own roster.
+    /// Revokes a node's ticket by delivering a revocation to its issuer's roster.
     pub fn revoke(&mut self, node: NodeIndex) {
         self.disturb();
         let credential = self.credential(self.id(node));
@@ -259,12 +258,12 @@ impl Mesh {
         self.tell(issuer, Message::Roster(self.network, revoked));
     }
 
-    /// Whether a node's disk holds the revocation of another's ticket.
+    /// Whether node `at` has stored the revocation of `node`'s ticket.
     #[must_use]
     pub fn knows_revoked(&self, at: NodeIndex, node: NodeIndex) -> bool {
         let mut rows = self.world.nodes[at].disk.load(Asker::Roster(self.network));
         rows.retain(|(key, _)| key.table == Table::Revoked);
-        // Deriving a ticket's key is slow.
+        // Return early if possible, since deriving a ticket key is slow.
         if rows.is_empty() || node == self.owner {
             return false;
         }
@@ -272,14 +271,14 @@ impl Mesh {
         rows.iter().any(|(key, _)| key.row.as_ref() == ticket.0)
     }
 
-    /// Whether an actor or driver of a node is running.
+    /// Whether an actor or driver is running on a node.
     #[must_use]
     pub fn is_alive(&self, node: NodeIndex, who: Address) -> bool {
         self.boot(node)
             .is_some_and(|boot| boot.switchboard.live(who).is_some())
     }
 
-    /// Dials that a node has begun since the world began.
+    /// The total number of dials that a node has started.
     #[must_use]
     pub fn dials(&self, node: NodeIndex) -> u64 {
         self.world.network.dials.get(&node).copied().unwrap_or(0)
@@ -311,13 +310,13 @@ impl Mesh {
     }
 }
 
-/// A record with the signature of this key.
+/// Signs a record with `key`.
 pub(crate) fn sealed(key: &SigningKey, record: Record) -> SignedRecord {
     let signature = key.sign(&record.signing_bytes());
     SignedRecord::new(record, Signature::from_bytes(&signature.to_bytes()))
 }
 
-/// Messages that a lost connection could still deliver.
+/// Stale messages that a closed connection might still deliver.
 fn stale(link: LinkId) -> [Session; 4] {
     [
         Session::Frame {

@@ -1,9 +1,9 @@
-//! The mesh in virtual time: the production machines, simulated drivers, one seed.
+//! A deterministic simulator that runs the production state machines on simulated drivers.
 //!
-//! A [`Mesh`] is a discrete-event world. Its events stand in one heap ordered by time and sequence
-//! number; every draw comes from the seed; nothing reads a clock. Actors are the ones that
-//! `mesh-node` runs, built by the same tree and connected by the same switchboard; only network,
-//! disk, engines and clients are simulated.
+//! A [`Mesh`] is a discrete-event simulation. Events are ordered by time and sequence number, all
+//! randomness comes from the seed, and nothing reads a real clock. It runs the same actors,
+//! supervision tree and switchboard as `mesh-node`; only the network, disks, engines and clients
+//! are simulated.
 //!
 //! ```
 //! use simulation::{Ask, Mesh, Nat, PathClass, secs};
@@ -71,13 +71,13 @@ pub use kernel::Wanted;
 pub use messages::Micros;
 pub use rewind::{Rewind, Rewound};
 
-/// A span of whole seconds.
+/// A duration in seconds.
 #[must_use]
 pub const fn secs(secs: u64) -> Micros {
     Micros::from_secs(secs)
 }
 
-/// A span of whole milliseconds.
+/// A duration in milliseconds.
 #[must_use]
 pub const fn millis(millis: u64) -> Micros {
     Micros::from_millis(millis)

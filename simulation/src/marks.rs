@@ -1,18 +1,18 @@
-//! Which marks (`kernel::sometimes!`) the runs of this thread reached.
+//! Tracks which coverage marks (`kernel::sometimes!`) were reached by runs on this thread.
 //!
-//! A campaign is a set of runs that together must reach every mark: call [`reset`], run, call
-//! [`Coverage::collect`] after each world, and ask for the [`Coverage::failures`]. A mark that no
-//! campaign can reach is in the catalogue with a reason.
+//! A campaign is a set of runs that must together reach every mark. Call [`reset`] first and
+//! [`Coverage::collect`] after each world, then check [`Coverage::failures`]. The catalogue lists
+//! each unreachable mark with a reason.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 pub use kernel::marks::{reset, seen};
 
-/// The list that `cargo run -p xtask -- marks` compares with the sources.
+/// The list of marks, checked against the sources by `cargo run -p xtask -- marks`.
 const CATALOGUE: &str = include_str!("../marks.txt");
 
-/// Every mark of the sources, and the reason why no campaign reaches it if there is one.
+/// Returns every mark in the sources, with a reason if it is exempt from coverage.
 #[must_use]
 pub fn catalogue() -> BTreeMap<&'static str, Option<&'static str>> {
     let lines = CATALOGUE
@@ -26,35 +26,35 @@ pub fn catalogue() -> BTreeMap<&'static str, Option<&'static str>> {
         .collect()
 }
 
-/// The marks that a campaign reached.
+/// The marks reached by a campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     seen: BTreeMap<&'static str, Sighting>,
 }
 
-/// Where a mark was seen.
+/// Hit statistics for one mark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sighting {
-    /// How often it was reached.
+    /// The total number of hits.
     pub times: u64,
-    /// In how many worlds it was reached.
+    /// The number of worlds that reached the mark.
     pub worlds: u64,
-    /// The first of them: its place in the campaign.
+    /// The first such world in campaign order.
     pub first: Place,
 }
 
-/// A world's place in a campaign, and what it is called.
+/// Identifies a world within a campaign.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// Its number.
+    /// The campaign part and seed, which define the order.
     pub number: (usize, u64),
-    /// Its name.
+    /// The display name.
     pub name: String,
 }
 
 impl Coverage {
-    /// Adds the marks that this thread reached in one world since [`reset`], and clears them.
-    /// Worlds may be added in any order.
+    /// Records and clears the marks that this thread has reached since [`reset`], attributing them
+    /// to `world`. Worlds may be added in any order.
     pub fn collect(&mut self, world: &Place) {
         for (name, times) in seen() {
             let sighting = self.seen.entry(name).or_insert_with(|| Sighting {
@@ -71,14 +71,13 @@ impl Coverage {
         reset();
     }
 
-    /// The marks that were reached, and where.
+    /// The marks reached, with their statistics.
     #[must_use]
     pub const fn seen(&self) -> &BTreeMap<&'static str, Sighting> {
         &self.seen
     }
 
-    /// The marks that were reached, the rarest first. Those reached in the fewest worlds come
-    /// first; among equals, the one that was first reached last.
+    /// The marks reached, rarest first: by fewest worlds, then by latest first hit.
     #[must_use]
     pub fn rarest(&self) -> Vec<(&'static str, &Sighting)> {
         let mut all: Vec<_> = self.seen.iter().map(|(name, it)| (*name, it)).collect();
@@ -86,8 +85,8 @@ impl Coverage {
         all
     }
 
-    /// The problems of these runs and this catalogue: marks that no run reached, and reasons for
-    /// marks that some run did reach.
+    /// Returns an error for each required mark that was missed and each exempt mark that was
+    /// reached.
     #[must_use]
     pub fn failures(&self, catalogue: &BTreeMap<&str, Option<&str>>) -> Vec<String> {
         let wrong = |(name, why): (&&str, &Option<&str>)| match (why, self.seen.get(*name)) {
@@ -114,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_world_is_kept_whatever_the_order_and_the_rarest_mark_comes_first() {
+    fn keeps_earliest_world_and_sorts_rarest_first() {
         reset();
         let mut coverage = Coverage::default();
         for (part, seed, marks) in [
@@ -142,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_seen_and_what_was_excused_in_vain_are_failures() {
+    fn reports_missed_marks_and_stale_exemptions() {
         reset();
         kernel::marks::reached("seen");
         kernel::marks::reached("seen");

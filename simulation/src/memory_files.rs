@@ -1,4 +1,4 @@
-//! The driver `actor::files::FILES` for simulated nodes. Its files are in memory.
+//! An in-memory `actor::files::FILES` driver for simulated nodes.
 
 use crate::Mesh;
 use crate::event::NodeIndex;
@@ -7,19 +7,20 @@ use actor::{NodeId, Registration};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bytes that one [`Request::Copy`] brings, so that a small file takes many steps.
+/// Bytes transferred per [`Request::Copy`]. Kept low so that even small files take many steps.
 const STEP_BYTES: usize = 1_000;
 
-/// The disks of all nodes of a mesh. They outlast a node's crash, and its shares do not.
+/// The in-memory disks of all nodes in a mesh. Files survive a node's crash, but shares do not.
 ///
-/// A copy takes no packets: it proceeds while the other node's driver runs and shares the file.
+/// Copies bypass the network. They progress as long as the sender's driver is running and sharing
+/// the file.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryFiles(Arc<Mutex<BTreeMap<NodeIndex, Disk>>>);
 
 #[derive(Debug, Default)]
 struct Disk {
     id: Option<NodeId>,
-    /// Each with the number of its writes.
+    /// Each file's contents and write count.
     files: BTreeMap<String, (Vec<u8>, u64)>,
     parts: BTreeMap<Remote, Vec<u8>>,
     kept: BTreeMap<Remote, String>,
@@ -67,7 +68,7 @@ impl MemoryFiles {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The driver of one node.
+    /// Returns the driver registration for a node.
     pub fn driver(&self, node: NodeIndex) -> Registration {
         let all = self.clone();
         Registration::driver(FILES, move || {
@@ -76,7 +77,7 @@ impl MemoryFiles {
         })
     }
 
-    /// Writes a file on a node. Other nodes can copy only from a node that has been given one.
+    /// Writes a file on a node. A node can serve copies only after at least one such write.
     pub fn write(&self, mesh: &Mesh, node: NodeIndex, path: &str, content: &[u8]) {
         let mut disks = self.disks();
         let disk = disks.entry(node).or_default();
@@ -85,7 +86,7 @@ impl MemoryFiles {
         *file = (content.to_vec(), file.1 + 1);
     }
 
-    /// Moves a file on a node, if it is there. It stays the same file.
+    /// Renames a file on a node, if it exists, without marking it as modified.
     pub fn rename(&self, node: NodeIndex, from: &str, to: &str) {
         let mut disks = self.disks();
         let files = &mut disks.entry(node).or_default().files;
@@ -94,7 +95,7 @@ impl MemoryFiles {
         }
     }
 
-    /// A node's files. Those that it has copied are in the folder `received`.
+    /// Returns a node's files. Received copies are in the `received` folder.
     #[must_use]
     pub fn files(&self, node: NodeIndex) -> BTreeMap<String, Vec<u8>> {
         let mut disks = self.disks();
@@ -104,7 +105,7 @@ impl MemoryFiles {
             .collect()
     }
 
-    /// The bytes of a node's unfinished copies, and all bytes that it has ever copied.
+    /// Returns the bytes in a node's partial copies, and the total bytes it has received.
     #[must_use]
     pub fn copied(&self, node: NodeIndex) -> (usize, usize) {
         let mut disks = self.disks();
@@ -112,7 +113,7 @@ impl MemoryFiles {
         (disk.parts.values().map(Vec::len).sum(), disk.copied)
     }
 
-    /// The members with which a node shares a file.
+    /// The members that a node is sharing files with.
     #[must_use]
     pub fn shared_with(&self, node: NodeIndex) -> Vec<NodeId> {
         let mut disks = self.disks();

@@ -1,4 +1,4 @@
-//! The world as tests and commands use it.
+//! The simulator's interface for tests and commands.
 
 pub(crate) mod actors;
 mod downloads;
@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use graph::Graph;
 pub use records::{About, Mode};
 
-/// One request of one client.
+/// Identifies one client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientId {
     pub(crate) node: NodeIndex,
@@ -43,63 +43,62 @@ pub struct ClientId {
 }
 
 impl ClientId {
-    /// Its request.
+    /// The request id.
     #[must_use]
     pub const fn request(self) -> RequestId {
         self.request
     }
 
-    /// The node that the client talks to.
+    /// The node that the client is connected to.
     #[must_use]
     pub const fn node(self) -> NodeIndex {
         self.node
     }
 }
 
-/// The figures of a run.
+/// Statistics for a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Report {
     /// World time in microseconds.
     pub time_us: u64,
-    /// The number of events: steps of machines and drivers, packets that arrived, deadlines.
+    /// The number of events: machine and driver steps, packet arrivals and deadlines.
     pub events: u64,
     /// The number of machine steps.
     pub steps: u64,
-    /// Messages between the actors of all nodes, their drivers included.
+    /// Messages sent between actors on all nodes, including drivers.
     pub messages: u64,
-    /// Entries of the trace.
+    /// The number of trace entries.
     pub trace_events: u64,
-    /// The trace's digest: equal for equal runs.
+    /// The trace digest. Identical runs have identical digests.
     pub trace: Digest,
     /// Packets sent.
     pub packets: u64,
-    /// Bytes of frames sent.
+    /// Frame bytes sent.
     pub bytes: u64,
-    /// Incarnations that ended without being told to.
+    /// The number of unexpected actor exits.
     pub crashes: usize,
 }
 
-/// A mesh in virtual time. The seed and the calls determine all of it.
+/// A simulated mesh, fully determined by its seed and the calls made on it.
 pub struct Mesh {
     pub(crate) world: World,
     pub(crate) network: NetworkId,
-    /// The owner, who signs its tickets.
+    /// The network's owner, which signs its tickets.
     pub(crate) owner: NodeIndex,
-    /// The nodes that have forgotten the network, and how often. Each time they returned by a new
-    /// ticket.
-    /// The time is that of its last invitation.
+    /// Nodes that left the network and rejoined with a new ticket: how often, and when each was
+    /// last invited.
     pub(crate) forgot: BTreeMap<NodeId, (u64, messages::Wall)>,
-    /// The tickets by which members of a community joined, under the network's owner.
+    /// Tickets issued to community members, each paired with the network's owner.
     pub(crate) issued: BTreeSet<(NodeIndex, TicketKey)>,
-    /// The nodes that leave.
+    /// Nodes that are draining.
     pub(crate) leaving: Vec<nodes::Leaving>,
-    /// Nodes that began a network with a key of its own, or joined it by an invitation.
+    /// Nodes that created a network with a dedicated key, or joined one by invitation.
     pub(crate) household: BTreeMap<NodeIndex, messages::roster::Seed>,
-    /// The nodes that may have got a new ticket from a steward.
+    /// Nodes that may have received a new ticket from a steward.
     pub(crate) renewed: BTreeSet<NodeIndex>,
-    /// The models whose processes were struck while they loaded, with their nodes.
+    /// The node and model of each process that had a fault injected while loading.
     pub(crate) struck_loads: BTreeSet<(NodeIndex, String)>,
-    /// The number of commands that users have given.
+    /// The number of user commands issued.
     pub(crate) commands: u64,
 }
 
@@ -112,7 +111,7 @@ impl std::fmt::Debug for Mesh {
 }
 
 impl Mesh {
-    /// A mesh whose every draw comes from this seed.
+    /// Starts building a mesh whose randomness derives entirely from `seed`.
     pub const fn seed(seed: u64) -> MeshBuilder {
         MeshBuilder {
             scheduled: Vec::new(),
@@ -153,13 +152,13 @@ impl Mesh {
         }
     }
 
-    /// Lets time pass.
+    /// Advances time by `span`.
     pub fn run_for(&mut self, span: Micros) {
         let until = self.world.time + span.0;
         while self.advance(until) {}
     }
 
-    /// Lets time pass until the condition holds, at most this long. Returns whether it holds.
+    /// Runs until the condition holds or `limit` elapses. Returns whether it holds.
     pub fn run_until(&mut self, limit: Micros, mut holds: impl FnMut(&Self) -> bool) -> bool {
         let until = self.world.time + limit.0;
         while !holds(self) {
@@ -170,7 +169,7 @@ impl Mesh {
         true
     }
 
-    /// The same for a condition that is costly to check: it is checked each time this span is over.
+    /// Like `run_until`, but checks an expensive condition only once per `look` interval.
     pub(crate) fn look_until(
         &mut self,
         limit: Micros,
@@ -187,13 +186,13 @@ impl Mesh {
         true
     }
 
-    /// Processes one event. Returns whether there was one within this span.
+    /// Processes one event. Returns false if none is due within `span`.
     pub fn step(&mut self, span: Micros) -> bool {
         let until = self.world.time + span.0;
         self.advance(until)
     }
 
-    /// A client of this node sends a request.
+    /// Sends a request from a client of this node.
     pub fn ask(&mut self, node: NodeIndex, mut ask: Ask) -> ClientId {
         ask.restrict(|it| self.id(it));
         let arrived = self.world.now(node).wall;
@@ -216,14 +215,14 @@ impl Mesh {
         ClientId { node, request }
     }
 
-    /// What a client has seen so far.
+    /// The response as the client has seen it so far.
     #[must_use]
     pub fn answer(&self, client: ClientId) -> Answer {
         let answer = self.world.answer(client.node, client.request);
         answer.cloned().unwrap_or_default()
     }
 
-    /// A client disconnects.
+    /// Disconnects a client.
     pub fn hang_up(&mut self, client: ClientId) {
         let ClientId { node, request } = client;
         self.world.show(node, &Seen::HungUp(request));
@@ -232,8 +231,7 @@ impl Mesh {
         });
     }
 
-    /// Sets how many bytes per second a client reads from now on. Without a number it reads text as
-    /// fast as it arrives.
+    /// Limits a client's read rate. With `None` it reads text as fast as it arrives.
     pub fn slow_reader(&mut self, client: ClientId, bytes_per_sec: Option<u64>) {
         self.world.with_drivers(client.node, |drivers, _, ctx| {
             let gateway = &mut drivers.gateway;
@@ -241,14 +239,14 @@ impl Mesh {
         });
     }
 
-    /// The bytes of its answer that a client has not yet read.
+    /// Response bytes that the client has not read yet.
     #[must_use]
     pub fn unread(&self, client: ClientId) -> usize {
         self.boot(client.node)
             .map_or(0, |boot| boot.drivers.gateway.waiting(client.request))
     }
 
-    /// Every address that is in use on a node.
+    /// All addresses in use on a node.
     #[must_use]
     pub fn addresses(&self, node: NodeIndex) -> Vec<Address> {
         let boot = self.boot(node).into_iter();
@@ -256,14 +254,14 @@ impl Mesh {
         addresses.map(|(who, _)| who).collect()
     }
 
-    /// The models that a client of this node would be shown.
+    /// The models that this node lists to its clients.
     #[must_use]
     pub fn models(&self, node: NodeIndex) -> Vec<ModelAdvert> {
         self.boot(node)
             .map_or_else(Vec::new, |boot| boot.drivers.gateway.models.clone())
     }
 
-    /// Whether a node's session with another is active, as that node sees it.
+    /// Whether `node` considers its session with `peer` active.
     #[must_use]
     pub fn is_active(&self, node: NodeIndex, peer: NodeIndex) -> bool {
         let who = Address::Session(self.network, self.id(peer));
@@ -271,21 +269,21 @@ impl Mesh {
             .is_some_and(|phase| phase.eq_ignore_ascii_case("active"))
     }
 
-    /// The phase of an actor of a node, as a console would show it.
+    /// An actor's phase, as shown in the console.
     #[must_use]
     pub fn phase(&self, node: NodeIndex, who: Address) -> Option<String> {
         let view = self.world.view(node, who);
         view.map(|view| view.phase.to_owned())
     }
 
-    /// The figures of an actor of a node, as a console would show them.
+    /// An actor's facts, as shown in the console.
     #[must_use]
     pub fn facts(&self, node: NodeIndex, who: Address) -> Vec<(&'static str, String)> {
         let view = self.world.view(node, who);
         view.map_or_else(Vec::new, |view| view.facts)
     }
 
-    /// One of these figures.
+    /// Looks up one of an actor's facts by name.
     fn fact(&self, node: NodeIndex, who: Address, name: &str) -> Option<String> {
         let mut facts = self.facts(node, who).into_iter();
         facts.find_map(|(of, value)| (of == name).then_some(value))
@@ -301,24 +299,24 @@ impl Mesh {
         self.world.nodes[node].me
     }
 
-    /// The index of a node, by its id.
+    /// Looks up a node's index by id.
     #[must_use]
     pub fn index(&self, id: NodeId) -> Option<NodeIndex> {
         self.world.nodes.iter().position(|node| node.me == id)
     }
 
-    /// The selected network: if there is only one, the one that all nodes share.
+    /// The selected network. By default all nodes share a single one.
     #[must_use]
     pub const fn network(&self) -> NetworkId {
         self.network
     }
 
-    /// Sends a message to an actor of a node, from outside.
+    /// Injects a message into a node.
     pub fn tell(&mut self, node: NodeIndex, message: messages::Message) {
         self.world.tell(node, message);
     }
 
-    /// Incarnations that ended without being told to, in order.
+    /// Unexpected actor exits, in order.
     #[must_use]
     pub fn crashes(&self) -> Vec<String> {
         self.world.crashes.clone()
@@ -330,7 +328,7 @@ impl Mesh {
         self.world.time
     }
 
-    /// The figures of the run so far.
+    /// Statistics for the run so far.
     #[must_use]
     pub fn report(&self) -> Report {
         Report {

@@ -1,13 +1,13 @@
-//! The models of the simulated world. They use the same tokens and never give the same text, so an
-//! answer by the wrong model is a wrong text.
+//! Simulated models. They share a vocabulary but never generate the same text, so an answer from
+//! the wrong model is detected.
 
 use kernel::scripted;
 use messages::{Digest, Label, Lineage, ModelAdvert, ModelId};
 
-/// A model.
+/// A simulated model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Model {
-    /// `scripted`, which clients ask for by default.
+    /// `scripted`, which clients request by default.
     #[default]
     First,
     /// `second`, which only some nodes serve.
@@ -15,7 +15,7 @@ pub(crate) enum Model {
 }
 
 impl Model {
-    /// The model of this name.
+    /// Looks up a model by name.
     pub(crate) fn of(name: &str) -> Option<Self> {
         match name {
             "scripted" => Some(Self::First),
@@ -24,7 +24,7 @@ impl Model {
         }
     }
 
-    /// What its engine advertises.
+    /// The advert that its engine publishes.
     pub(crate) fn advert(self) -> ModelAdvert {
         match self {
             Self::First => scripted::advert(),
@@ -37,7 +37,7 @@ impl Model {
         }
     }
 
-    /// The seed of this model's text when a client asks with the given one.
+    /// Derives this model's generation seed from the seed in the request.
     pub(crate) const fn seed(self, asked: u64) -> u64 {
         match self {
             Self::First => asked,

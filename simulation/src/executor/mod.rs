@@ -1,4 +1,4 @@
-//! What runs the machines: the world itself, or real hosts.
+//! Executors, which run machines either directly or in real hosts.
 
 mod async_driver;
 #[cfg(feature = "conformance")]
@@ -12,7 +12,7 @@ use kernel::{
 };
 use messages::{Address, Seed};
 
-/// Builds a machine of the node, or one of these application actors.
+/// Builds a built-in machine, or an application actor from `apps`.
 pub(crate) fn build(apps: &Registry, seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
     if let Seed::App(seed) = seed {
         let Some(handler) = apps.handler(seed.name) else {
@@ -24,33 +24,33 @@ pub(crate) fn build(apps: &Registry, seed: &Seed, ctx: Ctx) -> Option<Box<dyn Dy
     tree::build(seed, ctx)
 }
 
-/// The effects of a machine's step and the deadline of its next one, or how its incarnation ended.
+/// The result of a step: its effects and the next deadline, or the incarnation's exit.
 pub(crate) type Outcome = Result<(Vec<Effect>, Option<Deadline>), Exit>;
 
 /// Runs the machines of one node.
 pub(crate) trait Executor {
-    /// Begins an incarnation.
+    /// Starts an incarnation.
     fn spawn(&mut self, child: &Child, incarnation: Incarnation, ctx: Ctx) -> Result<(), Exit>;
-    /// Runs one step of an incarnation that has started and has not ended.
+    /// Runs one step of a live incarnation.
     fn step(&mut self, instance: Instance, now: Now, input: StepInput) -> Outcome;
-    /// What a console would show of an actor, if the world can inspect it.
+    /// The actor's console view, if this executor can inspect it.
     fn view(&self, who: Address) -> Option<View>;
-    /// The machine of an actor, if the world can inspect it.
+    /// The actor's machine, if this executor can inspect it.
     fn machine(&self, _who: Address) -> Option<&dyn DynMachine> {
         None
     }
-    /// Ends an incarnation.
+    /// Stops an incarnation.
     fn halt(&mut self, instance: Instance);
 }
 
-/// The actors of a node that run outside of the world, while the world has only its drivers.
+/// A handle to a node's actors when they run outside the world, which hosts only the drivers.
 pub(crate) trait Outlet {
-    /// The incarnation of a driver or a leaf.
+    /// The live incarnation of a driver or leaf.
     fn live(&self, who: Address) -> Option<Incarnation>;
-    /// Makes a leaf reachable.
+    /// Registers a leaf.
     fn leaf_up(&mut self, leaf: Address);
-    /// Takes a leaf down.
+    /// Unregisters a leaf.
     fn leaf_down(&mut self, leaf: Address);
-    /// Carries out effects in the name of a driver, a leaf or the world.
+    /// Applies effects on behalf of a driver, a leaf or the world.
     fn apply(&mut self, from: Source, effects: Vec<Effect>);
 }

@@ -1,5 +1,4 @@
-//! The boundary between the world and actors that run freely. Clients see the same of them as of
-//! the machines in the world.
+//! Tests that clients see the same behaviour from free-running actors as from simulated machines.
 
 use super::*;
 use crate::tests::{self, TOKENS, check_text, finish};
@@ -7,12 +6,12 @@ use crate::{Answer, Ask, ClientId, State, expected_text, millis, secs};
 use messages::List;
 use messages::ports::gateway::Command;
 
-/// Two nodes, of which the first serves.
+/// Two nodes, with an engine on node 0.
 fn two() -> MeshBuilder {
     Mesh::seed(3).nodes(2).engines(&[0])
 }
 
-/// A mesh in which node 1 has met all providers.
+/// Starts a mesh and waits for node 1 to discover all providers.
 fn met(builder: MeshBuilder) -> FreeMesh {
     let mut free = builder.free_running().unwrap();
     let knows = |mesh: &Mesh| !mesh.models(1).is_empty();
@@ -25,7 +24,7 @@ fn ask(free: &mut FreeMesh, node: usize, seed: u64) -> ClientId {
     free.mesh().ask(node, Ask::new(seed).max_tokens(TOKENS))
 }
 
-/// Runs until a request is over.
+/// Runs until the request finishes.
 fn end_of(free: &mut FreeMesh, client: ClientId) -> Answer {
     let over = free.run_until(secs(120), |mesh| !mesh.answer(client).is_open());
     let answer = free.mesh().answer(client);
@@ -33,12 +32,12 @@ fn end_of(free: &mut FreeMesh, client: ClientId) -> Answer {
     answer
 }
 
-/// The provider of this request.
+/// The node serving this request.
 fn server(mesh: &Mesh, client: ClientId) -> Option<usize> {
     mesh.answer(client).served_by.and_then(|id| mesh.index(id))
 }
 
-/// Runs until so many tokens are drawn. Returns the node that draws them.
+/// Runs until the provider has generated `tokens` tokens, and returns its index.
 fn run_to_token(free: &mut FreeMesh, client: ClientId, tokens: u64) -> usize {
     let reached = free.run_until(secs(60), |mesh| {
         server(mesh, client).is_some_and(|server| mesh.drawn(server) >= tokens)
@@ -47,7 +46,7 @@ fn run_to_token(free: &mut FreeMesh, client: ClientId, tokens: u64) -> usize {
     server(free.mesh(), client).expect("a server")
 }
 
-/// An answer of minutes, of which the client has the beginning.
+/// Starts a response that takes minutes, and waits for its first tokens.
 fn long_answer(free: &mut FreeMesh) -> ClientId {
     let client = free.mesh().ask(1, Ask::new(3).max_tokens(10_000));
     run_to_token(free, client, 5);
@@ -55,7 +54,7 @@ fn long_answer(free: &mut FreeMesh) -> ClientId {
 }
 
 #[test]
-fn a_killed_server_leaves_the_text_identical() {
+fn output_is_identical_after_provider_crash() {
     for position in 0..u64::from(TOKENS) {
         let mut free = met(Mesh::seed(position).nodes(3).engines(&[0, 2]));
         let client = ask(&mut free, 1, position);
@@ -72,7 +71,7 @@ fn a_killed_server_leaves_the_text_identical() {
 }
 
 #[test]
-fn any_killed_actor_leaves_the_text_identical() {
+fn output_is_identical_after_any_actor_crash() {
     for node in 0..3 {
         let mut free = met(Mesh::seed(5).nodes(3).engines(&[0, 2]));
         for (round, who) in (0..).zip(free.addresses(node)) {
@@ -81,7 +80,7 @@ fn any_killed_actor_leaves_the_text_identical() {
             assert!(free.kill_actor(node, who) || matches!(who, Address::Stream(_)));
             let answer = end_of(&mut free, client);
             if (node, who) == (1, Address::Gateway) {
-                // The client's connection belongs to the gateway, and ends with it.
+                // The gateway owns the client's connection, so killing it truncates the response.
                 assert!(expected_text(round, TOKENS).starts_with(&answer.text));
             } else {
                 check_text(&answer, round, TOKENS);
@@ -92,7 +91,7 @@ fn any_killed_actor_leaves_the_text_identical() {
 }
 
 #[test]
-fn a_client_that_leaves_frees_its_slot() {
+fn client_disconnect_frees_slot() {
     let mut free = met(two());
     let client = long_answer(&mut free);
     free.mesh().hang_up(client);
@@ -103,7 +102,7 @@ fn a_client_that_leaves_frees_its_slot() {
 }
 
 #[test]
-fn the_last_provider_that_dies_is_told_as_in_the_world() {
+fn losing_last_provider_matches_simulated_outcome() {
     let builder = || Mesh::seed(8).nodes(2).engines(&[0]);
     let mut free = met(builder());
     let client = ask(&mut free, 1, 8);
@@ -126,7 +125,8 @@ fn live(free: &FreeMesh, who: Address) -> Option<Incarnation> {
     actors(free, 1).borrow().live(who)
 }
 
-/// Tells the gateway of node 1 that no model is served, as an incarnation and a boot.
+/// Sends node 1's gateway an empty model list, addressed to this incarnation and boot. Returns the
+/// resulting model count.
 fn told(free: &mut FreeMesh, incarnation: Incarnation, boot: u64) -> usize {
     let mail = Mail::Message(Message::Gateway(Command::Models(List::default())));
     let call = Call {
@@ -140,7 +140,7 @@ fn told(free: &mut FreeMesh, incarnation: Incarnation, boot: u64) -> usize {
 }
 
 #[test]
-fn mail_of_an_earlier_incarnation_or_boot_is_nobodys() {
+fn drops_mail_for_wrong_incarnation_or_boot() {
     let mut free = met(two());
     let boot = free.mesh.world.nodes[1].boots;
     let incarnation = live(&free, Address::Gateway).unwrap();
@@ -154,20 +154,20 @@ fn mail_of_an_earlier_incarnation_or_boot_is_nobodys() {
 }
 
 #[test]
-fn a_driver_that_is_killed_is_gone_and_is_restarted() {
+fn killed_driver_is_removed_and_restarted() {
     let mut free = met(two());
     long_answer(&mut free);
     let incarnation = live(&free, Address::Transport).unwrap();
     assert_eq!(actors(&free, 1).borrow().leaves.len(), 1);
     assert!(free.kill_actor(1, Address::Transport));
-    // Its first restart waits for ten milliseconds.
+    // The first restart has a 10 ms backoff.
     free.run_for(millis(5));
     assert_eq!(live(&free, Address::Transport), None);
     assert_eq!(actors(&free, 1).borrow().leaves.len(), 0, "and its streams");
     free.run_for(millis(50));
     let next = live(&free, Address::Transport).unwrap();
     assert!(next > incarnation);
-    // The end of the earlier incarnation is reported late.
+    // A late exit report from the earlier incarnation must be ignored.
     actors(&free, 1)
         .borrow_mut()
         .end(Address::Transport, incarnation);
@@ -175,7 +175,7 @@ fn a_driver_that_is_killed_is_gone_and_is_restarted() {
 }
 
 #[test]
-fn a_request_that_dies_frees_its_slot() {
+fn request_crash_frees_slot() {
     let mut free = met(two());
     let client = long_answer(&mut free);
     let is_request = |who: &Address| matches!(who, Address::Proxy(_));
@@ -187,7 +187,7 @@ fn a_request_that_dies_frees_its_slot() {
 }
 
 #[test]
-fn a_node_serves_in_its_second_boot_as_in_its_first() {
+fn node_serves_after_reboot() {
     let mut free = met(two());
     free.kill(0);
     free.run_for(secs(1));
@@ -200,7 +200,7 @@ fn a_node_serves_in_its_second_boot_as_in_its_first() {
 }
 
 #[test]
-fn time_passes_as_far_as_it_is_let() {
+fn run_for_advances_time_exactly() {
     let mut free = met(two());
     let before = free.mesh().time();
     free.run_for(Micros(12_345));
@@ -208,7 +208,7 @@ fn time_passes_as_far_as_it_is_let() {
 }
 
 #[test]
-fn a_node_that_is_absent_does_not_run() {
+fn absent_node_stays_down_until_started() {
     let builder = Mesh::seed(3).nodes(3).absent(&[2]);
     let mut free = builder.free_running().unwrap();
     free.run_for(secs(5));

@@ -1,5 +1,4 @@
-//! Frames that no honest peer sends: bytes that are no frame, and parts of an answer that no
-//! provider generated.
+//! Frames that no honest peer sends: malformed bytes and forged job replies.
 
 use crate::event::NodeIndex;
 use crate::mesh::{ClientId, Mesh};
@@ -9,61 +8,61 @@ use messages::wire::latest::{Accepted, Beacon, End, JobReply};
 use messages::{Digest, EndReason, List, TokenBatch};
 use serde::{Deserialize, Serialize};
 
-/// Attempts of a request that forged replies claim to belong to.
+/// The attempt numbers that forged replies claim.
 const ATTEMPTS: std::ops::RangeInclusive<u32> = 1..=20;
-/// The length field of a frame with a body of 32 bytes: it counts the kind too.
+/// The length field for a 32-byte body, which includes the two bytes of the frame kind.
 const NOISE_FRAME: u32 = 34;
 
-/// Bytes that are no frame, or a frame without a meaning.
+/// Malformed or meaningless frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Garbage {
-    /// Noise.
+    /// Random bytes.
     Noise,
-    /// A header that promises four gigabytes.
+    /// A header that declares a length of 4 GB.
     Oversize,
-    /// Fewer bytes than a header.
+    /// A truncated header.
     Short,
     /// A known kind with an invalid body.
     Body,
-    /// A frame of a kind that this version does not know: to be skipped.
+    /// An unknown frame kind, which must be skipped.
     UnknownKind,
-    /// Noise as a job's request.
+    /// Random bytes as a job request.
     Job,
-    /// Noise among the replies to a job.
+    /// Random bytes as a job reply.
     Reply,
 }
 
-/// What a forged reply contains.
+/// The contents of a forged reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(alias = "forged_tokens")]
 pub(crate) enum Forged {
     /// Tokens that the client already has.
     Repeated,
-    /// Tokens that the client already has, and some that come next.
+    /// Tokens that the client already has, followed by new ones.
     Overlapping,
-    /// Tokens far after the next ones: those between are lost.
+    /// Tokens after a large gap.
     Lost,
-    /// Tokens just after the next one.
+    /// Tokens after a gap of one.
     OneLost,
-    /// The next four tokens, in two frames that arrive in the wrong order.
+    /// The next four tokens, in two reordered frames.
     Swapped,
-    /// Other tokens at the positions of those that the client has.
+    /// Different tokens at positions that the client already has.
     Changed,
-    /// An end after tokens that never arrived.
+    /// An end frame that counts tokens that never arrived.
     Ended,
-    /// Tokens of an attempt before the first.
+    /// Tokens from attempt 0, which precedes the first attempt.
     Old,
-    /// No tokens: the provider only reports that its engine makes progress.
+    /// A progress beacon without any tokens.
     Moving,
-    /// No tokens: the provider accepts the job, but has read another prompt.
+    /// An acceptance with the wrong prompt digest, and no tokens.
     OtherPrompt,
 }
 
 impl Mesh {
-    /// Sends garbage made of this noise from one member to another. Returns whether they are
-    /// connected and, for a reply, whether one serves the other.
+    /// Sends garbage built from `noise`. Returns whether the nodes are connected and, for a reply,
+    /// whether `from` is serving a job for `to`.
     pub(crate) fn send_garbage(
         &mut self,
         (from, to): (NodeIndex, NodeIndex),
@@ -78,7 +77,7 @@ impl Mesh {
             Garbage::Noise => noise.to_vec(),
             Garbage::Oversize => frame(u32::MAX, 5, &noise),
             Garbage::Short => noise[..3].to_vec(),
-            // Kind 7 are introductions: a list longer than the frame.
+            // Kind 7 is the introductions frame. Its list length exceeds the frame.
             Garbage::Body => frame(NOISE_FRAME, 7, &[0xff; 32]),
             Garbage::UnknownKind => frame(NOISE_FRAME, 60_000, &noise),
             Garbage::Job => return self.send_job(from, to, noise.to_vec()),
@@ -87,7 +86,7 @@ impl Mesh {
         self.send_control(from, to, bytes)
     }
 
-    /// Sends these bytes on the first job stream on which a node serves another.
+    /// Sends raw bytes on the first job stream that `from` serves for `to`.
     fn send_reply(&mut self, from: NodeIndex, to: NodeIndex, bytes: Vec<u8>) -> bool {
         let boot = self.boot(from);
         let found = boot.and_then(|boot| boot.drivers.transport.serves(to));
@@ -99,8 +98,8 @@ impl Mesh {
         true
     }
 
-    /// Sends forged replies to a request for this text and at most so many tokens, for every
-    /// attempt it may be at. Returns whether the request is alive.
+    /// Sends forged replies for every possible attempt of a request with this seed and token limit.
+    /// Returns whether the request is alive.
     pub(crate) fn forge(
         &mut self,
         client: ClientId,
@@ -108,13 +107,13 @@ impl Mesh {
         how: Forged,
     ) -> bool {
         let sent = self.answer(client).text.len();
-        // The number of tokens in the text that the client was sent. The request has those, and
-        // perhaps more. A token that ends within a character adds no text yet.
+        // Count the tokens that the client has received. The request may have more, since a token
+        // that ends mid-character produces no text yet.
         let known = (0..most)
             .take_while(|n| scripted::text(seed, *n).len() < sent)
             .count();
         let known = u32::try_from(known).unwrap_or(u32::MAX);
-        // This number grows from one call to the next.
+        // Use the time as a step count that increases between calls.
         let steps = self.time();
         let mut any = false;
         for attempt in ATTEMPTS {
@@ -126,7 +125,7 @@ impl Mesh {
     }
 }
 
-/// The frames of one attempt, in the order in which they arrive.
+/// Builds the forged frames for one attempt, in arrival order.
 fn forged(how: Forged, (seed, known): (u64, u32), attempt: u32, steps: u64) -> Vec<JobReply> {
     let back = known.saturating_sub(3);
     let tokens = |attempt: u32, first: u32, count: u32, seed: u64| {
@@ -145,7 +144,7 @@ fn forged(how: Forged, (seed, known): (u64, u32), attempt: u32, steps: u64) -> V
         Forged::Lost => batch(known + 40, 2),
         Forged::OneLost => batch(known + 1, 2),
         Forged::Swapped => return vec![batch(known + 2, 2), batch(known, 2)],
-        // Only tokens that the request has: it would accept other ones after those.
+        // Alter only known positions, since the request would accept any token at a new one.
         Forged::Changed => tokens(attempt, back, (known - back).min(2), !seed),
         Forged::Ended => JobReply::End(End {
             attempt,

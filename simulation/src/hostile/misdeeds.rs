@@ -1,4 +1,4 @@
-//! Well-formed frames with which a member tests the limits and the trust of a peer.
+//! Well-formed frames that abuse a peer's limits or trust.
 
 use super::sealed;
 use crate::About;
@@ -14,34 +14,34 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// What a member does to a peer.
+/// Ways in which a member can misbehave towards a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Misdeed {
-    /// It revokes the peer's ticket, although it has not issued it.
+    /// Revokes the peer's ticket without being its issuer.
     ForgedRevocation,
-    /// It is a controller, and revokes so many tickets that it has never issued.
+    /// As a controller, revokes this many tickets that it never issued.
     Revocations(u16),
-    /// It publishes as many wrong addresses as a record holds.
+    /// Publishes a record filled with bogus addresses.
     Addresses,
-    /// It greets again, in a version of the protocol that does not exist yet.
+    /// Sends a second hello with a future protocol version.
     OtherVersion,
-    /// It announces that it leaves, and stays.
+    /// Announces that it is leaving, but stays.
     FalseLeave,
-    /// It sends so many frames with as many introductions of itself as fit.
+    /// Sends this many frames, each filled with copies of its own introduction.
     Introductions(u16),
-    /// It makes up an author, and shows a ticket for it.
+    /// Invents an author and presents a ticket for it.
     NewAuthor,
-    /// The same, but shows its own credential.
+    /// Invents an author but presents its own credential.
     FalseProof,
-    /// It sends so many records of its own with wrong signatures.
+    /// Sends this many of its own records with invalid signatures.
     Forgeries(u16),
-    /// It sends so many records of its own from the end of time.
+    /// Sends this many of its own records with the maximum stamp.
     FutureRecords(u16),
 }
 
 impl Mesh {
-    /// Returns whether the two nodes are connected.
+    /// Performs the misdeed. Returns whether the two nodes are connected.
     pub(crate) fn misbehave(&mut self, (from, to): (NodeIndex, NodeIndex), by: Misdeed) -> bool {
         let frames = self.frames_of((from, to), by);
         let frames = frames.iter().map(|it| it.encode().unwrap_or_default());

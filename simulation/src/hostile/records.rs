@@ -1,5 +1,5 @@
-//! Records that a member passes on against the rules, offers of nodes that do not exist, and a
-//! member whose program has another version and publishes fields that this one does not know.
+//! Simulates forged records, offers from nonexistent nodes, and a member that runs a different
+//! version and publishes unknown fields.
 
 use super::sealed;
 use crate::About;
@@ -19,46 +19,45 @@ use messages::{
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// What is wrong with a record, or with messages about records.
+/// Ways to forge a record or abuse the gossip protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(alias = "forged_record")]
 pub(crate) enum Unfit {
-    /// Its value is not the one that its author signed.
+    /// The value was changed after signing.
     Altered,
-    /// Its stamp is newer than the one that its author signed.
+    /// The stamp was increased after signing.
     Restamped,
-    /// It deletes what its author did not delete.
+    /// The record was turned into a deletion after signing.
     Deleted,
-    /// The forger signed it in its author's name.
+    /// The record is signed by the forger instead of its author.
     SignedByAnother,
-    /// It deletes, and the forger signed it in its author's name.
+    /// A deletion signed by the forger instead of its author.
     DeletedByAnother,
-    /// Its author also signed another value for the same stamp.
+    /// The author signed a second value with the same stamp.
     SignedTwice,
-    /// Its author signed it for another network.
+    /// The record is signed for another network.
     OtherNetwork,
-    /// Its author signed it, but is no member: the forger made the author up.
+    /// The signature is valid, but the author is invented and not a member.
     #[serde(alias = "stranger")]
     UnknownAuthor,
-    /// Answers to no query, each as long as one may be, and queries without end.
+    /// Unsolicited replies of maximum size, and a flood of queries.
     Extreme,
 }
 
-/// Queries of [`Unfit::Extreme`]: more than a peer is answered at once.
+/// The number of queries in [`Unfit::Extreme`], above the per-peer limit.
 const QUESTIONS: u32 = 2_000;
 
-/// The version that its program reports.
+/// The version string that the member reports.
 const VERSION: &str = "another version";
-/// Fields of [`Capabilities`], by their tags: one that is left out, one that cannot be read, and
-/// one that nobody knows.
+/// Tags of [`Capabilities`] fields: one omitted, one undecodable and one unknown.
 const HARDWARE: u8 = 4;
 const FEATURES: u8 = 9;
 const UNKNOWN: u8 = 200;
 
 impl Mesh {
-    /// A member sends another what no honest member sends, about session 0 of a third. Returns
-    /// whether there was such a record, and a connection to send it on.
+    /// Sends a forgery of the record for session 0 of node `of`. Returns whether that record and a
+    /// connection both exist.
     pub(crate) fn forge_record(
         &mut self,
         (from, to): (NodeIndex, NodeIndex),
@@ -76,7 +75,7 @@ impl Mesh {
             extremes()
         } else {
             if how == Unfit::SignedTwice {
-                // Only a node that has forgotten what it wrote may sign twice.
+                // The checkers allow signing twice only after a node has lost data.
                 self.world.show(of, &crate::checkers::Seen::Spoiled);
             }
             let forged = self.forged(from, of, found, how);
@@ -93,8 +92,8 @@ impl Mesh {
         sent.collect::<Vec<_>>().into_iter().all(|sent| sent)
     }
 
-    /// Sets whether all that nodes broadcast about records is lost from now on: the records and the
-    /// root digests. Returns whether this changes anything.
+    /// Sets whether broadcast record updates and root digests are dropped. Returns whether the
+    /// setting changed.
     pub fn lose_updates(&mut self, lost: bool) -> bool {
         self.disturb();
         std::mem::replace(&mut self.world.network.loses_updates, lost) != lost
@@ -149,8 +148,8 @@ impl Mesh {
         }
     }
 
-    /// The holder of a ticket makes up so many members. All of them claim to serve the models of
-    /// the network, at addresses where nobody answers. Returns whether their records were sent.
+    /// A ticket holder invents `count` members, each claiming to serve the network's models at an
+    /// unreachable address. Returns whether their records were sent.
     pub fn false_offers(&mut self, (from, to): (NodeIndex, NodeIndex), count: u64) -> bool {
         let models = self.models(to);
         if models.is_empty() {
@@ -176,7 +175,7 @@ impl Mesh {
         sent
     }
 
-    /// How a node introduces itself, and its records for all members.
+    /// Builds a fake node's introduction and public records.
     fn claims(
         &self,
         from: NodeIndex,
@@ -205,8 +204,8 @@ impl Mesh {
         (introduction, records)
     }
 
-    /// Introduces a member as a program of another version does: with an unknown field, without a
-    /// field that all have, and with an unreadable one. Returns whether they are connected.
+    /// Sends an introduction as a different version would: with one unknown, one missing and one
+    /// undecodable field. Returns whether the nodes are connected.
     pub fn introduce(&mut self, (from, to): (NodeIndex, NodeIndex)) -> bool {
         let capabilities = Capabilities {
             llms: List::truncated(self.models(from)),
@@ -228,7 +227,7 @@ impl Mesh {
     }
 }
 
-/// A credential that nobody asked for.
+/// An unsolicited credential.
 fn no_proof(n: usize) -> (NodeId, Credential) {
     let label = Label::truncated(&"x".repeat(NAME_BYTES_MAX));
     (

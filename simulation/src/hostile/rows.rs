@@ -1,4 +1,4 @@
-//! Databases as years in a huge network, or a bad disk, would leave them.
+//! Database contents that simulate years in a huge network, or disk corruption.
 
 use super::misdeeds::made_up;
 use super::sealed;
@@ -11,23 +11,23 @@ use messages::ports::store::{Key, Table};
 use messages::{NodeId, SignedRecord};
 use serde::{Deserialize, Serialize};
 
-/// How the roster stores that a member has had a session that lasted.
+/// The roster's stored marker for a member that has had a stable session.
 const LASTED: u8 = 2;
-/// So many authors, each with as many large records as it may have, overfill a network.
+/// This many authors, each at its record limit, exceed the network's storage limit.
 const AUTHORS: u64 = 8;
 const RECORDS_OF_AUTHOR: u64 = 4_096;
 
-/// The rows that a database gets. Members and authors have the ticket of the last node.
+/// The rows to add to a database. Members and authors use the last node's ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Rows {
-    /// One member more than a roster keeps.
+    /// One member over the roster's limit.
     Members,
-    /// More authors than a gossip store keeps.
+    /// More authors than the gossip store's limit.
     Authors,
-    /// More records than a network may have.
+    /// More records than the network's limit.
     Records,
-    /// A member whose row cannot be read.
+    /// A corrupt member row.
     Damaged,
 }
 
@@ -35,7 +35,7 @@ impl Mesh {
     /// Adds rows to the database of a node that is down.
     pub(crate) fn add_rows(&mut self, node: NodeIndex, rows: Rows) {
         let credential = self.credential(self.id(self.world.nodes.len() - 1));
-        // Among equals, small ids keep their places.
+        // Use low ids, which win ties during eviction.
         let id = |number: usize| {
             let mut id = [0; 32];
             id[8..16].copy_from_slice(&(number as u64).to_be_bytes());
@@ -51,7 +51,8 @@ impl Mesh {
             }
             Rows::Authors => {
                 let mut all = many(MEMBERS_MAX, Table::Authors, encode(&credential));
-                // Authors of another ticket take places from those of the largest.
+                // An author with a different ticket evicts one from the ticket with the most
+                // authors.
                 let other = encode(&self.credential(self.id(self.owner)));
                 all.push((Table::Authors, [0xff; 32], other));
                 all
@@ -82,7 +83,7 @@ impl Mesh {
         let author = NodeId(key.verifying_key().to_bytes());
         let records = (0..RECORDS_OF_AUTHOR).map(|id| {
             let about = (About::Session.kind().0, &*id.to_string());
-            // Small ones fill the last gaps.
+            // Small records fill the remaining space.
             let length = if id % 16 == 0 { 1 } else { value.len() };
             let mut record = self.written(author, about, value.slice(..length));
             record.stamp.0 -= id;

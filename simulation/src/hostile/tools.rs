@@ -1,4 +1,4 @@
-//! What only tests do to a mesh.
+//! Test-only mesh operations.
 
 use super::sealed;
 use crate::event::NodeIndex;
@@ -9,14 +9,14 @@ use messages::roster::Input as Roster;
 use messages::{Address, Kind, Message, TicketKey};
 
 impl Mesh {
-    /// Stops an actor of a node, as nobody in the node does.
+    /// Stops an actor from outside its node.
     pub(crate) fn stop(&mut self, node: NodeIndex, who: Address, how: How) {
         let stop = vec![Effect::Stop(who, how)];
         self.world.apply(node, Source::World, stop);
     }
 
-    /// The owner is told by node 1 that it has revoked a ticket. A node that passes a revocation on
-    /// does not receive it again.
+    /// Delivers the owner's revocation of a ticket as if forwarded by node 1. The forwarding node
+    /// is not sent the revocation again.
     pub(crate) fn hear_revocation(&mut self, ticket: TicketKey) {
         let about = (Kind::REVOCATION, &*ticket.to_string());
         let record = self.written(self.id(0), about, Bytes::new());

@@ -1,4 +1,4 @@
-//! A program's own actors in the mesh, and its own invariants.
+//! Support for application actors and custom invariants.
 
 use super::Mesh;
 use crate::builder::MeshBuilder;
@@ -20,10 +20,10 @@ impl fmt::Debug for Invariant {
 }
 
 impl MeshBuilder {
-    /// Runs an actor on these nodes, in each of their boots.
+    /// Runs an actor on each of these nodes, on every boot.
     ///
     /// # Panics
-    /// If a node has that name already, or too many actors.
+    /// If a node already has an actor with that name, or has too many actors.
     pub fn actor(mut self, nodes: impl IntoIterator<Item = NodeIndex>, it: Registration) -> Self {
         for node in nodes {
             self.actors.entry(node).or_default().push(it.clone());
@@ -32,8 +32,8 @@ impl MeshBuilder {
         self
     }
 
-    /// Adds a check that runs after every step and every end of an application actor. An error is a
-    /// violation like those of the built-in checkers, which this turns on.
+    /// Adds a check that runs after each step or exit of an application actor. Errors are reported
+    /// as violations. This also enables the built-in checkers.
     pub fn invariant(
         mut self,
         name: &'static str,
@@ -51,17 +51,17 @@ impl MeshBuilder {
 }
 
 impl Mesh {
-    /// The state of an actor; nothing unless it runs and has started.
+    /// Returns an actor's state, or `None` unless it has started and is running.
     #[must_use]
     pub fn actor<A: Actor>(&self, node: NodeIndex, name: Name<A>) -> Option<&A> {
         let executor = &self.boot(node)?.executor;
         state_of(executor.machine(Address::App(name.untyped()))?)
     }
 
-    /// Gives an actor a message, as the program on its node does with `Handle::tell`.
+    /// Sends a message to an actor, like `Handle::tell` on its node.
     ///
     /// # Errors
-    /// The actor does not run, or the message cannot be encoded.
+    /// The actor is not running, or the message cannot be encoded.
     pub fn tell_actor<A: Actor>(
         &mut self,
         node: NodeIndex,
@@ -81,7 +81,7 @@ impl Mesh {
         Ok(())
     }
 
-    /// Crashes an actor, which its supervisor then starts again. Returns whether it was running.
+    /// Crashes an actor, which its supervisor then restarts. Returns whether it was running.
     pub fn crash_actor<A>(&mut self, node: NodeIndex, name: Name<A>) -> bool {
         self.kill_actor(node, Address::App(name.untyped()))
     }
@@ -91,12 +91,12 @@ impl Mesh {
         let default = networks.first().map_or(self.network, |it| it.network);
         let seeds = self.world.plan.registry(node).seeds(networks, default);
         let mut seeds = seeds.unwrap_or_else(|error| panic!("node {node}: {error}"));
-        // The function of a driver runs within a step here.
+        // The simulator runs driver handlers inside ordinary steps.
         seeds.iter_mut().for_each(|seed| seed.is_driver = false);
         seeds
     }
 
-    /// Checks the test's own invariants, if the last event has changed an application actor.
+    /// Checks the custom invariants if the last event changed an application actor.
     pub(super) fn check_invariants(&mut self) {
         let checks = self.world.trace.checks.as_mut();
         let Some(node) = checks.and_then(|checks| checks.app_changed.take()) else {

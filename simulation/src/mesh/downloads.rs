@@ -1,4 +1,4 @@
-//! What the user of a node downloads.
+//! Helpers for starting and inspecting downloads.
 
 use super::Mesh;
 use crate::drivers::fetcher::Files;
@@ -8,7 +8,7 @@ use messages::ports::fetcher::MEMBERS_FOLDER;
 use messages::{Address, Message, QueryId};
 
 impl Mesh {
-    /// Sends a request of the page to the downloader of a running node.
+    /// Sends a web UI request to a running node's downloader.
     pub(crate) fn ask_downloader(&mut self, node: NodeIndex, request: Request) {
         let Some(boot) = &mut self.world.nodes[node].boot else {
             return;
@@ -26,7 +26,7 @@ impl Mesh {
         &mut self.world.nodes[node].disk.downloads
     }
 
-    /// Each downloaded file of a node, with its state.
+    /// Lists a node's downloaded files with their states.
     pub(crate) fn downloaded(&self, node: NodeIndex) -> Vec<String> {
         let files = self.downloads(node).files.iter().map(|(path, file)| {
             let name = path.rsplit('/').next().unwrap_or_default();
@@ -45,7 +45,7 @@ impl Mesh {
         files.collect()
     }
 
-    /// Whether no download of a node runs, and none is left for a restart.
+    /// Whether a node has no downloads running or waiting to resume.
     pub(crate) fn are_downloads_over(&self, node: NodeIndex) -> bool {
         let view = self.world.view(node, Address::Downloader);
         let is_idle = view.is_some_and(|it| it.facts.contains(&("running", "0".to_owned())));

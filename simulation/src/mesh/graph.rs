@@ -1,16 +1,16 @@
-//! The neighbours of each node.
+//! The mesh's connectivity graph.
 
 use super::Mesh;
 use crate::event::NodeIndex;
 use messages::{Address, Micros, NodeId};
 use std::collections::BTreeMap;
 
-/// The mesh as a graph: an edge for each session that one of its ends sees as active.
+/// The session graph, with an edge for each session that at least one end considers active.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Graph {
-    /// The number of sessions that each running node sees as active.
+    /// The number of active sessions of each running node.
     pub sessions: BTreeMap<NodeIndex, usize>,
-    /// Groups of nodes that sessions connect, the largest first.
+    /// The connected components, largest first.
     pub parts: Vec<Vec<NodeIndex>>,
 }
 
@@ -21,19 +21,19 @@ impl Graph {
         self.parts.len() <= 1
     }
 
-    /// The fewest sessions of any node.
+    /// The minimum session count over all nodes.
     #[must_use]
     pub fn least(&self) -> usize {
         self.sessions.values().min().copied().unwrap_or(0)
     }
 
-    /// The most sessions of any node.
+    /// The maximum session count over all nodes.
     #[must_use]
     pub fn most(&self) -> usize {
         self.sessions.values().max().copied().unwrap_or(0)
     }
 
-    /// The number of session ends, of all nodes together.
+    /// The sum of all nodes' session counts.
     #[must_use]
     pub fn ends(&self) -> usize {
         self.sessions.values().sum()
@@ -41,7 +41,7 @@ impl Graph {
 }
 
 impl Mesh {
-    /// Peers with which a node sees an active session.
+    /// The peers with which a node has an active session.
     #[must_use]
     pub fn neighbours(&self, node: NodeIndex) -> Vec<NodeId> {
         let active = self.addresses(node).into_iter().filter_map(|who| {
@@ -54,7 +54,7 @@ impl Mesh {
         active.collect()
     }
 
-    /// The mesh as a graph.
+    /// Builds the session graph.
     #[must_use]
     pub fn graph(&self) -> Graph {
         let places = self.world.nodes.iter().enumerate();
@@ -83,7 +83,7 @@ impl Mesh {
         Graph { sessions, parts }
     }
 
-    /// Starts nodes that are down one after the other, evenly over this time.
+    /// Starts these nodes one by one, evenly spaced across `over`.
     pub fn arrive(&mut self, nodes: &[NodeIndex], over: Micros) {
         let pause = over.0 / nodes.len().max(1) as u64;
         for node in nodes {
@@ -93,7 +93,7 @@ impl Mesh {
     }
 }
 
-/// The node that represents a node's part. Shortens the path to it.
+/// Finds a node's union-find root, with path compression.
 fn root(roots: &mut [NodeIndex], node: NodeIndex) -> NodeIndex {
     let mut at = node;
     while roots[at] != at {

@@ -1,4 +1,4 @@
-//! What the owner of a node lends.
+//! Helpers for changing a node's lending rules.
 
 use super::Mesh;
 use super::settings::PERSON;
@@ -8,7 +8,7 @@ use messages::lender::Input;
 use messages::{Message, Name};
 
 impl Mesh {
-    /// The owner of a running node changes its rules.
+    /// Changes a running node's rules, as its owner would.
     pub(crate) fn change_rules(&mut self, node: NodeIndex, changes: Vec<Change>) {
         let admin = Input::Admin {
             query: self.next_query(),
@@ -18,12 +18,12 @@ impl Mesh {
         self.tell(node, Message::Lender(admin));
     }
 
-    /// The owner pauses or resumes, as by `mesh-node pause` and `resume`.
+    /// Pauses or resumes lending, like `mesh-node pause` and `resume`.
     pub(crate) fn pause(&mut self, node: NodeIndex, is_paused: bool) {
         self.change_rules(node, vec![Change::Paused(is_paused)]);
     }
 
-    /// The owner sets or removes the default limit on a person's requests in a day.
+    /// Sets or removes the default daily request limit per person.
     pub(crate) fn limit(&mut self, node: NodeIndex, requests_per_day: Option<u64>) {
         let limit = Limit {
             requests_per_day,
@@ -32,7 +32,7 @@ impl Mesh {
         self.change_rules(node, vec![Change::Everybody(limit)]);
     }
 
-    /// The owner ends every rule that keeps members out.
+    /// Removes every rule that restricts members.
     pub(crate) fn lift_rules(&mut self, node: NodeIndex) {
         let changes = vec![
             Change::Paused(false),
@@ -46,7 +46,7 @@ impl Mesh {
         self.change_rules(node, changes);
     }
 
-    /// Whether a node has no such rules, neither stored nor waiting for a write.
+    /// Whether a node has no restrictive rules stored and no unsaved changes.
     pub(crate) fn has_no_rules(&self, node: NodeIndex) -> bool {
         let is_saved = (self.boot(node)).is_none_or(|it| it.drivers.lending.unsaved.is_none());
         let stored = self.rules(node);

@@ -1,4 +1,4 @@
-//! The model files of a node, and what its users ask of its library.
+//! Helpers for a node's model files and library requests.
 
 use super::Mesh;
 use crate::drivers::model_store::ModelFile;
@@ -9,7 +9,7 @@ use messages::observer::Asker;
 use messages::{Address, Message, QueryId};
 
 impl Mesh {
-    /// Sends a request to the library of a running node. Clients cause offers, and owners the rest.
+    /// Sends a request to a running node's library: offers as a client, all others as the owner.
     pub(crate) fn ask_library(&mut self, node: NodeIndex, request: Request) {
         let Some(boot) = &mut self.world.nodes[node].boot else {
             return;
@@ -29,8 +29,7 @@ impl Mesh {
         self.tell(node, Message::Library(input));
     }
 
-    /// Writes a model's file. The home has its models below `/models`, and its downloads below
-    /// `/models/hub`.
+    /// Writes a model file. Models live under `/models`, and downloads under `/models/hub`.
     pub(crate) fn put_model(&mut self, node: NodeIndex, path: &str, weights: u64, gib: u64) {
         let file = ModelFile {
             weights,
@@ -41,20 +40,20 @@ impl Mesh {
         files.insert(path.to_owned(), file);
     }
 
-    /// Deletes a model's file. Returns whether it was there.
+    /// Deletes a model file. Returns whether it existed.
     pub(crate) fn delete_model(&mut self, node: NodeIndex, path: &str) -> bool {
         let files = &mut self.world.nodes[node].disk.library.models;
         files.remove(path).is_some()
     }
 
-    /// The processes of a node's scheduled device.
+    /// The model processes on a node's scheduled device.
     pub(crate) fn processes(&self, node: NodeIndex) -> impl Iterator<Item = &Process> {
         self.boot(node)
             .into_iter()
             .flat_map(|it| it.drivers.processes.all.values())
     }
 
-    /// Changes the health of some of them. Returns whether any is meant.
+    /// Sets the health of all matching processes. Returns whether any changed.
     pub(crate) fn strike_processes(
         &mut self,
         node: NodeIndex,
@@ -77,7 +76,7 @@ impl Mesh {
         self.boot(node)?.drivers.models.inventory.as_ref()
     }
 
-    /// Each model of a node's library by its path, with what the node does with it.
+    /// Lists the path and state of each model in a node's library.
     pub(crate) fn library(&self, node: NodeIndex) -> Vec<String> {
         let Some(inventory) = self.inventory(node) else {
             return Vec::new();
@@ -97,7 +96,7 @@ impl Mesh {
         all
     }
 
-    /// Whether a node's library, if it has one, has checked every file and stored every change.
+    /// Whether a node's library, if any, has verified every file and saved every change.
     pub(crate) fn is_library_settled(&self, node: NodeIndex) -> bool {
         let place = &self.world.nodes[node];
         let view = self.world.view(node, Address::Library);

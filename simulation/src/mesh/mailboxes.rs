@@ -1,4 +1,4 @@
-//! What waits in mailboxes, and mailboxes without room.
+//! Helpers for inspecting and filling mailboxes.
 
 use super::{ClientId, Mesh};
 use crate::event::NodeIndex;
@@ -18,8 +18,8 @@ use messages::{
 use messages::{downloader, lender, splitter, stage_host};
 
 impl Mesh {
-    /// Sends this message until its recipient's mailbox has no room for more data or, with
-    /// `reserve`, for any message. Returns whether the mailbox is full.
+    /// Fills the recipient's mailbox with copies of a message, including its reserve if `reserve`
+    /// is set. Returns whether the mailbox is full.
     fn fill(&mut self, node: NodeIndex, message: &Message, reserve: bool) -> bool {
         let room = self.room(node, message, reserve).unwrap_or(0);
         let messages = vec![Effect::Tell(message.clone()); room];
@@ -27,13 +27,13 @@ impl Mesh {
         self.room(node, message, reserve) == Some(0)
     }
 
-    /// The same with messages that change nothing at this actor.
+    /// Fills an actor's mailbox with no-op messages. Returns whether it is full.
     pub fn fill_actor(&mut self, node: NodeIndex, who: Address, reserve: bool) -> bool {
         late_update(who).is_some_and(|message| self.fill(node, &message, reserve))
     }
 
-    /// Whether the server's mailbox had no room for a piece of this client's text. The server
-    /// reports this and does not leave a hole.
+    /// Whether the gateway's mailbox dropped some of this client's text. The gateway then reports
+    /// an error instead of leaving a gap.
     #[must_use]
     pub fn has_shed(&self, client: ClientId) -> bool {
         self.world
@@ -41,7 +41,7 @@ impl Mesh {
             .contains(&(client.node, client.request))
     }
 
-    /// Messages and signals that wait for an actor of a node.
+    /// The number of messages and signals queued for an actor.
     #[must_use]
     pub fn waiting_for(&self, node: NodeIndex, who: Address) -> usize {
         let mailbox = self.boot(node).and_then(|boot| boot.mailboxes.get(&who));
@@ -55,13 +55,13 @@ impl Mesh {
         Some(most.saturating_sub(mailbox.depth.messages))
     }
 
-    /// The number of messages that wait on a node.
+    /// The total number of messages queued on a node.
     #[must_use]
     pub fn waiting(&self, node: NodeIndex) -> usize {
         self.depths(node).sum()
     }
 
-    /// The most messages that wait for one actor of a node.
+    /// The length of the longest mailbox on a node.
     #[must_use]
     pub fn deepest(&self, node: NodeIndex) -> usize {
         self.depths(node).max().unwrap_or(0)
@@ -74,8 +74,8 @@ impl Mesh {
     }
 }
 
-/// A message that the actor takes for a late one about something long over: it has no effect but to
-/// occupy the mailbox. All are of the class that a mailbox admits even into its reserve.
+/// Builds a stale message that the actor ignores, so that it only occupies the mailbox. All belong
+/// to the class that may use the mailbox's reserve.
 #[expect(clippy::too_many_lines, reason = "an arm for each actor")]
 fn late_update(who: Address) -> Option<Message> {
     let (network, peer) = (NetworkId([9; 32]), NodeId([9; 32]));
@@ -175,7 +175,7 @@ fn late_update(who: Address) -> Option<Message> {
             let stale = messages::ports::processes::Event::Plan(Box::default());
             Message::Scheduler(device, messages::scheduler::Input::Driver(Token(0), stale))
         }
-        // An engine takes its commands at once, and keeps them while it stands still.
+        // Engines consume commands immediately, and buffer them internally while stalled.
         Address::Engine(_)
         | Address::Stream(_)
         | Address::Control
@@ -185,7 +185,7 @@ fn late_update(who: Address) -> Option<Message> {
     })
 }
 
-/// A device that no node has.
+/// A device id that no node uses.
 const NO_DEVICE: DeviceId = DeviceId(999);
 
 #[cfg(test)]
@@ -194,7 +194,7 @@ mod tests {
     use crate::{Ask, State, millis, secs};
 
     #[test]
-    fn full_mailboxes_are_full_to_the_limit_and_nothing_comes_of_what_is_in_them() {
+    fn filling_mailboxes_reaches_limit_without_side_effects() {
         for reserve in [false, true] {
             let mut mesh = Mesh::seed(4).nodes(3).engines(&[0]).checked().build();
             mesh.run_for(secs(3));

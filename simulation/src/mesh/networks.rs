@@ -1,4 +1,4 @@
-//! The networks of the nodes, and their credentials. Usually there is one network of all nodes.
+//! Networks and credentials. Usually all nodes share one network.
 
 use super::Mesh;
 use crate::clock::EPOCH_US;
@@ -14,7 +14,7 @@ use messages::{
 use std::sync::Arc;
 
 impl Mesh {
-    /// Selects the network of all later queries, records and forgeries. The first one is 0.
+    /// Selects a network by zero-based index for subsequent queries, records and forgeries.
     pub fn look_at(&mut self, network: usize) {
         let networks = &self.world.plan.networks;
         if let Some(owner) = networks.get(network).and_then(|of| of.first()) {
@@ -23,7 +23,7 @@ impl Mesh {
         }
     }
 
-    /// The seeds of a node's rosters in a boot.
+    /// The roster seeds for one boot of a node.
     pub(super) fn rosters(&self, (node, boot): (NodeIndex, u64)) -> Vec<Seed> {
         if let Some(seed) = self.household.get(&node) {
             return vec![Seed {
@@ -35,14 +35,14 @@ impl Mesh {
         let is_named =
             !plan.splits.is_empty() || plan.steward || plan.lan || !plan.actors.is_empty();
         let seed = |owner: NodeIndex| {
-            // A ticket has the address of its issuer.
+            // A ticket includes its issuer's address.
             let issuer = self.let_in_by(node).unwrap_or(owner);
             let contact = Contact {
                 node: self.id(issuer),
                 addrs: List::truncated([self.world.network.address(issuer)]),
             };
-            // Members learn a relay of Nostr from the owner's record, unless it is a community's or
-            // there is a STUN server.
+            // Members learn the Nostr relay from the owner's record, unless it is a community relay
+            // or STUN is enabled.
             let relay = self.world.plan.nostr;
             let relay = relay.filter(|_| node == owner || self.is_community() || plan.net.stun);
             let stun = plan.net.stun.then(|| Relay {
@@ -88,8 +88,8 @@ impl Mesh {
             .is_some_and(|relay| relay.is_community)
     }
 
-    /// Where the owner's list of tickets decides who is a member, the owner has issued a node's
-    /// ticket before the node joins by it. An owner with a steward knows those of the first nodes.
+    /// Registers a node's ticket with the owner before the node joins, if the owner's ticket list
+    /// decides membership. With a steward, this also applies to the initial nodes.
     pub(super) fn issue_ticket(&mut self, node: NodeIndex) {
         if !(self.is_community() || self.world.plan.steward && self.world.time == 0) {
             return;
@@ -108,7 +108,7 @@ impl Mesh {
             }
             let row = (key, value);
             self.world.nodes[owner].disk.add(row.clone());
-            // A mesh that is built has not loaded anything yet.
+            // At time zero the roster has not loaded yet, and will find the row on disk.
             if self.world.time > 0 {
                 let loaded = Input::Loaded(vec![row]);
                 self.tell(owner, Message::Roster(seed.network, loaded));
@@ -116,14 +116,14 @@ impl Mesh {
         }
     }
 
-    /// The controller whose ticket a node holds.
+    /// The controller that issued this node's ticket.
     fn let_in_by(&self, node: NodeIndex) -> Option<NodeIndex> {
         let mut all = self.world.plan.controllers.iter();
         let found = all.find(|(_, lets_in)| lets_in.contains(&node));
         found.map(|(controller, _)| *controller)
     }
 
-    /// The credential of a node, or of any other id: anybody with a ticket can make one.
+    /// Builds a credential for any id, even a made-up one, as any ticket holder can.
     pub(crate) fn credential(&self, me: NodeId) -> Credential {
         self.credential_by(self.owner, me)
     }
@@ -155,7 +155,7 @@ impl Mesh {
         }
     }
 
-    /// The grant that a node got from the issuer of its ticket, who signed it.
+    /// Builds a node's grant, signed by its ticket's issuer.
     fn joined(
         &self,
         owner: NodeIndex,
@@ -182,14 +182,13 @@ impl Mesh {
         }
     }
 
-    /// The ticket by which a member has joined.
+    /// The key of the ticket that a member joined with.
     pub(crate) fn ticket_key(&self, node: NodeIndex) -> TicketKey {
         let secret = SigningKey::from_bytes(&self.ticket(self.owner, self.id(node)).0);
         TicketKey(secret.verifying_key().to_bytes())
     }
 
-    /// The secret of the ticket by which a node joins. It changes each time the node has forgotten
-    /// the network.
+    /// The secret of a node's ticket. It changes each time the node leaves the network.
     fn ticket(&self, owner: NodeIndex, me: NodeId) -> Digest {
         let owner_id = self.id(owner);
         let forgot = self.forgot.get(&me).map(|(times, _)| times.to_le_bytes());

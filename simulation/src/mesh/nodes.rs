@@ -1,5 +1,5 @@
-//! What happens to a node: it starts, stands still, leaves and crashes, and its clocks, disk and
-//! engines fail.
+//! Node lifecycle and faults: starting, freezing, draining and crashing, and clock, disk and engine
+//! faults.
 
 use super::Mesh;
 use super::settings::Cause;
@@ -17,45 +17,45 @@ use messages::{Address, DeviceId, Micros, Now};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How long a leaving node waits for answers to end, and the time between two checks, as in the
-/// real one.
+/// The drain timeout and polling interval of a leaving node, as in production.
 const DRAIN_WAIT: Micros = Micros::from_secs(10);
 const DRAIN_LOOK: Micros = Micros::from_millis(5);
 
-/// This boot of a node leaves, and waits until `until` at most.
+/// One boot of a node that is draining, with `until` as its deadline.
 #[derive(Debug)]
 pub(crate) struct Leaving {
     node: NodeIndex,
     boot: u64,
     until: Time,
-    /// When to check next whether it has work left.
+    /// When to next check for remaining work.
     look: Time,
-    /// A real stream ends only once its peer has all of it, so the leave overtakes no reply.
+    /// The earliest time to announce the departure. Real streams close only once fully
+    /// acknowledged, so the announcement never overtakes a reply.
     confirmed: Time,
-    /// Whether its peers were told.
+    /// Whether its peers have been notified.
     left: bool,
 }
 
 impl Mesh {
-    /// Whether a node runs, even if it is frozen.
+    /// Whether a node is running, even if frozen.
     #[must_use]
     pub fn is_up(&self, node: NodeIndex) -> bool {
         self.world.nodes[node].boot.is_some()
     }
 
-    /// Whether a node runs and is frozen.
+    /// Whether a node is running but frozen.
     #[must_use]
     pub fn is_frozen(&self, node: NodeIndex) -> bool {
         self.is_up(node) && self.world.nodes[node].frozen.is_some()
     }
 
-    /// How often a node has started.
+    /// How many times a node has booted.
     #[must_use]
     pub fn boot_of(&self, node: NodeIndex) -> u64 {
         self.world.nodes[node].boots
     }
 
-    /// Boots a node that is down. Its key and its disk are as it left them.
+    /// Boots a node that is down. Its key and disk persist across boots.
     pub fn start(&mut self, node: NodeIndex) {
         let place = &mut self.world.nodes[node];
         if place.boot.is_some() {
@@ -74,7 +74,7 @@ impl Mesh {
             executor,
             mailboxes: kernel::Directory::default(),
             requests: 0,
-            // Each of them starts with its first incarnation.
+            // Each driver is initialised when its first incarnation starts.
             drivers: Drivers::default(),
             outlet: self.world.outlet.take(),
         });
@@ -89,13 +89,13 @@ impl Mesh {
         self.world.apply(node, Source::World, effects);
     }
 
-    /// The power of a node fails.
+    /// Cuts a node's power.
     pub fn kill(&mut self, node: NodeIndex) {
         self.world.lose_power(node);
     }
 
-    /// Makes a node that is down forget the network, as `mesh-node leave` does. It joins again by a
-    /// new ticket when it boots.
+    /// Makes a stopped node forget the network, like `mesh-node leave`. It rejoins with a new
+    /// ticket on its next boot.
     pub fn forget(&mut self, node: NodeIndex) {
         self.world.show(node, &Seen::Spoiled);
         self.world.show(node, &Seen::Replaced);
@@ -106,7 +106,7 @@ impl Mesh {
         (*times, *at) = (*times + 1, invited);
     }
 
-    /// Somebody copies the folder of a node.
+    /// Backs up a node's data folder.
     pub fn copy(&mut self, node: NodeIndex) {
         self.world.nodes[node].disk.copy();
         self.world
@@ -115,12 +115,12 @@ impl Mesh {
             .change_folder(node, FolderChange::BackUp);
     }
 
-    /// Whether a node is down and there is a copy of its folder.
+    /// Whether a node is down and has a backup.
     pub(crate) fn can_restore(&self, node: NodeIndex) -> bool {
         !self.is_up(node) && self.world.nodes[node].disk.has_copy()
     }
 
-    /// A node that is down gets its folder back as it was copied.
+    /// Restores a stopped node's data folder from its backup.
     pub fn restore(&mut self, node: NodeIndex) {
         self.world.show(node, &Seen::Spoiled);
         self.world.show(node, &Seen::Replaced);
@@ -133,7 +133,7 @@ impl Mesh {
         self.world.plan.apps.forget(node);
     }
 
-    /// Ends a node's process, and closes its connections.
+    /// Terminates a node's process and closes its connections.
     pub fn close(&mut self, node: NodeIndex) {
         let close = |(connection, to)| Packet {
             from: node,
@@ -155,8 +155,8 @@ impl Mesh {
         self.world.schedule_network();
     }
 
-    /// Puts a node's computer to sleep, like a laptop whose lid is shut. The node is frozen and its
-    /// monotonic clock stops, while the wall clock continues.
+    /// Suspends a node, like closing a laptop's lid. The node freezes and its monotonic clock
+    /// stops, while the wall clock keeps running.
     pub fn suspend(&mut self, node: NodeIndex) {
         if !self.is_up(node) {
             return;
@@ -166,8 +166,8 @@ impl Mesh {
         self.freeze(node);
     }
 
-    /// Resumes a frozen node. What arrived for it happens at once, and so do its timers. After a
-    /// sleep, timers have as much time left as when the sleep began.
+    /// Resumes a frozen node. Queued events and overdue timers fire immediately. After a suspend,
+    /// timers instead keep the time they had left.
     pub fn thaw(&mut self, node: NodeIndex) {
         let time = self.world.time;
         self.world.resuming.remove(&node);
@@ -189,19 +189,18 @@ impl Mesh {
         self.world.show(node, &Seen::Thaws(slept));
     }
 
-    /// Crashes an actor or driver of a node. Returns whether it was alive.
+    /// Crashes an actor or driver on a node. Returns whether it was alive.
     pub fn kill_actor(&mut self, node: NodeIndex, who: Address) -> bool {
         self.world.crash(node, who)
     }
 
-    /// Cuts the power of a node when its actors have carried out this many more effects, even in
-    /// the middle of a step.
+    /// Cuts a node's power after its actors apply this many more effects, even mid-step.
     pub fn kill_after_effects(&mut self, node: NodeIndex, effects: u64) {
         self.arm(node, effects, Victim::Node);
     }
 
-    /// Crashes an actor of a node when the node's actors have carried out this many more effects.
-    /// Without a given actor, the one whose step it is crashes.
+    /// Crashes an actor after the node's actors apply this many more effects. If `who` is `None`,
+    /// the actor currently stepping crashes.
     pub fn kill_actor_after_effects(
         &mut self,
         node: NodeIndex,
@@ -211,7 +210,7 @@ impl Mesh {
         self.arm(node, effects, who.map_or(Victim::Stepping, Victim::Other));
     }
 
-    /// Cancels the crashes that have not yet taken place.
+    /// Cancels all pending crashes.
     pub fn disarm(&mut self) {
         self.world.trips.clear();
     }
@@ -224,20 +223,19 @@ impl Mesh {
         });
     }
 
-    /// Both clocks of a node.
+    /// Reads a node's wall and monotonic clocks.
     #[must_use]
     pub fn clock(&self, node: NodeIndex) -> Now {
         self.world.now(node)
     }
 
-    /// Sets a node's wall clock. The monotonic clock is not affected.
+    /// Steps a node's wall clock. The monotonic clock is not affected.
     pub fn jump_clock(&mut self, node: NodeIndex, by_us: i64) {
         self.disturb();
         self.world.nodes[node].clock.jump(by_us);
     }
 
-    /// Makes a node's crystal gain this many parts per million from now on, and both clocks with
-    /// it.
+    /// Sets the drift of both of a node's clocks, in parts per million.
     pub fn drift(&mut self, node: NodeIndex, ppm: i32) {
         self.disturb();
         let time = self.world.time;
@@ -245,8 +243,8 @@ impl Mesh {
         self.world.arm_all(node);
     }
 
-    /// Keeps a node's processor busy with other work: its actors run for a tenth of each round of
-    /// this length, and wait for the rest. With a length of 0 they run at any time.
+    /// Simulates CPU contention: the node's actors run for only a tenth of each `round`. Zero
+    /// disables this.
     pub fn busy(&mut self, node: NodeIndex, round: Micros) {
         self.disturb();
         match round.0 {
@@ -255,7 +253,7 @@ impl Mesh {
         };
     }
 
-    /// Sets the fault of a node's disk from now on.
+    /// Sets a node's disk fault.
     pub fn disk(&mut self, node: NodeIndex, fault: DiskFault) {
         if let Some(chats) = self.world.plan.apps.disks.get(&node) {
             chats.files().store.folder.is_full = fault == DiskFault::Full;
@@ -268,21 +266,21 @@ impl Mesh {
         self.world.nodes[node].disk.set(fault);
     }
 
-    /// Makes disks confirm writes without storing them, permanently. This is for meshes in which no
-    /// node restarts, and whose disks would take more memory than their actors.
+    /// Permanently makes all disks acknowledge writes without storing them. This saves memory in
+    /// meshes where no node restarts and disks would outweigh the actors.
     pub fn discard_writes(&mut self) {
         for node in &mut self.world.nodes {
             node.disk.discards = true;
         }
     }
 
-    /// What a node's disk holds, and what has happened to it.
+    /// A node's disk statistics.
     #[must_use]
     pub fn disk_report(&self, node: NodeIndex) -> DiskReport {
         self.world.nodes[node].disk.report()
     }
 
-    /// Sets the fault of a node's engines.
+    /// Injects a fault into a node's engines.
     pub fn engine(&mut self, node: NodeIndex, fault: EngineFault) {
         self.disturb();
         if fault == EngineFault::Crash {
@@ -301,7 +299,7 @@ impl Mesh {
         });
     }
 
-    /// Sets whether a node's engines accept commands without an answer.
+    /// Sets whether a node's engines hang, accepting commands without replying.
     pub fn wedge(&mut self, node: NodeIndex, wedged: bool) {
         if let Some(boot) = &mut self.world.nodes[node].boot {
             for engine in boot.drivers.engines.values_mut() {
@@ -310,18 +308,18 @@ impl Mesh {
         }
     }
 
-    /// Whether each of a node's engines that are up is wedged.
+    /// Whether each running engine on a node is wedged.
     pub fn wedged(&self, node: NodeIndex) -> impl Iterator<Item = bool> {
         self.engines_of(node).map(|engine| engine.wedged)
     }
 
-    /// The tokens that a node's engines have drawn since they started.
+    /// Tokens generated by a node's engines since they started.
     #[must_use]
     pub fn drawn(&self, node: NodeIndex) -> u64 {
         self.engines_of(node).map(|engine| engine.drawn).sum()
     }
 
-    /// The number of jobs that a node's engines hold.
+    /// The number of jobs in a node's engines.
     #[must_use]
     pub fn jobs(&self, node: NodeIndex) -> usize {
         self.engines_of(node)
@@ -330,7 +328,7 @@ impl Mesh {
             .sum()
     }
 
-    /// The number of jobs that wait for a slot at a node's first worker.
+    /// The number of jobs queued for a slot at a node's first worker.
     #[must_use]
     pub fn queued(&self, node: NodeIndex) -> u64 {
         let queued = self.fact(node, Address::Worker(DeviceId(0)), "queued");
@@ -342,7 +340,7 @@ impl Mesh {
         boot.flat_map(|boot| boot.drivers.engines.values())
     }
 
-    /// When the next event of the world or of a leaving node takes place.
+    /// The time of the next event, including drain checks.
     #[cfg(feature = "conformance")]
     pub(crate) fn next_at(&self) -> Option<Time> {
         let looks = self.leaving.iter().map(|leaving| leaving.look);
@@ -353,8 +351,7 @@ impl Mesh {
             .min()
     }
 
-    /// Processes the next event of the world or of a leaving node. Returns false if there is none
-    /// before `until`.
+    /// Processes the next event or drain check. Returns false if none is due by `until`.
     pub(crate) fn advance(&mut self, until: Time) -> bool {
         let has_advanced = self.next_event(until);
         self.check_invariants();
@@ -378,7 +375,7 @@ impl Mesh {
         let Some((place, look)) = next.filter(|(_, look)| *look <= until) else {
             return self.world.step(until);
         };
-        // The world has no more events before it.
+        // Run the drain check once no earlier event remains.
         if !self.world.step(look) {
             let leaving = self.leaving.remove(place);
             self.rests(leaving);
@@ -386,7 +383,7 @@ impl Mesh {
         true
     }
 
-    /// Makes a leaving node end as soon as it has no work.
+    /// Shuts down a draining node as soon as it is idle.
     pub(crate) fn end_when_idle(&mut self, node: NodeIndex) {
         let now = self.world.time;
         self.leaving.push(Leaving {
@@ -399,7 +396,7 @@ impl Mesh {
         });
     }
 
-    /// Whether a running node has been told to end.
+    /// Whether a running node is draining.
     #[must_use]
     pub fn is_leaving(&self, node: NodeIndex) -> bool {
         let now = (node, self.boot_of(node));
@@ -407,14 +404,14 @@ impl Mesh {
         self.is_up(node) && leaving.any(|leaving| (leaving.node, leaving.boot) == now)
     }
 
-    /// A leaving node waits until its requests and jobs have ended or moved. Then its peers are
-    /// told. A released node moves no cache, and tells them while its jobs still run.
+    /// Polls a draining node, which notifies its peers once its requests and jobs have ended or
+    /// moved. Releases without cache transfer notify them while jobs are still running.
     fn rests(&mut self, mut leaving: Leaving) {
         let (time, node) = (self.world.time, leaving.node);
         if !self.is_up(node) || self.boot_of(node) != leaving.boot {
             return;
         }
-        // A frozen node continues from this state when it resumes.
+        // A frozen node continues draining when it resumes.
         if self.world.nodes[node].frozen.is_none() {
             let late = time >= leaving.until;
             let release = self.world.network.releases.get(&node);

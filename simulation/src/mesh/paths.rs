@@ -1,4 +1,4 @@
-//! Faults and changes of a mesh's network.
+//! Network faults and topology changes.
 
 use super::Mesh;
 use crate::checkers::Seen;
@@ -7,35 +7,35 @@ use crate::network::{PathClass, PathModel};
 use messages::Micros;
 
 impl Mesh {
-    /// Cuts the paths between these nodes, in both directions.
+    /// Partitions two groups of nodes in both directions.
     pub fn cut(&mut self, one: &[NodeIndex], two: &[NodeIndex]) {
         self.cut_one_way(one, two);
         self.cut_one_way(two, one);
     }
 
-    /// Cuts the paths from these nodes to those. The other direction is not affected.
+    /// Cuts the paths from `from` to `to`. The reverse direction is not affected.
     pub fn cut_one_way(&mut self, from: &[NodeIndex], to: &[NodeIndex]) {
         self.disturb();
         self.world.network.cut(self.world.time, from, to);
         self.world.schedule_network();
     }
 
-    /// Ends every cut.
+    /// Heals all partitions.
     pub fn heal(&mut self) {
         self.disturb();
         self.world.network.heal(self.world.time);
         self.world.schedule_network();
     }
 
-    /// Holds back what these nodes send to those for this long. Then all of it arrives.
+    /// Holds packets from `from` to `to` for `span`, then delivers them all.
     pub fn clog(&mut self, from: &[NodeIndex], to: &[NodeIndex], span: Micros) {
         self.disturb();
         self.world.network.clog(self.world.time, from, to, span);
         self.world.schedule_network();
     }
 
-    /// Sets whether a node reads what another sends it. If it does not, its transport still
-    /// acknowledges packets, and nothing reads their content.
+    /// Sets whether `node` reads data from `from`. If not, its transport still acknowledges the
+    /// packets but does not consume them.
     pub fn read(&mut self, node: NodeIndex, from: NodeIndex, reads: bool) {
         self.disturb();
         self.world.network.read(self.world.time, from, node, reads);
@@ -50,19 +50,19 @@ impl Mesh {
         }
     }
 
-    /// Counts the packets from one node to another from now on.
+    /// Starts counting packets from one node to another.
     pub fn count_packets(&mut self, from: NodeIndex, to: NodeIndex) {
         self.world.network.counted.entry((from, to)).or_default();
     }
 
-    /// The packets from one node to another since counting began, first packets of dials included.
+    /// Packets sent from one node to another since counting began, including initial dial packets.
     #[must_use]
     pub fn counted_packets(&self, from: NodeIndex, to: NodeIndex) -> u64 {
         let counted = self.world.network.counted.get(&(from, to));
         counted.copied().unwrap_or(0)
     }
 
-    /// The bytes that wait in a node's transport because its peers do not read.
+    /// Bytes queued in a node's transport for stalled peers.
     #[must_use]
     pub fn unsent(&self, node: NodeIndex) -> usize {
         self.boot(node)
@@ -76,7 +76,7 @@ impl Mesh {
         Micros(until.saturating_sub(self.world.time))
     }
 
-    /// Gives the paths from these nodes to those a model of their own.
+    /// Overrides the path model from `from` to `to`.
     pub fn set_path(&mut self, from: &[NodeIndex], to: &[NodeIndex], path: PathModel) {
         self.disturb();
         self.world.network.set_path(from, to, path);
@@ -94,13 +94,13 @@ impl Mesh {
         is_new
     }
 
-    /// Makes the relay, if there is one, refuse a node from now on.
+    /// Makes the relay, if any, reject a node.
     pub fn relay_refuses(&mut self, node: NodeIndex) {
         self.disturb();
         self.world.network.relay_refuses(node);
     }
 
-    /// Takes the relay of Nostr down, or brings it back. Returns whether this changes anything.
+    /// Takes the Nostr relay down or brings it back. Returns whether its state changed.
     pub fn nostr_gone(&mut self, gone: bool) -> bool {
         let relay = self.world.plan.nostr.as_mut();
         let Some(relay) = relay.filter(|relay| relay.is_gone != gone) else {
@@ -114,13 +114,13 @@ impl Mesh {
         true
     }
 
-    /// Changes a node's address, like that of a laptop that leaves the house. Behind NAT boxes, the
-    /// outermost box gets another address and loses its mappings.
+    /// Changes a node's address, as when a laptop switches networks. Behind NAT, the outermost NAT
+    /// gets a new address and loses its mappings.
     pub fn rebind(&mut self, node: NodeIndex) {
         let world = &mut self.world;
         world.show(node, &Seen::Moved);
         world.network.rebind(world.time, node);
-        // Packets that are in flight to the old address are lost, and sent again.
+        // Packets in flight to the old address are lost and retransmitted.
         let is_coming = |to, what: &Occurrence| {
             to == node && matches!(what, Occurrence::Driven(Driven::Arrive(_)))
         };
@@ -133,14 +133,14 @@ impl Mesh {
         world.with_drivers(node, |drivers, _, ctx| drivers.transport.moved(ctx));
     }
 
-    /// The kind of path between two nodes. If there is none, it has the obstacle of the last dial
-    /// from the first to the second.
+    /// The type of path between two nodes. If there is none, it reports what blocked the last dial
+    /// from `one` to `two`.
     #[must_use]
     pub fn path_class(&self, one: NodeIndex, two: NodeIndex) -> PathClass {
         self.world.network.class(one, two)
     }
 
-    /// How often rare events took place in the network.
+    /// Counters for rare network events.
     #[must_use]
     pub const fn network_counts(&self) -> crate::network::Counts {
         self.world.network.counts

@@ -1,5 +1,4 @@
-//! The records that nodes publish, those that they hold of others, and what users of a node choose
-//! and are shown of them.
+//! Helpers for publishing and inspecting records, and for the user settings that they carry.
 
 use super::Mesh;
 use crate::event::NodeIndex;
@@ -16,22 +15,22 @@ use prompts::{
 };
 use std::collections::BTreeMap;
 
-/// The number of leading half bytes in which crafted keys are equal.
+/// The number of leading nibbles that crafted keys share.
 const NEAR: u8 = 3;
 
-/// The subject of a record in the simulated world.
+/// The kind of a simulated record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(alias = "record_kind")]
 pub enum About {
-    /// A session. The record is public: every member may hold it.
+    /// A session record. It is public, so any member may store it.
     Session,
-    /// A prompt. The record is opt-in: only members that share such records may hold it.
+    /// A prompt record. It is opt-in, so only members that share such records may store it.
     Prompt,
 }
 
 impl About {
-    /// The record's kind, and which members may hold it.
+    /// The record's kind and class.
     #[must_use]
     pub const fn kind(self) -> (Kind, RecordClass) {
         match self {
@@ -41,17 +40,17 @@ impl About {
     }
 }
 
-/// The permission of a tool at a node.
+/// A tool's permission on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// The tool may do everything.
+    /// All calls are allowed.
     AcceptAll,
-    /// The user is asked.
+    /// Calls need the user's approval.
     Ask,
-    /// The tool may do nothing.
+    /// All calls are denied.
     Denied,
-    /// The node gives up its own setting.
+    /// Clears the node's own setting.
     Unset,
 }
 
@@ -67,8 +66,7 @@ impl Mode {
 }
 
 impl Mesh {
-    /// Makes a node publish this value under each of these ids. Without a value it deletes the
-    /// records.
+    /// Publishes `value` from a node under each of `ids`. `None` deletes the records.
     pub fn publish(
         &mut self,
         node: NodeIndex,
@@ -89,19 +87,18 @@ impl Mesh {
         self.tell_records(node, Input::Publish(facts));
     }
 
-    /// A user chooses whether a node exchanges opt-in records. This takes effect once it is
-    /// durable.
+    /// Sets whether a node exchanges opt-in records. The setting takes effect once it is durable.
     pub fn share(&mut self, node: NodeIndex, shares: bool) {
         let set = AdminRequest::Set(vec![Setting::AutoGossip(shares)]);
         self.ask_records(node, set);
     }
 
-    /// A user chooses whether a node's long answers have a standby.
+    /// Sets whether a node's long responses use a standby.
     pub(crate) fn standby(&mut self, node: NodeIndex, is_on: bool) {
         self.ask_records(node, AdminRequest::Set(vec![Setting::Standby(is_on)]));
     }
 
-    /// A user sends a request about a node's records: see [`Mesh::told`].
+    /// Sends an admin request to a node's gossip store. See [`Mesh::told`].
     pub fn ask_records(&mut self, node: NodeIndex, request: AdminRequest) {
         let input = Input::Admin {
             query: self.next_query(),
@@ -126,8 +123,8 @@ impl Mesh {
             .collect()
     }
 
-    /// The value that an author published under an id, from a node's disk. `None` also if the
-    /// author deleted it.
+    /// Reads an author's value for `id` from a node's disk. Returns `None` if it is absent or
+    /// deleted.
     #[must_use]
     pub fn record(
         &self,
@@ -147,7 +144,7 @@ impl Mesh {
         Some(String::from_utf8_lossy(&value).into_owned())
     }
 
-    /// A node's records that others hold, while its own disk has none or an older version.
+    /// Records by this node that peers have stored, but that are missing or older on its own disk.
     #[must_use]
     pub fn undurable(&self, node: NodeIndex) -> Vec<SignedRecord> {
         let me = self.id(node);
@@ -164,8 +161,8 @@ impl Mesh {
         heard.filter(is_newer).collect()
     }
 
-    /// Makes a node publish records whose keys begin with the same half bytes as that of another's
-    /// session 0. Each of these ids takes some thousand tries to find.
+    /// Publishes records whose keys share a prefix with the key of session 0 of `around`. Each id
+    /// takes a few thousand attempts to find.
     pub fn crowd(&mut self, node: NodeIndex, around: NodeIndex, ids: usize) {
         let (kind, _) = About::Session.kind();
         let key = |node: NodeIndex, id: u64| RecordKey::of(kind, self.id(node), &id.to_string());
@@ -178,7 +175,7 @@ impl Mesh {
         self.publish(node, About::Session, near, Some("in the way"));
     }
 
-    /// A figure of a node's gossip store.
+    /// Looks up a fact of a node's gossip store.
     #[must_use]
     pub fn record_fact(&self, node: NodeIndex, name: &str) -> Option<String> {
         self.fact(node, Address::GossipStore(self.network), name)
@@ -191,8 +188,8 @@ impl Mesh {
         root(one).is_some() && root(one) == root(other)
     }
 
-    /// A user of a node sets a tool's permission, as by `mesh-node permission`. Returns false if
-    /// this is refused or changes nothing.
+    /// Sets a tool's permission, like `mesh-node permission`. Returns false if the change is
+    /// rejected or has no effect.
     pub fn permit(&mut self, node: NodeIndex, tool: &str, mode: Mode) -> bool {
         let shared = self.shared(node, Kind::TOOL_PERMISSION);
         let fact = match mode.tool_mode() {
@@ -210,7 +207,7 @@ impl Mesh {
         true
     }
 
-    /// The permission of a tool at a node, by all records on its disk.
+    /// A tool's effective permission on a node, given the records on its disk.
     #[must_use]
     pub fn permission(&self, node: NodeIndex, tool: &str) -> Mode {
         match permission(&self.shared(node, Kind::TOOL_PERMISSION), tool).mode {
@@ -220,8 +217,8 @@ impl Mesh {
         }
     }
 
-    /// A user of a node changes or adds a prompt, as by `mesh-node prompts edit`. Returns false if
-    /// this is refused.
+    /// Adds or edits a prompt, like `mesh-node prompts edit`. Returns false if the edit is
+    /// rejected.
     pub fn edit(&mut self, node: NodeIndex, id: &str, says: &str) -> bool {
         let shared = self.shared(node, Kind::PROMPT);
         let edit = PromptEdit {
@@ -237,14 +234,14 @@ impl Mesh {
         true
     }
 
-    /// The text of a prompt at a node, by all records on its disk.
+    /// A prompt's effective text on a node, given the records on its disk.
     #[must_use]
     pub fn prompt(&self, node: NodeIndex, id: &str) -> Option<String> {
         let row = prompt(&self.shared(node, Kind::PROMPT), id)?;
         Some(row.prompt.system.to_string())
     }
 
-    /// The records of a kind on a node's disk, with the settings of a new network.
+    /// The records of one kind on a node's disk, with default network settings.
     fn shared(&self, node: NodeIndex, kind: Kind) -> Shared {
         let mut records = self.records(node);
         records.retain(|signed| signed.record.kind == kind);
@@ -270,7 +267,7 @@ mod tests {
     use crate::{millis, secs};
     use messages::catalog_publisher;
 
-    /// The number of models on a node's disk that others serve.
+    /// The number of model offers stored on a node's disk.
     fn listed(mesh: &Mesh, node: NodeIndex) -> usize {
         let records = mesh.records(node).into_iter();
         let served = records
@@ -279,13 +276,13 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leaving_node_offered_is_withdrawn_while_it_stops() {
+    fn leaving_node_withdraws_offers_before_exit() {
         let mut mesh = Mesh::seed(1).nodes(3).engines(&[0]).checked().build();
         mesh.run_for(secs(5));
         assert_eq!([1, 2].map(|node| listed(&mesh, node)), [1, 1]);
         let leave = catalog_publisher::Input::Leave;
         mesh.tell(0, Message::Publisher(mesh.network(), leave));
-        // This is how long a leaving node waits for it.
+        // A leaving node waits this long for the withdrawal.
         mesh.run_for(millis(200));
         assert_eq!([1, 2].map(|node| listed(&mesh, node)), [0, 0]);
         mesh.assert_clean();

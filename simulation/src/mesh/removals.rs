@@ -1,4 +1,4 @@
-//! Tickets and removals, as the commands ask for them.
+//! Helpers for issuing tickets and removing members, as the commands do.
 
 use super::Mesh;
 use crate::event::NodeIndex;
@@ -8,7 +8,7 @@ use messages::steward::{Change, Input, Renewal};
 use messages::{Label, List, Message, Name};
 
 impl Mesh {
-    /// The user of a node asks for a ticket.
+    /// Requests a new ticket on a node.
     pub(crate) fn ask_for_ticket(&mut self, node: NodeIndex) {
         let query = self.next_query();
         let request = AdminRequest::TicketNew {
@@ -20,7 +20,7 @@ impl Mesh {
         self.tell(node, Message::Roster(self.network, input));
     }
 
-    /// The owner revokes a node's ticket, after these nodes have got new ones.
+    /// Issues new tickets to `keeps`, then revokes the ticket of `node`, acting as the owner.
     pub(crate) fn remove(&mut self, node: NodeIndex, keeps: &[NodeIndex]) {
         self.disturb();
         let renewal = |kept: &NodeIndex| Renewal {
@@ -40,7 +40,7 @@ impl Mesh {
         self.tell(self.owner, Message::Steward(input));
     }
 
-    /// The unfinished changes of membership on a node's disk.
+    /// The number of unfinished membership changes on a node's disk.
     pub(crate) fn unfinished_changes(&self, node: NodeIndex) -> usize {
         let disk = &self.world.nodes[node].disk;
         disk.load(Asker::Steward(self.network)).len()

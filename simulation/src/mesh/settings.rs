@@ -1,4 +1,4 @@
-//! What the user of a node sets, and what its disk holds of that.
+//! User settings: changing them on a node, and reading them back from its disk.
 
 use super::Mesh;
 use crate::drivers::store::Disk;
@@ -15,13 +15,13 @@ use messages::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The person of every node but the owner.
+/// The user name shared by all nodes except the owner.
 pub(crate) const PERSON: &str = "simulated";
-/// For so long after a resume, a lender cannot tell input from the resume itself.
+/// For this long after a resume, user input is indistinguishable from the resume itself.
 const RESUMING_US: u64 = 6_000_000;
-/// Above the ids that tests choose.
+/// Higher than any query id that tests use.
 const FIRST_QUERY: u64 = 1 << 40;
-/// Where guests and phones reach a node.
+/// The port for guests and phones.
 const PORT: u16 = 9_338;
 const HOUR: Micros = Micros::from_secs(3_600);
 
@@ -30,10 +30,10 @@ const HOUR: Micros = Micros::from_secs(3_600);
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 #[doc(alias = "setting")]
 pub(crate) enum Choice {
-    /// The node lends only while nobody uses it: see the fault `input`.
+    /// The node lends only while it is idle: see the fault `input`.
     WhenIdle(bool),
-    /// The node has an API key of this name for so many requests and tokens a day, or revokes it.
-    /// Without a number there is no limit.
+    /// Creates or revokes a named API key with daily request and token limits. An omitted limit
+    /// means unlimited.
     Key {
         name: String,
         on: bool,
@@ -42,52 +42,52 @@ pub(crate) enum Choice {
         #[serde(default)]
         tokens: u64,
     },
-    /// Forwarded requests need a key.
+    /// Proxied requests require an API key.
     ProxyKeys(bool),
-    /// The node serves the members' person so many requests a day. 0 removes the limit.
+    /// The node's daily request limit for the members' user. 0 removes the limit.
     PersonLimit(u64),
-    /// The same for all nodes together. Only the owner's counts.
+    /// The same limit, but network-wide. Only the owner's setting applies.
     NetworkLimit(u64),
     /// Members may copy the node's models.
     ShareFiles(bool),
-    /// Requests for `auto` may go to members.
+    /// Requests for `auto` may be routed to members.
     Auto(bool),
     /// The node uses the prompts and permissions of all members, or of none.
     TrustsAll(bool),
     /// The node prefers its own prompts.
     OwnPrompts(bool),
-    /// Guests may chat by the link with this number. 0 ends that. The node needs `apps`.
+    /// Guests may chat through the link with this number; 0 disables it. Requires `apps`.
     Guests(u64),
-    /// Only these nodes may help with the node's split model, if its `with` is empty.
+    /// Only these nodes may help run the node's split model, if its `with` is empty.
     Group(Vec<usize>),
-    /// The browser with this number logs in by a link, or logs out. The node needs `apps`.
+    /// The browser with this number logs in through a link, or logs out. Requires `apps`.
     Browser { number: u64, on: bool },
-    /// A phone logs in by a code. The node needs `apps`.
+    /// A phone logs in with a code. Requires `apps`.
     NewPhone,
-    /// The phone with this number, from 1, may manage the node for an hour.
+    /// The phone with this number, starting at 1, may manage the node for an hour.
     Manages(u64),
-    /// That phone is logged out. 0 logs out all.
+    /// Logs out the phone with this number. 0 logs out all phones.
     RemovePhone(u64),
-    /// A `scheduled` node keeps a model in memory for so many seconds after its last request.
+    /// A `scheduled` node keeps a model loaded for this many seconds after its last request.
     KeepLoaded { model: String, secs: u64 },
-    /// The same for all other models, until the node stops. With 0 they stay. The default is 60.
+    /// The idle timeout for all other models, until the node stops. 0 disables it; default 60.
     IdleUnload(u64),
-    /// The network gets this name. Only the owner may choose it, and the next two.
+    /// Renames the network. Only the owner may change this setting and the next two.
     NetworkName(String),
-    /// The owner's invitations let members invite.
+    /// The owner's invitations allow members to invite others.
     MembersInvite(bool),
-    /// The owner adds the relay with this number, or none with 0. It carries no packets.
+    /// The owner sets the relay with this number; 0 means none. The relay carries no packets.
     Relay(u64),
 }
 
 impl Mesh {
-    /// Names the answer to a user's command.
+    /// Allocates the query id for a user command.
     pub(crate) const fn next_query(&mut self) -> QueryId {
         self.commands += 1;
         QueryId(FIRST_QUERY + self.commands)
     }
 
-    /// The user of a running node changes a setting.
+    /// Changes a setting on a running node.
     pub(crate) fn choose(&mut self, node: NodeIndex, choice: &Choice) {
         let rule = |mesh: &mut Self, change| mesh.change_rules(node, vec![change]);
         let set = |mesh: &mut Self, it| mesh.ask_records(node, AdminRequest::Set(vec![it]));
@@ -186,7 +186,7 @@ impl Mesh {
         self.tell(node, Message::Roster(self.network, input));
     }
 
-    /// Where a node lets requests for `auto` go, by its disk.
+    /// The routing policy for `auto` requests, as stored on a node's disk.
     pub(crate) fn auto(&self, node: NodeIndex) -> Auto {
         let is_on = !self.has_set(node, &Setting::Auto(false));
         Auto {
@@ -195,14 +195,14 @@ impl Mesh {
         }
     }
 
-    /// Somebody has last used a node's keyboard so long ago.
+    /// Records keyboard input on a node, `ago` in the past.
     pub(crate) fn input(&mut self, node: NodeIndex, ago: Micros) {
         let at = self.world.time.cast_signed() - ago.0.cast_signed();
         let input = &mut self.world.nodes[node].input;
         let is_at_resume = |(resumed, cause): (i64, Cause)| {
             cause == Cause::Resume && at.abs_diff(resumed) < RESUMING_US
         };
-        // The system has reset its idle time since then.
+        // A resume has since reset the system's idle time.
         let now = self.world.time.cast_signed();
         if input.is_some_and(|(resumed, cause)| {
             cause == Cause::Resume && at < resumed && now.abs_diff(resumed) < RESUMING_US
@@ -217,17 +217,17 @@ impl Mesh {
         *input = Some((at, cause));
     }
 
-    /// The rules on a node's disk.
+    /// The lending rules stored on a node's disk.
     pub(crate) fn rules(&self, node: NodeIndex) -> &Rules {
         &self.world.nodes[node].disk.lending.rules
     }
 
-    /// Whether a node's disk has a setting with this value.
+    /// Whether this setting value is stored on a node's disk.
     pub(crate) fn has_set(&self, node: NodeIndex, setting: &Setting) -> bool {
         has_setting(&self.world.nodes[node].disk, self.network, setting)
     }
 
-    /// Whom a node serves, by its disk.
+    /// A node's admission setting, as stored on its disk.
     pub(crate) fn accepting(&self, node: NodeIndex) -> Accepting {
         let mut all = [Accepting::Busy, Accepting::Limited].into_iter();
         let found = all.find(|it| self.has_set(node, &Setting::Accepting(*it)));
@@ -235,11 +235,11 @@ impl Mesh {
     }
 }
 
-/// What has reset a computer's idle time.
+/// The event that last reset a computer's idle time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     User,
-    /// GNOME does so at each resume.
+    /// GNOME resets the idle time on every resume.
     Resume,
 }
 

@@ -7,18 +7,18 @@ use messages::group::{Group, Request};
 use messages::{Address, DeviceId, Message, splitter};
 
 impl Mesh {
-    /// What a node calls itself, in a mesh whose actors need names.
+    /// A node's computer name, for meshes whose actors need one.
     pub(crate) fn computer_name(node: NodeIndex) -> String {
         format!("pc{node}")
     }
 
-    /// The user of a running node lends so many gibibytes; 0 ends the lending.
+    /// Sets the memory that a running node lends, in GiB. 0 stops lending.
     pub(crate) fn lend_memory(&mut self, node: NodeIndex, gib: u64) {
         let memory = (gib > 0).then(|| gib.saturating_mul(1 << 30));
         self.change_rules(node, vec![Change::Memory(memory)]);
     }
 
-    /// The user of a running node lets these nodes help with its model, or nobody.
+    /// Sets the helper group for a running node's model. An empty list clears it.
     pub(super) fn agree(&mut self, node: NodeIndex, helpers: &[NodeIndex]) {
         let group = (!helpers.is_empty()).then(|| Group {
             model: "scripted".to_owned(),
@@ -30,12 +30,12 @@ impl Mesh {
         self.tell(node, Message::Splitter(input));
     }
 
-    /// Whether a node splits its model among a group, and has named no helpers for it.
+    /// Whether a node's split model uses a group instead of explicitly named helpers.
     pub(crate) fn has_group(&self, node: NodeIndex) -> bool {
         (self.world.plan.splits.get(&node)).is_some_and(|it| it.with.is_empty())
     }
 
-    /// The helpers that a node's user has named, or the group on its disk.
+    /// A node's explicitly named helpers, or the group stored on its disk.
     pub(crate) fn chosen_helpers(&self, node: NodeIndex) -> Vec<NodeIndex> {
         let named = self.world.plan.splits.get(&node).map(|it| it.with.clone());
         let group = self.world.nodes[node].disk.splits.group.iter();
@@ -48,18 +48,18 @@ impl Mesh {
         }
     }
 
-    /// Whether some user has chosen this node as a helper.
+    /// Whether any user has chosen this node as a helper.
     pub(crate) fn is_chosen_helper(&self, node: NodeIndex) -> bool {
         let mut owners = self.world.plan.splits.keys();
         owners.any(|it| self.chosen_helpers(*it).contains(&node))
     }
 
-    /// Bytes that the stages on a node take.
+    /// Memory used by the stages on a node, in bytes.
     pub(crate) fn lent(&self, node: NodeIndex) -> u64 {
         self.boot(node).map_or(0, |it| it.drivers.stages.lent())
     }
 
-    /// The stages on a node's disk, whole or not.
+    /// The number of stages on a node's disk, including partial ones.
     pub(crate) fn stages(&self, node: NodeIndex) -> usize {
         self.world.nodes[node].disk.splits.stages.len()
     }
@@ -69,7 +69,7 @@ impl Mesh {
         self.phase(node, Address::Splitter).as_deref() == Some("helped")
     }
 
-    /// A node serves its model whole from now on.
+    /// Makes a node serve its model unsplit from now on.
     pub(crate) fn unsplit(&mut self, node: NodeIndex) {
         if self.world.nodes[node].split.take().is_some() {
             self.kill_actor(node, Address::Engine(DeviceId(0)));

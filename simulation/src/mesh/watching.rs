@@ -1,5 +1,4 @@
-//! What a run records for its reader: reasons, answers, the trace as text, and what the checkers
-//! found.
+//! Diagnostics recorded during a run: reasons, answers, the text trace and violations.
 
 use super::Mesh;
 use crate::checkers::{Seen, Violation};
@@ -13,8 +12,8 @@ use messages::{Address, Refusal};
 use std::ops::Range;
 
 impl Mesh {
-    /// Records from now on why jobs are refused, sessions end and dials fail, and what nodes show
-    /// of their network.
+    /// Starts recording why jobs are refused, sessions end and dials fail, and the network status
+    /// that each node reports.
     pub fn hear_reasons(&mut self) {
         for node in &mut self.world.nodes {
             node.reasons.get_or_insert_default();
@@ -25,14 +24,14 @@ impl Mesh {
         self.world.nodes[node].reasons.as_ref()
     }
 
-    /// Why a node refused jobs that arrived on streams, in order.
+    /// The reasons a node refused jobs received over streams, in order.
     #[must_use]
     pub fn refusals(&self, node: NodeIndex) -> Vec<&Refusal> {
         let said = self.reasons(node).into_iter();
         said.flat_map(|said| &said.refusals).collect()
     }
 
-    /// Why a node's sessions with another ended, in order.
+    /// The reasons a node's sessions with a peer ended, in order.
     #[must_use]
     pub fn session_ends(&self, node: NodeIndex, with: NodeIndex) -> Vec<&Ended> {
         let peer = self.id(with);
@@ -41,13 +40,13 @@ impl Mesh {
             .collect()
     }
 
-    /// Why the last failed dial of a node to another failed, as its roster was told.
+    /// The last dial error reported to a node's roster for this peer.
     #[must_use]
     pub fn dial_error(&self, node: NodeIndex, to: NodeIndex) -> Option<&DialError> {
         self.reasons(node)?.dials.get(&self.id(to))
     }
 
-    /// Why a node shows another as dialled and not reached. `None` if it does not show it so.
+    /// The dial error that a node displays for a peer, or `None` if not listed as unreachable.
     #[must_use]
     pub fn shown_unreached(&self, node: NodeIndex, of: NodeIndex) -> Option<&DialError> {
         let peer = self.id(of);
@@ -55,15 +54,14 @@ impl Mesh {
         unreached.find(|it| it.peer == peer).map(|it| &it.why)
     }
 
-    /// The version of another's program, as a node shows it to users.
+    /// The software version that a node displays for a peer.
     #[must_use]
     pub fn shown_version(&self, node: NodeIndex, of: NodeIndex) -> Option<&str> {
         let version = self.reasons(node)?.versions.get(&self.id(of))?;
         Some(version)
     }
 
-    /// Why an actor of a node has failed so often that it is retried once a minute, as the node
-    /// shows it to users. `None` if this is not the case.
+    /// The failure that a node displays for a parked actor, or `None` if it is not parked.
     #[must_use]
     pub fn shown_failed(&self, node: NodeIndex, who: Address) -> Option<&str> {
         match self.reasons(node)?.children.get(&who)? {
@@ -72,26 +70,26 @@ impl Mesh {
         }
     }
 
-    /// The answers to users of a node who made a request there, in order.
+    /// The responses to user commands on a node, in order.
     #[must_use]
     pub fn told(&self, node: NodeIndex) -> &[Answer] {
         self.reasons(node)
             .map_or(&[], |said| said.answers.as_slice())
     }
 
-    /// Keeps these events from now on, a line each, with the numbers of nodes for their ids.
+    /// Starts logging these events, one per line, with node ids replaced by node numbers.
     pub fn follow(&mut self, wanted: kernel::Wanted) {
         let ids = self.world.nodes.iter().map(|node| format!("{:?}", node.me));
         let ids = ids.collect();
         self.world.trace.entries.follow(wanted, ids);
     }
 
-    /// The lines of those events since this was last asked.
+    /// Takes the lines logged since the last call.
     pub fn take_timeline(&mut self) -> Vec<String> {
         self.world.trace.entries.take_timeline()
     }
 
-    /// A line of the trace with the numbers of nodes for their ids.
+    /// Replaces the node ids in a trace line with node numbers.
     pub(crate) fn with_numbers(&self, line: &str) -> String {
         let nodes = self.world.nodes.iter().enumerate();
         nodes.fold(line.to_owned(), |line, (number, node)| {
@@ -99,12 +97,12 @@ impl Mesh {
         })
     }
 
-    /// Keeps these entries of the trace as text, counted from 0.
+    /// Captures this zero-based range of trace entries as text.
     pub fn show(&mut self, entries: Range<u64>) {
         self.world.trace.entries.show(entries);
     }
 
-    /// The entries that are kept.
+    /// The captured trace entries.
     #[must_use]
     pub fn shown(&self) -> &[String] {
         self.world.trace.entries.lines()
@@ -117,12 +115,12 @@ impl Mesh {
         checks.map_or(&[], |checks| checks.violations())
     }
 
-    /// A fault begins or ends: the time until all nodes must agree starts again.
+    /// Marks the start or end of a fault, which resets the convergence deadline.
     pub(crate) fn disturb(&mut self) {
         self.world.show(0, &Seen::Disturbed);
     }
 
-    /// Tells the checkers that the test ends this incarnation now.
+    /// Notifies the checkers that the test is stopping this incarnation on purpose.
     pub(super) fn plan_end_of(&mut self, node: NodeIndex, who: Address) {
         if self.is_alive(node, who) {
             self.world.show(node, &Seen::Planned(who));
@@ -132,7 +130,7 @@ impl Mesh {
     /// Asserts that the checkers found nothing.
     ///
     /// # Panics
-    /// Panics with every violation if there is one, or if the mesh has no checkers.
+    /// If there are violations, all of which are listed, or if the mesh has no checkers.
     pub fn assert_clean(&self) {
         let seed = self.world.plan.seed;
         assert!(

@@ -1,23 +1,23 @@
-//! The line between a node and the network. All paths of the node share it, each connection as much
-//! as the others: what one sends delays the pings of another only a little.
+//! A node's access link. All its connections share the bandwidth equally, so bulk traffic on one
+//! adds little delay to pings on another.
 //!
-//! When a packet arrives is known when it is sent. So what follows it delays no earlier packet, as
-//! it would on a real line, and is itself delayed as if it had.
+//! A packet's arrival time is fixed when it is sent. Unlike on a real link, later packets cannot
+//! delay it, but they are themselves scheduled as if they had.
 
 use super::path::OVERHEAD_BYTES;
 use crate::event::{NodeIndex, Time};
 use std::collections::BTreeMap;
 
-/// How many bytes a second a line carries, each way.
+/// The bandwidth of an access link in each direction, in bytes per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rates {
-    /// From the node.
+    /// Upstream.
     pub(crate) up: Option<u64>,
-    /// To it.
+    /// Downstream.
     pub(crate) down: Option<u64>,
 }
 
-/// The lines of the nodes that have a slow one, and the way: up or down.
+/// The rate-limited access links, by node and direction.
 #[derive(Debug, Default)]
 pub(super) struct Access(BTreeMap<(NodeIndex, Way), Line>);
 
@@ -27,11 +27,11 @@ pub(super) enum Way {
     Down,
 }
 
-/// One way of a line.
+/// One direction of an access link.
 #[derive(Clone, Debug)]
 struct Line {
     bytes_per_sec: u64,
-    /// What is still to be carried of each connection, in millionths of a byte, at this time.
+    /// Each connection's backlog as of `at`, in millionths of a byte.
     left: BTreeMap<u64, u64>,
     at: Time,
 }
@@ -45,8 +45,8 @@ impl Access {
         Self(ways.flatten().collect())
     }
 
-    /// A packet of a connection is sent now, and gets to the line at this time. Returns when it has
-    /// been carried.
+    /// Queues a packet sent at `now` that reaches the link at `at`. Returns when it will finish
+    /// crossing.
     pub(super) fn carry(
         &mut self,
         (node, way): (NodeIndex, Way),
@@ -54,7 +54,7 @@ impl Access {
         (now, at): (Time, Time),
         bytes: u64,
     ) -> Time {
-        // Most worlds have no such line.
+        // Most worlds have no rate-limited links.
         if self.0.is_empty() {
             return at;
         }
@@ -62,7 +62,7 @@ impl Access {
         line.map_or(at, |line| line.carry(connection, (now, at), bytes))
     }
 
-    /// The same for a packet that is not sent.
+    /// Like `carry`, but without queueing the packet.
     pub(super) fn carried_at(
         &self,
         (node, way): (NodeIndex, Way),
@@ -84,7 +84,7 @@ impl Line {
         }
     }
 
-    /// The line's clock is that of the sender: what comes late by its path delays nothing else.
+    /// Queues by send time, so a packet delayed on its path does not block others.
     fn carry(&mut self, connection: u64, (now, at): (Time, Time), bytes: u64) -> Time {
         self.run(now, None);
         let work = (bytes + OVERHEAD_BYTES).saturating_mul(1_000_000);
@@ -94,8 +94,7 @@ impl Line {
         carried.max(at + alone)
     }
 
-    /// Carries what it has until this time, or until a connection has nothing left. Returns when
-    /// that is.
+    /// Drains the backlog until `until`, or until connection `of` is empty. Returns that time.
     fn run(&mut self, until: Time, of: Option<u64>) -> Time {
         while let Some(least) = self.left.values().min().copied()
             && self.at < until
@@ -126,19 +125,19 @@ mod tests {
     const SECOND: Time = 1_000_000;
 
     #[test]
-    fn connections_share_a_line_equally() {
+    fn connections_share_bandwidth_equally() {
         let mut line = Line::new(100_000);
         let ends = |line: &mut Line, connection, at: Time, bytes: u64| {
             line.carry(connection, (at, at), bytes - OVERHEAD_BYTES) / 1_000
         };
         assert_eq!(ends(&mut line, 1, 0, 200_000), 2_000);
         assert_eq!(ends(&mut line, 2, 0, 200_000), 4_000);
-        // Half of it is left of both.
+        // Both transfers are half done.
         assert_eq!(ends(&mut line, 3, 2 * SECOND, 1_000), 2_030, "a ping");
-        // Behind what its own connection sends.
+        // Queued behind its own connection's backlog.
         assert_eq!(ends(&mut line, 2, 2 * SECOND, 1_000), 4_020);
         assert_eq!(ends(&mut line, 1, 60 * SECOND, 100_000), 61_000);
-        // What its path holds back for a minute holds back nothing else.
+        // A packet delayed for a minute on its path does not block others.
         let late = line.carry(3, (70 * SECOND, 130 * SECOND), 940);
         assert_eq!(late, 130 * SECOND + 10_000);
         assert_eq!(ends(&mut line, 1, 71 * SECOND, 100_000), 72_000);

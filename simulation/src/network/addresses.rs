@@ -1,5 +1,5 @@
-//! Nodes in the open, nodes behind NAT boxes, boxes behind boxes, and a packet's way from one to
-//! another. Boxes are described in the terms of RFC 4787.
+//! Addressing and routing for public nodes and nodes behind single or nested NATs. Terminology
+//! follows RFC 4787.
 
 use crate::event::{NodeIndex, Time};
 use messages::Micros;
@@ -7,20 +7,20 @@ use messages::lan::Subnet;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-/// What a behaviour of a box depends on, besides the address inside.
+/// The part of the remote endpoint that a NAT's mapping or filtering depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Dependence {
-    /// Nothing: endpoint-independent.
+    /// Endpoint-independent.
     Endpoint,
-    /// The address outside.
+    /// Address-dependent.
     Address,
-    /// The address and the port outside.
+    /// Address- and port-dependent.
     AddressAndPort,
 }
 
 impl Dependence {
-    /// Whether it treats two outside endpoints as the same.
+    /// Whether two remote endpoints are treated as equivalent.
     fn equates(self, one: SocketAddrV4, two: SocketAddrV4) -> bool {
         match self {
             Self::Endpoint => true,
@@ -30,34 +30,34 @@ impl Dependence {
     }
 }
 
-/// A NAT box or firewall.
+/// A NAT or firewall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Nat {
-    /// Which destinations share an outside address, for packets from one inside address.
+    /// Determines which destinations share an external address for a given internal address.
     pub mapping: Dependence,
-    /// How closely a sender must match a destination of the inside to be admitted.
+    /// How closely an inbound packet's source must match an earlier outbound destination.
     pub filtering: Dependence,
-    /// How long a mapping and its permits are kept without a packet from inside.
+    /// How long a mapping and its filter entries last without outbound traffic.
     pub expiry: Micros,
-    /// Whether two nodes inside reach each other by their outside addresses.
+    /// Whether internal nodes can reach each other through their external addresses.
     pub hairpin: bool,
-    /// Whether no UDP passes at all.
+    /// Whether all UDP is blocked.
     pub udp_blocked: bool,
 }
 
 impl Nat {
-    /// Anybody may send to an address that is in use.
+    /// Any host may send to a mapped address.
     pub const FULL_CONE: Self = Self::cone(Dependence::Endpoint);
-    /// A host to which the inside has sent may answer, from any port.
+    /// Only a host that has been contacted may reply, from any port.
     pub const RESTRICTED: Self = Self::cone(Dependence::Address);
-    /// A host to which the inside has sent may answer, from the same port only.
+    /// Only a host that has been contacted may reply, and only from the same port.
     pub const PORT_RESTRICTED: Self = Self::cone(Dependence::AddressAndPort);
-    /// Every destination sees another address.
+    /// Each destination sees a different external address.
     pub const SYMMETRIC: Self = Self {
         mapping: Dependence::AddressAndPort,
         ..Self::PORT_RESTRICTED
     };
-    /// No UDP at all.
+    /// Blocks all UDP.
     pub const UDP_BLOCKED: Self = Self {
         udp_blocked: true,
         ..Self::PORT_RESTRICTED
@@ -74,44 +74,44 @@ impl Nat {
     }
 }
 
-/// The shortest time for which home routers in use keep a mapping. RFC 4787 asks for 2 min.
+/// The shortest mapping timeout seen in home routers. RFC 4787 requires 2 min.
 const EXPIRY_USUAL: Micros = Micros::from_secs(30);
 
-/// What is behind a box.
+/// A device directly behind a NAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hop {
     Node(NodeIndex),
-    /// Another box: double NAT.
+    /// Another NAT (double NAT).
     Box(usize),
 }
 
-/// An outside port and what it stands for.
+/// Maps an external port to an internal address.
 #[derive(Debug)]
 struct Mapping {
     hop: Hop,
     inside: SocketAddrV4,
-    /// The first destination. Others share the mapping if the box treats them as the same.
+    /// The first destination. Equivalent destinations share the mapping.
     to: SocketAddrV4,
     port: u16,
     last: Time,
     permits: Vec<(SocketAddrV4, Time)>,
 }
 
-/// A box with its place and its state. It stores an entry per destination, never per packet.
+/// A NAT's position and state. State grows per destination, never per packet.
 #[derive(Debug)]
 pub(super) struct NatBox {
     pub(super) nat: Nat,
     pub(super) outside: Ipv4Addr,
-    /// The box before this one.
+    /// The upstream NAT.
     pub(super) parent: Option<usize>,
     pub(super) inside: Vec<Hop>,
     mappings: Vec<Mapping>,
     next_port: u16,
-    /// Whether a packet keeps its port, if no other mapping has that.
+    /// Whether source ports are preserved when no other mapping uses them.
     keeps_ports: bool,
 }
 
-/// The first port that a box assigns.
+/// The first port that a NAT assigns.
 const FIRST_PORT: u16 = 20_000;
 
 impl NatBox {
@@ -127,7 +127,7 @@ impl NatBox {
         }
     }
 
-    /// A packet leaves. Returns its outside address.
+    /// Translates an outbound packet. Returns its external source address.
     pub(super) fn outbound(
         &mut self,
         now: Time,
@@ -171,8 +171,8 @@ impl NatBox {
         SocketAddrV4::new(self.outside, mapping.port)
     }
 
-    /// A packet arrives from outside. Returns its receiver and the address inside, or `None` if it
-    /// is dropped.
+    /// Translates an inbound packet. Returns the next hop and internal address, or `None` if it is
+    /// dropped.
     pub(super) fn inbound(
         &self,
         now: Time,
@@ -191,7 +191,7 @@ impl NatBox {
         of.permits.iter().any(admits).then_some((of.hop, of.inside))
     }
 
-    /// The box loses power, or its provider assigns another address: no mapping survives.
+    /// Drops all mappings, as after a power cut or an address change by the ISP.
     pub(super) fn restart(&mut self, outside: Ipv4Addr) {
         self.outside = outside;
         self.mappings.clear();
@@ -201,43 +201,43 @@ impl NatBox {
 /// The port that every simulated node listens on.
 const PORT: u16 = 7337;
 
-/// Why a packet does not get through. The greatest value tells most.
+/// Why a packet was dropped, ordered from least to most informative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
-    /// Another node has this address here.
+    /// The address belongs to a different node on this network.
     SomebodyElse,
-    /// No node has this address, or it cannot be reached from there.
+    /// The address is unassigned or has no route from the sender.
     Unroutable,
-    /// The box does not return packets from inside to its own outside address.
+    /// The NAT does not support hairpinning.
     NoHairpin,
-    /// The box has no such mapping, or its inside has not sent to this sender.
+    /// The NAT has no matching mapping, or its filter rejects the sender.
     Filtered,
     /// A firewall blocks all UDP.
     UdpBlocked,
 }
 
-/// The expected result of dials from one node to another, as far as boxes matter.
+/// The expected outcome of dialling a peer, considering only NATs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// They get through to the address at which the other listens.
+    /// The peer is reachable at its listen address.
     Known,
-    /// They get through to the address at which others see it.
+    /// The peer is reachable at its reflexive address.
     Learnt,
-    /// The result depends on which node dials when, or no dial gets through.
+    /// The peer is unreachable, or success depends on dial order and timing.
     Never,
 }
 
 impl Reach {
-    /// Of a node behind these boxes to one behind those, if no other node shares them. With
-    /// `reflection`, nodes learn their outside addresses.
+    /// Reachability across these NATs, assuming no other node shares them. With `reflection`, nodes
+    /// learn their external addresses.
     pub(crate) fn through(from: &[Nat], to: &[Nat], reflection: bool) -> Self {
         let one_address = |nats: &[Nat]| {
             let mut nats = nats.iter();
             nats.all(|nat| nat.mapping == Dependence::Endpoint)
         };
         let lets_in = |nat: &Nat| nat.filtering == Dependence::Endpoint;
-        // A box that admits anybody and sends from several addresses breaks reflection: dials get
-        // through in one direction only, and obstruct those that would get through.
+        // A NAT with open filtering but per-destination mappings breaks reflection: dials succeed
+        // in one direction only, and block others that would succeed.
         let half = reflection && !one_address(from) && from.iter().any(lets_in);
         if half || from.iter().chain(to).any(|nat| nat.udp_blocked) {
             return Self::Never;
@@ -251,11 +251,11 @@ impl Reach {
     }
 }
 
-/// Where a packet arrived.
+/// The result of routing a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Landed {
     pub(super) node: NodeIndex,
-    /// The sender's address, as the receiver sees it.
+    /// The source address as seen by the receiver.
     pub(super) seen: SocketAddrV4,
 }
 
@@ -266,26 +266,26 @@ struct Home {
     moves: u8,
 }
 
-/// The place of every node and box.
+/// The topology of nodes and NATs.
 #[derive(Debug)]
 pub(super) struct AddressPlan {
     homes: Vec<Home>,
     boxes: Vec<NatBox>,
-    /// The box of each outside address, in the order in which the addresses were assigned.
+    /// The NAT that each external address was assigned to, in assignment order.
     given: Vec<usize>,
 }
 
-/// Nodes in the open have 10.0.0.0/8, and after their n-th move (10 + n).0.0.0/8.
+/// Public nodes use 10.0.0.0/8, and (10 + n).0.0.0/8 after their n-th move.
 const OPEN_NET: u8 = 10;
-/// The number of moves after which a node has its first address again: it stays under 100.0.0.0/8.
+/// Addresses wrap after this many moves, which keeps them below 100.0.0.0/8.
 const MOVES: u8 = 80;
-/// Outside addresses of boxes: 198.18.0.0/15, which is for benchmarks.
+/// External NAT addresses: 198.18.0.0/15, the benchmarking range.
 const BOX_NET: u32 = 0xC612_0000;
-/// Outside addresses of boxes behind boxes: 100.64.0.0/10, which is for providers' own NAT.
+/// External addresses of nested NATs: 100.64.0.0/10, the carrier-grade NAT range.
 const INNER_NET: u32 = 0x6440_0000;
-/// The destination of packets that find out an outside address. No node has it.
+/// The destination of address discovery probes. It belongs to no node.
 const REFLECTOR: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 1), PORT);
-/// The first address that a box assigns behind it: every box has the same.
+/// The first LAN address, which is the same behind every NAT.
 const LAN_FIRST: u32 = 0xC0A8_0102;
 
 impl AddressPlan {
@@ -302,13 +302,13 @@ impl AddressPlan {
         }
     }
 
-    /// Puts nodes behind a box. If they are already behind a box, they must share it: the new box
-    /// stands before the outermost one.
+    /// Puts nodes behind a NAT. Nodes already behind one must share it; the new NAT becomes the
+    /// outermost.
     pub(super) fn shelter(&mut self, nodes: &[NodeIndex], nat: Nat) {
         let at = self.boxes.len();
         let outside = self.outside_address(at, None);
         let mut new = NatBox::new(nat, outside);
-        // This is read for all nodes before any of them is behind the new box.
+        // Collect these before moving any node behind the new NAT.
         let outermost = nodes.iter().map(|node| self.boxes_of(*node).last());
         for (node, outermost) in nodes.iter().zip(outermost.collect::<Vec<_>>()) {
             let hop = outermost.map_or(Hop::Node(*node), Hop::Box);
@@ -332,8 +332,8 @@ impl AddressPlan {
         self.boxes.push(new);
     }
 
-    /// Boxes with one mapping for all destinations keep ports, as most home routers do. Nodes
-    /// behind one box listen on different ports, as real ones do.
+    /// Enables port preservation on endpoint-independent NATs, as on most home routers. Nodes
+    /// behind a NAT get distinct listen ports, like real ones.
     pub(super) fn keep_ports(&mut self) {
         for of in &mut self.boxes {
             of.keeps_ports = of.nat.mapping == Dependence::Endpoint;
@@ -355,7 +355,7 @@ impl AddressPlan {
         )
     }
 
-    /// The boxes that a node is behind, from the innermost.
+    /// A node's NATs, innermost first.
     fn boxes_of(&self, node: NodeIndex) -> impl Iterator<Item = usize> {
         let first = self.homes[node].behind;
         std::iter::successors(first, |at| self.boxes[*at].parent)
@@ -365,7 +365,7 @@ impl AddressPlan {
         self.homes[node].behind.is_some()
     }
 
-    /// Whether dials from one node to another get through.
+    /// The expected outcome of dialling `to` from `from`.
     pub(super) fn reach(&self, from: NodeIndex, to: NodeIndex, reflection: bool) -> Reach {
         let nats =
             |node| -> Vec<Nat> { self.boxes_of(node).map(|at| self.boxes[at].nat).collect() };
@@ -380,7 +380,7 @@ impl AddressPlan {
         }
     }
 
-    /// Pairs of nodes that share a box, in both orders.
+    /// Pairs of nodes that share a NAT, in both orders.
     pub(super) fn neighbours(&self) -> Vec<(NodeIndex, NodeIndex)> {
         let mut pairs = Vec::new();
         for of in &self.boxes {
@@ -396,18 +396,17 @@ impl AddressPlan {
         pairs
     }
 
-    /// Whether no UDP passes between a node and the open.
+    /// Whether a firewall blocks UDP between a node and the internet.
     pub(super) fn is_walled(&self, node: NodeIndex) -> bool {
         self.boxes_of(node).any(|at| self.boxes[at].nat.udp_blocked)
     }
 
-    /// Where a node listens, as it knows itself.
+    /// A node's local listen address.
     pub(super) fn address(&self, node: NodeIndex) -> SocketAddrV4 {
         self.homes[node].addr
     }
 
-    /// Changes a node's address at once. In the open, the node gets another address; behind boxes,
-    /// the outermost box does.
+    /// Assigns a new address to a public node, or to the outermost NAT of any other node.
     pub(super) fn rebind(&mut self, node: NodeIndex) {
         match self.boxes_of(node).last() {
             Some(outermost) => {
@@ -422,7 +421,7 @@ impl AddressPlan {
         }
     }
 
-    /// Sends a packet. Boxes on the way remember it.
+    /// Routes a packet, updating the NAT mappings along the way.
     pub(super) fn walk(
         &mut self,
         now: Time,
@@ -436,7 +435,7 @@ impl AddressPlan {
         self.climb(now, from, to, &mut seen)
     }
 
-    /// The address at which a third party in the open sees a node.
+    /// A node's address as seen by a public host.
     pub(super) fn reflexive(&mut self, now: Time, node: NodeIndex) -> Option<SocketAddrV4> {
         let mut seen = self.homes[node].addr;
         let sent = self.climb(now, node, REFLECTOR, &mut seen);
@@ -465,7 +464,7 @@ impl AddressPlan {
                 return Err(Obstacle::UdpBlocked);
             }
             if is_private(*to.ip()) && of.parent.is_none() {
-                // No internet provider carries it.
+                // ISPs do not route private addresses.
                 return Err(Obstacle::Unroutable);
             }
             let is_hairpin = of.outside == *to.ip();
@@ -480,7 +479,7 @@ impl AddressPlan {
         }
     }
 
-    /// The node or box with this address in a realm: behind a box, or in the open.
+    /// The node or NAT with this address, either on a NAT's LAN or on the internet.
     fn neighbour(&self, realm: Option<usize>, to: SocketAddrV4) -> Option<Hop> {
         match realm {
             Some(at) => self.boxes[at].inside.iter().copied().find(|hop| match hop {
@@ -505,7 +504,7 @@ impl AddressPlan {
         })
     }
 
-    /// A packet arrives at a box from outside.
+    /// Routes an inbound packet through a NAT and any nested ones.
     fn descend(
         &self,
         now: Time,
@@ -542,7 +541,7 @@ fn open_address(node: NodeIndex, moves: u8) -> SocketAddrV4 {
     SocketAddrV4::new(Ipv4Addr::new(OPEN_NET + moves, a, b, c), PORT)
 }
 
-/// Whether an address has a meaning only behind a box.
+/// Whether an address is only routable behind a NAT.
 pub(super) fn is_private(ip: Ipv4Addr) -> bool {
     ip.to_bits() >> 16 == LAN_FIRST >> 16 || ip.to_bits() >> 22 == INNER_NET >> 22
 }

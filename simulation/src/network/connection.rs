@@ -1,16 +1,15 @@
-//! Connections as the network sees them: the nodes at their ends, their path, the order of their
-//! streams, and what an end receives from the other: frames, keep-alives, or nothing.
+//! Simulated connections: their ends, paths, stream ordering and liveness.
 
 use super::packet::{Channel, Packet};
 use super::{IDLE_TIMEOUT, KEEP_ALIVE, Network};
 use crate::event::{Driven, NodeIndex, Time};
 use std::net::SocketAddrV4;
 
-/// An end of a connection: the one that dialled is the first.
+/// The index of a connection end. The dialler comes first.
 pub(super) type Side = usize;
 /// The end that dialled.
 pub(super) const DIALLER: Side = 0;
-/// The end that answered.
+/// The end that accepted.
 pub(super) const ACCEPTOR: Side = 1;
 
 pub(super) const fn other(side: Side) -> Side {
@@ -22,11 +21,11 @@ pub(super) const fn other(side: Side) -> Side {
 pub(super) enum Hold {
     /// The end has no connection.
     Absent,
-    /// The end holds the connection.
+    /// The connection is open at this end.
     Open,
-    /// The end gave the connection up: its endpoint answers later packets with a reset.
+    /// Closed locally. The endpoint answers later packets with a reset.
     Closed(Time),
-    /// The end's process has stopped. Its next process cannot reset a connection that it never had.
+    /// The process has died. Its successor does not know the connection and cannot reset it.
     Dead(Time),
 }
 
@@ -34,30 +33,29 @@ pub(super) enum Hold {
 pub(super) struct End {
     pub(super) node: NodeIndex,
     pub(super) hold: Hold,
-    /// Where this end sends: the other's address as it sees it.
+    /// The peer's address as seen from this end.
     pub(super) remote: SocketAddrV4,
 }
 
-/// The packets that one end sends.
+/// The send state of one end.
 #[derive(Debug, Default)]
 pub(super) struct Direction {
-    /// When the last packet of the control stream arrives.
+    /// The arrival time of the last packet on the control stream.
     control: Time,
-    /// The same for each job stream that has packets in flight.
+    /// The last arrival time of each job stream with packets in flight.
     pub(super) jobs: Vec<(u64, Time)>,
-    /// When the path has carried everything that was sent.
+    /// When the path finishes transmitting everything sent so far.
     pub(super) busy_until: Time,
-    /// When this end last sent something, acknowledgements included.
+    /// When this end last sent a packet, including acknowledgements.
     pub(super) sent: Time,
-    /// Since when no packet gets through.
+    /// When this direction became blocked.
     pub(super) blocked: Option<Time>,
-    /// The packets that are sent again until they get through.
+    /// Packets awaiting retransmission.
     pub(super) held: Vec<Packet>,
 }
 
 impl Direction {
-    /// The arrival time of a packet that would arrive at `at`. It is no earlier than that of an
-    /// earlier packet of its stream.
+    /// Delays the arrival time `at` as needed to keep the packet's stream in order.
     pub(super) fn in_order(&mut self, now: Time, channel: Channel, at: Time) -> Time {
         let last = match channel {
             Channel::Loose => return at,
@@ -65,7 +63,7 @@ impl Direction {
             Channel::Job(stream) => {
                 let known = self.jobs.iter().position(|(of, _)| *of == stream);
                 let place = known.unwrap_or_else(|| {
-                    // A stream without packets in flight needs no order.
+                    // Forget streams that have no packets in flight.
                     self.jobs.retain(|(_, last)| *last >= now);
                     self.jobs.push((stream, 0));
                     self.jobs.len() - 1
@@ -82,47 +80,46 @@ impl Direction {
 pub(super) struct Connection {
     pub(super) name: u64,
     pub(super) ends: [End; 2],
-    /// The directions, by sender.
+    /// Indexed by the sending side.
     pub(super) directions: [Direction; 2],
     pub(super) relayed: bool,
-    /// Whether an end is behind a box, so that every packet has to pass the boxes.
+    /// Whether either end is behind a NAT, so that every packet needs translating.
     pub(super) boxed: bool,
 }
 
 impl Connection {
-    /// The side of a node. A node that dials itself is at both: such a dial never completes its
-    /// handshake.
+    /// The side a node is on. A self-dial has it on both, but never completes the handshake.
     pub(super) fn side(&self, node: NodeIndex) -> Option<Side> {
         let at = |side: Side| self.ends[side].node == node && self.ends[side].hold != Hold::Absent;
         [DIALLER, ACCEPTOR].into_iter().find(|side| at(*side))
     }
 
-    /// The node at this side, and its peer.
+    /// The node on this side, and its peer.
     pub(super) const fn nodes(&self, side: Side) -> (NodeIndex, NodeIndex) {
         (self.ends[side].node, self.ends[other(side)].node)
     }
 
-    /// Whether both ends hold it.
+    /// Whether both ends are open.
     pub(super) fn is_open(&self) -> bool {
         self.ends.iter().all(|end| end.hold == Hold::Open)
     }
 }
 
-/// All connections that an end still holds. A free place is used again, so that the table is only
-/// as large as the most connections that existed at once.
+/// All connections with at least one open end. Slots are reused, so the table only grows to the
+/// peak number of connections.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     places: Vec<Option<Connection>>,
     free: Vec<usize>,
-    /// The number of connections so far.
+    /// The number of connections created so far.
     begun: u32,
 }
 
-/// The address of an end that has none.
+/// Placeholder for an end without a remote address.
 const NOWHERE: SocketAddrV4 = SocketAddrV4::new(std::net::Ipv4Addr::UNSPECIFIED, 0);
 
 impl Connections {
-    /// Creates a connection that this node begins. Its id has its place in the low half.
+    /// Creates an outgoing connection. The low half of its id is the slot index.
     pub(super) fn begin(&mut self, node: NodeIndex) -> u64 {
         let end = |hold| End {
             node,
@@ -150,7 +147,7 @@ impl Connections {
         found.filter(|found| found.name == name)
     }
 
-    /// A connection, and the side of it that a node is at.
+    /// Looks up a connection and the node's side of it.
     pub(super) fn at(&self, name: u64, node: NodeIndex) -> Option<(&Connection, Side)> {
         let connection = self.get(name)?;
         Some((connection, connection.side(node)?))
@@ -161,23 +158,22 @@ impl Connections {
         found.filter(|found| found.name == name)
     }
 
-    /// Every connection, in the order of their places.
+    /// All connections, in slot order.
     pub(super) fn all(&self) -> impl Iterator<Item = &Connection> {
         self.places.iter().flatten()
     }
 
-    /// The same, mutable.
+    /// All connections, mutably.
     pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut Connection> {
         self.places.iter_mut().flatten()
     }
 
-    /// Both ends of each of them.
+    /// Both ends of every connection.
     pub(super) fn ends(&self) -> impl Iterator<Item = (Side, &Connection)> {
         self.all().flat_map(|of| [(DIALLER, of), (ACCEPTOR, of)])
     }
 
-    /// An end gives the connection up. Returns the node at the other end, if it holds the
-    /// connection.
+    /// Closes one end. Returns the peer if its end is still open.
     pub(super) fn let_go(&mut self, name: u64, side: Side, hold: Hold) -> Option<NodeIndex> {
         let connection = self.get_mut(name)?;
         if connection.ends[side].hold != Hold::Open {
@@ -199,19 +195,19 @@ const fn place_of(name: u64) -> usize {
     name as u32 as usize
 }
 
-/// What an end receives.
+/// The peer's liveness, as observed from one end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hearing {
     /// The other end sends at least every [`KEEP_ALIVE`].
     Fine,
-    /// The other end gave the connection up, and answers every packet with a reset.
+    /// The peer has closed the connection and answers every packet with a reset.
     Reset,
-    /// Nothing has arrived since then.
+    /// Nothing has arrived since this time.
     Nothing(Time),
 }
 
 impl Network {
-    /// What a node receives on a connection.
+    /// The liveness that a node observes on a connection.
     pub(crate) fn hearing(&self, now: Time, name: u64, node: NodeIndex) -> Hearing {
         let Some((connection, side)) = self.connections.at(name, node) else {
             return Hearing::Fine;
@@ -249,7 +245,7 @@ impl Network {
         }
     }
 
-    /// Ends that receive nothing from now on are checked when the idle time is over.
+    /// Schedules an idle timeout check for every end that has just stopped receiving.
     pub(crate) fn check_hearing(&mut self, now: Time) {
         let hears = |name, node| self.hearing(now, name, node);
         let ends = self.connections.ends();
@@ -260,8 +256,8 @@ impl Network {
         }
     }
 
-    /// Sets whether a node reads what another sends it. The transport's own work, from
-    /// acknowledgements to the end of a connection, continues.
+    /// Stalls or resumes a node's reads from a peer. Acknowledgements, closes and other
+    /// transport-level work continue.
     pub(crate) fn read(&mut self, now: Time, from: NodeIndex, to: NodeIndex, reads: bool) {
         self.faults.read(from, to, reads);
         if !reads {
@@ -280,13 +276,13 @@ impl Network {
         self.faults.cut_since(from, to).is_some()
     }
 
-    /// Schedules a check whether a node still receives anything on a connection.
+    /// Schedules an idle check for a node's end of a connection.
     pub(crate) fn check_at(&mut self, at: Time, connection: u64, node: NodeIndex) {
         self.timers.push((at, node, Driven::IdleCheck(connection)));
     }
 
-    /// A node gives a connection up. The other end, if it is not told, notices when its next
-    /// keep-alive is answered by a reset.
+    /// Closes a node's end. Unless notified, the peer finds out when its next keep-alive is
+    /// answered with a reset.
     pub(crate) fn let_go(&mut self, now: Time, name: u64, node: NodeIndex) {
         if let Some((_, side)) = self.connections.at(name, node)
             && let Some(peer) = self.connections.let_go(name, side, Hold::Closed(now))
@@ -296,14 +292,14 @@ impl Network {
         }
     }
 
-    /// A node's process is gone, with all its state. The next process has other keys, so it cannot
-    /// reset connections that it does not know.
+    /// Handles a process crash. The next process has new keys, so it cannot reset the old
+    /// connections.
     pub(crate) fn died(&mut self, now: Time, node: NodeIndex) {
         self.gave_up(node, Hold::Dead(now));
         self.check_hearing(now);
     }
 
-    /// A node's endpoint restarts.
+    /// Handles a restart of a node's endpoint.
     pub(crate) fn renewed(&mut self, now: Time, node: NodeIndex) {
         let held = self.held_by(node);
         self.gave_up(node, Hold::Closed(now));
