@@ -1,4 +1,4 @@
-//! One simulated node: its switchboard, its mailboxes, its machines and its drivers.
+//! A simulated node with its switchboard, mailboxes, machines and drivers.
 
 use crate::clock::NodeClock;
 use crate::costs::{InputClass, input_of};
@@ -27,7 +27,7 @@ use messages::{
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A node of the world. Its key and its disk outlive its boots.
+/// A simulated node. Its key and disk persist across reboots.
 pub(crate) struct Node {
     pub(crate) index: NodeIndex,
     pub(crate) me: NodeId,
@@ -36,23 +36,23 @@ pub(crate) struct Node {
     pub(crate) boots: u64,
     /// The current boot; `None` while the node is down.
     pub(crate) boot: Option<Boot>,
-    /// The events that it has missed, while it is frozen.
+    /// Events deferred while the node is frozen; `None` while it is not.
     pub(crate) frozen: Option<Vec<Event>>,
     pub(crate) engines: Vec<Device>,
-    /// The model of its first device, if that is split.
+    /// The model on its first device, if that model is split.
     pub(crate) split: Option<messages::splitter::Model>,
-    /// Its clocks. They run even while the node is frozen or down.
+    /// The node's clocks, which keep running while it is frozen or down.
     pub(crate) clock: NodeClock,
-    /// What clients of earlier boots have seen.
+    /// The responses that clients received during earlier boots.
     pub(crate) past: BTreeMap<RequestId, Answer>,
-    /// The world time of the last input at its keyboard, if its system reports that.
+    /// The world time of the last keyboard input, if the OS reports it.
     pub(crate) input: Option<(i64, Cause)>,
-    /// What it says, if a test asked for it.
+    /// Recorded diagnostics, if a test has enabled them.
     pub(crate) reasons: Option<Reasons>,
 }
 
 impl Node {
-    /// The world time of an instant of its boot.
+    /// Converts a monotonic instant of the current boot to world time.
     pub(crate) fn time_of(&self, at: Mono) -> Time {
         let started = self.boot.as_ref().map_or(0, |boot| boot.started);
         self.clock.time_of(started + at.0)
@@ -61,7 +61,7 @@ impl Node {
 
 pub(crate) struct Boot {
     pub(crate) number: u64,
-    /// The node's monotonic clock when the boot began.
+    /// The node's monotonic clock reading at boot.
     pub(crate) started: u64,
     /// Incarnations that are being started.
     pub(crate) starting: BTreeSet<(Address, Incarnation)>,
@@ -70,7 +70,7 @@ pub(crate) struct Boot {
     pub(crate) mailboxes: Directory<Mailbox>,
     pub(crate) requests: u64,
     pub(crate) drivers: Drivers,
-    /// The actors of the node, if they run outside of this world.
+    /// The node's actors, if they run outside this world.
     pub(crate) outlet: Option<Box<dyn Outlet>>,
 }
 
@@ -107,7 +107,7 @@ pub(crate) struct Drivers {
     pub(crate) stages: StageRunner,
     pub(crate) engines: BTreeMap<DeviceId, Engine>,
     pub(crate) processes: Processes,
-    /// The members whose beacons the node reads.
+    /// The members whose beacons the node listens for.
     pub(crate) listens_to: Vec<NodeId>,
 }
 
@@ -117,24 +117,24 @@ pub(crate) struct Mailbox {
     pub(crate) limits: MailboxLimits,
     pub(crate) depth: Depth,
     pub(crate) mail: VecDeque<Mail>,
-    /// Whether the processing of the next input is scheduled.
+    /// Whether the next input is already scheduled.
     pub(crate) scheduled: bool,
-    /// Whether the first message or signal is being processed: it does not count as waiting.
+    /// Whether the front message or signal is being processed, and so does not count as queued.
     begun: bool,
-    /// Set if a deadline has arrived and waits: how many messages and signals are before it.
+    /// If an expired deadline is pending, the number of messages and signals ahead of it.
     pub(crate) woken: Option<usize>,
-    /// The earliest scheduled wake.
+    /// The earliest scheduled wake-up.
     pub(crate) armed: Option<Mono>,
     pub(crate) deadline: Option<Mono>,
-    /// Whether the incarnation ends when its mailbox is empty.
+    /// Whether the incarnation exits once its mailbox is empty.
     pub(crate) draining: bool,
 }
 
-/// What a signal adds to a mailbox.
+/// The mailbox depth that one signal occupies.
 const SIGNAL: Depth = Depth::of(&Class::Control);
 
 impl Node {
-    /// An id that no request of this boot has had.
+    /// Allocates a request id that is unique within this boot.
     pub(crate) fn next_request(&mut self) -> RequestId {
         let n = self.boot.as_mut().map_or(0, |boot| {
             boot.requests += 1;
@@ -163,7 +163,7 @@ impl Mailbox {
         }
     }
 
-    /// Accepts a message or signal, or returns the message if there is no room.
+    /// Enqueues a message or signal. Returns the message if the mailbox is full.
     pub(crate) fn enter(&mut self, mail: Mail) -> Result<(), Box<Message>> {
         let Mail::Message(message) = mail else {
             self.depth += SIGNAL;
@@ -188,7 +188,7 @@ impl Mailbox {
         Ok(())
     }
 
-    /// The messages and signals that wait, without the one that is being processed.
+    /// The queued messages and signals, excluding the one being processed.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &Mail> {
         self.mail.iter().skip(usize::from(self.begun))
     }
@@ -198,8 +198,8 @@ impl Mailbox {
         self.woken == Some(0) || !self.mail.is_empty()
     }
 
-    /// Begins to process the next input, and returns its class. It does not count as waiting then,
-    /// and no newer message replaces it.
+    /// Starts processing the next input and returns its class. From then on it does not count as
+    /// queued and cannot be coalesced.
     fn begin(&mut self) -> Option<InputClass> {
         if self.woken == Some(0) {
             return Some(InputClass::Deadline);
@@ -213,8 +213,8 @@ impl Mailbox {
         })
     }
 
-    /// Requests the processing of the next input, unless this is already scheduled. Returns its
-    /// class, or any where nothing takes time.
+    /// Marks the next input as scheduled, unless it already is. Returns its class, which is
+    /// arbitrary if steps take no time.
     pub(crate) fn call(&mut self, takes_time: bool) -> Option<InputClass> {
         if std::mem::replace(&mut self.scheduled, true) {
             return None;
@@ -223,12 +223,12 @@ impl Mailbox {
         Some(begun.unwrap_or(InputClass::Control))
     }
 
-    /// Whether the next input is the deadline. Takes it then.
+    /// Consumes the deadline if it is the next input, and returns whether it was.
     pub(crate) fn take_deadline(&mut self) -> bool {
         self.woken.take_if(|before| *before == 0).is_some()
     }
 
-    /// Takes the next message or signal.
+    /// Dequeues the next message or signal.
     pub(crate) fn take(&mut self) -> Option<Mail> {
         let mail = self.mail.pop_front()?;
         self.woken = self.woken.map(|before| before - 1);
@@ -238,7 +238,7 @@ impl Mailbox {
         Some(mail)
     }
 
-    /// A deadline has arrived. It is processed after the messages and signals that wait.
+    /// Queues an expired deadline behind the pending messages and signals.
     pub(crate) fn wake(&mut self) {
         self.woken.get_or_insert(self.mail.len());
     }
@@ -252,7 +252,7 @@ fn depth_of(mail: &Mail) -> Depth {
 }
 
 impl Drivers {
-    /// Processes a message or signal to a driver or a leaf.
+    /// Dispatches a message or signal to a driver or a leaf.
     pub(crate) fn take(
         &mut self,
         disk: &mut Disk,
@@ -299,7 +299,7 @@ impl Drivers {
                 self.stages.command(disk, command, ctx.out);
             }
             Mail::Message(_) => {}
-            // The other drivers need none.
+            // The other drivers ignore signals.
             Mail::Signal(signal) => {
                 if let Address::Stream(stream) = to {
                     self.transport.stream_signal(stream, &signal, ctx);
@@ -328,7 +328,7 @@ impl Drivers {
 #[derive(Debug)]
 pub(crate) struct NodeKey {
     pub(crate) key: SigningKey,
-    /// The signatures that the nodes of a world have verified: all of them see the same ones.
+    /// Signature verification cache, shared because all nodes verify the same signatures.
     pub(crate) checked: Arc<Mutex<BTreeMap<Digest, bool>>>,
 }
 
@@ -341,7 +341,7 @@ impl Signer for NodeKey {
         Signature::from_bytes(&self.key.sign(bytes).to_bytes())
     }
 
-    /// Every node can sign for the household's network: rosters do so only as owners.
+    /// Any node can sign with the household network's key; rosters do so only if they are owners.
     fn sign_as(&self, key: NodeId, bytes: &[u8]) -> Option<Signature> {
         if key == self.node() {
             return Some(self.sign(bytes));
@@ -363,7 +363,7 @@ impl Signer for NodeKey {
     }
 }
 
-/// The most results that a world remembers: three for each of 100,000 nodes, about 30 MiB.
+/// The cache capacity: three entries for each of 100,000 nodes, about 30 MiB.
 const CHECKED_MAX: usize = 300_000;
-/// The secret of the network that has a key of its own.
+/// The secret key of the household network.
 pub(crate) const HOUSEHOLD_SECRET: [u8; 32] = [46; 32];

@@ -1,5 +1,5 @@
-//! Released versions, as far as a simulated node can stand in for one: it runs today's actors, and
-//! it and its peers see only the Hello bits of that release.
+//! Approximates released versions. A node still runs the current actors, but it and its peers see
+//! only that release's Hello bits.
 
 use messages::wire::latest::Hello;
 use serde::{Deserialize, Serialize};
@@ -8,21 +8,21 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Release {
-    /// The commit `ab32730`, which announces no features.
+    /// Commit `ab32730`, which advertises no optional features.
     #[default]
     First,
-    /// `d298d8a` and `859949f6`: jobs with options, and broadcast trees.
+    /// `d298d8a` and `859949f6`: job options and broadcast trees.
     Options,
-    /// `eff47168`: further tasks, and application actors.
+    /// `eff47168`: additional tasks and application actors.
     Actors,
-    /// `6f27d9d7`: progress, controls, and caches that move.
+    /// `6f27d9d7`: progress, controls and cache transfer.
     Caches,
 }
 
 impl Release {
     pub(crate) const ALL: [Self; 4] = [Self::First, Self::Options, Self::Actors, Self::Caches];
 
-    /// The Hello bits that it knows.
+    /// The Hello bits that this release supports.
     pub(crate) const fn features(self) -> u64 {
         match self {
             Self::First => Hello::ANSWER,

@@ -1,4 +1,4 @@
-//! Runs the recording of a live actor again: the same inputs through the same code.
+//! Replays the recorded inputs of a live actor through the same code.
 
 use actor::Registration;
 use actor::runtime::Registry;
@@ -8,46 +8,46 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::vec::IntoIter;
 
-/// A recording that is run step by step. Each step tells what came of it.
+/// An iterator that replays a recording and yields the result of each step.
 pub struct Rewound {
     machine: Box<dyn DynMachine>,
     inputs: IntoIter<(Now, kernel::StepInput)>,
     view: View,
     has_failed: bool,
-    /// What the file says of its beginning and of its end.
+    /// A summary of the recording: the actor, and how many steps were kept and omitted.
     pub about: String,
-    /// How the recorded incarnation ended; nothing where it ran on.
+    /// How the recorded incarnation exited, or `None` if it was still running.
     pub end: Option<Exit>,
 }
 
-/// One step.
+/// One replayed step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rewind {
     /// The actor's clocks.
     pub now: Now,
-    /// What it was given.
+    /// The step's input.
     pub input: String,
-    /// What it did, in order.
+    /// The step's effects, in order.
     pub effects: Vec<String>,
-    /// What is different in its state afterwards: the name, before, after.
+    /// State changes, as (name, before, after).
     pub changed: Vec<(&'static str, String, String)>,
-    /// Why it failed.
+    /// The error, if the step failed.
     pub failure: Option<String>,
 }
 
 impl Rewound {
-    /// Reads a file of `mesh-node rewind`.
+    /// Parses a recording written by `mesh-node rewind`.
     ///
     /// # Errors
-    /// A sentence: the bytes are none, or of another release.
+    /// If the bytes are not a recording, or come from another release.
     pub fn open(bytes: &[u8]) -> Result<Self, String> {
         Self::read(bytes, &Registry::default())
     }
 
-    /// Reads the recording of an application actor, and runs it through that actor's code.
+    /// Parses an application actor's recording, to replay it through that actor's code.
     ///
     /// # Errors
-    /// Those of [`Self::open`], and a recording of another actor.
+    /// As for [`Self::open`], or if the recording is of a different actor.
     pub fn open_with(bytes: &[u8], actor: Registration) -> Result<Self, String> {
         Self::read(bytes, &Registry::new([actor]).map_err(|it| it.to_string())?)
     }
@@ -98,7 +98,7 @@ impl Iterator for Rewound {
         let (now, input) = self.inputs.next()?;
         let text = format!("{input:?}");
         let mut out = Outbox::new();
-        // A panic is a result like others: it may be what was recorded.
+        // Treat a panic as a normal result: the recorded actor may have panicked too.
         let taken = catch_unwind(AssertUnwindSafe(|| {
             let result = self.machine.step(now, input, &mut out);
             if result.is_ok() {
@@ -134,7 +134,7 @@ impl std::fmt::Debug for Rewound {
     }
 }
 
-/// What differs between two views of a machine.
+/// The differences between two views of a machine.
 fn changes(before: &View, after: &View) -> Vec<(&'static str, String, String)> {
     let phase = ("phase", before.phase.to_owned(), after.phase.to_owned());
     let facts = after.facts.iter().map(|(name, value)| {
@@ -146,7 +146,7 @@ fn changes(before: &View, after: &View) -> Vec<(&'static str, String, String)> {
     all.filter(|(_, old, new)| old != new).collect()
 }
 
-/// Stands for the node's key, which no recording has: what the actor signs has no valid signature.
+/// Replaces the node's key, which is never recorded. Its signatures are placeholders.
 #[derive(Debug)]
 struct Absent(NodeId);
 
@@ -175,7 +175,7 @@ mod tests {
     use messages::{Address, Message, NodeId, RequestId, Seed};
 
     #[test]
-    fn a_recording_runs_again_and_shows_each_step() {
+    fn replays_recording_step_by_step() {
         let incarnation = Incarnation { boot: 1, n: 7 };
         let mut recording = Recording::new(Origin {
             node: NodeId([1; 32]),

@@ -1,9 +1,9 @@
-//! Scenarios: a mesh, its clients, its faults and what must hold, in a file.
+//! Scenario files, which describe a mesh, its clients, faults and expectations.
 //!
 //! `docs/internals/simulation.md` shows how to write one, and `docs/reference/scenarios.md` lists
 //! all keys.
 
-/// The examples of the page that explains scenarios.
+/// Runs the examples in the simulation guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/internals/simulation.md")]
 struct Page;
@@ -33,7 +33,7 @@ use plan::Plan;
 use run::Run;
 use std::collections::BTreeMap;
 
-/// A scenario that was read and checked.
+/// A parsed and validated scenario.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     /// One plan per combination of the varying values.
@@ -43,73 +43,72 @@ pub struct Scenario {
 /// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// Time, handled inputs, traffic, and the digest of the trace.
+    /// Elapsed time, inputs handled, traffic and the trace digest.
     pub report: Report,
-    /// What does not hold, a sentence each.
+    /// One message per failure.
     pub failures: Vec<String>,
-    /// Lines of faults that had no target.
+    /// Line numbers of faults that had no target.
     pub missed: Vec<usize>,
-    /// Lines of expectations whose moment never came, because a fault before them had no target.
+    /// Line numbers of expectations that never triggered because an earlier fault had no target.
     pub unseen: Vec<usize>,
 }
 
 impl Scenario {
-    /// Reads a file.
+    /// Parses and validates a scenario file.
     ///
     /// # Errors
-    /// The first thing that is wrong: where, and what is allowed.
+    /// The first error, with its location and the allowed values.
     pub fn parse(source: &str) -> Result<Self, ScenarioError> {
         plan::scenario(source)
     }
 
-    /// The scenario that was drawn.
+    /// Builds a scenario from a generated file.
     pub(crate) fn of(file: &File) -> Result<Self, String> {
         let text = file.text().map_err(|error| error.to_string())?;
         Self::parse(&text).map_err(|error| error.to_string())
     }
 
-    /// The text of the file, with the first combination of what varies.
+    /// Serialises the scenario, using the first combination of the varying values.
     ///
     /// # Errors
-    /// A number does not fit into a file.
+    /// If a number is out of range for TOML.
     pub fn text(&self) -> Result<String, String> {
         self.file().text().map_err(|error| error.to_string())
     }
 
-    /// The sentence that names what holds as long as this scenario passes.
+    /// The property that this scenario verifies, as one sentence.
     #[must_use]
     pub fn guards(&self) -> &str {
         self.file().guards.get_ref()
     }
 
-    /// The seeds of a test run.
+    /// The seeds that tests run.
     #[must_use]
     pub fn seeds(&self) -> &[u64] {
         &self.file().seeds.get_ref().0
     }
 
-    /// Whether a debug build takes more than some ten seconds for its seeds. Then tests only read
+    /// Whether its seeds take more than about ten seconds in a debug build. If so, tests only parse
     /// the file, and `mesh-sim scenarios` runs it.
     #[must_use]
     pub fn is_long(&self) -> bool {
         self.file().long
     }
 
-    /// Whether it runs through real hosts as well.
+    /// Whether it also runs on real hosts.
     #[must_use]
     pub fn on_hosts(&self) -> bool {
         self.file().hosts
     }
 
-    /// The known bug that breaks it, if there is one.
+    /// The known bug that makes it fail, if any.
     #[must_use]
     pub fn open(&self) -> Option<&str> {
         self.file().open.as_deref()
     }
 
-    /// The lines that guard nothing in a test run with these outcomes, a sentence each: a fault
-    /// without a target with more than half of the seeds, and an expectation that is not checked
-    /// with them.
+    /// Reports ineffective lines: faults that had no target, and expectations that went unchecked,
+    /// in more than half of the runs.
     #[must_use]
     pub fn idle(outcomes: &[Outcome]) -> Vec<String> {
         let count = |lines: fn(&Outcome) -> &Vec<usize>| {
@@ -129,47 +128,47 @@ impl Scenario {
         missed.chain(unseen).collect()
     }
 
-    /// Runs the combination that belongs to this seed. Every draw comes from the seed.
+    /// Runs the combination that this seed selects. All randomness derives from the seed.
     #[must_use]
     pub fn run(&self, seed: u64) -> Outcome {
         self.run_with(seed, MeshBuilder::checked)
     }
 
-    /// The same, where a panic of the world is an error in a sentence.
+    /// Like `run`, but catches panics.
     ///
     /// # Errors
-    /// The world panicked.
+    /// If the simulation panicked.
     pub fn try_run(&self, seed: u64) -> Result<Outcome, String> {
         caught(|| self.run(seed))
     }
 
-    /// The report of a run without the checkers, which has the same trace and takes less time.
+    /// Runs without the checkers, which is faster and yields the same trace.
     ///
     /// # Errors
-    /// The world panicked.
+    /// If the simulation panicked.
     pub fn report(&self, seed: u64) -> Result<Report, String> {
         caught(|| self.run_with(seed, |world| world).report)
     }
 
-    /// Runs a seed with a watcher that gets the mesh after each moment with an item of the plan.
+    /// Runs a seed, calling `watch` after each instant at which a plan item fires.
     pub(crate) fn run_watched(&self, seed: u64, watch: &mut dyn FnMut(&mut Mesh)) -> Outcome {
         let plan = self.plan(seed);
         Run::new(plan, seed, plan.builder(Mesh::seed(seed)).checked()).go(watch)
     }
 
-    /// The same in another world, as with real hosts. Hosts do not expose their machines, so only
-    /// the report counts there.
+    /// Runs a seed in a customised world, such as one with real hosts. Hosts do not expose their
+    /// machines, so only the report is meaningful there.
     pub(crate) fn run_with(&self, seed: u64, world: fn(MeshBuilder) -> MeshBuilder) -> Outcome {
         let plan = self.plan(seed);
         Run::new(plan, seed, world(plan.builder(Mesh::seed(seed)))).go(&mut |_| ())
     }
 
-    /// What does not hold with these seeds, and what guards nothing with them, a sentence each.
+    /// Runs these seeds and returns one message per failure or ineffective line.
     #[must_use]
     pub fn failures(&self, seeds: &[u64]) -> Vec<String> {
         let (mut failures, mut outcomes) = (Vec::new(), Vec::new());
         for seed in seeds {
-            // Nobody compares the traces.
+            // Traces are not compared here.
             let run = || self.run_with(*seed, |world| world.checked().untraced());
             let told = match caught(run) {
                 Ok(outcome) => {
@@ -185,7 +184,7 @@ impl Scenario {
         failures
     }
 
-    /// The file of one seed, with the combination that belongs to it.
+    /// The file narrowed to one seed and the combination that it selects.
     pub(crate) fn with_seed(&self, seed: u64) -> File {
         let mut file = self.plan(seed).file.clone();
         file.seeds.get_mut().0 = vec![seed];

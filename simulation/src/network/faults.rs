@@ -1,10 +1,10 @@
-//! What keeps packets from passing: cuts, clogs, and frozen nodes.
+//! Network faults: cuts, clogs and frozen nodes.
 
 use super::NodeIndex;
 use crate::event::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Paths in one direction that carry no packets, or hold them back.
+/// A set of one-way paths that drop or delay packets.
 #[derive(Debug)]
 pub(super) struct Closed {
     from: BTreeSet<NodeIndex>,
@@ -15,13 +15,13 @@ pub(super) struct Closed {
 
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    /// These end when they are healed.
+    /// Cuts last until they are healed.
     pub(super) cuts: Vec<Closed>,
-    /// These end by themselves.
+    /// Clogs expire on their own.
     clogs: Vec<Closed>,
     /// Nodes that neither send nor acknowledge: dead or frozen.
     pub(super) silent: BTreeMap<NodeIndex, Time>,
-    /// Pairs of a sender and a node that does not read what it sends.
+    /// (sender, receiver) pairs whose receiver has stopped reading.
     unread: BTreeSet<(NodeIndex, NodeIndex)>,
 }
 
@@ -52,7 +52,7 @@ impl Faults {
         ends.max().unwrap_or_default()
     }
 
-    /// When the last of the finished clogs ended.
+    /// When the most recent expired clog ended.
     pub(crate) fn unclogged(&self, now: Time) -> Time {
         let ends = self.clogs.iter().map(|clog| clog.until);
         ends.filter(|end| *end <= now).max().unwrap_or_default()
@@ -62,7 +62,7 @@ impl Faults {
         self.silent.get(&node).copied()
     }
 
-    /// Sets whether a node reads what another sends.
+    /// Stalls or resumes reads by `to` of data from `from`.
     pub(super) fn read(&mut self, from: NodeIndex, to: NodeIndex, reads: bool) {
         match reads {
             true => self.unread.remove(&(from, to)),
@@ -70,7 +70,7 @@ impl Faults {
         };
     }
 
-    /// Whether a node reads what another sends it.
+    /// Whether `to` is reading data from `from`.
     pub(crate) fn reads(&self, from: NodeIndex, to: NodeIndex) -> bool {
         !self.unread.contains(&(from, to))
     }
@@ -79,7 +79,7 @@ impl Faults {
         !self.cuts.is_empty()
     }
 
-    /// Since when a path is cut.
+    /// When a path was cut, if it is.
     pub(super) fn cut_since(&self, from: NodeIndex, to: NodeIndex) -> Option<Time> {
         let cuts = self.cuts.iter();
         cuts.filter(|cut| cut.has(from, to))
@@ -87,7 +87,7 @@ impl Faults {
             .min()
     }
 
-    /// Until when a path holds back what is sent now, and since when it does so.
+    /// The start and end times of the active clogs on a path.
     pub(super) fn clogged(
         &self,
         now: Time,

@@ -1,10 +1,10 @@
-//! The network between simulated nodes. Connections have reliable streams, each in its own order.
-//! They run over paths with latency, jitter, loss, cuts and silence, and through NAT boxes.
+//! The simulated network. Connections carry reliable, independently ordered streams through NATs
+//! and over paths with latency, jitter, loss, cuts and silence.
 //!
-//! It is a model of iroh's QUIC, not QUIC itself: `docs/decisions/0002-a-model-of-the-transport.md`
-//! explains why, and which facts the model has to match. A packet here is what a driver passes to
-//! the transport: a frame, or a change of a connection's state. Acknowledgements, keep-alives and
-//! probes are not packets; their effect is computed when it matters.
+//! This models iroh's QUIC rather than running it:
+//! `docs/decisions/0002-a-model-of-the-transport.md` explains why, and what the model must match. A
+//! packet here is whatever a driver hands to the transport: a frame or a connection state change.
+//! Acknowledgements, keep-alives and probes are not packets; their effects are computed on demand.
 
 mod access;
 mod addresses;
@@ -36,70 +36,69 @@ use path::Paths;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-/// Silence after which a connection is given up, as the real transport is configured.
+/// The connection idle timeout, as in the real transport.
 pub(crate) const IDLE_TIMEOUT: Micros = Micros::from_secs(10);
-/// How long a dial waits for an answer, as in the real transport.
+/// The dial timeout, as in the real transport.
 pub(crate) const DIAL_TIMEOUT: Micros = Micros::from_secs(5);
-/// After how long an unanswered first packet is sent again: QUIC's probe time-out while no round
-/// trip is known (RFC 9002, 6.2.2), and iroh's cap on all later ones.
+/// The retransmission interval for the initial packet: QUIC's probe timeout before any RTT sample
+/// (RFC 9002, 6.2.2), and iroh's cap on later ones.
 pub(crate) const DIAL_RETRY: Micros = Micros(PTO_MAX);
-/// The time after which an end with nothing to send sends a keep-alive, as the real transport is
-/// configured. Keep-alives preserve the mappings of NAT boxes.
+/// The keep-alive interval, as in the real transport. Keep-alives refresh NAT mappings.
 pub(crate) const KEEP_ALIVE: Micros = Micros::from_secs(3);
-/// The longest wait between two tail-loss probes: iroh's cap where the idle time is under 25 s.
+/// The maximum probe timeout: iroh's cap for idle timeouts under 25 s.
 const PTO_MAX: u64 = 1_000_000;
 
-/// The latency between two nodes behind one box.
+/// The latency between two nodes behind the same NAT.
 const LAN: Latency = Latency::new(Micros(200), Micros(300));
 
 /// The kind of path between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathClass {
-    /// From address to address.
+    /// Peer to peer.
     Direct,
     /// Through a relay.
     Relayed,
-    /// There is no path. The value is the obstacle of the last dial.
+    /// No path exists. Holds the reason the last dial failed.
     None(Option<Obstacle>),
 }
 
-/// The properties of the network.
+/// The network configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// The model of every path by default.
+    /// The default path model.
     pub(crate) path: PathModel,
-    /// Boxes, in the order in which they are put before nodes.
+    /// NATs and the nodes behind them, innermost first.
     pub(crate) boxes: Vec<(Vec<NodeIndex>, Nat)>,
-    /// The lines of nodes that have a slow one.
+    /// Rate-limited access links, by node.
     pub(crate) access: Vec<(NodeIndex, Rates)>,
-    /// Whether nodes learn their outside addresses from the peers that they dial.
+    /// Whether nodes learn their external addresses from the peers they dial.
     pub(crate) reflection: bool,
-    /// Whether there is a STUN server. Boxes with one mapping for all destinations then keep ports.
+    /// Whether there is a STUN server. If so, endpoint-independent NATs preserve ports.
     pub(crate) stun: bool,
-    /// The path from a node to the relay, where there is one.
+    /// The path from a node to the relay, if there is a relay.
     pub(crate) relay: Option<PathModel>,
-    /// Nodes that have none of the abilities that a Hello names.
+    /// Nodes that emulate an earlier release.
     pub(crate) releases: BTreeMap<NodeIndex, Release>,
 }
 
-/// How often rare events took place.
+/// Counters for rare network events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Packets that arrived twice. The transport accepts a packet of a stream only once.
+    /// Duplicated packets. The transport deduplicates stream packets.
     pub duplicates: u64,
-    /// Packets that a cut, a clog or a box held back.
+    /// Packets held back by a cut, a clog or a NAT.
     pub held: u64,
-    /// Connections that continued from another address.
+    /// Connections that migrated to a new address.
     pub migrations: u64,
 }
 
-/// The relay, which knows every node.
+/// The relay, which can reach every node.
 #[derive(Debug)]
 struct Relay {
     leg: PathModel,
-    /// Whether it carries nothing, as when its computer is gone.
+    /// Whether the relay is down.
     gone: bool,
-    /// The nodes that it does not serve.
+    /// The nodes that it refuses to serve.
     refused: BTreeSet<NodeIndex>,
 }
 
@@ -109,7 +108,7 @@ impl Relay {
     }
 }
 
-/// All paths.
+/// The state of the simulated network.
 #[derive(Debug)]
 pub(crate) struct Network {
     /// The id of each node.
@@ -122,31 +121,31 @@ pub(crate) struct Network {
     addresses: AddressPlan,
     reflection: bool,
     relay: Option<Relay>,
-    /// Nodes that have none of the abilities that a Hello names.
+    /// Nodes that emulate an earlier release.
     pub(crate) releases: BTreeMap<NodeIndex, Release>,
-    /// Why the last dial of one node to another failed, if boxes are involved.
+    /// Why the last dial between two nodes failed, if NATs are involved.
     obstacles: BTreeMap<(NodeIndex, NodeId), Obstacle>,
-    /// The packets that arrive, to be scheduled before the timers.
+    /// Pending packet arrivals, scheduled ahead of the timers.
     pub(crate) arrivals: Vec<(Time, Packet)>,
-    /// What else is to happen on nodes, and when.
+    /// Pending timer events, with their time and node.
     pub(crate) timers: Vec<(Time, NodeIndex, Driven)>,
     pub(crate) counts: Counts,
-    /// Whether control frames are carried without being encoded.
+    /// Whether control frames are passed without encoding.
     pub(crate) carries_frames: bool,
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
-    /// The number of packets that each node sent.
+    /// The number of bytes that each node has sent.
     pub(crate) sent_by: Vec<u64>,
-    /// The packets of each counted direction.
+    /// Packet counts for the monitored (sender, receiver) pairs.
     pub(crate) counted: BTreeMap<(NodeIndex, NodeIndex), u64>,
-    /// Whether what nodes broadcast about records is lost.
+    /// Whether record update broadcasts are dropped.
     pub(crate) loses_updates: bool,
-    /// The number of dials that each node has begun.
+    /// The number of dials that each node has started.
     pub(crate) dials: BTreeMap<NodeIndex, u64>,
 }
 
 impl Plan {
-    /// Equal paths without boxes.
+    /// Uniform paths and no NATs.
     pub(crate) const fn new(path: PathModel) -> Self {
         Self {
             path,
@@ -217,29 +216,29 @@ impl Network {
         }
     }
 
-    /// Whether packets between two nodes pass the relay.
+    /// Whether the relay forwards packets between two nodes.
     fn is_relayed(&self, from: NodeIndex, to: NodeIndex) -> bool {
         let relay = self.relay.as_ref();
         relay.is_some_and(|relay| relay.carries(from, to))
     }
 
-    /// Creates a connection that a node begins.
+    /// Creates an outgoing connection from a node.
     pub(crate) fn begin(&mut self, node: NodeIndex) -> u64 {
         *self.dials.entry(node).or_default() += 1;
         self.connections.begin(node)
     }
 
-    /// Where a node listens, as it knows itself.
+    /// A node's local listen address.
     pub(crate) fn address(&self, node: NodeIndex) -> SocketAddr {
         self.addresses.address(node).into()
     }
 
-    /// A node's subnet, and what tells its router from others.
+    /// A node's subnet, and an id for its router.
     pub(crate) fn lan_of(&self, node: NodeIndex) -> (messages::lan::Subnet, [u8; 2]) {
         self.addresses.lan_of(node)
     }
 
-    /// What a STUN server tells a node.
+    /// The result of a node's STUN query.
     pub(crate) fn mapping(&mut self, now: Time, node: NodeIndex) -> Mapping {
         match self.addresses.reflexive(now, node) {
             Some(seen) if seen.port() == self.address(node).port() => {
@@ -250,15 +249,15 @@ impl Network {
         }
     }
 
-    /// The outside address that a node learns from an answer to its dial. `None` if no node reports
-    /// it, or if the other side is a neighbour.
+    /// The external address that a node learns from the reply to its dial. `None` if reflection is
+    /// off or the peer is on the same LAN.
     pub(crate) fn reflected(&self, node: NodeIndex, way: Way) -> Option<SocketAddr> {
         let outside =
             way.seen != self.addresses.address(node) && !addresses::is_private(*way.seen.ip());
         (self.reflection && outside).then(|| way.seen.into())
     }
 
-    /// Gives some paths, in one direction, a model of their own.
+    /// Overrides the model of these one-way paths.
     pub(crate) fn set_path(&mut self, from: &[NodeIndex], to: &[NodeIndex], path: PathModel) {
         for one in from {
             for two in to {
@@ -274,7 +273,7 @@ impl Network {
         self.check_hearing(now);
     }
 
-    /// Holds back what one set of nodes sends to another, for this span.
+    /// Delays traffic from one set of nodes to another for this duration.
     pub(crate) fn clog(&mut self, now: Time, from: &[NodeIndex], to: &[NodeIndex], span: Micros) {
         self.faults.clog(now, now + span.0, from, to);
         if span >= IDLE_TIMEOUT {
@@ -282,7 +281,7 @@ impl Network {
         }
     }
 
-    /// Ends every cut. What was held back is sent again at its sender's next try.
+    /// Heals all cuts. Held packets are sent at the sender's next retransmission.
     pub(crate) fn heal(&mut self, now: Time) {
         self.faults.cuts.clear();
         for (side, connection) in self.connections.ends() {
@@ -304,14 +303,14 @@ impl Network {
         }
     }
 
-    /// The connections that a node holds, and its peer on each.
+    /// A node's open connections, each with its peer.
     pub(crate) fn held_by(&self, node: NodeIndex) -> Vec<(u64, NodeIndex)> {
         let ends = self.connections.ends();
         let held = ends.filter(|(side, of)| of.is_open() && of.ends[*side].node == node);
         held.map(|(side, of)| (of.name, of.nodes(side).1)).collect()
     }
 
-    /// Whether no fault stands between two nodes, either way.
+    /// Whether the path between two nodes is fault-free in both directions.
     pub(crate) fn is_open(&self, now: Time, one: NodeIndex, two: NodeIndex) -> bool {
         let faulty = |from, to| {
             self.faults.cut_since(from, to).is_some()
@@ -322,13 +321,12 @@ impl Network {
         !faulty(one, two) && !faulty(two, one)
     }
 
-    /// Whether a node is behind a box, so that not every node can reach it.
+    /// Whether a node is behind a NAT, and so may be unreachable.
     pub(crate) fn is_boxed(&self, node: NodeIndex) -> bool {
         self.addresses.is_boxed(node)
     }
 
-    /// The expected result of dials from one node to another. With a relay that carries their
-    /// packets, they get through.
+    /// The expected outcome of dialling a peer. Dials through a working relay succeed.
     pub(crate) fn reach(&self, from: NodeIndex, to: NodeIndex) -> Reach {
         match self.is_relayed(from, to) {
             true => Reach::Known,
@@ -336,7 +334,7 @@ impl Network {
         }
     }
 
-    /// Whether the dialler still waits for an answer on this connection.
+    /// Whether the dialler is still waiting for a reply on this connection.
     pub(crate) fn is_wanted(&self, connection: u64) -> bool {
         let connection = self.connections.get(connection);
         connection.is_some_and(|of| of.ends[DIALLER].hold == Hold::Open)

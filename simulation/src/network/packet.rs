@@ -1,4 +1,4 @@
-//! The packets that travel through the network.
+//! Simulated packets.
 
 use super::Network;
 use crate::drivers::transport::actors::Part;
@@ -10,23 +10,22 @@ use messages::wire::latest::{ControlFrame, Gossip};
 use messages::{NetworkId, NodeId, StreamId, Token};
 use std::net::SocketAddrV4;
 
-/// The way of a connection's first packet, if it did not go through the relay. Its answer takes the
-/// same way back.
+/// The direct route of a connection's initial packet. The reply takes the same route back.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Way {
-    /// The dialler's address, as the other side sees it.
+    /// The dialler's address as seen by the acceptor.
     pub(crate) seen: SocketAddrV4,
     /// The address that was dialled.
     pub(crate) dialled: SocketAddrV4,
 }
 
-/// A control frame on its way.
+/// A control frame in transit.
 #[derive(Clone, Debug)]
 pub(crate) enum OnWire {
     /// The encoded frame.
     Bytes(Vec<u8>),
-    /// The frame itself, and its encoded size. Nothing encodes or decodes it, so the nodes of a
-    /// bare world share what they send each other.
+    /// The unencoded frame and its encoded size. Skipping the codec lets the nodes of a bare world
+    /// share the data they exchange.
     Frame(Box<ControlFrame>, usize),
 }
 
@@ -39,41 +38,41 @@ impl OnWire {
     }
 }
 
-/// What a packet carries.
+/// A packet's payload.
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
-    /// A handshake with this node begins. TLS proves both sides.
+    /// Starts a handshake with this node. TLS authenticates both sides.
     Dial { wanted: NodeId, way: Option<Way> },
-    /// Somebody answers it: accepts the connection, or not.
+    /// The handshake reply, which accepts or rejects the connection.
     Answer {
         way: Option<Way>,
         verdict: Result<(), DialError>,
     },
     /// A control frame of a session.
     Control { network: NetworkId, frame: OnWire },
-    /// A job stream begins with its request. `stream` is the asking side's id of it.
+    /// Opens a job stream with its request. `stream` is the requester's id for it.
     JobOpen {
         network: NetworkId,
         stream: StreamId,
         bytes: Vec<u8>,
     },
-    /// A reply on a job stream, to the asking side.
+    /// A reply on a job stream, sent to the requester.
     JobReply { stream: StreamId, bytes: Vec<u8> },
-    /// The asking side has read this many bytes: the stream's window moves on.
+    /// The requester has read this many bytes, which advances the flow control window.
     JobRead { stream: StreamId, bytes: usize },
-    /// The serving side finished or reset the stream.
+    /// The provider finished or reset the stream.
     JobEnd { stream: StreamId },
-    /// The asking side reset the stream.
+    /// The requester reset the stream.
     JobCancel { stream: StreamId },
-    /// A part of an actor stream. `number` is the id at the side that has opened it.
+    /// Part of an actor stream. `number` is the id assigned by the side that opened it.
     Actors {
         network: NetworkId,
         number: Token,
         part: Part,
     },
-    /// A question about a cache, or its answer.
+    /// A cache query, or its response.
     Cache(Question, Option<Answer>),
-    /// The connection is closed.
+    /// Closes the connection.
     Close,
 }
 
@@ -81,7 +80,7 @@ pub(crate) enum Body {
 pub(crate) struct Packet {
     pub(crate) from: NodeIndex,
     pub(crate) to: NodeIndex,
-    /// The connection's id in the world; each end has its own link id for it.
+    /// The global connection id. Each end also has its own link id.
     pub(crate) connection: u64,
     pub(crate) body: Body,
 }
@@ -89,14 +88,14 @@ pub(crate) struct Packet {
 /// The size of a packet without a frame.
 const BARE_BYTES: u64 = 64;
 
-/// The order that a packet keeps.
+/// The ordering domain of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Channel {
-    /// None: the packet belongs to no stream.
+    /// Unordered: the packet belongs to no stream.
     Loose,
-    /// The order of the control stream.
+    /// Ordered within the control stream.
     Control,
-    /// The order of a job stream.
+    /// Ordered within a job stream.
     Job(u64),
 }
 
@@ -107,16 +106,16 @@ impl Packet {
             | Body::JobReply { stream, .. }
             | Body::JobEnd { stream }
             | Body::JobCancel { stream } => Channel::Job(stream.0),
-            // No job stream has such an id.
+            // The inverted id cannot collide with a job stream's.
             Body::Actors { number, .. } => Channel::Job(!number.0),
             Body::Cache(question, _) => Channel::Job(question.token.0),
-            // A close follows what was sent before it: the driver flushes first.
+            // A close is ordered after earlier frames, because the driver flushes first.
             Body::Control { .. } | Body::Close => Channel::Control,
             Body::Dial { .. } | Body::Answer { .. } | Body::JobRead { .. } => Channel::Loose,
         }
     }
 
-    /// Bytes of the frame in it.
+    /// The payload size in bytes.
     pub(super) fn bytes(&self) -> u64 {
         match &self.body {
             Body::Control { frame, .. } => frame.len() as u64,
@@ -142,7 +141,7 @@ impl Packet {
         }
     }
 
-    /// Whether it is an unrequested update about records.
+    /// Whether this is an unsolicited record update.
     pub(super) fn is_update(&self) -> bool {
         let Body::Control { frame, .. } = &self.body else {
             return false;

@@ -1,9 +1,9 @@
-//! The passage of a packet: when it arrives, or what holds it back.
+//! Packet delivery: arrival times, retransmission and hole punching.
 //!
-//! A relayed connection changes to a direct path by iroh's hole punching inside it, and back. Each
-//! end knows the other's candidates: the address at which it listens, and the one at which a third
-//! party sees it. Both send probes to all of them in each round. If a probe and its answer pass
-//! between two addresses, these become the path.
+//! A relayed connection upgrades to a direct path by iroh's hole punching, and can fall back. Each
+//! end knows the peer's candidates: its listen address and its reflexive address. In each round,
+//! both ends probe all candidates. A pair of addresses that passes a probe and its reply becomes
+//! the path.
 
 use super::access::Way as Line;
 use super::addresses::{AddressPlan, Landed};
@@ -16,19 +16,19 @@ use messages::ports::transport::{PathInfo, PathKind};
 use messages::{Micros, NodeId};
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
-/// The probes of each candidate in a round, at least two: the first may open the box for the second
+/// Probes per candidate per round. At least two, since the first may open the NAT for the second
 /// (noq sends up to nine).
 const ROUNDS: usize = 2;
-/// The time from the handshake to the end of the first round: addresses cross the relay, then
-/// probes cross.
+/// The time from the handshake to the end of the first round: an address exchange over the relay,
+/// then the probes.
 const FIRST_ROUND: Time = 250_000;
-/// The time after which a connection that lost its direct path tries to find another. The driver
-/// looks sooner and more often, but iroh's rounds are as far apart (`HOLEPUNCH_ATTEMPTS_INTERVAL`).
+/// The delay before hole punching is retried after losing a direct path. The driver polls more
+/// often, but this is iroh's round interval (`HOLEPUNCH_ATTEMPTS_INTERVAL`).
 const ROUND_AGAIN: Time = 5_000_000;
-/// How often a relayed connection looks for a direct path (iroh's `UPGRADE_INTERVAL`).
+/// How often a relayed connection tries to upgrade (iroh's `UPGRADE_INTERVAL`).
 const UPGRADE_EVERY: Time = 60_000_000;
 
-/// When the sender tries again: each wait between probes is twice the one before, up to the cap.
+/// The next retransmission time, using capped exponential backoff.
 pub(super) fn next_try(blocked: Time, now: Time, path: &PathModel) -> Time {
     let (mut at, mut wait) = (blocked, path.probe_timeout());
     while at <= now {
@@ -39,8 +39,7 @@ pub(super) fn next_try(blocked: Time, now: Time, path: &PathModel) -> Time {
 }
 
 impl Network {
-    /// Sends a packet of a connection. It arrives, perhaps twice, or is lost, or is held back: then
-    /// an errand sends it again.
+    /// Sends a packet. It may be delivered, duplicated, lost, or held for retransmission.
     pub(crate) fn send(&mut self, now: Time, packet: Packet) {
         self.count(&packet);
         if self.loses_updates && packet.is_update() {
@@ -52,8 +51,7 @@ impl Network {
         self.pass(now, packet);
     }
 
-    /// Sends the first packet of a connection to this node: to all addresses at once, and through
-    /// the relay.
+    /// Sends a connection's initial packet to all addresses at once, and through the relay.
     pub(crate) fn dial(
         &mut self,
         now: Time,
@@ -95,7 +93,7 @@ impl Network {
         }
     }
 
-    /// Sends the answer to a first packet back the same way.
+    /// Sends the handshake reply back along the initial packet's route.
     fn answer(&mut self, now: Time, packet: Packet, way: Option<Way>) {
         let (from, to) = (packet.from, packet.to);
         if let Some(way) = way
@@ -108,14 +106,14 @@ impl Network {
         } = packet.body
             && let Some(connection) = self.connections.get_mut(packet.connection)
         {
-            // The acceptor may have answered before, by another way.
+            // The acceptor may already have replied over another route.
             let end = &mut connection.ends[ACCEPTOR];
             (end.node, end.hold) = (from, Hold::Open);
         }
         self.loosely(now, packet, way.is_none());
     }
 
-    /// Sends a packet that belongs to no stream. It may be lost for good, or arrive twice.
+    /// Sends a packet unreliably, outside any stream. It may be lost or duplicated.
     fn loosely(&mut self, now: Time, packet: Packet, relayed: bool) {
         let (from, to) = (packet.from, packet.to);
         let cut =
@@ -142,7 +140,7 @@ impl Network {
         self.arrivals.push((at, packet));
     }
 
-    /// The model of a path, and how many such paths the packet crosses.
+    /// The path model, and the number of legs that the packet crosses.
     fn model(&self, from: NodeIndex, to: NodeIndex, relayed: bool) -> (PathModel, u32) {
         match &self.relay {
             Some(relay) if relayed => (relay.leg, 2),
@@ -150,7 +148,7 @@ impl Network {
         }
     }
 
-    /// When the path will have carried this many more bytes from a node.
+    /// When the path would finish transmitting this many more bytes from a node.
     pub(crate) fn carried_at(&self, now: Time, name: u64, node: NodeIndex, bytes: usize) -> Time {
         let Some((connection, side)) = self.connections.at(name, node) else {
             return now;
@@ -178,7 +176,7 @@ impl Network {
         Some(PathInfo { kind, addr, rtt })
     }
 
-    /// The first answer arrived: the connection uses its way.
+    /// Establishes the connection on the route of the first handshake reply.
     pub(crate) fn establish(&mut self, now: Time, name: u64, way: Option<Way>) {
         let Some(connection) = self.connections.get_mut(name) else {
             return;
@@ -198,7 +196,7 @@ impl Network {
         }
     }
 
-    /// Sends a packet of an existing connection.
+    /// Sends a packet on an established connection.
     fn pass(&mut self, now: Time, packet: Packet) {
         let (from, to, name) = (packet.from, packet.to, packet.connection);
         let closes = matches!(packet.body, Body::Close);
@@ -252,16 +250,16 @@ impl Network {
         at = direction.in_order(now, packet.channel(), at);
         if boxed {
             connection.directions[side].sent = now;
-            // An arriving packet is acknowledged.
+            // The receiver acknowledges the packet.
             let back = &mut connection.directions[other(side)];
             back.sent = back.sent.max(at);
             if back.blocked.is_some() {
-                // An arriving packet shows where the other end is now.
+                // The packet reveals the sender's current address to the blocked peer.
                 self.timers.push((at, to, Driven::Resend(name)));
             }
         }
         if path.doubles(entropy) {
-            // QUIC numbers packets: a stream does not accept one that it has already received.
+            // QUIC packet numbers filter out duplicates on streams.
             self.counts.duplicates += 1;
             if closes {
                 self.arrivals.push((at, packet.clone()));
@@ -271,15 +269,14 @@ impl Network {
         self.arrivals.push((at, packet));
     }
 
-    /// Holds back a packet that cannot pass. With `again` a new try is scheduled, because no other
-    /// event will trigger one.
+    /// Holds a blocked packet. Set `again` to schedule a retry if no other event will trigger one.
     fn hold(&mut self, now: Time, packet: Packet, side: Side, again: bool) {
         let name = packet.connection;
         let Some(connection) = self.connections.get_mut(name) else {
             return;
         };
         if matches!(packet.body, Body::Close) {
-            // A close is sent only once.
+            // A close is never retransmitted.
             return;
         }
         self.counts.held += 1;
@@ -295,7 +292,7 @@ impl Network {
         }
     }
 
-    /// The sender tries again to send what it holds back.
+    /// Retransmits a node's held packets.
     pub(crate) fn resend(&mut self, now: Time, name: u64, node: NodeIndex) {
         let Some((connection, side)) = self.connections.at(name, node) else {
             return;
@@ -323,7 +320,7 @@ impl Network {
         }
     }
 
-    /// Whether a packet gets through the boxes. It creates mappings and keeps them alive.
+    /// Whether a packet gets through the NATs. Creates and refreshes mappings as a side effect.
     fn thread(&mut self, now: Time, name: u64, side: Side) -> bool {
         let Some(connection) = self.connections.get_mut(name) else {
             return false;
@@ -332,8 +329,7 @@ impl Network {
             let (node, sent) = (connection.ends[side].node, connection.directions[side].sent);
             let quiet = now.saturating_sub(sent) / KEEP_ALIVE.0;
             if quiet > 0 && self.faults.silent_since(node).is_none() {
-                // This is the last keep-alive: those before it preserved the mappings that it
-                // found.
+                // Replay only the last keep-alive: the earlier ones kept its mappings alive.
                 let at = sent + quiet * KEEP_ALIVE.0;
                 connection.directions[side].sent = at;
                 step(&mut self.addresses, &mut self.counts, at, connection, side);
@@ -367,13 +363,13 @@ impl Network {
         }
     }
 
-    /// Tells both ends that their path has changed.
+    /// Notifies both ends of a path change.
     fn goes_another_way(&mut self, now: Time, name: u64, nodes: [NodeIndex; 2]) {
         let path = |node| (now, node, Driven::Path(name));
         self.timers.extend(nodes.map(path));
     }
 
-    /// The direct path is lost. The connection continues through the relay if there is one.
+    /// Falls back to the relay, if available, after the direct path is lost.
     fn fall_back(&mut self, now: Time, name: u64) -> bool {
         let Some(connection) = self.connections.get_mut(name) else {
             return false;
@@ -390,7 +386,7 @@ impl Network {
         true
     }
 
-    /// The addresses to which the ends would send, if a probe gets through.
+    /// Probes all candidates. On success, returns each end's remote address.
     fn probe(&mut self, now: Time, nodes: [NodeIndex; 2]) -> Option<[SocketAddrV4; 2]> {
         let candidates = nodes.map(|node| {
             let own = Some(self.addresses.address(node));
@@ -408,7 +404,7 @@ impl Network {
         None
     }
 
-    /// Sends a probe and its answer.
+    /// Sends one probe and its reply.
     fn probe_one(
         &mut self,
         now: Time,
@@ -430,14 +426,14 @@ impl Network {
         Some(remotes)
     }
 
-    /// Holds back a packet to an address that its receiver has left: it is sent again.
+    /// Holds a packet for retransmission because its receiver has changed address.
     pub(crate) fn recall(&mut self, now: Time, packet: Packet) {
         if let Some((_, side)) = self.connections.at(packet.connection, packet.from) {
             self.hold(now, packet, side, true);
         }
     }
 
-    /// A node's address changes. It informs its peers at once on the connections that it dialled.
+    /// Changes a node's address. Connections that it dialled migrate immediately.
     pub(crate) fn rebind(&mut self, now: Time, node: NodeIndex) {
         self.addresses.rebind(node);
         let mut moved = Vec::new();
@@ -454,7 +450,7 @@ impl Network {
         }
     }
 
-    /// A node that was frozen sends again. Mappings that have expired meanwhile are created again.
+    /// Resumes sending after a freeze, recreating any NAT mappings that have expired.
     pub(super) fn woke(&mut self, now: Time, node: NodeIndex, since: Time) {
         for connection in self.connections.all_mut() {
             if let Some(side) = connection.side(node)
@@ -473,8 +469,8 @@ impl Network {
     }
 }
 
-/// Whether a packet gets through the boxes. The other end accepts a new address only from the end
-/// that dialled (RFC 9000, 9).
+/// Whether a packet gets through the NATs. Only the dialler may migrate to a new address (RFC 9000,
+/// 9).
 fn step(
     addresses: &mut AddressPlan,
     counts: &mut Counts,

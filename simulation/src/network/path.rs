@@ -1,4 +1,4 @@
-//! How long packets take, and which of them are lost.
+//! Path models: latency, loss, duplication, reordering and bandwidth.
 
 use super::PTO_MAX;
 use crate::event::NodeIndex;
@@ -10,41 +10,40 @@ use std::collections::BTreeMap;
 /// One-way delay of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Latency {
-    /// The shortest delay.
+    /// The minimum delay.
     pub base: Micros,
-    /// The most that is added, drawn per packet.
+    /// The maximum random delay added to each packet.
     pub jitter: Micros,
-    /// A further delay of a few packets.
+    /// Tail latency, which affects only a few packets.
     pub tail: Tail,
 }
 
-/// The rare long delays of a path.
+/// The tail latency of a path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tail {
-    /// How many packets of a thousand are affected.
+    /// The share of affected packets, per thousand.
     pub permille: u16,
-    /// The longest additional delay.
+    /// The maximum extra delay.
     pub extra: Micros,
 }
 
-/// A path between two nodes, in one direction.
+/// A one-way path between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathModel {
-    /// How long a packet takes.
+    /// The one-way delay.
     pub latency: Latency,
-    /// How many packets of a thousand are lost. A packet of a stream arrives one retransmission
-    /// later.
+    /// Packet loss per thousand. A lost stream packet arrives one retransmission later.
     pub loss_permille: u16,
-    /// How many packets of a thousand arrive twice.
+    /// Duplicated packets per thousand.
     pub duplicate_permille: u16,
-    /// How many packets of a thousand are overtaken by later ones of other streams.
+    /// Packets per thousand that are overtaken by later packets on other streams.
     pub reorder_permille: u16,
-    /// The bytes per second that the path carries. `None` means any amount.
+    /// The bandwidth, or `None` for unlimited.
     pub bytes_per_sec: Option<u64>,
 }
 
 impl Latency {
-    /// A delay without a tail.
+    /// A latency with no tail.
     #[must_use]
     pub const fn new(base: Micros, jitter: Micros) -> Self {
         let (permille, extra) = (0, Micros(0));
@@ -57,7 +56,7 @@ impl Latency {
 }
 
 impl PathModel {
-    /// A path that loses nothing and carries any amount.
+    /// A lossless path with unlimited bandwidth.
     #[must_use]
     pub const fn new(latency: Latency) -> Self {
         Self {
@@ -69,7 +68,7 @@ impl PathModel {
         }
     }
 
-    /// The one-way delay of one packet.
+    /// Samples the one-way delay of a packet.
     pub(super) fn delay(&self, entropy: &mut Entropy) -> u64 {
         let Latency { base, jitter, tail } = self.latency;
         let delay = base.0 + entropy.below(jitter.0 + 1);
@@ -87,7 +86,7 @@ impl PathModel {
         in_thousand(self.duplicate_permille, entropy)
     }
 
-    /// How much longer a packet takes if others overtake it.
+    /// Samples the extra delay caused by reordering.
     pub(super) fn straggle(&self, entropy: &mut Entropy) -> u64 {
         match in_thousand(self.reorder_permille, entropy) {
             true => entropy.below(4 * (self.latency.base.0 + self.latency.jitter.0) + 1),
@@ -95,15 +94,14 @@ impl PathModel {
         }
     }
 
-    /// How long a sender waits for an acknowledgement before it sends again: QUIC's probe time-out,
-    /// with the smoothed round trip and its variance taken from the model.
+    /// QUIC's probe timeout, with the smoothed RTT and its variance taken from the model.
     pub(super) const fn probe_timeout(&self) -> u64 {
         let rtt = 2 * self.latency.base.0 + self.latency.jitter.0;
         let pto = rtt + 2 * self.latency.jitter.0 + ACK_DELAY_MAX;
         if pto < PTO_MAX { pto } else { PTO_MAX }
     }
 
-    /// The additional time until a packet gets through, which may be lost several times.
+    /// Samples the extra delay caused by retransmissions.
     pub(super) fn resends(&self, entropy: &mut Entropy) -> u64 {
         let (mut late, mut pto) = (0, self.probe_timeout());
         for _ in 0..RESENDS_MAX {
@@ -116,7 +114,7 @@ impl PathModel {
         late
     }
 
-    /// How long the path is busy with this many bytes.
+    /// The transmission time for this many bytes.
     pub(super) fn occupied(&self, bytes: u64) -> u64 {
         self.bytes_per_sec.map_or(0, |rate| {
             (bytes + OVERHEAD_BYTES).saturating_mul(1_000_000) / rate.max(1)
@@ -125,7 +123,7 @@ impl PathModel {
 }
 
 fn in_thousand(permille: u16, entropy: &mut Entropy) -> bool {
-    // A fault that is off draws nothing: this is the hot path of most worlds.
+    // Skip the random draw for a disabled fault: this is the hot path in most worlds.
     permille > 0 && entropy.below(1_000) < u64::from(permille)
 }
 
@@ -153,9 +151,9 @@ impl Paths {
     }
 }
 
-/// How long QUIC may wait before it acknowledges (RFC 9000, 18.2).
+/// QUIC's maximum acknowledgement delay (RFC 9000, 18.2).
 const ACK_DELAY_MAX: u64 = 25_000;
-/// A packet that was lost this often in a row has taken longer than the idle time.
+/// This many consecutive losses take longer than the idle timeout.
 const RESENDS_MAX: u32 = 16;
-/// The headers of IP, UDP and QUIC, and the authentication tag.
+/// IP, UDP and QUIC headers, plus the authentication tag.
 pub(super) const OVERHEAD_BYTES: u64 = 60;

@@ -53,14 +53,14 @@ fn frame(name: u64, n: u64) -> Packet {
     packet(0, 1, name, body)
 }
 
-/// The numbers of frames in the order in which they arrive.
+/// A stream's frame numbers, in arrival order.
 fn order(mut arrivals: Vec<(Time, u64)>, stream: u64) -> Vec<u64> {
     arrivals.retain(|(_, n)| n % 3 == stream);
     arrivals.sort_by_key(|(at, _)| *at);
     arrivals.into_iter().map(|(_, n)| n).collect()
 }
 
-/// When the frames that were sent arrive, and their numbers.
+/// Drains the sent frames as (arrival time, number) pairs.
 fn arrivals(network: &mut Network) -> Vec<(Time, u64)> {
     let number = |(at, packet): (Time, Packet)| {
         let (Body::Control {
@@ -77,7 +77,7 @@ fn arrivals(network: &mut Network) -> Vec<(Time, u64)> {
 }
 
 #[test]
-fn a_stream_keeps_its_order_and_streams_overtake_each_other() {
+fn preserves_order_within_but_not_across_streams() {
     let (mut network, name) = connected(rough());
     for n in 0..3_000 {
         network.send(n * 100, frame(name, n));
@@ -94,7 +94,7 @@ fn a_stream_keeps_its_order_and_streams_overtake_each_other() {
 }
 
 #[test]
-fn what_a_cut_holds_comes_whole_and_in_order_before_what_follows() {
+fn delivers_held_packets_in_order_after_heal() {
     let (mut network, name) = connected(rough());
     network.cut(0, &[0], &[1]);
     for n in 0..30 {
@@ -118,7 +118,7 @@ fn what_a_cut_holds_comes_whole_and_in_order_before_what_follows() {
 }
 
 #[test]
-fn order_is_kept_per_stream_that_has_something_on_its_way() {
+fn tracks_order_only_for_streams_in_flight() {
     let (mut network, name) = connected(rough());
     for n in 0..10_000_u64 {
         let body = Body::JobEnd {
@@ -131,7 +131,7 @@ fn order_is_kept_per_stream_that_has_something_on_its_way() {
 }
 
 #[test]
-fn a_place_is_used_again_and_an_old_name_means_nothing() {
+fn reuses_slots_and_ignores_stale_connection_ids() {
     let (mut network, name) = connected(rough());
     network.let_go(0, name, 0);
     assert_eq!(network.hearing(1, name, 1), Hearing::Reset);
@@ -144,7 +144,7 @@ fn a_place_is_used_again_and_an_old_name_means_nothing() {
 }
 
 #[test]
-fn a_silent_peer_is_missed_after_the_idle_time() {
+fn detects_silent_peer_after_idle_timeout() {
     let (mut network, name) = connected(rough());
     assert_eq!(network.hearing(5, name, 1), Hearing::Fine);
     network.cut(7, &[0], &[1]);
@@ -164,7 +164,7 @@ fn a_silent_peer_is_missed_after_the_idle_time() {
     );
 }
 
-/// Node 0 is behind a box; nodes 1 and 2 are in the open.
+/// Node 0 is behind a NAT; nodes 1 and 2 are public.
 fn boxed(nat: Nat) -> AddressPlan {
     let mut addresses = AddressPlan::new(3);
     addresses.shelter(&[0], nat);
@@ -176,7 +176,7 @@ fn seen(addresses: &mut AddressPlan, now: Time, to: SocketAddrV4) -> SocketAddrV
 }
 
 #[test]
-fn boxes_map_and_filter_by_what_they_depend_on() {
+fn nat_filters_inbound_packets_as_configured() {
     use Dependence::{Address, AddressAndPort, Endpoint};
     for mapping in [Endpoint, Address, AddressAndPort] {
         for filtering in [Endpoint, Address, AddressAndPort] {
@@ -197,7 +197,7 @@ fn boxes_map_and_filter_by_what_they_depend_on() {
             let first = seen(&mut fresh, 0, one);
             let unknown = fresh.walk(0, 2, first).is_ok();
             assert_eq!(unknown, filtering == Endpoint, "{case}");
-            // This is another port of an address to which the inside has sent.
+            // The reply comes from a contacted address, but from a different port.
             let mut fresh = boxed(nat);
             let _ = fresh.walk(0, 0, port);
             let answered = fresh.walk(0, 1, first).is_ok();
@@ -207,7 +207,7 @@ fn boxes_map_and_filter_by_what_they_depend_on() {
 }
 
 #[test]
-fn a_box_has_one_outside_port_for_all_that_its_mapping_takes_for_the_same() {
+fn nat_reuses_port_for_equivalent_destinations() {
     use Dependence::{Address, AddressAndPort, Endpoint};
     let at = |host, port| SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, host), port);
     let inside = SocketAddrV4::new(Ipv4Addr::new(192, 168, 1, 2), 7337);
@@ -221,8 +221,7 @@ fn a_box_has_one_outside_port_for_all_that_its_mapping_takes_for_the_same() {
             ..Nat::SYMMETRIC
         };
         let mut sees = NatBox::new(nat, Ipv4Addr::new(198, 18, 0, 0));
-        // The destinations are a host, another port of it, and another host. Each of them is used
-        // twice.
+        // Send twice each to a host, another port on it, and a second host.
         let towards = [at(1, 7337), at(1, 99), at(2, 7337)];
         for _ in 0..2 {
             let seen = towards.map(|to| sees.outbound(0, Hop::Node(0), inside, to).port());
@@ -232,14 +231,14 @@ fn a_box_has_one_outside_port_for_all_that_its_mapping_takes_for_the_same() {
 }
 
 #[test]
-fn a_mapping_lives_as_long_as_it_is_used_from_inside() {
+fn only_outbound_traffic_refreshes_mapping() {
     let mut addresses = boxed(Nat::PORT_RESTRICTED);
     let one = addresses.address(1);
     let expiry = Nat::PORT_RESTRICTED.expiry.0;
     let first = seen(&mut addresses, 0, one);
     assert_eq!(seen(&mut addresses, expiry, one), first);
     assert!(addresses.walk(2 * expiry, 1, first).is_ok());
-    // A packet from outside does not keep a mapping alive (RFC 4787, REQ-6).
+    // Inbound packets do not refresh a mapping (RFC 4787, REQ-6).
     assert_eq!(
         addresses.walk(2 * expiry + 1, 1, first),
         Err(Obstacle::Filtered)

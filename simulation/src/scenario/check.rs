@@ -1,4 +1,4 @@
-//! Checks that the parts of a file fit together: every node exists, and so does every request.
+//! Validates a scenario file: for example, every node and request it refers to must exist.
 
 use super::error::ScenarioError;
 use super::file::expectation::{
@@ -13,17 +13,17 @@ use crate::secs;
 use std::collections::BTreeSet;
 use toml::Spanned;
 
-/// The longest clog: nodes that recover wait for its end.
+/// The maximum clog duration. Recovery has to wait for clogs to end.
 const CLOG_MAX: Span = Span(secs(3_600));
-/// The longest round of a busy node: nodes that recover wait for its end.
+/// The maximum delay of a busy node. Recovery has to wait for it to pass.
 const ROUND_MAX: Span = Span(secs(10));
-/// How often something happens at most, and how many things there are at once.
+/// The upper bound on repetitions and item counts.
 const MANY: u64 = 100_000;
-/// Bytes of a prompt or of a record: more than any node accepts.
+/// The maximum prompt or record size, which is more than any node accepts.
 const BYTES_MAX: u64 = 10_000_000;
 
 impl File {
-    /// Checks the sentence and the mesh.
+    /// Validates the `guards` sentence and the mesh.
     pub(super) fn check(&self, text: &str) -> Result<(), ScenarioError> {
         if self.guards.get_ref().split_whitespace().count() < 3 {
             let why = "say in a sentence what holds as long as this passes".to_owned();
@@ -40,7 +40,7 @@ impl File {
         let networks = &mesh.networks;
         let owner = networks.first().map_or(Some(&0), |members| members.first());
         for (holds, why) in [
-            // The largest mesh fits into a few GiB.
+            // The largest mesh fits in a few GiB.
             (
                 (1..=10_000).contains(&mesh.nodes),
                 "a mesh has 1 to 10000 nodes",
@@ -116,7 +116,7 @@ impl File {
         }
     }
 
-    /// Checks that the node or the request exists whose actor this is.
+    /// Checks that the node or request that the actor refers to exists.
     fn actor(&self, actor: &Actor) -> Result<(), String> {
         if let Actor::SessionWith(node) = actor {
             self.node(*node)
@@ -158,7 +158,7 @@ impl File {
         })
     }
 
-    /// When something happens, by its three keys.
+    /// Builds a trigger from exactly one of `at`, `when` and `after`.
     pub(crate) fn moment(
         &self,
         at: Option<Span>,
@@ -187,7 +187,7 @@ impl File {
         }
     }
 
-    /// Checks the node of a request, and its numbers.
+    /// Validates a request's node and numeric fields.
     pub(super) fn ask(&self, part: &AskPart) -> Result<(), String> {
         some("count", part.count)?;
         let bytes = part.prompt.unwrap_or(0) as u64;
@@ -195,7 +195,7 @@ impl File {
         at_most("count` times `prompt", part.count * bytes, BYTES_MAX)?;
         let turns = u64::from(part.turns);
         some("turns", turns)?;
-        // Each question repeats all that was said before.
+        // Each turn resends the whole conversation.
         let all = part.count.saturating_mul(turns * turns);
         at_most("count` times `turns` times `turns", all, MANY)?;
         at_most("turn", part.turn.unwrap_or(0).into(), MANY)?;
@@ -304,7 +304,7 @@ impl File {
         }
     }
 
-    /// Checks whether nodes can recover from what happens here.
+    /// Checks that recovery is possible in this scenario.
     pub(super) fn recovery(&self, part: &ExpectPart) -> Result<(), String> {
         ensure(part.always || part.that != Expectation::Admitted, || {
             "this holds all the time: add `always = true`".to_owned()
@@ -434,7 +434,7 @@ impl File {
     }
 }
 
-/// Checks the numbers of a fault that could make a run take hours, or all memory.
+/// Rejects fault parameters that could make a run take hours or exhaust memory.
 fn limits(fault: &Fault) -> Result<(), String> {
     if let Fault::Publish(Publish { ids, bytes, .. }) = fault {
         at_most("ids", *ids, MANY)?;
@@ -459,13 +459,13 @@ fn limits(fault: &Fault) -> Result<(), String> {
     }
 }
 
-/// Checks how often something happens.
+/// Checks that a count is between 1 and `MANY`.
 pub(super) fn some(key: &str, number: u64) -> Result<(), String> {
     ensure(number > 0, || format!("`{key}` is 1 at least"))?;
     at_most(key, number, MANY)
 }
 
-/// Checks the number under a key.
+/// Checks a key's value against an upper bound.
 fn at_most(key: &str, number: u64, most: u64) -> Result<(), String> {
     ensure(number <= most, || format!("`{key}` is {most} at most"))
 }

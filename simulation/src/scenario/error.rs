@@ -1,16 +1,16 @@
-//! Errors of a scenario file: a sentence that names the place and what is allowed.
+//! Scenario file errors, which give the location and the allowed values.
 
 use std::fmt;
 use std::ops::Range;
 
-/// A scenario that cannot be read. Nothing was run.
+/// An invalid scenario file. Nothing was run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioError {
-    /// The line, counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The key, with the table that it stands in, as far as it is known: `fault 2: do`.
+    /// The key and its enclosing table, if known, such as `fault 2: do`.
     pub key: String,
-    /// What is wrong with it, and what is allowed.
+    /// A description of the problem and the allowed values.
     pub problem: String,
 }
 
@@ -27,13 +27,13 @@ impl fmt::Display for ScenarioError {
 impl std::error::Error for ScenarioError {}
 
 impl ScenarioError {
-    /// An error of serde or the parser.
+    /// Converts a serde or parser error.
     pub(super) fn of_toml(source: &str, error: &toml::de::Error) -> Self {
         let span = error.span().unwrap_or(0..0);
         Self::at(source, span, plain(error.message().trim()))
     }
 
-    /// A problem with the text at these bytes.
+    /// An error at this byte range of the source.
     pub(super) fn at(source: &str, span: Range<usize>, problem: String) -> Self {
         let start = span.start.min(source.len());
         let line = source.as_bytes()[..start]
@@ -48,7 +48,7 @@ impl ScenarioError {
     }
 }
 
-/// The table and the key of a line.
+/// The table and key that a line belongs to.
 fn place(source: &str, line: usize) -> String {
     let (mut tables, mut key) = (Vec::new(), "");
     for text in source.lines().map(str::trim).take(line + 1) {
@@ -57,7 +57,7 @@ fn place(source: &str, line: usize) -> String {
             tables.push(header.unwrap_or("").trim());
             key = "";
         } else if !text.starts_with(['#', '{']) {
-            // An item of a list belongs to the key above it.
+            // A list item belongs to the key above it.
             key = text.split_once('=').map_or(key, |(key, _)| key.trim());
         }
     }
@@ -75,7 +75,7 @@ fn place(source: &str, line: usize) -> String {
     }
 }
 
-/// The message, or an example where it speaks of Rust: a fault without its value, or two in one.
+/// Replaces serde's cryptic errors for a missing value or a second name with an example.
 fn plain(message: &str) -> String {
     let (without, two) = ("invalid type: unit variant", "wanted exactly 1 element");
     match message.starts_with(without) || message.starts_with(two) {

@@ -1,4 +1,4 @@
-//! Checks each expectation against the world: one arm per variant of the schema.
+//! Evaluates expectations against the world, with one match arm per schema variant.
 
 use super::faults::pairs;
 use super::file::expectation::{
@@ -16,19 +16,19 @@ use messages::request_proxy::Failure;
 use messages::{Address, Micros, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A verdict takes less time to arrive: the longest path of a scenario, there and back.
+/// An upper bound on admission latency: the longest round trip in any scenario.
 const ADMITTED_WITHIN: Micros = Micros::from_secs(1);
 
-/// Which nodes have admitted each other, as far as it was observed.
+/// The admissions observed between nodes.
 #[derive(Debug, Default)]
 pub(super) struct Admissions {
-    /// When `.0` last had `.1` admitted.
+    /// The last time `.0` was seen admitting `.1`.
     admitted: BTreeMap<(usize, usize), u64>,
     active: BTreeSet<(usize, usize)>,
 }
 
 impl Run<'_> {
-    /// Returns what does not hold, a line for each thing.
+    /// Checks an expectation. The error has one line per failure.
     #[expect(clippy::too_many_lines, reason = "an arm for each expectation")]
     pub(super) fn meets(&mut self, that: &Expectation) -> Result<(), String> {
         match that {
@@ -177,7 +177,7 @@ impl Run<'_> {
     fn moved(&self, count: &CountOf) -> Result<(), String> {
         let mut last = BTreeMap::new();
         let mut moved = 0;
-        // They are in the order in which they were sent.
+        // Requests are stored in send order.
         for asked in self.asked.get(&count.of).into_iter().flatten() {
             if let Some(server) = self.mesh.answer(asked.client).served_by {
                 let before = last.insert(asked.conversation, server);
@@ -193,7 +193,7 @@ impl Run<'_> {
         ensure(is_alive, || format!("no {actor:?} is alive there"))
     }
 
-    /// The requests that are not over.
+    /// Reports the requests that are still open.
     pub(super) fn hanging(&self) -> Vec<String> {
         self.of_each(|answer, _| {
             ensure(!answer.is_open(), || {
@@ -203,14 +203,14 @@ impl Run<'_> {
         })
     }
 
-    /// Checks the rules that hold for every run, whatever its file expects.
+    /// Checks the invariants that apply to every run, regardless of its expectations.
     pub(super) fn broken_rules(&self) -> Vec<String> {
         let mut broken = self.of_each(|answer, asked| {
             let has_shed = self.mesh.has_shed(asked.client);
             is_true(answer, asked, has_shed)
         });
         let crashes = self.mesh.crashes().into_iter();
-        // The supervision checker verifies that a fault has caused each of these.
+        // The supervision checker verifies that each of these was caused by a fault.
         let injected = [
             "killed",
             "its state cannot be written to the disk",
@@ -222,7 +222,7 @@ impl Run<'_> {
         broken
     }
 
-    /// What is wrong with the answers, a sentence each.
+    /// Applies a rule to every response and returns one message per failure.
     fn of_each(&self, rule: impl Fn(&Answer, &Asked) -> Result<(), String>) -> Vec<String> {
         let mut broken = Vec::new();
         for (name, all) in &self.asked {
@@ -241,7 +241,7 @@ impl Run<'_> {
         demand: impl Fn(&Answer, &Asked) -> Result<(), String>,
     ) -> Result<(), String> {
         let Some(all) = self.asked.get(name) else {
-            // The request may come later. At the end it must have been made.
+            // The request may be sent later, but must have been sent by the end of the run.
             return ensure(self.looks_always, || format!("nobody has asked `{name}`"));
         };
         for (nth, asked) in all.iter().enumerate() {
@@ -535,7 +535,7 @@ impl Run<'_> {
         between(&at.figure, found, at.at_least, at.at_most)
     }
 
-    /// A figure of a node's gossip store. Zero if the node is down.
+    /// A counter from a node's gossip store, or zero if the node is down.
     fn figure(&self, node: usize, name: &str) -> u64 {
         let found = self.mesh.record_fact(node, name);
         found.and_then(count_of).unwrap_or(0)
@@ -561,20 +561,19 @@ fn ends_cleanly(answer: &Answer, asked: &Asked) -> Result<(), String> {
     }
 }
 
-/// Whether the text is the beginning of an uninterrupted run's text and, of an answer that is
-/// finished, all of it.
+/// Checks that the text is a prefix of an uninterrupted run's, or equals it if finished.
 fn is_unbroken(answer: &Answer, asked: &Asked) -> Result<(), String> {
     let mut unbroken = Unbroken::new(asked.seed, asked.tokens, asked.stop.clone());
     let (why, text) = (unbroken.compare(answer), &answer.text);
     why.map_err(|why| format!("{why} ({text:?})"))
 }
 
-/// Whether all that a client was told so far is true. A server that had no room for a piece of text
-/// has to report that, and must not leave a hole.
+/// Checks that everything a client has received is correct. A server that sheds a chunk must report
+/// an error, not leave a gap.
 pub(super) fn is_true(answer: &Answer, asked: &Asked, has_shed: bool) -> Result<(), String> {
     let ends = answer.ends;
     let is_ended = match &answer.state {
-        // A slow reader has not read yet, or never will, how its answer ended.
+        // A slow reader may not have read the end of its response, and may never do so.
         State::Waiting | State::Streaming | State::Gone => ends <= 1,
         State::Finished { .. } | State::Failed(_) | State::Broken => ends == 1,
     };
@@ -586,7 +585,7 @@ pub(super) fn is_true(answer: &Answer, asked: &Asked, has_shed: bool) -> Result<
     is_unbroken(answer, asked)
 }
 
-/// None for a stopping gateway: no simulated gateway outlives its requests.
+/// Returns `None` for `Stopping`: no simulated gateway outlives its requests.
 const fn kind(why: &Failure) -> Option<FailureKind> {
     Some(match why {
         Failure::UnknownModel => FailureKind::UnknownModel,
@@ -626,7 +625,7 @@ const fn dial_error(kind: DialErrorKind) -> DialError {
     }
 }
 
-/// The different items, and how often each occurs.
+/// Formats each distinct item with its count.
 fn summary<T: std::fmt::Debug>(said: &[T]) -> String {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for what in said {
@@ -653,7 +652,7 @@ fn failed(answer: &Answer, failure: &FailedWith) -> Result<(), String> {
     })
 }
 
-/// A request as a failure names it, with its node and id, by which `mesh-sim replay` finds it.
+/// Labels a request in failure messages, with the node and id that `mesh-sim replay` takes.
 fn called(name: &str, nth: usize, asked: &Asked) -> String {
     let ClientId { node, request } = asked.client;
     let (boot, n) = (request.boot, request.n);
@@ -670,7 +669,7 @@ fn between(what: &str, count: u64, at_least: u64, at_most: u64) -> Result<(), St
     })
 }
 
-/// The number of a figure; the last reason may stand behind it.
+/// Parses a counter, ignoring the reason that may follow it.
 fn count_of(figure: String) -> Option<u64> {
     figure.split(';').next()?.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Applies each fault to the world: one arm per variant of the schema.
+//! Injects faults into the world, with one match arm per schema variant.
 
 use super::file::fault::{Actor, Bytes, Fall, Fault, Fill, PathPart, Publish, Streams};
 use super::run::{Asked, Run};
@@ -15,7 +15,7 @@ use messages::{Accepting, Address, DeviceId, downloader};
 use std::mem::replace;
 
 impl Run<'_> {
-    /// Applies a fault. Returns whether it changed anything.
+    /// Injects a fault. Returns whether it had any effect.
     #[expect(clippy::too_many_lines, reason = "an arm for each fault")]
     pub(crate) fn strike(&mut self, fault: &Fault) -> bool {
         self.remember(fault);
@@ -40,7 +40,7 @@ impl Run<'_> {
             Fault::CutOneWay { from, to } => self.cut(from, to),
             Fault::Clog { from, to, lasts } => self.clog(from, to, *lasts),
             Fault::Path { from, to, is } => self.path_becomes(from, to, is),
-            // A node that is down has another address when it boots.
+            // A node that is down boots with the new address.
             Fault::Rebind(node) => self.on(node, always, Mesh::rebind),
             Fault::Heal => self.heal(),
             Fault::Reset { between, and } => self.reset(between, and),
@@ -152,7 +152,7 @@ impl Run<'_> {
         }
     }
 
-    /// Notes what determines how nodes recover later.
+    /// Records the facts about a fault that affect recovery.
     fn remember(&mut self, fault: &Fault) {
         if let Fault::Rebind(node) = fault {
             self.fault_history.moved.extend(self.find(node));
@@ -178,13 +178,13 @@ impl Run<'_> {
         self.fault_history.has_streams |= matches!(fault, Fault::Streams(_));
     }
 
-    /// Applies the fault to a node, if there is one now.
+    /// Applies the fault to a node, if `who` currently resolves to one.
     fn at(&mut self, who: &Who, act: impl FnOnce(&mut Mesh, usize) -> bool) -> bool {
         let node = self.find(who);
         node.is_some_and(|node| act(&mut self.mesh, node))
     }
 
-    /// Applies the fault to a node if this condition holds for it.
+    /// Applies the fault to a node if it meets the condition.
     fn on(
         &mut self,
         who: &Who,
@@ -198,8 +198,8 @@ impl Run<'_> {
         node.is_some()
     }
 
-    /// Puts a node into a state, in which it also boots if it is down. Returns whether this changes
-    /// anything now.
+    /// Sets a node's state, which also applies at boot if the node is down. Returns whether this
+    /// has an immediate effect.
     fn put(
         &mut self,
         who: &Who,
@@ -214,7 +214,7 @@ impl Run<'_> {
         changes
     }
 
-    /// Applies the fault to two nodes, if there are both now.
+    /// Applies the fault to a pair of nodes, if both currently resolve.
     fn between(
         &mut self,
         from: &Who,
@@ -266,7 +266,7 @@ impl Run<'_> {
         self.put(who, able, |mesh, node| mesh.busy(node, round))
     }
 
-    /// Cuts the paths in this direction. Returns whether there was one.
+    /// Cuts the paths in one direction. Returns whether any was not already cut.
     fn cut(&mut self, from: &[Who], to: &[Who]) -> bool {
         let (from, to) = (self.find_all(from), self.find_all(to));
         let any = pairs(&from, &to).any(|(a, b)| !self.mesh.world.network.is_cut(a, b));
@@ -294,7 +294,7 @@ impl Run<'_> {
         };
         self.mesh.revoke(node);
         self.fault_history.revoked.insert(node);
-        // Who has forgotten the network joined again by a ticket of its own.
+        // A node that forgot the network has rejoined with its own ticket.
         let shares = |node: &usize| !self.mesh.forgot.contains_key(&self.mesh.id(*node));
         if self.mesh.world.plan.one_ticket && shares(&node) {
             let all = (1..self.nodes()).filter(shares);
@@ -330,7 +330,7 @@ impl Run<'_> {
         links.sum::<usize>() > 0
     }
 
-    /// The addresses of this kind that are in use on a node.
+    /// The addresses on a node that match this actor selector.
     pub(super) fn actors(&self, who: &Who, actor: &Actor) -> Vec<(usize, Address)> {
         let Some(node) = self.find(who) else {
             return Vec::new();
@@ -392,7 +392,7 @@ impl Run<'_> {
         }
     }
 
-    /// The name of one actor, by which it is found again in another run.
+    /// A selector for this actor that is stable across runs.
     pub(crate) fn actor_at(&self, node: usize, who: Address) -> Option<Actor> {
         Some(match who {
             Address::Store => Actor::Store,
@@ -498,7 +498,7 @@ impl Run<'_> {
         self.put(who, has_engine, |mesh, node| mesh.engine(node, fault))
     }
 
-    /// Applies the fault to the clients of these requests that wait for more.
+    /// Applies the fault to the clients of all open requests with this name.
     fn clients(&mut self, name: &str, act: impl Fn(&mut Mesh, ClientId)) -> bool {
         let asked = self.asked.get(name).into_iter().flatten();
         let open = asked.filter(|asked| !asked.is_over(&self.mesh));
@@ -558,7 +558,7 @@ fn is_down(mesh: &Mesh, node: usize) -> bool {
     !mesh.is_up(node)
 }
 
-/// Whether it is frozen, or will boot so.
+/// Whether the node is frozen, or will boot frozen.
 fn stands_still(mesh: &Mesh, node: usize) -> bool {
     mesh.world.nodes[node].frozen.is_some()
 }
@@ -575,14 +575,15 @@ fn has_engine(mesh: &Mesh, node: usize) -> bool {
     mesh.wedged(node).next().is_some()
 }
 
-/// Whether the owner can still revoke the node's ticket. Faults do not know those of a steward.
+/// Whether the owner can still revoke the node's ticket. Tickets reissued by a steward are not
+/// tracked.
 fn is_member(mesh: &Mesh, node: usize) -> bool {
     let owner = mesh.owner;
     let is_known = node != owner && !mesh.renewed.contains(&node);
     is_known && mesh.is_up(owner) && !mesh.knows_revoked(owner, node)
 }
 
-/// Whether its worker finds out only later.
+/// Whether the fault stalls an engine, which its worker only detects later.
 const fn makes_engines_stand(fault: &Fault) -> bool {
     if let Fault::Engine { is, .. } = fault {
         matches!(

@@ -1,9 +1,9 @@
-//! The schema of a scenario file. A new fault or expectation is one variant in `file/` and one arm
-//! where the compiler asks for it.
+//! The scenario file schema. To add a fault or expectation, add a variant in `file/` and the match
+//! arms that the compiler asks for.
 //!
-//! `cargo run -p xtask -- scenarios --write` makes `docs/reference/scenarios.md` from these types,
-//! so their doc comments address the author of a scenario. A `doc(alias)` is a type's name on that
-//! page.
+//! `cargo run -p xtask -- scenarios --write` generates `docs/reference/scenarios.md` from these
+//! types, so write their doc comments for scenario authors. A `doc(alias)` sets a type's name on
+//! that page.
 
 pub(crate) mod expectation;
 pub(crate) mod fault;
@@ -20,66 +20,64 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-/// The keys at the top of a file. The nodes boot at time 0, and a small mesh is connected two
-/// seconds later.
+/// The top-level keys. Nodes boot at time 0, and a small mesh connects within two seconds.
 ///
-/// **Moments.** A request or a fault has exactly one of `at`, `when` and `after`. An expectation
-/// has `at`, `after` or no moment.
+/// **Triggers.** A request or fault takes exactly one of `at`, `when` and `after`. An expectation
+/// takes `at`, `after` or neither.
 ///
-/// **Lists.** `do`, `that` and the `node` of a request can be lists. Such an entry stands for one
-/// entry for each item, in order, with the same other keys: `do = [{ kill = 1 }, { kill = 2 }]`.
+/// **Lists.** `do`, `that` and a request's `node` can be lists. The entry then expands to one entry
+/// per item, in order, with the other keys copied: `do = [{ kill = 1 }, { kill = 2 }]`.
 ///
-/// **Limits.** `count`, `times` and `ids` are 100,000 at most, and so is `count` times the square
-/// of `turns`. `prompt` and `bytes` are 10,000,000 at most.
+/// **Limits.** `count`, `times` and `ids` are limited to 100,000, as is `count` times `turns`
+/// squared. `prompt` and `bytes` are limited to 10,000,000.
 ///
-/// **Lines that guard nothing.** The test of a file fails if, with more than half of the seeds, a
-/// fault changes nothing at its moment (it has no target, the node is down or has no engine,
-/// nothing is cut) or the moment of an expectation never comes. An expectation about a request that
-/// was never sent fails at once.
+/// **Ineffective lines.** A file's test fails if, for more than half of the seeds, a fault has no
+/// effect (no target, the node is down or has no engine, nothing is cut) or an expectation never
+/// triggers. An expectation about a request that was never sent fails immediately.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct File {
-    /// One sentence that says what holds as long as the scenario passes.
+    /// One sentence stating the property that the scenario verifies.
     pub(crate) guards: Spanned<String>,
-    /// The seeds of a test run. The file's test runs each combination of `each` once, and at least
-    /// four seeds; `mesh-sim` runs all.
+    /// The seeds to run. The file's test covers each combination of `each` once, with at least four
+    /// seeds; `mesh-sim` runs them all.
     pub(crate) seeds: Spanned<Seeds>,
-    /// The table `[each]`: values that vary with the seed, by name. `"$name"` stands for one of
-    /// them anywhere in the file, so they are read first. Each seed gets one combination, and the
-    /// seeds must reach all combinations. Values are a list, or ranges such as `"0..25"`,
-    /// `"0..=24 by 3"` or `"0ms..9ms by 1ms, 9ms..99ms by 10ms"`.
+    /// The `[each]` table: named values that vary with the seed. They are read first and
+    /// substituted for `"$name"` anywhere in the file. Each seed selects one combination, and the
+    /// seeds must cover them all. Values are a list, or ranges such as `"0..25"`, `"0..=24 by 3"`
+    /// or `"0ms..9ms by 1ms, 9ms..99ms by 10ms"`.
     #[serde(default, rename = "each", skip_serializing)]
     _each: IgnoredAny,
-    /// Whether the scenario also runs through real hosts and supervisors. The traces must be equal.
+    /// Whether the scenario also runs on real hosts and supervisors. The traces must match.
     #[serde(default)]
     pub(crate) hosts: bool,
-    /// Whether the seeds take more than some ten seconds. Then the file's test only
-    /// reads the file (and, with `hosts`, runs one seed on real hosts), and `mesh-sim` runs it.
+    /// Whether the seeds take more than about ten seconds. If so, the file's test only parses it
+    /// (and, with `hosts`, runs one seed on real hosts), and `mesh-sim` runs it.
     #[serde(default)]
     pub(crate) long: bool,
-    /// A known bug that is not fixed, in a sentence. The scenario must fail until the bug is fixed.
+    /// One sentence describing a known, unfixed bug. The scenario must fail until it is fixed.
     pub(crate) open: Option<String>,
-    /// The run lasts at least this long.
+    /// The minimum duration of the run.
     #[serde(default)]
     pub(crate) lasts: Span,
-    /// The time after which an unfinished run counts as hanging. The default is `"2min"`.
+    /// The time after which an unfinished run is considered hung. The default is `"2min"`.
     #[serde(default = "two_minutes")]
     pub(crate) limit: Span,
-    /// The table `[mesh]`.
+    /// The `[mesh]` table.
     pub(crate) mesh: MeshPart,
-    /// The entries `[[ask]]`.
+    /// The `[[ask]]` entries.
     #[serde(default)]
     pub(crate) ask: Vec<Spanned<AskPart>>,
-    /// The entries `[[fault]]`.
+    /// The `[[fault]]` entries.
     #[serde(default)]
     pub(crate) fault: Vec<Spanned<FaultPart>>,
-    /// The entries `[[expect]]`.
+    /// The `[[expect]]` entries.
     #[serde(default)]
     pub(crate) expect: Vec<Spanned<ExpectPart>>,
 }
 
 impl File {
-    /// A scenario of one seed in which nothing happens yet.
+    /// An empty scenario with a single seed.
     pub(crate) fn new(guards: String, seed: u64, mesh: MeshPart) -> Self {
         Self {
             guards: Spanned::new(0..0, guards),
@@ -106,67 +104,67 @@ fn two_minutes() -> Span {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MeshPart {
-    /// How many nodes there are: 1 to 10,000.
+    /// The number of nodes: 1 to 10,000.
     pub(crate) nodes: usize,
     /// The nodes that serve the model `scripted`.
     #[serde(default)]
     pub(crate) engines: Vec<usize>,
-    /// The nodes that serve the model `second`, on a device of its own.
+    /// The nodes that serve the model `second`, on a separate device.
     #[serde(default)]
     pub(crate) second: Vec<usize>,
-    /// The nodes among `engines` whose model is split. Each of its layers has a gibibyte, and each
-    /// node has six gibibytes free.
+    /// The nodes in `engines` whose model is split. Each layer takes 1 GiB, and each node has 6 GiB
+    /// free.
     #[serde(default)]
     pub(crate) split: Vec<SplitPart>,
     /// Whether each node has a name and a steward.
     #[serde(default)]
     pub(crate) steward: bool,
-    /// Whether each node has a name, a waker and a locator. The nodes behind one box share a local
-    /// network, and so do those in the open. A magic packet resumes a suspended node after 3 s.
+    /// Whether each node has a name, a waker and a locator. Nodes behind the same NAT share a LAN,
+    /// as do all public nodes. A magic packet resumes a suspended node after 3 s.
     #[serde(default)]
     pub(crate) lan: bool,
-    /// Whether the owner names a STUN server, which implies `lan`. Boxes then keep ports, unless
+    /// Whether the owner configures a STUN server. Implies `lan`. NATs then preserve ports, unless
     /// their `mapping` depends on the destination.
     #[serde(default)]
     pub(crate) stun: bool,
-    /// The providers that have a further device with a scheduler, which serves the models of their
-    /// library. It has four gibibytes, and a model takes one more than its file. Loading takes 2 s,
-    /// and a model is unloaded after a minute without a request.
+    /// The providers with an extra, scheduled device that serves the models in their library. It
+    /// has 4 GiB, and a model needs its file size plus 1 GiB. Loading takes 2 s, and a model is
+    /// unloaded after a minute idle.
     #[serde(default)]
     pub(crate) scheduled: Vec<usize>,
-    /// The nodes that run the actors for chats and file transfers.
+    /// The nodes that run the chat and file transfer actors.
     #[serde(default)]
     pub(crate) apps: Vec<usize>,
-    /// The nodes that run the actors for the answers of chats, and for their tools.
+    /// The nodes that run the actors for chat turns and their tools.
     #[serde(default)]
     pub(crate) turns: Vec<usize>,
-    /// The nodes that are off until a fault starts them.
+    /// The nodes that stay down until a fault starts them.
     #[serde(default)]
     pub(crate) absent: Vec<usize>,
-    /// The nodes that speak as version 0.1 does.
+    /// The nodes that emulate version 0.1.
     #[serde(default)]
     pub(crate) first_release: Vec<usize>,
-    /// The nodes that speak as any released version does.
+    /// The nodes that emulate a given release.
     #[serde(default)]
     pub(crate) released: Vec<ReleasedPart>,
-    /// The time that an engine needs for a token.
+    /// An engine's decode time per token.
     pub(crate) step: Option<Span>,
-    /// How many answers each device computes at once: 16 by default, and at most.
+    /// The number of concurrent jobs per device. The default and maximum is 16.
     pub(crate) slots: Option<u32>,
-    /// The nodes whose engines take time for prompts, cache conversations, and slow down as the
-    /// context grows. By default prompts take no time.
+    /// The nodes whose engines simulate prefill time, cache conversations and slow down as the
+    /// context grows. By default prefill is instant.
     #[serde(default)]
     pub(crate) prefill: Vec<PrefillPart>,
-    /// The least delay of each path.
+    /// The minimum delay of each path.
     pub(crate) latency: Option<Span>,
-    /// The greatest extra delay of each path.
+    /// The maximum extra delay of each path.
     pub(crate) jitter: Option<Span>,
-    /// A rare longer delay on top of the jitter.
+    /// Tail latency, added on top of the jitter.
     pub(crate) tail: Option<TailPart>,
-    /// Whether simultaneous inputs are handled in any order.
+    /// Whether simultaneous inputs are handled in random order.
     #[serde(default)]
     pub(crate) shuffled: bool,
-    /// Whether all nodes join by the same ticket. By default each has its own.
+    /// Whether all nodes join with the same ticket. By default each has its own.
     #[serde(default)]
     pub(crate) one_ticket: bool,
     /// Members that admit others.
@@ -175,71 +173,70 @@ pub(crate) struct MeshPart {
     /// Members whose tickets expire.
     #[serde(default)]
     pub(crate) expires: Vec<ExpiresPart>,
-    /// Sessions per node, on average: the low watermark is half of this number, and the high one
-    /// twice it. By default the watermarks are 64 and 256.
+    /// The average number of sessions per node. The low watermark is half of this, and the high
+    /// watermark double. The defaults are 64 and 256.
     pub(crate) degree: Option<u16>,
-    /// How many of a thousand packets of each path are lost.
+    /// Packets lost per thousand, on each path.
     #[serde(default)]
     pub(crate) loss: u16,
-    /// How many of a thousand packets arrive twice.
+    /// Packets duplicated per thousand.
     #[serde(default)]
     pub(crate) duplicates: u16,
-    /// How many of a thousand packets arrive out of order.
+    /// Packets reordered per thousand.
     #[serde(default)]
     pub(crate) reordered: u16,
-    /// The capacity of each path. By default it is unlimited.
+    /// The bandwidth of each path. Unlimited by default.
     pub(crate) bytes_per_sec: Option<u64>,
-    /// The nodes that have a slow line to the network.
+    /// The nodes with a rate-limited access link.
     #[serde(default)]
     pub(crate) access: Vec<AccessPart>,
-    /// The NAT boxes before nodes. A second entry for a node puts another box before the first.
+    /// The NATs in front of nodes. A second entry for a node adds an outer NAT.
     #[serde(default)]
     pub(crate) nat: Vec<NatPart>,
-    /// Whether nodes learn their outside addresses from the peers that they dial.
+    /// Whether nodes learn their external addresses from the peers they dial.
     #[serde(default)]
     pub(crate) reflection: bool,
-    /// Clocks that are wrong.
+    /// Clock skew and drift, per node.
     #[serde(default)]
     pub(crate) clock: Vec<ClockPart>,
-    /// Whether inputs, starts and loads take time, which is drawn from the seed.
+    /// Whether inputs, starts and loads take a random time, derived from the seed.
     #[serde(default)]
     pub(crate) costs: bool,
-    /// Types of actors that are slow.
+    /// Actor types to slow down.
     #[serde(default)]
     pub(crate) slow: Vec<SlowPart>,
-    /// Several networks, each with its members, its owner first. By default there is one with all
-    /// nodes.
+    /// The members of each network, owner first. By default one network contains all nodes.
     #[serde(default)]
     pub(crate) networks: Vec<Vec<usize>>,
-    /// The delay from the relay to every node. By default there is no relay.
+    /// The delay between the relay and each node. By default there is no relay.
     pub(crate) relay: Option<Span>,
-    /// The greatest extra delay on the way to the relay.
+    /// The maximum extra delay on paths to the relay.
     #[serde(default)]
     pub(crate) relay_jitter: Span,
-    /// The delay from a relay of Nostr to every node. By default there is none.
+    /// The delay between a Nostr relay and each node. By default there is no such relay.
     pub(crate) nostr: Option<Span>,
-    /// The delay from the relay of a community to every node. It takes the place of `nostr`.
+    /// The delay between a community relay and each node. Overrides `nostr`.
     pub(crate) community: Option<Span>,
 }
 
-/// A node that speaks as a released version does.
+/// A node that emulates a released version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReleasedPart {
-    /// The node's number.
+    /// The node number.
     pub(crate) node: usize,
-    /// Its version.
+    /// The release.
     pub(crate) is: Release,
 }
 
-/// How fast a node reads prompts.
+/// A node's prefill speed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PrefillPart {
-    /// The node's number.
+    /// The node number.
     pub(crate) node: usize,
-    /// The time for a prompt's first token: `"7ms"` for Granite 3.1 1B on two cores. Each 3,500
-    /// tokens of context add as much again, and each 1,000 add `step` to a token of the answer.
+    /// The prefill time for the first token: `"7ms"` for Granite 3.1 1B on two cores. Every 3,500
+    /// tokens of context add this time again, and every 1,000 add `step` to each decoded token.
     pub(crate) token: Span,
 }
 
@@ -247,36 +244,36 @@ pub(crate) struct PrefillPart {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SplitPart {
-    /// The node's number.
+    /// The node number.
     pub(crate) node: usize,
-    /// The helpers that its user has named. Without any, those of the setting `group` help.
+    /// The helpers named by its user. If empty, the `group` setting applies.
     pub(crate) with: Vec<usize>,
-    /// Whether the user has written their names. By default the user has written their ids.
+    /// Whether the user specified the helpers by name. The default is by id.
     #[serde(default)]
     pub(crate) by_name: bool,
-    /// The number of the model's layers: 2 to 512, and 8 by default.
+    /// The number of layers in the model: 2 to 512. The default is 8.
     pub(crate) layers: Option<u32>,
 }
 
-/// The line between a node and the network, which all connections of the node share.
+/// A node's access link, shared by all its connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccessPart {
-    /// The node's number.
+    /// The node number.
     pub(crate) node: usize,
-    /// Bytes a second from the node. By default there is no limit.
+    /// Upstream bytes per second. Unlimited by default.
     pub(crate) up: Option<u64>,
-    /// Bytes a second to the node. By default there is no limit.
+    /// Downstream bytes per second. Unlimited by default.
     pub(crate) down: Option<u64>,
 }
 
-/// A type of actor or driver that is slow on all nodes.
+/// An actor or driver type that is slow on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SlowPart {
     /// The type.
     pub(crate) actor: Kind,
-    /// The time for each message and signal.
+    /// The processing time per message or signal.
     pub(crate) takes: Span,
 }
 
@@ -284,42 +281,42 @@ pub(crate) struct SlowPart {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ExpiresPart {
-    /// The member's number.
+    /// The member's node number.
     pub(crate) node: usize,
-    /// The time from the beginning until it expires, by the clock of the node that checks it.
+    /// The time from the start of the run until expiry, on the verifying node's clock.
     pub(crate) after: Span,
 }
 
-/// A member that issues tickets too. The fault `revoke` comes from the member that admitted a node.
+/// A member that also issues tickets. It performs the `revoke` fault for nodes that it admitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ControllerPart {
-    /// The member's number.
+    /// The member's node number.
     pub(crate) node: usize,
-    /// The nodes that joined by its tickets.
+    /// The nodes that joined with its tickets.
     pub(crate) lets_in: Vec<usize>,
 }
 
-/// How requests arrive, with `every` as the mean time between two.
+/// The request arrival pattern. `every` is the mean interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(alias = "arrival")]
 pub(crate) enum Arrive {
-    /// At equal intervals. This is the default.
+    /// At fixed intervals. This is the default.
     #[default]
     Steady,
-    /// Independently: the intervals are drawn.
+    /// At independent random intervals.
     Random,
-    /// So many at once, and then a pause in which as many would have arrived.
+    /// In bursts of this size, spaced to keep the same mean rate.
     Bursts(u32),
 }
 
 impl Arrive {
-    /// The time between the `n`th request and the one before it, with this mean.
+    /// The delay before the `n`th request, given the mean interval.
     pub(crate) fn wait(self, every: Micros, n: u64, draw: &mut Entropy) -> Micros {
         Micros(match self {
             Self::Steady => every.0,
-            // Two draws of a mean of one each: short waits are more likely than long ones.
+            // The product of two draws with mean 1, so short waits are likelier than long ones.
             Self::Random => {
                 let (one, two) = (draw.below(2_001), draw.below(2_001));
                 every.0.saturating_mul(one * two) / 1_000_000
@@ -332,11 +329,11 @@ impl Arrive {
     }
 }
 
-/// How the clocks of a node are wrong.
+/// A node's clock skew and drift.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClockPart {
-    /// The node's number.
+    /// The node number.
     pub(crate) node: usize,
     /// How far the wall clock is ahead.
     #[serde(default)]
@@ -349,71 +346,72 @@ pub(crate) struct ClockPart {
     pub(crate) drift_ppm: i32,
 }
 
-/// A NAT box or firewall before some nodes. It has either `is`, or both `mapping` and `filtering`,
-/// which are the terms of RFC 4787.
+/// A NAT or firewall in front of some nodes. Set either `is`, or both `mapping` and `filtering` as
+/// defined in RFC 4787.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NatPart {
-    /// The nodes that are behind the box together.
+    /// The nodes that share this NAT.
     pub(crate) before: Vec<usize>,
-    /// The kind of box.
+    /// The NAT type.
     pub(crate) is: Option<NatKind>,
-    /// What the outside address of a packet depends on.
+    /// The mapping behaviour, which selects a packet's external address.
     pub(crate) mapping: Option<Dependence>,
-    /// What the decision to let a packet in depends on.
+    /// The filtering behaviour, which selects the inbound packets to allow.
     pub(crate) filtering: Option<Dependence>,
-    /// How long a mapping lasts without a packet from inside. The default is `"30s"`.
+    /// How long a mapping lasts without outbound traffic. The default is `"30s"`.
     pub(crate) expiry: Option<Span>,
-    /// Whether two nodes behind the box reach each other by their outside addresses.
+    /// Whether nodes behind the NAT can reach each other through their external addresses.
     #[serde(default)]
     pub(crate) hairpin: bool,
 }
 
-/// A kind of box.
+/// A NAT type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum NatKind {
-    /// No box at all, for files that vary it.
+    /// No NAT, for scenarios that vary the type.
     Open,
-    /// Anybody may send to an outside address that is in use.
+    /// Any host may send to a mapped external address.
     FullCone,
-    /// A host to which the node has sent may answer, from any port.
+    /// Only a host that the node has contacted may reply, from any port.
     Restricted,
-    /// A host to which the node has sent may answer, from the same port only.
+    /// Only a host that the node has contacted may reply, and only from the same port.
     PortRestricted,
-    /// Every destination sees another address: `mapping` and `filtering` are `"address_and_port"`.
+    /// Each destination sees a different address: `mapping` and `filtering` are
+    /// `"address_and_port"`.
     Symmetric,
-    /// No UDP passes.
+    /// All UDP is blocked.
     UdpBlocked,
 }
 
-/// When something happens: exactly one of these three.
+/// When a timeline item fires.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Trigger {
-    /// At this time of the world.
+    /// At this world time.
     At(Span),
-    /// At the first event after which this holds.
+    /// After the first event that makes this condition true.
     When(When),
-    /// So long after the previous one. For a request or an expectation: after the last fault.
+    /// This long after the previous fault, or after the last one for requests and expectations.
     After(Span),
 }
 
-/// A condition of the world. `of` and a text alone name a request.
+/// A trigger condition. A bare string, or the value of `of`, is a request name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(alias = "condition")]
 pub(crate) enum When {
-    /// The providers together have drawn so many tokens, and the request is served.
+    /// The request is being served, and all providers together have generated this many tokens.
     Tokens(Count),
-    /// So many pieces of text have reached the client.
+    /// The client has received this many text chunks.
     Pieces(Count),
     /// A provider has accepted the request.
     Served(String),
-    /// The request is over.
+    /// The request has ended.
     Over(String),
-    /// So many packets were sent from one node to another, the first packets of dials included.
+    /// This many packets have been sent from one node to another, including dial packets.
     Packets(Packets),
-    /// So many messages wait on a node.
+    /// This many messages are queued on a node.
     Waiting(Waiting),
 }
 
@@ -429,7 +427,7 @@ pub(crate) struct Count {
 pub(crate) struct Waiting {
     pub(crate) node: usize,
     pub(crate) number: usize,
-    /// The condition counts for a second from this time on, and only after the previous fault.
+    /// The condition is checked for one second from this time, and only after the previous fault.
     pub(crate) from: Span,
 }
 
@@ -441,69 +439,70 @@ pub(crate) struct Packets {
     pub(crate) number: u64,
 }
 
-/// Requests of a client.
+/// One or more client requests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[doc(alias = "ask_entry")]
 pub(crate) struct AskPart {
-    /// The name by which faults and expectations refer to it. Several may share a name.
+    /// The name that faults and expectations refer to. Several entries may share one.
     pub(crate) name: String,
-    /// The moment, as a time of the world.
+    /// Send at this world time.
     pub(crate) at: Option<Span>,
-    /// The moment, as the first event after which this condition holds.
+    /// Send after the first event that makes this condition true.
     pub(crate) when: Option<When>,
-    /// The moment, as the time after the last fault of the file.
+    /// Send this long after the file's last fault.
     pub(crate) after: Option<Span>,
-    /// The number of the node that the client asks.
+    /// The node that the client sends to.
     pub(crate) node: usize,
-    /// How many requests. The default is 1.
+    /// The number of requests. The default is 1.
     #[serde(default = "one")]
     pub(crate) count: u64,
-    /// The time from one request to the next.
+    /// The interval between requests.
     #[serde(default)]
     pub(crate) every: Span,
-    /// Whether `every` is the exact time or the mean one.
+    /// The arrival pattern: whether `every` is an exact or a mean interval.
     #[serde(default)]
     pub(crate) arrive: Arrive,
-    /// Tokens of the answer. By default the answer ends by itself.
+    /// The maximum number of output tokens. By default the model stops on its own.
     pub(crate) tokens: Option<u32>,
-    /// A text that ends the answer.
+    /// A stop sequence.
     pub(crate) stop: Option<String>,
-    /// Limits the choice of each token, which nodes of version 0.1 cannot do.
+    /// Top-k sampling, which version 0.1 nodes do not support.
     #[serde(default)]
     pub(crate) top_k: u32,
-    /// The tokens that the model may reason for. Earlier releases answer without this limit.
+    /// The maximum number of reasoning tokens. Earlier releases ignore this limit.
     pub(crate) reasoning_budget: Option<u32>,
-    /// Bytes of a picture that comes with the prompt.
+    /// The size in bytes of an image attached to the prompt.
     pub(crate) picture: Option<usize>,
-    /// Bytes of the prompt, or of a conversation's first question. Four bytes are a token. By
-    /// default the prompt is one word.
+    /// The size in bytes of the prompt, or of a conversation's first turn, at four bytes per token.
+    /// By default the prompt is one word.
     pub(crate) prompt: Option<usize>,
-    /// The model to ask for. The default is `scripted`.
+    /// The model to request. The default is `scripted`.
     pub(crate) model: Option<String>,
-    /// The client asks for `auto`, which has to choose `model`.
+    /// The client requests `auto`, which must resolve to `model`.
     #[serde(default)]
     pub(crate) auto: bool,
-    /// The only nodes that may see the request. Its text says so, and a checker follows that.
+    /// The only nodes allowed to see the request. Its text is tagged so that a checker can track
+    /// it.
     pub(crate) only: Option<Vec<usize>>,
-    /// The name of the client's API key, or `guests`. By default the node's owner asks.
+    /// The name of the client's API key, or `guests`. By default the client is the node's owner.
     pub(crate) key: Option<String>,
-    /// The seed of the answer's text. By default the text differs for each request and seed.
+    /// The seed for the generated text. By default it varies by request and run seed.
     pub(crate) text: Option<u64>,
-    /// How long the client waits for the next token. The default is ten minutes.
+    /// The client's timeout for each token. The default is ten minutes.
     pub(crate) within: Option<Span>,
-    /// Each request begins a conversation of so many questions. The default is 1.
+    /// Each request starts a conversation with this many turns. The default is 1.
     #[serde(default = "one_turn")]
     pub(crate) turns: u32,
-    /// The number of this turn, from 0, in the conversation that `text` identifies.
+    /// The zero-based index of this turn in the conversation identified by `text`.
     pub(crate) turn: Option<u32>,
-    /// The time from an answer to the next question.
+    /// The delay between a response and the next turn.
     #[serde(default)]
     pub(crate) pause: Span,
 }
 
 impl AskPart {
-    /// One request, whose moment is still to be given.
+    /// A single request with no trigger set.
     pub(crate) const fn new(name: String, node: usize) -> Self {
         Self {
             name,
@@ -554,41 +553,41 @@ const fn one_turn() -> u32 {
 #[serde(deny_unknown_fields)]
 #[doc(alias = "fault_entry")]
 pub(crate) struct FaultPart {
-    /// The moment, as a time of the world.
+    /// Inject at this world time.
     pub(crate) at: Option<Span>,
-    /// The moment, as the first event after which this condition holds.
+    /// Inject after the first event that makes this condition true.
     pub(crate) when: Option<When>,
-    /// The moment, as the time after the previous fault.
+    /// Inject this long after the previous fault.
     pub(crate) after: Option<Span>,
-    /// How often the fault happens. The default is 1.
+    /// How many times to inject the fault. The default is 1.
     #[serde(default = "one")]
     pub(crate) times: u64,
-    /// The time between two repetitions.
+    /// The interval between repetitions.
     #[serde(default)]
     pub(crate) every: Span,
-    /// The network that the fault concerns, if there are several, counted from 0.
+    /// The zero-based index of the target network, if there are several.
     #[serde(default)]
     pub(crate) network: usize,
-    /// What happens.
+    /// The fault to inject.
     #[serde(rename = "do")]
     pub(crate) what: Fault,
 }
 
-/// An expectation. Without a moment it is checked when all requests are over.
+/// An expectation. Without a trigger, it is checked once all requests have ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[doc(alias = "expect_entry")]
 pub(crate) struct ExpectPart {
-    /// The moment, as a time of the world.
+    /// Check at this world time.
     pub(crate) at: Option<Span>,
-    /// The moment, as the time after the last fault of the file.
+    /// Check this long after the file's last fault.
     pub(crate) after: Option<Span>,
-    /// Whether the expectation must hold after every event from its moment on.
+    /// Whether the expectation must hold after every event once triggered.
     #[serde(default)]
     pub(crate) always: bool,
-    /// The network that the expectation concerns, if there are several, counted from 0.
+    /// The zero-based index of the network to check, if there are several.
     #[serde(default)]
     pub(crate) network: usize,
-    /// What must hold.
+    /// The condition that must hold.
     pub(crate) that: Expectation,
 }

@@ -1,156 +1,153 @@
-//! What can be expected.
+//! The schema for expectations.
 
 use super::fault::Actor;
 use crate::scenario::values::{Nodes, Span, Who};
 use crate::{About, Mode};
 use serde::{Deserialize, Serialize};
 
-/// What can be expected: `that = { answered = "a" }`,
-/// `that = { jobs = { node = 0, at_most = 16 } }`, `that = "connected"`. A text alone, or in `of`,
-/// names requests. A number that is counted must lie between `at_least` and `at_most`; without
-/// `at_most` it has no upper bound.
+/// A condition to check: `that = { answered = "a" }`, `that = { jobs = { node = 0, at_most = 16 }
+/// }`, `that = "connected"`. A bare string, or the value of `of`, is a request name. Counts must
+/// lie between `at_least` and `at_most`; omit `at_most` for no upper bound.
 ///
-/// Every scenario also expects that each request ends exactly once within `limit` (or before nodes
-/// must recover, which end theirs), that its client's text is the beginning of an uninterrupted
-/// run's text, that an error names no defect of the node unless a mailbox had no room for text, and
-/// that no actor crashes unless a fault kills it.
+/// Every scenario also checks that each request ends exactly once within `limit` (unless recovery
+/// starts first and ends it), that each client's text is a prefix of an uninterrupted run's, that
+/// internal errors occur only when a full mailbox dropped text, and that no actor crashes unless a
+/// fault kills it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Expectation {
-    /// The text is that of an uninterrupted run, to the last byte.
+    /// The text matches an uninterrupted run byte for byte.
     Answered(String),
-    /// The request ends with this error.
+    /// The request fails with this error.
     Failed(FailedWith),
-    /// No wait is longer: from the request to the first piece of text, between two pieces, or from
-    /// the last piece to the end.
+    /// The longest wait: before the first text chunk, between chunks, or after the last chunk.
     Pause(AtMost),
-    /// No wait between two pieces of text is longer.
+    /// The longest gap between two text chunks.
     Gap(AtMost),
-    /// The time from the request to the first piece of text.
+    /// The time to the first text chunk.
     First(AtMost),
-    /// The time from the request to the end.
+    /// The total duration of the request.
     Took(AtMost),
-    /// The provider that began to serve the request.
+    /// The provider that started serving the request.
     ServedBy { of: String, node: Who },
-    /// Each client has the whole text, or an error that names the reason.
+    /// Each client gets the complete text, or an error that states the cause.
     EndsCleanly(String),
-    /// How many of the requests a node began to answer.
+    /// The number of these requests that a node started serving.
     Serves(Serves),
-    /// How many providers each answer has.
+    /// The number of providers per response.
     Providers(CountOf),
-    /// How many questions went to another node than the one before in their conversation.
+    /// The number of turns served by a different node than the conversation's previous turn.
     Moved(CountOf),
     /// These nodes have active sessions with each other.
     Active(Nodes),
-    /// Sessions connect all nodes that are up, directly or through others.
+    /// All running nodes are connected by sessions, directly or indirectly.
     Connected,
-    /// Active sessions of a node.
+    /// The number of active sessions on a node.
     Sessions(NumberAt),
-    /// No session between these two groups is active.
+    /// There is no active session between these two groups.
     Apart { between: Vec<Who>, and: Vec<Who> },
-    /// A node that becomes active with a peer was admitted by it within the second before. Only
-    /// with `always = true`.
+    /// A session becomes active only if the peer admitted the node within the last second. Requires
+    /// `always = true`.
     Admitted,
-    /// Between each two of these nodes is exactly one connection, and both agree which one.
+    /// Each pair of these nodes has exactly one connection, and both ends agree on it.
     OneLink(Nodes),
-    /// How two nodes are really connected, or what prevents a connection.
+    /// The actual path between two nodes, or the reason there is none.
     Path { from: usize, to: usize, is: PathIs },
-    /// Why the node's last dial to another failed, as the node was told.
+    /// The error reported to a node for its last failed dial to a peer.
     DialFailed {
         from: usize,
         to: usize,
         with: DialErrorKind,
     },
-    /// The node shows users, as in `mesh-node status`, that it dialled the member `of` in vain, and
-    /// why the last dial failed.
+    /// The node lists member `of` as unreachable with this dial error, as in `mesh-node status`.
     Unreached {
         node: usize,
         of: usize,
         with: DialErrorKind,
     },
-    /// Jobs that the engines of a node hold.
+    /// The number of jobs in a node's engines.
     Jobs(NumberAt),
-    /// Bytes of an answer that wait for its client, at the client's node.
+    /// Response bytes buffered for the client on its own node.
     Unread { of: String, at_most: u64 },
-    /// Bytes that wait in the transport of a node because peers do not read.
+    /// Bytes buffered in a node's transport because peers are not reading.
     Unsent(NumberAt),
-    /// Messages that wait on a node, in all mailboxes together.
+    /// The total number of messages queued in a node's mailboxes.
     Waiting(NumberAt),
-    /// Tokens that all engines have drawn.
+    /// The number of tokens generated by all engines.
     Drawn(Number),
-    /// Packets of the whole run.
+    /// The number of packets in the whole run.
     Packets(Number),
-    /// Bytes that all nodes have sent since the last fault, or since the world began.
+    /// Bytes sent by all nodes since the last fault, or since the start of the run.
     Bytes(Number),
-    /// Bytes sent since the last fault by the node that sent most.
+    /// The most bytes that any one node has sent since the last fault.
     MostBytes(Number),
-    /// Dials that a node has begun.
+    /// The number of dials that a node has started.
     Dials(NumberAt),
-    /// Jobs that wait for a slot of a node.
+    /// The number of jobs waiting for a slot on a node.
     Queued(NumberAt),
-    /// How often a node has refused a job that came by a stream, for this reason.
+    /// How many times a node refused a remote job for this reason.
     Refusals(Refusals),
-    /// How often a node's session with another has ended, with this text in the reason.
+    /// How many times a node's session with a peer ended with a reason containing this text.
     Ended(EndedWith),
-    /// The models that a client of a node sees.
+    /// The models that a node lists to its clients.
     Models { node: Who, are: Vec<String> },
-    /// The models of a node's library, sorted: each path, followed by `served`, `unchecked`,
+    /// The models in a node's library, sorted: each path, followed by `served`, `unchecked`,
     /// `offered`, `unloaded` or `failed`.
     Library { node: Who, has: Vec<String> },
-    /// The names of the models that a `scheduled` node has in working processes, sorted.
+    /// The names of the models loaded in working processes on a `scheduled` node, sorted.
     InMemory { node: Who, has: Vec<String> },
-    /// The chats on a node's disk, sorted. Each is its messages with spaces between them.
+    /// The chats on a node's disk, sorted, each as its messages joined by spaces.
     Chats { node: Who, has: Vec<String> },
     /// The names of the files that a node has received, sorted.
     Received { node: Who, has: Vec<String> },
-    /// The downloaded files of a node: each name, followed by `whole`, `begun` or `wrong`. Those
-    /// that only members have given begin with `copy of`, and come first.
+    /// A node's downloaded files: each name, followed by `whole`, `begun` or `wrong`. Files
+    /// obtained only from members are prefixed with `copy of` and listed first.
     Downloaded { node: Who, has: Vec<String> },
-    /// Mebibytes that the hub has sent to a node, rounded up.
+    /// MiB that a node has downloaded from the hub, rounded up.
     FromHub(NumberAt),
-    /// Gibibytes that the stages of members take on a node, rounded up.
+    /// GiB used by members' stages on a node, rounded up.
     Lent(NumberAt),
-    /// The stages on a node's disk, whole or not.
+    /// The number of stages on a node's disk, including partial ones.
     Stages(NumberAt),
     /// An actor is alive.
     Alive { node: Who, actor: Actor },
     /// These nodes hold the same records.
     Agree(Nodes),
-    /// Registers that a node holds, deleted ones included.
+    /// The number of registers that a node holds, including deleted ones.
     Records(NumberAt),
-    /// What a node's disk holds of a record of the node `of`.
+    /// The value on a node's disk for a record published by node `of`.
     Record(RecordIs),
-    /// A figure of a node's gossip store, as a console shows it.
+    /// A counter from a node's gossip store, as shown in the console.
     RecordFigure(FigureAt),
-    /// Every record of a node that others hold is on its own disk, in the same or a newer version.
+    /// If others hold one of a node's records, its own disk has that version or a newer one.
     Durable(Who),
-    /// What a tool may do at a node, by the records of all members on that node's disk.
+    /// A tool's effective permission on a node, based on all members' records on its disk.
     Permission { node: Who, tool: String, is: Mode },
-    /// The text of a prompt at a node. Without `is`, the node shows no such prompt.
+    /// The text of a prompt on a node. Omit `is` to expect no such prompt.
     Prompt {
         node: Who,
         prompt: String,
         is: Option<String>,
     },
-    /// How often users at a node got an answer with this text.
+    /// How many responses to user commands on a node contained this text.
     Told(Told),
-    /// An actor has failed so often that it is retried once a minute, and users see why.
+    /// An actor is parked (retried once a minute after repeated failures), and users can see why.
     Parked { node: Who, actor: Actor },
-    /// The program version of the node `of`, as a node shows it to users.
+    /// The software version that a node displays for node `of`.
     Version { node: usize, of: usize, is: String },
-    /// No packet was ever sent from one of these groups to the other.
+    /// No packet was ever sent between these two groups.
     Silent { between: Vec<Who>, and: Vec<Who> },
-    /// All faults of these nodes end, and no path connects them with the other nodes any more. Then
-    /// their sessions, lists of models and records must agree, their clients are answered, and
-    /// nothing is left of requests that are over. The run ends with this expectation, after all
-    /// others of its moment: if it has a moment, the others need one too. It takes one network
-    /// without `controllers`, and a file without `hosts`. No node recovers from what users want:
-    /// `unload`, `relay_refuses`, `accepting`, `share`, tickets that expire.
+    /// Heals all faults on these nodes and partitions them from the rest. Their sessions, model
+    /// lists and records must then converge, their clients must get responses, and finished
+    /// requests must leave no state behind. This ends the run, after all other expectations with
+    /// the same trigger; if it has a trigger, all others need one too. Requires a single network
+    /// without `controllers`, and a file without `hosts`. Deliberate changes cannot be recovered
+    /// from: `unload`, `relay_refuses`, `accepting`, `share` and expiring tickets.
     Recovers(Nodes),
-    /// The mesh comes to rest, and then agrees with the [reference
-    /// model](../internals/checks.md#the-reference-model). Each error since the last such moment
-    /// needs a cause. This takes time, so later items happen later. It takes one network in which
-    /// all nodes can reach each other unless they are cut, and disks and engines that work again.
+    /// The mesh settles, and must then match the [reference
+    /// model](../internals/checks.md#the-reference-model). Every error since it last settled needs
+    /// a cause. Settling takes time, which delays later items. Requires a single network whose
+    /// nodes can all reach each other unless cut, and disks and engines that work again.
     Settles,
 }
 
@@ -159,7 +156,7 @@ pub(crate) enum Expectation {
 pub(crate) struct FailedWith {
     pub(crate) of: String,
     pub(crate) with: FailureKind,
-    /// A busy error must name a time to retry after, and at most this one.
+    /// A busy error must include a retry delay of at most this.
     pub(crate) retry_at_most: Option<Span>,
 }
 
@@ -195,7 +192,7 @@ pub(crate) struct Refusals {
     pub(crate) at_most: u64,
 }
 
-/// A session's two ends, a part of the reason for its end, and how often.
+/// The two ends of a session, a substring of the close reason, and the expected count.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EndedWith {
@@ -208,7 +205,7 @@ pub(crate) struct EndedWith {
     pub(crate) at_most: u64,
 }
 
-/// A node, whose session or prompt, and its value. None if there is no record.
+/// The node to inspect, the record to look up, and its expected value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RecordIs {
@@ -217,7 +214,7 @@ pub(crate) struct RecordIs {
     pub(crate) about: About,
     #[serde(default)]
     pub(crate) id: u64,
-    /// The value. Without it the disk holds nothing, or a deletion.
+    /// The expected value. Omit it to expect no record, or a deletion.
     pub(crate) is: Option<String>,
 }
 
@@ -233,7 +230,7 @@ pub(crate) struct FigureAt {
     pub(crate) at_most: u64,
 }
 
-/// A node, a part of the answers that users got there, and how often.
+/// A node, a substring of its responses to user commands, and the expected count.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Told {
@@ -263,48 +260,48 @@ pub(crate) enum RefusalKind {
     Busy,
     /// The node does not serve the model.
     NoModel,
-    /// Prompt and answer do not fit the model's context.
+    /// The prompt and response exceed the model's context.
     ContextExceeded,
-    /// The prompt has other tokens here than at the first provider.
+    /// The prompt tokenises differently here than at the first provider.
     PromptMismatch,
-    /// The engine cannot do what the job asks for.
+    /// The engine does not support a feature that the job needs.
     Unsupported,
     /// The sender is not an admitted member.
     NotAdmitted,
     /// The engine failed or restarted during the job.
     EngineFailed,
-    /// The sender read nothing for too long.
+    /// The sender stopped reading for too long.
     TooSlow,
-    /// The node is leaving.
+    /// The node is shutting down.
     Draining,
 }
 
-/// The error with which a request ends.
+/// The error that a request fails with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(alias = "failure")]
 pub(crate) enum FailureKind {
     /// No connected node serves the model.
     UnknownModel,
-    /// The node is not a member of the model's network any more.
+    /// The node is not a current member of the model's network.
     NotMember,
-    /// Prompt and answer do not fit the model's context.
+    /// The prompt and response exceed the model's context.
     ContextExceeded,
     /// Every provider is full.
     Busy,
-    /// The person has reached a daily limit at every provider.
+    /// The user has reached a daily limit at every provider.
     Limited,
-    /// The engine cannot do what the request asks for.
+    /// The engine does not support a feature that the request needs.
     Unsupported,
-    /// Providers failed, and no other one is tried.
+    /// Providers failed, and no further provider is tried.
     ProvidersLost,
-    /// No token came in time.
+    /// The request timed out waiting for a token.
     DeadlineExceeded,
-    /// The computer that has the model did not wake.
+    /// The computer that has the model did not wake up.
     NotWoken,
-    /// The node has a defect.
+    /// An internal error in the node.
     Internal,
-    /// The request's actor died.
+    /// The request's actor crashed.
     Broken,
 }
 
@@ -315,7 +312,7 @@ pub(crate) struct AtMost {
     pub(crate) at_most: Span,
 }
 
-/// How two nodes are connected, or what prevented the last dial.
+/// The path between two nodes, or the reason the last dial failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[doc(alias = "connection")]
@@ -324,13 +321,13 @@ pub(crate) enum PathIs {
     Direct,
     /// They are connected through the relay.
     Relayed,
-    /// Another node has the address that was dialled.
+    /// The dialled address belongs to a different node.
     SomebodyElse,
-    /// No node has the address, or it cannot be reached from there.
+    /// The address is unassigned or has no route from the dialler.
     Unroutable,
-    /// The box does not return packets from inside to its own outside address.
+    /// The NAT does not support hairpinning.
     NoHairpin,
-    /// The box has no such mapping, or the node inside has not sent to this sender.
+    /// The NAT has no matching mapping, or its filter rejects the sender.
     Filtered,
     /// A firewall blocks all UDP.
     UdpBlocked,
@@ -343,7 +340,7 @@ pub(crate) enum PathIs {
 pub(crate) enum DialErrorKind {
     /// No node answered.
     TimedOut,
-    /// Another node answered.
+    /// The wrong node answered.
     WrongPeer,
 }
 
