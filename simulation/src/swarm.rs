@@ -1,11 +1,11 @@
-//! Seeds that draw their own mesh, workload and faults, and what every run must fulfil.
+//! Swarm testing: each seed generates its own mesh, workload and faults.
 //!
-//! Even seeds are calm: see `calm.rs`. An odd seed's run has two halves. While faults strike,
-//! nothing false may happen: no panic, no broken invariant, no crash that no fault planned, no
-//! answer with a wrong byte, and nothing that a checker objects to. Then a drawn core of the nodes
-//! is healed, all others stay as they are, and the core must make progress.
+//! Even seeds are calm: see `calm.rs`. Odd seeds run in two phases. The first injects faults and
+//! checks safety: no panic, broken invariant, unplanned crash, corrupt response or checker
+//! violation. The second checks liveness: a random core of nodes is healed, the others are left as
+//! they are, and the core must make progress.
 //!
-//! What was drawn is a [`Scenario`], which repeats the run without a draw.
+//! Each run is recorded as a [`Scenario`] that replays it exactly.
 
 mod apps;
 pub mod bench;
@@ -46,38 +46,38 @@ use std::collections::BTreeSet;
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// What went wrong. Empty in a good run.
+    /// Failure messages. Empty if the run passed.
     pub failures: Vec<String>,
-    /// The world's own figures. None if the world itself panicked.
+    /// Simulator statistics. `None` if the simulator itself panicked.
     pub report: Option<Report>,
-    /// What became of the requests.
+    /// Request counts by outcome.
     pub tally: Tally,
-    /// Incarnations that ended without being asked to, in order.
+    /// Incarnations that exited unexpectedly, in order.
     pub crashes: Vec<String>,
     /// The faults that had an effect on some node.
     pub struck: BTreeSet<FaultKind>,
-    /// The features that were active when each kind of fault struck.
+    /// The features that were active when each kind of fault was injected.
     pub pairs: BTreeSet<Pair>,
-    /// The requests that the reference model required to be answered.
+    /// The number of requests that had to succeed according to the reference model.
     pub covered: u64,
-    /// All that happened, as far as it came.
+    /// The recorded run, up to the point where it stopped.
     pub(crate) file: File,
 }
 
-/// What became of the requests of a run.
+/// Request outcomes and recovery times for one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Requests that were made.
+    /// Requests sent.
     pub asked: u64,
-    /// Whole answers.
+    /// Requests that completed.
     pub finished: u64,
-    /// Clear errors, and connections that broke.
+    /// Requests that ended in an error or a broken connection.
     pub failed: u64,
-    /// Clients that went away.
+    /// Requests whose client disconnected.
     pub gone: u64,
-    /// From the healing until the last session of the core is active, in microseconds.
+    /// Time from healing until all sessions in the core are active, in microseconds.
     pub agreed_us: u64,
-    /// From then to the end of the last request that faults had troubled, in microseconds.
+    /// Further time until the last request affected by faults ends, in microseconds.
     pub ended_us: u64,
 }
 
@@ -96,18 +96,18 @@ impl Outcome {
         }
     }
 
-    /// What happened, as a scenario file.
+    /// Returns the run as a scenario file.
     ///
     /// # Errors
-    /// A number does not fit into a file.
+    /// Fails if a number is too large for TOML.
     pub fn text(&self) -> Result<String, String> {
         self.file.text().map_err(|error| error.to_string())
     }
 
-    /// The same, ready to run.
+    /// Returns the run as a replayable scenario.
     ///
     /// # Errors
-    /// It cannot be written, or read again.
+    /// Fails if the file cannot be serialised or parsed back.
     pub fn scenario(&self) -> Result<Scenario, String> {
         Scenario::of(&self.file)
     }

@@ -1,4 +1,4 @@
-//! Turns a file into plans: one per combination of the varying values, each checked.
+//! Expands a file into validated plans, one per combination of the varying values.
 
 use super::Scenario;
 use super::check::some;
@@ -29,7 +29,7 @@ pub(crate) struct Plan {
     pub(crate) expects: Vec<Expected>,
 }
 
-/// A request or a fault to come, or an expectation, with its line and its moment.
+/// A request, fault or expectation, with its line number and trigger.
 #[derive(Clone, Debug)]
 pub(crate) struct Planned<P, T = Trigger> {
     pub(crate) line: usize,
@@ -37,10 +37,10 @@ pub(crate) struct Planned<P, T = Trigger> {
     pub(crate) part: P,
 }
 
-/// What must hold: without a moment, at the end or always.
+/// An expectation. Without a trigger, it is checked at the end or after every event.
 pub(crate) type Expected = Planned<ExpectPart, Option<Trigger>>;
 
-/// The part that is read first: names that stand for other values.
+/// The `[each]` table, which is parsed before the rest of the file.
 #[derive(Deserialize)]
 struct Head {
     #[serde(default)]
@@ -92,7 +92,7 @@ fn read<T: DeserializeOwned>(text: &str) -> Result<T, ScenarioError> {
     table.map_err(|error| ScenarioError::of_toml(text, &error))
 }
 
-/// Replaces each entry whose value under `key` is a list by one entry for each item of the list.
+/// Expands each entry whose `key` is a list into one entry per item.
 fn one_entry_each(file: &mut DeTable<'_>, entries: &str, key: &str) {
     let Some(DeValue::Array(entries)) = file.get_mut(entries).map(Spanned::get_mut) else {
         return;
@@ -117,7 +117,7 @@ fn one_entry_each(file: &mut DeTable<'_>, entries: &str, key: &str) {
     *entries = all;
 }
 
-/// The varying values, in the order of their names.
+/// The varying values, sorted by name.
 fn each(source: &str) -> Result<Each, ScenarioError> {
     let mut each = Vec::new();
     for (name, value) in read::<Head>(source)?.each {
@@ -133,7 +133,7 @@ fn each(source: &str) -> Result<Each, ScenarioError> {
     Ok(each)
 }
 
-/// The text of the file for this combination, line for line.
+/// Substitutes one combination into the source, preserving line numbers.
 fn substitute(source: &str, each: &Each, mut point: usize) -> String {
     let mut text = source.to_owned();
     for (name, values) in each {
@@ -154,7 +154,7 @@ fn plan(text: &str, file: File) -> Result<Plan, ScenarioError> {
         let moment = is_timed.then(|| file.moment(part.at, None, part.after));
         moment.transpose()
     })?;
-    // Nodes recover after all other expectations of the same moment, because the run ends with it.
+    // Recovery ends the run, so it goes after other expectations with the same trigger.
     expects.sort_by_key(|expected| matches!(expected.part.that, Expectation::Recovers(_)));
     Ok(Plan {
         expects,
@@ -176,7 +176,7 @@ fn plan(text: &str, file: File) -> Result<Plan, ScenarioError> {
     })
 }
 
-/// Finds the moment of each of these parts, and checks the part.
+/// Validates each entry and resolves its trigger.
 fn planned<P: Clone, T>(
     text: &str,
     parts: &[Spanned<P>],
@@ -199,7 +199,7 @@ fn find(source: &str, what: &str) -> Range<usize> {
 }
 
 impl Plan {
-    /// The mesh of this file, in which nothing happens.
+    /// A plan with this file's mesh and an empty timeline.
     pub(crate) const fn new(file: File) -> Self {
         Self {
             file,
@@ -209,13 +209,13 @@ impl Plan {
         }
     }
 
-    /// The moments of all faults, and then those of all requests.
+    /// The triggers of all faults, followed by those of all requests.
     pub(crate) fn triggers(&self) -> impl Iterator<Item = &Trigger> {
         let faults = self.faults.iter().map(|fault| &fault.trigger);
         faults.chain(self.asks.iter().map(|ask| &ask.trigger))
     }
 
-    /// The mesh that the file describes.
+    /// Configures the mesh that the file describes.
     pub(crate) fn builder(&self, mut builder: MeshBuilder) -> MeshBuilder {
         let part = &self.file.mesh;
         builder = builder
@@ -310,7 +310,7 @@ impl Plan {
 }
 
 impl PathPart {
-    /// The path, with the usual delay where the part has none.
+    /// Builds the path model, taking omitted delays from `usual`.
     pub(super) fn model(&self, usual: Latency) -> PathModel {
         let base = self.latency.map_or(usual.base, |span| span.0);
         let jitter = self.jitter.map_or(usual.jitter, |span| span.0);
@@ -338,10 +338,10 @@ impl ClockPart {
 }
 
 impl NatPart {
-    /// The box. None if the nodes are in the open.
+    /// The NAT, or `None` if the nodes are public.
     ///
     /// # Errors
-    /// The keys that exclude each other, and the allowed combinations.
+    /// If the keys conflict or are incomplete. The message lists the valid combinations.
     pub(crate) fn nat(&self) -> Result<Option<Nat>, String> {
         let nat = match (self.is, self.mapping, self.filtering) {
             (Some(kind), None, None) => kind.nat(),

@@ -1,4 +1,4 @@
-//! The expectation that nodes recover: they are healed, and must make progress.
+//! The `recovers` expectation: once healed, nodes must make progress.
 
 mod reach;
 #[cfg(test)]
@@ -18,97 +18,96 @@ use messages::{Address, Micros, SignedRecord};
 use reach::Core;
 use std::collections::BTreeSet;
 
-/// By then all sessions of the core are active, and all its nodes list what it serves: a supervisor
-/// that gave up retries after 60 s, and a dial's back-off is 30 s at most.
+/// Time for the core to activate all sessions and list all its models. A parked actor is retried
+/// after 60 s, and dial backoff is at most 30 s.
 const AGREEMENT: Micros = secs(120);
-/// By then every request that faults have troubled is over.
+/// Time for all requests affected by faults to end.
 const ENDING: Micros = secs(120);
-/// By then a worker finds out that its engine has lost a step, after 30 s of silence. Then the
-/// engine loads again.
+/// Time for a worker to detect a lost engine step (30 s of silence) and reload the engine.
 const FOUND_OUT: Micros = secs(31);
-/// By then a node with a new address finds out which peers it has lost.
+/// Time for a node with a new address to detect which peers it has lost.
 const MOVED: Micros = secs(3);
-/// By then a healthy core answers a request of ten tokens, or reports why it cannot.
+/// Time for a healthy core to answer a ten-token request, or return an error.
 const ANSWERING: Micros = secs(20);
-/// By then a node that was told to stop is gone: answers have ten seconds.
+/// Time for a draining node to stop: running jobs get ten seconds.
 const STOPPING: Micros = secs(12);
-/// By then the owner's revocation is on its disk, if nothing goes wrong.
+/// Time for an owner's command to reach the disk, barring faults.
 const TOLD: Micros = secs(1);
-/// By then members ask a provider again that has refused them for a pause or a limit.
+/// Time for members to retry a provider that refused them because of a pause or limit.
 const REFUSED: Micros = secs(31);
-/// By then a library has been retried, and has digested every large file of a seed.
+/// Time for a library to be retried and to hash all of a seed's large files.
 const LIBRARY: Micros = secs(300);
-/// By then parked actors run again, two nodes have met, and a helper has been asked again.
+/// Time for parked actors to restart, two nodes to connect, and a helper to be retried.
 const SPLIT: Micros = secs(180);
-/// By then parked actors run again, and a steward has repeated the step that it waits for.
+/// Time for parked actors to restart and for a steward to retry its pending step.
 const REMOVAL: Micros = secs(180);
-/// By then a download has left its members and has finished from the hub.
+/// Time for a download to give up on members and finish from the hub.
 const DOWNLOAD: Micros = secs(60);
-/// The first try may find its downloader parked, and the second a member's wrong bytes in its file.
+/// The first attempt may hit a parked downloader, and the second corrupt bytes from a member.
 const DOWNLOAD_TRIES: usize = 4;
-/// How long a client waits before it asks again, when all providers were full.
+/// A client's retry delay when all providers are busy.
 const AGAIN: Micros = secs(1);
-/// How long the core's sessions have to stay unchanged.
+/// How long the core's sessions must remain stable.
 const CALM: Micros = secs(20);
-/// How often a wait checks its condition.
+/// The polling interval for wait conditions.
 const LOOK: Micros = millis(20);
-/// By then missed records are found: a node syncs with each neighbour at least once a minute, and
-/// passes on what it learns.
+/// Time for records to converge: nodes sync with each neighbour at least once a minute, and forward
+/// what they learn.
 const SAME: Micros = secs(130);
-/// How long an abandoned request would take by itself: minutes.
+/// How long an abandoned request would run if it were not cancelled.
 const LONG: Micros = secs(400);
-/// From a request until it is abandoned: a provider serves it by then.
+/// The delay before a request is abandoned, long enough for a provider to start serving it.
 const SERVED: Micros = millis(500);
-/// By then no provider works for a client that went away.
+/// Time for providers to cancel the jobs of a disconnected client.
 const CANCELLED: Micros = secs(2);
-/// By then no provider works for a node that cannot report any more that it is gone: a connection
-/// is given up after ten seconds of silence, and a node that was down has met the others again.
+/// Time for providers to cancel the jobs of a node that cannot notify them: connections time out
+/// after ten seconds, and a restarted node has to reconnect.
 const GIVEN_UP: Micros = secs(40);
-/// By then a worker has served as many jobs as one member may have there.
+/// Time for a worker to finish the maximum number of jobs that one member may submit.
 const SERVED_TO_THE_END: Micros = secs(60);
-/// Tokens of the requests by which progress is judged.
+/// The token count of the requests that test for progress.
 const TOKENS: u32 = 10;
 
-/// What happened before, as far as it determines what nodes must do afterwards.
+/// The facts about earlier faults that determine what recovery requires.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FaultHistory {
-    /// The nodes that got another address.
+    /// The nodes whose address changed.
     pub(crate) moved: BTreeSet<NodeIndex>,
     /// The nodes whose tickets were revoked.
     pub(crate) revoked: BTreeSet<NodeIndex>,
-    /// Whether an engine stood still.
+    /// Whether an engine has stalled.
     pub(super) engines_stood: bool,
     /// Whether a member opened job streams that bypass its own request actors.
     pub(super) has_streams: bool,
     /// Whether an owner paused or set a limit.
     pub(super) has_rules: bool,
-    /// Whether a node has had a model's file.
+    /// Whether any node was given a model file.
     pub(super) has_model_files: bool,
-    /// Whether a user has begun a download.
+    /// Whether a user has started a download.
     pub(super) has_downloads: bool,
 }
 
 /// How long nodes took to recover.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Recovered {
-    /// From the healing until the last session is active, in microseconds.
+    /// Microseconds from healing until the last session is active.
     pub(crate) agreed_us: u64,
-    /// From then to the end of the last request that faults had troubled, in microseconds.
+    /// Microseconds from then until the last request affected by faults ends.
     pub(crate) ended_us: u64,
 }
 
 /// How a request is abandoned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Loss {
-    /// Its client goes away.
+    /// The client disconnects.
     Client,
-    /// The gateway dies, and with it every client's connection.
+    /// The gateway crashes, dropping all client connections.
     Gateway,
-    /// The request's own actor dies.
+    /// The request's own actor crashes.
     Request,
-    /// The transport dies, and then the client goes away: no provider can be told.
+    /// The transport crashes before the client disconnects, so no provider can be notified.
     Transport,
-    /// The power of the node fails, and comes back.
+    /// The node loses power and reboots.
     Power,
 }
 
@@ -129,7 +128,7 @@ impl Run<'_> {
         ensure(failures.is_empty(), || failures.join("\n"))
     }
 
-    /// Heals these nodes, and returns what they fail to do.
+    /// Heals these nodes and returns any recovery failures.
     pub(crate) fn recover(&mut self, nodes: &Nodes) -> Vec<String> {
         let all = (0..self.nodes()).collect();
         let nodes = match nodes {
@@ -153,7 +152,7 @@ struct Recovery<'a> {
     core: Core,
     fault_history: &'a FaultHistory,
     mesh: &'a mut Mesh,
-    /// The nodes that had a session with a provider before the healing.
+    /// The nodes that had a session with a provider before healing.
     had_provider: Vec<NodeIndex>,
     failures: Vec<String>,
     recovered: Recovered,
@@ -173,7 +172,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Heals the core. All other nodes stay as the faults left them, and are cut off from the core.
+    /// Heals the core and partitions it from the other nodes, which keep their faults.
     fn heal(&mut self) {
         let Self { core, mesh, .. } = self;
         let (all, path) = (core.all(), mesh.world.plan.net.path);
@@ -193,7 +192,7 @@ impl<'a> Recovery<'a> {
                 mesh.read(*node, *from, true);
             }
         }
-        // A node that was told to stop ends before it can start again.
+        // A draining node must stop before it can be restarted.
         until(mesh, STOPPING, |mesh| {
             !all.iter().any(|node| mesh.is_leaving(*node))
         });
@@ -202,10 +201,10 @@ impl<'a> Recovery<'a> {
             mesh.wedge(*node, false);
             mesh.engine(*node, EngineFault::None);
             mesh.disk(*node, DiskFault::None);
-            // A frozen process stays frozen: the scheduler has to replace it.
+            // Leave frozen processes frozen: the scheduler must replace them.
             mesh.strike_processes(*node, |it| it.health == Health::Starved, Health::Well);
         }
-        // Only time ends a clog.
+        // Clogs cannot be healed, so wait for them to expire.
         mesh.run_for(mesh.clogged_for());
         self.finish_removals(&all);
         self.revoke_again();
@@ -225,8 +224,8 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// A model finds its named helper again, if the two can meet. Then its user serves it whole,
-    /// because the other helpers may all be gone, and no memory stays lent.
+    /// Checks that a split model regains its named helper, if reachable. Then unsplits it, since
+    /// the other helpers may be gone, and checks that all lent memory is released.
     fn finish_splits(&mut self, all: &[NodeIndex]) {
         for (owner, split) in self.mesh.world.plan.splits.clone() {
             let is_in = |node: &NodeIndex| self.core.members.contains(node);
@@ -260,8 +259,8 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// The hub is back. Users try their failed downloads from it again, and give up the copies from
-    /// members, who may all be gone.
+    /// Restores the hub and retries failed downloads from it. Cancels copies from members, since
+    /// those may all be gone.
     fn finish_downloads(&mut self, all: &[NodeIndex]) {
         let are_over = |mesh: &Mesh| all.iter().all(|node| mesh.are_downloads_over(*node));
         for _ in 0..DOWNLOAD_TRIES {
@@ -283,7 +282,7 @@ impl<'a> Recovery<'a> {
         self.failures.push("a download does not finish".to_owned());
     }
 
-    /// The owners resume and remove their limits, and repeat that until it is stored.
+    /// Resumes lending and removes limits, retrying until the change is stored.
     fn lift_rules(&mut self, all: &[NodeIndex]) {
         let end = self.mesh.time() + AGREEMENT.0;
         let mut left = all.to_vec();
@@ -301,7 +300,7 @@ impl<'a> Recovery<'a> {
         self.mesh.run_for(REFUSED);
     }
 
-    /// A removal that has reached the disk is completed without its user.
+    /// Checks that a persisted removal completes without user action.
     fn finish_removals(&mut self, all: &[NodeIndex]) {
         let are_done = |mesh: &Mesh| all.iter().all(|node| mesh.unfinished_changes(*node) == 0);
         if self.mesh.world.plan.steward && !until(self.mesh, REMOVAL, are_done) {
@@ -310,8 +309,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Power cuts and bad disks may have lost the owner's revocations. The user who made them
-    /// notices that, and repeats them.
+    /// Repeats any revocations lost to power cuts or disk faults, as the owner would.
     fn revoke_again(&mut self) {
         if !self.core.members.contains(&0) {
             return;
@@ -329,7 +327,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Sessions agree, troubled requests end, new ones are answered, and sessions stay.
+    /// Checks that sessions converge and stay up, old requests end, and new ones are answered.
     ///
     /// Returns the new requests.
     fn progress(&mut self, asked: &[Asked]) -> Vec<Asked> {
@@ -365,7 +363,7 @@ impl<'a> Recovery<'a> {
         fresh.extend(self.ask_libraries());
         self.mesh.run_for(CALM);
         if self.core.is_bounded {
-            // Sessions of bounded neighbourhoods come and go, and a released node looks for other
+            // Sessions churn in bounded neighbourhoods, and a dropped node looks for new
             // neighbours.
             until(self.mesh, AGREEMENT, |mesh| self.core.agrees(mesh));
         }
@@ -378,7 +376,7 @@ impl<'a> Recovery<'a> {
         fresh
     }
 
-    /// How long the nodes that faults struck may fail to notice them.
+    /// How long nodes may take to detect the faults that hit them.
     fn found_out(&self) -> Micros {
         match (
             self.fault_history.engines_stood,
@@ -395,7 +393,7 @@ impl<'a> Recovery<'a> {
         self.none("who was revoked has a session", &met);
     }
 
-    /// Pairs of nodes that are not as they must be are a failure.
+    /// Records a failure if there are any offending pairs.
     fn none(&mut self, what: &str, pairs: &[(NodeIndex, NodeIndex)]) {
         if !pairs.is_empty() {
             self.failures.push(format!("{what}: {pairs:?}"));
@@ -408,9 +406,9 @@ impl<'a> Recovery<'a> {
         until(self.mesh, AGREEMENT, is_well)
     }
 
-    /// In a large mesh, a node may find out that a provider is gone only when a client asks for its
-    /// model: if no provider was its neighbour, or if the quarter of its sessions that it reserves
-    /// for providers is too small for two models.
+    /// In a large mesh, a node may only notice a lost provider when a client requests its model.
+    /// This happens if it had no provider as a neighbour, or if the quarter of its sessions
+    /// reserved for providers is too small for two models.
     fn is_well_once_asked(&mut self) -> bool {
         if !self.core.agrees(self.mesh) {
             return false;
@@ -428,8 +426,8 @@ impl<'a> Recovery<'a> {
         until(self.mesh, ANSWERING, is_well)
     }
 
-    /// Every node of the core gets an answer. A client that is told that all providers are full
-    /// asks again: jobs from outside the core may have to end first.
+    /// Checks that every core node gets a response. Clients retry on busy errors, since jobs from
+    /// outside the core may have to finish first.
     fn ask_core(&mut self) -> Vec<Asked> {
         let end = self.mesh.time() + ANSWERING.0;
         let (mut nodes, mut asked) = (self.core.all(), Vec::new());
@@ -458,7 +456,7 @@ impl<'a> Recovery<'a> {
         asked
     }
 
-    /// Each model that a library offers answers, although the others may have to make room.
+    /// Checks that every model a library offers responds, even if others must be evicted.
     fn ask_libraries(&mut self) -> Vec<Asked> {
         let (mut nodes, mut asked) = (self.mesh.world.plan.scheduled.clone(), Vec::new());
         nodes.retain(|node| self.core.all().contains(node));
@@ -501,7 +499,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Waits until these requests are over, which has to be within this time.
+    /// Waits for these requests to end, and records a failure for any that exceed the limit.
     fn ended(&mut self, asked: &[Asked], limit: Micros) {
         until(self.mesh, limit, |mesh| {
             asked.iter().all(|one| one.is_over(mesh))
@@ -518,8 +516,8 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Neighbours of the core hold the same records, of all members: a node that has never met an
-    /// author gets the author's credential.
+    /// Checks that neighbours in the core hold the same records from all members. A node that has
+    /// never met an author receives the author's credential.
     fn same_records(&mut self) {
         let all = self.core.all();
         let pairs = |mesh: &Mesh| -> Vec<(NodeIndex, NodeIndex)> {
@@ -547,13 +545,13 @@ impl<'a> Recovery<'a> {
         self.none(&what, &other);
     }
 
-    /// Starts long requests and abandons them: clients go away, and their servers fail.
+    /// Starts long requests, then abandons them through disconnects and crashes.
     fn abandon(&mut self) {
         let (step, seed) = (self.mesh.world.plan.step, self.mesh.world.plan.seed);
         let tokens = u32::try_from(LONG.0 / step.0.max(1)).unwrap_or(u32::MAX);
         let tokens = tokens.min(kernel::scripted::CONTEXT_TOKENS / 2);
         if self.fault_history.has_streams {
-            // Jobs without a request, which a member opened, are served to their end.
+            // Jobs that a member opened without a request run to completion.
             let core = self.core.all();
             until(self.mesh, SERVED_TO_THE_END, |mesh| {
                 left(mesh, &core).is_empty()
@@ -576,20 +574,18 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Every request is over, and the abandoned ones are long given up: no actor works, waits or
-    /// counts for them.
+    /// Checks that ended and abandoned requests have left no jobs, actors or counters behind.
     fn lingering(&mut self) {
         self.failures.extend(left(self.mesh, &self.core.all()));
     }
 }
 
-/// Lets time pass until the condition holds, and checks it as often as it matters.
+/// Runs the mesh until the condition holds or the limit expires, polling periodically.
 fn until(mesh: &mut Mesh, limit: Micros, holds: impl Fn(&Mesh) -> bool) -> bool {
     mesh.look_until(limit, LOOK, holds)
 }
 
-/// Nodes of the core whose clients see a model that no node serves, or do not see the one that is
-/// served.
+/// Core nodes that list a model which no node serves, or omit one that is served.
 fn wrong_lists(core: &Core, mesh: &Mesh) -> Vec<NodeIndex> {
     let first = kernel::scripted::model();
     let is_wrong = |node: &NodeIndex| {
@@ -603,7 +599,7 @@ fn wrong_lists(core: &Core, mesh: &Mesh) -> Vec<NodeIndex> {
 
 fn give_up(mesh: &mut Mesh, client: ClientId, loss: Loss) {
     let node = client.node();
-    // A request that is not built yet cannot die, and will not learn of what died before it.
+    // A request actor that has not started yet can neither crash nor see earlier crashes.
     let is_built = mesh.phase(node, Address::Proxy(client.request())).is_some();
     let loss = if is_built { loss } else { Loss::Client };
     match loss {
@@ -625,7 +621,7 @@ fn give_up(mesh: &mut Mesh, client: ClientId, loss: Loss) {
     }
 }
 
-/// What is left of requests on these nodes.
+/// Describes the request state leaked on these nodes.
 fn left(mesh: &Mesh, core: &[NodeIndex]) -> Vec<String> {
     core.iter().flat_map(|node| left_on(mesh, *node)).collect()
 }
@@ -637,7 +633,7 @@ pub(super) fn left_on(mesh: &Mesh, node: NodeIndex) -> Vec<String> {
         left.push(format!("node {node} works on {jobs} jobs of nobody"));
     }
     for who in mesh.addresses(node) {
-        // Whether the actor shows more than zero under one of these names.
+        // Whether any of these counters is non-zero.
         let reports = |names: &[&str]| {
             let shown = mesh.facts(node, who);
             let is_some = |(name, figure): &(&str, String)| names.contains(name) && figure != "0";

@@ -1,9 +1,9 @@
-//! The reference model: what should happen in a mesh whose faults are few and far between.
+//! The reference model: the expected behaviour of a mesh with infrequent faults.
 //!
-//! A run alternates between faults and moments of rest. At rest, each node's state follows from the
-//! disks, the power and the paths, whichever actors have crashed on the way: `status.rs` and
-//! `features.rs` compare. That state, and the faults since, then decide which requests must be
-//! answered: `causes.rs`.
+//! A run alternates between injecting faults and settling. Once settled, each node's state is
+//! determined by disks, power and paths, regardless of which actors crashed; `status.rs` and
+//! `features.rs` check this. `causes.rs` uses that state and any later faults to decide which
+//! requests must succeed.
 
 mod accounts;
 mod causes;
@@ -24,36 +24,36 @@ use excuses::Since;
 use features::Promises;
 use messages::Micros;
 
-/// A crash that was set up has happened by then.
+/// Time for an armed crash to fire.
 const FIRST_LOOK: Micros = secs(1);
 const LOOK: Micros = millis(900);
-/// A node answers a command in less.
+/// An upper bound on a node's response time for a command.
 const ANSWER: Micros = millis(100);
-/// A session pings its peer after a sleep, and waits 2 s for the answer.
+/// After a sleep, a session pings its peer with a 2 s timeout.
 const AFTER_SLEEP: Micros = secs(3);
 /// A session ends after 17.5 s of silence.
 const SILENCE: Micros = secs(19);
-/// A job leaves a queue for a free slot within this time.
+/// Time for a queued job to move to a free slot.
 const QUEUED: Micros = secs(3);
-/// A router avoids a provider that has failed for so long, even if it is idle.
+/// How long a router avoids a failed provider, even an idle one.
 const AVOIDED: Micros = secs(10);
-/// A request waits 90 s for a sleeping computer, and three minutes for memory.
+/// A request waits up to 90 s for a sleeping computer, and three minutes for memory.
 const REQUESTS: Micros = secs(240);
-/// A crashed actor is back, and a model is loaded, well within this time. It is below the intervals
-/// of most repairs that would hide a lost message.
+/// Ample time to restart an actor and load a model, yet shorter than most periodic repairs that
+/// would mask a lost message.
 const QUICK: Micros = secs(12);
-/// A lost peer is dialled every 30 s, and neighbours sync their records once a minute.
+/// A lost peer is redialled every 30 s, and neighbours sync records once a minute.
 const SLOW: Micros = secs(150);
 
 #[derive(Debug, Default)]
 pub(crate) struct Reference {
-    /// The last moment of rest.
+    /// The state when the mesh last settled.
     rest: Option<Rest>,
     since: Since,
     promises: Promises,
-    /// When the last episode with a fault was over.
+    /// When the last episode with a fault ended.
     struck: Time,
-    /// The requests that had to be answered.
+    /// The number of requests that were required to succeed.
     pub(crate) covered: u64,
 }
 
@@ -80,7 +80,7 @@ impl Run<'_> {
         self.reference.since.note(fault, &self.mesh);
     }
 
-    /// Waits until nothing differs. Returns what still does after this time.
+    /// Waits for the mesh to match the model. Returns the differences left at the timeout.
     fn await_agreement(
         &mut self,
         limit: Micros,
@@ -99,7 +99,7 @@ impl Run<'_> {
         }
     }
 
-    /// Waits until the nodes that have woken, and then all, have given up their dead peers.
+    /// Waits for resumed nodes, and then all nodes, to drop their dead peers.
     fn await_dead_peers(&mut self) -> Vec<String> {
         let woken = self.reference.since.woken.clone();
         let all = (0..self.mesh.world.nodes.len()).collect();
@@ -118,7 +118,7 @@ impl Run<'_> {
         failures
     }
 
-    /// Waits until all requests are over. None waits in a queue for long while a device is idle.
+    /// Waits for all requests to end. Fails if a job stays queued while a device is idle.
     fn await_requests(&mut self) -> Option<String> {
         let (Reference { rest, since, .. }, mesh) = (&self.reference, &mut self.mesh);
         let plan = &mesh.world.plan;
@@ -150,7 +150,7 @@ impl Run<'_> {
         None
     }
 
-    /// Lets the mesh come to rest. Returns what differs from the model.
+    /// Lets the mesh settle and returns its differences from the model.
     pub(crate) fn settle(&mut self) -> Vec<String> {
         self.mesh.run_for(FIRST_LOOK);
         self.mesh.disarm();
@@ -160,7 +160,7 @@ impl Run<'_> {
         let is_quick = self.reference.rest.is_some() && !self.reference.since.is_slow;
         let limit = if is_quick { QUICK } else { SLOW };
         failures.extend(self.await_agreement(limit, Reference::differences));
-        // Only the next sync repairs a lost broadcast.
+        // A lost broadcast is only repaired by the next sync.
         if failures.is_empty() && !features::record_differences(&self.mesh).is_empty() {
             failures.extend(self.await_agreement(SLOW, |reference, mesh| {
                 [

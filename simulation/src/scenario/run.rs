@@ -1,4 +1,5 @@
-//! One run: the timeline of requests, faults and expectations, event by event where it matters.
+//! Runs one scenario's timeline of requests, faults and expectations, stepping event by event where
+//! needed.
 
 use super::Outcome;
 use super::expectations::Admissions;
@@ -15,11 +16,11 @@ use kernel::Entropy;
 use messages::Micros;
 use std::collections::BTreeMap;
 
-/// The time between two checks of what clients have received.
+/// The interval at which client responses are polled.
 const LOOK: Micros = millis(5);
-/// How long a fault waits for a moment in which many messages wait on a node.
+/// How long a fault waits for its `waiting` condition to become true.
 pub(crate) const WAITING_MAX: Micros = secs(1);
-/// The number of failures that a run reports: the first ones show what is wrong.
+/// The maximum number of failures reported per run. The first few are enough to diagnose it.
 const FAILURES_MAX: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -27,20 +28,20 @@ pub(crate) struct Asked {
     pub(crate) client: ClientId,
     /// The seed of the uninterrupted run.
     pub(super) seed: u64,
-    /// The most tokens that were asked for. Without a number the answer ends by itself.
+    /// The requested token limit. With `None`, the model stops on its own.
     pub(super) tokens: Option<u32>,
     pub(super) stop: Option<String>,
     pub(super) at: u64,
     pub(super) over: Option<u64>,
     pub(super) conversation: Conversation,
-    /// The number of its question there, from 0 on.
+    /// The zero-based turn number within the conversation.
     turn: u32,
 }
 
-/// Which conversation a request belongs to: the entry of the file, and the number in it.
+/// Identifies a conversation by its file entry and its index within that entry.
 pub(super) type Conversation = (usize, u64);
 
-/// A question that follows an answer.
+/// A scheduled follow-up turn.
 #[derive(Clone, Copy, Debug)]
 struct Question {
     at: u64,
@@ -49,7 +50,7 @@ struct Question {
 }
 
 impl Asked {
-    /// A request that is sent now, and the seed and length of its uninterrupted answer.
+    /// Records a request sent now, with the seed and length of its uninterrupted response.
     pub(super) const fn new(
         mesh: &Mesh,
         client: ClientId,
@@ -72,14 +73,14 @@ impl Asked {
     }
 }
 
-/// The progress of one item of the timeline.
+/// The progress of one timeline item.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     due: Option<u64>,
     happened: u64,
-    /// When it happened for the last time.
+    /// When its last repetition fired.
     done: Option<u64>,
-    /// Whether it was a fault that changed anything.
+    /// Whether it is a fault that had an effect.
     struck: bool,
 }
 
@@ -90,7 +91,7 @@ pub(crate) struct Run<'a> {
     seed: u64,
     pub(crate) asked: BTreeMap<String, Vec<Asked>>,
     asks: Vec<Progress>,
-    /// The next questions of conversations that go on.
+    /// The pending turns of ongoing conversations.
     questions: Vec<Question>,
     faults: Vec<Progress>,
     expects: Vec<Progress>,
@@ -98,11 +99,11 @@ pub(crate) struct Run<'a> {
     pub(super) admissions: Admissions,
     /// Whether the current expectation is checked after every event.
     pub(super) looks_always: bool,
-    /// Bytes that were sent before the last fault.
+    /// The bytes that each node had sent before the last fault.
     pub(super) sent_before: Vec<u64>,
     pub(crate) fault_history: FaultHistory,
     pub(crate) reference: Reference,
-    /// Set once nodes had to recover: the run ends with that.
+    /// Set once the recovery check has run, which ends the run.
     pub(crate) recovered: Option<Recovered>,
 }
 
@@ -142,8 +143,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Runs it to the end. The watcher gets the mesh at the beginning, after each moment in which
-    /// something happened by the plan, and at the end.
+    /// Runs to completion. Calls `watch` at the start, after each instant at which a plan item
+    /// fires, and at the end.
     pub(super) fn go(mut self, watch: &mut dyn FnMut(&mut Mesh)) -> Outcome {
         watch(&mut self.mesh);
         loop {
@@ -155,7 +156,7 @@ impl<'a> Run<'a> {
             if any {
                 watch(&mut self.mesh);
             }
-            // Requests have ended while the mesh settled.
+            // Requests may have ended while the mesh was settling.
             if self.mesh.time() > before {
                 self.look();
             }
@@ -177,7 +178,7 @@ impl<'a> Run<'a> {
         let due = all
             .filter(|progress| progress.done.is_none())
             .filter_map(|progress| progress.due);
-        // A node may be busy already when the wait for that begins.
+        // A node may already be backlogged when a `waiting` window opens.
         let waits = self.plan.triggers().filter_map(|trigger| {
             let Trigger::When(When::Waiting(of)) = trigger else {
                 return None;
@@ -206,13 +207,13 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Faults and requests, and how far each has come.
+    /// The triggers of faults and requests, with their progress.
     fn timeline(&self) -> impl Iterator<Item = (&Trigger, &Progress)> {
         let progress = self.faults.iter().chain(&self.asks);
         self.plan.triggers().zip(progress)
     }
 
-    /// Whether something must be checked after every event.
+    /// Whether anything must be checked after every event.
     fn watches(&self) -> bool {
         let always = self.plan.expects.iter().any(|it| it.part.always);
         let mut timeline = self.timeline();
@@ -231,8 +232,8 @@ impl<'a> Run<'a> {
         timeline.any(|(index, (trigger, it))| !self.is_held(index) && comes(trigger, it))
     }
 
-    /// Whether a fault waits for the one before it in the file, unless that has a later time: only
-    /// from then on counts what waits on a node.
+    /// Whether a fault with a `waiting` trigger is blocked on the previous fault in the file. It is
+    /// not if that fault is scheduled after `from`.
     fn is_held(&self, index: usize) -> bool {
         let fault = self.plan.faults.get(index).map(|fault| &fault.trigger);
         let (Some(Trigger::When(When::Waiting(of))), 1..) = (fault, index) else {
@@ -243,7 +244,7 @@ impl<'a> Run<'a> {
         !comes_later && self.faults[index - 1].done.is_none()
     }
 
-    /// Sets the times of items that can have one now. Returns whether there was any.
+    /// Schedules the items whose due time is now known. Returns whether there were any.
     fn set_dues(&mut self) -> bool {
         let plan = self.plan;
         let (mut any, mut before) = (false, None);
@@ -291,23 +292,23 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Carries out the items that are due. Returns whether there was any.
+    /// Fires the items that are due. Returns whether there were any.
     fn fire(&mut self) -> bool {
         let (plan, now) = (self.plan, self.mesh.time());
         let mut any = false;
-        // Expectations of a moment are checked before anything happens in it.
+        // Check expectations before firing anything else at the same instant.
         for (index, expected) in plan.expects.iter().enumerate() {
             if self.expects[index].is_due(now) {
                 self.expects[index].done = Some(now);
                 any = true;
                 if let Expectation::Recovers(_) = expected.part.that {
-                    // The run ends with it: nothing is checked after every event any more.
+                    // Recovery ends the run, so check the `always` expectations one last time.
                     self.always(true);
                 }
                 if !expected.part.always {
                     self.judge(expected);
                 }
-                // Minutes later, the other items of this moment would mean something else.
+                // This may have taken minutes, so the other items due at this instant are stale.
                 if self.recovered.is_some() || expected.part.that == Expectation::Settles {
                     return true;
                 }
@@ -342,7 +343,7 @@ impl<'a> Run<'a> {
         any
     }
 
-    /// Sends a question of a conversation; most have only one.
+    /// Sends one turn of a conversation. Most conversations have only one.
     pub(crate) fn ask(&mut self, part: &AskPart, of: Conversation, turn: u32) {
         let nth = of.0 as u64 * 1_000 + of.1;
         let own = || self.seed.wrapping_mul(10_000).wrapping_add(nth);
@@ -390,7 +391,7 @@ impl<'a> Run<'a> {
         all.push(asked);
     }
 
-    /// Notes which requests are over. A conversation goes on after each whole answer.
+    /// Marks ended requests, and schedules the next turn after each complete response.
     fn look(&mut self) {
         let (mesh, now) = (&self.mesh, self.mesh.time());
         for asked in self.asked.values_mut().flatten() {
@@ -408,7 +409,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Whether nothing more will happen: items that wait for a finished request wait in vain.
+    /// Whether nothing is left to happen. Triggers that depend on an ended request never fire.
     fn is_done(&self) -> bool {
         let is_over = |of: &str| self.first(of).is_some_and(|asked| asked.over.is_some());
         let may_come = |(trigger, progress): (&Trigger, &Progress)| match trigger {
@@ -421,7 +422,7 @@ impl<'a> Run<'a> {
             ) => !is_over(of),
             Trigger::At(_) | Trigger::When(When::Packets(_)) => true,
             Trigger::When(When::Waiting(of)) => !of.is_over(self.mesh.time()),
-            // What it waits for is in the timeline too.
+            // The item it depends on is in the timeline too.
             Trigger::After(_) => false,
         };
         let mut asked = self.asked.values().flatten();
@@ -434,7 +435,7 @@ impl<'a> Run<'a> {
         in_vain || expects.all(|(it, progress)| it.trigger.is_none() || progress.done.is_some())
     }
 
-    /// Checks what must hold after every event, as far as it has begun.
+    /// Checks the `always` expectations that have been triggered.
     fn always(&mut self, is_end: bool) {
         let plan = self.plan;
         self.looks_always = !is_end;
@@ -463,7 +464,7 @@ impl<'a> Run<'a> {
     pub(crate) fn close(&mut self) -> Outcome {
         self.look();
         let mut hanging = Vec::new();
-        // Nodes that recover end the requests that they must, and no others.
+        // The recovery check has already verified the requests that must end.
         if self.recovered.is_none() {
             hanging = self.hanging();
             self.always(true);
@@ -491,7 +492,7 @@ impl<'a> Run<'a> {
         let faults = plan.faults.iter().zip(&self.faults);
         let missed = faults.filter(|(_, progress)| !progress.struck);
         let mut missed: Vec<usize> = missed.map(|(fault, _)| fault.line).collect();
-        // Items of a list can share a line.
+        // List items can share a line.
         missed.dedup();
         unseen.dedup();
         Outcome {
@@ -516,12 +517,12 @@ impl<'a> Run<'a> {
         self.plan.file.mesh.nodes
     }
 
-    /// Tokens that all engines have drawn.
+    /// The number of tokens generated by all engines.
     pub(super) fn drawn(&self) -> u64 {
         (0..self.nodes()).map(|node| self.mesh.drawn(node)).sum()
     }
 
-    /// The node that is meant, if there is one now.
+    /// Resolves `who` to a node, if one currently matches.
     pub(super) fn find(&self, who: &Who) -> Option<usize> {
         match who {
             Who::Node(node) => Some(*node),
@@ -550,7 +551,7 @@ impl Waiting {
 }
 
 impl Progress {
-    /// Sets its time, if it has none yet. Returns whether it has one from now on.
+    /// Sets the due time if it is unset. Returns whether it was newly set.
     fn settle(&mut self, due: Option<u64>) -> bool {
         let is_new = self.due.is_none() && due.is_some();
         self.due = self.due.or(due);
@@ -561,7 +562,7 @@ impl Progress {
         self.done.is_none() && self.due.is_some_and(|due| due <= now)
     }
 
-    /// Counts the item, and sets the next time if it happens again.
+    /// Counts one firing, and schedules the next if the item repeats.
     fn again(&mut self, now: u64, times: u64, every: Micros) {
         self.happened += 1;
         if self.happened < times {

@@ -1,4 +1,4 @@
-//! Every file of `simulation/scenarios` holds, and errors in a file are reported well.
+//! Tests that every file in `simulation/scenarios` passes and that invalid files get clear errors.
 
 mod files;
 
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use toml::Spanned;
 
 #[test]
-fn a_violation_fails_a_scenario() {
+fn violation_fails_scenario() {
     let source = include_str!("../../scenarios/50_server_wedges.toml");
     let scenario = read(source);
     let plan = scenario.plan(1);
@@ -29,7 +29,7 @@ fn a_violation_fails_a_scenario() {
 }
 
 #[test]
-fn requests_arrive_as_told_and_equally_often() {
+fn arrival_patterns_have_same_mean_rate() {
     for arrive in [Arrive::Steady, Arrive::Random, Arrive::Bursts(10)] {
         let mut draw = Entropy::from_number(1);
         let gaps = (1..=1_000).map(|n| arrive.wait(millis(50), n, &mut draw).0);
@@ -45,7 +45,7 @@ fn requests_arrive_as_told_and_equally_often() {
     }
 }
 
-/// Faults at these two tokens, or never, and an expectation after both.
+/// Injects two faults at the given tokens and returns warnings about lines with no effect.
 fn two_kills(first: &str, second: &str) -> Vec<String> {
     let source = format!(
         r#"
@@ -89,9 +89,9 @@ after = "10ms"
 }
 
 #[test]
-fn what_never_strikes_and_what_is_never_looked_at_is_told() {
+fn reports_missed_faults_and_unchecked_expectations() {
     assert_eq!(two_kills("3, 4", "5, 6"), Vec::<String>::new());
-    // Each fault strikes with half of the seeds, and both with one of four.
+    // Each fault fires in half of the seeds, so both fire in one of four.
     let unseen = "the expectation of line 28 has no moment with 3 of 4 seeds";
     assert_eq!(two_kills("3, 99", "5, 99"), [unseen]);
     let missed = "the fault of line 23 finds nobody with 4 of 4 seeds";
@@ -99,8 +99,8 @@ fn what_never_strikes_and_what_is_never_looked_at_is_told() {
     assert_eq!(two_kills("3, 4", "98, 99"), [missed, unseen]);
 }
 
-/// A mesh of these keys whose first node has an engine, a request `a` at the second one, and what
-/// else is told: from line 12 on where two lines are the mesh's own.
+/// Builds a scenario with an engine on node 0 and a request `a` on node 1. `more` starts at line 12
+/// if `mesh` has two lines.
 fn with_request(mesh: &str, tokens: u32, more: &str) -> Scenario {
     read(&format!(
         r#"guards = "what is said of a request and its mesh"
@@ -117,8 +117,7 @@ tokens = {tokens}
     ))
 }
 
-/// Lines of faults that change nothing in a mesh of three nodes: the first has an engine, the last
-/// is down.
+/// Returns the line numbers of no-op faults. Node 0 has an engine and node 2 is down.
 fn missed(faults: &[&str]) -> Vec<usize> {
     let faults = faults.iter().map(|what| {
         let at = "at = \"3s\"";
@@ -130,7 +129,7 @@ fn missed(faults: &[&str]) -> Vec<usize> {
 }
 
 #[test]
-fn a_fault_that_changes_nothing_strikes_nobody() {
+fn noop_fault_counts_as_missed() {
     let vain = [
         "{ kill = 2 }",
         "{ close = 2 }",
@@ -165,7 +164,7 @@ fn a_fault_that_changes_nothing_strikes_nobody() {
 }
 
 #[test]
-fn a_fault_that_changes_something_strikes() {
+fn effective_fault_does_not_count_as_missed() {
     let pairs = [
         ["{ freeze = 1 }", "{ thaw = 1 }"],
         ["{ suspend = 1 }", "{ thaw = 1 }"],
@@ -193,7 +192,7 @@ fn a_fault_that_changes_something_strikes() {
 }
 
 #[test]
-fn an_engine_answers_again_though_another_one_did_not_stop() {
+fn unwedge_applies_when_only_one_engine_is_wedged() {
     let faults = r#"[[fault]]
 at = "3s"
 do = [{ wedge = 0 }, { kill_actor = { node = 0, actor = { engine_of = 1 } } }]
@@ -205,7 +204,7 @@ do = { unwedge = 0 }
     assert_eq!(scenario.run(1).missed, Vec::<usize>::new());
 }
 
-/// The outcome of a run in which nodes recover at 5 s, before a request `b` is made.
+/// Runs a scenario in which recovery starts at 5 s, before request `b` is sent.
 fn with_recovery(always: &str) -> Outcome {
     let more = format!(
         r#"[[ask]]
@@ -224,7 +223,7 @@ always = true
 }
 
 #[test]
-fn what_must_always_hold_is_checked_until_nodes_recover() {
+fn always_expectation_is_checked_until_recovery() {
     let late = with_recovery("at = \"6s\"\nthat = { packets = { at_most = 0 } }");
     assert_eq!(late.unseen, [18], "{late:?}");
     let failed = with_recovery("that = { unread = { of = \"b\", at_most = 1 } }");
@@ -234,7 +233,7 @@ fn what_must_always_hold_is_checked_until_nodes_recover() {
     assert!(failure.ends_with("nobody has asked `b`"), "{failure}");
 }
 
-/// The failures of an expectation about a request that is never made.
+/// Returns the failures of an expectation in a run where request `b` is never sent.
 fn unasked(that: &str) -> Vec<String> {
     let more = format!(
         r#"[[ask]]
@@ -249,7 +248,7 @@ that = {that}
 }
 
 #[test]
-fn an_expectation_about_a_request_that_nobody_makes_fails() {
+fn expectation_on_unsent_request_fails() {
     for that in [
         "{ answered = \"b\" }",
         "{ failed = { of = \"b\", with = \"busy\" } }",
@@ -273,7 +272,7 @@ fn an_expectation_about_a_request_that_nobody_makes_fails() {
 }
 
 #[test]
-fn a_wait_is_bounded_wherever_it_is() {
+fn pause_limit_covers_start_middle_and_end_of_response() {
     let run = |moment: &str, that: &str| {
         let more = format!(
             r#"[[fault]]
@@ -303,7 +302,7 @@ that = {{ {that} = {{ of = "a", at_most = "600ms" }} }}
     assert_eq!(run(within, "first"), Vec::<String>::new());
 }
 
-/// The failures of four conversations of three questions each with two servers.
+/// Runs four conversations of three turns each on two providers and returns the failures.
 fn with_conversations(fault: &str, that: &str) -> Vec<String> {
     read(&format!(
         r#"guards = "what is said of conversations and their servers"
@@ -330,12 +329,12 @@ that = {that}
 }
 
 #[test]
-fn conversations_go_on_after_each_answer_and_their_servers_are_counted() {
+fn counts_conversation_turns_and_moves_per_provider() {
     let holds = |fault: &str, that: &str| with_conversations(fault, that).is_empty();
     assert!(holds("", "{ answered = \"a\" }"));
     assert!(holds("", "{ moved = { of = \"a\", at_most = 0 } }"));
     assert!(!holds("", "{ moved = { of = \"a\", at_least = 1 } }"));
-    // Twelve questions, by two servers.
+    // Twelve requests, shared between two providers.
     for (node, fits) in [(0, true), (1, true), (2, false)] {
         let some = format!("{{ serves = {{ node = {node}, of = \"a\", at_least = 3 }} }}");
         assert_eq!(holds("", &some), fits, "{node}");
@@ -348,7 +347,7 @@ fn conversations_go_on_after_each_answer_and_their_servers_are_counted() {
 }
 
 #[test]
-fn providers_of_an_answer_are_counted_and_a_clear_error_is_a_clean_end() {
+fn counts_providers_and_treats_error_as_clean_end() {
     let kill = "[[fault]]\nwhen = { pieces = { of = \"a\", number = 3 } }\ndo = { kill = 0 }";
     let check = |mesh: &str, that: &str| {
         let more = format!("{kill}\n[[expect]]\nthat = {that}");
@@ -371,7 +370,7 @@ fn providers_of_an_answer_are_counted_and_a_clear_error_is_a_clean_end() {
 }
 
 #[test]
-fn all_paths_of_a_node_share_its_line() {
+fn node_paths_share_access_link_bandwidth() {
     let with = |mesh: &str, to: &str| {
         let source = format!(
             r#"guards = "how long two prompts take on their way"
@@ -420,7 +419,7 @@ that = [{{ first = {{ of = "a", at_most = "8s" }} }}, {{ first = {{ of = "b", at
     );
 }
 
-/// A correct file, line by line.
+/// A valid scenario file.
 const RIGHT: &str = r#"guards = "an answer crosses the mesh"
 seeds = "0..4"
 
@@ -449,11 +448,11 @@ do = { start = "server of a" }
 that = { answered = "a" }
 "#;
 
-/// Three lines each: a part of [`RIGHT`], what stands there instead, and what a user is told.
+/// Three lines per case: a substring of [`RIGHT`], its replacement and the expected error.
 const ERRORS: &str = include_str!("tests/errors.txt");
 
 #[test]
-fn an_error_names_its_place_and_what_is_allowed() {
+fn parse_error_reports_location_and_allowed_values() {
     for lines in ERRORS.split("\n\n") {
         let lines: Vec<String> = lines.lines().map(|it| it.replace("\\n", "\n")).collect();
         let [right, wrong, told] = lines.as_slice() else {
@@ -466,7 +465,7 @@ fn an_error_names_its_place_and_what_is_allowed() {
 }
 
 #[test]
-fn a_file_that_is_right_runs() {
+fn valid_file_runs_deterministically() {
     let scenario = Scenario::parse(RIGHT).expect("it is right");
     assert_eq!(scenario.guards(), "an answer crosses the mesh");
     for seed in scenario.seeds() {
@@ -479,7 +478,7 @@ fn a_file_that_is_right_runs() {
 }
 
 #[test]
-fn an_expectation_that_does_not_hold_says_why() {
+fn failed_expectation_reports_line_and_reason() {
     let source = RIGHT.replace("{ answered = \"a\" }", "{ drawn = { at_most = 2 } }");
     let outcome = Scenario::parse(&source).expect("it is right").run(0);
     let [failure] = outcome.failures.as_slice() else {
@@ -496,13 +495,13 @@ fn an_expectation_that_does_not_hold_says_why() {
 }
 
 #[test]
-fn text_that_is_no_toml_is_told_by_line() {
+fn invalid_toml_reports_line_number() {
     let error = Scenario::parse("guards = \"one two three\"\nseeds = [1,\n").expect_err("cut off");
     assert!((2..=3).contains(&error.line), "{error}");
 }
 
 #[test]
-fn a_seed_may_be_any_number() {
+fn accepts_seed_above_i64_max() {
     let seed = 1 << 63;
     let mesh = MeshPart {
         nodes: 2,
@@ -522,7 +521,7 @@ fn a_seed_may_be_any_number() {
 }
 
 #[test]
-fn seeds_are_numbers_and_ranges() {
+fn parses_seed_numbers_and_ranges() {
     assert_eq!(seeds_of("7"), Ok(vec![7]));
     assert_eq!(seeds_of("2..5"), Ok(vec![2, 3, 4]));
     assert_eq!(seeds_of("2..=3"), Ok(vec![2, 3]));

@@ -1,4 +1,4 @@
-//! The small values of a scenario file: times, nodes, seeds, and values that vary with the seed.
+//! Basic value types in scenario files: durations, nodes, seeds and per-seed parameters.
 
 use messages::Micros;
 use serde::de::DeserializeOwned;
@@ -7,22 +7,22 @@ use std::fmt;
 use std::ops::Range;
 use toml::Value;
 
-/// Combinations of the varying values. More would make a file of one idea run for minutes.
+/// Maximum number of parameter combinations. More would make one file run for minutes.
 const POINTS_MAX: usize = 2_000;
-/// Seeds of one file: as many, with room for drawn seeds after all combinations.
+/// Maximum seeds per file: enough for every combination, plus extra random seeds.
 const SEEDS_MAX: u64 = 10_000;
 
-/// Fails with this sentence if something does not hold.
+/// Returns the given error message unless the condition holds.
 pub(crate) fn ensure(holds: bool, why: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(why()) }
 }
 
-/// Why a value is rejected where a file must hold something else.
+/// Formats the error for a value of the wrong type.
 fn other(wanted: &str, value: &Value) -> String {
     format!("this takes {wanted}, not {} `{value}`", value.type_str())
 }
 
-/// A time with its unit, of a year at most: `"250us"`, `"20ms"`, `"3s"`, `"5min"`, `"1h"`.
+/// A duration with a unit, up to one year: `"250us"`, `"20ms"`, `"3s"`, `"5min"`, `"1h"`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "String")]
 #[doc(alias = "time")]
@@ -48,7 +48,7 @@ impl Span {
     }
 }
 
-/// In the largest unit that keeps it exact.
+/// Uses the largest unit that represents the value exactly.
 impl From<Span> for String {
     fn from(Span(Micros(us)): Span) -> Self {
         match us {
@@ -70,7 +70,7 @@ impl fmt::Display for Span {
     }
 }
 
-/// The same, in types that hold it as [`Micros`].
+/// Serde adapter for durations stored as [`Micros`].
 pub(crate) mod span {
     use super::Span;
     use messages::Micros;
@@ -85,7 +85,7 @@ pub(crate) mod span {
     }
 }
 
-/// No scenario takes longer, in microseconds.
+/// The maximum duration, in microseconds.
 const YEAR: u64 = 365 * 24 * 3_600_000_000;
 const A_TIME: &str =
     "a time with a unit, as \"250ms\", \"3s\", \"5min\" or \"1h\", of a year at most";
@@ -99,17 +99,16 @@ impl TryFrom<Value> for Span {
     }
 }
 
-/// A node, by its number or by its role at that moment: `2`; `"server of a"`, the first provider of
-/// the request `a`, even if that node is down; or `"busy"`, a node that runs a job and has no
-/// client.
+/// A node, by number or by current role: `2`; `"server of a"`, the first provider of request `a`,
+/// even if it is down; or `"busy"`, a node that is running a job and has no client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "Value")]
 #[doc(alias = "node")]
 pub(crate) enum Who {
     Node(usize),
-    /// The provider that serves this request.
+    /// The provider serving the named request.
     ServerOf(String),
-    /// Any node that runs a job, except those that have clients.
+    /// Any node that is running a job and has no clients.
     Busy,
 }
 
@@ -142,7 +141,7 @@ impl From<Who> for Value {
     }
 }
 
-/// A number as a file has it. It has none above this.
+/// Converts to a TOML integer, saturating at `i64::MAX`.
 fn number(number: u64) -> Value {
     Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
@@ -194,7 +193,7 @@ pub(crate) struct Seeds(pub(crate) Vec<u64>);
 impl Serialize for Seeds {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self.0.as_slice() {
-            // A file has no number as large as this.
+            // Too large for a TOML integer, so write it as a string.
             [seed] if i64::try_from(*seed).is_err() => to.collect_str(seed),
             seeds => seeds.serialize(to),
         }
@@ -222,10 +221,10 @@ impl TryFrom<Value> for Seeds {
     }
 }
 
-/// Seeds as a user writes them: `0..25`, `0..=24`, or one number.
+/// Parses seeds: `0..25`, `0..=24` or a single number.
 ///
 /// # Errors
-/// A sentence that names what is allowed.
+/// Returns a message describing the accepted input.
 pub fn seeds_of(text: &str) -> Result<Vec<u64>, String> {
     if let Ok(seed) = text.parse() {
         return Ok(vec![seed]);
@@ -241,7 +240,7 @@ pub fn seeds_of(text: &str) -> Result<Vec<u64>, String> {
     Ok(range.collect())
 }
 
-/// The values of one name of `[each]`, as they would stand in the file.
+/// Expands one `[each]` parameter into its values, as TOML text.
 pub(crate) fn each_of(value: &Value) -> Result<Vec<String>, String> {
     let values: Vec<String> = if let Some(values) = value.as_array() {
         values.iter().map(ToString::to_string).collect()
@@ -256,7 +255,7 @@ pub(crate) fn each_of(value: &Value) -> Result<Vec<String>, String> {
     }
 }
 
-/// How values of `[each]` are written.
+/// Syntax hint for `[each]` values.
 const RANGES: &str = "write a list, or ranges as \"0..25\", \"0..=24 by 3\" or \
                       \"0ms..9ms by 1ms, 9ms..99ms by 10ms\"";
 
@@ -284,7 +283,7 @@ pub(crate) fn points(sizes: impl Iterator<Item = usize>) -> Result<usize, String
     Ok(many)
 }
 
-/// `A..B` or `A..=B`, where both may have the same unit.
+/// Parses `A..B` or `A..=B`. The bounds may have a common unit.
 fn range_of(text: &str) -> Option<(Range<u64>, &str)> {
     let (from, to) = text.split_once("..")?;
     let (to, inclusive) = match to.strip_prefix('=') {

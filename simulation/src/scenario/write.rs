@@ -1,4 +1,4 @@
-//! Writes a scenario file, for a run that was drawn.
+//! Serialises a randomly generated run as a scenario file.
 
 use super::file::{AskPart, ExpectPart, FaultPart, File, MeshPart};
 use serde::Serialize;
@@ -7,10 +7,10 @@ use std::fmt::Write as _;
 use toml::{Spanned, Table, Value};
 
 impl File {
-    /// The text of the file. What varies with the seed is written as it is in this one.
+    /// Returns the file as TOML, with per-seed parameters fixed at their current values.
     ///
     /// # Errors
-    /// A number does not fit into a file.
+    /// Fails if a number is too large for TOML.
     pub(crate) fn text(&self) -> Result<String, toml::ser::Error> {
         let Self {
             guards,
@@ -50,13 +50,12 @@ impl File {
 
 fn write(text: &mut String, key: &str, value: &impl Serialize) -> Result<(), toml::ser::Error> {
     let value = Value::try_from(value)?;
-    // Nothing fails to be written to a text.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(text, "{key} = {value}");
     Ok(())
 }
 
-/// Writes a table without the keys that have their default values. `least` has the keys that every
-/// such table has.
+/// Writes a table, omitting default values. `least` contains the table's required keys.
 fn table<P: Serialize + DeserializeOwned>(
     text: &mut String,
     header: &str,

@@ -1,4 +1,4 @@
-//! One person's chats, files and grants on up to three computers, in some seeds.
+//! Workload for some seeds: one user's chats, files and grants on up to three computers.
 
 use super::plan::{Plan, index, of, one_of};
 use super::stage::Stage;
@@ -10,13 +10,13 @@ use crate::scenario::values::Who;
 use crate::{DiskFault, secs};
 use kernel::Entropy;
 
-/// Few, so that most actions meet a chat that exists.
+/// Kept small so that most actions hit an existing chat.
 const CHATS: u64 = 3;
 
 pub(super) struct Users {
     draw: Entropy,
     pub(super) nodes: Vec<usize>,
-    /// Makes each message and each file unique.
+    /// Counter that makes messages and files unique.
     count: u64,
 }
 
@@ -51,13 +51,13 @@ impl Users {
         for _ in 0..self.nodes.len() {
             stage.act(self.fault());
         }
-        // A member that has forgotten the others finds them through the owner.
+        // A member that has lost its peers needs the owner to rediscover them.
         if self.nodes.len() > 1 && stage.plan.core.contains(&0) && of(&mut self.draw, 200) {
             self.strike_home(stage);
         }
     }
 
-    /// Backs a member's whole folder up, restores it, or removes the member and invites it again.
+    /// Backs up or restores a member's whole folder, or removes and reinvites the member.
     fn strike_home(&mut self, stage: &mut Stage<'_>) {
         let at = 1 + index(&mut self.draw, self.nodes.len() - 1);
         let node = || Who::Node(at);

@@ -1,4 +1,4 @@
-//! What the mesh costs, in virtual time and in messages: figures that a seed repeats exactly.
+//! Deterministic benchmarks of the mesh, measured in virtual time and messages.
 
 use crate::event::NodeIndex;
 use crate::mesh::About;
@@ -6,28 +6,28 @@ use crate::{Ask, ClientId, Mesh, MeshBuilder, Report, millis, secs};
 use messages::{Micros, Neighbourhood};
 use std::collections::BTreeMap;
 
-/// Figures of one scenario by name. The unit is the end of the name.
+/// One benchmark's metrics by name. Each name ends in its unit.
 pub type Figures = BTreeMap<&'static str, u64>;
 
-/// One measurement.
+/// A benchmark.
 #[derive(Clone, Copy, Debug)]
 pub struct Measurement {
     /// Its name on the command line and in the baseline.
     pub name: &'static str,
-    /// Whether it takes so long that it is measured only when it is named.
+    /// Whether it is slow and therefore runs only when selected by name.
     pub long: bool,
     run: fn() -> (Figures, Report),
 }
 
 impl Measurement {
-    /// Measures it. The report tells how much of a world it took.
+    /// Runs the benchmark. The report gives the size of the simulation.
     #[must_use]
     pub fn run(&self) -> (Figures, Report) {
         (self.run)()
     }
 }
 
-/// All of them, the cheap ones first.
+/// All benchmarks, cheapest first.
 pub const MEASUREMENTS: [Measurement; 25] = [
     short("start-10", || start(10, secs(60))),
     short("failover", failover),
@@ -43,12 +43,12 @@ pub const MEASUREMENTS: [Measurement; 25] = [
     short("catch-up-10000", || catch_up(10_000)),
     short("start-200", || start(200, secs(2))),
     long("start-1000", || crowd(crowded(1_000), secs(60), secs(60))),
-    // As many neighbours as a node has by default.
+    // Uses the default neighbour watermarks.
     long("default-500", || {
         crowd(default_sized(500), secs(30), secs(20))
     }),
     long("catch-up-100000", || catch_up(100_000)),
-    // How fast the world itself is: joining and dying are next to nothing of these runs.
+    // Measures the simulator's own speed: joins and failures are negligible in these runs.
     long("peace-50", || {
         crowd(of_six_sessions(50).bare(), secs(10), secs(4_000))
     }),
@@ -56,7 +56,7 @@ pub const MEASUREMENTS: [Measurement; 25] = [
         crowd(of_six_sessions(1_000).bare(), secs(60), secs(600))
     }),
     long("change-500", || change(crowded(500).bare())),
-    // As many neighbours as a node has by default, with and without broadcast trees.
+    // Default neighbour watermarks, with and without broadcast trees.
     long("change-140", || change(default_sized(140))),
     long("change-140-first", || {
         let all: Vec<_> = (0..140).collect();
@@ -85,41 +85,41 @@ const fn short(name: &'static str, run: fn() -> (Figures, Report)) -> Measuremen
     }
 }
 
-/// The seed of every scenario.
+/// The seed used by every benchmark.
 const SEED: u64 = 7;
-/// The number of seeds whose median is taken, from that one on.
+/// The number of consecutive seeds, starting at `SEED`, used for a median.
 const SEEDS: u64 = 9;
-/// With these watermarks a mesh of any measured size is a full one.
+/// Watermarks high enough that every benchmarked mesh is fully connected.
 const FULL: Neighbourhood = match Neighbourhood::new(200, 800) {
     Ok(neighbourhood) => neighbourhood,
     Err(_) => Neighbourhood::DEFAULT,
 };
-/// How often a state is checked: no figure of time is finer.
+/// The polling interval, and therefore the resolution of time measurements.
 const LOOK: Micros = millis(10);
-/// After this, what nodes publish at their start is with all.
+/// Time for the records published at startup to reach every node.
 const SETTLED: Micros = secs(5);
-/// The longest wait for anything.
+/// The timeout for every wait.
 const PATIENCE: Micros = secs(300);
-/// Requests whose provider is killed, if the killed ones stay away.
+/// The number of provider kills when killed nodes stay down.
 const KILLS: u64 = 3;
-/// The same if they start again.
+/// The number of provider kills when killed nodes restart.
 const KILLS_AND_STARTS: u64 = 20;
-/// Tokens of each of these requests.
+/// Tokens per failover request.
 const TOKENS: u32 = 40;
-/// Members that publish records, and one more that joins, goes and comes back.
+/// The number of publishing members. One extra node joins, leaves and rejoins.
 const AUTHORS: usize = 25;
 const LATE: NodeIndex = AUTHORS;
-/// Records that change while it is away.
+/// The number of records changed while the late node is down.
 const CHANGED: u64 = 10;
-/// How long it is away, and how long everybody's bytes are counted from its start on. Sessions
-/// begin in that time too, and cost the same each time.
+/// The late node's downtime, and the window after its start in which all traffic is counted. The
+/// window includes session setup, which costs the same each time.
 const AWAY: Micros = secs(30);
 const WINDOW: Micros = secs(30);
-/// The value of each record: as long as a short prompt.
+/// The value of each record, about the length of a short prompt.
 const VALUE: &str = "Answer in one sentence, and say which source it is from; where there is none, \
                      say so and answer nothing. A client that asks for more is told where to look.";
 
-/// All nodes start at once, and later some that serve die.
+/// Starts all nodes at once, then kills some providers.
 fn start(nodes: usize, idle: Micros) -> (Figures, Report) {
     let builder = Mesh::seed(SEED).nodes(nodes).engines(&providers(nodes));
     let mut mesh = builder.neighbourhood(FULL).build();
@@ -128,7 +128,7 @@ fn start(nodes: usize, idle: Micros) -> (Figures, Report) {
     (figures, mesh.report())
 }
 
-/// Requests whose provider is killed at one token after the other.
+/// Kills each request's provider, one token later each time.
 fn failover() -> (Figures, Report) {
     let mut mesh = Mesh::seed(SEED).nodes(5).engines(&[0, 2, 3, 4]).build();
     let mut figures = measured(&mut mesh, all_met, secs(4));
@@ -136,13 +136,13 @@ fn failover() -> (Figures, Report) {
     (figures, mesh.report())
 }
 
-/// Nodes join one after the other by one ticket, and each has six neighbours. Measures the time
-/// from the last one's start until all are one mesh, and the traffic until then, of an idle mesh,
-/// and while providers die.
+/// Nodes join one by one on a shared ticket, with six neighbours each. Measures the time from the
+/// last start until the mesh is connected, and the traffic while joining, while idle and while
+/// providers fail.
 fn crowd(builder: MeshBuilder, arrive: Micros, idle: Micros) -> (Figures, Report) {
     let nodes = builder.nodes;
     let late: Vec<_> = (1..nodes).collect();
-    // Most nodes have a neighbour that serves, and another one when it dies.
+    // Most nodes have a provider as a neighbour, and a second one to fail over to.
     let providers: Vec<_> = (1..nodes - 1).step_by(3).collect();
     let mut mesh = builder.engines(&providers).absent(&late).build();
     mesh.arrive(&late[..nodes - 2], arrive);
@@ -166,8 +166,8 @@ fn crowd(builder: MeshBuilder, arrive: Micros, idle: Micros) -> (Figures, Report
     (figures, mesh.report())
 }
 
-/// The medians of several crowds of fifty. Which nodes become neighbours is chance, so any change
-/// of timing can move one seed's figures by more than the tolerance.
+/// Takes medians over several 50-node meshes. Neighbour selection is random, so any timing change
+/// can shift a single seed's results beyond the tolerance.
 fn fifty(measure: fn(MeshBuilder) -> (Figures, Report)) -> (Figures, Report) {
     let run = |seed| measure(Mesh::seed(seed).nodes(50).degree(6).one_ticket());
     let (mut figures, mut report) = run(SEED);
@@ -185,7 +185,7 @@ fn fifty(measure: fn(MeshBuilder) -> (Figures, Report)) -> (Figures, Report) {
     (figures, report)
 }
 
-/// Nodes with the neighbourhood that a node has by default.
+/// A mesh with the default neighbour watermarks.
 fn default_sized(nodes: usize) -> MeshBuilder {
     Mesh::seed(SEED).nodes(nodes).one_ticket().bare()
 }
@@ -194,17 +194,17 @@ fn crowded(nodes: usize) -> MeshBuilder {
     Mesh::seed(SEED).nodes(nodes).degree(6).one_ticket()
 }
 
-/// Each node has six sessions on average: those that it opens, and those that others open to it.
+/// A mesh averaging six sessions per node, counting both outbound and inbound.
 fn of_six_sessions(nodes: usize) -> MeshBuilder {
     Mesh::seed(SEED).nodes(nodes).degree(4).one_ticket()
 }
 
-/// Four of the nodes have engines: three may die, and the last node asks.
+/// Four providers: three may be killed. The last node sends the requests.
 const fn providers(nodes: usize) -> [NodeIndex; 4] {
     [1, nodes / 4, nodes / 2, nodes * 3 / 4]
 }
 
-/// One more node joins fifty that know each other.
+/// One node joins an established mesh of fifty.
 fn late_join() -> (Figures, Report) {
     let late = 50;
     let builder = Mesh::seed(SEED).nodes(late + 1).engines(&providers(late));
@@ -226,9 +226,8 @@ fn late_join() -> (Figures, Report) {
     (figures, mesh.report())
 }
 
-/// Time until one node holds what the others hold: a node that held nothing, one that was away
-/// while nothing changed, and one that was away while ten records changed. Also counts the bytes of
-/// all nodes meanwhile. The bytes where nothing changed are the cost of the sessions.
+/// Measures catch-up time and total traffic for a new node, a node that missed no changes and a
+/// node that missed ten. The no-change case gives the session overhead.
 fn catch_up(held: u64) -> (Figures, Report) {
     let mut mesh = Mesh::seed(SEED).nodes(AUTHORS + 1).absent(&[LATE]).build();
     let authors: Vec<_> = (0..AUTHORS).collect();
@@ -240,7 +239,7 @@ fn catch_up(held: u64) -> (Figures, Report) {
     }
     let mut agreed = until_alike(&mut mesh, &authors, held);
     let all = returns(&mut mesh, held);
-    // A node that returns for the first time learns more of the mesh than one that joins.
+    // Warm-up: a node learns more about the mesh on its first rejoin than when it joins.
     away(&mut mesh, 0);
     returns(&mut mesh, held);
     away(&mut mesh, 0);
@@ -259,15 +258,15 @@ fn catch_up(held: u64) -> (Figures, Report) {
     (figures, mesh.report())
 }
 
-/// All nodes publish equally many records at once. Measures time and traffic until each node holds
-/// all of them, then the traffic of an idle mesh.
+/// Every node publishes the same number of records at once. Measures time and traffic until
+/// convergence, then idle traffic.
 fn share(nodes: usize, each: u64) -> (Figures, Report) {
     let mut mesh = Mesh::seed(SEED).nodes(nodes).build();
     mesh.run_for(secs(5));
     published_by_all(mesh, each)
 }
 
-/// A mesh whose nodes have come one after the other, and have had a minute and a half to settle.
+/// Builds a mesh whose nodes join one by one and then settle for 90 s.
 fn grown(builder: MeshBuilder) -> Mesh {
     let late: Vec<_> = (1..builder.nodes).collect();
     let mut mesh = builder.absent(&late).build();
@@ -277,13 +276,13 @@ fn grown(builder: MeshBuilder) -> Mesh {
     mesh
 }
 
-/// Many nodes that each know a few of the others, and publish one record each.
+/// Each node in a large, sparsely connected mesh publishes one record.
 fn spread(builder: MeshBuilder) -> (Figures, Report) {
     published_by_all(grown(builder), 1)
 }
 
-/// One node changes one record, eight times. Measures the longest time until all hold the change,
-/// and the bytes that it takes.
+/// One node updates a record eight times. Measures the worst propagation time and the bytes per
+/// update.
 fn change(builder: MeshBuilder) -> (Figures, Report) {
     const CHANGES: u64 = 8;
     let mut mesh = grown(builder);
@@ -294,7 +293,7 @@ fn change(builder: MeshBuilder) -> (Figures, Report) {
         let begun = mesh.time();
         mesh.publish(0, About::Session, [0], Some(&format!("{VALUE} {n}")));
         let alike = |mesh: &Mesh| all.iter().all(|node| mesh.holds_the_same(0, *node));
-        // The change is durable, and the digests differ, some milliseconds later.
+        // It takes a few milliseconds for the change to become durable and alter the digest.
         mesh.run_for(millis(20));
         longest = longest.max(time_to(mesh, alike) / 1_000 + 20);
         agreed &= alike(mesh);
@@ -346,8 +345,8 @@ fn published_by_all(mut mesh: Mesh, each: u64) -> (Figures, Report) {
     (figures, mesh.report())
 }
 
-/// Starts the late node. Returns the microseconds until it holds as much as the others, the bytes
-/// of all in the window, and whether it ever did.
+/// Starts the late node. Returns its catch-up time in microseconds, the total bytes sent in the
+/// window and whether it caught up.
 fn returns(mesh: &mut Mesh, held: u64) -> (u64, u64, bool) {
     let (begun, before) = (mesh.time(), mesh.report().bytes);
     mesh.start(LATE);
@@ -357,7 +356,7 @@ fn returns(mesh: &mut Mesh, held: u64) -> (u64, u64, bool) {
     (alike, mesh.report().bytes - before, agrees)
 }
 
-/// The late node goes, and some records of the others change.
+/// Kills the late node and changes some records while it is down.
 fn away(mesh: &mut Mesh, changed: u64) {
     mesh.run_for(secs(60));
     mesh.kill(LATE);
@@ -368,7 +367,7 @@ fn away(mesh: &mut Mesh, changed: u64) {
     mesh.run_for(AWAY);
 }
 
-/// Runs until these nodes hold the same, and all records. Returns whether they ever do.
+/// Runs until these nodes have the same `held` records. Returns false on timeout.
 fn until_alike(mesh: &mut Mesh, nodes: &[NodeIndex], held: u64) -> bool {
     let held = held.to_string();
     let alike = |mesh: &Mesh| {
@@ -381,8 +380,7 @@ fn until_alike(mesh: &mut Mesh, nodes: &[NodeIndex], held: u64) -> bool {
     mesh.look_until(PATIENCE, millis(100), alike)
 }
 
-/// How long it takes until the condition holds, what each node has cost until then, and what it
-/// costs while the mesh is idle.
+/// Measures the time and per-node traffic until the condition holds, then the idle traffic.
 fn measured(mesh: &mut Mesh, holds: impl Fn(&Mesh) -> bool, idle: Micros) -> Figures {
     let converged = time_to(mesh, holds);
     let (share, joined) = (mesh.world.nodes.len() as u64, mesh.report());
@@ -396,7 +394,7 @@ fn measured(mesh: &mut Mesh, holds: impl Fn(&Mesh) -> bool, idle: Micros) -> Fig
     figures
 }
 
-/// What each node costs in an idle mesh.
+/// Measures per-node cost in an idle mesh.
 fn quiet(mesh: &mut Mesh, idle: Micros) -> Figures {
     mesh.run_for(SETTLED);
     let (share, before) = (mesh.world.nodes.len() as u64, mesh.report());
@@ -412,8 +410,8 @@ fn quiet(mesh: &mut Mesh, idle: Micros) -> Figures {
     ])
 }
 
-/// Requests of one node, one after the other, whose provider is killed at one token after the
-/// other. With `rest`, the provider starts again after the request, and the mesh rests for so long.
+/// Sends requests one at a time and kills each one's provider, one token later each time. With
+/// `rest`, restarts the provider after the request and waits that long.
 fn killed(mesh: &mut Mesh, asks: NodeIndex, kills: u64, rest: Option<Micros>) -> Figures {
     let (mut first, mut pauses) = (Vec::new(), Vec::new());
     let mut whole = 0;
@@ -446,7 +444,7 @@ fn killed(mesh: &mut Mesh, asks: NodeIndex, kills: u64, rest: Option<Micros>) ->
     ])
 }
 
-/// Runs until the client has read more pieces of text than these, or its request is over.
+/// Runs until the client has read more than `pieces` deltas or its request ends.
 fn reads(mesh: &mut Mesh, client: ClientId, pieces: u64) {
     mesh.run_until(PATIENCE, |mesh| {
         let answer = mesh.answer(client);
@@ -470,17 +468,17 @@ fn has_met_all(mesh: &Mesh, one: NodeIndex) -> bool {
     (0..mesh.world.nodes.len()).all(met)
 }
 
-/// The median. Sorts the figures.
+/// Sorts the values and returns the median.
 fn middle(figures: &mut [u64]) -> u64 {
     figures.sort_unstable();
     figures.get(figures.len() / 2).copied().unwrap_or(0)
 }
 
-/// How far a figure may differ from the baseline's, in percent. The same seed gives the same figure
-/// until an actor changes, and small changes do not matter.
+/// Allowed deviation from the baseline, in percent. Results are deterministic until an actor
+/// changes, and small shifts do not matter.
 pub const TOLERANCE: u64 = 10;
 
-/// What differs by more than the tolerance.
+/// Lists the metrics that are new, missing or outside the tolerance.
 #[must_use]
 pub fn differences(name: &str, figures: &Figures, baseline: &BTreeMap<String, u64>) -> Vec<String> {
     let known = figures.iter().filter_map(|(figure, now)| {
@@ -502,14 +500,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scenario_repeats_its_figures() {
+    fn benchmark_is_deterministic() {
         let one = failover();
         assert_eq!(one, failover());
         assert_eq!(one.0["whole_answers"], KILLS_AND_STARTS);
     }
 
     #[test]
-    fn what_lies_outside_the_tolerance_differs() {
+    fn reports_metrics_outside_tolerance() {
         let figures = Figures::from([("a_ms", 109), ("b_ms", 111), ("new_ms", 1)]);
         let baseline = [("a_ms", 100), ("b_ms", 100), ("old_ms", 5)];
         let baseline = baseline.map(|(name, figure)| (name.to_owned(), figure));
@@ -523,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_never_hold_as_much_do_not_agree() {
+    fn convergence_requires_expected_record_count() {
         let mut mesh = Mesh::seed(SEED).nodes(2).build();
         assert!(!until_alike(&mut mesh, &[0, 1], 1));
         mesh.publish(0, About::Session, [1], Some(VALUE));

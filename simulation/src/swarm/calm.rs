@@ -1,5 +1,5 @@
-//! The calm half of the seeds: a household whose faults come one at a time. After each episode the
-//! mesh comes to rest, and must agree with the reference model.
+//! Calm seeds: a home network with one fault at a time. After each episode the mesh settles and
+//! must match the reference model.
 
 use super::episodes::{Episode, Episodes, THEMES, probe_of};
 use super::plan::{Plan, Topology, index, of, one_of};
@@ -11,7 +11,7 @@ use crate::scenario::values::{Span, Who};
 use crate::{Nat, millis};
 use messages::Micros;
 
-/// What a calm seed is about. With a few features each, rare sequences of them become likely.
+/// A feature area for a calm seed. Focusing on a few makes rare sequences likely.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Theme {
     #[default]
@@ -29,19 +29,19 @@ pub(super) enum Theme {
 }
 
 impl Plan {
-    /// Whether its faults are so few that the reference model can tell what should happen.
+    /// Whether faults are sparse enough for the reference model to predict the outcome.
     #[must_use]
     pub const fn is_calm(&self) -> bool {
         self.seed.is_multiple_of(2)
     }
 
-    /// The same plan for a few nodes that can all reach each other.
+    /// Reduces the plan to a few fully connected nodes.
     pub(super) fn calmed(self) -> Self {
         let draw = &mut section(self.seed, "calm");
         let (providers, clients) = (one_of(draw, &[1, 2, 2, 2, 3]), one_of(draw, &[1, 1, 2]));
         let (nodes, first) = (providers + clients, index(draw, providers + clients));
         let engines = Vec::from_iter((first..first + providers).map(|it| it % nodes));
-        // The last node is in a home of its own.
+        // With a relay, the last node is behind its own NAT.
         let relay = of(draw, 200).then(|| millis(20));
         let boxes = relay.map(|_| (nodes - 1, Nat::PORT_RESTRICTED));
         Self {
@@ -73,12 +73,12 @@ impl Plan {
             .collect()
     }
 
-    /// Gives the mesh the actors of its themes, and now and then the others too.
+    /// Enables the actors needed by the seed's themes, and occasionally others.
     pub(super) fn furnish(&self, mesh: &mut MeshPart) {
         let (draw, themes) = (&mut section(self.seed, "furniture"), self.themes());
         let mut has = |theme, chance| of(draw, chance) || themes.contains(&theme);
         mesh.lan = has(Theme::Waking, 300) | has(Theme::Addresses, 0);
-        // Either gives the nodes names, without which they list no members.
+        // Nodes need names to list members; either the LAN or the steward provides them.
         mesh.steward = has(Theme::Members, 200) | has(Theme::Split, 0) || !mesh.lan;
         mesh.nostr = has(Theme::Addresses, 100).then_some(Span(millis(30)));
         let apps = if has(Theme::Apps, 150) {
@@ -141,7 +141,7 @@ impl Plan {
             is_well = episodes.play(stage, kind);
             watch(&mut stage.run.mesh);
         }
-        // Whatever has crashed, everything works in the end.
+        // Every feature must work at the end, regardless of earlier crashes.
         episodes.is_probing = true;
         let usual = [Episode::Reopen, Episode::Probe, Episode::Commands].into_iter();
         let mut last = usual.chain(themes.into_iter().filter_map(probe_of));

@@ -1,5 +1,5 @@
-//! A long conversation, in some seeds. It begins before the first fault, where the checker of
-//! wasted work applies, and continues among the faults.
+//! Workload for some seeds: a long conversation. It starts before the first fault, while the
+//! wasted-work checker applies, and continues during the faults.
 
 use super::plan::{Plan, index, of, one_of};
 use super::stage::{Stage, name};
@@ -11,17 +11,17 @@ use crate::{millis, secs};
 use kernel::scripted::BYTES_PER_TOKEN;
 use messages::Micros;
 
-/// The tokens of the first question, and the microseconds for its first token. Longer ones get
-/// faster computers, so that each takes 20 to 35 s: above the wait for a token, and within a run.
+/// First prompt length in tokens, and base prefill time per token in microseconds. Longer prompts
+/// get faster hardware so that each takes 20 to 35 s: beyond the token timeout, but within a run.
 const SIZES: [(usize, u64); 4] = [
     (2_500, 7_000),
     (12_000, 1_000),
     (30_000, 200),
     (100_000, 20),
 ];
-/// The most time before the first fault.
+/// The time limit for the turns before the first fault.
 const CALM_MAX: Micros = secs(90);
-/// A minute costs too much in larger meshes.
+/// Simulating an extra minute is too expensive in larger meshes.
 const NODES_MAX: usize = 8;
 
 pub(super) struct Conversation {
@@ -31,7 +31,7 @@ pub(super) struct Conversation {
     calm_turns: u32,
     has_standby: bool,
     turn: u32,
-    /// The number of its last request.
+    /// The number of the most recent request.
     last: Option<u64>,
 }
 
@@ -56,7 +56,7 @@ impl Conversation {
         nodes.map(|node| PrefillPart { node, token }).collect()
     }
 
-    /// Asks the turns that come before the first fault.
+    /// Runs the turns before the first fault.
     pub(super) fn begin(&mut self, stage: &mut Stage<'_>) {
         let end = stage.run.mesh.time() + CALM_MAX.0;
         while self.turn < self.calm_turns && stage.run.mesh.time() < end {
@@ -69,14 +69,14 @@ impl Conversation {
         }
     }
 
-    /// Asks the next question, if the last one is over.
+    /// Sends the next turn if the previous one has finished.
     pub(super) fn ask(&mut self, stage: &mut Stage<'_>) {
         let is_waiting = self.last.is_some_and(|last| stage.running(last).is_some());
         if is_waiting || !stage.run.mesh.is_up(self.node) {
             return;
         }
         let number = stage.asked() as u64;
-        // A standby needs a long answer, but each token is slower in a longer conversation.
+        // A standby needs a long response, but decoding slows down as the context grows.
         let longest = if self.has_standby { 60 } else { 6 };
         stage.ask(AskPart {
             tokens: u32::try_from((720_000 / self.tokens).min(longest)).ok(),

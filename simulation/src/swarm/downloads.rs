@@ -1,4 +1,4 @@
-//! What users download, and what cuts their downloads.
+//! Model downloads and the faults that interrupt them.
 
 use super::plan::{index, of, one_of};
 use super::stage::Stage;
@@ -9,7 +9,7 @@ use crate::scenario::values::Who;
 use kernel::Entropy;
 use messages::Micros;
 
-/// Two of them mean the same file, one only members have, and one nobody.
+/// Two names resolve to the same file, one exists only on members, and one does not exist.
 const MODELS: [&str; 6] = [
     "org/scripted",
     "ORG/Scripted",
@@ -21,10 +21,10 @@ const MODELS: [&str; 6] = [
 /// A download takes a few seconds.
 const STRIKE_WITHIN_US: u64 = 2_500_000;
 
-/// The faults of downloads in one seed. They have their own random stream.
+/// Download faults for one seed, drawn from a separate random stream.
 pub(super) struct Downloaders {
     draw: Entropy,
-    /// In how many of a thousand rounds a download begins.
+    /// The chance of starting a download in a round, per mille.
     often: u64,
 }
 
@@ -35,7 +35,7 @@ impl Downloaders {
         Self { draw, often }
     }
 
-    /// Begins a download, and strikes while it runs.
+    /// Starts a download and injects a fault while it runs.
     pub(super) fn strike(&mut self, stage: &mut Stage<'_>) {
         let (draw, mesh) = (&mut self.draw, &stage.run.mesh);
         if !of(draw, self.often) {

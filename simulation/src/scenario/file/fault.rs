@@ -1,4 +1,4 @@
-//! Faults.
+//! The schema for faults.
 
 use crate::apps::Action;
 use crate::drivers::fetcher::HubIs;
@@ -10,174 +10,172 @@ use crate::{About, DiskFault, EngineFault, Mode};
 use messages::Accepting;
 use serde::{Deserialize, Serialize};
 
-/// What can happen to a mesh: `do = { kill = 0 }`,
-/// `do = { cut = { between = [0, 1], and = [2] } }`, `do = "heal"`.
+/// A fault to inject: `do = { kill = 0 }`, `do = { cut = { between = [0, 1], and = [2] } }`, `do =
+/// "heal"`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Fault {
-    /// The power fails.
+    /// The node loses power.
     Kill(Who),
-    /// The process ends gracefully: its connections are closed.
+    /// The process exits gracefully, closing its connections.
     Close(Who),
-    /// A node that is down boots, with its disk as it was.
+    /// A node that is down boots from its existing disk.
     Start(Who),
-    /// The process stands still while its clocks go on.
+    /// The process is paused while its clocks keep running.
     Freeze(Who),
-    /// The machine sleeps: the process stands still, and so does its monotonic clock, as on Linux.
+    /// The computer sleeps: both the process and its monotonic clock stop, as on Linux.
     Suspend(Who),
-    /// A frozen or suspended process goes on.
+    /// A frozen or suspended process resumes.
     Thaw(Who),
-    /// No packet passes between two groups.
+    /// Partitions two groups from each other.
     Cut { between: Vec<Who>, and: Vec<Who> },
-    /// No packet passes from one group to another. The other direction does not change.
+    /// Blocks packets from one group to another. The reverse direction is unaffected.
     CutOneWay { from: Vec<Who>, to: Vec<Who> },
-    /// Packets from one group to another wait for so long, an hour at most, and then arrive.
+    /// Holds packets from one group to another for this long, up to an hour, then delivers them.
     Clog {
         from: Vec<Who>,
         to: Vec<Who>,
         lasts: Span,
     },
-    /// The paths from one group to another get other properties.
+    /// Changes the properties of the paths from one group to another.
     Path {
         from: Vec<Who>,
         to: Vec<Who>,
         is: PathPart,
     },
-    /// Every cut is healed.
+    /// Heals all cuts.
     Heal,
-    /// A node gets another address.
+    /// A node gets a new address.
     Rebind(Who),
-    /// Every connection between two groups is reset.
+    /// Resets all connections between two groups.
     Reset { between: Vec<Who>, and: Vec<Who> },
-    /// The node's transport acknowledges what the other node sends, and the node reads none of it.
+    /// The node stops reading from a peer, while its transport keeps acknowledging packets.
     StopReading { node: Who, from: Who },
-    /// The node reads all that the other node has sent, and goes on reading.
+    /// The node resumes reading from a peer, starting with the backlog.
     ReadAgain { node: Who, from: Who },
-    /// The engine takes commands and does not answer.
+    /// The engine accepts commands but does not respond.
     Wedge(Who),
-    /// The engine answers again.
+    /// The engine responds again.
     Unwedge(Who),
     /// The engine stops serving its model.
     Unload(Who),
-    /// The engine reports that it is loading its model again, until it restarts.
+    /// The engine reports its model as loading until it restarts.
     Loading(Who),
     /// An actor or driver crashes.
     KillActor { node: Who, actor: Actor },
-    /// The mailboxes of an actor or driver have no room for one more message.
+    /// Fills the mailboxes of an actor or driver.
     Fill(Fill),
-    /// An actor or driver crashes, or the power fails, between two effects of a step.
+    /// An actor or driver crashes, or the node loses power, between two effects of a step.
     Fall(Fall),
     /// The clients of the requests with this name disconnect.
     HangUp(String),
-    /// The clients of the requests `of` read so many bytes a second from now on. Without a number
-    /// they read as fast as text arrives.
+    /// Throttles the clients of the requests `of` to this many bytes per second. Omit the number to
+    /// remove the limit.
     SlowReader {
         of: String,
         bytes_per_sec: Option<u64>,
     },
-    /// The wall clock of a node jumps ahead.
+    /// A node's wall clock jumps forward.
     ClockAhead { node: Who, by: Span },
-    /// The wall clock of a node jumps back.
+    /// A node's wall clock jumps back.
     ClockBack { node: Who, by: Span },
-    /// Both clocks of a node drift so much, in parts per million.
+    /// Both of a node's clocks drift at this rate, in parts per million.
     Drift { node: Who, ppm: i32 },
-    /// The disk of a node is faulty, or works again.
+    /// Injects or clears a disk fault on a node.
     Disk { node: Who, is: DiskFault },
-    /// The engines of a node are faulty, or work again.
+    /// Injects or clears a fault in a node's engines.
     Engine { node: Who, is: EngineFault },
     /// The network's owner, or the controller that admitted the node, revokes the node's ticket.
     Revoke(Who),
-    /// The owner's steward gives the nodes in `keeps` new tickets, and then revokes the node's. The
-    /// mesh needs `steward`.
+    /// The owner's steward reissues tickets to the nodes in `keeps`, then revokes the node's
+    /// ticket. Requires `steward`.
     Remove {
         node: Who,
         #[serde(default)]
         keeps: Vec<Who>,
     },
-    /// The node's actors run for a tenth of each round of `late`, so inputs are handled up to so
-    /// late: ten seconds at most. Without `late` they run at any time again, once this round is
-    /// over.
+    /// The node's actors run for only a tenth of each `late` period, which delays inputs by up to
+    /// `late` (at most ten seconds). Omit `late` to return to normal after the current period.
     Busy {
         node: Who,
         #[serde(default)]
         late: Span,
     },
-    /// The node leaves, as by `mesh-node stop`: it takes no job, dials no peer and begins no
-    /// session. Answers have ten seconds to end; then the node stops.
+    /// The node drains, as with `mesh-node stop`: it accepts no jobs, dials no peers and starts no
+    /// sessions. It stops after giving running jobs ten seconds to finish.
     Drain(Who),
-    /// A member sends bytes that are no frame.
+    /// A member sends bytes that are not a valid frame.
     Garbage(Bytes),
-    /// A member opens job streams and sends nothing on them. With `tokens` it sends more jobs than
-    /// the provider has published room for.
+    /// A member opens job streams and leaves them idle. With `tokens`, it sends more jobs than the
+    /// provider's advertised capacity.
     Streams(Streams),
-    /// Every connection that a node has lost delivers late messages.
+    /// Late messages arrive on every connection that a node has lost.
     StaleMessages(Who),
-    /// Forged token frames of the request `of` arrive, which no provider has sent.
+    /// Forged token frames arrive for the request `of`.
     Tokens { of: String, how: Forged },
-    /// A node publishes a record under each of some ids.
+    /// A node publishes one record for each id in a range.
     Publish(Publish),
-    /// The node deletes its records under so many ids, counted from 0.
+    /// The node deletes its records with this many ids, starting at 0.
     Withdraw { node: Who, about: About, ids: u64 },
     /// Whether the node sends and receives opt-in records.
     Share { node: Who, on: bool },
-    /// A user lets an idle member keep up with long answers, as by `mesh-node network set standby
-    /// on`, or ends that.
+    /// Enables or disables standbys for long responses, as with `mesh-node network set standby on`.
     Standby { node: Who, on: bool },
-    /// A member forwards an invalid record of session 0 of the node `of`.
+    /// A member forwards an invalid record for session 0 of node `of`.
     Record {
         from: Who,
         to: Who,
         of: usize,
         how: Unfit,
     },
-    /// All broadcasts about new records are lost, until `false`.
+    /// Drops all record update broadcasts until set to `false`.
     #[serde(alias = "lose_news")]
     LoseUpdates(bool),
-    /// The relay is down, until `false`.
+    /// Takes the relay down until set to `false`.
     RelayGone(bool),
     /// The relay refuses a node from now on.
     RelayRefuses(Who),
-    /// The relay of Nostr is down, until `false`.
+    /// Takes the Nostr relay down until set to `false`.
     NostrGone(bool),
-    /// A member introduces itself as a program of another version does: one field is unknown, one
-    /// is missing, and one cannot be read.
+    /// A member sends an introduction as if from another version: one field is unknown, one is
+    /// missing and one is unparsable.
     Introduce { from: Who, to: Who },
-    /// A member makes up so many other members, by its own ticket if all nodes share one, and tells
-    /// a peer. They claim to serve the network's model.
+    /// A member invents this many members and announces them to a peer, using its own ticket if all
+    /// nodes share one. They claim to serve the network's model.
     FalseOffers { from: Who, to: Who, count: u64 },
-    /// A member sends a peer well-formed frames that no honest one would send.
+    /// A member sends a peer well-formed frames that an honest node would never send.
     Misbehave { from: Who, to: Who, by: Misdeed },
-    /// The database of a node that is down gets further rows.
+    /// Adds rows to the database of a node that is down.
     Rows { node: Who, of: Rows },
-    /// A user asks for a ticket, as by `mesh-node ticket new`.
+    /// A user requests a ticket, as with `mesh-node ticket new`.
     Ticket(Who),
-    /// A user chooses whom the node serves, as by `mesh-node network set accepting busy`.
+    /// A user changes the node's admission setting, as with `mesh-node network set accepting busy`.
     Accepting { node: Who, is: Accepting },
-    /// The owner of a running node lends nothing, as after `mesh-node pause`.
+    /// The owner of a running node pauses lending, as with `mesh-node pause`.
     Pause(Who),
-    /// The owner of a running node lends again.
+    /// The owner of a running node resumes lending.
     Resume(Who),
-    /// The owner of a running node limits the requests of each person in a day. Without a number
-    /// there is no limit.
+    /// The owner of a running node sets a daily request limit per user. Omit the number for no
+    /// limit.
     Limit { node: Who, requests: Option<u64> },
-    /// That owner takes so many requests of members at once. Without a number there is no cap.
+    /// The node's owner caps concurrent requests from members. Omit the number for no cap.
     AtOnce { node: Who, requests: Option<u32> },
-    /// That owner lets members wake the computer, or ends that. The mesh needs `lan`.
+    /// The node's owner allows or forbids members to wake the computer. Requires `lan`.
     Wakeable { node: Who, on: bool },
-    /// That owner turns the local search for lost members on or off. The mesh needs `lan`.
+    /// The node's owner turns LAN discovery of lost members on or off. Requires `lan`.
     LocalSearch { node: Who, on: bool },
     /// The user of a running node changes any other setting.
     Set { node: Who, to: Choice },
-    /// Somebody has last used a node's keyboard so long ago. From now on its system reports the
-    /// idle time, and resets that at each resume.
+    /// The node's last keyboard input was this long ago. From now on its OS reports the idle time,
+    /// and resets it on every resume.
     Input {
         node: Who,
         #[serde(default)]
         ago: Span,
     },
-    /// A model's file is written. The home has its models below `/models`, and its downloads below
-    /// `/models/hub`. Files with the same `weights` are copies. Each gibibyte takes five seconds to
-    /// digest, and no device serves more than eight.
+    /// Writes a model file. Models live under `/models`, and downloads under `/models/hub`. Files
+    /// with the same `weights` are identical. Hashing takes five seconds per GiB, and no device
+    /// serves more than 8 GiB.
     PutModel {
         node: Who,
         path: String,
@@ -185,49 +183,51 @@ pub(crate) enum Fault {
         #[serde(default)]
         gib: u64,
     },
-    /// A model's file is deleted.
+    /// Deletes a model file.
     DeleteModel { node: Who, path: String },
-    /// The owner of a running node names a model or a path, as by `mesh-node models load NAME`.
+    /// The owner of a running node loads a model by name or path, as with `mesh-node models load
+    /// NAME`.
     LoadModel { node: Who, model: String },
-    /// That owner unloads one.
+    /// The node's owner unloads a model.
     UnloadModel { node: Who, model: String },
-    /// A client names a model that nobody serves, so the library looks for it in the home.
+    /// A client requests a model that no node serves, so the library searches the home directory.
     WantModel { node: Who, model: String },
-    /// Something happens to a model's process on a `scheduled` node, or to all its processes.
+    /// Changes the health of a model's process, or of all processes, on a `scheduled` node.
     Process {
         node: Who,
         model: Option<String>,
         is: Health,
     },
-    /// The user of a node with `apps` does something with chats or files.
+    /// The user of a node with `apps` performs a chat or file action.
     User { node: Who, does: Action },
-    /// The user of a running node with an engine gets a model on its page. The hub has
-    /// `org/scripted` and `org/other`, in one and two files of 30.5 MiB. Providers give `scripted`.
+    /// The user of a running node with an engine downloads a model from the web UI. The hub has
+    /// `org/scripted` (one file) and `org/other` (two), at 30.5 MiB per file. Providers share
+    /// `scripted`.
     Download { node: Who, model: String },
-    /// That user stops a download, and takes it off the list.
+    /// The user cancels a download and removes it from the list.
     ForgetDownload { node: Who, model: String },
-    /// How a node reaches the hub.
+    /// Sets a node's connectivity to the hub.
     Hub { node: Who, is: HubIs },
-    /// A provider gives members another file than that of its model, with digests that fit it.
+    /// A provider sends members the wrong file for its model, with matching digests.
     WrongFile(Who),
-    /// The owner of a running node lends so many gibibytes to split models; 0 ends that.
+    /// The owner of a running node lends this many GiB to split models. 0 stops lending.
     LendMemory { node: Who, gib: u64 },
-    /// A user at a node chooses what a tool may do there.
+    /// A user sets a tool's permission on a node.
     Permit { node: Who, tool: String, mode: Mode },
-    /// A user at a node changes a prompt, or adds it.
+    /// A user edits or adds a prompt on a node.
     Edit {
         node: Who,
         prompt: String,
         says: String,
     },
-    /// A node that is down forgets the network. When it starts, it joins again by a new ticket.
+    /// A node that is down forgets the network. On its next start it rejoins with a new ticket.
     Forget(Who),
-    /// Somebody copies the folder of a node.
+    /// Backs up a node's folder.
     Copy(Who),
-    /// A node that is down gets its folder back as it was copied.
+    /// Restores the folder of a node that is down from the backup.
     Restore(Who),
-    /// A node publishes so many records whose keys begin with the same three half bytes as the key
-    /// of session 0 of the node `around`.
+    /// A node publishes this many records whose keys share their first three nibbles with the key
+    /// for session 0 of node `around`.
     Crowd {
         node: Who,
         around: usize,
@@ -240,13 +240,13 @@ pub(crate) enum Fault {
 pub(crate) struct Publish {
     pub(crate) node: Who,
     pub(crate) about: About,
-    /// How many ids.
+    /// The number of ids.
     pub(crate) ids: u64,
     /// The first id.
     #[serde(default)]
     pub(crate) first: u64,
     pub(crate) value: String,
-    /// The value is repeated until it has so many bytes.
+    /// The value is repeated until it reaches this many bytes.
     #[serde(default)]
     pub(crate) bytes: usize,
 }
@@ -256,19 +256,19 @@ pub(crate) struct Publish {
 pub(crate) struct Fill {
     pub(crate) node: Who,
     pub(crate) actor: Actor,
-    /// Whether messages from the node itself still have room.
+    /// Whether to leave room for the node's own messages.
     #[serde(default)]
     pub(crate) leaves_reserve: bool,
 }
 
-/// What a member sends instead of a frame.
+/// Garbage that a member sends instead of a frame.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Bytes {
     pub(crate) from: Who,
     pub(crate) to: Who,
     pub(crate) bytes: Garbage,
-    /// The seed of the bytes. By default it is drawn.
+    /// The seed for the bytes. Random by default.
     pub(crate) noise: Option<u64>,
 }
 
@@ -277,63 +277,63 @@ pub(crate) struct Bytes {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Fall {
     pub(crate) node: Who,
-    /// With `"any"`, the actor whose step it is. By default the node's power fails.
+    /// `"any"` crashes whichever actor is running the step. By default the node loses power.
     pub(crate) actor: Option<Actor>,
-    /// So many more effects happen on the node first.
+    /// The number of effects that the node executes before the crash.
     pub(crate) effects: u64,
 }
 
-/// Job streams of a member that breaks the rules.
+/// Job streams opened by a misbehaving member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Streams {
     pub(crate) from: Who,
     pub(crate) to: Who,
     pub(crate) count: u64,
-    /// Tokens that each job asks for. By default nothing is sent on the stream.
+    /// The number of tokens that each job requests. By default the streams stay idle.
     pub(crate) tokens: Option<u32>,
 }
 
-/// The properties of a path. A delay that is not given is the usual one of the mesh.
+/// The properties of a path. Omitted delays default to those of the mesh.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PathPart {
-    /// The least delay.
+    /// The minimum delay.
     pub(crate) latency: Option<Span>,
-    /// The greatest extra delay.
+    /// The maximum extra delay.
     pub(crate) jitter: Option<Span>,
-    /// A rare longer delay on top of the jitter.
+    /// Tail latency, added on top of the jitter.
     pub(crate) tail: Option<TailPart>,
-    /// How many of a thousand packets are lost.
+    /// Packets lost per thousand.
     #[serde(default)]
     pub(crate) loss: u16,
-    /// How many of a thousand packets arrive twice.
+    /// Packets duplicated per thousand.
     #[serde(default)]
     pub(crate) duplicates: u16,
-    /// How many of a thousand packets arrive out of order.
+    /// Packets reordered per thousand.
     #[serde(default)]
     pub(crate) reordered: u16,
-    /// The capacity. By default it is unlimited.
+    /// The bandwidth. Unlimited by default.
     pub(crate) bytes_per_sec: Option<u64>,
 }
 
-/// Rare long delays.
+/// Tail latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TailPart {
-    /// How many of a thousand packets take longer.
+    /// Packets delayed per thousand.
     pub(crate) permille: u16,
-    /// The longest extra delay.
+    /// The maximum extra delay.
     pub(crate) extra: Span,
 }
 
-/// The actors or drivers of one type on a node, or one of them.
+/// Selects actors or drivers on a node, by type or individually.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Actor {
-    /// The disk's driver.
+    /// The disk driver.
     Store,
-    /// The network's driver.
+    /// The network driver.
     Transport,
     /// An engine.
     Engine,
@@ -347,7 +347,7 @@ pub(crate) enum Actor {
     Publisher,
     /// A `RelaySignaler`.
     Signaler,
-    /// A client of Nostr.
+    /// A Nostr client.
     Nostr,
     /// A `PeerSession`.
     Session,
@@ -355,33 +355,33 @@ pub(crate) enum Actor {
     Router,
     /// A `RequestProxy`.
     Request,
-    /// The driver that clients talk to.
+    /// The driver that serves clients.
     Gateway,
     /// The `Observer`.
     Observer,
     /// The `Lender`.
     Lender,
-    /// The driver of the lender's files.
+    /// The lender's storage driver.
     LendingStore,
-    /// The driver that measures the idle time.
+    /// The driver that measures idle time.
     IdleProbe,
-    /// Who may use and manage a node with `apps`.
+    /// The access control actor on a node with `apps`.
     Access,
-    /// Its driver.
+    /// The access control actor's storage driver.
     AccessStore,
     /// The `Library`.
     Library,
-    /// The driver of the library's files.
+    /// The library's storage driver.
     ModelStore,
     /// The scheduler of a `scheduled` node.
     Scheduler,
     /// The exchange of a node with `apps`.
     Exchange,
-    /// The application actor of this name.
+    /// The application actor with this name.
     App(String),
     /// The `Downloader`.
     Downloader,
-    /// The driver of downloads.
+    /// The download driver.
     Fetcher,
     /// The `Splitter`.
     Splitter,
@@ -389,17 +389,17 @@ pub(crate) enum Actor {
     SplitStore,
     /// The `StageHost`.
     StageHost,
-    /// The driver of stages.
+    /// The driver that runs stages.
     StageRunner,
-    /// Changes of membership that take several steps.
+    /// The actor that carries out multi-step membership changes.
     Steward,
     /// The `Waker`.
     Waker,
     /// The `Locator`.
     Locator,
-    /// The driver of both.
+    /// The driver shared by the waker and the locator.
     Lan,
-    /// One that is drawn from all that are alive, except streams and requests.
+    /// A random live actor, excluding streams and requests.
     Any,
     /// The engine of this device.
     EngineOf(u16),

@@ -1,4 +1,4 @@
-//! What the paths of a mesh allow: which nodes of the core must meet, and which must be served.
+//! Derives from the topology which core nodes must connect, and which must be served.
 
 #[cfg(test)]
 pub(super) mod tests;
@@ -15,21 +15,21 @@ use std::collections::BTreeSet;
 pub(super) struct Core {
     /// The nodes that must make progress.
     pub(super) members: Vec<NodeIndex>,
-    /// The nodes that are healed too, and are no members any more.
+    /// Nodes that are healed too, but whose membership was revoked.
     pub(super) revoked: Vec<NodeIndex>,
     /// The nodes whose address has changed.
     moved: BTreeSet<NodeIndex>,
     engines: Vec<NodeIndex>,
-    /// Boxes, and the nodes behind each.
+    /// The NATs, and the nodes behind each.
     boxes: Vec<(Vec<NodeIndex>, Nat)>,
     has_reflection: bool,
     has_relay: bool,
-    /// Whether not all nodes need a session with each other.
+    /// Whether sessions are bounded, so that a full mesh is not required.
     pub(super) is_bounded: bool,
 }
 
 impl Core {
-    /// These nodes of a mesh. Those that were revoked are not among the members.
+    /// Builds a core from these nodes, separating revoked nodes from members.
     pub(super) fn new(mesh: &Mesh, nodes: &[NodeIndex], fault_history: &FaultHistory) -> Self {
         let plan = &mesh.world.plan;
         let is_out = |node: &NodeIndex| fault_history.revoked.contains(node);
@@ -47,14 +47,14 @@ impl Core {
         }
     }
 
-    /// The nodes behind the same boxes as this one, in the order of their private addresses.
+    /// The nodes behind the same NAT as this one, ordered by private address.
     fn behind_same_nat(&self, node: NodeIndex) -> Vec<NodeIndex> {
         let mut boxes = self.boxes.iter().map(|(inside, _)| inside);
         let inside = boxes.find(|inside| inside.contains(&node));
         inside.cloned().unwrap_or_else(|| vec![node])
     }
 
-    /// The boxes before a node.
+    /// The NATs in front of a node.
     fn nats(&self, node: NodeIndex) -> Vec<Nat> {
         let here = self
             .boxes
@@ -63,31 +63,31 @@ impl Core {
         here.map(|(_, nat)| *nat).collect()
     }
 
-    /// Whether its outside address has changed: it changes for all nodes behind the same box.
+    /// Whether a node's external address has changed. Nodes behind one NAT move together.
     fn has_moved(&self, node: NodeIndex) -> bool {
         let behind_same_nat = self.behind_same_nat(node);
         behind_same_nat.iter().any(|node| self.moved.contains(node))
     }
 
-    /// All nodes that are healed.
+    /// All healed nodes.
     pub(super) fn all(&self) -> Vec<NodeIndex> {
         let all = self.members.iter().chain(&self.revoked);
         all.copied().collect()
     }
 
-    /// Whether two nodes of the healed core must find a path to each other.
+    /// Whether two nodes in the healed core must be able to connect.
     ///
-    /// With a relay all nodes meet. Without it, [`Reach`] tells whether a dial gets through. The
-    /// dialler has to know the address too: the owner tells it, or the address has not changed.
-    /// Outside addresses are only learnt from the owner, and must not change.
+    /// With a relay, all nodes connect. Otherwise [`Reach`] decides whether a dial succeeds. The
+    /// dialler must also know the address: either the owner supplies it, or it is unchanged.
+    /// External addresses are only learnt from the owner, and must not change.
     pub(super) fn must_meet(&self, one: NodeIndex, two: NodeIndex) -> bool {
         let owner = self.members.contains(&0);
         let finds = |from: NodeIndex, to: NodeIndex| {
             if self.has_relay {
                 return !self.is_misled(from, to);
             }
-            // Nodes behind the same box have each other's private address, so they meet if both can
-            // be told of each other.
+            // Nodes behind the same NAT use private addresses, so they connect if they can learn of
+            // each other.
             let at_home = self.behind_same_nat(from).contains(&to);
             let there = if at_home { Vec::new() } else { self.nats(to) };
             match Reach::through(&self.nats(from), &there, self.has_reflection) {
@@ -102,24 +102,23 @@ impl Core {
         finds(one, two) || finds(two, one)
     }
 
-    /// Whether a neighbour of a node has the private address of the other, which is behind another
-    /// box. The neighbour answers first if it can, and then the dial has failed.
+    /// Whether a LAN neighbour has the same private address as `to`, which is behind another NAT.
+    /// If that neighbour is up, it replies first and the dial fails.
     fn is_misled(&self, node: NodeIndex, to: NodeIndex) -> bool {
         let place = self.behind_same_nat(to).iter().position(|node| *node == to);
         let same = place.and_then(|place| self.behind_same_nat(node).get(place).copied());
-        // A node never takes itself for another.
+        // A node never mistakes itself for a peer.
         let answers = |it: NodeIndex| it != node && it != to && self.all().contains(&it);
         !self.nats(to).is_empty() && same.is_some_and(answers)
     }
 
-    /// Whether the core has exactly the sessions that it must have.
+    /// Whether the core has exactly the required sessions.
     pub(super) fn agrees(&self, mesh: &Mesh) -> bool {
         self.apart(mesh).is_empty() && self.wrongly_met(mesh).is_empty()
     }
 
-    /// Members that have a session with a revoked node, though they know of the revocation, or have
-    /// a session with a member that does. Whether a member has been told depends on the owner's
-    /// being there.
+    /// Members that have a session with a revoked node although they, or a connected member, know
+    /// of the revocation. Members may not know of it if the owner is absent.
     pub(super) fn wrongly_met(&self, mesh: &Mesh) -> Vec<(NodeIndex, NodeIndex)> {
         let active = |one, two| mesh.is_active(one, two);
         let mut wrong = Vec::new();
@@ -137,8 +136,8 @@ impl Core {
         wrong
     }
 
-    /// Pairs of the core that have no session and must have one. If sessions are bounded, the
-    /// members that are not connected with the first one.
+    /// Core pairs that lack a required session. If sessions are bounded, the members that are
+    /// disconnected from the first one.
     pub(super) fn apart(&self, mesh: &Mesh) -> Vec<(NodeIndex, NodeIndex)> {
         let core = &self.members;
         let must = |pair: &(NodeIndex, NodeIndex)| self.must_meet(pair.0, pair.1);
@@ -160,11 +159,12 @@ impl Core {
             .collect()
     }
 
-    /// Whether a node of the core is served: it must be, it must not be, or it cannot be told.
+    /// Whether a core node must be served or must not be. `None` if either is allowed.
     pub(super) fn is_served(&self, mesh: &Mesh, node: NodeIndex) -> Option<bool> {
         let serves = |one: &&NodeIndex| self.engines.contains(one);
         if self.revoked.contains(&node) {
-            // Nodes that are revoked with it, and members without their owner, need not know.
+            // Other revoked nodes, and members cut off from the owner, may not know of the
+            // revocation.
             let own = self.engines.contains(&node);
             let revoked = self.revoked.iter();
             let connected = self
@@ -176,14 +176,14 @@ impl Core {
         }
         let mut lost = self.revoked.iter().filter(serves);
         if lost.any(|provider| mesh.is_active(node, *provider)) {
-            // It has not been told of the revocation.
+            // The node has not learnt of the revocation.
             return None;
         }
         let mut providers = self.members.iter().filter(serves).peekable();
         if providers.peek().is_none() {
             return Some(false);
         }
-        // With a bounded neighbourhood, it may be that no neighbour of the node serves.
+        // In a bounded neighbourhood, the node may have no provider as a neighbour.
         let near =
             |one: &NodeIndex| *one == node || (!self.is_bounded && self.must_meet(*one, node));
         providers.any(near).then_some(true)

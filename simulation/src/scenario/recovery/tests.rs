@@ -1,4 +1,4 @@
-//! What healed nodes must do.
+//! Tests for the recovery checks.
 
 use super::*;
 use crate::scenario::expectations::is_true;
@@ -6,7 +6,7 @@ use crate::swarm::kind_of;
 use messages::Message;
 use messages::ports::gateway::Command;
 
-/// Three nodes, of which the second serves.
+/// Three nodes, with node 1 as the provider.
 fn three() -> Mesh {
     let mut mesh = Mesh::seed(1).nodes(3).engines(&[1]).checked().build();
     mesh.run_for(secs(3));
@@ -27,12 +27,12 @@ fn failures(heal: bool, trouble: impl Fn(&mut Mesh)) -> Vec<String> {
 }
 
 #[test]
-fn a_core_that_is_not_well_is_a_failure() {
+fn faulty_core_fails_unless_healed() {
     for trouble in [
         (|mesh| mesh.kill(1)) as fn(&mut Mesh),
         |mesh| mesh.freeze(1),
         |mesh| mesh.cut(&[0], &[1]),
-        // This one outlasts the healing, which waits for its end.
+        // A clog cannot be healed, so healing has to wait for it to expire.
         |mesh| mesh.clog(&[0], &[1], AGREEMENT.times(3)),
     ] {
         assert_ne!(failures(false, trouble), Vec::<String>::new());
@@ -41,7 +41,7 @@ fn a_core_that_is_not_well_is_a_failure() {
 }
 
 #[test]
-fn a_false_answer_is_told_from_a_true_one() {
+fn distinguishes_valid_from_invalid_responses() {
     let one = |text: &str, state: State, ends: u32, has_shed: bool| {
         let mut mesh = three();
         let client = mesh.ask(0, Ask::new(4).max_tokens(3));
@@ -65,7 +65,7 @@ fn a_false_answer_is_told_from_a_true_one() {
 }
 
 #[test]
-fn a_failure_of_the_node_is_excused_by_text_without_room_alone() {
+fn shedding_excuses_only_affected_client() {
     let mut mesh = three();
     let clients = [0, 0].map(|node| mesh.ask(node, Ask::new(4).max_tokens(30)));
     mesh.run_until(secs(5), |mesh| mesh.answer(clients[1]).deltas > 3);
@@ -83,7 +83,7 @@ fn a_failure_of_the_node_is_excused_by_text_without_room_alone() {
 }
 
 #[test]
-fn what_nobody_wants_and_is_there_at_the_end_is_a_failure() {
+fn reports_leaked_request_state() {
     let (mut mesh, fault_history) = (three(), FaultHistory::default());
     let core = Core::new(&mesh, &[0, 1], &fault_history);
     let mut recovery = Recovery::new(core, &fault_history, &mut mesh);

@@ -1,4 +1,4 @@
-//! Whether a node must admit the request of a key or a guest, and that it counts those it admits.
+//! Checks admission and usage accounting for API keys and guests.
 
 use super::causes::{Request, Rest};
 use super::status::Differences;
@@ -8,15 +8,15 @@ use crate::event::{NodeIndex, Time};
 use lending::{Account, Rules, Used};
 use std::collections::BTreeMap;
 
-/// A lender stores its usage within this time.
+/// Time for a lender to persist its usage.
 const STORED_US: Time = 6_000_000;
 
-/// A node's accounts, at rest.
+/// A node's accounts when the mesh settled.
 #[derive(Debug)]
 pub(super) struct Accounts {
     rules: Rules,
     stored: BTreeMap<Account, Used>,
-    /// The most requests that its lender has counted and not stored yet.
+    /// An upper bound on the requests that its lender has counted but not yet persisted.
     pub(super) unstored: u64,
 }
 
@@ -29,10 +29,10 @@ impl Accounts {
             rules: mesh.rules(node).clone(),
             stored: mesh.stored_usage(node),
             unstored: match rest {
-                // After a crash, the mesh does not wait until the latest usage is stored.
+                // After a crash, settling does not wait for the latest usage to be persisted.
                 _ if since.askers.contains_key(&node) => before + asked,
                 Some(it) if mesh.time() < it.at + STORED_US || !mesh.runs(node) => before,
-                // The mesh may have taken the earlier requests on the disk for the latest ones.
+                // Earlier requests on disk may have been mistaken for the latest ones.
                 Some(_) | None => before.min(asked),
             },
         }
@@ -50,7 +50,7 @@ impl Since {
 }
 
 impl Rest {
-    /// Whether its own node lets a request begin. `None` if either is right.
+    /// Whether the client's own node must admit a request. `None` if either outcome is valid.
     pub(super) fn admits(&self, since: &Since, request: &Request) -> Option<bool> {
         let (node, account) = (request.client.node(), &request.account);
         let accounts = &self.nodes[node].accounts;
@@ -76,7 +76,7 @@ impl Rest {
 }
 
 impl Reference {
-    /// Each request of a key or a guest that a provider has taken is counted on the disk, once.
+    /// Checks that each accepted key or guest request is counted on disk exactly once.
     pub(super) fn client_usage(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
         let (node, since) = (differences.node, &self.since);
         let Some(rest) = (self.rest.as_ref()).filter(|_| !since.askers.contains_key(&node)) else {

@@ -1,5 +1,6 @@
-//! Every error needs a cause. If the asker stayed up, and a provider with room was within reach,
-//! the answer is whole and its pauses are short. If nobody may serve the asker, there is none.
+//! Checks that every error has a cause. If the requester stayed up and could reach a provider with
+//! capacity, the response must complete with only short pauses. If no provider may serve it, it
+//! must fail.
 
 use super::accounts::Accounts;
 use super::{Reference, Since};
@@ -14,29 +15,29 @@ use messages::request_proxy::Failure;
 use messages::{Accepting, Micros, Name};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A silent provider is left within this time, and the next one has read the prompt.
+/// Time to fail over from a silent provider and prefill on the next one.
 const PAUSE: Micros = secs(6);
-/// A provider restarts or wakes, loads its model, or first finishes other answers.
+/// Time for a provider to restart or wake, load its model, or finish other jobs first.
 const LONG_PAUSE: Micros = secs(40);
-/// The model of a library may wait for memory.
+/// A library model may have to wait for memory.
 const LOADING_PAUSE: Micros = secs(200);
-/// After waiting this long for the answers of other models, its request is refused as busy.
+/// A request that waits this long for other models' jobs is rejected as busy.
 const MEMORY_WAIT: Micros = secs(180);
-/// A single request is answered or refused within this time of a crash. Timeouts take longer.
+/// Time for a lone request to be answered or rejected after a crash. Timeouts take longer.
 const NOTICED: Micros = secs(20);
-/// A library's model that is evicted takes this long to come back.
+/// Time to reload an evicted library model.
 const RELOAD: Micros = secs(2);
-/// A node that stops gives its answers ten seconds.
+/// A response this short fits within the ten seconds that a draining node allows.
 const SHORT: Micros = secs(6);
-/// So many requests fit into the slots and the queue of any simulated device.
+/// The number of requests that fit in the slots and queue of any simulated device.
 const SLOTS: u64 = 16;
 
-/// What a fault does to a node, from the least to the worst.
+/// The impact of a fault on a node, in order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Harm {
-    /// An actor restarts. An answer that has begun waits for it.
+    /// An actor restarts. A running response waits for it.
     Brief,
-    /// Its owner may need it. An answer that has begun stays until another node takes it.
+    /// The owner may reclaim the node. A running response stays until another node takes over.
     Held,
     Lasting,
 }
@@ -47,14 +48,14 @@ pub(super) struct Request {
     pub(super) name: String,
     pub(super) is_read_slowly: bool,
     pub(super) account: Account,
-    /// Whether it asks for `auto`, which its node's user has turned off for the network.
+    /// Whether it requests `auto` on a node whose user has disabled `auto` for the network.
     pub(super) stays_local: bool,
     /// The only nodes that may see it.
     pub(super) only: Option<Vec<NodeIndex>>,
     model: String,
     tokens: u32,
     at: Time,
-    /// Whether it asks for nothing that a provider may be unable to do.
+    /// Whether it uses only features that every provider supports.
     is_plain: bool,
 }
 
@@ -74,7 +75,7 @@ impl Request {
         }
     }
 
-    /// A released node does not enforce an audience, and is not told of one.
+    /// Nodes on earlier releases neither receive nor enforce an audience.
     fn may_go_to(
         &self,
         mesh: &Mesh,
@@ -97,22 +98,22 @@ impl Request {
     }
 }
 
-/// The mesh at rest.
+/// A snapshot of the settled mesh.
 #[derive(Debug)]
 pub(super) struct Rest {
     pub(super) at: Time,
     pub(super) nodes: Vec<Node>,
-    /// Each asker, the providers that it has seen allow waking, and their models.
+    /// The models of each provider that a requester knows it may wake, by (requester, provider).
     pub(super) wakeable: BTreeMap<(NodeIndex, NodeIndex), BTreeSet<String>>,
-    /// The nodes that have allowed waking at any time. A member may have missed the end of that.
+    /// Nodes that have ever allowed waking. A member may have missed that it was disabled.
     pub(super) were_wakeable: BTreeSet<NodeIndex>,
-    /// The nodes that are off, and have told all members that they stop.
+    /// Nodes that are down and announced their shutdown to all members.
     stopped: BTreeSet<NodeIndex>,
-    /// What a network-wide limit still allows.
+    /// The remaining network-wide quota.
     allowance: Option<u64>,
 }
 
-/// A node at rest.
+/// A snapshot of a settled node.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) runs: bool,
@@ -121,13 +122,13 @@ pub(super) struct Node {
     pub(super) peers: Vec<NodeIndex>,
     offers: BTreeSet<String>,
     lends: Option<bool>,
-    /// The requests that it takes at once.
+    /// Its limit on concurrent requests.
     room: u64,
-    /// What its own limits still allow.
+    /// The remaining quota under its own limits.
     allowance: Option<u64>,
-    /// Whether it shows that the network-wide limit is used up.
+    /// Whether it reports the network-wide quota as exhausted.
     is_spent: bool,
-    /// Whether it computes a part of a split model.
+    /// Whether it runs a stage of a split model.
     helps: bool,
     pub(super) stored_requests: u64,
     pub(super) accounts: Accounts,
@@ -136,9 +137,9 @@ pub(super) struct Node {
     pub(super) has_standby: bool,
     /// How many of its sessions have ended.
     pub(super) ends: usize,
-    /// The linked computers that its chats are in touch with.
+    /// The number of linked computers that its chat actor sees online.
     pub(super) linked: u64,
-    /// The chats that it knows of.
+    /// The number of chats that it knows about.
     pub(super) chats: u64,
 }
 
@@ -167,7 +168,7 @@ impl Node {
                 Accepting::Limited => 1,
                 Accepting::Available | Accepting::Busy => rules.at_once.map_or(SLOTS, u64::from),
             },
-            // A node that does not run may have counted more than it has stored.
+            // A node that is not running may have usage that it has not persisted.
             allowance: limit.map(|it| {
                 if runs {
                     it.saturating_sub(stored_requests + accounts.unstored)
@@ -189,7 +190,7 @@ impl Node {
     }
 }
 
-/// What the network-wide limit still allows the members' person, as a node shows it.
+/// The remaining network-wide quota for the members' user, as a node reports it.
 fn network_allowance(mesh: &Mesh, node: NodeIndex) -> Option<u64> {
     let (limits, person) = (mesh.reasons(node)?.limits.as_ref()?, Name::new(PERSON));
     let used = limits.used.get(&person).map_or(0, |it| it.requests);
@@ -210,7 +211,7 @@ impl Rest {
         for (provider, it) in nodes.iter().enumerate() {
             let rules = mesh.rules(provider);
             let is_open = !rules.is_paused && mesh.accepting(provider) != Accepting::Busy;
-            // Only an idle time that is known becomes idle in a sleep.
+            // Sleep only counts as idle time if the node reports its idle time.
             let is_known = !rules.when_idle || mesh.world.nodes[provider].input.is_some();
             let is_whole = !mesh.world.plan.splits.contains_key(&provider);
             if mesh.world.plan.lan && rules.wake && is_open && is_known && is_whole {
@@ -234,7 +235,7 @@ impl Rest {
         }
     }
 
-    /// The longest pause with which a provider must answer a request. `None` if it need not.
+    /// The longest pause allowed if this provider must serve the request; otherwise `None`.
     fn duty(&self, mesh: &Mesh, since: &Since, request: &Request, at: NodeIndex) -> Option<Micros> {
         let (asker, provider) = (request.client.node(), &self.nodes[at]);
         let answer = mesh.answer(request.client);
@@ -251,14 +252,14 @@ impl Rest {
             _ if !request.may_go_to(mesh, at, helpers.map(|it| it.0)) => return None,
             _ if is_split && (lacks_helper || harm.is_some()) => return None,
             None => PAUSE,
-            // Each try counts towards a limit, and the lost one may still have its place.
+            // Every attempt counts towards a limit, and the lost one may still hold its slot.
             Some(Harm::Brief) if has_begun_here && !is_limited && !is_capped => LONG_PAUSE,
             Some(Harm::Held) if has_begun_here && since.is_only_held(asker, at) => PAUSE,
             Some(_) if has_begun_here && since.may_finish(mesh, request, at) => PAUSE,
             Some(_) => return None,
         };
         let pause = match Model::of(&request.model) {
-            // A request may go to a split model that is about to lose its helper.
+            // A request may be routed to a split model that is about to lose its helper.
             Some(_) if !mesh.world.plan.splits.is_empty() || since.askers.contains_key(&asker) => {
                 LONG_PAUSE
             }
@@ -268,9 +269,9 @@ impl Rest {
         if at == asker {
             return provider.offers.contains(&request.model).then_some(pause);
         }
-        // Another try, or a standby, takes a place too.
+        // A retry or a standby also takes a slot.
         let is_tried_again = since.askers.contains_key(&asker) || self.nodes[asker].has_standby;
-        // Only another person's computer vouches for an answer that moves: here, the owner's.
+        // A moved response counts twice unless another user's node (here the owner's) confirms it.
         let counts_twice = !since.providers.is_empty()
             && (answer.served_by != Some(mesh.id(mesh.owner)) || since.providers.len() > 1);
         let has_room = requests <= provider.room
@@ -293,7 +294,7 @@ impl Rest {
         (is_offered && provider.peers.contains(&asker)).then_some(pause)
     }
 
-    /// Whether a provider takes any member's request for `scripted` at once.
+    /// Whether a provider would immediately accept any member's request for `scripted`.
     pub(super) fn is_open(&self, at: NodeIndex) -> bool {
         let it = &self.nodes[at];
         let is_unlimited = it.room == SLOTS && it.allowance.or(self.allowance).is_none();
@@ -301,7 +302,8 @@ impl Rest {
         is_unlimited && hears_all && it.lends == Some(true) && it.offers.contains("scripted")
     }
 
-    /// A request wakes none while one that is awake offers its model. It may try others first.
+    /// Whether a request must wake the sleeper. It wakes no node while an awake one offers the
+    /// model, and may try others first.
     fn is_woken_for(&self, mesh: &Mesh, since: &Since, request: &Request) -> bool {
         let first = mesh.answer(request.client).served_by;
         let has_died = |at: NodeIndex| !mesh.is_up(at) && first == Some(mesh.id(at));
@@ -318,7 +320,7 @@ impl Rest {
         rivals.count() == 1
     }
 
-    /// Whether nobody may serve a request, as long as nothing changes.
+    /// Whether no provider may serve a request in the current state.
     fn is_barred(&self, mesh: &Mesh, request: &Request) -> bool {
         let asker = request.client.node();
         self.nodes.iter().enumerate().all(|(at, it)| {
@@ -334,16 +336,16 @@ impl Rest {
 }
 
 impl Since {
-    /// Whether a provider has only been stopped, which leaves the time for an answer.
+    /// Whether the only fault was draining this provider, and the response can finish in time.
     fn may_finish(&self, mesh: &Mesh, request: &Request, provider: NodeIndex) -> bool {
         let plan = &mesh.world.plan;
         let is_short = plan.step.times(request.tokens.into()) <= SHORT && plan.prefill.is_empty();
-        // A released node's leave may overtake the last replies.
+        // On earlier releases, the leave message may overtake the last replies.
         let is_current = !plan.net.releases.contains_key(&provider);
         is_short && is_current && self.faults == 1 && self.stopped.contains(&provider)
     }
 
-    /// Whether nothing can have made an answer leave a provider that its owner needs.
+    /// Whether no other fault could have moved a response off a provider that its owner reclaimed.
     fn is_only_held(&self, asker: NodeIndex, provider: NodeIndex) -> bool {
         let is_other = |it: &NodeIndex| *it != provider;
         self.paths.is_empty()
@@ -353,7 +355,7 @@ impl Since {
     }
 }
 
-/// Whether the asker, or one of its peers, is on the sleeper's local network.
+/// Whether the requester, or one of its peers, is on the sleeping node's LAN.
 fn has_neighbour(mesh: &Mesh, since: &Since, asker: NodeIndex, sleeper: NodeIndex) -> bool {
     let lan = |node| mesh.world.network.lan_of(node);
     let is_cut = |node| mesh.is_cut(node, sleeper);
@@ -364,7 +366,7 @@ fn has_neighbour(mesh: &Mesh, since: &Since, asker: NodeIndex, sleeper: NodeInde
 }
 
 impl Reference {
-    /// The models for which each asker must still be able to wake each provider.
+    /// The models for which each requester must still be able to wake each provider.
     pub(super) fn wakeable(
         &self,
         mesh: &Mesh,
@@ -388,7 +390,7 @@ impl Reference {
         before.chain(&self.since.wakeable).copied().collect()
     }
 
-    /// The requests since the last moment of rest that did not end as they should.
+    /// Reports requests since the mesh last settled whose outcome no fault explains.
     pub(super) fn unexplained(&mut self, mesh: &Mesh) -> Vec<String> {
         let (Some(rest), since) = (self.rest.as_ref(), &self.since) else {
             return Vec::new();
@@ -463,7 +465,7 @@ impl Reference {
 }
 
 impl Since {
-    /// Whether a request was refused while the answer of another model still held its memory.
+    /// Whether a request was rejected because another model's job still held the memory.
     fn is_crowded_out(&self, mesh: &Mesh, request: &Request) -> bool {
         let answer = mesh.answer(request.client);
         let mut others = self.requests.iter().filter(|it| it.model != request.model);
@@ -472,7 +474,7 @@ impl Since {
             && others.any(|it| mesh.answer(it.client).last >= request.at + MEMORY_WAIT.0)
     }
 
-    /// Whether a request may rightly wait for others.
+    /// Whether a request may legitimately be queued behind others.
     fn may_be_queued(&self, mesh: &Mesh, rest: &Rest) -> bool {
         let rooms = rest.nodes.iter().map(|it| it.room);
         let mut rooms = rooms.chain([mesh.world.plan.slots.into()]);

@@ -1,4 +1,4 @@
-//! What each fault may excuse until the next moment of rest.
+//! Tracks which failures each fault can excuse until the mesh next settles.
 
 use super::causes::{Harm, Request};
 use crate::apps::Action;
@@ -10,62 +10,62 @@ use crate::scenario::values::Who;
 use crate::{EngineFault, Mesh};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A session takes a shorter gap of its clocks for no sleep.
+/// Sessions do not treat a shorter clock gap as a sleep.
 const SLEEP_US: Time = 6_000_000;
 
-/// What has happened since the last moment of rest.
+/// The requests and faults since the mesh last settled.
 #[derive(Debug, Default)]
 pub(super) struct Since {
     pub(super) requests: Vec<Request>,
-    /// The worst that each node has suffered as a provider.
+    /// The worst impact on each node as a provider.
     pub(super) providers: BTreeMap<NodeIndex, Harm>,
-    /// The same as an asker, and when it was first harmed.
+    /// The worst impact on each node as a requester, and when it was first hit.
     pub(super) askers: BTreeMap<NodeIndex, (Harm, Time)>,
-    /// The paths that were cut, from both ends.
+    /// The paths that were cut, in both directions.
     pub(super) paths: BTreeSet<(NodeIndex, NodeIndex)>,
     /// The nodes whose users have changed a setting.
     pub(super) changed: BTreeSet<NodeIndex>,
-    /// The nodes that have suffered anything but a sleep.
+    /// The nodes hit by any fault other than a sleep.
     pub(super) struck: BTreeSet<NodeIndex>,
-    /// The nodes that were stopped while all others were there to hear it.
+    /// The nodes that were drained while connected to all others.
     pub(super) stopped: BTreeSet<NodeIndex>,
-    /// Whether a roster has started anew, which does not know who has stopped before.
+    /// Whether a roster has restarted and so forgotten which nodes had stopped.
     pub(super) forgot_stops: bool,
-    /// The askers whose crashes may have hidden a model from a new request.
+    /// The requesters whose crashes may have hidden a model from a new request.
     pub(super) lost_models: BTreeSet<NodeIndex>,
-    /// The nodes whose lenders may have denied a key's request because of a crash.
+    /// The nodes whose lenders may have rejected an API key's request because of a crash.
     pub(super) lenders: BTreeSet<NodeIndex>,
-    /// Whether the answer to a command may be lost.
+    /// Whether a command's response may have been lost.
     pub(super) lost_answers: bool,
-    /// The nodes whose users have done something with chats or files.
+    /// The nodes whose users have performed a chat or file action.
     pub(super) users: BTreeSet<NodeIndex>,
     /// The nodes whose users have allowed waking.
     pub(super) wakeable: BTreeSet<NodeIndex>,
-    /// How many faults and commands there were.
+    /// The number of faults and commands.
     pub(super) faults: usize,
-    /// The nodes that have woken from a sleep.
+    /// The nodes that have resumed from sleep.
     pub(super) woken: BTreeSet<NodeIndex>,
-    /// Whether anything but a crash has happened. A crash is noticed at once, without a timeout.
+    /// Whether there was any fault other than a crash. Crashes are detected without a timeout.
     pub(super) may_time_out: bool,
-    /// Whether something takes longer than a restart.
+    /// Whether recovery may take longer than an actor restart.
     pub(super) is_slow: bool,
-    /// Whether there was a fault that the model knows nothing about.
+    /// Whether there was a fault that the model does not cover.
     pub(super) is_unknown: bool,
 }
 
-/// What a fault does to one node.
+/// The effect of a fault on one node.
 enum Effect<'a> {
     Crash(&'a Actor),
     Sleep,
-    /// It may be unable to ask or to answer for any time.
+    /// The node may be unable to send or serve requests indefinitely.
     Outage,
-    /// It may be unable to answer.
+    /// The node may be unable to serve requests.
     Engine(Harm),
     Hold,
     Setting,
 }
 
-/// The node that a fault strikes, if it strikes one.
+/// The node that a fault targets and its effect, if it targets a single node.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the others strike no single node"
@@ -181,7 +181,7 @@ impl Since {
     fn note_crash(&mut self, node: NodeIndex, actor: &Actor, now: Time) {
         use Actor as A;
         self.harm(node, Harm::Brief, now);
-        // The client's connection ends with these.
+        // These crashes drop the client's connection.
         if matches!(actor, A::Gateway | A::Request | A::RequestOf(_) | A::Any) {
             self.askers.insert(node, (Harm::Lasting, now));
         }

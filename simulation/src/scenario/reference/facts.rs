@@ -1,4 +1,4 @@
-//! What is true in the world, read from its disks, power and paths, and not from any actor.
+//! Ground truth, derived from the world's disks, power and paths rather than from actors.
 
 use crate::Mesh;
 use crate::event::NodeIndex;
@@ -9,7 +9,7 @@ use messages::observer::{Asker, Fact, Input, ModelFact, ModelState, Snapshot};
 use messages::{Accepting, Address, Hold, Message, QueryId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The idle time after which a computer with `when-idle` lends.
+/// The idle time after which a computer with `when-idle` starts lending.
 const IDLE_AFTER_US: u64 = 300_000_000;
 
 impl Mesh {
@@ -25,7 +25,7 @@ impl Mesh {
         !self.knows_revoked(self.owner, node)
     }
 
-    /// The members that run.
+    /// The running members.
     pub(crate) fn running(&self) -> Vec<NodeIndex> {
         let all = 0..self.world.nodes.len();
         all.filter(|it| self.runs(*it) && self.is_member(*it))
@@ -36,14 +36,14 @@ impl Mesh {
         self.world.network.is_cut(one, two) || self.world.network.is_cut(two, one)
     }
 
-    /// The members with which a running member must have a session.
+    /// The members that a running member must have a session with.
     pub(super) fn peers(&self, node: NodeIndex) -> Vec<NodeIndex> {
         let mut peers = self.running();
         peers.retain(|it| *it != node && !self.is_cut(node, *it));
         peers
     }
 
-    /// Whether a node has a session with every other one.
+    /// Whether a node has a session with every other node.
     pub(super) fn hears_all(&self, node: NodeIndex) -> bool {
         let mut others = (0..self.world.nodes.len()).filter(|it| *it != node);
         others.all(|it| {
@@ -51,8 +51,8 @@ impl Mesh {
         })
     }
 
-    /// Why a node lends nothing. `None` if either is right: a lender that has restarted since a
-    /// sleep takes the resume for input.
+    /// Why a node is not lending. `None` if indeterminate: a lender that restarted after a sleep
+    /// mistakes the resume for input.
     pub(super) fn hold(&self, node: NodeIndex) -> Option<Option<Hold>> {
         let rules = self.rules(node);
         if rules.is_paused || !rules.when_idle {
@@ -65,7 +65,7 @@ impl Mesh {
         }
     }
 
-    /// Whether a node serves members, if that can be told.
+    /// Whether a node serves members, or `None` if indeterminate.
     pub(super) fn lends(&self, node: NodeIndex) -> Option<bool> {
         match self.accepting(node) {
             Accepting::Busy => Some(false),
@@ -90,7 +90,7 @@ impl Mesh {
             .collect()
     }
 
-    /// A model whose load was struck may be left out until its user loads it again.
+    /// Whether a fault made a model's load fail. It may stay unserved until the user reloads it.
     pub(super) fn has_failed(&self, node: NodeIndex, model: &str) -> bool {
         let facts = self.status(node).into_iter().flat_map(|it| &it.facts);
         let is_failed = |it: &ModelFact| &*it.name == model && it.state == ModelState::Failed;
@@ -99,7 +99,7 @@ impl Mesh {
             && engines.any(|it| matches!(it, Fact::Engine(all) if all.iter().any(is_failed)))
     }
 
-    /// What a node's disk counts for each account.
+    /// The usage persisted on a node's disk, by account.
     pub(crate) fn stored_usage(&self, node: NodeIndex) -> BTreeMap<Account, Used> {
         let mut all = BTreeMap::new();
         for row in self.world.nodes[node].disk.lending.usage.values().flatten() {
@@ -111,7 +111,7 @@ impl Mesh {
         all
     }
 
-    /// The requests of all people together.
+    /// The persisted request count, summed over all users.
     pub(crate) fn stored_requests(&self, node: NodeIndex) -> u64 {
         let all = self.stored_usage(node).into_iter();
         let people = all.filter(|(it, _)| matches!(it, Account::Person(_)));
@@ -126,7 +126,7 @@ impl Mesh {
         figure.and_then(|it| it.parse().ok()).unwrap_or(0)
     }
 
-    /// The running members that a running member can hear from, also through others.
+    /// The running members reachable from a node, directly or indirectly.
     pub(super) fn connected(&self, node: NodeIndex) -> BTreeSet<NodeIndex> {
         let (mut found, mut next) = (BTreeSet::from([node]), vec![node]);
         while let Some(at) = next.pop() {
@@ -135,7 +135,7 @@ impl Mesh {
         found
     }
 
-    /// The user of each running node runs `mesh-node status`.
+    /// Runs `mesh-node status` on every running node.
     pub(super) fn ask_for_status(&mut self) {
         for node in self.running() {
             if let Some(reasons) = &mut self.world.nodes[node].reasons {
@@ -150,7 +150,7 @@ impl Mesh {
         self.reasons(node)?.snapshot.as_ref()
     }
 
-    /// They run `mesh-node limit`, if the owner has ever set a network-wide limit.
+    /// Runs `mesh-node limit` on every running node, if the owner has set a network-wide limit.
     pub(super) fn ask_for_limits(&mut self) {
         let records = self.records(self.owner);
         if (records.iter()).any(|it| it.record.kind == messages::Kind::LIMIT) {

@@ -1,4 +1,4 @@
-//! What each feature must have done once the mesh is at rest.
+//! Per-feature checks on a settled mesh.
 
 use super::Reference;
 use super::causes::Harm;
@@ -18,27 +18,27 @@ use messages::{Accepting, Capabilities, Kind, RecordClass, SignedRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use transfers::TRANSFERS;
 
-/// A command is stored within this time.
+/// Time for a command to be persisted.
 const STORED_US: Time = 900_000;
-/// Scenarios number their chats from 0, and have few.
+/// Scenarios use only a few chats, numbered from 0.
 const CHATS_MAX: u64 = 4;
-/// The memory that a helper needs for its part of a split model.
+/// The memory that a helper needs for its stage of a split model.
 const STAGE_BYTES: u64 = 6 << 30;
 
-/// What users have begun, with the time of each.
+/// User actions that must take effect, each with its node and start time.
 #[derive(Debug, Default)]
 pub(super) struct Promises(Vec<(NodeIndex, Time, Promise)>);
 
 #[derive(Debug)]
 enum Promise {
     Download(String),
-    /// Whether a model is to be served.
+    /// A model, and whether it should be served.
     Model(String, bool),
     File {
         to: NodeIndex,
         name: String,
     },
-    /// A setting that no checker can read from the disk.
+    /// A setting that checkers cannot read from disk.
     Setting(Choice),
 }
 
@@ -69,7 +69,7 @@ impl Promises {
         {
             self.note_setting(*node, to, mesh);
         } else if let Fault::Start(Who::Node(node)) = fault {
-            // A browser is logged in only until its node stops.
+            // Browser logins do not survive a node restart.
             self.0.retain(|(of, _, it)| {
                 of != node || !matches!(it, Promise::Setting(Choice::Browser { .. }))
             });
@@ -97,7 +97,7 @@ impl Promises {
             ..
         }) = fault
         {
-            // The library tries again.
+            // The library retries.
         } else if let Fault::Revoke(_) | Fault::Remove { .. } = fault {
             self.0
                 .retain(|(.., it)| !matches!(it, Promise::File { .. }));
@@ -148,7 +148,7 @@ impl Reference {
         found
     }
 
-    /// Each command has an answer, unless its actor has crashed.
+    /// Checks that every command got a response, unless its actor crashed.
     fn commands(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
         let node = differences.node;
         let live = |who| mesh.boot(node)?.live(who);
@@ -161,7 +161,7 @@ impl Reference {
         }
     }
 
-    /// Linked computers are in touch again after any crash of an actor.
+    /// Checks that linked computers reconnect after any actor crash.
     fn links(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
         let is_brief = self
             .since
@@ -179,7 +179,7 @@ impl Reference {
         }
     }
 
-    /// Each answer for a member is counted on the disk.
+    /// Checks that every request served for a member is counted on disk.
     fn usage(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
         let node = differences.node;
         let Some(rest) = (self.rest.as_ref()).filter(|_| !self.since.askers.contains_key(&node))
@@ -238,7 +238,7 @@ impl Mesh {
     }
 }
 
-/// Each member that hears from the owner has the owner's network-wide limits.
+/// Checks that every member connected to the owner has the owner's network-wide limits.
 pub(super) fn limit_differences(mesh: &Mesh) -> Vec<String> {
     let limits = |node| {
         let shown = mesh.reasons(node).and_then(|it| it.limits.as_ref());
@@ -264,7 +264,7 @@ pub(super) fn record_differences(mesh: &Mesh) -> Vec<String> {
     found
 }
 
-/// Members without a session to a provider find its models in its records.
+/// Checks that a provider's records list its models, for members without a session to it.
 fn own_offers(mesh: &Mesh, records: &[SignedRecord], differences: &mut Differences<'_>) {
     let node = differences.node;
     let Some(lends) = mesh.lends(node) else {
@@ -280,7 +280,7 @@ fn own_offers(mesh: &Mesh, records: &[SignedRecord], differences: &mut Differenc
     differences.compare("the models in its records", names, offered);
 }
 
-/// Peers hold the same public records, and each other's opt-in ones if both share them.
+/// Checks that peers hold each other's public records, and opt-in ones if both share them.
 fn same_records(
     mesh: &Mesh,
     records: &BTreeMap<NodeIndex, Vec<SignedRecord>>,
@@ -314,7 +314,7 @@ fn same_records(
     }
 }
 
-/// Drivers have been told what the disk says, and nothing waits for a write.
+/// Checks that driver state matches the disk, and that no writes are pending.
 fn drivers(mesh: &Mesh, differences: &mut Differences<'_>) {
     let node = differences.node;
     let (Some(boot), rules, plan) = (mesh.boot(node), mesh.rules(node), &mesh.world.plan) else {
@@ -370,7 +370,7 @@ fn models(mesh: &Mesh, differences: &mut Differences<'_>) {
     );
 }
 
-/// A split model has a helper that its user has chosen, and no memory is lent without a reason.
+/// Checks that a split model has one of its chosen helpers, and no memory is lent needlessly.
 fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
     let (node, peers) = (differences.node, mesh.peers(differences.node));
     let splits = &mesh.world.plan.splits;
@@ -400,7 +400,7 @@ fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
     }
 }
 
-/// Accepted files arrive, and linked computers agree on their chats.
+/// Checks that accepted files arrive and that linked computers agree on their chats.
 fn apps(mesh: &Mesh, differences: &mut Differences<'_>) {
     let (node, mut peers) = (differences.node, mesh.peers(differences.node));
     peers.retain(|it| mesh.world.plan.apps.disks.contains_key(it));

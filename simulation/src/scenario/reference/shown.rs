@@ -1,4 +1,4 @@
-//! Settings that are compared with what nodes show: logins, and the owner's choices.
+//! Settings checked against what nodes report: logins and the owner's network settings.
 
 use super::status::Differences;
 use crate::Mesh;
@@ -7,7 +7,7 @@ use messages::Name;
 use std::mem::discriminant;
 
 impl Choice {
-    /// Whether both are values of one such setting.
+    /// Whether both are values of the same checked setting.
     pub(super) fn replaces(&self, other: &Self) -> bool {
         if let (Self::Browser { number, .. }, Self::Browser { number: its, .. }) = (self, other) {
             return number == its;
@@ -18,7 +18,7 @@ impl Choice {
         ) && discriminant(self) == discriminant(other)
     }
 
-    /// Compares it with what the node that has set it shows, and what that node's peers show.
+    /// Checks this setting against the state reported by the node that set it and by its peers.
     pub(super) fn compare(&self, mesh: &Mesh, differences: &mut Differences<'_>) {
         let node = differences.node;
         if let Self::Browser { number, on } = self
@@ -39,7 +39,7 @@ impl Choice {
             if let Self::NetworkName(name) = self {
                 differences.compare("the network's name", &shown.name, &Name::new(name));
             } else if let Self::Relay(number) = self
-                // Unlike a real one, a simulated ticket does not name this relay.
+                // Unlike a real ticket, a simulated one does not include this relay.
                 && !mesh.forgot.contains_key(&mesh.id(at))
             {
                 differences.compare("the network's relays", &shown.relays, &relays_of(*number));

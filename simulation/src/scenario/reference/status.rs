@@ -1,4 +1,4 @@
-//! What each node shows at rest: its members, its peers, its models and its actors.
+//! Checks each settled node's status: members, peers, models and actors.
 
 use super::Reference;
 use crate::Mesh;
@@ -11,7 +11,7 @@ use messages::{Accepting, Address, MembersFact, Sharing};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-/// What differs from the model on one node, a sentence each.
+/// Collects one node's differences from the model, as messages.
 pub(super) struct Differences<'a> {
     pub(super) node: NodeIndex,
     pub(super) found: &'a mut Vec<String>,
@@ -69,7 +69,7 @@ impl Reference {
         if let Some(gone) = removed.find(|it| !mesh.knows_revoked(node, *it)) {
             differences.add(&format!("has not stored the removal of node {gone}"));
         }
-        // A session is remembered once it has lasted ten seconds.
+        // A session is persisted once it has lasted ten seconds.
         let has_rejoined = |it| mesh.forgot.contains_key(&mesh.id(it));
         let earlier = self.rest.iter().flat_map(|it| &it.nodes[node].peers);
         let mut earlier = earlier.filter(|_| !self.since.askers.contains_key(&node));
@@ -122,7 +122,7 @@ impl Reference {
     }
 }
 
-/// No dead peer lingers: the sessions with nodes that are off, asleep or cut off.
+/// Reports lingering sessions with nodes that are down, asleep or partitioned.
 pub(super) fn dead_peers(mesh: &Mesh, node: NodeIndex) -> Vec<String> {
     let all = 0..mesh.world.nodes.len();
     let dead = all.filter(|it| !mesh.runs(*it) || mesh.is_cut(node, *it));
@@ -131,7 +131,7 @@ pub(super) fn dead_peers(mesh: &Mesh, node: NodeIndex) -> Vec<String> {
         .collect()
 }
 
-/// Each actor runs, the status says so, and no device is busy.
+/// Checks that every actor is running and reported as such, and that no device is busy.
 fn actors(mesh: &Mesh, status: &Snapshot, differences: &mut Differences<'_>) {
     let node = differences.node;
     let running = status.children.iter();
@@ -162,7 +162,7 @@ fn actors(mesh: &Mesh, status: &Snapshot, differences: &mut Differences<'_>) {
     }
 }
 
-/// It has a session with each peer and with nobody else, and knows each one's settings.
+/// Checks that a node has sessions with exactly its peers, and knows their settings.
 fn peers(mesh: &Mesh, status: &Snapshot, differences: &mut Differences<'_>) {
     let mut active = Vec::new();
     for (key, fact) in &status.facts {
@@ -204,7 +204,7 @@ fn peer(mesh: &Mesh, at: NodeIndex, fact: &PeerFact, differences: &mut Differenc
     differences.compare(&of("`accepting`"), fact.accepting, accepting);
 }
 
-/// The actors that follow the network know what the status shows, and what its user has set.
+/// Checks that network subscribers agree with the status and the user's settings.
 fn followers(mesh: &Mesh, shown: &MembersFact, differences: &mut Differences<'_>) {
     let node = differences.node;
     let sharing = Sharing {
@@ -213,7 +213,7 @@ fn followers(mesh: &Mesh, shown: &MembersFact, differences: &mut Differences<'_>
         gossips: mesh.gossips(node),
     };
     let views = mesh.reasons(node).into_iter().flat_map(|it| &it.views);
-    // The others follow only while they need to.
+    // Other actors only subscribe on demand.
     for (who, view) in views.filter(|(who, _)| matches!(who, Address::Access | Address::Steward)) {
         let are_same = view.members.members == shown.members;
         differences.compare(&format!("the members being known to {who}"), are_same, true);

@@ -1,5 +1,5 @@
-//! Nothing unwanted: a switch that is off sends no packet, no session ends without a reason, and a
-//! node that nobody uses does next to nothing.
+//! Checks for unwanted activity: packets from disabled features, sessions that end without cause,
+//! and work on idle nodes.
 
 use super::Reference;
 use crate::Mesh;
@@ -8,15 +8,14 @@ use crate::models::Model;
 use crate::world::checking::Switched;
 use messages::Address;
 
-/// An unused model has left the memory by then.
+/// The idle period, long enough for an unused model to be unloaded.
 const SILENCE_US: Time = 70_000_000;
 
-/// The most messages that an actor or driver takes in such a silence, and again for each
-/// lost peer.
+/// The message budget of an actor or driver per idle period, granted again for each lost peer.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most have nothing to do")]
 const fn messages_in_silence(who: Address) -> u64 {
     match who {
-        // Pings, signs of life and measurements go on.
+        // Pings, heartbeats and measurements continue while idle.
         Address::Transport
         | Address::Session(..)
         | Address::Observer
@@ -36,7 +35,7 @@ const fn messages_in_silence(who: Address) -> u64 {
 }
 
 impl Reference {
-    /// What nodes have done since the last moment of rest, although nobody wanted it.
+    /// Reports unwanted traffic and session losses since the mesh last settled.
     pub(super) fn unwanted_packets(&self, mesh: &Mesh) -> Vec<String> {
         let (Some(rest), since) = (&self.rest, &self.since) else {
             return Vec::new();
@@ -86,7 +85,7 @@ impl Reference {
         failures
     }
 
-    /// What nodes have done in a long time without a fault or a request.
+    /// Reports excess work during a long period without faults or requests.
     pub(super) fn unwanted_work(&self, mesh: &Mesh) -> Vec<String> {
         let span = self.rest.as_ref().map_or(0, |it| mesh.time() - it.at);
         let is_silent = self.since.faults == 0 && self.since.requests.is_empty();
@@ -94,7 +93,7 @@ impl Reference {
         for node in (mesh.running().into_iter()).filter(|_| is_silent && span >= SILENCE_US) {
             let lost = (mesh.world.nodes.len() - mesh.peers(node).len()) as u64;
             let taken = mesh.reasons(node).into_iter().flat_map(|it| &it.taken);
-            // A worker asks its engine each second while that has no model to serve.
+            // A worker polls its engine every second while the engine has no model to serve.
             let plan = &mesh.world.plan;
             let has_no_file = mesh.offers(node).iter().all(|it| Model::of(it).is_some());
             let has_no_model = plan.scheduled.contains(&node) && has_no_file

@@ -1,11 +1,11 @@
-//! Which nodes must meet.
+//! Tests for the reachability model.
 
 use super::*;
 use crate::{Latency, MeshBuilder, PathModel, secs};
 
 const ALL: [NodeIndex; 5] = [0, 1, 2, 3, 4];
 
-/// Four nodes, of which the third serves.
+/// Four nodes, with node 2 as the provider.
 fn four() -> MeshBuilder {
     Mesh::seed(1).nodes(4).engines(&[2])
 }
@@ -20,7 +20,7 @@ fn with_relay(builder: MeshBuilder) -> Core {
     core(&builder.relay(leg).build())
 }
 
-/// The core after these nodes got another address.
+/// The core after these nodes have changed address.
 fn after_moves(builder: MeshBuilder, nodes: &[NodeIndex], moved: &[NodeIndex]) -> Core {
     let fault_history = FaultHistory {
         moved: moved.iter().copied().collect(),
@@ -30,7 +30,7 @@ fn after_moves(builder: MeshBuilder, nodes: &[NodeIndex], moved: &[NodeIndex]) -
 }
 
 #[test]
-fn boxes_need_one_in_the_open_or_reflection_or_a_relay() {
+fn nat_requires_public_peer_reflection_or_relay() {
     let boxed = || four().nat(1, Nat::PORT_RESTRICTED).nat(2, Nat::FULL_CONE);
     let mesh = boxed().build();
     let apart = core(&mesh);
@@ -53,7 +53,7 @@ fn boxes_need_one_in_the_open_or_reflection_or_a_relay() {
 }
 
 #[test]
-fn who_moved_is_found_through_the_owner_alone() {
+fn moved_node_is_found_only_through_owner() {
     let boxed = || four().nat(1, Nat::FULL_CONE);
     assert!(after_moves(boxed(), &ALL[..4], &[2]).must_meet(1, 2));
     let without_owner = after_moves(boxed(), &[1, 2, 3], &[2]);
@@ -62,7 +62,7 @@ fn who_moved_is_found_through_the_owner_alone() {
 }
 
 #[test]
-fn a_bounded_neighbourhood_is_connected_and_serves_whom_it_can() {
+fn bounded_mesh_must_connect_but_need_not_serve_all() {
     let mut mesh = four().degree(2).build();
     assert_eq!(core(&mesh).is_served(&mesh, 2), Some(true));
     assert_eq!(core(&mesh).is_served(&mesh, 1), None);
@@ -76,7 +76,7 @@ fn a_bounded_neighbourhood_is_connected_and_serves_whom_it_can() {
 }
 
 #[test]
-fn neighbours_behind_one_box_meet_and_move_together() {
+fn nodes_sharing_nat_connect_and_move_together() {
     let shared = |nat| four().nat_of(&[1, 2], nat).nat(3, Nat::FULL_CONE);
     let mut mesh = shared(Nat::SYMMETRIC).build();
     let apart = core(&mesh);
@@ -95,7 +95,7 @@ fn neighbours_behind_one_box_meet_and_move_together() {
 }
 
 #[test]
-fn who_has_a_neighbour_with_the_address_of_the_other_is_misled() {
+fn private_address_collision_misdirects_dials() {
     let five = || {
         let boxed = Mesh::seed(1).nodes(5).nat_of(&[1, 2], Nat::FULL_CONE);
         boxed.nat_of(&[3, 4], Nat::FULL_CONE).reflection()
@@ -103,15 +103,15 @@ fn who_has_a_neighbour_with_the_address_of_the_other_is_misled() {
     let misled = core(&five().build());
     assert!(!misled.must_meet(1, 4) && !misled.must_meet(4, 1));
     assert!(!misled.must_meet(2, 3));
-    // Here each node has the other's address itself.
+    // In these pairs, the colliding private address is the dialler's own.
     assert!(misled.must_meet(1, 3) && misled.must_meet(2, 4));
     assert!(!with_relay(five()).must_meet(1, 4));
-    // The neighbour does not answer any more.
+    // The neighbour with the colliding address is not in the core, so it cannot reply.
     assert!(after_moves(five(), &[0, 1, 4], &[]).must_meet(1, 4));
 }
 
 #[test]
-fn who_was_revoked_is_no_peer_of_those_that_were_told() {
+fn members_drop_revoked_peer_once_notified() {
     let mut mesh = four().build();
     mesh.run_for(secs(20));
     let without = |mesh: &Mesh, node| {
