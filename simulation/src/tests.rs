@@ -1,4 +1,4 @@
-//! What the foundation guarantees, in virtual time.
+//! Tests of the system's core guarantees, in virtual time.
 
 mod actors;
 mod apps;
@@ -17,10 +17,10 @@ mod swarm;
 
 use crate::{Answer, Ask, ClientId, Mesh, MeshBuilder, State, secs};
 
-/// Tokens of an answer in most tests: some two hundred bytes, with every kind of piece in it.
+/// The usual response length in tests: about 200 bytes, covering every kind of token.
 pub(crate) const TOKENS: u32 = 24;
 
-/// Nodes that have met: sessions are active and adverts are known.
+/// Builds a mesh and runs it until sessions are active and adverts have spread.
 pub(crate) fn met(builder: MeshBuilder) -> Mesh {
     let mut mesh = builder.checked().build();
     mesh.run_for(secs(2));
@@ -28,7 +28,7 @@ pub(crate) fn met(builder: MeshBuilder) -> Mesh {
     mesh
 }
 
-/// Runs until a request is over.
+/// Runs until the request ends.
 pub(crate) fn finish(mesh: &mut Mesh, client: ClientId) -> Answer {
     let over = mesh.run_until(secs(120), |mesh| !mesh.answer(client).is_open());
     let answer = mesh.answer(client);
@@ -37,7 +37,7 @@ pub(crate) fn finish(mesh: &mut Mesh, client: ClientId) -> Answer {
     answer
 }
 
-/// Checks that an answer is the text of an uninterrupted run of the scripted engine.
+/// Asserts that a response matches the scripted engine's uninterrupted output.
 pub(crate) fn check_text(answer: &Answer, seed: u64, tokens: u32) {
     assert_eq!(
         answer.text,
@@ -55,7 +55,7 @@ pub(crate) fn ask(mesh: &mut Mesh, node: usize, seed: u64) -> ClientId {
     mesh.ask(node, Ask::new(seed).max_tokens(TOKENS))
 }
 
-/// Checks that a client of this node gets a whole answer.
+/// Sends a request from this node and asserts that it completes.
 #[track_caller]
 fn answered(mesh: &mut Mesh, node: usize, seed: u64) -> Answer {
     let client = ask(mesh, node, seed);

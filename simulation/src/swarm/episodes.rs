@@ -1,4 +1,4 @@
-//! What happens in a calm seed between two moments of rest.
+//! Episodes: the events of a calm seed between two quiescent states.
 
 mod answers;
 mod commands;
@@ -18,52 +18,52 @@ use kernel::Entropy;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Episode {
-    /// Each node asks for each model.
+    /// Every node sends requests for random models.
     #[default]
     Probe,
-    /// Users give a command to each feature, and no fault interrupts them.
+    /// Users exercise every feature, without faults.
     Commands,
-    /// An actor or driver crashes, just before or during answers.
+    /// An actor or driver crashes just before or during requests.
     Crash,
-    /// Several crash on each node. In half of the cases all features are probed then.
+    /// Several actors crash on each node. Half of the time, all features are then probed.
     Crashes,
     /// A provider fails as a request arrives.
     BadStart,
     SlowClient,
-    /// A long answer meets several crashes, or requests for other models.
+    /// A long request runs through several crashes, or competes with requests for other models.
     Marathon,
-    /// All nodes ask at once, and something happens to a provider while jobs wait for it.
+    /// All nodes send requests at once, and a provider is disrupted while jobs are queued.
     Rush,
-    /// Something happens to the provider of a running answer.
+    /// A provider fails mid-response.
     Failover,
-    /// Its owner pauses it.
+    /// A provider's owner pauses it mid-response.
     Handover,
-    /// Clients of long answers go away.
+    /// Clients disconnect during long responses.
     HangUp,
-    /// Settings change, perhaps with a fault right behind them.
+    /// Settings change, sometimes followed immediately by a fault.
     Setting,
-    /// A network-wide limit allows one more answer, and its provider dies.
+    /// A network-wide limit allows one more request, whose provider then dies.
     LastAnswer,
-    /// A node goes off, or comes back.
+    /// A node goes down or comes back up.
     Power,
     Cut,
-    /// Every node runs and every path is open again.
+    /// Brings all nodes up and heals all partitions.
     Repair,
-    /// The same, and users undo the settings that keep features from working.
+    /// Like `Repair`, but also reverts settings that disable features.
     Reopen,
-    /// A provider sleeps, and a request wakes it. Some do so all day.
+    /// A provider sleeps and a request wakes it, sometimes repeatedly.
     Sleep,
-    /// A member that cannot reach a provider asks for its model.
+    /// A member requests a model whose providers it cannot reach.
     Stranger,
     Record,
     Removal,
-    /// A linked computer is invited again, deletes a chat at once, and is linked again.
+    /// A linked computer is reinvited, immediately deletes a chat and is relinked.
     Rejoin,
     /// Addresses change.
     Move,
     Library,
     Download,
-    /// A helper's user takes the loan back in some way and lends again, or a group changes.
+    /// A helper stops lending memory and then resumes, or a group changes.
     Loan,
     Chat,
     File,
@@ -183,7 +183,7 @@ pub(super) const THEMES: [(Theme, &[Episode]); 11] = [
     ),
 ];
 
-/// The episode that uses a theme's feature, if neither a request nor a single command does.
+/// The episode that exercises a theme, if a request or single command is not enough.
 pub(super) const fn probe_of(theme: Theme) -> Option<Episode> {
     match theme {
         Theme::Queues => Some(E::Rush),
@@ -198,18 +198,18 @@ pub(super) const fn probe_of(theme: Theme) -> Option<Episode> {
     }
 }
 
-/// The files of a library, and their gibibytes. They do not all fit into memory at once.
+/// Model files and their sizes in GiB. They do not all fit in memory at once.
 pub(super) const FILES: [(&str, u64); 3] = [("small", 0), ("medium", 1), ("large", 1)];
 
 pub(super) struct Episodes {
     draw: Entropy,
-    /// Makes each message and each file unique.
+    /// Counter that makes messages and files unique.
     count: u64,
-    /// How often a provider has been put to sleep.
+    /// The number of provider suspends so far.
     sleeps: u64,
-    /// The settings that matter most to the themes.
+    /// The settings most relevant to the themes.
     settings: Vec<u64>,
-    /// Whether commands are safe from faults.
+    /// Whether to suppress faults during commands.
     pub(super) is_probing: bool,
 }
 
@@ -226,7 +226,7 @@ impl Episodes {
         }
     }
 
-    /// Users set up what a theme needs.
+    /// Performs the user setup for a theme.
     pub(super) fn prepare(&mut self, stage: &mut Stage<'_>, theme: Theme) {
         let plan = &stage.run.mesh.world.plan;
         let (scheduled, apps) = (plan.scheduled.clone(), plan.apps.disks.len());
@@ -292,7 +292,7 @@ impl Episodes {
         stage.wait(secs(2));
     }
 
-    /// Plays an episode, and lets the mesh settle. Returns whether all is well.
+    /// Runs an episode and lets the mesh settle. Returns whether all checks passed.
     pub(super) fn play(&mut self, stage: &mut Stage<'_>, kind: Episode) -> bool {
         let running = stage.run.mesh.running();
         let at = one_of(&mut self.draw, &running);

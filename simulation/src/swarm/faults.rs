@@ -1,4 +1,4 @@
-//! The faults that may strike, the ones of a single round, and their targets.
+//! Fault kinds, and the choice of faults and targets for each round.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -15,18 +15,18 @@ use crate::{DiskFault, EngineFault, secs};
 use kernel::Entropy;
 use messages::{Address, Micros};
 
-/// The longest stall: longer than a request waits, shorter than an engine's silence may be.
+/// Maximum stall: longer than the request timeout, shorter than the engine's idle timeout.
 const STALL_MAX: Micros = secs(20);
-/// The longest prompt.
+/// Maximum prefill delay.
 const PREFILL_MAX: Micros = secs(3);
-/// The longest delay of a disk: one that spins down.
+/// Maximum disk latency, modelling a disk that has spun down.
 const SLOW_DISK_MAX: Micros = secs(5);
-/// The longest clog: longer than any silence that a connection survives.
+/// Maximum clog duration: longer than any connection's idle timeout.
 const CLOG_MAX: Micros = secs(15);
-/// How much longer a rare packet takes: it waits for a radio to wake, or for a full queue.
+/// Maximum extra tail latency, as caused by a sleeping radio or a full queue.
 const TAIL_MAX: Micros = secs(1);
 
-/// A kind of fault, or of repair.
+/// A kind of fault or repair.
 #[expect(
     missing_docs,
     reason = "the faults of scenario files say what those do"
@@ -37,38 +37,38 @@ pub enum FaultKind {
     Close,
     Freeze,
     Suspend,
-    /// Two nodes lose their path.
+    /// The path between two nodes is cut.
     CutPair,
-    /// The mesh falls into two parts.
+    /// The mesh is partitioned in two.
     Split,
     CutOneWay,
     Clog,
-    /// A path becomes slow and narrow, and loses, duplicates and reorders packets.
+    /// A path gains latency, loses bandwidth, and drops, duplicates and reorders packets.
     Rough,
     Rebind,
     Wedge,
     EngineCrash,
     Stall,
     SlowPrefill,
-    /// A disk is full, tears the next write, loses what it reported as durable, or is slow.
+    /// A disk fills up, tears the next write, loses synced writes or slows down.
     Disk,
     Jump,
     Drift,
     KillActor,
     KillInStep,
     KillActorInStep,
-    /// The power of a node fails while it is busy, or while a mailbox is full to its limit.
+    /// A node loses power while it is busy or has a full mailbox.
     KillFull,
-    /// An actor crashes while the node is busy, or while its mailbox is full to its limit.
+    /// An actor crashes while its node is busy or its mailbox is full.
     KillActorFull,
-    /// An actor's mailbox is full to its limit, and rejects messages for a while.
+    /// An actor's mailbox fills up and rejects messages for a while.
     Flood,
     Forge,
     Revoke,
     Drain,
     StopReading,
     Reset,
-    /// A node's actors run for a tenth of the time.
+    /// A node's actors are throttled to a tenth of the time.
     Busy,
     Garbage,
     Streams,
@@ -76,16 +76,16 @@ pub enum FaultKind {
     Start,
     Thaw,
     Heal,
-    /// An engine answers again.
+    /// A wedged engine resumes.
     Unwedge,
     ReadAgain,
-    /// A node's actors run without a limit.
+    /// A node's actors stop being throttled.
     Rest,
     /// Nothing happens.
     None,
 }
 
-/// Faults that a seed may switch off.
+/// Faults that a seed may disable.
 pub const FAULTS: [FaultKind; 32] = [
     FaultKind::Kill,
     FaultKind::Close,
@@ -121,7 +121,7 @@ pub const FAULTS: [FaultKind; 32] = [
     FaultKind::Suspend,
 ];
 
-/// Repairs that every seed may draw. A repair that ends only some faults comes with those.
+/// Repairs available to every seed. Fault-specific repairs are enabled with their faults.
 const REPAIRS: [FaultKind; 5] = [
     FaultKind::Start,
     FaultKind::Start,
@@ -130,20 +130,20 @@ const REPAIRS: [FaultKind; 5] = [
     FaultKind::Unwedge,
 ];
 
-/// The faults of one seed. A fault that is listed twice is twice as frequent.
+/// One seed's fault mix. A fault listed twice is twice as likely.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
-    /// The faults that a round may draw.
+    /// The faults to choose from in each round.
     pub faults: Vec<FaultKind>,
-    /// Faults of one round at most.
+    /// Maximum faults per round.
     pub per_round: u64,
 }
 
 impl Mix {
     /// Each fault is off, rare or frequent; one seed in ten has none at all.
     ///
-    /// Disks fail only if the owner is in the core: then nodes can ask it about the peers that
-    /// their disks lost.
+    /// Disk faults require the owner to be in the core, so that nodes can recover lost peers from
+    /// it.
     pub(super) fn draw(draw: &mut Entropy, with_owner: bool) -> Self {
         let mut faults = Vec::from(REPAIRS);
         if !of(draw, 100) {
@@ -163,7 +163,7 @@ impl Mix {
         }
     }
 
-    /// One round's faults.
+    /// Injects one round of faults.
     pub(super) fn strike(&self, stage: &mut Stage<'_>, draw: &mut Entropy) {
         for _ in 0..=draw.below(self.per_round) {
             if let Some(fault) = self.faults.get(index(draw, self.faults.len()))
@@ -176,7 +176,7 @@ impl Mix {
 }
 
 impl FaultKind {
-    /// The repair that ends this fault, if it is not among those that are always possible.
+    /// The matching repair for this fault, unless it is always available.
     const fn end(self) -> Option<Self> {
         match self {
             Self::StopReading => Some(Self::ReadAgain),
@@ -185,7 +185,7 @@ impl FaultKind {
         }
     }
 
-    /// Draws a target, and strikes it. Returns whether there was one.
+    /// Injects this fault at a random target. Returns whether it had an effect.
     pub(super) fn strike(self, stage: &mut Stage<'_>, draw: &mut Entropy) -> bool {
         let nodes = stage.plan.nodes;
         let at = index(draw, nodes);
@@ -250,7 +250,7 @@ impl FaultKind {
         stage.act(fault)
     }
 
-    /// Strikes a target that must exist first, if there is one.
+    /// Injects a fault whose target may not exist.
     fn strike_found(self, stage: &mut Stage<'_>, draw: &mut Entropy, node: NodeIndex) -> bool {
         match self {
             Self::Split => split(stage, draw),
@@ -284,7 +284,7 @@ fn split(stage: &mut Stage<'_>, draw: &mut Entropy) -> bool {
     !between.is_empty() && !and.is_empty() && stage.act(Fault::Cut { between, and })
 }
 
-/// A crash between two effects: at once, during this burst of work, or some time later.
+/// A crash between two effects: immediately, during the current burst of work, or later.
 fn fall(node: Who, actor: Option<Actor>, draw: &mut Entropy) -> Fault {
     let scale = one_of(draw, &[4, 40, 400]);
     let effects = draw.below(scale);
@@ -303,7 +303,7 @@ fn jump(node: Who, by_us: i64) -> Fault {
     }
 }
 
-/// Faults of the path from a node to any one.
+/// Draws a fault on the path from a node to a random node.
 fn on_path(
     fault: FaultKind,
     (draw, tails): (&mut Entropy, &mut Entropy),
@@ -328,9 +328,9 @@ fn on_path(
     }
 }
 
-/// Faults between two members.
+/// Draws a fault between two members.
 fn between(fault: FaultKind, draw: &mut Entropy, (from, nodes): (NodeIndex, usize)) -> Fault {
-    // Any node but this one.
+    // Pick any other node.
     let to = Who::Node((from + 1 + index(draw, nodes - 1)) % nodes);
     let from = Who::Node(from);
     match fault {
@@ -338,7 +338,7 @@ fn between(fault: FaultKind, draw: &mut Entropy, (from, nodes): (NodeIndex, usiz
             from,
             to,
             bytes: garbage(draw),
-            // Half of the number range: a file cannot hold larger ones.
+            // TOML integers are signed, so use only 63 bits.
             noise: Some(draw.number() >> 1),
         }),
         FaultKind::Streams => Fault::Streams(Streams {
@@ -368,7 +368,7 @@ fn garbage(draw: &mut Entropy) -> Garbage {
     }
 }
 
-/// The remaining members make the run: few are revoked, and seldom all at once by one ticket.
+/// Revokes few members, and rarely a shared ticket, so that enough remain for the run.
 fn revoke(stage: &mut Stage<'_>, draw: &mut Entropy, node: NodeIndex) -> bool {
     let few = stage.plan.nodes.div_ceil(4);
     let chance = if stage.plan.one_ticket { 50 } else { 300 };
@@ -377,14 +377,13 @@ fn revoke(stage: &mut Stage<'_>, draw: &mut Entropy, node: NodeIndex) -> bool {
         && stage.act(Fault::Revoke(Who::Node(node)))
 }
 
-/// In half of the cases, waits for a moment in which many messages wait by themselves.
+/// Half of the time, waits for a message backlog to build up naturally.
 fn until_busy(stage: &mut Stage<'_>, draw: &mut Entropy, node: NodeIndex) -> bool {
     !of(draw, 500) && stage.await_busy(node)
 }
 
-/// Fills the mailbox of an actor on the node. Unless `any` may be filled, one is left out that is
-/// large while inputs take time: it would take a minute to empty it, and its node would do nothing
-/// else meanwhile.
+/// Fills a random actor's mailbox. Unless `any` is set, skips large mailboxes when inputs take
+/// time, because draining one would tie up the node for a minute.
 fn flood(stage: &mut Stage<'_>, draw: &mut Entropy, node: NodeIndex, any: bool) -> Option<Actor> {
     let actor = anybody(stage, draw, node)?;
     let is_small = matches!(actor, Actor::SessionWith(_) | Actor::RequestOf(_));
@@ -399,8 +398,8 @@ fn flood(stage: &mut Stage<'_>, draw: &mut Entropy, node: NodeIndex, any: bool) 
     Some(actor)
 }
 
-/// The actor dies before it has taken a message, or after some effects of it and of the senders
-/// that it rejects.
+/// Kills an actor with a full mailbox, either before it handles a message or after a few effects
+/// from it and the rejected senders.
 fn kill_full(stage: &mut Stage<'_>, draw: &mut Entropy, node: NodeIndex) -> bool {
     if until_busy(stage, draw, node) {
         return kill_anybody(stage, draw, node);
@@ -431,18 +430,18 @@ fn forge(stage: &mut Stage<'_>, draw: &mut Entropy) -> bool {
     of.is_some_and(|of| stage.act(Fault::Tokens { of, how }))
 }
 
-/// The error of a wall clock: a small one, or a time zone that nobody set.
+/// Draws a wall clock offset, from slight skew up to a wrong time zone.
 pub(super) fn skew(draw: &mut Entropy) -> i64 {
     let most = one_of(draw, &[10_000, 1_000_000, 60_000_000, 12 * 3_600_000_000]);
     i64::try_from(draw.below(2 * most)).unwrap_or(0) - i64::try_from(most).unwrap_or(0)
 }
 
-/// The drift of a crystal, within that of cheap ones.
+/// Draws a clock drift in ppm, within the tolerance of cheap crystals.
 pub(super) fn drift(draw: &mut Entropy) -> i32 {
     i32::try_from(draw.below(401)).unwrap_or(0) - 200
 }
 
-/// A path of a poor mobile network at worst.
+/// Draws path conditions no worse than a poor mobile network.
 fn rough(draw: &mut Entropy) -> PathPart {
     PathPart {
         latency: Some(Span(Micros(draw.below(100_000)))),
@@ -455,7 +454,7 @@ fn rough(draw: &mut Entropy) -> PathPart {
     }
 }
 
-/// What Wi-Fi and mobile networks do now and then. Half of the rough paths have no tail.
+/// Draws latency spikes typical of Wi-Fi and mobile networks. Half of rough paths have none.
 fn tail(draw: &mut Entropy) -> TailPart {
     TailPart {
         permille: one_of(draw, &[0, 0, 10, 50]),
@@ -463,8 +462,8 @@ fn tail(draw: &mut Entropy) -> TailPart {
     }
 }
 
-/// Any actor but a leaf: a leaf is a stream of the transport, ends with its ends, and is never
-/// killed.
+/// Picks a random actor. Leaves are transport streams that exit with their endpoints, so they are
+/// never killed.
 pub(super) fn anybody(stage: &Stage<'_>, draw: &mut Entropy, node: NodeIndex) -> Option<Actor> {
     let mut able = stage.run.mesh.addresses(node);
     able.retain(|who| !matches!(who, Address::Stream(_)));

@@ -1,4 +1,4 @@
-//! What owners do to their rules while answers run, and what happens to their clocks.
+//! Changes to providers' lending rules and clocks while requests are in flight.
 
 use super::plan::{index, of, one_of};
 use super::stage::Stage;
@@ -9,10 +9,10 @@ use crate::secs;
 use kernel::Entropy;
 use lending::Day;
 
-/// The faults of lending in one seed. They have their own random stream.
+/// Lending faults for one seed, drawn from a separate random stream.
 pub(super) struct Owners {
     draw: Entropy,
-    /// In how many of a thousand rounds one strikes.
+    /// The chance of a fault in a round, per mille.
     often: u64,
 }
 
@@ -23,7 +23,7 @@ impl Owners {
         Self { draw, often }
     }
 
-    /// Strikes a provider, preferably one that is computing an answer.
+    /// Injects a fault into a provider, preferably one that is running a job.
     pub(super) fn strike(&mut self, stage: &mut Stage<'_>) {
         let (draw, mesh) = (&mut self.draw, &stage.run.mesh);
         if !of(draw, self.often) {
@@ -67,7 +67,7 @@ impl Owners {
     }
 }
 
-/// Sets a node's clock to the last second of its day. Its power fails soon, between two effects.
+/// Sets a node's clock to a second before midnight, then cuts its power between two effects.
 fn crash_at_midnight(stage: &mut Stage<'_>, draw: &mut Entropy, at: usize) {
     let now = stage.run.mesh.clock(at).wall;
     let left = u64::from(Day::of(now).secs_left(now));

@@ -1,5 +1,4 @@
-//! What users do with the model files of a provider, several things at once, and what befalls
-//! the processes of those models.
+//! Concurrent user operations on a provider's model files, and faults in the model processes.
 
 use super::plan::{Plan, index, of, one_of};
 use super::stage::{Stage, name};
@@ -10,7 +9,7 @@ use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
 use kernel::Entropy;
 
-/// A file of the seeds.
+/// A simulated model file.
 #[derive(Clone, Copy, Default)]
 struct File {
     path: &'static str,
@@ -22,7 +21,7 @@ const fn file(path: &'static str, weights: u64, gib: u64) -> File {
     File { path, weights, gib }
 }
 
-/// Among them are two with one name, two copies, slow ones, and one that no device serves.
+/// Includes a name clash, duplicate contents, slow loads and a model too big for any device.
 const FILES: [File; 7] = [
     file("/models/twin", 1, 0),
     file("/elsewhere/twin", 2, 0),
@@ -41,12 +40,12 @@ const HEALTHS: [Health; 4] = [
     Health::Well,
 ];
 
-/// The faults of the library in one seed. They have their own random stream.
+/// Library faults for one seed, drawn from a separate random stream.
 pub(super) struct Collectors {
     draw: Entropy,
-    /// In how many of a thousand rounds they strike.
+    /// The chance of a fault in a round, per mille.
     often: u64,
-    /// The provider that they all strike.
+    /// The provider targeted by all of these faults.
     pub(super) node: Option<usize>,
 }
 
@@ -59,7 +58,7 @@ impl Collectors {
         Self { draw, often, node }
     }
 
-    /// Writes the files, and loads more of them than the memory holds.
+    /// Writes the files and loads more models than fit in memory.
     pub(super) fn begin(&self, stage: &mut Stage<'_>) {
         let Some(at) = self.node else { return };
         for file in FILES {
@@ -73,7 +72,7 @@ impl Collectors {
         }
     }
 
-    /// A client somewhere asks for one of the models.
+    /// Requests one of the models from a random node.
     pub(super) fn ask(&mut self, stage: &mut Stage<'_>) {
         let (draw, nodes) = (&mut self.draw, stage.plan.nodes);
         let node = self

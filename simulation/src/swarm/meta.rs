@@ -1,4 +1,4 @@
-//! Whether a seed is a replay: its trace as text, and where two traces differ.
+//! Determinism checks: renders traces as text and finds where two diverge.
 
 use super::shrink::without_place;
 use super::{Outcome, Plan};
@@ -9,9 +9,9 @@ use kernel::Wanted;
 use std::fmt::Write as _;
 use std::ops::Range;
 
-/// The trace of a run, in brief: one line for each round, with the digest of all entries so far.
+/// Summarises a run's trace: one line per round, with the digest of all entries so far.
 ///
-/// With `show`, these entries of the trace follow, one a line.
+/// The entries selected by `show` are appended, one per line.
 #[must_use]
 pub fn trace(plan: &Plan, show: Range<u64>) -> (String, Outcome) {
     let (mut text, outcome) = watched(show, |watch| plan.run_watched(watch));
@@ -22,8 +22,7 @@ pub fn trace(plan: &Plan, show: Range<u64>) -> (String, Outcome) {
     (text, outcome)
 }
 
-/// The same for a scenario, with one line for its beginning, for each moment in which something
-/// happens, and for its end.
+/// Summarises a scenario's trace, with one line for the start, each active instant and the end.
 pub fn trace_of(
     scenario: &Scenario,
     seed: u64,
@@ -32,7 +31,7 @@ pub fn trace_of(
     watched(show, |watch| caught(|| scenario.run_watched(seed, watch)))
 }
 
-/// What happened in a scenario's run, as far as it is wanted: a line for each event.
+/// Returns a scenario's filtered timeline, one line per event.
 pub fn timeline_of(
     scenario: &Scenario,
     seed: u64,
@@ -41,7 +40,7 @@ pub fn timeline_of(
     followed(wanted, |watch| caught(|| scenario.run_watched(seed, watch)))
 }
 
-/// The same for a seed that draws everything.
+/// Returns a swarm seed's filtered timeline.
 pub fn timeline(plan: &Plan, wanted: &Wanted) -> (Vec<String>, Outcome) {
     followed(wanted, |watch| plan.run_watched(watch))
 }
@@ -71,14 +70,14 @@ fn watched<T>(show: Range<u64>, run: impl FnOnce(&mut dyn FnMut(&mut Mesh)) -> T
             "{} entries, {} µs, {} packets, {} bytes: {}\n",
             report.trace_events, report.time_us, report.packets, report.bytes, report.trace
         );
-        // The end may be the last moment in which something happens.
+        // The last active instant may coincide with the end.
         if !text.ends_with(&line) {
             text.push_str(&line);
         }
         let new = mesh.shown().iter().skip(entries.len());
         entries.extend(new.map(|line| mesh.with_numbers(line)).collect::<Vec<_>>());
     });
-    // The nodes have started before the watcher gets the mesh.
+    // The watcher misses the entries from node startup.
     let first = show.start.max(begun.unwrap_or(0));
     for (number, line) in (first..).zip(&entries) {
         let _ = writeln!(text, "{ENTRY}{number}: {line}");
@@ -86,17 +85,17 @@ fn watched<T>(show: Range<u64>, run: impl FnOnce(&mut dyn FnMut(&mut Mesh)) -> T
     (text, outcome)
 }
 
-/// Writes a seed's run as a scenario, reads it and runs it. Both runs must be the same.
+/// Records a seed's run as a scenario, replays it and checks that both runs match.
 ///
 /// # Errors
-/// What differs.
+/// Returns a description of the mismatch.
 pub fn rerun(seed: u64) -> Result<(), String> {
     let drawn = Plan::draw(seed).run();
     let scenario = drawn.scenario()?;
     same(&drawn, &scenario.try_run(seed))
 }
 
-/// Whether two runs had the same events and the same failures.
+/// Checks that two runs had the same events and failures.
 fn same(drawn: &Outcome, again: &Result<scenario::Outcome, String>) -> Result<(), String> {
     let told = |report: Option<&Report>, failures: &[String]| {
         let failures = failures.iter().map(|failure| without_place(failure));
@@ -113,7 +112,7 @@ fn same(drawn: &Outcome, again: &Result<scenario::Outcome, String>) -> Result<()
     }
 }
 
-/// The first lines that differ. A line that is missing is empty.
+/// Returns the first differing pair of lines. A missing line counts as empty.
 fn first_difference(one: &[String], two: &[String]) -> Option<(String, String)> {
     let line = |lines: &[String], at: usize| lines.get(at).cloned().unwrap_or_default();
     (0..one.len().max(two.len()))
@@ -121,19 +120,19 @@ fn first_difference(one: &[String], two: &[String]) -> Option<(String, String)> 
         .find(|(a, b)| a != b)
 }
 
-/// The prefix of a line that shows an entry.
+/// The prefix of trace entry lines.
 const ENTRY: &str = "entry ";
 
-/// Where two texts differ.
+/// The point at which two traces diverge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parting {
-    /// The first line that differs, in the one text and in the other.
+    /// The first differing line from each trace.
     pub lines: (String, String),
-    /// The entries of the trace between which they differ, if a digest differs.
+    /// The range of entries containing the divergence, if a digest differs.
     pub entries: Range<u64>,
 }
 
-/// Where two traces differ. None if they are equal byte for byte.
+/// Finds where two traces diverge. Returns `None` if they are identical.
 #[must_use]
 pub fn parting(one: &str, two: &str) -> Option<Parting> {
     if one == two {
@@ -151,7 +150,7 @@ pub fn parting(one: &str, two: &str) -> Option<Parting> {
     })
 }
 
-/// The first lines that differ among the entries shown.
+/// Returns the first differing pair among the printed entries.
 #[must_use]
 pub fn first_entry(one: &str, two: &str) -> Option<(String, String)> {
     let of = |text: &str| -> Vec<String> {
@@ -174,7 +173,7 @@ mod tests {
     use kernel::Entropy;
 
     #[test]
-    fn a_run_is_repeated_by_what_it_did_and_by_nothing_else() {
+    fn replay_matches_only_unmodified_recording() {
         let drawn = Plan::draw(1).run();
         assert_eq!(rerun(1), Ok(()));
         let why = same(&drawn, &Err("the world panicked".to_owned()));
@@ -187,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timeline_has_the_events_that_are_asked_for_with_the_numbers_of_nodes() {
+    fn timeline_filters_events_and_shows_node_numbers() {
         let text = r#"guards = "another node answers the request"
 seeds = "1..2"
 [mesh]
@@ -225,7 +224,7 @@ that = { answered = "a" }
     }
 
     #[test]
-    fn a_request_of_one_node_is_told_from_the_same_number_of_another() {
+    fn timeline_distinguishes_request_ids_by_node() {
         let plan = Plan::draw(3);
         let about = |text: &str| {
             let text = Some(text.to_owned());
@@ -253,7 +252,7 @@ that = { answered = "a" }
     }
 
     #[test]
-    fn the_trace_of_a_scenario_goes_from_its_beginning_to_its_end() {
+    fn scenario_trace_covers_whole_run() {
         let source = include_str!("../../scenarios/50_server_wedges.toml");
         let scenario = Scenario::parse(source).expect("a scenario");
         let (text, outcome) = trace_of(&scenario, 1, 300..301);
@@ -271,9 +270,9 @@ that = { answered = "a" }
     }
 
     #[test]
-    fn the_first_entry_that_differs_is_named() {
+    fn finds_first_differing_entry() {
         let mut other = Plan::draw(1);
-        // A burst of one request more than the plan has it, at some time.
+        // Slightly increase the maximum burst size.
         other.workload.burst_max += 1 + Entropy::from_number(1).below(3);
         let (one, _) = trace(&Plan::draw(1), 0..0);
         let (two, _) = trace(&other, 0..0);

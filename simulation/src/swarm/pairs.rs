@@ -1,4 +1,4 @@
-//! Which features were active when each kind of fault struck. Most bugs lie where two such meet.
+//! Tracks which features were active for each kind of fault. Most bugs are in such combinations.
 
 use crate::Mesh;
 use crate::event::NodeIndex;
@@ -8,12 +8,12 @@ use messages::gossip_store::Setting;
 use std::collections::BTreeSet;
 use transfers::{TRANSFERS, Transfers};
 
-/// A feature, and a fault.
+/// A feature and a fault.
 pub type Pair = (&'static str, &'static str);
 
 type IsActive = fn(&Mesh, NodeIndex) -> bool;
 
-/// Each feature, and whether it is active on a node.
+/// Each feature, with a check for whether it is active on a node.
 const FEATURES: [(&str, IsActive); 22] = [
     ("an answer", |mesh, at| mesh.jobs(at) > 0),
     ("a long prompt", |mesh, at| {
@@ -107,14 +107,14 @@ const FAULTS: [(&str, IsMeant); 12] = [
     ("a restore", |it| matches!(it, Fault::Restore(_))),
 ];
 
-/// Every feature with every fault.
+/// All combinations of feature and fault.
 #[must_use]
 pub fn all_pairs() -> BTreeSet<Pair> {
     let with_faults = |(feature, _)| FAULTS.map(|(fault, _)| (feature, fault));
     FEATURES.into_iter().flat_map(with_faults).collect()
 }
 
-/// The pairs that a fault is about to make, on any nodes that are up.
+/// Pairs a fault about to be injected with the features active on any node that is up.
 pub(super) fn made_by(fault: &Fault, mesh: &Mesh) -> Vec<Pair> {
     let Some((fault, _)) = FAULTS.into_iter().find(|(_, is_meant)| is_meant(fault)) else {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! The plan that a seed draws.
+//! Generates a run's plan from its seed.
 
 use super::conversations::Conversation;
 use super::faults::{Mix, drift, skew};
@@ -18,90 +18,90 @@ const LIMIT: Micros = secs(600);
 /// Which nodes can reach each other before the first fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topology {
-    /// All nodes reach each other.
+    /// All nodes can reach each other.
     Full,
-    /// All nodes reach the owner alone.
+    /// Nodes can reach only the owner.
     Star,
-    /// Groups of this many neighbours, and the owner.
+    /// Isolated groups of this size, each connected to the owner.
     Islands(usize),
-    /// Each pair has no path with this chance, in a thousand; the owner has all its paths.
+    /// Each pair is disconnected with this chance, per mille. The owner can reach every node.
     Holes(u64),
 }
 
-/// What clients do.
+/// Client behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Workload {
-    /// Requests that may arrive at once.
+    /// Maximum requests per burst.
     pub burst_max: u64,
-    /// Chance that requests arrive in a round, in a thousand.
+    /// Chance that requests arrive in a round, per mille.
     pub arrive: u64,
-    /// Tokens of an answer at most.
+    /// Maximum tokens per response.
     pub tokens_max: u64,
-    /// Chance that a client reads slowly, in a thousand.
+    /// Chance that a client reads slowly, per mille.
     pub slow: u64,
-    /// Chance that a running request is cancelled in a round, in a thousand.
+    /// Chance that a running request is cancelled in a round, per mille.
     pub cancel: u64,
-    /// Chance that a client waits only for a short time, in a thousand.
+    /// Chance that a client has a short timeout, per mille.
     pub hasty: u64,
 }
 
 /// One seed's mesh, workload and faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The seed from which every draw comes.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// How many nodes there are.
+    /// The number of nodes.
     pub nodes: usize,
     /// The nodes that serve the scripted model.
     pub engines: Vec<NodeIndex>,
-    /// The nodes that serve another model, besides it or alone.
+    /// The nodes that serve a second model, with or without the first.
     pub second: Vec<NodeIndex>,
-    /// The nodes that are absent at the beginning.
+    /// The nodes that are initially down.
     pub late: Vec<NodeIndex>,
-    /// Delay of every path.
+    /// The base latency and jitter of every path.
     pub latency: (Micros, Micros),
     /// Whether inputs, starts and loads take time.
     pub costs: bool,
-    /// Clocks that are wrong from the beginning.
+    /// Initial clock skew and drift, by node.
     pub clocks: Vec<(NodeIndex, Clock)>,
-    /// NAT boxes.
+    /// The NAT in front of each node, if any.
     pub boxes: Vec<(NodeIndex, Nat)>,
-    /// Nodes behind the boxes of another: each of these, and the other.
+    /// Nodes that share another node's NAT, as (node, other node) pairs.
     pub housed: Vec<(NodeIndex, NodeIndex)>,
-    /// Second boxes, before the first: double NAT.
+    /// The outer NATs of nodes behind double NAT.
     pub outer: Vec<(NodeIndex, Nat)>,
-    /// Whether nodes learn their outside addresses.
+    /// Whether nodes learn their external addresses.
     pub reflection: bool,
-    /// The delay to the relay, if there is one.
+    /// The latency to the relay, if there is one.
     pub relay: Option<Micros>,
-    /// Sessions per node, if they are bounded.
+    /// Sessions per node, if limited.
     pub degree: Option<u16>,
-    /// Whether all join by one ticket.
+    /// Whether all nodes join with the same ticket.
     pub one_ticket: bool,
     /// The nodes whose address may change.
     pub movers: Vec<NodeIndex>,
-    /// Time of a decode step.
+    /// The duration of a decode step.
     pub step: Micros,
-    /// Whether simultaneous inputs are handled in any order.
+    /// Whether simultaneous inputs are handled in random order.
     pub shuffled: bool,
     /// Which nodes can reach each other.
     pub topology: Topology,
-    /// What clients do.
+    /// Client behaviour.
     pub workload: Workload,
-    /// Which faults there are, and how often.
+    /// The enabled faults and their frequencies.
     pub mix: Mix,
-    /// Rounds of the first half; each draws arrivals, a fault, and a span of time.
+    /// The number of rounds in the fault phase. Each draws requests, faults and a duration.
     pub rounds: u64,
-    /// The longest round.
+    /// The maximum duration of a round.
     pub round_max: Micros,
-    /// The nodes that are healed, and have to make progress.
+    /// The nodes that are healed and must then make progress.
     pub core: Vec<NodeIndex>,
-    /// Whether the checkers look on after every step; the run is the same without them.
+    /// Whether the checkers run after every step. They do not affect the run.
     pub checked: bool,
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// Generates the plan for a seed.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut draw = section(seed, "mesh");
@@ -119,14 +119,13 @@ impl Plan {
         let step = millis(one_of(&mut draw, &[2, 10, 20, 50]));
         let shuffled = of(&mut draw, 500);
         let topology = topology(&mut draw);
-        // A node need not find a peer that it knows only indirectly.
+        // A node is not guaranteed to find a peer that it has learned of only indirectly.
         let met = topology == Topology::Full;
         let core = core(&mut section(seed, "core"), nodes, met.then_some(&late));
         let mix = Mix::draw(&mut section(seed, "mix"), core.contains(&0));
         let degree = degree(&mut section(seed, "degree"), core.contains(&0));
         let mut boxes = boxes(&mut section(seed, "boxes"), nodes, &core);
-        // With a degree, nodes in the open have a limited number of places, and two boxed nodes
-        // need one.
+        // A degree limits the session slots on public nodes, and two nodes behind NAT need one.
         boxes.retain(|(node, _)| degree.is_none() || !core.contains(node));
         let housed = housed(&mut section(seed, "shared boxes"), &mut boxes);
         let alone = housed.is_empty();
@@ -145,9 +144,9 @@ impl Plan {
             housed,
             outer,
             reflection: of(&mut around, 250),
-            // A relay and shared boxes are not drawn together: neither the judge nor the checker of
-            // agreement can tell exactly when two nodes behind two shared boxes must have found
-            // each other through the relay.
+            // Never combine a relay with shared NATs: neither the recovery check nor the agreement
+            // checker can predict when nodes behind two shared NATs must have connected through the
+            // relay.
             relay: of(&mut around, 150)
                 .then(|| Micros(around.below(80_000)))
                 .filter(|_| alone),
@@ -167,7 +166,7 @@ impl Plan {
         if plan.is_calm() { plan.calmed() } else { plan }
     }
 
-    /// The mesh as a scenario in which nothing happens yet.
+    /// Returns a scenario file with this mesh and no events yet.
     pub(super) fn file(&self) -> File {
         let (base, jitter) = self.latency;
         let clock = |(node, clock): &(NodeIndex, Clock)| ClockPart {
@@ -176,7 +175,7 @@ impl Plan {
             behind: Span(Micros(clock.offset_us.min(0).unsigned_abs())),
             drift_ppm: clock.drift_ppm,
         };
-        // The first box of a node stands next to it.
+        // A node's first NAT is the innermost.
         let boxed = self.boxes.iter().chain(&self.outer);
         let mut mesh = MeshPart {
             nodes: self.nodes,
@@ -216,7 +215,7 @@ impl Plan {
         file
     }
 
-    /// In one seed of four, some nodes speak as released versions do.
+    /// In one seed in four, some nodes speak the protocols of released versions.
     fn released(&self, mesh: &MeshPart) -> Vec<ReleasedPart> {
         let draw = &mut section(self.seed, "releases");
         let share = one_of(draw, &[0, 0, 0, 500]);
@@ -232,7 +231,7 @@ impl Plan {
         (0..self.nodes).filter_map(release).collect()
     }
 
-    /// A box before a node, and before those that share it.
+    /// Describes the NAT in front of a node and any nodes that share it.
     fn nat_part(&self, node: NodeIndex, nat: Nat) -> NatPart {
         let mates = self.housed.iter().filter(|(_, host)| *host == node);
         let before = std::iter::once(node).chain(mates.map(|(mate, _)| *mate));
@@ -247,7 +246,7 @@ impl Plan {
         }
     }
 
-    /// The paths that the topology does not have.
+    /// Returns the cuts that create the topology.
     pub(super) fn gaps(&self) -> Vec<Fault> {
         let mut draw = section(self.seed, "topology");
         let mut gaps = Vec::new();
@@ -275,23 +274,23 @@ impl Plan {
     }
 }
 
-/// True this many times in a thousand.
+/// Returns true with the given chance, per mille.
 pub(super) fn of(draw: &mut Entropy, thousandths: u64) -> bool {
     draw.chance(thousandths * 1_000)
 }
 
-/// A place in a list of this length.
+/// Returns a random index below `end`.
 pub(super) fn index(draw: &mut Entropy, end: usize) -> usize {
     usize::try_from(draw.below(end as u64)).unwrap_or(0)
 }
 
-/// One of these, each as likely as the others. The default if there are none.
+/// Picks an element uniformly at random, or the default if there are none.
 pub(super) fn one_of<T: Copy + Default>(draw: &mut Entropy, choice: &[T]) -> T {
     let at = index(draw, choice.len());
     choice.get(at).copied().unwrap_or_default()
 }
 
-/// Small meshes are cheap and find the most. A large one costs as much as a hundred of them.
+/// Small meshes are cheap and find the most bugs. A large one costs a hundred times as much.
 fn size(draw: &mut Entropy) -> usize {
     match draw.below(100) {
         0..70 => 2 + index(draw, 6),
@@ -313,8 +312,7 @@ fn topology(draw: &mut Entropy) -> Topology {
 fn boxes(draw: &mut Entropy, nodes: usize, core: &[NodeIndex]) -> Vec<(NodeIndex, Nat)> {
     let boxed = one_of(draw, &[0, 0, 300, 1_000]);
     let around = of(draw, 500);
-    // A node that knows only the owner's address finds no other node if the owner cannot be
-    // reached.
+    // Keep the owner reachable: nodes that know only its address need it to find other peers.
     let mut behind: Vec<_> = (1..nodes)
         .filter(|node| !around || !core.contains(node))
         .collect();
@@ -322,8 +320,7 @@ fn boxes(draw: &mut Entropy, nodes: usize, core: &[NodeIndex]) -> Vec<(NodeIndex
     behind.into_iter().map(|node| (node, nat(draw))).collect()
 }
 
-/// In some seeds, some nodes give up their own box and share that of another: two or three behind
-/// one.
+/// In some seeds, groups two or three nodes behind one shared NAT.
 fn housed(draw: &mut Entropy, boxes: &mut Vec<(NodeIndex, Nat)>) -> Vec<(NodeIndex, NodeIndex)> {
     let shared = one_of(draw, &[0, 0, 500]);
     let (mut own, mut housed) = (Vec::new(), Vec::new());
@@ -339,7 +336,7 @@ fn housed(draw: &mut Entropy, boxes: &mut Vec<(NodeIndex, Nat)>) -> Vec<(NodeInd
     housed
 }
 
-/// In some seeds, some boxes stand behind another one.
+/// In some seeds, puts some nodes behind double NAT.
 fn outer(draw: &mut Entropy, boxes: &[(NodeIndex, Nat)]) -> Vec<(NodeIndex, Nat)> {
     let doubled = one_of(draw, &[0, 0, 500]);
     let mut nodes: Vec<_> = boxes.iter().map(|(node, _)| *node).collect();
@@ -362,14 +359,14 @@ fn nat(draw: &mut Entropy) -> Nat {
     }
 }
 
-/// A node finds the peers that it has not met through the owner.
+/// Limits the degree only if the owner is in the core, since new peers are found through it.
 fn degree(draw: &mut Entropy, with_owner: bool) -> Option<u16> {
     let bounded = of(draw, 80) && with_owner;
     bounded.then(|| one_of(draw, &[2, 4, 6, 8]))
 }
 
-/// If two nodes both move while they are apart, neither finds the other, except through the owner,
-/// whose one address all nodes know for good.
+/// Two nodes that both change address while partitioned can find each other only through the owner,
+/// whose address is fixed and known to all.
 fn movers(draw: &mut Entropy, nodes: usize, with_owner: bool) -> Vec<NodeIndex> {
     if with_owner && of(draw, 500) {
         return (1..nodes).collect();
@@ -406,7 +403,7 @@ fn workload(draw: &mut Entropy) -> Workload {
     }
 }
 
-/// Two nodes or more. Without the owner, only nodes that have met before can find each other.
+/// Picks two or more nodes. Without the owner, only nodes that have already met can reconnect.
 fn core(draw: &mut Entropy, nodes: usize, absent: Option<&Vec<NodeIndex>>) -> Vec<NodeIndex> {
     if of(draw, 200) {
         return (0..nodes).collect();

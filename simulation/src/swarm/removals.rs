@@ -1,4 +1,4 @@
-//! Removals, and what interrupts them.
+//! Member removals and the faults that interrupt them.
 
 use super::plan::{Plan, index, of};
 use super::stage::Stage;
@@ -13,14 +13,14 @@ use messages::Micros;
 const REMOVAL_US: u64 = 30_000;
 
 impl Plan {
-    /// In one seed of five nodes have stewards. With one ticket for all, no check could tell who
-    /// must still be a member after an interrupted removal.
+    /// One seed in five has stewards, unless the ticket is shared: membership after an interrupted
+    /// removal could not be checked in that case.
     pub(super) fn has_steward(&self) -> bool {
         of(&mut section(self.seed, "steward"), 200) && !self.one_ticket
     }
 }
 
-/// The removals of one seed. They have their own random stream.
+/// Removals for one seed, drawn from a separate random stream.
 pub(super) struct Removals(Entropy);
 
 impl Removals {
@@ -28,7 +28,7 @@ impl Removals {
         Self(section(seed, "removals"))
     }
 
-    /// The owner removes a node, and a fault strikes in the middle of that.
+    /// Starts a removal at the owner and injects a fault part-way through.
     pub(super) fn strike(&mut self, stage: &mut Stage<'_>) {
         let (draw, nodes) = (&mut self.0, stage.plan.nodes);
         let has_room = stage.run.fault_history.revoked.len() < nodes.div_ceil(4);

@@ -1,4 +1,4 @@
-//! A seed's run, from its first event until its core has recovered.
+//! Runs a seed from its first event until the core has recovered.
 
 use super::apps::Users;
 use super::conversations::Conversation;
@@ -21,28 +21,28 @@ use crate::{About, Mesh, State, secs};
 use kernel::Entropy;
 use messages::Micros;
 
-/// The time before the first fault. Sessions last the 10 s after which nodes remember each other,
-/// and what they remember is on their disks.
+/// The time before the first fault. Long enough for sessions to last the 10 s after which peers are
+/// remembered, and for those peers to be persisted.
 pub(super) const MEETING: Micros = secs(15);
 
-/// Computers are linked by then, and most models are loaded.
+/// Time to link computers and load most models.
 const SETTING_UP: Micros = secs(8);
 
-/// Ids of the records that a node publishes: few, so that it mostly changes earlier records.
+/// Record ids per node. Kept small so that most publishes update an existing record.
 const IDS: u64 = 4;
 
-/// The longest time that a hasty client waits: what a long answer takes, and less than a request
-/// may take that begins when a frozen node goes on.
+/// Maximum timeout of an impatient client: about the length of a long response, and below the time
+/// allowed for a request that starts as a frozen node resumes.
 const HASTE_MAX: Micros = secs(4);
 
 impl Plan {
-    /// Runs it. A panic anywhere is a failure of the seed, not of the caller.
+    /// Runs the plan. Any panic is caught and reported as a failure of the seed.
     #[must_use]
     pub fn run(&self) -> Outcome {
         self.run_watched(|_| {})
     }
 
-    /// Runs it, and gives the mesh to a watcher when it begins, after every round and at the end.
+    /// Runs the plan, calling `watch` at the start, after every round and at the end.
     pub fn run_watched(&self, mut watch: impl FnMut(&mut Mesh)) -> Outcome {
         let mut outcome = Outcome::new(self.seed, self.file());
         if let Err(panic) = caught(|| self.play(&mut outcome, &mut watch)) {
@@ -92,7 +92,7 @@ impl Plan {
         let mut faults = section(self.seed, "faults");
         let mut clients = section(self.seed, "clients");
         let mut records = section(self.seed, "records");
-        // In two seeds of five no node publishes a record.
+        // Two seeds in five publish no records.
         let often = one_of(&mut records, &[0, 0, 200, 500, 900]);
         let mut owners = Owners::new(self.seed);
         let mut downloaders = Downloaders::new(self.seed);
@@ -120,7 +120,8 @@ impl Plan {
             users.strike(stage);
             chatter.strike(stage);
             self.mix.strike(stage, &mut faults);
-            // The next requests come after these faults, not before them.
+            // Always advance the clock, so that a replay orders the next requests after these
+            // faults.
             stage.wait(Micros(1 + faults.below(self.round_max.0)));
             watch(&mut stage.run.mesh);
         }
@@ -157,13 +158,13 @@ impl Plan {
             let node = index(draw, self.nodes);
             let mut paces = Vec::new();
             for _ in 0..=draw.below(workload.burst_max) {
-                // Half of the number range: a file cannot hold larger ones.
+                // TOML integers are signed, so use only 63 bits.
                 let (seed, tokens) = (draw.number() >> 1, 1 + draw.below(workload.tokens_max));
                 let slow = of(draw, workload.slow);
                 let bytes_per_sec = slow.then(|| 20 + draw.below(2_000));
                 let hasty = of(draw, workload.hasty);
                 let within = hasty.then(|| Span(Micros(draw.below(HASTE_MAX.0))));
-                // This comes from the seed, so that it shifts no draw.
+                // Derive this from the seed to avoid shifting the random stream.
                 let is_second = !self.second.is_empty() && seed % 3 == 0;
                 if !stage.run.mesh.is_up(node) {
                     continue;
@@ -181,7 +182,7 @@ impl Plan {
                     paces.push((name, bytes_per_sec));
                 }
             }
-            // In a scenario, all requests of a moment come before its faults.
+            // At equal times, a scenario replays all requests before any faults.
             for (of, bytes_per_sec) in paces {
                 stage.act(Fault::SlowReader { of, bytes_per_sec });
             }

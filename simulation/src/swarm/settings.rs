@@ -1,4 +1,4 @@
-//! Every setting that reaches an actor. A test fails if one is left out.
+//! Random changes to every setting that affects an actor. A test checks that none is missing.
 
 use super::calm::Theme;
 use super::episodes::FILES;
@@ -11,14 +11,14 @@ use crate::{Mesh, secs};
 use kernel::Entropy;
 use messages::Accepting;
 
-/// How many there are.
+/// The number of settings.
 pub(super) const KINDS: u64 = 25;
-/// One each of the lender, the gossip store, access and the roster. None keeps a node from serving.
+/// One setting each for the lender, gossip store, access and roster. None disables serving.
 pub(super) const PROBES: [u64; 4] = [11, 17, 19, 23];
-/// The names of API keys.
+/// API key names.
 pub(super) const KEYS: [&str; 2] = ["editor", "script"];
 
-/// A new value for the setting with this number. Most values let the node serve.
+/// Draws a new value for setting number `kind`. Most values leave the node serving.
 pub(super) fn draw(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) -> Fault {
     let (node, on, is_strict) = (Who::Node(at), of(draw, 500), of(draw, 400));
     let limit = is_strict.then_some(mesh.stored_requests(at) + 1 + draw.below(4));
@@ -88,7 +88,7 @@ pub(super) fn draw(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) ->
     Fault::Set { node, to }
 }
 
-/// The settings of access, the library and the roster.
+/// Draws a value for an access, library or roster setting.
 fn draw_further(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) -> Choice {
     let (on, number) = (of(draw, 500), draw.below(3));
     let phones = mesh.world.nodes[at].disk.access.visitors.phones.iter();
@@ -110,7 +110,7 @@ fn draw_further(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) -> Ch
     }
 }
 
-/// The numbers of the settings that a theme's features obey.
+/// The numbers of the settings that affect a theme.
 pub(super) const fn of_theme(theme: Theme) -> &'static [u64] {
     match theme {
         Theme::Answers | Theme::Queues | Theme::Lending => &[0, 1, 2, 6, 9, 10, 11, 13],
@@ -124,14 +124,14 @@ pub(super) const fn of_theme(theme: Theme) -> &'static [u64] {
     }
 }
 
-/// The user of a node lets the next one help.
+/// Creates a group with the next node as its helper.
 pub(super) fn first_group(mesh: &Mesh, at: NodeIndex) -> Fault {
     let to = Choice::Group(vec![(at + 1) % mesh.world.nodes.len()]);
     let node = Who::Node(at);
     Fault::Set { node, to }
 }
 
-/// The changes after which a node serves, shares and helps again.
+/// Returns the changes that re-enable serving, sharing and helping on a node.
 pub(super) fn reopening(mesh: &Mesh, at: NodeIndex) -> Vec<Fault> {
     let (rules, node) = (mesh.rules(at), || Who::Node(at));
     let (ago, is, to) = (

@@ -1,4 +1,4 @@
-//! Makes a failing run short: fewer faults, less time, fewer nodes, the same failure.
+//! Shrinks a failing run to fewer faults, less time and fewer nodes, preserving the failure.
 
 use super::Outcome;
 use crate::scenario::Scenario;
@@ -12,15 +12,15 @@ use toml::Spanned;
 /// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The shortest scenario that was found. It names its failures as a known bug.
+    /// The smallest scenario found, with its failure marked as a known bug.
     pub text: String,
-    /// Its failures.
+    /// The failures it produces.
     pub failures: Vec<String>,
-    /// How many nodes it has.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How many faults and requests it has.
+    /// The number of faults and requests.
     pub acts: usize,
-    /// The number of runs that it took.
+    /// The number of runs used.
     pub attempts: u64,
 }
 
@@ -31,20 +31,19 @@ struct Search<'a> {
     attempts_max: u64,
 }
 
-/// Removes all parts of a failing run without which it still fails in the same way, in at most so
-/// many runs.
+/// Minimises a failing run while preserving its failure, using at most `attempts_max` runs.
 ///
 /// # Errors
-/// The run does not fail.
+/// Returns an error if the run does not fail.
 pub fn shrink(outcome: &Outcome, attempts_max: u64) -> Result<Shrunk, String> {
     let what = "the run fails only as it is drawn: this is a bug of the simulation";
     shorten(&outcome.file, &outcome.failures, attempts_max)?.ok_or_else(|| what.to_owned())
 }
 
-/// The same for one seed of a scenario.
+/// Minimises one failing seed of a scenario.
 ///
 /// # Errors
-/// The scenario holds with this seed.
+/// Returns an error if the scenario passes with this seed.
 pub fn shrink_scenario(
     scenario: &Scenario,
     seed: u64,
@@ -78,7 +77,7 @@ fn shorten(file: &File, failures: &[String], attempts_max: u64) -> Result<Option
     }))
 }
 
-/// What fails in a scenario of one seed. A panic of the world is a failure too.
+/// Runs a single-seed scenario and returns its failures, including simulator panics.
 fn failures_of(file: &File) -> Vec<String> {
     let Ok(scenario) = Scenario::of(file) else {
         return Vec::new();
@@ -88,7 +87,7 @@ fn failures_of(file: &File) -> Vec<String> {
     ran.unwrap_or_else(|panic| vec![panic])
 }
 
-/// The shortest file that fails, and the number of runs. None if this one does not fail.
+/// Returns the smallest failing file and the run count, or `None` if `file` does not fail.
 fn search(
     file: &File,
     attempts_max: u64,
@@ -106,7 +105,7 @@ fn search(
     loop {
         let before = search.best.clone();
         search.fewer(|file| &mut file.fault);
-        // An expectation keeps the request that it names.
+        // Remove expectations first, since they pin the requests they refer to.
         search.fewer(|file| &mut file.expect);
         search.fewer(|file| &mut file.ask);
         search.smaller_requests();
@@ -119,14 +118,14 @@ fn search(
     }
 }
 
-/// What fails, without the line and the time of the expectation.
+/// Strips the expectation's line number and time from a failure message.
 pub(super) fn without_place(failure: &str) -> &str {
     let placed = failure.strip_prefix("expectation of line ");
     let found = placed.and_then(|placed| placed.split_once(" µs: "));
     found.map_or(failure, |(_, failure)| failure)
 }
 
-/// The kind of failure that a sentence describes: the sentence without numbers and lists.
+/// Classifies a failure by stripping numbers and lists from its message.
 pub(crate) fn kind_of(failure: &str) -> String {
     let (mut kind, mut depth) = (String::new(), 0_usize);
     for char in without_place(failure).chars() {
@@ -141,7 +140,7 @@ pub(crate) fn kind_of(failure: &str) -> String {
     kind
 }
 
-/// A wait that is too short to be halved: a round trip.
+/// Gaps this short, about one round trip, are not halved further.
 const WAIT_MIN_US: u64 = 1_000;
 
 impl Search<'_> {
@@ -154,7 +153,7 @@ impl Search<'_> {
         (self.fails)(file)
     }
 
-    /// Keeps a change if the run still fails with it.
+    /// Keeps a change if the run still fails.
     fn try_out(&mut self, change: impl FnOnce(&mut File)) -> bool {
         let mut changed = self.best.clone();
         change(&mut changed);
@@ -165,7 +164,7 @@ impl Search<'_> {
         true
     }
 
-    /// Removes halves of a list first, then ever smaller parts.
+    /// Tries removing halves of a list, then progressively smaller chunks.
     fn fewer<T>(&mut self, list: fn(&mut File) -> &mut Vec<Spanned<T>>) {
         let mut part = list(&mut self.best).len().div_ceil(2);
         while part > 0 {
@@ -180,8 +179,7 @@ impl Search<'_> {
         }
     }
 
-    /// Halves how many requests there are of each, how many questions they have, and how long their
-    /// answers are.
+    /// Halves each request's repeat count, turn count and response length.
     fn smaller_requests(&mut self) {
         for at in 0..self.best.ask.len() {
             while self.try_out(|file| {
@@ -197,7 +195,7 @@ impl Search<'_> {
         }
     }
 
-    /// Halves the times between what happens.
+    /// Halves the gaps between events.
     fn less_time(&mut self) {
         let mut from = 0;
         let after = |file: &mut File, from| {
@@ -235,13 +233,13 @@ impl Search<'_> {
         self.try_out(|file| file.mesh.shuffled = false);
     }
 
-    /// Removes the last node, and all that names it.
+    /// Removes the last node and all references to it.
     fn fewer_nodes(&mut self) {
         while self.best.mesh.nodes > 2 && self.try_out(without_last) {}
     }
 }
 
-/// The times at which something happens, in no order.
+/// Iterates over all event times, in no particular order.
 fn times(file: &mut File) -> impl Iterator<Item = &mut Span> {
     let faults = file.fault.iter_mut().map(Spanned::get_mut);
     let faults = faults.flat_map(|part| {
@@ -264,7 +262,7 @@ fn times(file: &mut File) -> impl Iterator<Item = &mut Span> {
     faults.chain(asks).chain(expects).chain([&mut file.lasts])
 }
 
-/// Lets all that happens after this time happen so much earlier.
+/// Shifts every event after `from` earlier by `by`.
 fn hurry(file: &mut File, from: u64, by: u64) {
     for at in times(file).filter(|at| at.0.0 > from) {
         at.0 = Micros(at.0.0 - by);
@@ -313,7 +311,7 @@ fn without_last(file: &mut File) {
             and.retain(|who| *who != Who::Node(gone));
         }
     }
-    // What names a node or a request that is gone does not fit into the file any more.
+    // Drop items that refer to a removed node or request.
     faults.retain(|fault| {
         let FaultPart { what, when, .. } = fault.get_ref();
         let mut moments = when.iter().map(|when| file.moment(None, Some(when), None));

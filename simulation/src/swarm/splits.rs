@@ -1,4 +1,4 @@
-//! A split model, and the loss of its helpers.
+//! Split models and helper failures.
 
 use super::plan::{Plan, index, of, one_of};
 use super::stage::Stage;
@@ -13,7 +13,7 @@ const AT_OWNER: [Address; 2] = [Address::Splitter, Address::SplitStore];
 const AT_HELPER: [Address; 2] = [Address::StageHost, Address::StageRunner];
 
 impl Plan {
-    /// In one seed of five a provider's model is split. It has its own random stream.
+    /// One seed in five splits a provider's model. Uses a separate random stream.
     pub(super) fn split(&self) -> Option<SplitPart> {
         let draw = &mut section(self.seed, "split");
         let node = *self.engines.get(index(draw, self.engines.len().max(1)))?;
@@ -22,20 +22,20 @@ impl Plan {
             node,
             with: vec![helper],
             by_name: false,
-            // The larger model takes two helpers.
+            // The larger model needs two helpers.
             layers: (self.nodes > 3 && of(draw, 400)).then_some(12),
         })
     }
 }
 
-/// The faults of a split model in one seed.
+/// Split model faults for one seed.
 pub(super) struct Helpers {
     draw: Entropy,
     split: Option<SplitPart>,
 }
 
 impl Helpers {
-    /// The named helper and half of the other nodes lend memory.
+    /// Lends memory from the named helper and about half of the other nodes.
     pub(super) fn new(stage: &mut Stage<'_>) -> Self {
         let (mut draw, split) = (section(stage.plan.seed, "helpers"), stage.plan.split());
         for at in split.iter().flat_map(|_| 0..stage.plan.nodes) {
@@ -47,7 +47,7 @@ impl Helpers {
         Self { draw, split }
     }
 
-    /// Strikes a computer that helps now, or the owner's actors.
+    /// Injects a fault into an active helper or the owner's actors.
     pub(super) fn strike(&mut self, stage: &mut Stage<'_>) {
         let (draw, run) = (&mut self.draw, &stage.run);
         let Some(split) = self.split.as_ref().filter(|_| of(draw, 300)) else {

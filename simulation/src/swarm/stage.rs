@@ -1,4 +1,4 @@
-//! A run whose faults and requests are drawn. All of them are written down as a scenario.
+//! Applies generated faults and requests to a run and records them as a scenario.
 
 use super::faults::FaultKind;
 use super::pairs::{Pair, made_by};
@@ -15,32 +15,32 @@ use messages::Micros;
 use std::collections::BTreeSet;
 use toml::Spanned;
 
-/// Messages that wait on a busy node: more than an idle one ever has.
+/// The backlog at which a node counts as busy. An idle node never reaches it.
 const BUSY: usize = 12;
 
 /// Requests end within this time of the last event.
 const ENDING: Micros = crate::secs(300);
 
-/// A run, and what has happened so far.
+/// A run in progress and its recording.
 pub(super) struct Stage<'a> {
     pub(super) plan: &'a Plan,
     pub(super) run: Run<'a>,
-    /// Draws the tails of rough paths.
+    /// Random stream for the tail latency of rough paths.
     pub(super) tails: Entropy,
-    /// What happens in it. It outlives a panic of the world.
+    /// The recording. Borrowed so that it survives a simulator panic.
     file: &'a mut File,
-    /// The last time at which faults struck between two events, or are about to.
+    /// The most recent point between two events at which faults are injected.
     between: Option<Between>,
     /// Faults that had an effect on some node.
     pub(super) struck: BTreeSet<FaultKind>,
     pub(super) pairs: BTreeSet<Pair>,
 }
 
-/// A time, and between which of its events the next fault strikes: a time alone does not tell.
+/// Where to inject the next fault among events that share a timestamp.
 #[derive(Clone, Debug)]
 struct Between {
     time: u64,
-    /// At the first event after which this holds. Without it, right after the fault before.
+    /// Inject once this condition holds, or directly after the previous fault if `None`.
     after: Option<Waiting>,
 }
 
@@ -62,14 +62,14 @@ impl<'a> Stage<'a> {
         self.run.mesh.run_for(span);
     }
 
-    /// The world may panic within this span: the file has to come so far too.
+    /// Extends the recording over `span` in advance, in case the simulator panics during it.
     fn lasts(&mut self, span: Micros) {
         self.file.lasts = Span(Micros(self.run.mesh.time() + span.0));
         self.file.limit = (self.file.limit).max(Span(self.file.lasts.0 + ENDING));
     }
 
-    /// Lets time pass until many messages wait on a node, for a second at most. Returns whether
-    /// they do: then the next fault strikes at that event.
+    /// Runs for up to a second until the node has a backlog. If this returns true, the next fault
+    /// is injected at that exact event.
     pub(super) fn await_busy(&mut self, node: NodeIndex) -> bool {
         let from = Span(Micros(self.run.mesh.time()));
         self.lasts(WAITING_MAX);
@@ -109,7 +109,7 @@ impl<'a> Stage<'a> {
         has_struck
     }
 
-    /// A client sends a request.
+    /// Sends and records a request.
     pub(super) fn ask(&mut self, mut part: AskPart) {
         part.at = Some(Span(Micros(self.run.mesh.time())));
         self.file.ask.push(Spanned::new(0..0, part.clone()));
@@ -121,14 +121,14 @@ impl<'a> Stage<'a> {
         self.file.ask.len()
     }
 
-    /// The name of a request, if it runs.
+    /// Returns the request's name if it is still in flight.
     pub(super) fn running(&self, number: u64) -> Option<String> {
         let name = name(number);
         let asked = self.run.first(&name)?;
         (!asked.is_over(&self.run.mesh)).then_some(name)
     }
 
-    /// Heals the core, which has to recover.
+    /// Heals the core and checks that it recovers.
     pub(super) fn recover(&mut self) {
         let nodes = Nodes::Of(self.plan.core.clone());
         self.expect(Expectation::Recovers(nodes.clone()));
@@ -137,9 +137,9 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Lets the mesh come to rest. Returns whether it agrees with the reference model.
+    /// Lets the mesh settle. Returns whether it matches the reference model.
     pub(super) fn settle(&mut self) -> bool {
-        // In a scenario, the expectations of a moment come before its faults.
+        // Advance the clock: at equal times, a scenario replays expectations before faults.
         self.wait(Micros(1));
         self.expect(Expectation::Settles);
         let failures = self.run.settle();
@@ -161,7 +161,6 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// The name of a request.
 pub(super) fn name(number: u64) -> String {
     format!("r{number}")
 }

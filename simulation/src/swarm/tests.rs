@@ -1,4 +1,4 @@
-//! The swarm leaves out no kind of actor, no setting and no release.
+//! Checks that the swarm covers every kind of actor, setting and release.
 
 use super::{Plan, meta, settings};
 use crate::releases::Release;
@@ -12,7 +12,7 @@ use serde::de::{DeserializeOwned, IntoDeserializer, value};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-/// The variants of an enum, as serde lists them when it meets an unknown one.
+/// Extracts an enum's variant names from serde's unknown-variant error.
 fn variants<T: DeserializeOwned + Debug>() -> BTreeSet<String> {
     let error: value::Error = T::deserialize("?".into_deserializer()).unwrap_err();
     let text = error.to_string();
@@ -42,16 +42,16 @@ fn with_run(plan: &Plan, act: impl FnOnce(&mut Run<'_>)) {
 #[test]
 fn seeds_can_crash_every_kind_of_actor() {
     let mut missing = variants::<Address>();
-    // Requests and streams end with their answers. No simulated node has the other two.
+    // Proxies and streams exist only during a request. The other two are not simulated.
     for kind in ["proxy", "stream", "control", "monitor"] {
         assert!(missing.remove(kind), "{kind}");
     }
-    // Each application actor has a crate of its name.
+    // Each application actor is named after its crate.
     let paths = include_str!("../../../Cargo.toml").split("path = \"runtime/apps/");
     missing.extend((paths.skip(1)).filter_map(|it| Some(it.split_once('"')?.0.to_owned())));
-    // It has no actor.
+    // This crate has no actor.
     assert!(missing.remove("chat_store"));
-    // The reference model of calm seeds does not follow the requests of turns.
+    // Calm seeds have no chat turns, because the reference model does not track their requests.
     let with_turns = (0..120)
         .map(Plan::draw)
         .find(|it| !it.file().mesh.turns.is_empty());
@@ -71,7 +71,7 @@ fn seeds_can_crash_every_kind_of_actor() {
     assert_eq!(missing, BTreeSet::new());
 }
 
-/// The setting that a message changes, with the name of its actor.
+/// Returns the actor and setting that a message changes, if any.
 fn setting_in(message: &Message) -> Option<(&'static str, String)> {
     Some(
         if let Message::Lender(lender::Input::Admin { changes, .. }) = message {
@@ -95,7 +95,7 @@ fn setting_in(message: &Message) -> Option<(&'static str, String)> {
 }
 
 #[test]
-fn calm_seeds_draw_every_setting() {
+fn calm_seeds_cover_every_setting() {
     let all = [
         ("lender", variants::<lending::Change>()),
         ("gossip store", variants::<Setting>()),
@@ -105,7 +105,7 @@ fn calm_seeds_draw_every_setting() {
     ];
     let named = |(actor, all): (_, BTreeSet<_>)| all.into_iter().map(move |it| (actor, it));
     let mut missing = BTreeSet::from_iter(all.into_iter().flat_map(named));
-    // These change nothing, or are commands that the workloads give.
+    // Skip read-only requests and commands already covered by the workloads.
     assert!(missing.remove(&("access", "read".to_owned())));
     for command in ["find", "list", "load", "unload", "offer"] {
         assert!(
@@ -131,7 +131,7 @@ fn calm_seeds_draw_every_setting() {
 }
 
 #[test]
-fn both_kinds_of_seeds_draw_every_release() {
+fn calm_and_rough_seeds_cover_every_release() {
     for is_calm in [false, true] {
         let plans = (0..200)
             .map(Plan::draw)
@@ -143,7 +143,7 @@ fn both_kinds_of_seeds_draw_every_release() {
 }
 
 #[test]
-fn most_requests_of_calm_seeds_must_be_answered_and_their_files_replay() {
+fn calm_seeds_replay_and_check_most_requests() {
     let (mut asked, mut covered) = (0, 0);
     for plan in calm_plans().take(8) {
         let outcome = plan.run();

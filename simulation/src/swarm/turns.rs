@@ -1,4 +1,4 @@
-//! A user who chats with tools, and changes the rights meanwhile, in some rough seeds.
+//! Workload for some rough seeds: a user chats with tools while changing permissions.
 
 use super::plan::{Plan, index, of, one_of};
 use super::stage::Stage;
@@ -23,7 +23,7 @@ impl Chatter {
         Self { draw, node }
     }
 
-    /// Most providers are the user's own, and most calls are accepted, so that many of them run.
+    /// Marks most providers as the user's own and usually accepts tool calls, so that many run.
     pub(super) fn begin(&mut self, stage: &mut Stage<'_>) {
         for node in stage.plan.engines.clone() {
             let is = of(&mut self.draw, 700);
@@ -47,7 +47,7 @@ impl Chatter {
         }
     }
 
-    /// The checks of recovery expect providers without other work.
+    /// Stops the workload, since the recovery checks expect idle providers.
     pub(super) fn end(&self, stage: &mut Stage<'_>) {
         self.act(stage, TurnAction::Stop);
         self.act(stage, TurnAction::Full(false));
@@ -88,7 +88,7 @@ impl Chatter {
         }
     }
 
-    /// The parent, a child or a driver.
+    /// Crashes the parent actor, a child or a driver.
     fn crash(&mut self, stage: &Stage<'_>, at: usize) -> Fault {
         let mut all = stage.run.mesh.addresses(at);
         all.retain(|it| it.to_string().contains(turns::TURNS.untyped().as_str()));
@@ -106,8 +106,8 @@ impl Chatter {
     }
 }
 
-/// The only nodes that may see a request, for a few of them. It follows from the request's seed, so
-/// that it shifts no draw.
+/// Restricts a few requests to a subset of nodes. Derived from the request's seed to avoid shifting
+/// the random stream.
 pub(super) fn audience(seed: u64, (asker, nodes): (usize, usize)) -> Option<Vec<usize>> {
     let is_included = |node: &usize| *node == asker || (seed >> (8 + 2 * (node % 24))) & 3 != 0;
     (seed % 13 == 1).then(|| (0..nodes).filter(is_included).collect())

@@ -1,4 +1,4 @@
-//! What application actors are promised.
+//! Tests of the guarantees given to application actors.
 
 mod children;
 mod faults;
@@ -29,7 +29,7 @@ fn order(mesh: &mut Mesh, node: usize, what: Do) {
     mesh.tell_actor(node, PROBE, &what).unwrap();
 }
 
-/// Has a node's probe ask, and waits for the end of that.
+/// Sends an ask from a node's probe and waits for the result.
 fn reply(mesh: &mut Mesh, node: usize, to: ActorRef<Probe>, what: Do) -> Result<u64, Error> {
     let before = probe(mesh, node).replies.len();
     order(mesh, node, Do::Ask(to, what.into()));
@@ -42,7 +42,7 @@ fn note(number: u64) -> Do {
 }
 
 #[test]
-fn an_ask_reaches_shared_actors_of_members_and_all_of_its_own_node() {
+fn ask_reaches_local_and_shared_remote_actors() {
     let mut mesh = met(with_probes(3).absent(&[2]).saved());
     let [zero, one, two] = [0, 1, 2].map(|node| mesh.id(node));
     assert_eq!(reply(&mut mesh, 1, PROBE.at(zero), note(1)), Ok(1));
@@ -60,7 +60,7 @@ fn an_ask_reaches_shared_actors_of_members_and_all_of_its_own_node() {
         reply(&mut mesh, 1, PROBE.at(zero), Do::Ignore),
         Err(Error::Timeout)
     );
-    // An actor that is not shared gets its replies.
+    // A private actor still receives replies.
     (mesh.tell_actor(1, PRIVATE, &Do::Ask(PROBE.at(zero), note(5).into()))).unwrap();
     mesh.run_for(secs(1));
     assert_eq!(mesh.actor(1, PRIVATE).unwrap().replies, [Ok(5)]);
@@ -68,7 +68,7 @@ fn an_ask_reaches_shared_actors_of_members_and_all_of_its_own_node() {
 }
 
 #[test]
-fn another_version_is_an_error_at_the_sender_and_no_crash() {
+fn version_mismatch_returns_error_without_crash() {
     let newer = Registration::new(Name::new("probe"), Newer::default).shared();
     let mut mesh = met(with_probes(1).nodes(2).actor([1], newer));
     let to = at(&mesh, 1);
@@ -83,7 +83,7 @@ fn another_version_is_an_error_at_the_sender_and_no_crash() {
 }
 
 #[test]
-fn a_watch_reports_the_end_of_an_actor_or_the_loss_of_its_node_once() {
+fn watch_reports_actor_exit_or_node_loss_once() {
     let mut mesh = met(with_probes(3));
     let [own, one, two] = [PRIVATE.at(mesh.id(0)), at(&mesh, 1), at(&mesh, 2)];
     for who in [own, one, two] {
@@ -113,7 +113,7 @@ fn a_watch_reports_the_end_of_an_actor_or_the_loss_of_its_node_once() {
 }
 
 #[test]
-fn both_sides_of_an_idle_pair_learn_that_either_exchange_has_restarted() {
+fn idle_peer_detects_exchange_restart() {
     for restarted in [0, 1] {
         let mut mesh = met(with_probes(2));
         for node in [0, 1] {
@@ -131,7 +131,7 @@ fn both_sides_of_an_idle_pair_learn_that_either_exchange_has_restarted() {
 }
 
 #[test]
-fn an_actor_that_restarts_on_a_slow_disk_loads_what_it_has_saved_last() {
+fn restart_on_slow_disk_loads_latest_state() {
     let mut mesh = met(with_probes(1));
     mesh.disk(0, DiskFault::Slow(secs(1)));
     for _ in 0..3 {
@@ -147,7 +147,7 @@ fn an_actor_that_restarts_on_a_slow_disk_loads_what_it_has_saved_last() {
 }
 
 #[test]
-fn a_group_gains_a_late_joiner_and_loses_a_removed_member_at_once() {
+fn group_watch_reports_joins_and_removals_promptly() {
     let mut mesh = met(with_probes(3).absent(&[2]));
     order(&mut mesh, 1, Do::WatchGroup);
     mesh.run_for(secs(1));
@@ -167,7 +167,7 @@ fn a_group_gains_a_late_joiner_and_loses_a_removed_member_at_once() {
 }
 
 #[test]
-fn a_sender_learns_of_a_full_mailbox_and_the_rest_keeps_its_order() {
+fn full_mailbox_notifies_sender_and_preserves_order() {
     let slow = crate::Costs::NONE.input(crate::Kind::Observer, crate::InputClass::Data, millis(1));
     for receiver in [0, 1] {
         let mut mesh = met(with_probes(2).costs(slow));
@@ -180,14 +180,14 @@ fn a_sender_learns_of_a_full_mailbox_and_the_rest_keeps_its_order() {
         let events = &mesh.actor(0, PRIVATE).unwrap().events;
         let failed = |why| Event::SendFailed(to.id(), why);
         assert_eq!(events.last(), Some(&failed(Error::MailboxFull)));
-        // The exchange refuses the end of so long a burst for its own node.
+        // For a local receiver, the exchange rejects the tail of the burst.
         assert_eq!(events.contains(&failed(Error::Busy)), receiver == 0);
         mesh.assert_clean();
     }
 }
 
 #[test]
-fn a_reply_waits_for_the_disk_and_what_it_confirms_outlasts_a_power_cut() {
+fn reply_is_sent_only_after_save_is_durable() {
     let mut mesh = met(with_probes(2));
     let to = at(&mesh, 1);
     mesh.disk(1, DiskFault::Slow(secs(2)));
@@ -211,7 +211,7 @@ fn a_reply_waits_for_the_disk_and_what_it_confirms_outlasts_a_power_cut() {
 }
 
 #[test]
-fn a_failed_step_has_no_effects_and_an_actor_that_keeps_failing_is_parked() {
+fn failing_actor_has_no_effects_and_is_parked() {
     let mut mesh = met(with_probes(2));
     let (to, failing) = (at(&mesh, 0), at(&mesh, 1));
     let has_started = |mesh: &Mesh| mesh.actor(1, PROBE).is_some();
@@ -229,7 +229,7 @@ fn a_failed_step_has_no_effects_and_an_actor_that_keeps_failing_is_parked() {
 }
 
 #[test]
-fn an_actors_chat_survives_its_server_and_ends_with_its_deadline_or_its_actor() {
+fn chat_fails_over_and_ends_on_timeout_or_actor_exit() {
     let mut mesh = met(with_probes(3).engines(&[1, 2]));
     let chat = |mesh: &mut Mesh, model: &str, within| {
         order(mesh, 0, Do::Chat(model.to_owned(), within));
@@ -267,7 +267,7 @@ fn an_actors_chat_survives_its_server_and_ends_with_its_deadline_or_its_actor() 
 }
 
 #[test]
-fn a_flood_holds_an_answer_up_by_one_window_at_most_and_ends_no_session() {
+fn message_flood_delays_tokens_by_at_most_one_window() {
     let path = PathModel {
         bytes_per_sec: Some(2_500_000),
         ..PathModel::new(Latency::new(millis(5), millis(0)))
@@ -276,7 +276,7 @@ fn a_flood_holds_an_answer_up_by_one_window_at_most_and_ends_no_session() {
     mesh.hear_reasons();
     let to = at(&mesh, 1);
     let client = ask(&mut mesh, 1, 4);
-    // Ten times what the path carries.
+    // Send at ten times the path's bandwidth.
     for round in 0..200 {
         order(
             &mut mesh,
@@ -287,7 +287,7 @@ fn a_flood_holds_an_answer_up_by_one_window_at_most_and_ends_no_session() {
     }
     let answer = finish(&mut mesh, client);
     check_text(&answer, 4, super::TOKENS);
-    // A step takes 20 ms, and a window of 64 KiB takes 27 ms.
+    // A decode step takes 20 ms, and sending a 64 KiB window takes 27 ms.
     assert!(answer.gap_us_max <= millis(47).0, "{}", answer.gap_us_max);
     assert!(
         probe(&mesh, 1).notes.len() >= 180,
@@ -300,7 +300,7 @@ fn a_flood_holds_an_answer_up_by_one_window_at_most_and_ends_no_session() {
 }
 
 #[test]
-fn a_node_that_announces_no_actors_is_sent_nothing_of_them() {
+fn sends_no_actor_traffic_to_peer_without_actor_support() {
     let packets = |builder: MeshBuilder| {
         let mut mesh = builder.nodes(3).first_release(&[2]).build();
         mesh.count_packets(0, 1);
@@ -316,7 +316,7 @@ fn a_node_that_announces_no_actors_is_sent_nothing_of_them() {
 }
 
 #[test]
-fn a_tests_own_invariant_is_checked_after_each_step() {
+fn checks_custom_invariant_after_each_step() {
     let few = |mesh: &Mesh| match mesh.actor(0, PROBE).map(|it| it.notes.len()) {
         Some(2) => Err("two notes".to_owned()),
         Some(_) | None => Ok(()),
@@ -334,7 +334,7 @@ fn a_tests_own_invariant_is_checked_after_each_step() {
 
 #[cfg(feature = "conformance")]
 #[test]
-fn real_hosts_run_application_actors_as_the_simulator_does() {
+fn actor_trace_matches_on_real_hosts() {
     let trace = |builder: MeshBuilder| {
         let mut mesh = builder.build();
         mesh.run_for(secs(2));

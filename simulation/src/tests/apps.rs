@@ -1,4 +1,4 @@
-//! The actors that come with a node, on the public runtime.
+//! Tests of the built-in application actors, which use the public runtime.
 
 mod chat_faults;
 mod chat_files;
@@ -13,7 +13,7 @@ use messages::Address;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Asks an actor as a command does, and keeps the reply.
+/// Sends an ask as a CLI command would, and records the reply.
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
 struct User<A: Actor>(Vec<Result<A::Reply, actor::Error>>);
@@ -46,7 +46,7 @@ impl<A: Actor> User<A> {
     }
 }
 
-/// Nothing if the node or an actor has crashed meanwhile.
+/// Sends an ask and waits for the reply. Returns `None` if the node or an actor crashes.
 fn try_ask<A: Actor>(
     mesh: &mut Mesh,
     node: usize,

@@ -1,4 +1,4 @@
-//! Long conversations move with their caches: what that costs, and what a fault costs at any step.
+//! Tests of KV cache migration for long conversations: its cost, with and without faults.
 
 use super::{check_text, met};
 use crate::drivers::engine::caches::TOKEN_BYTES;
@@ -9,7 +9,7 @@ use messages::{Address, DeviceId};
 const ASKER: usize = 0;
 const ANSWER: u32 = 300;
 
-/// An asker and two equal providers, whose paths carry so many megabits.
+/// Builds a requester and two identical providers, with path bandwidth in Mbit/s.
 fn house(seed: u64, megabits: u64, token: Micros) -> Mesh {
     let path = PathModel {
         bytes_per_sec: Some(megabits * 125_000),
@@ -26,7 +26,7 @@ fn ask(mesh: &mut Mesh, tokens: usize, turn: u32, answer: u32) -> ClientId {
     mesh.ask(ASKER, ask.document(tokens * BYTES_PER_TOKEN))
 }
 
-/// Runs until the first token. Returns its provider, and the other one.
+/// Runs until the first token. Returns the active provider and the other one.
 fn begin(mesh: &mut Mesh, client: ClientId) -> (usize, usize) {
     assert!(mesh.run_until(secs(600), |mesh| mesh.answer(client).first_us.is_some()));
     let source = mesh.index(mesh.answer(client).served_by.unwrap()).unwrap();
@@ -47,15 +47,15 @@ fn fact(mesh: &Mesh, node: usize, name: &str) -> u64 {
         .map_or(0, |it| it.1.parse().unwrap())
 }
 
-/// Counts as a fault, after which a conversation may be read twice.
+/// Pauses a node and records it as a fault, so that the checkers allow a second prefill.
 fn pause(mesh: &mut Mesh, node: usize) {
     mesh.world.show(0, &crate::checkers::Seen::Fault);
     mesh.pause(node, true);
 }
 
 #[test]
-fn the_next_turn_takes_little_longer_than_the_better_of_copying_and_reading() {
-    // A processor and a GPU.
+fn handover_latency_is_near_best_of_copy_and_prefill() {
+    // Prefill speeds of a CPU and a GPU.
     for (tokens, token) in [
         (4_000, millis(7)),
         (12_000, millis(7)),
@@ -67,7 +67,7 @@ fn the_next_turn_takes_little_longer_than_the_better_of_copying_and_reading() {
             let first = ask(&mut mesh, tokens, 0, 2);
             let (source, _) = begin(&mut mesh, first);
             let reading = finish(&mut mesh, first).first_us.unwrap();
-            // What a turn takes besides its cache: the way of its prompt, and its new tokens.
+            // Baseline with a warm cache: sending the prompt and prefilling its new tokens.
             let second = ask(&mut mesh, tokens, 1, 2);
             let at_home = finish(&mut mesh, second).first_us.unwrap();
             pause(&mut mesh, source);
@@ -86,7 +86,7 @@ fn the_next_turn_takes_little_longer_than_the_better_of_copying_and_reading() {
 }
 
 #[test]
-fn a_copy_on_a_slow_path_does_not_hold_up_the_tokens() {
+fn cache_copy_on_slow_path_does_not_stall_tokens() {
     let path = PathModel {
         bytes_per_sec: Some(20 * 125_000),
         ..PathModel::new(Latency::new(millis(10), millis(1)))
@@ -95,7 +95,7 @@ fn a_copy_on_a_slow_path_does_not_hold_up_the_tokens() {
     let mut builder = builder.step(millis(30)).untraced();
     builder.prefill = [(0, millis(30)), (1, millis(30))].into();
     let mut mesh = met(builder);
-    // The asker itself takes over later, so tokens and pieces share one path.
+    // The requester takes over later, so tokens and cache chunks share one path.
     mesh.world.show(0, &crate::checkers::Seen::Fault);
     mesh.unload(ASKER);
     let client = ask(&mut mesh, 1_000, 0, 600);
@@ -104,7 +104,7 @@ fn a_copy_on_a_slow_path_does_not_hold_up_the_tokens() {
     mesh.run_for(secs(2));
     pause(&mut mesh, 1);
     assert!(mesh.run_until(secs(30), |mesh| fact(mesh, ASKER, "caches copied") == 1));
-    // A token takes 60 ms by itself. The whole cache would hold the path for 13 s.
+    // A decode step takes 60 ms. Sending the whole cache at once would block the path for 13 s.
     let gap = mesh.answer(client).gap_us_max;
     assert!(gap < 250_000, "{gap} µs");
     check_text(&finish(&mut mesh, client), 1, 600);
@@ -112,7 +112,7 @@ fn a_copy_on_a_slow_path_does_not_hold_up_the_tokens() {
 
 type Fault = fn(&mut Mesh, usize, usize);
 
-/// What can happen to a move, given its source and its target.
+/// Faults to inject into a migration, given its source and target.
 const FAULTS: [(&str, Fault); 8] = [
     ("source dies", |mesh, source, _| mesh.kill(source)),
     ("target dies", |mesh, _, target| mesh.kill(target)),
@@ -133,7 +133,7 @@ const FAULTS: [(&str, Fault); 8] = [
 ];
 
 #[test]
-fn a_fault_at_any_step_of_a_move_costs_at_most_a_reading_and_leaves_no_copy_behind() {
+fn migration_fault_costs_at_most_one_prefill_and_cleans_up() {
     for (name, fault) in FAULTS {
         // The copy takes about half a second.
         for after in [0, 30, 33, 36, 40, 60, 300, 540, 570, 600, 640, 700] {
@@ -144,7 +144,7 @@ fn a_fault_at_any_step_of_a_move_costs_at_most_a_reading_and_leaves_no_copy_behi
             mesh.run_for(millis(after));
             fault(&mut mesh, source, target);
             let answer = finish(&mut mesh, client);
-            // Once it has taken over, the target is the only provider.
+            // After the handover, the target is the only provider.
             let may_fail = name == "asker dies" || name.starts_with("target") && after > 500;
             if !may_fail || matches!(answer.state, crate::State::Finished { .. }) {
                 eprintln!("{name} after {after} ms");
@@ -162,7 +162,7 @@ fn a_fault_at_any_step_of_a_move_costs_at_most_a_reading_and_leaves_no_copy_behi
 }
 
 #[test]
-fn a_standby_catches_up_although_each_answer_is_shorter_than_its_copy() {
+fn standby_catches_up_when_copy_outlasts_response() {
     let mut mesh = house(1, 300, millis(7));
     mesh.world.show(0, &crate::checkers::Seen::Fault);
     mesh.standby(ASKER, true);
@@ -185,7 +185,7 @@ fn a_standby_catches_up_although_each_answer_is_shorter_than_its_copy() {
 }
 
 #[test]
-fn the_askers_own_computer_is_a_standby_unless_it_is_paused() {
+fn requester_acts_as_standby_unless_paused() {
     for is_paused in [false, true] {
         let mut builder = Mesh::seed(1)
             .nodes(2)
@@ -197,7 +197,7 @@ fn the_askers_own_computer_is_a_standby_unless_it_is_paused() {
         mesh.world.show(0, &crate::checkers::Seen::Fault);
         mesh.standby(ASKER, true);
         mesh.pause(ASKER, is_paused);
-        // The asker has no model when the answer begins.
+        // The requester has no model loaded when the request starts.
         mesh.unload(ASKER);
         let client = ask(&mut mesh, 2_000, 0, 1_000);
         mesh.run_for(secs(1));

@@ -1,11 +1,11 @@
-//! Clients that set no limit or read slowly, and those whose node or provider goes down.
+//! Tests of slow clients, requests without a token limit, and node or provider failures.
 
 use super::{TOKENS, ask, check_text, finish, met};
 use crate::{Ask, Mesh, Micros, State, millis, secs};
 use messages::EndReason;
 
-/// Tokens that a node draws in twenty seconds for a client of its own that reads slowly, the most
-/// bytes that wait for it, and those that it has read.
+/// Runs a local client at this read rate for 20 s. Returns the tokens generated, the peak bytes
+/// buffered and the bytes read.
 fn drawn_for_a_slow_client(rate: Option<u64>) -> (u64, usize, usize) {
     let mut mesh = met(Mesh::seed(3).nodes(1).engines(&[0]).step(millis(1)));
     let client = mesh.ask(0, Ask::new(3).max_tokens(100_000));
@@ -19,18 +19,18 @@ fn drawn_for_a_slow_client(rate: Option<u64>) -> (u64, usize, usize) {
 }
 
 #[test]
-fn a_slow_reader_holds_up_its_engine_and_no_more_than_a_lane_waits() {
+fn slow_reader_applies_backpressure_to_engine() {
     let (fast, ..) = drawn_for_a_slow_client(None);
     let (slow, most, read) = drawn_for_a_slow_client(Some(1_000));
     assert!(fast > 10_000, "{fast}");
     assert!(slow < fast / 5, "the engine was told: {slow} of {fast}");
-    // A lane of 16 KiB holds 230 short pieces of text: one waits, and one is being read.
+    // A 16 KiB lane holds 230 short deltas. One lane's worth is queued while another is read.
     assert!((1_000..6_000).contains(&most), "{most} bytes wait");
     assert!((18_000..22_000).contains(&read), "at its own pace: {read}");
 }
 
 #[test]
-fn a_client_of_a_node_that_goes_down_sees_the_connection_break() {
+fn client_connection_breaks_when_node_goes_down() {
     let mut mesh = met(Mesh::seed(7).nodes(2).engines(&[0]));
     let client = mesh.ask(1, Ask::new(7).max_tokens(500));
     mesh.run_for(secs(1));
@@ -54,7 +54,7 @@ fn a_client_of_a_node_that_goes_down_sees_the_connection_break() {
 }
 
 #[test]
-fn an_answer_without_a_limit_ends_by_itself() {
+fn response_without_token_limit_stops_naturally() {
     let mut mesh = met(Mesh::seed(3).nodes(2).engines(&[0]).step(millis(1)));
     let client = mesh.ask(1, Ask::new(5));
     let answer = finish(&mut mesh, client);
@@ -69,7 +69,7 @@ fn an_answer_without_a_limit_ends_by_itself() {
 }
 
 #[test]
-fn a_provider_that_comes_back_in_time_is_used_again() {
+fn resumes_on_provider_that_restarts_in_time() {
     let mut mesh = met(Mesh::seed(600).nodes(2).engines(&[0]));
     let client = ask(&mut mesh, 1, 3);
     mesh.run_until(secs(10), |mesh| mesh.answer(client).deltas >= 5);

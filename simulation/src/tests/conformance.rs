@@ -1,14 +1,13 @@
-//! Real hosts under real supervisors give the same trace as the machines alone, and so do machines
-//! whose state is saved and read again after each step. The scenario files with `hosts = true`
-//! check this too, but none of them stops actors that have not started yet, or kills those of every
-//! kind.
+//! Checks that bare machines produce the same trace as real hosts under real supervisors, and as
+//! machines saved and reloaded after every step. Scenario files with `hosts = true` also check
+//! this, but none stops actors before they start or kills every kind of actor.
 
 use super::{TOKENS, finish};
 use crate::{Ask, ClientId, Costs, InputClass, Kind, Mesh, MeshBuilder, Report, millis, secs};
 use kernel::How;
 use messages::Address;
 
-/// So many clients of nodes 1 and 2 in turn, one every 10 ms.
+/// Sends `count` requests, 10 ms apart, alternating between nodes 1 and 2.
 fn crowd(mesh: &mut Mesh, count: usize) -> Vec<ClientId> {
     let ask = |n: usize| {
         let client = mesh.ask(1 + n % 2, Ask::new(n as u64).max_tokens(300));
@@ -18,8 +17,7 @@ fn crowd(mesh: &mut Mesh, count: usize) -> Vec<ClientId> {
     (0..count).map(ask).collect()
 }
 
-/// Slow inputs fill mailboxes. Slow starts let children be stopped, and power fail, before they
-/// run.
+/// Slow inputs fill mailboxes. Slow starts let stops and power cuts hit children before they run.
 fn slow_starts(builder: MeshBuilder) -> Report {
     let costs = Costs::NONE
         .input(Kind::Proxy, InputClass::Data, millis(8))
@@ -32,7 +30,7 @@ fn slow_starts(builder: MeshBuilder) -> Report {
     let mut mesh = builder.nodes(3).engines(&[0, 2]).build();
     mesh.run_for(secs(3));
     for round in 0..6 {
-        // One of node 1, which was asked 50, 30 or 10 ms ago.
+        // Pick a request sent to node 1 either 50, 30 or 10 ms ago.
         let dying = crowd(&mut mesh, 5)[round % 3 * 2].request();
         mesh.kill_actor(1, Address::Router);
         mesh.stop(1, Address::Proxy(dying), How::Kill);
@@ -76,11 +74,11 @@ fn check(world: fn(MeshBuilder) -> Report) {
 }
 
 #[test]
-fn slow_starts_are_equal_in_all_tiers() {
+fn slow_start_traces_match_across_tiers() {
     check(slow_starts);
 }
 
 #[test]
-fn actors_that_are_killed_are_equal_in_all_tiers() {
+fn actor_kill_traces_match_across_tiers() {
     check(killed_actors);
 }

@@ -1,4 +1,4 @@
-//! Inputs, starts and loads take time: mailboxes fill, and a child may be stopped before it runs.
+//! Tests of simulated input, start and load times: mailboxes fill and children can stop early.
 
 use super::{TOKENS, answered, ask, check_text, finish, met};
 use crate::drivers::engine::Engine;
@@ -9,7 +9,7 @@ use kernel::How;
 use messages::{Address, Message, Micros, observer};
 
 #[test]
-fn mailboxes_fill_where_steps_take_time() {
+fn slow_steps_fill_mailboxes() {
     let deepest = |costs| {
         let mut mesh = met(Mesh::seed(1).nodes(3).engines(&[0]).costs(costs));
         for seed in 0..30 {
@@ -28,7 +28,7 @@ fn mailboxes_fill_where_steps_take_time() {
 }
 
 #[test]
-fn a_step_ends_when_its_time_is_over_and_the_next_begins_then() {
+fn steps_run_back_to_back_at_configured_cost() {
     let cost = Micros(1_000);
     let costs = Costs::NONE.input(Kind::Observer, InputClass::Control, cost);
     let mut mesh = Mesh::seed(3).nodes(1).costs(costs).build();
@@ -55,7 +55,7 @@ fn query(n: u64) -> Message {
 }
 
 #[test]
-fn an_actor_takes_time_to_be_born_and_what_is_sent_to_it_waits() {
+fn messages_queue_while_actor_starts() {
     let costs = Costs::NONE.start_cost(Kind::Router, millis(300));
     let mut mesh = Mesh::seed(5).nodes(1).engines(&[0]).costs(costs).build();
     mesh.run_for(millis(100));
@@ -72,7 +72,7 @@ fn an_actor_takes_time_to_be_born_and_what_is_sent_to_it_waits() {
 }
 
 #[test]
-fn a_child_that_is_stopped_while_it_is_built_is_gone_and_its_watcher_hears_of_it() {
+fn stopping_child_during_startup_notifies_watcher() {
     for after_ms in [0, 10, 49] {
         let costs = Costs::NONE.start_cost(Kind::Proxy, millis(100));
         let mut mesh = met(Mesh::seed(6).nodes(2).engines(&[0]).costs(costs));
@@ -94,7 +94,7 @@ fn a_child_that_is_stopped_while_it_is_built_is_gone_and_its_watcher_hears_of_it
 }
 
 #[test]
-fn an_engine_serves_from_the_end_of_its_load_on() {
+fn engine_serves_only_after_load_completes() {
     let costs = Costs::NONE.load(secs(40));
     let mut mesh = Mesh::seed(1).nodes(2).engines(&[0]).costs(costs).build();
     mesh.run_for(secs(39));
@@ -105,7 +105,7 @@ fn an_engine_serves_from_the_end_of_its_load_on() {
 }
 
 #[test]
-fn an_engine_that_stalls_for_a_moment_goes_on_where_it_was() {
+fn engine_resumes_after_brief_stall() {
     let mut mesh = met(Mesh::seed(2).nodes(2).engines(&[0]));
     let client = ask(&mut mesh, 1, 2);
     mesh.run_until(secs(5), |mesh| mesh.drawn(0) == 5);
@@ -126,7 +126,7 @@ fn an_engine_that_stalls_for_a_moment_goes_on_where_it_was() {
 }
 
 #[test]
-fn a_prompt_that_nobody_wants_any_more_is_not_read_on() {
+fn client_disconnect_aborts_prefill() {
     let mut mesh = met(Mesh::seed(6).nodes(2).engines(&[0]));
     mesh.engine(0, EngineFault::SlowPrefill(secs(600)));
     let client = mesh.ask(1, Ask::new(6).max_tokens(5));
@@ -139,7 +139,7 @@ fn a_prompt_that_nobody_wants_any_more_is_not_read_on() {
 }
 
 #[test]
-fn a_wedge_ends_when_it_is_told_to() {
+fn wedged_engine_recovers_when_fault_clears() {
     let mut mesh = met(Mesh::seed(7).nodes(2).engines(&[0]));
     mesh.engine(0, EngineFault::Wedge);
     let client = ask(&mut mesh, 1, 7);
@@ -159,7 +159,7 @@ fn report_of(builder: MeshBuilder) -> Report {
 }
 
 #[test]
-fn a_bare_world_differs_in_its_digest_alone() {
+fn bare_mode_changes_only_trace_digest() {
     let whole = report_of(Mesh::seed(7));
     let bare = report_of(Mesh::seed(7).bare());
     assert_ne!(whole.trace, bare.trace);

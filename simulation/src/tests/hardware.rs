@@ -1,5 +1,4 @@
-//! Clocks that are wrong, jump and drift, nodes that sleep, and disks that tear a write or lie,
-//! under a whole node.
+//! Whole-node tests of clock skew, jumps and drift, suspend, torn writes and lost fsyncs.
 
 use super::{answered, check_text, finish, met};
 use crate::{Ask, Clock, DiskFault, Mesh, Micros, millis, secs};
@@ -7,7 +6,7 @@ use crate::{Ask, Clock, DiskFault, Mesh, Micros, millis, secs};
 const HOUR_US: i64 = 3_600_000_000;
 
 #[test]
-fn a_jump_of_the_wall_leaves_deadlines_and_streams_alone() {
+fn wall_clock_jump_does_not_affect_deadlines_or_streams() {
     let mut mesh = met(Mesh::seed(2).nodes(2).engines(&[0]));
     let client = mesh.ask(1, Ask::new(2).max_tokens(60));
     mesh.run_for(millis(200));
@@ -25,7 +24,7 @@ fn a_jump_of_the_wall_leaves_deadlines_and_streams_alone() {
 }
 
 #[test]
-fn a_crystal_that_changes_its_pace_moves_the_deadlines_that_wait() {
+fn drift_change_reschedules_pending_deadlines() {
     let mut mesh = met(Mesh::seed(4).nodes(2).engines(&[0]));
     mesh.drift(1, 400_000);
     let (mono, time) = (mesh.clock(1).mono, mesh.time());
@@ -34,7 +33,7 @@ fn a_crystal_that_changes_its_pace_moves_the_deadlines_that_wait() {
         mesh.clock(1).mono.0 - mono.0,
         (mesh.time() - time) * 14 / 10
     );
-    // The time from a wake of a node without peers to the next one.
+    // Measures the interval between two timer wakeups on a node without peers.
     let next_wake = |ppm| {
         let mut mesh = Mesh::seed(5).nodes(1).engines(&[0]).build();
         mesh.run_for(secs(100));
@@ -55,7 +54,7 @@ fn a_crystal_that_changes_its_pace_moves_the_deadlines_that_wait() {
 }
 
 #[test]
-fn the_clocks_of_a_frozen_node_go_on() {
+fn clocks_keep_running_while_frozen() {
     let mut mesh = met(Mesh::seed(6).nodes(3).engines(&[0, 2]));
     let before = mesh.clock(2);
     mesh.freeze(2);
@@ -66,7 +65,7 @@ fn the_clocks_of_a_frozen_node_go_on() {
 }
 
 #[test]
-fn the_monotonic_clock_of_a_machine_that_sleeps_stands_still() {
+fn monotonic_clock_stops_during_suspend() {
     let mut mesh = met(Mesh::seed(6).nodes(3).engines(&[0, 2]));
     let before = mesh.clock(2);
     mesh.suspend(2);
@@ -91,7 +90,7 @@ fn the_monotonic_clock_of_a_machine_that_sleeps_stands_still() {
     );
 }
 
-/// The time from a request at node 0 to its end. Its machine or process stands still for so long.
+/// Measures a request's latency when node 0 is suspended or frozen for `span` part-way through.
 fn answered_after(stands_still: fn(&mut Mesh, usize), span: Micros) -> u64 {
     let mut mesh = met(Mesh::seed(8).nodes(1).engines(&[0]));
     mesh.engine(0, crate::EngineFault::SlowPrefill(secs(20)));
@@ -106,7 +105,7 @@ fn answered_after(stands_still: fn(&mut Mesh, usize), span: Micros) -> u64 {
 }
 
 #[test]
-fn what_a_sleeping_machine_had_begun_takes_as_long_as_before_when_it_wakes() {
+fn suspend_delays_request_by_exactly_its_duration() {
     let run = answered_after(Mesh::suspend, Micros(0));
     let slept = answered_after(Mesh::suspend, secs(300));
     assert!((20_000_000..20_500_000).contains(&run), "{run}");
@@ -114,7 +113,7 @@ fn what_a_sleeping_machine_had_begun_takes_as_long_as_before_when_it_wakes() {
 }
 
 #[test]
-fn a_node_that_is_down_finds_its_wall_clock_gone_on() {
+fn wall_clock_advances_while_node_is_down() {
     let clock = Clock {
         offset_us: 5,
         drift_ppm: 200,
@@ -128,7 +127,7 @@ fn a_node_that_is_down_finds_its_wall_clock_gone_on() {
     assert_eq!(mesh.clock(1).wall.since(before).0, 100_020_000);
 }
 
-/// Checks that a node that came back is met again, and that its clients are served.
+/// Asserts that a restarted node reconnects and serves its clients.
 fn is_well_again(mesh: &mut Mesh, node: usize) {
     let back = mesh.run_until(secs(20), |mesh| {
         mesh.is_active(node, 0) && mesh.is_active(0, node)
@@ -150,7 +149,7 @@ fn is_writing(mesh: &Mesh, node: usize) -> bool {
 }
 
 #[test]
-fn a_power_cut_at_any_moment_of_a_young_node_is_survived() {
+fn survives_power_cut_during_initial_writes() {
     let (mut torn, mut whole) = (0, 0);
     for moment in 0..120_u64 {
         let mut mesh = Mesh::seed(moment).nodes(3).engines(&[0]).build();
@@ -176,7 +175,7 @@ fn a_power_cut_at_any_moment_of_a_young_node_is_survived() {
 }
 
 #[test]
-fn a_node_that_lost_what_it_was_told_was_safe_is_met_again() {
+fn reconnects_after_losing_synced_writes() {
     for seed in 0..10 {
         let mut mesh = Mesh::seed(seed).nodes(3).engines(&[0]).build();
         mesh.disk(1, DiskFault::LoseSyncs);

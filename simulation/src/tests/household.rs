@@ -1,4 +1,4 @@
-//! A household's network, which has a key of its own, while its computers lose each other.
+//! Tests of a household network, with its own owner key, under partitions.
 
 use super::{answered, ask, finish};
 use crate::node::HOUSEHOLD_SECRET;
@@ -20,7 +20,7 @@ const CARLAS_LAPTOP: usize = 3;
 const CARLAS_DESKTOP: usize = 4;
 const EMIL: usize = 5;
 
-/// Anna's and Ben's computers have the model. Only Anna's runs.
+/// Builds a mesh in which Anna and Ben have the model. Only Anna's computer is started.
 fn begun(seed: u64) -> Mesh {
     let all = Vec::from_iter(ANNA..=EMIL);
     let builder = Mesh::seed(seed).nodes(all.len()).engines(&[ANNA, BEN]);
@@ -92,7 +92,7 @@ fn invite(mesh: &mut Mesh, node: usize, person: &str, offer: Offer) -> Option<Ti
     Some(Ticket::parse(&text).unwrap())
 }
 
-/// A host invites a person, whose computer joins.
+/// Creates an invitation on `host` and joins `node` with it.
 fn let_in(mesh: &mut Mesh, host: usize, person: &str, node: usize) -> Ticket {
     let ticket = invite(mesh, host, person, Offer::Usual).unwrap();
     join(mesh, node, &ticket);
@@ -111,7 +111,7 @@ fn pause(mesh: &mut Mesh, node: usize, is_paused: bool) {
     mesh.run_for(secs(2));
 }
 
-/// The node that gives a whole answer to a client of this one.
+/// Completes a request from this node and returns the provider that served it.
 #[track_caller]
 fn server_of(mesh: &mut Mesh, node: usize) -> usize {
     let server = answered(mesh, node, 7).served_by;
@@ -128,14 +128,14 @@ fn failure_of(mesh: &mut Mesh, node: usize) -> Failure {
     why
 }
 
-/// The two sides meet again, and have the time to notice.
+/// Heals the partition and waits for both sides to reconnect.
 fn heal(mesh: &mut Mesh) {
     mesh.heal();
     mesh.run_for(secs(120));
 }
 
 #[test]
-fn a_members_guest_is_served_at_once_and_may_invite_when_it_has_met_an_owner() {
+fn guest_is_served_at_once_but_invites_after_meeting_owner() {
     for seed in 0..4 {
         let mut mesh = begun(seed);
         let_in(&mut mesh, ANNA, "ben", BEN);
@@ -147,7 +147,7 @@ fn a_members_guest_is_served_at_once_and_may_invite_when_it_has_met_an_owner() {
         pause(&mut mesh, BEN, true);
         assert_eq!(server_of(&mut mesh, DORA), ANNA);
 
-        // Her right is on her disk.
+        // Dora's permission to invite must survive a restart.
         mesh.kill(ANNA);
         mesh.kill(DORA);
         mesh.start(DORA);
@@ -161,7 +161,7 @@ fn a_members_guest_is_served_at_once_and_may_invite_when_it_has_met_an_owner() {
 }
 
 #[test]
-fn each_computer_that_serves_counts_a_persons_requests_by_itself() {
+fn each_provider_enforces_person_limit_separately() {
     let mut mesh = begun(1);
     let_in(&mut mesh, ANNA, "ben", BEN);
     let_in(&mut mesh, ANNA, "carla", CARLAS_LAPTOP);
@@ -187,7 +187,7 @@ fn each_computer_that_serves_counts_a_persons_requests_by_itself() {
 }
 
 #[test]
-fn a_pause_moves_a_running_answer_only_if_another_provider_takes_it() {
+fn pause_hands_over_only_if_another_provider_accepts() {
     for (seed, is_limited) in (0..6).zip([false, true].into_iter().cycle()) {
         let mut mesh = begun(seed);
         let_in(&mut mesh, ANNA, "ben", BEN);
@@ -208,7 +208,7 @@ fn a_pause_moves_a_running_answer_only_if_another_provider_takes_it() {
 }
 
 #[test]
-fn a_node_that_has_only_seen_a_provider_paused_is_not_told_to_wait_until_midnight() {
+fn limit_error_mentions_paused_provider() {
     let mut mesh = begun(1);
     let_in(&mut mesh, ANNA, "ben", BEN);
     pause(&mut mesh, BEN, true);
@@ -220,7 +220,7 @@ fn a_node_that_has_only_seen_a_provider_paused_is_not_told_to_wait_until_midnigh
 }
 
 #[test]
-fn a_computer_that_lends_when_idle_follows_its_probe_without_being_asked() {
+fn when_idle_lending_follows_idle_probe() {
     let mut mesh = begun(1);
     let_in(&mut mesh, ANNA, "dora", DORA);
     mesh.change_rules(ANNA, vec![Change::WhenIdle(true)]);
@@ -236,7 +236,7 @@ fn a_computer_that_lends_when_idle_follows_its_probe_without_being_asked() {
 }
 
 #[test]
-fn a_co_owner_invites_and_removes_when_the_owner_is_gone() {
+fn co_owner_can_invite_and_remove_while_owner_is_down() {
     for seed in 0..4 {
         let mut mesh = begun(seed);
         let_in(&mut mesh, ANNA, "ben", BEN);
@@ -261,7 +261,7 @@ fn a_co_owner_invites_and_removes_when_the_owner_is_gone() {
 }
 
 #[test]
-fn a_guest_whom_the_host_removes_behind_a_partition_loses_the_successor_too() {
+fn removing_guest_during_partition_revokes_successor() {
     for seed in 0..4 {
         let mut mesh = begun(seed);
         let_in(&mut mesh, ANNA, "ben", BEN);

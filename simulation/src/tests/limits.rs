@@ -1,4 +1,4 @@
-//! Limits of the simulated drivers, which no actor of this release comes to.
+//! Tests of simulated driver limits that no current actor reaches.
 
 use super::{ask, met};
 use crate::hostile::sealed;
@@ -9,7 +9,7 @@ use messages::ports::gateway::Command as ToGateway;
 use messages::ports::store::{Asker, Command};
 use messages::{Kind, Message, Text, Token};
 
-/// Sends so many kilobytes to a peer that reads nothing, at once or with pauses.
+/// Sends `rounds` bursts of `each` KiB to a stalled peer and asserts that it is dropped.
 #[track_caller]
 fn check_unread(rounds: u64, each: u64, mark: &str) {
     let mut mesh = met(Mesh::seed(5).nodes(2));
@@ -35,17 +35,17 @@ fn check_unread(rounds: u64, each: u64, mark: &str) {
 }
 
 #[test]
-fn a_peer_that_reads_nothing_for_too_long_is_dropped() {
+fn drops_stalled_peer_after_timeout() {
     check_unread(30, 20, "transport: a peer takes nothing for too long");
 }
 
 #[test]
-fn a_peer_that_reads_nothing_is_dropped_when_too_much_waits_for_it() {
+fn drops_stalled_peer_when_send_buffer_overflows() {
     check_unread(2, 1_200, "transport: too much waits for a peer");
 }
 
 #[test]
-fn a_disk_refuses_what_it_has_no_room_for() {
+fn store_rejects_commands_when_queue_is_full() {
     let mut mesh = met(Mesh::seed(8).nodes(2));
     mesh.disk(0, DiskFault::Slow(secs(5)));
     for _ in 0..1_100 {
@@ -63,7 +63,7 @@ fn a_disk_refuses_what_it_has_no_room_for() {
 }
 
 #[test]
-fn an_answer_ends_for_a_client_that_reads_too_slowly_for_its_text() {
+fn aborts_response_when_slow_client_falls_too_far_behind() {
     let mut mesh = met(Mesh::seed(7).nodes(2).engines(&[0]).step(secs(10)));
     let client = ask(&mut mesh, 1, 1);
     mesh.slow_reader(client, Some(10));

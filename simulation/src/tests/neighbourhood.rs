@@ -1,5 +1,5 @@
-//! A mesh stays one mesh, though it is larger than a neighbourhood or a member mints others. The
-//! scenario files 80 to 83 cover the death of half of it, and sessions that are in use.
+//! Tests that a mesh stays connected when it outgrows a neighbourhood or a member creates fake
+//! identities. Scenario files 80 to 83 cover losing half of the nodes, and sessions in use.
 
 use super::answered;
 use crate::{Mesh, MeshBuilder, millis, secs};
@@ -9,7 +9,7 @@ use messages::wire::latest::Introduction;
 use messages::{Capabilities, List, Message, Neighbourhood, Stamp};
 use std::net::SocketAddr;
 
-/// The high watermark of degree 6.
+/// The high watermark for degree 6.
 const HIGH_WATERMARK: usize = 12;
 
 fn fifty(seed: u64) -> MeshBuilder {
@@ -17,7 +17,7 @@ fn fifty(seed: u64) -> MeshBuilder {
 }
 
 #[test]
-fn fifty_nodes_that_one_ticket_lets_in_are_one_mesh_of_few_sessions() {
+fn fifty_nodes_form_connected_mesh_with_bounded_degree() {
     for seed in 0..8 {
         let mut mesh = fifty(seed).build();
         mesh.run_for(secs(30));
@@ -38,7 +38,7 @@ fn fifty_nodes_that_one_ticket_lets_in_are_one_mesh_of_few_sessions() {
 }
 
 #[test]
-fn a_neighbour_that_dies_is_replaced_within_half_a_minute() {
+fn replaces_dead_neighbours_within_30_seconds() {
     for seed in 0..5 {
         let mut mesh = fifty(seed).build();
         mesh.run_for(secs(30));
@@ -61,7 +61,7 @@ fn a_neighbour_that_dies_is_replaced_within_half_a_minute() {
 }
 
 #[test]
-fn below_what_is_looked_for_nothing_is_bounded() {
+fn mesh_below_low_watermark_is_fully_connected() {
     let run = |neighbourhood: Neighbourhood| {
         let builder = Mesh::seed(3).nodes(30).engines(&[7]);
         let mut mesh = builder.neighbourhood(neighbourhood).build();
@@ -78,10 +78,10 @@ fn below_what_is_looked_for_nothing_is_bounded() {
     assert_ne!(run(narrow).1.trace, report.trace);
 }
 
-/// The number of minted ids: each of them is a member, and none of them runs anywhere.
+/// The number of fake identities. Each is a valid member with no running node.
 const MINTED: u32 = 96;
 
-/// A member that exists nowhere, as it introduces itself.
+/// Builds the introduction of a fake member.
 fn minted(mesh: &Mesh, number: u32) -> Introduction {
     let mut seed = [0xee; 32];
     seed[..4].copy_from_slice(&number.to_be_bytes());
@@ -94,7 +94,7 @@ fn minted(mesh: &Mesh, number: u32) -> Introduction {
 }
 
 #[test]
-fn a_member_that_mints_others_does_not_keep_the_mesh_apart() {
+fn fake_members_do_not_partition_mesh() {
     let mut mesh = Mesh::seed(61)
         .nodes(12)
         .engines(&[11])
@@ -103,7 +103,7 @@ fn a_member_that_mints_others_does_not_keep_the_mesh_apart() {
         .untraced()
         .build();
     mesh.run_for(secs(3));
-    // Node 2 introduces minted members to its peers, and those pass them on to all nodes.
+    // Node 2 introduces fake members to its peers, which pass them on to every node.
     let from = mesh.id(2);
     for number in 0..MINTED {
         let to = [0, 1, 3, 4, 5, 6, 7][number as usize % 7];
@@ -113,7 +113,7 @@ fn a_member_that_mints_others_does_not_keep_the_mesh_apart() {
         mesh.run_for(millis(20));
     }
     mesh.run_for(secs(30));
-    // A node that joins now meets all others, although the minted members are dialled for ever.
+    // Late joiners still connect to everyone, even though the fake members are dialled forever.
     for late in [8, 9, 10, 11] {
         mesh.start(late);
     }

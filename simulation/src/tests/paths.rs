@@ -1,5 +1,4 @@
-//! Paths that lose, duplicate, delay and hold packets, and which nodes reach each other through
-//! which boxes.
+//! Tests of packet loss, duplication, delay and clogging, and of NAT traversal.
 
 use super::{TOKENS, answered, ask, check_text, finish, met};
 use crate::{Ask, Latency, Mesh, Nat, Obstacle, PathClass, PathModel, Report, Tail, millis, secs};
@@ -39,14 +38,14 @@ fn rough_run(seed: u64) -> Report {
 }
 
 #[test]
-fn rough_paths_carry_all_of_it_and_the_same_again() {
+fn requests_complete_deterministically_on_lossy_paths() {
     for seed in 0..4 {
         assert_eq!(rough_run(seed), rough_run(seed), "seed {seed}");
     }
 }
 
 #[test]
-fn a_cut_that_heals_soon_costs_the_time_and_nothing_else() {
+fn brief_partition_only_delays_response() {
     let mut mesh = met(Mesh::seed(5).nodes(2).engines(&[0]));
     let client = ask(&mut mesh, 1, 5);
     mesh.run_for(millis(200));
@@ -61,7 +60,7 @@ fn a_cut_that_heals_soon_costs_the_time_and_nothing_else() {
 }
 
 #[test]
-fn a_clog_delivers_everything_at_its_end() {
+fn clog_delivers_all_packets_when_it_clears() {
     let mut mesh = met(Mesh::seed(6).nodes(2).engines(&[0]));
     let client = ask(&mut mesh, 1, 6);
     mesh.run_for(millis(200));
@@ -72,9 +71,9 @@ fn a_clog_delivers_everything_at_its_end() {
     assert!((250_000..450_000).contains(&pause), "{pause}");
 }
 
-/// Only one path has a model of its own.
+/// Overrides the path model for a single path.
 #[test]
-fn a_narrow_path_is_slow_by_its_bytes() {
+fn low_bandwidth_path_slows_response() {
     let pause = |rate: Option<u64>| {
         let mut mesh = met(Mesh::seed(7).nodes(2).engines(&[0]));
         let model = PathModel {
@@ -91,17 +90,17 @@ fn a_narrow_path_is_slow_by_its_bytes() {
     assert!(narrow > wide + 250_000, "{wide} {narrow}");
 }
 
-/// Whether nodes 1 and 2 meet.
+/// Returns whether nodes 1 and 2 establish a session.
 fn meet(mesh: &mut Mesh) -> bool {
     mesh.run_until(secs(20), |mesh| {
         mesh.is_active(1, 2) && mesh.is_active(2, 1)
     })
 }
 
-/// Scenario 34. Mappings that expire between any two packets make a new one each time. The node
-/// that dialled is known by its connection, not by its address.
+/// Scenario 34. The mapping expires between any two packets, so each gets a new one. The dialling
+/// node is identified by its connection, not its address.
 #[test]
-fn mapping_expiry() {
+fn session_survives_nat_mapping_expiry() {
     let nat = Nat {
         expiry: millis(30),
         ..Nat::PORT_RESTRICTED
@@ -113,9 +112,9 @@ fn mapping_expiry() {
     assert!(migrations > 10, "{migrations}");
 }
 
-/// QUIC lets only the dialling side move, so the request resumes at another provider.
+/// QUIC lets only the dialling side migrate, so the request resumes on another provider.
 #[test]
-fn a_server_that_moves_loses_its_connections() {
+fn server_address_change_drops_connections() {
     let builder = Mesh::seed(36).nodes(3).engines(&[0, 2]).absent(&[2]);
     let mut mesh = builder.build();
     mesh.run_for(secs(2));
@@ -129,7 +128,7 @@ fn a_server_that_moves_loses_its_connections() {
     assert_eq!(mesh.network_counts().migrations, 0);
 }
 
-/// Two boxes in a row are as strict as the stricter one, and those behind one box find each other.
+/// Double NAT is as strict as its stricter layer. Nodes behind a shared NAT connect by hairpinning.
 #[test]
 fn double_nat_and_hairpin() {
     let strict = (Nat::FULL_CONE, Nat::SYMMETRIC);
@@ -148,8 +147,8 @@ fn double_nat_and_hairpin() {
             hairpin,
             ..Nat::FULL_CONE
         };
-        // Each node is behind its own router, and both are behind the provider's: only a hairpin
-        // connects them.
+        // Each node has its own router behind a shared carrier NAT, so only hairpinning connects
+        // them.
         let builder = Mesh::seed(41).nodes(3).reflection();
         let mut mesh = builder
             .nat(1, Nat::FULL_CONE)

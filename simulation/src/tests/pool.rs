@@ -1,25 +1,25 @@
-//! What a pool of uneven machines is worth beside each of them alone.
+//! Compares a pool of heterogeneous machines with each machine on its own.
 
 use super::met;
 use crate::{Ask, ClientId, Mesh, Micros, millis, secs};
 use kernel::Entropy;
 
-/// Jobs that a simulated device computes at once.
+/// Concurrent jobs per simulated device.
 const SLOTS: u64 = 16;
 
-/// A server's step for one answer, and what each further one adds, in microseconds.
+/// A server's decode step time for one job, and the extra time per further job, in microseconds.
 type Speed = (u64, u64);
 
-/// One request: when it is sent, to which node, and how many tokens it wants.
+/// A planned request: send time, node and token count.
 type Planned = (u64, usize, u32);
 
-/// A request that was answered.
+/// A completed request.
 struct Done {
     server: usize,
     took_us: u64,
 }
 
-/// Servers from node 0 on, and then nodes that only ask.
+/// Builds a mesh with the servers first, followed by client-only nodes.
 fn pool(seed: u64, servers: &[Speed], askers: usize) -> Mesh {
     let engines: Vec<usize> = (0..servers.len()).collect();
     let nodes = servers.len() + askers;
@@ -30,7 +30,7 @@ fn pool(seed: u64, servers: &[Speed], askers: usize) -> Mesh {
     met(mesh)
 }
 
-/// Sends requests at their times, and waits for all answers.
+/// Sends the requests on schedule and waits for all responses.
 fn ask_all(mesh: &mut Mesh, plan: &[Planned]) -> Vec<Done> {
     let (begun, mut left) = (mesh.time(), plan.iter().enumerate().peekable());
     let (mut open, mut done): (Vec<(ClientId, u64)>, Vec<Done>) = (Vec::new(), Vec::new());
@@ -57,8 +57,8 @@ fn ask_all(mesh: &mut Mesh, plan: &[Planned]) -> Vec<Done> {
     done
 }
 
-/// Machines between 4 and 100 tokens a second, to which each further answer means up to a third of
-/// one more. With all slots in use each still moves faster than others would take its answers over.
+/// Draws machines of 4 to 100 tokens per second. Each extra job adds up to a third of a step. Even
+/// with all slots in use, none is slow enough to trigger a failover.
 fn uneven(draw: &mut Entropy) -> Vec<Speed> {
     let count = 3 + draw.below(4);
     let machine = |_| {
@@ -69,7 +69,7 @@ fn uneven(draw: &mut Entropy) -> Vec<Speed> {
     (0..count).map(machine).collect()
 }
 
-/// The part of the sum of its machines' tokens a second that a pool reaches with enough requests.
+/// Returns the pool's saturated throughput as a fraction of its machines' combined throughput.
 fn worth(seed: u64, servers: &[Speed]) -> f64 {
     let (mut mesh, first) = (pool(seed, servers, 4), servers.len());
     let mut asked = 0;
@@ -92,7 +92,7 @@ fn worth(seed: u64, servers: &[Speed]) -> f64 {
         }
         (0..first).map(|it| mesh.drawn(it)).sum::<u64>()
     };
-    // The slowest ones take ten seconds for an answer, and are measured by it.
+    // Warm up: the slowest machines take ten seconds per response, which is how they are measured.
     let before = keep_asking(&mut mesh, secs(30));
     let drawn = keep_asking(&mut mesh, secs(30)) - before;
     let alone = servers.iter().map(|(step, further)| {
@@ -103,7 +103,7 @@ fn worth(seed: u64, servers: &[Speed]) -> f64 {
 }
 
 #[test]
-fn a_pool_has_nearly_the_speed_of_its_machines_together() {
+fn pool_throughput_is_near_sum_of_machines() {
     let mut least = f64::MAX;
     for seed in 0..pools() {
         let servers = uneven(&mut Entropy::from_number(seed));
@@ -115,7 +115,7 @@ fn a_pool_has_nearly_the_speed_of_its_machines_together() {
 }
 
 #[test]
-fn a_short_answer_takes_about_as_long_as_on_the_fastest_machine_alone() {
+fn short_request_latency_is_near_fastest_machine() {
     let mut longest = 0.0_f64;
     for seed in 0..pools() {
         let servers = uneven(&mut Entropy::from_number(seed));
@@ -138,7 +138,7 @@ fn a_short_answer_takes_about_as_long_as_on_the_fastest_machine_alone() {
 }
 
 #[test]
-fn equal_servers_share_what_many_nodes_ask_at_once() {
+fn balances_burst_across_identical_servers() {
     let plan = (0..100).map(|n| (n * 5_000, 4 + n as usize % 10, 100));
     let plan: Vec<Planned> = plan.collect();
     let mut most = 0;
@@ -157,10 +157,9 @@ fn equal_servers_share_what_many_nodes_ask_at_once() {
     );
 }
 
-/// Lets conversations of ten nodes, 25 for each server, take their next turn. Returns who served
-/// each.
+/// Runs one turn of 25 conversations per server, from ten nodes. Returns the server of each.
 fn take_turn(mesh: &mut Mesh, servers: &[Speed], turn: u32) -> Vec<usize> {
-    // A quarter of what the servers can do.
+    // Load the servers to a quarter of their capacity.
     let rates = servers.iter().map(|(step, further)| {
         let all = step + further * (SLOTS - 1);
         SLOTS as f64 / all as f64
@@ -189,12 +188,12 @@ fn count_moved(now: &[usize], before: &[usize]) -> usize {
 }
 
 #[test]
-fn a_conversation_goes_on_where_it_was_read() {
+fn conversation_stays_on_server_with_its_cache() {
     let mut least = f64::MAX;
     for seed in 0..pools() {
         let servers = uneven(&mut Entropy::from_number(seed));
         let mut mesh = pool(seed, &servers, 10);
-        // Nobody knows yet how fast they are.
+        // Warm up, so that routers learn the servers' speeds.
         take_turn(&mut mesh, &servers, 0);
         let mut turns = vec![take_turn(&mut mesh, &servers, 0)];
         turns.extend((1..5).map(|turn| take_turn(&mut mesh, &servers, turn)));
@@ -210,7 +209,7 @@ fn a_conversation_goes_on_where_it_was_read() {
 }
 
 #[test]
-fn where_a_server_is_lost_and_comes_back_the_conversations_of_others_stay() {
+fn server_restart_does_not_move_other_conversations() {
     for seed in 0..pools() {
         let mut draw = Entropy::from_number(seed);
         let step = 10_000 + draw.below(90_000);
@@ -230,7 +229,7 @@ fn where_a_server_is_lost_and_comes_back_the_conversations_of_others_stay() {
     }
 }
 
-/// Pools that are drawn: the variable `POOLS` asks for more than a quick run has.
+/// The number of random pools to test. Set `POOLS` for more than the quick default.
 #[expect(
     clippy::disallowed_methods,
     reason = "a person asks this test for more"
@@ -240,7 +239,7 @@ fn pools() -> u64 {
     wanted.and_then(|count| count.parse().ok()).unwrap_or(5)
 }
 
-/// Prints a figure of the table in `docs/reference/benchmarks.md`.
+/// Prints a value for the table in `docs/reference/benchmarks.md`.
 fn say(what: &str, worst: f64) {
     eprintln!("{what}: {worst:.2} in the worst of {} pools", pools());
 }

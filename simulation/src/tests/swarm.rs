@@ -1,4 +1,4 @@
-//! Seeds that draw their own mesh, workload and faults, and cases that they have found.
+//! Swarm tests, and regression tests for cases that the swarm found.
 
 use super::{ask, check_text, finish, met};
 use crate::scenario::file::fault::{Fault, TailPart};
@@ -7,11 +7,11 @@ use crate::{Mesh, secs};
 use messages::Address;
 use std::collections::BTreeSet;
 
-/// Seeds of one test run; `mesh-sim swarm` runs as many as there is time for.
+/// The seeds for a normal test run. `mesh-sim swarm` runs as many as time allows.
 const SEEDS: std::ops::Range<u64> = 0..44;
 
 #[test]
-fn every_seed_is_safe_and_makes_progress_and_every_fault_strikes() {
+fn rough_seeds_pass_and_cover_every_fault() {
     let mut missing = BTreeSet::from(FAULTS);
     let is_long = |tail: TailPart| tail.permille > 0;
     let has_tail =
@@ -33,7 +33,7 @@ fn every_seed_is_safe_and_makes_progress_and_every_fault_strikes() {
 }
 
 #[test]
-fn seeds_draw_everything_that_there_is_to_draw() {
+fn plans_cover_every_mesh_feature_and_fault() {
     let plans = (0..4_000).map(Plan::draw);
     let plans: Vec<Plan> = plans.filter(|it| !it.is_calm()).collect();
     let has = |what: &str, holds: &dyn Fn(&Plan) -> bool| {
@@ -86,9 +86,9 @@ fn seeds_draw_everything_that_there_is_to_draw() {
     }
 }
 
-/// This holds for drivers too: their effects happen one by one, and a crash may come before each.
+/// Drivers apply their effects one at a time, so they too can crash before any of them.
 #[test]
-fn every_driver_falls_between_two_effects_and_leaves_no_stream() {
+fn driver_crash_between_effects_leaks_no_streams() {
     let mut fallen = BTreeSet::new();
     for effects in 0..70 {
         let mut mesh = met(Mesh::seed(effects).nodes(3).engines(&[0, 2]));
@@ -115,7 +115,7 @@ fn every_driver_falls_between_two_effects_and_leaves_no_stream() {
 }
 
 #[test]
-fn an_actor_falls_between_two_effects_and_the_others_carry_on() {
+fn request_survives_actor_crash_between_effects() {
     let mut mesh = met(Mesh::seed(2).nodes(3).engines(&[0, 2]));
     let client = ask(&mut mesh, 1, 3);
     mesh.kill_actor_after_effects(0, 1, Some(Address::Router));

@@ -1,4 +1,4 @@
-//! Clients ask, and something happens to their answers.
+//! Episodes that disrupt requests in flight.
 
 use super::{Episode, Episodes, FILES, cut, repair};
 use crate::drivers::processes::Health;
@@ -16,11 +16,11 @@ use kernel::Entropy;
 use lending::{Account, Limit};
 use messages::Micros;
 
-/// A first question of this many bytes is long enough for its cache to move.
+/// A first prompt long enough to trigger a KV cache transfer.
 const DOCUMENT_BYTES: usize = 10_000;
 
 impl Episodes {
-    /// Sends a request that takes about so long, and returns its name.
+    /// Sends a request that lasts roughly `takes` and returns its name.
     pub(super) fn ask(
         &mut self,
         stage: &mut Stage<'_>,
@@ -30,7 +30,7 @@ impl Episodes {
     ) -> String {
         let is_long = !stage.run.mesh.world.plan.prefill.is_empty() && takes >= secs(1);
         let (name, text) = (name(stage.asked() as u64), self.draw.number() >> 1);
-        // A token is several times slower behind a document.
+        // Decoding is several times slower after a long prompt.
         let tokens = takes.0 / stage.plan.step.0 / if is_long { 2 } else { 1 };
         let (mesh, draw) = (&stage.run.mesh, &mut self.draw);
         let plan = &mesh.world.plan;
@@ -42,7 +42,7 @@ impl Episodes {
             model: Some(model.to_owned()),
             text: Some(text),
             only: crate::swarm::turns::audience(text, (node, stage.plan.nodes)),
-            // Most tokens end with its beginning, which is then held back.
+            // Most tokens end with a prefix of this stop sequence, which must be held back.
             stop: text.is_multiple_of(4).then(|| " #".to_owned()),
             prompt: is_long.then_some(DOCUMENT_BYTES),
             turn: is_long.then_some(0),
@@ -51,7 +51,7 @@ impl Episodes {
         name
     }
 
-    /// Any model that a running node has.
+    /// Picks a model offered by a running node.
     pub(super) fn model(&mut self, stage: &Stage<'_>) -> String {
         let mesh = &stage.run.mesh;
         let all = Vec::from_iter(mesh.running().into_iter().flat_map(|it| mesh.offers(it)));
@@ -72,7 +72,7 @@ impl Episodes {
         stage.settle()
     }
 
-    /// Begins an answer. Returns its provider, a while after the first token.
+    /// Starts a request, waits until it is part-way through and returns its provider.
     pub(super) fn begin_answer(
         &mut self,
         stage: &mut Stage<'_>,
@@ -85,7 +85,7 @@ impl Episodes {
         mesh.index(mesh.answer(stage.run.first(&name)?.client).served_by?)
     }
 
-    /// A member that has to ask others, if there is one.
+    /// Picks a running node without an engine, falling back to `at`.
     pub(super) fn client(&mut self, stage: &Stage<'_>, at: NodeIndex) -> NodeIndex {
         let mut clients = stage.run.mesh.running();
         clients.retain(|it| !stage.plan.engines.contains(it));
@@ -130,7 +130,7 @@ impl Episodes {
     pub(super) fn marathon(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let (at, model) = (self.client(stage, at), self.model(stage));
         if Model::of(&model).is_none() {
-            // The last model waits for the memory of the others, for more than a minute.
+            // The last model waits over a minute for the others to free memory.
             for (model, gib) in FILES.into_iter().rev() {
                 self.ask(stage, at, model, stage.plan.step.times(1 + 3_700 * gib));
                 stage.wait(secs(3));
@@ -147,7 +147,7 @@ impl Episodes {
             stage.wait(millis(500));
             let (mesh, answer) = (&stage.run.mesh, stage.run.mesh.answer(client));
             let provider = answer.served_by.and_then(|it| mesh.index(it));
-            // Only a new token renews a request's patience.
+            // Only a new token resets the request's retry timeout.
             if answer.deltas > before {
                 self.crash(stage, provider.unwrap_or(at));
             }
@@ -155,7 +155,7 @@ impl Episodes {
     }
 
     pub(super) fn rush(&mut self, stage: &mut Stage<'_>) {
-        // Routers forget earlier failures meanwhile.
+        // Let the routers' record of earlier failures expire.
         stage.wait(secs(10));
         for node in stage.run.mesh.running() {
             for _ in 0..=self.draw.below(3) {
@@ -212,7 +212,7 @@ impl Episodes {
         {
             stage.act(Fault::Kill(Who::Node(provider)));
         }
-        // The limit is used up now.
+        // The limit is now exhausted.
         let is_well = stage.settle() && self.probe(stage);
         repair(stage);
         stage.wait(secs(1));
@@ -220,7 +220,7 @@ impl Episodes {
         is_well && stage.settle()
     }
 
-    /// A client reads so slowly that its answer has to wait for it, and then catches up.
+    /// A slow client applies backpressure to its response, then catches up.
     pub(super) fn slow_client(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let takes = stage.plan.step.times(one_of(&mut self.draw, &[30, 1_200]));
         let of = self.ask(stage, at, "scripted", takes);
@@ -233,7 +233,7 @@ impl Episodes {
         stage.act(pace(None));
     }
 
-    /// An actor of a provider, or a model's process, dies just as a request arrives.
+    /// A provider's actor or model process dies just as a request arrives.
     pub(super) fn bad_start(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let (model, provider) = (self.model(stage), stage.plan.engines[0]);
         self.ask(stage, at, &model, secs(2));
@@ -252,7 +252,7 @@ impl Episodes {
     }
 }
 
-/// Who asks, if not the owner. Few keys are revoked or limited, so most requests must be answered.
+/// Picks an API key, or `None` for the owner. Few are revoked or limited, so most must succeed.
 fn key(mesh: &Mesh, draw: &mut Entropy, node: NodeIndex) -> Option<String> {
     let mut keys = Vec::from_iter(&mesh.rules(node).keys);
     match draw.below(100) {

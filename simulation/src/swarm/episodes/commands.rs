@@ -1,4 +1,4 @@
-//! Users give commands, which a fault may interrupt.
+//! Episodes of user commands, which a fault may interrupt.
 
 use super::{Episode, Episodes, FILES};
 use crate::apps::Action;
@@ -15,7 +15,7 @@ use crate::{About, DiskFault, Mode, secs};
 use messages::{Accepting, Micros};
 
 impl Episodes {
-    /// An actor that has lost something in a crash may show it only when it is used.
+    /// Exercises every feature, since state lost in a crash may only show up on use.
     pub(super) fn commands(&mut self, stage: &mut Stage<'_>) {
         let was_probing = std::mem::replace(&mut self.is_probing, true);
         for at in stage.run.mesh.running() {
@@ -32,7 +32,7 @@ impl Episodes {
         self.is_probing = was_probing;
     }
 
-    /// Several settings of a node change, each once or twice.
+    /// Changes several of a node's settings, each once or twice.
     pub(super) fn settings(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let disk = |is| Fault::Disk {
             node: Who::Node(at),
@@ -164,21 +164,21 @@ impl Episodes {
             .processes(at)
             .any(|it| it.health == Health::Frozen)
         {
-            // Requests keep coming for a frozen model.
+            // Keep sending requests to the frozen model.
             let model = stage
                 .run
                 .mesh
                 .processes(at)
                 .next()
                 .map(|it| it.name.clone());
-            // In a scenario, the requests of a moment come before its faults.
+            // Advance the clock: at equal times, a scenario replays requests before faults.
             stage.wait(Micros(1));
             for model in model.iter().cycle().take(5) {
                 self.ask(stage, at, model, secs(1));
                 stage.wait(secs(9));
             }
         } else if kind == Episode::Download && !self.is_probing && of(&mut self.draw, 300) {
-            // The node is back before its connection to the internet.
+            // The node reboots before its internet connection is restored.
             let hub = |is| Fault::Hub {
                 node: Who::Node(at),
                 is,

@@ -1,4 +1,4 @@
-//! Actors crash, and the power fails.
+//! Episodes of actor crashes and power failures.
 
 use super::Episodes;
 use crate::event::NodeIndex;
@@ -11,7 +11,7 @@ use crate::{millis, secs};
 use messages::Micros;
 
 impl Episodes {
-    /// An actor or driver crashes. In a third of the cases it does so again as it starts.
+    /// Crashes an actor or driver. A third of the time, it crashes again while restarting.
     fn crash_actor(&mut self, stage: &mut Stage<'_>, at: NodeIndex, actor: Option<Actor>) {
         let (Some(actor), node) = (actor, Who::Node(at)) else {
             return;
@@ -21,7 +21,7 @@ impl Episodes {
             actor: actor.clone(),
         });
         if of(&mut self.draw, 330) {
-            // The first restart comes after ten milliseconds.
+            // The first restart happens after 10 ms.
             stage.wait(Micros(9_999));
             let (actor, effects) = (Some(actor), self.draw.below(12));
             stage.act(Fault::Fall(Fall {
@@ -32,7 +32,7 @@ impl Episodes {
         }
     }
 
-    /// One of the actors and drivers that are at work crashes.
+    /// Crashes a recently active actor or driver.
     pub(super) fn crash(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let recent = stage
             .run
@@ -41,7 +41,7 @@ impl Episodes {
             .into_iter()
             .flat_map(|it| &it.recent);
         let mut able = Vec::from_iter(recent.filter_map(|who| stage.run.actor_at(at, *who)));
-        // These are always at work, and would hide the actors that a command has reached.
+        // These are always active and would crowd out the actors involved in a command.
         let is_usual = |it: &Actor| {
             matches!(
                 it,
@@ -55,7 +55,7 @@ impl Episodes {
         self.crash_actor(stage, at, actor);
     }
 
-    /// Soon after a command, in most cases, an actor crashes or the power fails.
+    /// May crash an actor or cut the power shortly after a command.
     pub(super) fn interrupt(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let within = one_of(&mut self.draw, &[1, 2_000, 30_000, 2_500_000]);
         stage.wait(Micros(1 + self.draw.below(within)));
@@ -67,7 +67,7 @@ impl Episodes {
         }
     }
 
-    /// Any actor of a node crashes, just before or during answers.
+    /// Crashes a random actor on the node just before or during requests.
     pub(super) fn crash_with_answers(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let is_before = of(&mut self.draw, 400);
         if is_before {
@@ -88,8 +88,8 @@ impl Episodes {
         }
     }
 
-    /// Several actors of each node crash, one after the other. What they fail to restore shows now,
-    /// or in a later episode.
+    /// Crashes several actors on each node in turn. Any state they fail to restore shows up now or
+    /// in a later episode.
     pub(super) fn crash_many(&mut self, stage: &mut Stage<'_>) {
         for _ in 0..=self.draw.below(4) {
             for at in stage.run.mesh.running() {
@@ -100,7 +100,7 @@ impl Episodes {
         }
     }
 
-    /// The power fails for a moment. In half of the cases an actor crashes during the boot.
+    /// Cuts the power briefly. Half of the time, an actor also crashes during boot.
     pub(super) fn reboot(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         let (draw, node) = (&mut self.draw, Who::Node(at));
         stage.act(Fault::Kill(node.clone()));
@@ -116,7 +116,7 @@ impl Episodes {
         }
     }
 
-    /// A node sleeps, and another goes off meanwhile.
+    /// Suspends a node and kills another while it sleeps.
     fn nap(&mut self, stage: &mut Stage<'_>, at: NodeIndex) {
         stage.act(Fault::Suspend(Who::Node(at)));
         stage.wait(secs(one_of(&mut self.draw, &[2, 8, 30])));

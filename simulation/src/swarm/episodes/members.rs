@@ -1,4 +1,4 @@
-//! Members sleep, move, leave and return.
+//! Episodes in which members sleep, change address, leave and rejoin.
 
 use super::{Episodes, cut, repair};
 use crate::apps::Action;
@@ -11,7 +11,7 @@ use crate::swarm::stage::Stage;
 use crate::{millis, secs};
 use messages::Micros;
 
-/// As many as an hour has with a question every three minutes. Many more are refused.
+/// One hour's worth at a request every three minutes. Many more would hit the wake limit.
 const SLEEPS_MAX: u64 = 20;
 
 impl Episodes {
@@ -20,7 +20,8 @@ impl Episodes {
         let tower = one_of(&mut self.draw, engines);
         if of(&mut self.draw, 600) {
             repair(stage);
-            // The others leave the question to the tower, at once or in the middle of the answer.
+            // Drain other providers so that `tower` gets the request, either directly or on
+            // failover.
             let others = engines.iter().filter(|it| **it != tower);
             for other in others.skip(index(&mut self.draw, 2)) {
                 stage.act(Fault::Drain(Who::Node(*other)));
@@ -96,7 +97,7 @@ impl Episodes {
         );
         if stage.run.mesh.is_member(at) {
             if kept != at && keeps.is_empty() {
-                // A member hears of it only through others, or is removed at the same time.
+                // Another member learns of the removal only indirectly, or is removed concurrently.
                 let other = Who::Node(kept);
                 stage.act(match of(&mut self.draw, 500) {
                     true => cut(Who::Node(0), other),
@@ -146,7 +147,7 @@ impl Episodes {
         stage.settle()
     }
 
-    /// One node gets a new address, or all do. The Nostr relay tells them of each other.
+    /// Changes the address of one node or all. They rediscover each other via the Nostr relay.
     pub(super) fn moves(&mut self, stage: &mut Stage<'_>, at: NodeIndex) -> bool {
         repair(stage);
         if !stage.settle() {

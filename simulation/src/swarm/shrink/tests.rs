@@ -1,4 +1,4 @@
-//! A failing run can be shortened.
+//! Tests for shrinking failing runs.
 
 use super::*;
 use crate::scenario::file::fault::Actor;
@@ -9,14 +9,14 @@ fn ran(seed: u64) -> File {
     Plan::draw(seed).run().file
 }
 
-/// A roster is killed on a node that is not the last.
+/// Kills the roster on a node other than the last.
 fn kill() -> Fault {
     let (node, actor) = (Who::Node(1), Actor::Roster);
     Fault::KillActor { node, actor }
 }
 
 #[test]
-fn a_failing_run_is_shrunk_to_what_it_takes() {
+fn shrinks_failing_run_to_minimal_case() {
     let mut fails = |file: &File| {
         let Ok(scenario) = Scenario::of(file) else {
             return false;
@@ -26,7 +26,7 @@ fn a_failing_run_is_shrunk_to_what_it_takes() {
         scenario.run_watched(seed, &mut |mesh| crashes = mesh.crashes());
         crashes.iter().any(|crash| crash.starts_with("1: roster"))
     };
-    // Every attempt runs the whole mesh again, and a small one shows as much.
+    // Each attempt reruns the whole mesh, and a small one tests the shrinker just as well.
     let is_small = |it: &Plan| !it.is_calm() && (3..8).contains(&it.nodes) && it.late.is_empty();
     let mut files = (0..400)
         .map(Plan::draw)
@@ -51,14 +51,14 @@ fn a_failing_run_is_shrunk_to_what_it_takes() {
 }
 
 #[test]
-fn what_does_not_fail_is_not_shrunk() {
+fn refuses_to_shrink_passing_run() {
     assert!(search(&ran(1), 100, &mut |_| false).is_none());
     let why = shrink(&Plan::draw(1).run(), 100).map(drop);
     assert!(why.is_err_and(|why| why.contains("does not fail")));
 }
 
 #[test]
-fn shrinking_ends_when_its_runs_are_spent() {
+fn shrinking_stops_at_attempt_limit() {
     let mut runs = 0;
     let shrunk = search(&ran(1), 7, &mut |_| {
         runs += 1;
@@ -68,7 +68,7 @@ fn shrinking_ends_when_its_runs_are_spent() {
 }
 
 #[test]
-fn failures_of_a_sort_differ_in_numbers_alone() {
+fn failure_kind_ignores_numbers_and_lists() {
     let one = kind_of("node 3 works on 2 jobs of nobody");
     assert_eq!(one, kind_of("node 12 works on 1 jobs of nobody"));
     let placed = "expectation of line 7, at 12 µs: node 3 works on 2 jobs of nobody";

@@ -1,4 +1,4 @@
-//! What parents, their children, and those who talk to children are promised.
+//! Tests of child actors: supervision, messaging and watches.
 
 use super::probe::{Do, PRIVATE, PROBE, Probe};
 use super::{at, met, note, probe, reply};
@@ -24,7 +24,7 @@ fn spawn(key: &str) -> Do {
     Do::Spawn(key.to_owned(), Restart::OnFailure)
 }
 
-/// Gives an actor an order, and lets things settle.
+/// Sends a command to an actor and lets the mesh settle.
 fn run(mesh: &mut Mesh, node: usize, who: Name<Probe>, what: Do) {
     mesh.tell_actor(node, who, &what).unwrap();
     mesh.run_for(secs(1));
@@ -46,7 +46,7 @@ fn monitors(mesh: &Mesh, node: usize) -> String {
 }
 
 #[test]
-fn a_failure_reaches_only_the_parent_and_follows_the_childs_policy() {
+fn child_failure_notifies_parent_and_follows_policy() {
     let mut mesh = met(with_parents(1, 1).saved());
     let once = Do::Spawn("once".into(), Restart::Never);
     let all = vec![spawn("a"), once, spawn("b"), spawn("a"), spawn("No")];
@@ -72,14 +72,14 @@ fn a_failure_reaches_only_the_parent_and_follows_the_childs_policy() {
 }
 
 #[test]
-fn a_type_that_is_not_registered_is_not_spawned() {
+fn rejects_spawn_of_unregistered_type() {
     let mut mesh = met(super::with_probes(1));
     run(&mut mesh, 0, PROBE, spawn("a"));
     assert_eq!(probe(&mesh, 0).refusals, [Error::NotRegistered]);
 }
 
 #[test]
-fn a_parents_end_stops_its_descendants_and_what_they_have_saved_stays() {
+fn parent_exit_stops_descendants_but_keeps_saved_state() {
     let mut mesh = met(with_parents(1, 1));
     run(&mut mesh, 0, PROBE, spawn("a"));
     run(&mut mesh, 0, child("a"), spawn("b"));
@@ -99,7 +99,7 @@ fn a_parents_end_stops_its_descendants_and_what_they_have_saved_stays() {
 }
 
 #[test]
-fn a_child_that_is_stopped_at_once_still_takes_its_messages_and_is_heard_before_its_end() {
+fn stopped_child_drains_messages_before_exit_event() {
     let mut mesh = met(with_parents(1, 1));
     mesh.disk(0, DiskFault::Slow(millis(100)));
     let (a, parent) = (child("a").at(mesh.id(0)), at(&mesh, 0));
@@ -119,7 +119,7 @@ fn a_child_that_is_stopped_at_once_still_takes_its_messages_and_is_heard_before_
 }
 
 #[test]
-fn members_reach_and_watch_only_children_that_are_shared() {
+fn peers_can_ask_and_watch_only_shared_children() {
     let mut mesh = met(with_parents(1, 2).saved());
     run(&mut mesh, 1, PROBE, spawn("a"));
     run(&mut mesh, 1, child("a"), spawn("b"));
@@ -151,7 +151,7 @@ fn members_reach_and_watch_only_children_that_are_shared() {
 }
 
 #[test]
-fn a_child_talks_to_other_nodes_unless_they_run_a_release() {
+fn child_can_message_peers_except_on_older_release() {
     let mut builder = with_parents(1, 3);
     builder.net.releases = [(2, Release::Caches)].into_iter().collect();
     let mut mesh = met(builder);
@@ -173,7 +173,7 @@ fn a_child_talks_to_other_nodes_unless_they_run_a_release() {
 }
 
 #[test]
-fn a_child_whose_last_tell_finds_no_room_fails_instead_of_ending_in_silence() {
+fn child_fails_if_final_message_is_rejected() {
     let mut mesh = met(with_parents(1, 1));
     run(&mut mesh, 0, PROBE, spawn("a"));
     let last = vec![Do::Tell(at(&mesh, 0), 0..5_000, 0), Do::Stop];
@@ -184,7 +184,7 @@ fn a_child_whose_last_tell_finds_no_room_fails_instead_of_ending_in_silence() {
 }
 
 #[test]
-fn each_child_that_a_broadcast_does_not_reach_is_reported() {
+fn broadcast_reports_send_failure_for_each_child() {
     let mut mesh = met(with_parents(1, 1));
     run(&mut mesh, 0, PROBE, Do::All(vec![spawn("a"), spawn("b")]));
     let [a, b] = ["a", "b"].map(|key| child(key).at(mesh.id(0)));
@@ -223,8 +223,8 @@ fn disturb(mesh: &mut Mesh, draw: &mut Entropy) {
     }
 }
 
-/// An actor that never fails watches and asks children that come and go. Returns how many of its
-/// asks were answered.
+/// A stable actor watches and asks children while they start and stop. Returns the number of
+/// successful asks.
 fn survives_faults(seed: u64) -> usize {
     let mut draw = Entropy::from_number(seed);
     let path = PathModel::new(Latency::new(millis(10), millis(20)));
@@ -259,7 +259,7 @@ fn survives_faults(seed: u64) -> usize {
     };
     let alive = asked.iter().filter(|to| is_reached(&mesh, to)).count();
     for node in 0..2 {
-        // The parent's idea of its children is the supervisor's.
+        // The parent and the supervisor agree on which children exist.
         for key in ["a", "b"] {
             let (runs, before) = (mesh.actor(node, child(key)).is_some(), probe(&mesh, node));
             let refused = before.refusals.len() + usize::from(runs);
@@ -283,7 +283,7 @@ fn survives_faults(seed: u64) -> usize {
 }
 
 #[test]
-fn under_random_faults_every_ask_and_watch_ends_and_no_child_or_monitor_is_left() {
+fn random_faults_leak_no_asks_children_or_monitors() {
     let answered: usize = (0..8).map(survives_faults).sum();
     assert!(answered > 200, "{answered}");
 }

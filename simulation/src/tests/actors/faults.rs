@@ -1,4 +1,4 @@
-//! The guarantee of delivery, under random faults of the network and of every part on the way.
+//! Tests delivery guarantees under random faults in the network and every component on the path.
 
 use super::probe::{Do, PROBE, Probe};
 use super::{at, note, order, probe, reply};
@@ -9,7 +9,7 @@ use messages::Address;
 use std::collections::BTreeMap;
 
 const NODES: usize = 4;
-/// Node 0 only receives and node 1 only sends. Their probes never end, so their notes are complete.
+/// Node 0 only receives and node 1 only sends. Neither probe crashes, so their logs are complete.
 const RECEIVER: usize = 0;
 const SENDER: usize = 1;
 
@@ -43,7 +43,7 @@ fn disturb(mesh: &mut Mesh, draw: &mut Entropy) {
     }
 }
 
-/// Returns how many tells were lost.
+/// Returns the number of lost tells.
 fn run(seed: u64) -> usize {
     let mut draw = Entropy::from_number(seed);
     let path = PathModel {
@@ -59,7 +59,7 @@ fn run(seed: u64) -> usize {
         .invariant("order", in_order_and_at_most_once)
         .build();
     mesh.run_for(secs(5));
-    // Each tell of the sender to the receiver, with the number of events that it had before.
+    // Maps each tell to the sender's event count at the time it was sent.
     let (mut told, mut asks) = (BTreeMap::new(), 0);
     for round in 0..120 {
         let numbers = round * 5..round * 5 + 5;
@@ -70,7 +70,7 @@ fn run(seed: u64) -> usize {
                 draw.below(4) as usize
             };
             let tell = Do::Tell(at(&mesh, to), numbers.clone(), draw.below(4_000) as usize);
-            // The others may be down.
+            // The other nodes may be down.
             let _ = mesh.tell_actor(from, PROBE, &tell);
         }
         told.extend(numbers.map(|number| (number, probe(&mesh, SENDER).events.len())));
@@ -116,13 +116,13 @@ fn run(seed: u64) -> usize {
 }
 
 #[test]
-fn messages_come_in_order_at_most_once_and_no_loss_is_silent() {
+fn delivers_in_order_at_most_once_and_reports_losses() {
     let lost: usize = (0..SEEDS).map(run).sum();
     assert!((100..SEEDS as usize * 300).contains(&lost), "{lost}");
 }
 
 #[test]
-fn the_invariant_notices_a_repeated_message_and_one_that_was_overtaken() {
+fn invariant_detects_duplicates_and_reordering() {
     for (second, verdict) in [
         (3, None),
         (2, Some("2 follows 2")),

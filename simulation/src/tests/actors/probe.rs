@@ -1,4 +1,4 @@
-//! An application actor that does what a test tells it, and writes down all that it gets.
+//! A test actor that executes commands and records everything it receives.
 
 use actor::{Actor, ActorRef, Chat, Context, Error, Event, ModelError, Name, NodeId, Outcome};
 use actor::{AsyncDriver, ChatEvent, Item, Reply, Restart, Sender, StreamId};
@@ -7,34 +7,34 @@ use std::time::Duration;
 
 pub(super) const PROBE: Name<Probe> = Name::new("probe");
 pub(super) const PRIVATE: Name<Probe> = Name::new("private");
-/// Counts up to a number, with a second for each.
+/// A driver that counts up to a number, one per second.
 pub(super) const COUNT: Name<AsyncDriver<u64, u64, u64>> = Name::new("count");
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Do {
-    /// Write the number down, and reply with it.
+    /// Record the number and reply with it.
     Note(u64, String),
     /// Save the number, and reply with it.
     Save(u64),
     Delete,
     Ignore,
-    /// Save and send something, and then fail.
+    /// Save state, send a message, then fail.
     Fail(ActorRef<Probe>),
-    /// Send notes with these numbers, padded with so many bytes.
+    /// Send a note for each number, padded by the given number of bytes.
     Tell(ActorRef<Probe>, std::ops::Range<u64>, usize),
     Ask(ActorRef<Probe>, Box<Self>),
     Watch(ActorRef<Probe>),
     WatchGroup,
     Chat(String, u64),
     All(Vec<Self>),
-    /// Send an order.
+    /// Forward a command.
     Order(ActorRef<Probe>, Box<Self>),
     Spawn(String, Restart),
     StopChild(String),
     Stop,
     StreamChat,
-    /// Have the driver count up to this number.
+    /// Ask the driver to count up to this number.
     Count(u64),
     /// Cancel the last stream.
     Cancel,
@@ -48,7 +48,7 @@ pub(super) struct Probe {
     pub(super) answers: Vec<Result<String, ModelError>>,
     pub(super) events: Vec<Event>,
     pub(super) loaded: Option<u64>,
-    /// How many notes had arrived at the last event.
+    /// The number of notes received when the last event arrived.
     pub(super) notes_at_event: usize,
     pub(super) refusals: Vec<Error>,
     pub(super) items: Vec<u64>,
@@ -150,7 +150,7 @@ impl Actor for Probe {
     }
 }
 
-/// Another program's idea of the same actor.
+/// An incompatible, newer version of the probe.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Newer;
 

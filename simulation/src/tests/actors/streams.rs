@@ -1,4 +1,4 @@
-//! Streamed chats, and drivers that work on many requests at once.
+//! Tests of streamed chats and concurrent async drivers.
 
 use super::probe::{COUNT, Do, PROBE};
 use super::{met, order, probe, with_probes};
@@ -25,7 +25,7 @@ fn tasks(mesh: &Mesh) -> String {
 }
 
 #[test]
-fn a_driver_works_on_requests_at_once_up_to_its_limit_and_sends_items_before_its_reply() {
+fn driver_streams_requests_concurrently_up_to_limit() {
     let mut mesh = with_driver();
     order(&mut mesh, 0, Do::All(vec![Do::Count(3), Do::Count(2)]));
     mesh.run_for(millis(3_100));
@@ -41,7 +41,7 @@ fn a_driver_works_on_requests_at_once_up_to_its_limit_and_sends_items_before_its
 }
 
 #[test]
-fn a_task_ends_when_its_asker_cancels_times_out_or_ends_and_with_the_exchange() {
+fn task_ends_on_cancel_timeout_or_crash() {
     let mut mesh = with_driver();
     let ends: [fn(&mut Mesh); 4] = [
         |mesh| assert!(mesh.crash_actor(0, PROBE)),
@@ -66,7 +66,7 @@ fn a_task_ends_when_its_asker_cancels_times_out_or_ends_and_with_the_exchange() 
 }
 
 #[test]
-fn a_task_ends_if_its_asker_has_failed_before_the_task_began() {
+fn task_ends_if_caller_fails_before_it_starts() {
     let mut mesh = with_driver();
     let fail = Do::Fail(super::at(&mesh, 0));
     order(&mut mesh, 0, Do::Count(100));
@@ -76,7 +76,7 @@ fn a_task_ends_if_its_asker_has_failed_before_the_task_began() {
 }
 
 #[test]
-fn a_streamed_chat_names_both_of_its_servers_and_can_be_cancelled() {
+fn streamed_chat_reports_failover_and_can_be_cancelled() {
     let mut mesh = met(with_probes(3).engines(&[1, 2]));
     order(&mut mesh, 0, Do::StreamChat);
     mesh.run_for(millis(500));
@@ -109,7 +109,7 @@ fn a_streamed_chat_names_both_of_its_servers_and_can_be_cancelled() {
 }
 
 #[test]
-fn a_provider_that_stays_silent_is_named_before_the_text_of_the_next_one() {
+fn reports_unresponsive_provider_before_first_text() {
     let mut named = 0;
     for silent in [1, 2] {
         let mut mesh = met(with_probes(3).engines(&[1, 2]));

@@ -1,4 +1,4 @@
-//! Crashes at every step of a move, and seeded runs of everything at once.
+//! Crash injection at every step of a chat move, and randomised runs mixing all operations.
 
 use super::User;
 use super::chats::{CHAT, Home};
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 #[test]
-fn a_crash_at_any_step_of_a_move_loses_no_chat_and_doubles_none() {
+fn crash_during_move_never_loses_or_duplicates_chat() {
     let text = "a chat of several chunks";
     for (victim, is_node) in [(0, true), (1, true), (0, false), (1, false)] {
         let mut crashes = 0;
@@ -89,7 +89,7 @@ impl Actor for SlowDisk {
 }
 
 #[test]
-fn a_chat_moves_between_slow_disks_and_a_crash_ends_the_wait_at_once() {
+fn move_tolerates_slow_disks_and_fails_fast_on_crash() {
     let disks = vec![Disk::default(), Disk::default()];
     let mut builder = (Mesh::seed(1).nodes(2))
         .actor(0..2, Chats::registration())
@@ -125,7 +125,7 @@ struct Run {
     entropy: Entropy,
     said: BTreeSet<String>,
     deleted: BTreeSet<ChatId>,
-    /// What was in a chat, on any disk, when it was deleted.
+    /// Messages that were in a chat, on any disk, when it was deleted.
     at_risk: BTreeSet<String>,
 }
 
@@ -212,7 +212,7 @@ impl Run {
 }
 
 #[test]
-fn whatever_happens_no_message_is_lost_and_all_computers_agree() {
+fn converges_without_message_loss_under_random_faults() {
     for seed in 0..80 {
         let mut run = Run {
             home: Home::new(seed, COMPUTERS),

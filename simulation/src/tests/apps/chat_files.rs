@@ -1,4 +1,4 @@
-//! Chats whose files are restored, lost or edited while linked computers have copies.
+//! Tests of chat files that are restored, lost or edited while linked computers hold copies.
 
 use super::chats::{CHAT, Home};
 use crate::apps::chat_disk::FolderChange::{self, BackUp, Cut, Empty, Lose, Restore};
@@ -6,7 +6,7 @@ use crate::{DiskFault, Mesh};
 use chat_store::{Change, FileName};
 use chats::{Answer, ChatId, Location, Reach, Request};
 
-/// The tower, node 0, keeps "one two", and its backup has "one".
+/// Sets up node 0 with the chat "one two" and a backup containing only "one".
 fn linked(computers: usize, copies: bool) -> Home {
     let mut home = Home::new(1, computers);
     home.ask(0, Request::Copies(copies)).unwrap();
@@ -26,7 +26,7 @@ fn restart_after(home: &mut Home, change: FolderChange) {
 }
 
 #[test]
-fn an_older_folder_gets_the_newer_messages_and_title_back() {
+fn restored_folder_recovers_newer_messages_and_title() {
     let mut home = linked(2, true);
     home.ask(1, Request::Rename(CHAT, "New".to_owned()))
         .unwrap();
@@ -37,7 +37,7 @@ fn an_older_folder_gets_the_newer_messages_and_title_back() {
 }
 
 #[test]
-fn an_older_file_that_is_continued_becomes_a_branch() {
+fn continuing_restored_file_creates_branch() {
     let mut home = linked(2, true);
     home.disks[0].files().change(Restore);
     home.say(0, CHAT, "other");
@@ -49,7 +49,7 @@ fn an_older_file_that_is_continued_becomes_a_branch() {
 }
 
 #[test]
-fn a_copy_is_not_deleted_for_a_file_that_is_lost_or_older() {
+fn keeps_copy_when_original_is_lost_or_stale() {
     for change in [Lose(CHAT.0), Empty(CHAT.0), Cut(CHAT.0), Restore] {
         let mut home = linked(2, true);
         home.disks[0].files().change(change);
@@ -60,7 +60,7 @@ fn a_copy_is_not_deleted_for_a_file_that_is_lost_or_older() {
 }
 
 #[test]
-fn an_older_file_stands_in_until_a_computer_with_the_newer_one_returns() {
+fn uses_stale_copy_until_newer_one_is_back_online() {
     let mut home = linked(3, true);
     home.mesh.kill(1);
     home.say(0, CHAT, "three");
@@ -75,7 +75,7 @@ fn an_older_file_stands_in_until_a_computer_with_the_newer_one_returns() {
 }
 
 #[test]
-fn a_lost_chat_is_not_listed_until_its_file_is_put_back() {
+fn lost_chat_is_unlisted_until_restored() {
     for (is_newest, turns) in [(true, 2), (false, 1)] {
         let mut home = linked(2, false);
         if is_newest {
@@ -94,7 +94,7 @@ fn a_lost_chat_is_not_listed_until_its_file_is_put_back() {
 }
 
 #[test]
-fn an_edit_survives_a_deletion_elsewhere_and_the_deleted_messages_do_not() {
+fn concurrent_delete_keeps_edit_and_drops_old_messages() {
     for (deletes, edits) in [(0, 1), (1, 0)] {
         let mut home = linked(2, true);
         for text in ["three", "four"] {
@@ -113,7 +113,7 @@ fn an_edit_survives_a_deletion_elsewhere_and_the_deleted_messages_do_not() {
 }
 
 #[test]
-fn a_deletion_outranks_a_file_that_was_restored_meanwhile() {
+fn delete_wins_over_concurrent_restore() {
     let mut home = linked(2, true);
     home.part(&[0], &[1]);
     home.ask(1, Request::Delete(CHAT)).unwrap();
@@ -122,7 +122,7 @@ fn a_deletion_outranks_a_file_that_was_restored_meanwhile() {
 }
 
 #[test]
-fn a_computer_that_is_restored_from_before_its_link_is_shown_as_unlinked() {
+fn restoring_pre_link_backup_shows_as_unlinked() {
     let mut home = Home::of(Mesh::seed(1).nodes(2), 1);
     home.mesh.copy(0);
     home.link(0, 1);
@@ -136,7 +136,7 @@ fn a_computer_that_is_restored_from_before_its_link_is_shown_as_unlinked() {
 }
 
 #[test]
-fn what_is_added_to_a_restored_file_survives_a_deletion_elsewhere() {
+fn append_to_restored_file_survives_concurrent_delete() {
     let mut home = linked(2, true);
     home.part(&[0], &[1]);
     home.ask(1, Request::Delete(CHAT)).unwrap();
@@ -147,7 +147,7 @@ fn what_is_added_to_a_restored_file_survives_a_deletion_elsewhere() {
 }
 
 #[test]
-fn a_chat_that_was_used_between_two_links_keeps_its_id_and_its_folder() {
+fn chat_edited_while_unlinked_keeps_id_and_folder() {
     let mut home = linked(2, true);
     home.ask(1, Request::Unlink(home.mesh.id(0))).unwrap();
     home.settle();
@@ -164,7 +164,7 @@ fn a_chat_that_was_used_between_two_links_keeps_its_id_and_its_folder() {
 }
 
 #[test]
-fn what_was_added_apart_survives_many_later_edits_and_a_deletion() {
+fn partitioned_append_survives_many_edits_and_delete() {
     let mut home = linked(2, true);
     home.part(&[0], &[1]);
     home.say(1, CHAT, "unseen");
@@ -175,7 +175,7 @@ fn what_was_added_apart_survives_many_later_edits_and_a_deletion() {
 }
 
 #[test]
-fn a_second_deletion_reaches_the_remainder_of_the_first() {
+fn second_delete_removes_messages_missed_by_first() {
     let mut home = linked(3, true);
     home.part(&[0], &[1, 2]);
     home.ask(0, Request::Delete(CHAT)).unwrap();
@@ -193,7 +193,7 @@ fn a_second_deletion_reaches_the_remainder_of_the_first() {
 }
 
 #[test]
-fn a_deletion_without_a_link_outranks_a_restored_file_but_not_a_new_chat() {
+fn unlinked_delete_wins_over_restore_but_not_new_chat() {
     let mut home = linked(1, false);
     home.ask(0, Request::Delete(CHAT)).unwrap();
     restart_after(&mut home, Restore);
@@ -209,7 +209,7 @@ fn a_deletion_without_a_link_outranks_a_restored_file_but_not_a_new_chat() {
 }
 
 #[test]
-fn deleting_and_unlinking_work_on_a_full_disk_and_are_stored_later() {
+fn delete_and_unlink_on_full_disk_are_persisted_later() {
     let mut home = linked(2, true);
     home.mesh.disk(0, DiskFault::Full);
     home.disks[0].files().store.folder.is_full = true;
@@ -236,7 +236,7 @@ fn deleting_and_unlinking_work_on_a_full_disk_and_are_stored_later() {
 }
 
 #[test]
-fn a_copy_gets_only_the_new_turn_and_a_full_computer_fetches_nothing() {
+fn sync_is_incremental_and_pauses_on_full_disk() {
     let mut home = linked(2, true);
     home.say(0, CHAT, &"long ".repeat(2_000));
     home.heal();
@@ -260,7 +260,7 @@ fn a_copy_gets_only_the_new_turn_and_a_full_computer_fetches_nothing() {
 }
 
 #[test]
-fn a_computer_that_holds_no_branches_never_justifies_deleting_one() {
+fn move_to_peer_without_branch_support_keeps_branches() {
     let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
     for (id, after, text) in [
         (CHAT, 0, "one"),
@@ -282,13 +282,13 @@ fn a_computer_that_holds_no_branches_never_justifies_deleting_one() {
 }
 
 #[test]
-fn a_chat_that_is_pulled_through_version_0_4_keeps_its_settings_and_notes() {
+fn pull_via_version_0_4_preserves_settings_and_notes() {
     for last in [0, 2] {
         pull_through_version_0_4(last);
     }
 }
 
-/// Node 1 has that version.
+/// Node 1 runs version 0.4.
 fn pull_through_version_0_4(last: usize) {
     let builder = Mesh::seed(1).nodes(3);
     let mut home = Home::flat(builder.actor([0, 2], chats::Chats::announcement()), 3);
@@ -312,7 +312,7 @@ fn pull_through_version_0_4(last: usize) {
         home.say(node, CHAT, text);
     }
     home.heal();
-    // A chat is kept where it was last written or merged, and only node 0 has anything to merge.
+    // A chat lives where it was last written or merged, and only node 0 has anything to merge.
     assert_eq!(home.texts(0), ["one two three"]);
     let chat = home.disks[0].files().chat(chat_store::Area::Chats, CHAT);
     let chat = chat.unwrap();
@@ -321,7 +321,7 @@ fn pull_through_version_0_4(last: usize) {
 }
 
 #[test]
-fn a_deletion_without_a_clock_spares_the_branches_that_were_added_apart() {
+fn delete_without_clock_keeps_concurrent_branches() {
     let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
     home.ask(0, Request::Copies(true)).unwrap();
     ["one", "two"]
@@ -338,7 +338,7 @@ fn a_deletion_without_a_clock_spares_the_branches_that_were_added_apart() {
 }
 
 #[test]
-fn a_copy_stays_if_its_place_has_a_damaged_picture() {
+fn keeps_copy_when_original_has_corrupt_image() {
     for (start, is_damaged) in [Home::of, Home::flat]
         .into_iter()
         .flat_map(|it| [(it, false), (it, true)])
@@ -367,7 +367,7 @@ fn a_copy_stays_if_its_place_has_a_damaged_picture() {
 }
 
 #[test]
-fn a_deletion_is_stored_although_the_store_crashes_during_its_write() {
+fn delete_is_persisted_despite_store_crash_mid_write() {
     let mut home = linked(1, false);
     home.mesh.disk(0, DiskFault::Slow(crate::secs(1)));
     home.mesh
@@ -389,7 +389,7 @@ fn a_deletion_is_stored_although_the_store_crashes_during_its_write() {
 }
 
 #[test]
-fn a_copy_gets_the_other_branches_after_an_upgrade() {
+fn syncs_missing_branches_after_upgrade() {
     let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
     home.ask(0, Request::Copies(true)).unwrap();
     home.mesh.kill(1);

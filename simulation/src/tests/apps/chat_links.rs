@@ -1,4 +1,4 @@
-//! Which computers are one person's own, and how that ends.
+//! Tests of linking and unlinking a user's computers.
 
 use super::chats::{CHAT, Home};
 use super::try_ask;
@@ -6,7 +6,7 @@ use crate::{Mesh, secs};
 use chats::{Answer, CHATS, ChatId, Error, Location, Message, Reach, Request};
 
 impl Home {
-    /// Turns these computers on and the others off, and lets them meet.
+    /// Starts these computers, kills the rest and waits for them to reconnect.
     fn only(&mut self, on: &[usize]) {
         let off = (0..self.disks.len()).filter(|it| !on.contains(it));
         off.for_each(|it| self.mesh.kill(it));
@@ -27,7 +27,7 @@ impl Home {
 }
 
 #[test]
-fn only_a_code_links_a_computer_and_others_get_no_answer() {
+fn rejects_wrong_code_and_unlinked_requests() {
     let mut home = Home::new(2, 2);
     home.say(0, CHAT, "secret");
     let (code, target) = (home.code(0), CHATS.at(home.mesh.id(0)));
@@ -48,12 +48,12 @@ fn only_a_code_links_a_computer_and_others_get_no_answer() {
 }
 
 #[test]
-fn a_member_that_asks_like_a_linked_computer_is_refused() {
+fn rejects_peer_messages_from_unlinked_member() {
     let mut home = Home::new(19, 2);
     home.say(0, CHAT, "secret");
     home.settle();
     let target = CHATS.at(home.mesh.id(0));
-    // `Sync`, `Manifest`, `Read`, `Confirm` and `Pull`, as another program would encode them.
+    // Hand-encoded `Sync`, `Manifest`, `Read`, `Confirm` and `Pull` messages.
     let questions: [&[u8]; 5] = [&[2, 0, 0], &[3, 1], &[4, 1, 0, 0], &[5, 1], &[6, 1, 1]];
     for bytes in questions {
         let question = Message::Peer(messages::read_whole(bytes).unwrap());
@@ -65,7 +65,7 @@ fn a_member_that_asks_like_a_linked_computer_is_refused() {
 }
 
 #[test]
-fn an_unlinked_computer_learns_nothing_more_and_tells_the_next_person_nothing() {
+fn unlinked_computer_neither_receives_nor_leaks_chats() {
     let mut home = Home::new(11, 3);
     home.say(0, CHAT, "before");
     home.settle();
@@ -95,7 +95,7 @@ fn an_unlinked_computer_learns_nothing_more_and_tells_the_next_person_nothing() 
 }
 
 #[test]
-fn a_computer_that_is_removed_from_the_network_is_not_linked_when_it_is_invited_again() {
+fn removed_computer_stays_unlinked_after_reinvite() {
     let mut builder = Mesh::seed(12).nodes(3);
     builder.steward = true;
     let mut home = Home::of(builder, 3);
@@ -117,7 +117,7 @@ fn a_computer_that_is_removed_from_the_network_is_not_linked_when_it_is_invited_
 }
 
 #[test]
-fn a_computer_that_was_off_learns_that_another_was_removed_and_invited_again() {
+fn offline_computer_learns_of_removal_and_reinvite() {
     let mut builder = Mesh::seed(14).nodes(3);
     builder.steward = true;
     let mut home = Home::of(builder, 3);
@@ -139,7 +139,7 @@ fn a_computer_that_was_off_learns_that_another_was_removed_and_invited_again() {
 }
 
 #[test]
-fn a_computer_that_has_left_the_network_can_be_unlinked() {
+fn can_unlink_computer_after_removal_from_network() {
     let mut builder = Mesh::seed(18).nodes(3);
     builder.steward = true;
     let mut home = Home::of(builder, 3);
@@ -153,7 +153,7 @@ fn a_computer_that_has_left_the_network_can_be_unlinked() {
 }
 
 #[test]
-fn an_unlinked_computer_cannot_use_its_code_again() {
+fn unlinked_computer_cannot_reuse_code() {
     let mut home = Home::new(15, 1);
     let (code, wrong) = (home.code(0), home.mesh.id(1));
     home.ask(1, Request::Link(code.clone())).unwrap();
@@ -162,7 +162,7 @@ fn an_unlinked_computer_cannot_use_its_code_again() {
 }
 
 #[test]
-fn a_new_invitation_ends_a_link_although_the_other_computer_was_off_throughout() {
+fn reinvite_ends_link_even_if_peer_missed_removal() {
     let mut builder = Mesh::seed(20).nodes(3);
     builder.steward = true;
     let mut home = Home::of(builder, 1);
@@ -175,7 +175,7 @@ fn a_new_invitation_ends_a_link_although_the_other_computer_was_off_throughout()
     home.mesh.forget(2);
     home.mesh.start(2);
     home.heal();
-    // It meets the computer with the new ticket before it hears of the removal.
+    // Node 1 sees the reinvited computer before it learns of the removal.
     home.mesh.cut(&[0], &[1]);
     home.mesh.start(1);
     home.mesh.run_for(secs(60));
@@ -187,7 +187,7 @@ fn a_new_invitation_ends_a_link_although_the_other_computer_was_off_throughout()
 }
 
 #[test]
-fn a_removal_from_one_of_two_shared_networks_keeps_the_link_and_causes_no_storm() {
+fn removal_from_one_network_keeps_link_without_packet_storm() {
     for seed in 24..32 {
         let mut builder = Mesh::seed(seed).nodes(3);
         (builder.networks, builder.steward) = (vec![vec![0, 2], vec![1, 0, 2]], true);
@@ -204,11 +204,11 @@ fn a_removal_from_one_of_two_shared_networks_keeps_the_link_and_causes_no_storm(
 }
 
 #[test]
-fn a_ticket_in_another_name_ends_a_link() {
+fn ticket_under_different_name_ends_link() {
     let mut builder = Mesh::seed(28).nodes(3);
     builder.steward = true;
     let mut home = Home::of(builder, 2);
-    // The simulated owner gives those whom it keeps a ticket in another name.
+    // The simulated owner gives kept members a ticket under a different name.
     home.mesh.remove(2, &[1]);
     home.heal();
     assert!(home.mesh.is_active(0, 1));
@@ -216,7 +216,7 @@ fn a_ticket_in_another_name_ends_a_link() {
 }
 
 #[test]
-fn a_computer_that_has_unlinked_itself_stays_unlinked_when_a_new_one_is_added() {
+fn self_unlink_survives_linking_of_new_computer() {
     for (shows, enters) in [(0, 2), (2, 0)] {
         let mut home = Home::new(21, 2);
         home.mesh.kill(0);
@@ -234,7 +234,7 @@ fn a_computer_that_has_unlinked_itself_stays_unlinked_when_a_new_one_is_added() 
 }
 
 #[test]
-fn links_that_were_made_without_knowing_of_a_removal_do_not_undo_it() {
+fn concurrent_links_do_not_undo_unlink() {
     let mut home = Home::new(22, 3);
     home.mesh.kill(0);
     for _ in 0..3 {
@@ -252,7 +252,7 @@ fn links_that_were_made_without_knowing_of_a_removal_do_not_undo_it() {
 }
 
 #[test]
-fn computers_that_an_unlinked_one_has_added_meanwhile_are_unlinked_too() {
+fn unlink_cascades_to_concurrently_added_computers() {
     let orders: [&[(usize, usize)]; 3] = [
         &[(2, 3), (4, 3)],
         &[(2, 3), (4, 3), (4, 3)],
@@ -279,7 +279,7 @@ fn computers_that_an_unlinked_one_has_added_meanwhile_are_unlinked_too() {
 }
 
 #[test]
-fn an_unlink_outweighs_an_earlier_unlink_and_link_that_it_has_not_heard_of() {
+fn unlink_wins_over_concurrent_relink() {
     let mut home = Home::new(29, 3);
     home.only(&[0, 2]);
     home.unlink(0, 2);
@@ -292,7 +292,7 @@ fn an_unlink_outweighs_an_earlier_unlink_and_link_that_it_has_not_heard_of() {
 }
 
 #[test]
-fn a_computer_unlinks_itself_although_the_others_have_renewed_their_link() {
+fn self_unlink_wins_over_concurrent_link_renewal() {
     let mut home = Home::new(30, 3);
     home.only(&[0, 2]);
     home.link(0, 2);
@@ -304,7 +304,7 @@ fn a_computer_unlinks_itself_although_the_others_have_renewed_their_link() {
 }
 
 #[test]
-fn a_computer_that_was_linked_again_can_add_another_while_a_third_is_off() {
+fn relinked_computer_can_add_another_while_peer_is_offline() {
     let mut home = Home::new(31, 3);
     home.unlink(0, 2);
     home.only(&[0, 2, 3]);
@@ -315,7 +315,7 @@ fn a_computer_that_was_linked_again_can_add_another_while_a_third_is_off() {
 }
 
 #[test]
-fn deletions_on_a_computer_that_has_not_heard_of_its_removal_stay_there() {
+fn deletes_made_unaware_of_removal_stay_local() {
     for is_out_of_network in [false, true] {
         let mut builder = Mesh::seed(32).nodes(2);
         builder.steward = true;
@@ -349,7 +349,7 @@ fn deletions_on_a_computer_that_has_not_heard_of_its_removal_stay_there() {
 }
 
 #[test]
-fn a_computer_that_is_linked_again_lists_only_the_chats_that_it_still_has() {
+fn relinked_computer_lists_only_remaining_chats() {
     let mut home = Home::new(33, 3);
     home.say(2, CHAT, "deleted");
     home.say(2, ChatId(2), "kept");
@@ -365,7 +365,7 @@ fn a_computer_that_is_linked_again_lists_only_the_chats_that_it_still_has() {
 }
 
 #[test]
-fn a_computer_that_has_left_is_linked_again_through_a_third() {
+fn relinks_through_third_computer_after_self_unlink() {
     let mut home = Home::new(34, 2);
     home.only(&[1, 2]);
     home.unlink(1, 1);
@@ -378,7 +378,7 @@ fn a_computer_that_has_left_is_linked_again_through_a_third() {
 }
 
 #[test]
-fn a_code_from_a_linked_computer_outweighs_one_from_an_unlinked_one() {
+fn code_from_linked_computer_takes_precedence() {
     let mut home = Home::new(35, 3);
     home.unlink(0, 2);
     home.link(2, 3);
@@ -388,7 +388,7 @@ fn a_code_from_a_linked_computer_outweighs_one_from_an_unlinked_one() {
 }
 
 #[test]
-fn a_computer_that_was_off_does_not_list_a_chat_that_has_left_with_an_unlinked_one() {
+fn offline_peer_drops_chat_moved_to_unlinked_computer() {
     let mut home = Home::new(36, 3);
     home.say(0, CHAT, "moved");
     home.settle();
@@ -401,7 +401,7 @@ fn a_computer_that_was_off_does_not_list_a_chat_that_has_left_with_an_unlinked_o
 }
 
 #[test]
-fn a_computer_that_deletes_its_copies_and_then_leaves_deletes_no_others() {
+fn offline_delete_then_self_unlink_keeps_other_copies() {
     let mut home = Home::new(37, 2);
     home.ask(0, Request::Copies(true)).unwrap();
     home.say(0, CHAT, "mine");
@@ -416,7 +416,7 @@ fn a_computer_that_deletes_its_copies_and_then_leaves_deletes_no_others() {
 }
 
 #[test]
-fn an_unlinked_computer_remembers_the_deletions_that_it_has_shared() {
+fn unlinked_computer_remembers_synced_deletes() {
     let mut home = Home::new(38, 2);
     home.say(1, CHAT, "secret");
     home.settle();
@@ -428,7 +428,7 @@ fn an_unlinked_computer_remembers_the_deletions_that_it_has_shared() {
 }
 
 #[test]
-fn a_computer_that_is_linked_again_sends_its_whole_list_to_each_of_the_others() {
+fn relinked_computer_sends_full_list_to_every_peer() {
     let mut home = Home::new(39, 3);
     home.say(2, CHAT, "kept");
     home.settle();
@@ -442,7 +442,7 @@ fn a_computer_that_is_linked_again_sends_its_whole_list_to_each_of_the_others() 
 }
 
 #[test]
-fn a_computer_outlasts_the_one_through_which_it_was_linked() {
+fn link_survives_unlinking_of_intermediate_computer() {
     let mut home = Home::new(24, 3);
     let middle = home.mesh.id(1);
     home.ask(0, Request::Unlink(middle)).unwrap();
@@ -452,7 +452,7 @@ fn a_computer_outlasts_the_one_through_which_it_was_linked() {
 }
 
 #[test]
-fn a_chat_that_is_deleted_on_an_unlinked_computer_stays_on_the_others() {
+fn delete_on_unlinked_computer_does_not_propagate() {
     let mut home = Home::new(25, 2);
     home.ask(0, Request::Copies(true)).unwrap();
     home.say(0, CHAT, "mine");
@@ -469,7 +469,7 @@ fn a_chat_that_is_deleted_on_an_unlinked_computer_stays_on_the_others() {
 }
 
 #[test]
-fn a_backup_from_before_the_link_does_not_bring_a_deleted_chat_back() {
+fn pre_link_backup_does_not_resurrect_deleted_chat() {
     let mut home = Home::new(26, 2);
     home.say(0, CHAT, "secret");
     let backup = home.disks[0].files().store.folder.clone();
@@ -484,7 +484,7 @@ fn a_backup_from_before_the_link_does_not_bring_a_deleted_chat_back() {
 }
 
 #[test]
-fn computers_that_are_linked_only_through_a_third_come_to_rest() {
+fn sync_quiesces_between_indirectly_linked_computers() {
     let mut builder = Mesh::seed(27).nodes(3);
     (builder.networks, builder.steward) = (vec![vec![0, 1], vec![1, 2], vec![2, 0]], true);
     let mut home = Home::of(builder, 3);

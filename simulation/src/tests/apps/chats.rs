@@ -1,4 +1,4 @@
-//! One person's chats on several computers. The last node belongs to somebody else.
+//! Tests of one user's chats across several computers. The last node belongs to another user.
 
 use super::{User, fact, try_ask};
 use crate::apps::chat_disk::Disk;
@@ -24,7 +24,7 @@ impl Home {
         Self::flat(builder.actor(all, Chats::announcement()), linked)
     }
 
-    /// Here the computers talk to each other as they do to version 0.4.
+    /// Like `of`, but the computers speak the version 0.4 protocol.
     pub(super) fn flat(mut builder: MeshBuilder, linked: usize) -> Self {
         let disks = Vec::from_iter((0..builder.nodes).map(|_| Disk::default()));
         for (node, disk) in disks.iter().enumerate() {
@@ -82,19 +82,19 @@ impl Home {
         all
     }
 
-    /// Adds a message, as the page does with a chat that is here.
+    /// Appends a message to a local chat, as the web UI does.
     pub(super) fn say(&mut self, node: usize, id: ChatId, text: &str) {
         assert!(self.write(node, id, usize::MAX, text), "{text}");
     }
 
-    /// Adds it after at most so many others. Returns whether it is stored.
+    /// Adds a message after at most `after` others. Returns whether it was stored.
     pub(super) fn write(&mut self, node: usize, id: ChatId, after: usize, text: &str) -> bool {
         let ticket = self.disks[node].files().stage(id, after, text);
         self.try_ask(node, Request::Write(Some(id), ticket));
         matches!(self.disks[node].files().store.collect(ticket), Some(Ok(_)))
     }
 
-    /// Adds it behind the actor's back.
+    /// Appends a message directly on disk, bypassing the actor.
     pub(super) fn put(&self, node: usize, id: ChatId, text: &str) {
         let mut files = self.disks[node].files();
         let ticket = files.stage(id, usize::MAX, text);
@@ -103,7 +103,7 @@ impl Home {
             .unwrap();
     }
 
-    /// The chat that was fetched for reading.
+    /// Returns the messages of the chat fetched for viewing.
     pub(super) fn opened(&self, node: usize) -> Vec<String> {
         let chat = self.disks[node]
             .files()
@@ -130,12 +130,12 @@ impl Home {
         (self.run(node, request).unwrap()).map_or_else(Some, |it| it.error)
     }
 
-    /// The text of each branch on a disk.
+    /// Returns the text of each branch on a node's disk.
     pub(super) fn texts(&self, node: usize) -> Vec<String> {
         self.disks[node].files().branches()
     }
 
-    /// The chats in a node's list that are kept elsewhere: their titles and places.
+    /// Maps the title of each remote chat in a node's list to the node that stores it.
     pub(super) fn listed(&self, node: usize) -> BTreeMap<String, usize> {
         let rows = self
             .mesh
@@ -155,7 +155,7 @@ impl Home {
         self.mesh.run_for(secs(2));
     }
 
-    /// Long enough for computers to meet again, and for two ticks.
+    /// Heals partitions and waits long enough for reconnection and two ticks.
     pub(super) fn heal(&mut self) {
         self.mesh.heal();
         self.mesh.run_for(secs(100));
@@ -172,7 +172,7 @@ fn on(title: &str, node: usize) -> BTreeMap<String, usize> {
 }
 
 #[test]
-fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_is_kept() {
+fn linked_computers_list_open_and_edit_remote_chat() {
     let mut home = Home::new(1, 3);
     assert_eq!(home.computers(0), [(1, Reach::Online), (2, Reach::Online)]);
     home.say(0, CHAT, "How long do eggs boil?");
@@ -214,7 +214,7 @@ fn a_chat_is_listed_on_all_linked_computers_and_opens_from_where_it_is_kept() {
 }
 
 #[test]
-fn moving_twenty_chats_is_one_announcement_in_either_direction() {
+fn bulk_move_or_pull_sends_one_announcement() {
     let mut home = Home::new(3, 3);
     let ids = Vec::from_iter((0..20).map(ChatId));
     ids.iter()
@@ -237,7 +237,7 @@ fn moving_twenty_chats_is_one_announcement_in_either_direction() {
 }
 
 #[test]
-fn a_computer_that_joins_late_or_returns_gets_the_difference() {
+fn late_or_returning_computer_syncs_only_missing_records() {
     let mut home = Home::of(Mesh::seed(4).nodes(2), 1);
     (0..1_000).for_each(|id| home.put(0, ChatId(id), "old"));
     home.link(0, 1);
@@ -254,7 +254,7 @@ fn a_computer_that_joins_late_or_returns_gets_the_difference() {
 }
 
 #[test]
-fn with_copies_a_chat_continues_while_its_computer_is_off() {
+fn copies_keep_chat_writable_while_origin_is_offline() {
     let mut home = Home::new(5, 3);
     home.say(0, CHAT, "one");
     home.ask(1, Request::Copies(true)).unwrap();
@@ -265,7 +265,7 @@ fn with_copies_a_chat_continues_while_its_computer_is_off() {
     home.heal();
     assert_eq!([0, 1, 2].map(|it| home.texts(it)), [["one two"]; 3]);
 
-    // A copy goes only once the computer that keeps the chat has confirmed it.
+    // A copy is deleted only after the chat's home computer confirms that it has the chat.
     home.mesh.kill(1);
     home.ask(0, Request::Copies(false)).unwrap();
     home.heal();
@@ -277,7 +277,7 @@ fn with_copies_a_chat_continues_while_its_computer_is_off() {
 }
 
 #[test]
-fn two_continuations_made_apart_are_both_kept_as_branches() {
+fn concurrent_appends_become_branches() {
     let mut home = Home::new(6, 3);
     home.ask(0, Request::Copies(true)).unwrap();
     home.say(0, CHAT, "root");
@@ -300,7 +300,7 @@ fn two_continuations_made_apart_are_both_kept_as_branches() {
 }
 
 #[test]
-fn deleted_messages_stay_deleted_and_those_added_meanwhile_are_kept() {
+fn delete_keeps_only_concurrently_added_messages() {
     let mut home = Home::new(7, 3);
     home.ask(0, Request::Copies(true)).unwrap();
     home.say(0, CHAT, "secret");
@@ -323,7 +323,7 @@ fn deleted_messages_stay_deleted_and_those_added_meanwhile_are_kept() {
 }
 
 #[test]
-fn a_computer_that_is_set_back_loses_nothing_and_deletes_nothing() {
+fn rollback_to_backup_loses_no_messages() {
     let mut home = Home::new(8, 2);
     home.ask(0, Request::Copies(true)).unwrap();
     home.say(1, CHAT, "one");
@@ -348,7 +348,7 @@ fn a_computer_that_is_set_back_loses_nothing_and_deletes_nothing() {
 }
 
 #[test]
-fn a_full_disk_leaves_the_chat_where_it_is() {
+fn move_to_full_disk_leaves_chat_at_source() {
     let mut home = Home::new(9, 2);
     home.say(0, CHAT, "one");
     home.disks[1].files().store.folder.is_full = true;
@@ -362,7 +362,7 @@ fn a_full_disk_leaves_the_chat_where_it_is() {
 }
 
 #[test]
-fn auto_gossip_off_isolates_both_ways() {
+fn disabling_auto_gossip_isolates_both_directions() {
     let mut home = Home::new(10, 2);
     home.say(0, CHAT, "before");
     home.settle();
@@ -391,7 +391,7 @@ fn auto_gossip_off_isolates_both_ways() {
 }
 
 #[test]
-fn a_copy_that_is_far_behind_does_not_bring_a_deleted_chat_back() {
+fn stale_copy_does_not_resurrect_deleted_chat() {
     let mut home = Home::new(16, 3);
     home.ask(0, Request::Copies(true)).unwrap();
     for text in ["first", "second"] {
@@ -410,7 +410,7 @@ fn a_copy_that_is_far_behind_does_not_bring_a_deleted_chat_back() {
 }
 
 #[test]
-fn a_write_that_was_not_reported_is_found_when_another_computer_asks() {
+fn pull_picks_up_out_of_band_write() {
     let mut home = Home::new(17, 2);
     home.say(0, CHAT, "one");
     home.settle();
@@ -420,7 +420,7 @@ fn a_write_that_was_not_reported_is_found_when_another_computer_asks() {
 }
 
 #[test]
-fn chats_travel_through_whichever_networks_two_computers_share() {
+fn chats_sync_over_any_shared_network() {
     let mut builder = Mesh::seed(13).nodes(3);
     builder.networks = vec![vec![0, 1], vec![2, 1], vec![1, 0]];
     let mut home = Home::of(builder, 3);

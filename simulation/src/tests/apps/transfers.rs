@@ -1,4 +1,4 @@
-//! Files that node 1 sends to node 0.
+//! Tests of file transfers from node 1 to node 0.
 
 use super::{User, fact, try_ask};
 use crate::tests::met;
@@ -52,7 +52,7 @@ impl Pair {
         self.mesh.actor(node, TRANSFERS).unwrap().rows()
     }
 
-    /// Makes 40 offers from a node. Returns how many were taken.
+    /// Sends 40 offers from a node and returns how many were admitted.
     fn flood(&mut self, from: usize, first: u64) -> usize {
         let to = TRANSFERS.at(self.mesh.id(0));
         let offers = (first..first + 40).map(|number| Message::Offer {
@@ -64,7 +64,7 @@ impl Pair {
         replies.filter(Result::is_ok).count()
     }
 
-    /// Returns the transfer's id at the sender.
+    /// Offers the file and returns the sender's transfer id.
     fn send(&mut self) -> TransferId {
         let request = Request::Send(PATH.to_owned(), self.mesh.id(0));
         let Ok(Answer::Started(id)) = self.ask(1, request) else {
@@ -87,7 +87,7 @@ impl Pair {
         id
     }
 
-    /// The states at the receiver and the sender, once nothing is left behind.
+    /// Asserts that nothing is left behind, and returns the receiver's and sender's final states.
     #[track_caller]
     fn ends(&mut self) -> [State; 2] {
         self.mesh.run_for(secs(90));
@@ -111,7 +111,7 @@ impl Pair {
 }
 
 #[test]
-fn nothing_is_written_or_shared_before_the_receiver_accepts() {
+fn transfers_nothing_until_receiver_accepts() {
     let mut pair = Pair::new(1, 10_000);
     pair.send();
     pair.mesh.run_for(secs(600));
@@ -144,7 +144,7 @@ fn nothing_is_written_or_shared_before_the_receiver_accepts() {
 }
 
 #[test]
-fn an_offer_waits_for_a_receiver_that_is_off_and_lapses_without_its_sender() {
+fn offer_waits_for_receiver_and_expires_without_sender() {
     let mut pair = Pair::new(2, 0);
     pair.mesh.kill(0);
     pair.send();
@@ -163,7 +163,7 @@ fn an_offer_waits_for_a_receiver_that_is_off_and_lapses_without_its_sender() {
 }
 
 #[test]
-fn a_file_arrives_once_after_both_sides_were_killed() {
+fn transfer_resumes_after_both_sides_restart() {
     let mut pair = Pair::new(3, 200_000);
     pair.begin();
     for node in [1, 0] {
@@ -180,7 +180,7 @@ fn a_file_arrives_once_after_both_sides_were_killed() {
 }
 
 #[test]
-fn a_crash_at_any_step_loses_no_file_and_doubles_none() {
+fn crash_at_any_step_never_loses_or_duplicates_file() {
     for (victim, is_node) in [(0, true), (1, true), (0, false), (1, false)] {
         for effects in 0..70 {
             let mut pair = Pair::new(effects, 1_500);
@@ -200,7 +200,7 @@ fn a_crash_at_any_step_loses_no_file_and_doubles_none() {
 }
 
 #[test]
-fn either_side_can_stop_and_nothing_is_left() {
+fn cancel_from_either_side_cleans_up() {
     let mut pair = Pair::new(4, 200_000);
     pair.send();
     let id = pair.rows(0)[0].id;
@@ -224,7 +224,7 @@ fn either_side_can_stop_and_nothing_is_left() {
 }
 
 #[test]
-fn a_file_that_changes_on_its_way_fails_on_both_sides() {
+fn fails_on_both_sides_if_file_changes_mid_transfer() {
     let mut pair = Pair::new(5, 200_000);
     pair.begin();
     pair.files.write(&pair.mesh, 1, PATH, &pair.content);
@@ -237,7 +237,7 @@ fn a_file_that_changes_on_its_way_fails_on_both_sides() {
 }
 
 #[test]
-fn a_missing_file_is_waited_for_during_ten_minutes() {
+fn waits_ten_minutes_for_missing_file() {
     let mut pair = Pair::new(23, 200_000);
     pair.begin();
     pair.mesh.kill(1);
@@ -265,7 +265,7 @@ fn a_missing_file_is_waited_for_during_ten_minutes() {
 }
 
 #[test]
-fn offers_that_were_declined_long_ago_do_not_count_after_a_restart() {
+fn old_declined_offers_do_not_count_after_restart() {
     let mut pair = Pair::new(24, 10);
     pair.flood(2, 0);
     for row in pair.rows(0) {
@@ -279,7 +279,7 @@ fn offers_that_were_declined_long_ago_do_not_count_after_a_restart() {
 }
 
 #[test]
-fn a_removal_ends_a_transfer() {
+fn member_removal_aborts_transfer() {
     let mut pair = Pair::new(6, 2_000_000);
     pair.begin();
     pair.mesh.remove(1, &[]);
@@ -294,7 +294,7 @@ fn a_removal_ends_a_transfer() {
 }
 
 #[test]
-fn each_sender_has_few_offers_and_holds_up_no_other() {
+fn per_sender_offer_limit_does_not_block_others() {
     let mut pair = Pair::new(7, 10);
     assert_eq!(pair.flood(2, 0), OFFERS_PER_SENDER_MAX);
     for row in pair.rows(0) {
@@ -309,7 +309,7 @@ fn each_sender_has_few_offers_and_holds_up_no_other() {
 }
 
 #[test]
-fn a_transfer_that_outlasts_many_later_ones_is_still_listed() {
+fn old_transfer_stays_listed_after_many_newer_ones() {
     let mut pair = Pair::new(20, 10);
     let first = pair.send();
     for _ in 0..70 {
@@ -328,14 +328,14 @@ fn a_transfer_that_outlasts_many_later_ones_is_still_listed() {
 }
 
 #[test]
-fn all_senders_together_have_a_limit_of_offers() {
+fn limits_total_offers_across_senders() {
     let mut pair = Pair::among(10, 21, 10);
     let taken = Vec::from_iter((1..10).map(|from| pair.flood(from, 0)));
     assert_eq!(taken, [&[OFFERS_PER_SENDER_MAX; 8][..], &[0]].concat());
 }
 
 #[test]
-fn an_offer_that_gets_no_answer_fails_after_two_weeks() {
+fn unanswered_offer_fails_after_two_weeks() {
     let mut pair = Pair::new(22, 10);
     pair.mesh.kill(0);
     pair.send();

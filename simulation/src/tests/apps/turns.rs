@@ -1,4 +1,4 @@
-//! A chat's turns on node 0, whose model runs on nodes 1 and 2. The checkers judge each call.
+//! Tests of chat turns on node 0, served by nodes 1 and 2. The checkers verify every tool call.
 
 use super::fact;
 use crate::apps::turns::{Desk, Health, TurnAction};
@@ -58,7 +58,7 @@ fn wait_for_proposal(mesh: &mut Mesh) {
     }));
 }
 
-/// Waits for a turn's last line. Returns how many of its calls have run.
+/// Waits for a turn's final journal line and returns the number of tool calls that ran.
 fn ended(mesh: &mut Mesh, id: u64, ending: &str) -> usize {
     wait_for(mesh, id, r#"{"over""#);
     let lines = journal(mesh, id);
@@ -66,7 +66,7 @@ fn ended(mesh: &mut Mesh, id: u64, ending: &str) -> usize {
         lines.contains(&format!(r#"{{"end":["{ending}""#)),
         "{lines}"
     );
-    // The parent learns of the end.
+    // Let the parent observe the exit.
     mesh.run_for(millis(10));
     assert_eq!(mesh.violations(), []);
     desk(mesh).state().turns[&id].ran.len()
@@ -84,7 +84,7 @@ fn sessions(mesh: &Mesh) -> Vec<Health> {
 }
 
 #[test]
-fn no_call_runs_twice_and_each_draft_is_stored_whatever_crashes() {
+fn crashes_never_repeat_tool_calls_or_lose_drafts() {
     let mut calls = 0;
     for (seed, moment) in (0..).zip((30..4_000).step_by(330)) {
         for fault in 0..9 {
@@ -121,7 +121,7 @@ fn no_call_runs_twice_and_each_draft_is_stored_whatever_crashes() {
 }
 
 #[test]
-fn a_call_of_another_persons_computer_waits_for_its_own_approval() {
+fn each_tool_call_from_untrusted_provider_needs_approval() {
     let mut mesh = begun(1, &[Accept(true)], 1);
     for is_approved in [true, false] {
         wait_for_proposal(&mut mesh);
@@ -132,7 +132,7 @@ fn a_call_of_another_persons_computer_waits_for_its_own_approval() {
 }
 
 #[test]
-fn a_right_that_is_taken_back_while_a_call_waits_keeps_it_from_running() {
+fn revoking_permission_blocks_pending_tool_call() {
     for (action, ran) in [(Accept(false), 0), (Untick, 1)] {
         let mut mesh = begun(2, &[], 1);
         wait_for_proposal(&mut mesh);
@@ -147,7 +147,7 @@ fn a_right_that_is_taken_back_while_a_call_waits_keeps_it_from_running() {
 }
 
 #[test]
-fn only_mine_takes_a_running_answer_from_another_persons_computer() {
+fn only_mine_moves_running_request_to_own_computer() {
     let mut mesh = begun(3, &[], 0);
     let own = 3 - provider(&mut mesh);
     let mut mesh = begun(
@@ -167,7 +167,7 @@ fn only_mine_takes_a_running_answer_from_another_persons_computer() {
 }
 
 #[test]
-fn an_unlinked_computer_gets_no_result_and_its_next_call_needs_an_approval() {
+fn unlinked_provider_gets_no_results_and_needs_approval() {
     let mut mesh = begun(4, &TRUSTED, 1);
     let node = provider(&mut mesh);
     wait_for(&mut mesh, 0, "Running shell");
@@ -179,7 +179,7 @@ fn an_unlinked_computer_gets_no_result_and_its_next_call_needs_an_approval() {
 }
 
 #[test]
-fn a_session_outlasts_answers_until_it_is_idle_or_hangs() {
+fn mcp_session_is_reused_until_idle_or_hung() {
     let mut mesh = begun(5, &TRUSTED, 1);
     ended(&mut mesh, 0, "complete");
     mesh.run_for(secs(500));
@@ -201,7 +201,7 @@ fn a_session_outlasts_answers_until_it_is_idle_or_hangs() {
 }
 
 #[test]
-fn rounds_and_waits_are_bounded() {
+fn tool_rounds_and_approval_waits_are_bounded() {
     assert_eq!(
         ended(&mut begun(6, &TRUSTED, 99), 0, "limit"),
         2 * STEPS_MAX as usize
@@ -210,7 +210,7 @@ fn rounds_and_waits_are_bounded() {
 }
 
 #[test]
-fn an_answer_waits_in_memory_until_the_disk_has_room() {
+fn buffers_response_in_memory_while_disk_is_full() {
     let mut mesh = begun(7, &[Full(true)], 0);
     ended(&mut mesh, 0, "complete");
     for _ in 0..3 {

@@ -1,11 +1,11 @@
-//! What owners decide for the whole network: limits, and their own departure.
+//! Tests of network-wide limits and of an owner leaving the network.
 
 use super::*;
 use messages::gossip_store::AdminRequest as Records;
 use messages::observer::{Asker, Input as Observer};
 use messages::{Address, SharedLimit, Wall, catalog_publisher};
 
-/// Anna's and Ben's computers serve, and Carla has two computers.
+/// Builds a mesh in which Anna and Ben are providers and Carla has two computers.
 fn family(seed: u64) -> Mesh {
     let mut mesh = begun(seed);
     let_in(&mut mesh, ANNA, "ben", BEN);
@@ -25,7 +25,7 @@ fn limit_carla(mesh: &mut Mesh, by: usize, most: u64) {
     mesh.run_for(secs(3));
 }
 
-/// How many of so many requests are answered. The counts spread between two of them.
+/// Sends requests, letting usage counts propagate after each. Returns how many were served.
 fn served(mesh: &mut Mesh, node: usize, requests: usize) -> usize {
     let is_served = |_: &usize| {
         let client = ask(mesh, node, 7);
@@ -37,7 +37,7 @@ fn served(mesh: &mut Mesh, node: usize, requests: usize) -> usize {
 }
 
 #[test]
-fn a_limit_counts_what_all_computers_serve_and_outlasts_their_crashes() {
+fn limit_spans_all_providers_and_survives_crashes() {
     for seed in 0..3 {
         let mut mesh = family(seed);
         limit_carla(&mut mesh, ANNA, 3);
@@ -67,7 +67,7 @@ fn a_limit_counts_what_all_computers_serve_and_outlasts_their_crashes() {
 }
 
 #[test]
-fn each_side_of_a_partition_serves_the_rest_of_a_limit_and_no_more() {
+fn each_partition_serves_at_most_remaining_quota() {
     let mut mesh = family(1);
     limit_carla(&mut mesh, ANNA, 3);
     assert_eq!(served(&mut mesh, CARLAS_LAPTOP, 1), 1);
@@ -81,7 +81,7 @@ fn each_side_of_a_partition_serves_the_rest_of_a_limit_and_no_more() {
 }
 
 #[test]
-fn only_an_owners_limit_counts_and_a_computers_stricter_one_wins() {
+fn only_owner_limit_applies_and_stricter_local_limit_wins() {
     let mut mesh = family(2);
     limit_carla(&mut mesh, ANNA, 3);
     limit_carla(&mut mesh, CARLAS_LAPTOP, 1_000);
@@ -106,7 +106,7 @@ fn lists_anna(mesh: &mut Mesh, node: usize) -> bool {
 }
 
 #[test]
-fn an_owner_who_has_left_is_gone_from_the_lists_of_those_who_were_away_too() {
+fn owner_departure_reaches_offline_members() {
     let mut mesh = family(3);
     mesh.run_for(secs(120));
     mesh.kill(CARLAS_LAPTOP);
@@ -126,7 +126,7 @@ fn an_owner_who_has_left_is_gone_from_the_lists_of_those_who_were_away_too() {
 }
 
 #[test]
-fn a_computer_that_has_never_met_the_owner_applies_her_limit_also_after_she_has_left() {
+fn new_provider_enforces_limit_of_absent_owner() {
     for has_left in [false, true] {
         let mut mesh = begun(4);
         let_in(&mut mesh, ANNA, "dora", DORA);
@@ -146,7 +146,7 @@ fn a_computer_that_has_never_met_the_owner_applies_her_limit_also_after_she_has_
 }
 
 #[test]
-fn a_new_limit_counts_what_was_served_before_a_restart_once() {
+fn new_limit_counts_pre_restart_usage_exactly_once() {
     let mut mesh = family(1);
     let restart = |mesh: &mut Mesh| {
         for node in [ANNA, BEN] {
