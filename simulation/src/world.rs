@@ -1,4 +1,4 @@
-//! The main loop: take the earliest event, let one actor process one input, carry out its effects.
+//! The main loop: pop the earliest event, run one actor on one input and apply its effects.
 
 pub(crate) mod checking;
 pub(crate) mod crashes;
@@ -22,45 +22,45 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 pub(crate) struct World {
-    /// What it was built from. Its relay of Nostr may be gone for a while.
+    /// The configuration it was built from. Faults may mark the Nostr relay as down.
     pub(crate) plan: MeshBuilder,
     pub(crate) time: Time,
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
     pub(crate) trace: checking::Recorder,
-    /// Exits that were not asked for, in order.
+    /// Unexpected exits, in order.
     pub(crate) crashes: Vec<String>,
-    /// Requests with text for which the gateway had no room.
+    /// Requests that lost text because the gateway's mailbox was full.
     pub(crate) text_shed: BTreeSet<(NodeIndex, RequestId)>,
     pub(crate) steps: u64,
-    /// The number of messages that mailboxes accepted.
+    /// The number of messages accepted by mailboxes.
     pub(crate) messages: u64,
-    /// The number of events that were processed.
+    /// The number of events processed.
     pub(crate) happened: u64,
-    /// Draws the time of processing inputs and starting actors.
+    /// Random stream for input processing and actor start times.
     cost_rng: Entropy,
-    /// Draws what a power cut leaves of a write.
+    /// Random stream for how much of a write survives a power cut.
     pub(crate) power_cut_rng: Entropy,
-    /// The armed trip wires.
+    /// The armed crash triggers.
     pub(crate) trips: Vec<crashes::Trip>,
-    /// The changes of the current event, if there are checkers.
+    /// Changes made by the current event. Tracked only if checkers are enabled.
     pub(crate) changed: checking::Changed,
-    /// The length of the rounds of busy nodes: they run for a tenth of each.
+    /// The throttling period of each busy node, which runs for a tenth of it.
     pub(crate) busy: BTreeMap<NodeIndex, Time>,
-    /// When each computer that has got a magic packet runs again.
+    /// The resume time of each computer that has received a magic packet.
     pub(crate) resuming: BTreeMap<NodeIndex, Time>,
     pub(crate) events: events::Events,
     spare: Spare,
     schedule: Entropy,
-    /// The actors of the next boot, if they run outside of this world.
+    /// The next boot's actors, if they run outside the simulator.
     pub(crate) outlet: Option<Box<dyn Outlet>>,
-    /// Bugs that the checkers must catch.
+    /// Planted bugs that the checkers must catch.
     #[cfg(test)]
     pub(crate) plants: crate::checkers::tests::plant::Plants,
 }
 
-/// Empty lists with spare capacity. Their entries are large: new ones for each step would cost more
-/// than the work on them.
+/// Reusable empty buffers. Their entries are large, so allocating them for each step would cost
+/// more than processing them.
 #[derive(Debug, Default)]
 struct Spare {
     actions: Vec<Action>,
@@ -98,12 +98,12 @@ impl World {
         }
     }
 
-    /// In a mesh of at most this many nodes all have sessions with each other.
+    /// The largest mesh size at which every pair of nodes has a session.
     pub(crate) fn full_max(&self) -> usize {
         self.plan.neighbourhood.low() + 1
     }
 
-    /// What runs the machines of a boot.
+    /// Creates the executor for a boot's machines.
     pub(crate) fn executor(&self, node: NodeIndex) -> Box<dyn Executor> {
         let apps = self.plan.registry(node);
         #[cfg(feature = "conformance")]
@@ -113,7 +113,7 @@ impl World {
         Box::new(Machines::new(apps, self.plan.bare, self.plan.saved))
     }
 
-    /// Processes the next event, unless it lies after `until`.
+    /// Processes the next event, unless it is later than `until`.
     pub(crate) fn step(&mut self, until: Time) -> bool {
         let next = self.events.next_at().filter(|at| *at <= until);
         let Some(event) = next.and_then(|_| self.events.pop()) else {
@@ -138,13 +138,13 @@ impl World {
         true
     }
 
-    /// Schedules an occurrence on a node.
+    /// Schedules an event on a node.
     pub(crate) fn schedule(&mut self, at: Time, node: NodeIndex, what: Occurrence) {
         let place = &self.nodes[node];
         let Some(boot) = place.boot.as_ref().map(|boot| boot.number) else {
             return;
         };
-        // An occurrence that begins outside while the computer sleeps has all of its time left.
+        // An event scheduled during suspend keeps its full delay after resume.
         let asleep = place.clock.asleep_since();
         let at = asleep.map_or(at, |since| since + at.saturating_sub(self.time));
         let drawn = self.plan.shuffled && matches!(what, Occurrence::Step(_));
@@ -159,7 +159,7 @@ impl World {
         self.events.push(self.time, event);
     }
 
-    /// Carries out effects in the name of `from`, one after the other, as a host does.
+    /// Applies effects in order on behalf of `from`, as a host would.
     pub(crate) fn apply(&mut self, node: NodeIndex, from: Source, mut effects: Vec<Effect>) {
         if let Some(boot) = &mut self.nodes[node].boot
             && let Some(outlet) = &mut boot.outlet
@@ -177,19 +177,19 @@ impl World {
         self.spare.effects = effects;
     }
 
-    /// Carries out one effect in the name of `from`.
+    /// Applies one effect on behalf of `from`.
     pub(crate) fn apply_one(&mut self, node: NodeIndex, from: Source, effect: Effect) {
         let mut effects = take(&mut self.spare.effects);
         effects.push(effect);
         self.apply(node, from, effects);
     }
 
-    /// Sends a message from outside.
+    /// Injects an external message.
     pub(crate) fn tell(&mut self, node: NodeIndex, message: Message) {
         self.apply_one(node, Source::World, Effect::Tell(message));
     }
 
-    /// An incarnation ended without being told to.
+    /// Handles the exit of an incarnation.
     pub(crate) fn exited(&mut self, node: NodeIndex, instance: Instance, exit: Exit) {
         let now = self.now(node);
         let (who, incarnation) = instance;
@@ -222,7 +222,7 @@ impl World {
         self.act(node, actions);
     }
 
-    /// Both clocks of a node.
+    /// A node's monotonic and wall clock times.
     pub(crate) fn now(&self, node: NodeIndex) -> Now {
         let place = &self.nodes[node];
         let started = place.boot.as_ref().map_or(0, |boot| boot.started);
@@ -282,7 +282,7 @@ impl World {
     }
 }
 
-/// A random stream of the world itself, separate from all others.
+/// Derives an independent random stream for the simulator itself.
 fn stream(seed: u64, name: &str) -> Entropy {
     let seed = Digest::of("simulated world", &[name.as_bytes(), &seed.to_le_bytes()]);
     Entropy::from_seed(seed.0)

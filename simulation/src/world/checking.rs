@@ -1,5 +1,5 @@
-//! The records of a run: the trace, what the checkers are shown, and when they run; and why nodes
-//! refuse jobs, end sessions and cannot dial, and what they show to users.
+//! Instrumentation for a run: the trace, the checker hooks and per-node observations, such as job
+//! refusals, session ends, dial errors and user-visible status.
 
 use super::World;
 use crate::checkers::{Checks, EventContext, Seen};
@@ -24,13 +24,13 @@ use messages::{
 };
 use std::collections::{BTreeMap, VecDeque};
 
-/// About as many actors take part in one command.
+/// Roughly the number of actors involved in one command.
 const RECENT_MAX: usize = 5;
 
-/// The changes of one event. Checkers inspect nothing else.
+/// The state changed by one event. Checkers inspect only this.
 #[derive(Debug, Default)]
 pub(crate) struct Changed {
-    /// Mailboxes that accepted or released something.
+    /// Mailboxes that had mail added or removed.
     pub(crate) mailboxes: Vec<(NodeIndex, Address)>,
     /// Nodes whose drivers processed something.
     pub(crate) drivers: Vec<NodeIndex>,
@@ -40,14 +40,14 @@ pub(crate) struct Changed {
 #[derive(Default)]
 pub(crate) struct Recorder {
     pub(crate) entries: Trace,
-    /// The world time of the current entries.
+    /// The simulation time of the current entries.
     pub(crate) time: Time,
-    /// `None` if the world has no checkers: then showing them something costs nothing.
+    /// `None` if checkers are disabled, which makes reporting to them free.
     pub(crate) checks: Option<Box<Checks>>,
 }
 
 impl Recorder {
-    /// Adds one event of one incarnation on one node.
+    /// Records an incarnation's event.
     pub(crate) fn add(
         &mut self,
         node: NodeIndex,
@@ -60,7 +60,7 @@ impl Recorder {
         self.show(node, now, &Seen::Step(who, incarnation, event));
     }
 
-    /// Adds the input that a machine is about to process.
+    /// Records the input that a machine is about to process.
     pub(crate) fn add_step(
         &mut self,
         node: NodeIndex,
@@ -81,7 +81,7 @@ impl Recorder {
         }
     }
 
-    /// Shows the checkers what is not in the trace.
+    /// Reports an event to the checkers without tracing it.
     pub(crate) fn show(&mut self, node: NodeIndex, now: Now, seen: &Seen<'_>) {
         let time = self.time;
         if let Some(checks) = &mut self.checks {
@@ -90,43 +90,43 @@ impl Recorder {
     }
 }
 
-/// What a node has said since a test asked for it.
+/// Observations of one node, collected once a test enables them.
 #[derive(Debug, Default)]
 pub(crate) struct Reasons {
-    /// Why it refused jobs that arrived on streams.
+    /// The reasons for refusing jobs that arrived on streams.
     pub(crate) refusals: Vec<Refusal>,
     /// The peers whose sessions ended, and why.
     pub(crate) ends: Vec<(NodeId, Ended)>,
-    /// Why the last dial to another node failed, as its roster was told.
+    /// The last dial error reported to the roster, by peer.
     pub(crate) dials: BTreeMap<NodeId, DialError>,
-    /// The latest fact about its network that its observer received.
+    /// The latest network fact received by the observer.
     pub(crate) network: Option<NetworkFact>,
-    /// The latest version of each peer's program that its observer received.
+    /// Each peer's latest program version, as received by the observer.
     pub(crate) versions: BTreeMap<NodeId, String>,
-    /// The latest state of each actor that its observer received.
+    /// Each actor's latest state, as received by the observer.
     pub(crate) children: BTreeMap<Address, ChildState>,
-    /// The answers to requests of users, in order.
+    /// Responses to user requests, in order.
     pub(crate) answers: Vec<control::Answer>,
-    /// Its latest answer to `mesh-node status`.
+    /// The latest response to `mesh-node status`.
     pub(crate) snapshot: Option<Snapshot>,
-    /// The network-wide limits in its latest answer about its rules.
+    /// The network-wide limits in the latest rules response.
     pub(crate) limits: Option<NetworkLimits>,
-    /// What each follower of its observer was last told.
+    /// The last view sent to each of the observer's subscribers.
     pub(crate) views: BTreeMap<Address, NetworkView>,
-    /// The actors and drivers that have last taken a message, the latest one last.
+    /// The actors and drivers that most recently received a message, newest last.
     pub(crate) recent: VecDeque<Address>,
-    /// The commands that have no answer yet, and the incarnation that has taken each.
+    /// Pending commands, with the incarnation that received each.
     pub(crate) unanswered: BTreeMap<QueryId, (Address, Option<Incarnation>)>,
-    /// How many messages each actor and driver has taken since the last moment of rest.
+    /// Messages received by each actor and driver since the mesh last settled.
     pub(crate) taken: BTreeMap<Address, u64>,
-    /// What it has sent that needs a switch to be on.
+    /// The kinds of optional traffic that the node has sent.
     pub(crate) sent: Vec<Switched>,
-    /// The same for commands, as they are sent: no simulated node has a control socket.
+    /// Responses to commands, captured when sent because simulated nodes have no control socket.
     #[cfg(test)]
     pub(crate) printed: Vec<control::Answer>,
 }
 
-/// Something that a node sends only while a switch is on.
+/// Traffic that a node may send only while a setting is enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Switched {
     Beacon,
@@ -136,7 +136,7 @@ pub(crate) enum Switched {
 }
 
 impl Reasons {
-    /// The node answers a command.
+    /// Records the response to a command.
     pub(super) fn print(&mut self, query: QueryId, answer: &control::Answer) {
         self.unanswered.remove(&query);
         if let control::Answer::Snapshot(snapshot) = answer {
@@ -212,7 +212,7 @@ impl Reasons {
         }
     }
 
-    /// The node's observer receives a fact.
+    /// Records a message to the node's observer.
     fn show(&mut self, shown: &Observed) {
         match shown {
             Observed::Fact(key, fact) => {
@@ -248,7 +248,7 @@ fn has_opt_in_record(gossip: &Gossip) -> bool {
 }
 
 impl World {
-    /// Shows the checkers what is not in the trace.
+    /// Reports an event to the checkers without tracing it.
     pub(crate) fn show(&mut self, node: NodeIndex, seen: &Seen<'_>) {
         if self.trace.checks.is_some() {
             let now = self.now(node);
@@ -257,21 +257,21 @@ impl World {
         }
     }
 
-    /// Notes that a driver of this node changes.
+    /// Marks the node's drivers as changed.
     pub(super) fn driver_changes(&mut self, node: NodeIndex) {
         if self.trace.checks.is_some() {
             self.changed.drivers.push(node);
         }
     }
 
-    /// Notes that a mailbox changes.
+    /// Marks a mailbox as changed.
     pub(super) fn mailbox_changes(&mut self, node: NodeIndex, who: Address) {
         if self.trace.checks.is_some() {
             self.changed.mailboxes.push((node, who));
         }
     }
 
-    /// Runs the checkers after an event of this node.
+    /// Runs the checkers after an event on this node.
     pub(crate) fn check(&mut self, node: NodeIndex) {
         if let Some(mut checks) = self.trace.checks.take() {
             checks.after(self, node);
@@ -281,7 +281,7 @@ impl World {
         }
     }
 
-    /// What a console would see of an actor.
+    /// Returns an actor's state as a console would show it.
     pub(crate) fn view(&self, node: NodeIndex, who: Address) -> Option<View> {
         let boot = self.nodes.get(node)?.boot.as_ref()?;
         let view = boot.executor.view(who);
@@ -290,7 +290,7 @@ impl World {
         view
     }
 
-    /// What a client has seen so far.
+    /// Returns the response that a client has received so far.
     pub(crate) fn answer(&self, node: NodeIndex, request: RequestId) -> Option<&Answer> {
         let place = self.nodes.get(node)?;
         let boot = place.boot.as_ref();
@@ -298,7 +298,7 @@ impl World {
             .or_else(|| place.past.get(&request))
     }
 
-    /// An actor or driver of a node takes a message.
+    /// Updates a node's observations with a message to one of its actors or drivers.
     pub(super) fn hear(&mut self, node: NodeIndex, message: &Message) {
         let place = &mut self.nodes[node];
         let Some(reasons) = &mut place.reasons else {

@@ -1,5 +1,5 @@
-//! Nodes that go down because their power fails or their process ends, and crashes in the middle of
-//! a step, after some of its effects. No schedule of whole steps can cause the latter.
+//! Power failures, process exits, and crashes part-way through a step's effects. No interleaving of
+//! whole steps can reproduce such a crash.
 
 use super::World;
 use crate::checkers::Seen;
@@ -7,27 +7,27 @@ use crate::event::{Instance, NodeIndex};
 use kernel::{Effect, Exit, Source};
 use messages::Address;
 
-/// What crashes at a trip wire.
+/// The target of a crash trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Victim {
-    /// The power of the node fails.
+    /// The whole node loses power.
     Node,
-    /// The actor whose step it is.
+    /// The actor executing the step.
     Stepping,
-    /// Another actor or driver of the node.
+    /// Another actor or driver on the node.
     Other(Address),
 }
 
-/// A trip wire in the sequence of a node's effects.
+/// Triggers a crash after a given number of a node's effects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trip {
     pub(crate) node: NodeIndex,
-    /// The number of the node's effects that are still carried out.
+    /// The number of effects left before the crash.
     pub(crate) effects: u64,
     pub(crate) victim: Victim,
 }
 
-/// The actor that crashes if this one does: a stream is a part of the transport.
+/// Returns the actor that crashes in place of `who`: streams belong to the transport.
 pub(super) const fn whole(who: Address) -> Address {
     if matches!(who, Address::Stream(_)) {
         Address::Transport
@@ -37,7 +37,7 @@ pub(super) const fn whole(who: Address) -> Address {
 }
 
 impl World {
-    /// How many of these effects come before the next crash, and what crashes then.
+    /// Returns how many of these effects precede the next crash, and its victim.
     fn next_trip(&mut self, node: NodeIndex, effects: usize) -> Option<(usize, Victim)> {
         let count = effects as u64;
         let here = self.trips.iter().enumerate();
@@ -53,7 +53,7 @@ impl World {
         touched.map(|trip| (passed as usize, trip.victim))
     }
 
-    /// The power of a node fails, and the current write of its disk is torn.
+    /// Cuts a node's power, tearing any disk write in progress.
     pub(crate) fn lose_power(&mut self, node: NodeIndex) {
         let place = &mut self.nodes[node];
         if let Some(boot) = &place.boot {
@@ -67,7 +67,7 @@ impl World {
         self.go_down(node);
     }
 
-    /// The process of a node is gone, for any reason.
+    /// Tears down a node whose process has exited for any reason.
     pub(crate) fn go_down(&mut self, node: NodeIndex) {
         self.show(node, &Seen::Dies);
         let place = &mut self.nodes[node];
@@ -81,8 +81,8 @@ impl World {
         self.schedule_network();
     }
 
-    /// Carries out the effects of a step up to a crash that falls among them. The later ones follow
-    /// unless the actor itself crashed. A driver's effects arrive one by one.
+    /// Applies a step's effects, injecting any crashes due among them. The remaining effects are
+    /// dropped if the actor itself crashes. Drivers call this once per effect.
     pub(super) fn apply_step(
         &mut self,
         node: NodeIndex,

@@ -1,6 +1,6 @@
-//! The delivery of messages, most of them directly into the mailbox of a live actor, and what else
-//! the switchboard decides: actors and drivers start at once, or after a time in which much may
-//! happen.
+//! Message delivery and switchboard actions. Most messages go straight to a live actor's mailbox.
+//! Actors and drivers start either immediately or after a delay during which other events can
+//! occur.
 
 use super::World;
 use crate::event::{Instance, NodeIndex, Occurrence};
@@ -14,7 +14,7 @@ use std::mem::{swap, take};
 use std::sync::Arc;
 
 impl World {
-    /// Sends a message. It goes through the switchboard only if it may have to wait or be returned.
+    /// Sends a message, bypassing the switchboard unless it may need to be parked or returned.
     pub(super) fn post(&mut self, node: NodeIndex, from: Source, message: Message) {
         let to = message.to();
         if let Message::Control(messages::ports::control::Command::Answer { query, answer }) =
@@ -47,7 +47,7 @@ impl World {
         }
     }
 
-    /// Makes the switchboard carry out one effect.
+    /// Applies one effect through the switchboard.
     pub(super) fn ask_switchboard(&mut self, node: NodeIndex, from: Source, effect: Effect) {
         let mut actions = take(&mut self.spare.actions);
         if let Some(boot) = &mut self.nodes[node].boot {
@@ -57,7 +57,7 @@ impl World {
         self.act(node, actions);
     }
 
-    /// A mailbox had no room for a message.
+    /// Handles a message rejected by a full mailbox.
     pub(super) fn shed(
         &mut self,
         node: NodeIndex,
@@ -128,8 +128,7 @@ impl World {
             Action::Spawn { child, incarnation } => {
                 self.begin_start(node, child, incarnation, more)
             }
-            // The actor has not started yet. The switchboard learns of its start, and stops it
-            // then.
+            // Still starting: the switchboard will stop the actor once it has started.
             Action::Halt {
                 who, incarnation, ..
             } if boot.starting.contains(&(who, incarnation)) => {}
@@ -162,7 +161,7 @@ impl World {
         }
     }
 
-    /// Begins to start a child.
+    /// Starts a child, after its simulated start delay if it has one.
     fn begin_start(
         &mut self,
         node: NodeIndex,
@@ -181,7 +180,7 @@ impl World {
         }
     }
 
-    /// A child has been started. The switchboard decides whether it is still needed.
+    /// Completes a delayed start. The switchboard decides whether the child is still needed.
     pub(super) fn start_ended(&mut self, node: NodeIndex, child: &Child, incarnation: Incarnation) {
         let Some(boot) = &mut self.nodes[node].boot else {
             return;

@@ -1,4 +1,4 @@
-//! The drivers' and the network's part of the main loop.
+//! The driver and network part of the main loop.
 
 use super::World;
 use super::crashes::whole;
@@ -23,7 +23,7 @@ use messages::wire::files::FileAnswer;
 use messages::{Address, Call, Label, Message, Micros, NostrKey, downloader, network_of};
 use std::mem::take;
 
-/// How often frames of a stage are sent again over a path that does not carry them.
+/// The retry interval for stage frames while the peer is unreachable.
 const RESEND_US: Time = 100_000;
 
 impl World {
@@ -63,7 +63,7 @@ impl World {
         self.with_drivers(node, |drivers, disk, ctx| drivers.take(disk, to, mail, ctx));
     }
 
-    /// Lets the drivers of a node do something, if it runs, and carries out what comes of it.
+    /// Calls `act` on a node's drivers, if the node is up, and applies their output.
     pub(crate) fn with_drivers(
         &mut self,
         node: NodeIndex,
@@ -82,13 +82,13 @@ impl World {
         self.carry_out(node, out);
     }
 
-    /// Passes what happens to the driver that it belongs to.
+    /// Dispatches an event to its driver.
     pub(super) fn drive(&mut self, node: NodeIndex, what: Driven) {
         self.driver_changes(node);
         if let Driven::Reads(request) = &what {
             self.show(node, &Seen::Reads(*request));
         }
-        // The pending work of a driver ends with it: packets find a closed socket.
+        // A dead driver's pending events are dropped, like packets sent to a closed socket.
         let boot = self.nodes[node].boot.as_ref();
         if boot.is_none_or(|boot| boot.live(driver_of(&what)).is_none()) {
             return;
@@ -96,7 +96,7 @@ impl World {
         if let Driven::StageFlight(link) = what {
             return self.fly(node, link);
         }
-        // The clock that counts idle time stands still while the computer sleeps.
+        // The idle timer does not advance during suspend.
         let (clock, of_member) = (self.nodes[node].clock, self.answer_of_member(node, &what));
         self.with_drivers(node, |drivers, disk, ctx| {
             let transport = &mut drivers.transport;
@@ -147,7 +147,7 @@ impl World {
         });
     }
 
-    /// Carries the waiting frames of a connection for a stage to its peer.
+    /// Delivers a stage link's queued frames to the peer.
     fn fly(&mut self, node: NodeIndex, link: Link) {
         let transport = self.nodes[node]
             .boot
@@ -183,7 +183,7 @@ impl World {
         }
     }
 
-    /// Questions about files take no packets: a member answers if it runs and no path is cut.
+    /// File queries bypass the packet layer: a member replies if it is running and reachable.
     fn answer_of_member(&self, node: NodeIndex, what: &Driven) -> Option<FileAnswer> {
         let Driven::MemberAnswers(question) = what else {
             return None;
@@ -194,7 +194,7 @@ impl World {
         answers.then(|| peer.disk.downloads.answer(question.about))
     }
 
-    /// Resets the state of a driver for its new incarnation.
+    /// Resets a driver's state for a new incarnation.
     pub(crate) fn renew_driver(&mut self, node: NodeIndex, at: Address, incarnation: Incarnation) {
         let place = &mut self.nodes[node];
         let Some(boot) = &mut place.boot else { return };
@@ -210,7 +210,7 @@ impl World {
             Address::Lan => drivers.listens_to.clear(),
             Address::StageRunner => drivers.stages = StageRunner::default(),
             Address::Store => drivers.store = Store::new(incarnation.n),
-            // Clients keep what they have seen; their connections belonged to the server.
+            // Clients keep what they have received, but their connections die with the server.
             Address::Gateway => drivers.gateway = take(&mut drivers.gateway).renewed(),
             Address::Nostr(network) => drop(drivers.nostr.0.remove(&network)),
             Address::Engine(DEVICE) => drivers.processes.renew(),
@@ -256,7 +256,7 @@ impl World {
         }
     }
 
-    /// Carries out the output of a driver.
+    /// Applies a driver's output.
     pub(crate) fn carry_out(&mut self, node: NodeIndex, out: DriverOut) {
         #[cfg(test)]
         let out = self.tampered_out(node, out);
@@ -290,8 +290,8 @@ impl World {
             let boot = self.nodes[node].boot.as_ref();
             let boot = boot.filter(|boot| boot.number == number);
             if before.is_some() && boot.is_none_or(|boot| boot.live(driver) != before) {
-                // The driver crashed between two effects. The later ones are not carried out, and
-                // the streams that it released have no owner.
+                // The driver crashed between two effects. Drop the rest, and clean up the streams
+                // that it released.
                 self.leaves_gone(node, out.leaves_down);
                 return self.schedule_network();
             }
@@ -318,7 +318,6 @@ impl World {
         }
     }
 
-    /// Sends packets of a node.
     pub(crate) fn send(&mut self, packets: Vec<Packet>) {
         for packet in packets {
             self.show(packet.from, &Seen::Sends(&packet));
@@ -327,17 +326,17 @@ impl World {
         self.schedule_network();
     }
 
-    /// Schedules the arrival of a packet at its receiver.
+    /// Schedules a packet's arrival.
     pub(crate) fn deliver(&mut self, at: Time, packet: Packet) {
         self.drive_at(at, packet.to, Driven::Arrive(Box::new(packet)));
     }
 
-    /// Schedules something that happens to a driver.
+    /// Schedules a driver event.
     fn drive_at(&mut self, at: Time, node: NodeIndex, what: Driven) {
         self.schedule(at, node, Occurrence::Driven(what));
     }
 
-    /// Schedules the arrivals and the timers of the network.
+    /// Schedules the network's pending arrivals and timers.
     pub(crate) fn schedule_network(&mut self) {
         let mut arrivals = take(&mut self.network.arrivals);
         for (at, packet) in arrivals.drain(..) {
@@ -349,8 +348,8 @@ impl World {
         }
     }
 
-    /// The relay of Nostr, if there is one, passes a call on to the node with this key. That of a
-    /// community tells both ends where the other one is.
+    /// Forwards a call through the Nostr relay, if any, to the node with this key. A community
+    /// relay gives each side the other's address.
     fn deliver_call(&mut self, from: NodeIndex, to: NostrKey, call: Box<Call>) {
         let relay = self.plan.nostr.filter(|relay| !relay.is_gone);
         let receiver = self.nodes.iter().position(|node| key_of(node.me) == to);
@@ -393,7 +392,7 @@ impl World {
     }
 }
 
-/// The driver to which this happens.
+/// Returns the driver that handles this event.
 fn driver_of(what: &Driven) -> Address {
     match what {
         Driven::Arrive(_)

@@ -1,26 +1,24 @@
-//! The future events, in order.
+//! The event queue.
 //!
-//! Events are ordered by (time, tie, cause): of simultaneous events with equal ties, the one that
-//! was caused first comes first. Most events are due at once, so they have a separate queue.
+//! Events are ordered by time, then tie-breaker, then insertion order. Most are due immediately, so
+//! those have a separate queue.
 
 use crate::event::{Event, NodeIndex, Occurrence, Time};
 use std::collections::{BTreeMap, VecDeque};
 use std::iter::from_fn;
 
-/// The future events.
 #[derive(Debug, Default)]
 pub(crate) struct Events {
-    /// By time, tie and number of the cause.
+    /// Keyed by time, tie-breaker and sequence number.
     later: BTreeMap<(Time, u64, u64), Event>,
-    /// Events of the present time without a tie, in the order of their causes. All of them were
-    /// caused at that time, so the later events of that time are older.
+    /// Events due now with no tie-breaker, in insertion order. They were all scheduled at the
+    /// current time, so entries in `later` with the same time are older.
     due: VecDeque<Event>,
-    /// The number of the last cause.
+    /// The last sequence number assigned.
     sequence: u64,
 }
 
 impl Events {
-    /// Adds an event in its order.
     pub(crate) fn push(&mut self, now: Time, event: Event) {
         if event.at == now && event.tie == 0 {
             return self.due.push_back(event);
@@ -30,14 +28,14 @@ impl Events {
         self.later.insert(key, event);
     }
 
-    /// When the next event happens.
+    /// Returns the time of the next event.
     pub(crate) fn next_at(&self) -> Option<Time> {
         let due = self.due.front().map(|event| event.at);
         let later = self.later.keys().next().map(|(at, ..)| *at);
         due.into_iter().chain(later).min()
     }
 
-    /// Takes the next event.
+    /// Removes and returns the next event.
     pub(crate) fn pop(&mut self) -> Option<Event> {
         let due = self.due.front().map(|event| (event.at, event.tie));
         let later = self.later.keys().next().map(|(at, tie, _)| (*at, *tie));
@@ -47,7 +45,7 @@ impl Events {
         }
     }
 
-    /// Takes the chosen events out, in order.
+    /// Removes and returns the matching events, in order.
     pub(crate) fn take(
         &mut self,
         now: Time,
@@ -69,16 +67,16 @@ mod tests {
     use kernel::Entropy;
 
     #[test]
-    fn whatever_is_caused_when_the_order_is_that_of_time_tie_and_cause() {
+    fn pops_events_by_time_tie_and_insertion_order() {
         for seed in 0..200 {
             let mut draw = Entropy::from_number(seed);
             let mut events = Events::default();
-            // What is to come, by time, tie and number of the cause.
+            // Reference model: pending events by time, tie-breaker and sequence number.
             let (mut expected, mut causes) = (BTreeMap::new(), 0);
             let (mut now, ties) = (0, 1 + draw.below(3));
             for _ in 0..400 {
                 match draw.below(100) {
-                    // Many events happen at once, several at the same time, and a few were due.
+                    // Many events are due immediately, some coincide and a few are overdue.
                     0..55 => {
                         let late = u64::from(draw.below(10) == 0);
                         let at = (now + draw.below(4) * draw.below(3)).saturating_sub(late);

@@ -1,4 +1,4 @@
-//! The local networks: the nodes behind one box share one, and so do all nodes in the open.
+//! Simulated LANs: one for the nodes behind each NAT, and one for all public nodes.
 
 use super::World;
 use crate::event::{Driven, NodeIndex, Occurrence, Time};
@@ -6,13 +6,13 @@ use messages::lan::{Card, Mac};
 use messages::ports::lan::Command;
 use messages::{Address, List, Message, NodeId, locator, waker};
 
-/// The time that a broadcast takes.
+/// Broadcast latency.
 const BROADCAST_US: Time = 300;
-/// The time from a magic packet until the computer runs again.
+/// The delay from a magic packet until the computer resumes.
 const RESUME_US: Time = 3_000_000;
 
 impl World {
-    /// Carries out a command to a node's driver.
+    /// Executes a command for a node's LAN driver.
     pub(super) fn drive_lan(&mut self, node: NodeIndex, command: Command) {
         match command {
             Command::Cards(_) => {
@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// The other nodes that a node's broadcasts reach.
+    /// The other nodes in a node's broadcast domain.
     fn on_lan_of(&self, node: NodeIndex) -> Vec<NodeIndex> {
         let (all, lan) = (0..self.nodes.len(), self.network.lan_of(node));
         let near = all.filter(|it| *it != node && self.network.lan_of(*it) == lan);

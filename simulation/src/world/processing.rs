@@ -1,8 +1,8 @@
-//! The processing of mailboxes: when an input is taken, how long it takes, and what it is.
+//! Mailbox processing: selects each actor's next input and models its processing time.
 //!
-//! Where processing takes time, an input is chosen when its processing begins. All its results,
-//! including the machine's own change, take place when it ends. An actor that dies in between has
-//! not processed it. A deadline that arrives while messages wait is processed after them, as in a
+//! When processing takes time, the input is selected at the start, and all results, including the
+//! machine's state change, are applied at the end. An actor that dies in between has not processed
+//! the input. A deadline that expires while messages are queued is processed after them, as in a
 //! real mailbox.
 
 use super::World;
@@ -11,7 +11,7 @@ use crate::node::Mailbox;
 use kernel::{Exit, Mail, Mono, StepInput};
 
 impl World {
-    /// Processes the next input of a mailbox.
+    /// Processes a mailbox's next input.
     pub(super) fn process(&mut self, node: NodeIndex, instance: Instance) {
         let (who, _) = instance;
         self.mailbox_changes(node, who);
@@ -21,7 +21,7 @@ impl World {
         mailbox.scheduled = false;
         let is_due = mailbox.take_deadline();
         let mail = if is_due { None } else { mailbox.take() };
-        // An input that enters an empty mailbox now schedules its own processing.
+        // From here on, an input that enters an empty mailbox schedules its own step.
         let goes_on = mailbox.has_next() || mailbox.draining;
         match mail {
             None if is_due => self.deadline(node, instance),
@@ -38,7 +38,7 @@ impl World {
             if mailbox.has_next() {
                 self.schedule_step(node, instance);
             } else if mailbox.draining {
-                // It was to stop after its waiting messages.
+                // The mailbox has drained, so complete the stop.
                 if let Some(boot) = &mut self.nodes[node].boot {
                     boot.executor.halt(instance);
                 }
@@ -47,7 +47,7 @@ impl World {
         }
     }
 
-    /// A scheduled wake takes place.
+    /// Handles a scheduled wakeup.
     pub(super) fn wake(&mut self, node: NodeIndex, instance: Instance, at: Mono) {
         let now = self.now(node).mono;
         let takes_time = self.takes_time(node);
@@ -57,7 +57,7 @@ impl World {
         if mailbox.armed != Some(at) {
             return;
         }
-        // Most deadlines have been moved later since.
+        // Most deadlines have been postponed since the wakeup was scheduled.
         mailbox.armed = mailbox.deadline.filter(|deadline| *deadline > now);
         if let Some(later) = mailbox.armed {
             let at = self.nodes[node].time_of(later);
@@ -73,7 +73,7 @@ impl World {
         }
     }
 
-    /// Runs a machine's deadline, if it has arrived.
+    /// Fires a machine's deadline if it is due.
     fn deadline(&mut self, node: NodeIndex, instance: Instance) {
         let now = self.now(node).mono;
         let mailbox = self.mailbox(node, instance);
@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// Ensures that a wake is scheduled no later than this deadline of the machine.
+    /// Ensures that a wakeup is scheduled no later than the machine's deadline.
     pub(super) fn arm_for(
         &mut self,
         node: NodeIndex,
@@ -100,7 +100,7 @@ impl World {
         let Some(deadline) = deadline else {
             return;
         };
-        // A deadline that waits to be processed is checked again at that time.
+        // A deadline that is already queued is rechecked when it is processed.
         let is_coming = mailbox.woken.is_some() && deadline <= now;
         if !is_coming && mailbox.armed.is_none_or(|armed| deadline < armed) {
             mailbox.armed = Some(deadline);
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    /// Schedules every wake of a node again, because its clock has changed its pace.
+    /// Reschedules all of a node's wakeups after its clock rate changes.
     pub(crate) fn arm_all(&mut self, node: NodeIndex) {
         let now = self.now(node).mono;
         let Some(boot) = &mut self.nodes[node].boot else {
@@ -125,7 +125,7 @@ impl World {
         self.act(node, Vec::new());
     }
 
-    /// Schedules the next input of a mailbox, unless this is already done.
+    /// Schedules a mailbox's next step, unless one is already scheduled.
     pub(super) fn schedule_step(&mut self, node: NodeIndex, instance: Instance) {
         let takes_time = self.takes_time(node);
         let mailbox = self.mailbox(node, instance);
@@ -143,7 +143,7 @@ impl World {
         self.plan.costs.any() || self.busy.contains_key(&node)
     }
 
-    /// How long the actors of a busy node wait until they run: they have a tenth of the time.
+    /// Returns the delay until a busy node's next time slice. It runs a tenth of the time.
     fn late(&self, node: NodeIndex) -> Time {
         let Some(round) = self.busy.get(&node) else {
             return 0;
@@ -161,5 +161,5 @@ impl World {
     }
 }
 
-/// A busy node runs for one of this many parts of a round.
+/// A busy node runs for `1 / RUNS_OF` of each period.
 const RUNS_OF: Time = 10;
