@@ -20,7 +20,7 @@ pub const ANSWER_WAIT: Micros = Micros::from_secs(5);
 /// Downloading from more members in parallel would not be faster.
 const PROVIDERS_MAX: usize = 8;
 /// Time for a starting node to connect to its neighbours.
-const MEETING: Micros = Micros::from_secs(5);
+const CONNECT_GRACE: Micros = Micros::from_secs(5);
 
 /// A message to the downloader. All are control messages, since it bounds its in-flight pieces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -247,7 +247,7 @@ impl Providers {
             }
         }
         let has_members = snapshot.networks().any(|(_, network)| network.members > 1);
-        match MEETING.0.saturating_sub(snapshot.uptime.0) {
+        match CONNECT_GRACE.0.saturating_sub(snapshot.uptime.0) {
             left @ 1.. if has_members => Self::NotYet(Micros(left)),
             _ => Self::Nobody,
         }

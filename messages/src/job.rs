@@ -9,7 +9,7 @@ mod segment;
 pub use controls::{Controls, Dry, Xtc};
 pub use infill::{Infill, SourceFile};
 pub use media::{Attachment, Media, MediaKind, OtherBytes, Passage};
-pub use options::{Form, JobLevel, Options, Output};
+pub use options::{Constraint, JobLevel, Options, Output};
 pub(crate) use options::{OptionFields, bounded};
 pub use segment::{Segment, Word};
 

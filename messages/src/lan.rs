@@ -59,12 +59,12 @@ pub struct Places {
     /// The network's STUN servers.
     pub stun: Vec<Relay>,
     /// The other members: connected ones first, then those seen earlier.
-    pub members: Vec<Place>,
+    pub members: Vec<MemberLocation>,
 }
 
 /// A member, as described by its signed record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct MemberLocation {
     /// The member's id.
     pub node: NodeId,
     /// The computer's display name.

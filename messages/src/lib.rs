@@ -88,9 +88,9 @@ pub use ids::{
 };
 pub use invitation::{Basis, Mark, Origin, Predecessor, Rank, plain_name};
 pub use job::{
-    Attachment, ChatMessage, Compute, Controls, Counted, DailyLimit, Dry, EndReason, Form, Infill,
-    Job, JobLevel, Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal, Role,
-    Sampling, Segment, SourceFile, TokenBatch, TokenId, TokenPiece, Usage, Word, Xtc,
+    Attachment, ChatMessage, Compute, Constraint, Controls, Counted, DailyLimit, Dry, EndReason,
+    Infill, Job, JobLevel, Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal,
+    Role, Sampling, Segment, SourceFile, TokenBatch, TokenId, TokenPiece, Usage, Word, Xtc,
 };
 pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
 pub use members::{MemberFact, MembersFact, Names, NotFound};

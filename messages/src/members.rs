@@ -156,7 +156,10 @@ impl Names {
             ([], _) => Err(NotFound::Unknown),
             ([node], _) | (_, Some(node)) => Ok(*node),
             (_, None) => {
-                let names = found.iter().take(SHOWN).map(|node| self.node(*node));
+                let names = found
+                    .iter()
+                    .take(MATCHES_SHOWN_MAX)
+                    .map(|node| self.node(*node));
                 Err(NotFound::Several(names.collect()))
             }
         }
@@ -183,12 +186,12 @@ fn tell_apart<Id: Copy + Ord>(names: &mut BTreeMap<Id, String>, short: fn(&Id) -
         equal.entry(name.to_lowercase()).or_default().push(*id);
     }
     for ids in equal.into_values().filter(|ids| ids.len() > 1) {
-        let begins = ids.iter().map(|id| short(id)[..LETTERS].to_owned());
+        let begins = ids.iter().map(|id| short(id)[..SUFFIX_CHARS].to_owned());
         let is_enough = begins.collect::<BTreeSet<_>>().len() == ids.len();
         for id in ids {
             let (name, id) = (names.entry(id).or_default(), short(&id));
             name.push('~');
-            name.push_str(if is_enough { &id[..LETTERS] } else { &id });
+            name.push_str(if is_enough { &id[..SUFFIX_CHARS] } else { &id });
         }
     }
 }
@@ -199,7 +202,7 @@ fn find<Id: Copy + ToString>(text: &str, among: BTreeMap<Id, String>) -> Result<
         let (name, is_id) = (name.to_lowercase(), id.to_string().starts_with(&text));
         let parts = [&*name].into_iter().chain(name.split(['/', '~']));
         // An id prefix ties with an exact name, since a node could name itself after another's id.
-        if is_id && text.len() >= ID_LETTERS || parts.clone().any(|part| part == text) {
+        if is_id && text.len() >= ID_PREFIX_CHARS_MIN || parts.clone().any(|part| part == text) {
             return 2;
         }
         u8::from(is_id || parts.into_iter().any(|part| part.starts_with(&text)))
@@ -210,15 +213,18 @@ fn find<Id: Copy + ToString>(text: &str, among: BTreeMap<Id, String>) -> Result<
     if let [(id, _)] = found[..] {
         return Ok(*id);
     }
-    let names = found.iter().take(SHOWN).map(|(_, name)| (*name).clone());
+    let names = found
+        .iter()
+        .take(MATCHES_SHOWN_MAX)
+        .map(|(_, name)| (*name).clone());
     Err(NotFound::Several(names.collect()))
 }
 
-const LETTERS: usize = 4;
+const SUFFIX_CHARS: usize = 4;
 /// An id prefix of this length is unlikely to match a name by accident.
-const ID_LETTERS: usize = 6;
+const ID_PREFIX_CHARS_MIN: usize = 6;
 /// Maximum names listed in an error.
-const SHOWN: usize = 8;
+const MATCHES_SHOWN_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {

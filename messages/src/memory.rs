@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 pub const COMPUTING: u64 = 512 << 20;
 /// The minimum KV cache: a few thousand tokens for a model with a few billion parameters. If even
 /// this is not free, the load fails with an error.
-const CACHE_LEAST: u64 = 256 << 20;
+const CACHE_MIN: u64 = 256 << 20;
 /// A model counts as small next to one that uses this many times its memory. It costs the larger
 /// model only a few GPU layers or part of its context.
-const SMALL_PART: u64 = 8;
+const SMALL_MODEL_RATIO: u64 = 8;
 
 /// A device's memory budget, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,7 +107,7 @@ impl Budget {
             [only] => only.usual_cache.min(left.saturating_sub(COMPUTING)),
             _ => 0,
         };
-        (left / 2).max(usual).max(CACHE_LEAST).min(most)
+        (left / 2).max(usual).max(CACHE_MIN).min(most)
     }
 
     /// Whether every model has room for a typical conversation. Small models may stay beside a
@@ -126,7 +126,8 @@ impl Budget {
         let mut shares = shares(room, models).into_iter().zip(models);
         let is_over_limit = self.is_strict() && shares.any(|(share, it)| share < it.least_cache);
         let largest = models.iter().map(Footprint::need).max().unwrap_or_default();
-        !is_over_limit && sum(models.iter().map(Footprint::need)) - largest <= largest / SMALL_PART
+        !is_over_limit
+            && sum(models.iter().map(Footprint::need)) - largest <= largest / SMALL_MODEL_RATIO
     }
 
     /// Greedily selects the first model and each later one that fits alongside those selected.
@@ -149,7 +150,9 @@ impl Budget {
     /// Whether a model fits alongside others that already use these amounts.
     #[must_use]
     pub fn has_room(&self, model: &Footprint, taken: &[u64]) -> bool {
-        let is_small = taken.iter().any(|bytes| model.need() <= bytes / SMALL_PART);
+        let is_small = taken
+            .iter()
+            .any(|bytes| model.need() <= bytes / SMALL_MODEL_RATIO);
         model.need() <= self.left(taken) || is_small && !self.is_strict()
     }
 

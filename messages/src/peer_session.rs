@@ -3,7 +3,7 @@
 use crate::bounded::{Label, List};
 use crate::limits::{INTRODUCTIONS_MAX, MODELS_MAX, REASON_BYTES_MAX};
 use crate::ports::transport::{PathInfo, Traffic};
-use crate::wire::latest::{ControlFrame, Deny, Gossip, Introduction, Load, Room};
+use crate::wire::latest::{ControlFrame, Deny, Gossip, Introduction, Load, SpareCapacity};
 use crate::{
     Accepting, Class, Coalesce, Credential, DeviceId, Job, LinkId, ModelAdvert, ModelId, NetworkId,
     NodeId, RequestId, SignedRecord, StreamId, Wall,
@@ -134,7 +134,7 @@ pub enum Input {
     /// From the gossip store: send this to the peer.
     Gossip(Box<Gossip>),
     /// From the router: members with capacity for a job of the peer's that was queued or rejected.
-    Room(Room),
+    Room(SpareCapacity),
     /// The node is shutting down.
     Leave,
     /// From a request: the peer may send one of its KV caches to another node.

@@ -206,10 +206,10 @@ impl Preset {
         self.fill_options(&mut seed.options, given);
         let value = |parameter| self.value(parameter, given);
         if let Some(it) = value(Parameter::Temperature) {
-            seed.temperature_e6 = clamp(it, 0, 2 * WHOLE);
+            seed.temperature_e6 = clamp(it, 0, 2 * ONE_E6);
         }
         if let Some(it) = value(Parameter::TopP) {
-            seed.top_p_e6 = clamp(it, 1, WHOLE);
+            seed.top_p_e6 = clamp(it, 1, ONE_E6);
         }
         if let Some(it) = value(Parameter::Seed).filter(|it| *it != -1) {
             seed.seed = Some(it.cast_unsigned());
@@ -236,11 +236,11 @@ impl Preset {
             options.top_k = clamp(it, 0, u32::MAX);
         }
         if let Some(it) = value(Parameter::MinP) {
-            options.min_p_e6 = Some(clamp(it, 0, WHOLE));
+            options.min_p_e6 = Some(clamp(it, 0, ONE_E6));
         }
         if let Some(it) = value(Parameter::RepeatPenalty).filter(|it| ![0, 1_000_000].contains(it))
         {
-            options.repeat_penalty_e6 = clamp(it, WHOLE / 100, 10 * WHOLE);
+            options.repeat_penalty_e6 = clamp(it, ONE_E6 / 100, 10 * ONE_E6);
         }
         if let Some(it) = value(Parameter::RepeatLastN) {
             options.controls.set_repeat_last_n(it);
@@ -252,10 +252,10 @@ impl Preset {
             options.frequency_penalty_e6 = signed(it);
         }
         if let Some(it) = value(Parameter::XtcProbability) {
-            options.controls.xtc.probability_e6 = clamp(it, 0, WHOLE);
+            options.controls.xtc.probability_e6 = clamp(it, 0, ONE_E6);
         }
         if let Some(it) = value(Parameter::XtcThreshold) {
-            options.controls.xtc.threshold_e6 = clamp(it, 0, WHOLE);
+            options.controls.xtc.threshold_e6 = clamp(it, 0, ONE_E6);
         }
     }
 
@@ -291,4 +291,4 @@ fn clamp(value: i64, least: u32, most: u32) -> u32 {
 }
 
 /// 1.0 in millionths.
-const WHOLE: u32 = 1_000_000;
+const ONE_E6: u32 = 1_000_000;

@@ -3,7 +3,7 @@
 use crate::bounded::{Label, List};
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::preset::{Given, Stops};
-use crate::router::{Choice, NoRoute, OTHERS_MAX, Other, Wish};
+use crate::router::{Choice, NoRoute, NodeFilter, OTHERS_MAX, Other};
 use crate::wire::latest::JobReply;
 use crate::{
     Audience, Class, DailyLimit, Digest, Micros, NodeId, Options, Prompt, Refusal, RequestId,
@@ -53,7 +53,7 @@ pub struct Seed {
     /// The names of ignored client fields, for the request's step log.
     pub ignored: Label<REASON_BYTES_MAX>,
     /// The client's provider filter.
-    pub wish: Option<Wish>,
+    pub wish: Option<NodeFilter>,
     /// The computers allowed to see the request.
     pub audience: Audience,
     /// Whether to report each provider to the gateway before sending it the job. Otherwise

@@ -5,7 +5,7 @@ use crate::limits::{ADDRS_MAX, INTRODUCTIONS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
 use crate::peer_session::Ended;
 use crate::ports::store::Item;
 use crate::ports::transport::DialError;
-use crate::router::Wish;
+use crate::router::NodeFilter;
 use crate::wire::latest::{AUTHORS_MAX, Introduction, Load, ROOM_MAX};
 use crate::{
     Accepting, Attempt, Class, Coalesce, Credential, DeviceId, LinkId, ModelId, Name,
@@ -127,7 +127,7 @@ pub enum Input {
         /// Members with spare capacity, as suggested by a full provider.
         named: List<NodeId, ROOM_MAX>,
         /// The client's provider filter.
-        wish: Option<Wish>,
+        wish: Option<NodeFilter>,
         /// The computers allowed to see the request.
         audience: crate::Audience,
     },

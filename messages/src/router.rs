@@ -2,7 +2,7 @@
 
 use crate::bounded::{Label, List};
 use crate::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
-use crate::wire::latest::{Load, Room};
+use crate::wire::latest::{Load, SpareCapacity};
 use crate::{
     Accepting, Class, Coalesce, Compute, DeviceId, JobLevel, MediaKind, Micros, ModelAdvert,
     ModelId, NetworkId, NodeId, Pace, Paces, RequestId,
@@ -64,7 +64,7 @@ pub enum Input {
         model: ModelId,
     },
     /// From a session: a full provider suggests members with spare capacity.
-    Room(NetworkId, Room),
+    Room(NetworkId, SpareCapacity),
     /// From a request: select a provider.
     Route(Box<Query>),
     /// From a request: the result of an attempt.
@@ -75,7 +75,7 @@ pub enum Input {
         result: Outcome,
     },
     /// From a finishing request: a provider holds the KV cache for the turn with this fingerprint.
-    Kept(u64, Kept),
+    Kept(u64, CacheLocation),
     /// From a gossip store: whether this node's requests may have a standby in the network.
     Standby(NetworkId, bool),
     /// From the lender: whether the owner is using this computer, which rules it out as a standby.
@@ -87,7 +87,7 @@ pub enum Input {
 
 /// A KV cache that another provider can copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct CacheLocation {
     /// The provider that holds the cache.
     pub via: Via,
     /// The provider's device.
@@ -164,7 +164,7 @@ pub struct Query {
     /// The non-text input that the model must support.
     pub media: Option<MediaKind>,
     /// The client's provider filter.
-    pub wish: Option<Wish>,
+    pub wish: Option<NodeFilter>,
     /// The computers allowed to see the request.
     pub audience: crate::Audience,
     /// Constraints on model selection, if the client requested `auto`.
@@ -323,7 +323,7 @@ pub struct Turn {
 
 /// A client's provider filter, which matches a node id prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wish {
+pub struct NodeFilter {
     /// Whether the filter excludes matching nodes instead.
     is_against: bool,
     /// The id prefix, padded with zeros.
@@ -333,7 +333,7 @@ pub struct Wish {
 /// The length of a short node id, as shown in logs and `status`.
 const WISH_LETTERS: usize = 10;
 
-impl Wish {
+impl NodeFilter {
     /// Whether the node may serve the request.
     #[must_use]
     pub fn allows(&self, node: NodeId) -> bool {
@@ -343,18 +343,18 @@ impl Wish {
     }
 }
 
-impl FromStr for Wish {
-    type Err = BadWish;
+impl FromStr for NodeFilter {
+    type Err = InvalidFilter;
 
     /// Parses `aedpmp` or `not aedpmp`.
-    fn from_str(text: &str) -> Result<Self, BadWish> {
+    fn from_str(text: &str) -> Result<Self, InvalidFilter> {
         let text = text.trim().to_ascii_lowercase();
         let (is_against, id) = match text.strip_prefix("not ") {
             Some(id) => (true, id.trim_start()),
             None => (false, &*text),
         };
         if id.is_empty() || !id.bytes().all(|it| matches!(it, b'a'..=b'z' | b'2'..=b'7')) {
-            return Err(BadWish);
+            return Err(InvalidFilter);
         }
         let mut letters = [0; WISH_LETTERS];
         for (place, letter) in letters.iter_mut().zip(id.bytes()) {
@@ -373,7 +373,7 @@ impl FromStr for Wish {
     "use the start of a computer's id, as shown by `mesh-node status`, or put `not` before it to \
      exclude that computer"
 )]
-pub struct BadWish;
+pub struct InvalidFilter;
 
 /// The route to a provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -500,7 +500,7 @@ pub struct Choice {
     /// The provider's prefill time per token in microseconds, or zero if unmeasured.
     pub prompt_pace: u32,
     /// The previous turn's KV cache, if its provider is reachable.
-    pub kept: Option<Kept>,
+    pub kept: Option<CacheLocation>,
 }
 
 /// Why a provider was chosen.

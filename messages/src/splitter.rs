@@ -97,7 +97,7 @@ pub struct Model {
     /// Whether the model has a vision projector.
     pub has_projector: bool,
     /// The plan from a previous splitter incarnation, if the engine has loaded layers under it.
-    pub plan: Option<Plan>,
+    pub plan: Option<SplitPlan>,
     /// Whether helpers were ever ready under that plan, in which case answers may be waiting.
     pub has_served: bool,
 }
@@ -142,7 +142,7 @@ pub struct Helper {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Planned {
     /// The plan.
-    pub plan: Plan,
+    pub plan: SplitPlan,
     /// The owner's spare memory for caching the state of finished requests, in bytes.
     pub state_cache: u64,
     /// A human-readable description of the plan.
@@ -302,7 +302,7 @@ pub struct Requirements {
 
 /// The part of a split that stays fixed as helpers join and leave.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
+pub struct SplitPlan {
     /// The combined layer range of all helpers. The owner computes the remaining layers.
     pub stage: Stage,
     /// The owner's memory use at full context, in bytes.

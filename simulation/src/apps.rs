@@ -5,7 +5,7 @@ mod ledger;
 pub(crate) mod turns;
 mod user;
 
-use self::turns::{Desk, TurnAction};
+use self::turns::{TurnAction, TurnFixture};
 use crate::event::NodeIndex;
 use crate::mesh::actors::Invariant;
 use crate::{MemoryFiles, Mesh, MeshBuilder};
@@ -69,7 +69,7 @@ impl Action {
 pub(crate) struct Apps {
     pub(crate) disks: BTreeMap<NodeIndex, Disk>,
     pub(crate) files: MemoryFiles,
-    pub(crate) desks: BTreeMap<NodeIndex, Desk>,
+    pub(crate) desks: BTreeMap<NodeIndex, TurnFixture>,
     ledger: Ledger,
     /// For each received file, the number of node restores since it arrived.
     restored: BTreeMap<(NodeIndex, String), usize>,

@@ -9,7 +9,7 @@ use crate::drivers::store::Disk;
 use crate::event::NodeIndex;
 use crate::mesh::Mesh;
 use crate::models::Model;
-use crate::network::{Nat, Network, PathModel, Plan};
+use crate::network::{Nat, Network, NetworkConfig, PathModel};
 use crate::node::{Node, NodeKey};
 use crate::releases::Release;
 use crate::world::World;
@@ -43,7 +43,7 @@ pub struct MeshBuilder {
     pub(crate) speeds: BTreeMap<NodeIndex, (Micros, Micros)>,
     /// Per-node prefill time for the first token of a prompt.
     pub(crate) prefill: BTreeMap<NodeIndex, Micros>,
-    pub(crate) net: Plan,
+    pub(crate) net: NetworkConfig,
     pub(crate) shuffled: bool,
     pub(crate) absent: Vec<NodeIndex>,
     #[cfg(feature = "conformance")]

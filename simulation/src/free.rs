@@ -44,10 +44,10 @@ struct Call {
     node: NodeIndex,
     boot: u64,
     at: Address,
-    what: Want,
+    what: CallKind,
 }
 
-enum Want {
+enum CallKind {
     /// A driver incarnation has started.
     Begin(Port),
     /// Mail for a driver incarnation or a transport leaf.
@@ -200,18 +200,18 @@ fn answer(mesh: &mut Mesh, running: &BTreeMap<NodeIndex, Rc<RefCell<Actors>>>, c
         return;
     };
     match call.what {
-        Want::Begin(port) => {
+        CallKind::Begin(port) => {
             let incarnation = port.incarnation();
             actors.borrow_mut().ports.insert(at, port);
             mesh.world.renew_driver(node, at, incarnation);
         }
-        Want::Take(incarnation, mail) => {
+        CallKind::Take(incarnation, mail) => {
             let live = actors.borrow().live(at);
             if live.is_some_and(|live| incarnation.is_none_or(|of| of == live)) {
                 mesh.world.drive_mail(node, at, mail);
             }
         }
-        Want::End(incarnation) => actors.borrow_mut().end(at, incarnation),
+        CallKind::End(incarnation) => actors.borrow_mut().end(at, incarnation),
     }
 }
 
@@ -228,7 +228,7 @@ struct Sender {
 }
 
 impl Sender {
-    fn call(&self, at: Address, what: Want) {
+    fn call(&self, at: Address, what: CallKind) {
         // The send fails only if the world was dropped, in which case the request is moot.
         let _ = self.world.send(Call {
             node: self.node,
@@ -242,9 +242,9 @@ impl Sender {
 impl DriverFactory for Sender {
     fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String> {
         let (at, incarnation) = (child.at, port.incarnation());
-        self.call(at, Want::Begin(port));
+        self.call(at, CallKind::Begin(port));
         let sender = self.clone();
-        Ok(Box::new(Wire {
+        Ok(Box::new(ForwardingDriver {
             at,
             incarnation,
             sender,
@@ -253,13 +253,13 @@ impl DriverFactory for Sender {
 }
 
 /// A driver that forwards all its work to the world.
-struct Wire {
+struct ForwardingDriver {
     at: Address,
     incarnation: Incarnation,
     sender: Sender,
 }
 
-impl Driver for Wire {
+impl Driver for ForwardingDriver {
     fn on_input(&mut self, input: StepInput) -> Result<(), Failure> {
         let mail = match input {
             StepInput::Message(message) => Mail::Message(message),
@@ -267,14 +267,14 @@ impl Driver for Wire {
             StepInput::Deadline => return Ok(()),
         };
         self.sender
-            .call(self.at, Want::Take(Some(self.incarnation), mail));
+            .call(self.at, CallKind::Take(Some(self.incarnation), mail));
         Ok(())
     }
 }
 
-impl Drop for Wire {
+impl Drop for ForwardingDriver {
     fn drop(&mut self) {
-        self.sender.call(self.at, Want::End(self.incarnation));
+        self.sender.call(self.at, CallKind::End(self.incarnation));
     }
 }
 
@@ -286,7 +286,7 @@ struct End {
 
 impl Leaf for End {
     fn offer(&self, mail: Mail) -> Result<(), Box<Message>> {
-        self.sender.call(self.at, Want::Take(None, mail));
+        self.sender.call(self.at, CallKind::Take(None, mail));
         Ok(())
     }
 }

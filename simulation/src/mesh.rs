@@ -21,7 +21,7 @@ use crate::costs::Costs;
 use crate::drivers::gateway::{Answer, Ask};
 use crate::drivers::processes::DEVICE;
 use crate::event::{NodeIndex, Time};
-use crate::network::{Latency, PathModel, Plan};
+use crate::network::{Latency, NetworkConfig, PathModel};
 use crate::node::Boot;
 use crate::world::World;
 use messages::catalog_publisher::Machine;
@@ -124,7 +124,7 @@ impl Mesh {
             step: Micros::from_millis(20),
             prefill: BTreeMap::new(),
             speeds: BTreeMap::new(),
-            net: Plan::new(PathModel::new(Latency::new(
+            net: NetworkConfig::new(PathModel::new(Latency::new(
                 Micros::from_millis(2),
                 Micros::from_millis(3),
             ))),
@@ -344,7 +344,7 @@ impl Mesh {
         }
     }
 
-    fn plan(&self, node: NodeIndex, boot: u64) -> tree::Plan {
+    fn plan(&self, node: NodeIndex, boot: u64) -> tree::TreeConfig {
         let place = &self.world.nodes[node];
         let me = place.me;
         let devices = (0..).map(DeviceId).take(place.engines.len());
@@ -360,7 +360,7 @@ impl Mesh {
                 has_scheduler: device == DEVICE,
             });
         let networks = self.rosters((node, boot));
-        tree::Plan {
+        tree::TreeConfig {
             apps: self.app_seeds(node, &networks),
             networks,
             workers: workers.collect(),

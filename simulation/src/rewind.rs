@@ -60,7 +60,7 @@ impl Rewound {
         let origin = &recorded.origin;
         let ctx = Ctx {
             entropy: Entropy::from_seed(origin.entropy),
-            signer: Arc::new(Absent(origin.node)),
+            signer: Arc::new(KeylessSigner(origin.node)),
             tree: Some(driver_gossip::tree),
         };
         let at = origin.at;
@@ -148,9 +148,9 @@ fn changes(before: &View, after: &View) -> Vec<(&'static str, String, String)> {
 
 /// Replaces the node's key, which is never recorded. Its signatures are placeholders.
 #[derive(Debug)]
-struct Absent(NodeId);
+struct KeylessSigner(NodeId);
 
-impl Signer for Absent {
+impl Signer for KeylessSigner {
     fn node(&self) -> NodeId {
         self.0
     }

@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 /// The models of one device.
 type Models = List<ModelAdvert, MODELS_MAX>;
 /// This node's listen addresses, relays and Nostr key.
-type Reached = (
+type Endpoints = (
     List<SocketAddr, ADDRS_MAX>,
     List<Relay, RELAYS_MAX>,
     Option<NostrKey>,
@@ -34,7 +34,7 @@ pub(crate) struct Catalog {
     loads: BTreeMap<DeviceId, Load>,
     paces: BTreeMap<DeviceId, Paces>,
     accepting: Option<Accepting>,
-    reached: Option<Reached>,
+    reached: Option<Endpoints>,
     names: (Name, Title),
     /// Whether the lender has reported `hold`.
     knows_hold: bool,
@@ -134,7 +134,7 @@ impl Catalog {
         held.or(self.accepting)
     }
 
-    pub(crate) fn set_reached(&mut self, reached: Reached) -> bool {
+    pub(crate) fn set_reached(&mut self, reached: Endpoints) -> bool {
         self.reached.replace(reached.clone()) != Some(reached)
     }
 

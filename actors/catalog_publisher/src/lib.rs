@@ -109,7 +109,7 @@ impl CatalogPublisher {
 
     fn on_started(&mut self, now: Now, out: &mut Outbox) {
         self.phase = Phase::Waiting;
-        self.publish_at = Some(now.mono + PATIENCE);
+        self.publish_at = Some(now.mono + REPORT_TIMEOUT);
         let mut all: Vec<_> = self.catalog.devices().map(Address::Worker).collect();
         let network = self.seed.network;
         all.push(Address::Lender);
@@ -128,7 +128,7 @@ impl CatalogPublisher {
             }
             (self.phase, self.publish_at) = (Phase::Publishing, None);
         }
-        let at = now + PAUSE;
+        let at = now + DEBOUNCE;
         self.publish_at = Some(self.publish_at.map_or(at, |planned| planned.min(at)));
     }
 
@@ -319,6 +319,6 @@ impl Machine for CatalogPublisher {
 }
 
 /// Debounce window for changes.
-const PAUSE: Micros = Micros::from_millis(250);
+const DEBOUNCE: Micros = Micros::from_millis(250);
 /// How long the first publication waits for missing reports.
-const PATIENCE: Micros = Micros::from_secs(2);
+const REPORT_TIMEOUT: Micros = Micros::from_secs(2);

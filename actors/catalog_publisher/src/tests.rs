@@ -114,7 +114,7 @@ impl Bench {
         bench.tell(models([1]));
         bench.tell(reached(1));
         bench.tell(Input::Accepting(Accepting::Available));
-        bench.wait(PAUSE);
+        bench.wait(DEBOUNCE);
         bench.sent.clear();
         bench
     }
@@ -165,7 +165,7 @@ fn own_record_lists_models_addresses_and_hardware() {
     bench.tell(models([1]));
     bench.tell(reached(1));
     bench.tell(Input::Accepting(Accepting::Limited));
-    bench.wait(PAUSE);
+    bench.wait(DEBOUNCE);
     let own = bench.own().remove(0);
     assert_eq!((own.llms.len(), own.addrs.len()), (1, 1));
     assert_eq!(own.accepting, Accepting::Limited);
@@ -183,7 +183,7 @@ fn debounces_changes_and_publishes_latest() {
         bench.wait(Micros::from_millis(5));
     }
     bench.sent.clear();
-    bench.wait(PAUSE);
+    bench.wait(DEBOUNCE);
     assert_eq!(bench.offers().len(), 1);
     let own = bench.own();
     assert_eq!(own.len(), 1);
@@ -210,7 +210,7 @@ fn forwards_sharing_setting_immediately() {
     assert_eq!(bench.told(), [told]);
     bench.tell(Input::Accepting(Accepting::Limited));
     assert_eq!(bench.told(), [], "it is not new");
-    bench.wait(PAUSE);
+    bench.wait(DEBOUNCE);
     assert_eq!(bench.own()[0].accepting, Accepting::Limited);
 }
 
@@ -225,7 +225,7 @@ fn publishes_busy_after_two_seconds_without_setting() {
     assert_eq!(bench.offers(), [Vec::new()]);
     assert_eq!(bench.own()[0].accepting, Accepting::Busy);
     bench.tell(Input::Accepting(Accepting::Available));
-    bench.wait(PAUSE);
+    bench.wait(DEBOUNCE);
     assert_eq!(bench.own().len(), 1, "what comes later is published too");
 }
 
@@ -236,7 +236,7 @@ fn trims_hardware_to_fit_models() {
     wordy.machine.hardware = List::truncated([&*line; 16].map(Label::truncated));
     let mut bench = Bench::new(wordy);
     bench.tell(models(1..8));
-    bench.wait(PATIENCE);
+    bench.wait(REPORT_TIMEOUT);
     let own = bench.own().remove(0);
     assert_eq!(own.llms.len(), 7);
     assert!((1..8).contains(&own.hardware.len()), "{own:?}");
@@ -250,7 +250,7 @@ fn drops_lineage_to_fit_models() {
         ..model(n)
     });
     bench.tell(serves(models));
-    bench.wait(PAUSE);
+    bench.wait(DEBOUNCE);
     let own = bench.own().remove(0);
     assert_eq!(own.llms.len(), 12);
     assert!(
@@ -267,7 +267,7 @@ fn publishes_one_record_per_model_with_all_names() {
     let name = Label::truncated("another name");
     all.push(ModelAdvert { name, ..model(7) });
     bench.tell(serves(all));
-    bench.wait(PAUSE);
+    bench.wait(DEBOUNCE);
     let (offer, own) = (bench.offers().remove(0), bench.own().remove(0));
     assert!((5..59).contains(&own.llms.len()) && !own.addrs.is_empty());
     let of = |kind| offer.iter().filter(move |fact| fact.kind == kind);
@@ -291,7 +291,7 @@ fn advertises_slowest_device_speed_per_model() {
     bench.tell(paces(0, 20));
     bench.tell(paces(1, 50));
     bench.tell(paces(9, 90));
-    bench.wait(PATIENCE);
+    bench.wait(REPORT_TIMEOUT);
     let own = bench.own().remove(0);
     let answers: Vec<u32> = own.paces.iter().map(|pace| pace.answer).collect();
     assert_eq!(answers, [0, 50]);
@@ -340,7 +340,7 @@ fn publishes_shared_model_names_to_nostr() {
         (Input::Signaler, Some(&all)),
     ] {
         bench.tell(input);
-        bench.wait(PAUSE);
+        bench.wait(DEBOUNCE);
         let sent = std::mem::take(&mut bench.sent);
         let told =
             kernel::told!(&sent, Message::Signaler(_, relay_signaler::Input::Serves(it, _)) => it);
@@ -362,7 +362,7 @@ fn publishes_current_capacity_to_nostr() {
         (Input::Held(None, Some(1)), 1),
     ] {
         bench.tell(input);
-        bench.wait(PAUSE);
+        bench.wait(DEBOUNCE);
         let sent = std::mem::take(&mut bench.sent);
         let told =
             kernel::told!(sent, Message::Signaler(_, relay_signaler::Input::Serves(_, it)) => it);
@@ -382,10 +382,10 @@ fn first_offer_waits_for_lender() {
     bench.tell(models([1]));
     bench.tell(reached(1));
     bench.tell(Input::Accepting(Accepting::Available));
-    bench.wait(PAUSE);
+    bench.wait(DEBOUNCE);
     assert!(bench.offers().is_empty());
     bench.tell(Input::Held(Some(messages::Hold::Paused), None));
-    bench.wait(PAUSE);
+    bench.wait(DEBOUNCE);
     assert_eq!(bench.offers().len(), 1);
 }
 
@@ -413,7 +413,7 @@ fn withdraws_mac_address_immediately_on_shutdown() {
         let cards = messages::Capabilities::decode(&own.unwrap()).unwrap().cards;
         Vec::from_iter(cards.iter().map(|it| it.mac.is_some()))
     };
-    assert_eq!(macs_after(Input::Cards(cards()), PAUSE), [true]);
+    assert_eq!(macs_after(Input::Cards(cards()), DEBOUNCE), [true]);
     assert_eq!(macs_after(Input::Leave, Micros::ZERO), [false]);
 }
 
@@ -470,7 +470,7 @@ fn happen(bench: &mut Bench, row: &str) {
         "Signaler" => {
             bench.tell(reached_by_key());
             if bench.on.actor.view().phase != "waiting" {
-                bench.wait(PAUSE);
+                bench.wait(DEBOUNCE);
             }
             bench.sent.clear();
             Input::Signaler
@@ -494,7 +494,7 @@ fn happen(bench: &mut Bench, row: &str) {
             if bench.on.deadline().is_none() {
                 bench.tell(reached(3));
             }
-            return bench.wait(PATIENCE);
+            return bench.wait(REPORT_TIMEOUT);
         }
         other => panic!("no such row: {other}"),
     };

@@ -1,7 +1,7 @@
 //! Groups members by the files they have for a model.
 
 use messages::downloader::{MemberAnswer, Served};
-use messages::ports::fetcher::{MEMBERS_FOLDER, Plan, RemoteFile};
+use messages::ports::fetcher::{DownloadPlan, MEMBERS_FOLDER, RemoteFile};
 use messages::wire::files::{FileRow, NOT_IN_FILE_NAMES};
 use messages::{ModelId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -16,20 +16,20 @@ pub(crate) struct Group {
 
 impl Group {
     /// Returns the group if it has the plan's weights. Its projector may differ.
-    pub(crate) fn for_plan(mut self, plan: &Plan) -> Option<Self> {
+    pub(crate) fn for_plan(mut self, plan: &DownloadPlan) -> Option<Self> {
         self.files.truncate(plan.weights);
         let wanted = plan.files.iter().take(plan.weights).map(|file| file.bytes);
         lengths(&self.files).eq(wanted).then_some(self)
     }
 
     /// The plan for a model available only from these members.
-    pub(crate) fn plan(&self, name: &str) -> Plan {
+    pub(crate) fn plan(&self, name: &str) -> DownloadPlan {
         let file = |row: &FileRow| RemoteFile {
             path: row.name.to_string(),
             bytes: row.bytes,
             sha256: None,
         };
-        Plan {
+        DownloadPlan {
             title: name.to_owned(),
             warning: None,
             repo: None,

@@ -4,7 +4,9 @@ use super::*;
 use bytes::Bytes;
 use kernel::{Bench, Effect, Exit, Harness};
 use messages::downloader::{Downloaded, Failure, Question, Served, Status};
-use messages::ports::fetcher::{Disconnect, Operation, Outcome, Plan, RemoteFile, Resolved};
+use messages::ports::fetcher::{
+    Disconnect, DownloadPlan, Operation, Outcome, RemoteFile, Resolved,
+};
 use messages::wire::files::{FileAnswer, FileQuestion, FileRow, PIECE_BYTES, digest_of};
 use messages::{Micros, ModelId, NodeId, Wall};
 use std::collections::VecDeque;
@@ -53,8 +55,8 @@ fn refused() -> FileAnswer {
     FileAnswer::Refused(Label::truncated("its user keeps its files"))
 }
 
-fn hub_plan() -> Plan {
-    Plan {
+fn hub_plan() -> DownloadPlan {
+    DownloadPlan {
         title: "org/repo".to_owned(),
         warning: None,
         repo: Some("org/repo".to_owned()),

@@ -30,7 +30,7 @@ const CLASSES: [RecordClass; 2] = [RecordClass::Public, RecordClass::OptIn];
 
 /// This node's participation in a tree.
 #[derive(Debug)]
-enum Part {
+enum Participation {
     /// Participating. Holds the time it became isolated, if it has no tree neighbour.
     Taken(Option<Mono>),
     /// Not participating, and not retrying before this time.
@@ -40,7 +40,7 @@ enum Part {
 #[derive(Debug)]
 struct ClassTree {
     tree: Box<dyn BroadcastTree>,
-    part: Part,
+    part: Participation,
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +52,7 @@ pub(crate) struct Trees {
 
 impl ClassTree {
     const fn takes_part(&self) -> bool {
-        matches!(self.part, Part::Taken(_))
+        matches!(self.part, Participation::Taken(_))
     }
 
     /// Joins or leaves depending on the number of tree-capable neighbours. Returns whether this
@@ -60,22 +60,24 @@ impl ClassTree {
     fn review(&mut self, now: Mono, is_shared: bool, all: &mut Neighbours) -> bool {
         let (is_alone, able) = (self.tree.neighbours() == 0, all.able().count());
         match self.part {
-            Part::Not(until) if is_shared && able > FEW && until <= now => {
-                self.part = Part::Taken(Some(now));
+            Participation::Not(until) if is_shared && able > FEW && until <= now => {
+                self.part = Participation::Taken(Some(now));
             }
-            Part::Not(_) => {}
-            Part::Taken(_) if !is_shared || able <= TOO_FEW => {
-                self.part = Part::Not(now);
+            Participation::Not(_) => {}
+            Participation::Taken(_) if !is_shared || able <= TOO_FEW => {
+                self.part = Participation::Not(now);
                 self.tree.leave(now);
             }
-            Part::Taken(Some(since)) if is_alone && since + ALONE_FOR <= now => {
+            Participation::Taken(Some(since)) if is_alone && since + ALONE_FOR <= now => {
                 kernel::sometimes!(true, "gossip store: no place in the tree");
-                self.part = Part::Not(now + TRY_AGAIN + all.jitter(TRY_AGAIN));
+                self.part = Participation::Not(now + TRY_AGAIN + all.jitter(TRY_AGAIN));
                 self.tree.leave(now);
             }
-            Part::Taken(since) if is_alone => self.part = Part::Taken(since.or(Some(now))),
-            Part::Taken(since) => {
-                self.part = Part::Taken(None);
+            Participation::Taken(since) if is_alone => {
+                self.part = Participation::Taken(since.or(Some(now)))
+            }
+            Participation::Taken(since) => {
+                self.part = Participation::Taken(None);
                 return since.is_some();
             }
         }
@@ -87,7 +89,7 @@ impl Trees {
     pub(crate) fn new(me: NodeId, ctx: &mut Ctx) -> Self {
         let tree = |new: NewTree| ClassTree {
             tree: new(me, ctx.entropy.number()),
-            part: Part::Not(Mono::default()),
+            part: Participation::Not(Mono::default()),
         };
         let one_each = ctx.tree.into_iter().flat_map(|new| CLASSES.map(|_| new));
         let of = one_each.map(tree).collect();
@@ -108,8 +110,8 @@ impl Trees {
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let due = |of: &ClassTree| {
             let alone = match &of.part {
-                Part::Taken(alone) => alone.map(|since| since + ALONE_FOR),
-                Part::Not(_) => None,
+                Participation::Taken(alone) => alone.map(|since| since + ALONE_FOR),
+                Participation::Not(_) => None,
             };
             of.tree.deadline().into_iter().chain(alone).min()
         };

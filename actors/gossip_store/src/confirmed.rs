@@ -19,7 +19,7 @@ pub(crate) const CONFIRMED_MAX: usize = MEMBERS_MAX;
 /// An author was rejected because its ticket is revoked, or because the table is full and its
 /// ticket has more authors than others.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NoPlace;
+pub(crate) struct AuthorRejected;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Confirmed {
@@ -96,9 +96,9 @@ impl Confirmed {
         &mut self,
         author: NodeId,
         credential: Credential,
-    ) -> Result<Option<NodeId>, NoPlace> {
+    ) -> Result<Option<NodeId>, AuthorRejected> {
         if self.is_revoked(&credential) {
-            return Err(NoPlace);
+            return Err(AuthorRejected);
         }
         if let Some(known) = self.authors.get(&author) {
             if known.outlasts(&credential) {
@@ -110,7 +110,7 @@ impl Confirmed {
         let evicted = if self.authors.len() < self.most {
             None
         } else {
-            Some(self.whom_to_evict(author, ticket).ok_or(NoPlace)?)
+            Some(self.whom_to_evict(author, ticket).ok_or(AuthorRejected)?)
         };
         if let Some(evicted) = evicted {
             self.remove(evicted);

@@ -58,11 +58,11 @@ mod loading;
 mod neighbours;
 mod offers;
 mod own;
+mod receive;
 mod registers;
 mod router;
 mod shares;
 mod sync;
-mod taking;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -89,12 +89,12 @@ use messages::{
 use neighbours::{NEIGHBOURS_MAX, Neighbours};
 use offers::Offers;
 use own::Own;
+use receive::{Counts, Dropped};
 use registers::{Ground, Registers};
 use router::RouterFeed;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use sync::Syncs;
-use taking::{Counts, Dropped};
 use unknown::UnknownAuthors;
 use writing::Writing;
 

@@ -15,7 +15,7 @@ pub(crate) const LOAD_AGAIN: Micros = Micros::from_secs(2);
 
 /// Deferred values, the latest offer and user requests. Their stamps and replies depend on the
 /// rows.
-pub(crate) type Early = (Vec<Fact>, Option<Vec<Fact>>, Vec<(Reply, AdminRequest)>);
+pub(crate) type Deferred = (Vec<Fact>, Option<Vec<Fact>>, Vec<(Reply, AdminRequest)>);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Loading {
@@ -56,7 +56,7 @@ impl Loading {
         refusal
     }
 
-    pub(crate) fn finish(self) -> Early {
+    pub(crate) fn finish(self) -> Deferred {
         (self.facts, self.offer, self.requests)
     }
 }

@@ -1,7 +1,7 @@
 //! Per-neighbour state and rate limits for updates and query responses. A neighbour is a member
 //! with an active session.
 
-use crate::sync::Pace;
+use crate::sync::BatchSize;
 use kernel::Entropy;
 use messages::wire::latest::{Gossip, RootDigests, batch};
 use messages::{Micros, Mono, NodeId, RecordClass, SignedRecord};
@@ -266,7 +266,7 @@ pub(crate) struct Neighbour {
     sync_due: [bool; 2],
     /// The earliest time to start a sync.
     sync_from: Option<Mono>,
-    pace: Pace,
+    pace: BatchSize,
 }
 
 impl Neighbour {
@@ -284,7 +284,7 @@ impl Neighbour {
             digests_from: Mono::default(),
             sync_due: [true; 2],
             sync_from,
-            pace: Pace::FIRST,
+            pace: BatchSize::FIRST,
         }
     }
 
@@ -369,7 +369,7 @@ impl Neighbour {
     }
 
     /// The adaptive batch size for queries to this neighbour.
-    pub(crate) const fn pace(&mut self) -> &mut Pace {
+    pub(crate) const fn pace(&mut self) -> &mut BatchSize {
         &mut self.pace
     }
 }

@@ -27,7 +27,7 @@ const STAMP_MAX: u64 = u64::MAX / 2;
 /// Value bytes per unit of capacity, equal to a register's fixed overhead.
 const UNIT_BYTES: usize = 512;
 /// Total capacity in units, about 250 MiB: twice 100,000 short records, or 29,000 of maximum size.
-pub(crate) const ROOM: usize = 262_144;
+pub(crate) const CAPACITY: usize = 262_144;
 /// Free units per author, enough for any one record. Eviction thus never takes an author's only
 /// register.
 pub(crate) const FREE: usize = 1 + RECORD_BYTES_MAX / UNIT_BYTES;
@@ -296,7 +296,7 @@ impl Registers {
             return Err(Refused::NoRoom);
         }
         let is_heaviest = || self.shares.largest().and_then(Share::heaviest) == Some(of);
-        if self.shares.units >= ROOM && is_heaviest() && is_oldest() {
+        if self.shares.units >= CAPACITY && is_heaviest() && is_oldest() {
             kernel::sometimes!(true, "gossip store: the network has too many records");
             return Err(Refused::NoRoom);
         }
@@ -364,7 +364,7 @@ impl Registers {
             kernel::sometimes!(true, "gossip store: an author's oldest record is dropped");
             self.take(&oldest);
         }
-        while self.shares.units > ROOM
+        while self.shares.units > CAPACITY
             && let Some(heaviest) = self.shares.largest().and_then(Share::heaviest)
             && let Some((_, oldest)) = self.oldest_of(heaviest)
         {
@@ -537,7 +537,7 @@ impl Registers {
     }
 
     pub(crate) fn invariants(&self) {
-        self.shares.invariants(ROOM);
+        self.shares.invariants(CAPACITY);
         let seen: usize = self.trees.iter().map(|tree| tree.versions.len()).sum();
         assert_eq!(self.registers.len(), seen, "registers without a digest");
     }

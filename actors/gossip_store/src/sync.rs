@@ -3,8 +3,8 @@
 //! the records.
 
 use crate::neighbours::{Frame, Neighbours, Resync};
+use crate::receive::Dropped;
 use crate::registers::Registers;
-use crate::taking::Dropped;
 use messages::wire::latest::{
     AskId, BATCH_RECORDS_MAX, BRANCHES, Entry, Gossip, PLACES_MAX, Part, batch,
 };
@@ -215,13 +215,13 @@ const WAITING_MAX: usize = Prefix::DEPTH_MAX as usize * BRANCHES * PLACES_MAX;
 /// Adaptive batch size: 2^`power` records, or as many prefixes up to their limit. This lets a sync
 /// over a slow path proceed in small steps without timing out.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Pace {
+pub(crate) struct BatchSize {
     power: u32,
     /// The fastest response time, which approximates the RTT.
     least: Micros,
 }
 
-impl Pace {
+impl BatchSize {
     /// Limits the first response to 18 KiB.
     pub(crate) const FIRST: Self = Self {
         power: 2,
@@ -293,7 +293,7 @@ impl Pull {
     }
 
     /// Requests records if enough are wanted, and otherwise compares more prefixes.
-    fn ask(&mut self, now: Mono, ask: AskId, pace: Pace, mine: &mut Registers) -> Gossip {
+    fn ask(&mut self, now: Mono, ask: AskId, pace: BatchSize, mine: &mut Registers) -> Gossip {
         (self.ask, self.asked_at, self.is_answered) = (ask, now, false);
         if self.wanted.len() < pace.records() && !self.places.is_empty() {
             self.compare(pace.places(), mine)

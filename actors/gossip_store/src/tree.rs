@@ -14,12 +14,12 @@ pub(crate) type Version = (Stamp, Digest);
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tree {
     pub(crate) versions: BTreeMap<RecordKey, Version>,
-    root: Place,
+    root: TreeNode,
 }
 
 /// A tree node. It has branches when its registers do not fit in one list.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Place {
+struct TreeNode {
     count: usize,
     /// The cached digest, cleared when anything below changes.
     digest: Option<Digest>,
@@ -81,7 +81,7 @@ impl Tree {
 /// 2^32 divided by the golden ratio, which spreads successive start positions.
 const SCATTER: u32 = 0x9e37_79b9;
 
-impl Place {
+impl TreeNode {
     fn change(
         &mut self,
         at: Prefix,

@@ -38,13 +38,13 @@ impl InferenceWorker {
         let (id, model) = (job.id, job.model);
         if network.is_some_and(|network| !self.engine.is_open_to(network)) {
             // The session does not know yet that the model is closed to its network.
-            return self.turn_away(sink, (id, model), NotTaken::NoModel, out);
+            return self.turn_away(sink, (id, model), RejectReason::NoModel, out);
         }
         if let Err(why) = self.may_take(model) {
             return self.turn_away(sink, (id, model), why, out);
         }
         if (self.engine.advert(model)).is_some_and(|it| !job.options.scope.allows(it)) {
-            return self.turn_away(sink, (id, model), NotTaken::OutsideScope, out);
+            return self.turn_away(sink, (id, model), RejectReason::OutsideScope, out);
         }
         let entry = Entry::new(now.mono, sink, &job);
         if entry.position > 0 && entry.position >= entry.end_at {
@@ -72,29 +72,29 @@ impl InferenceWorker {
     }
 
     /// Checks that this device can serve the model right now.
-    fn may_take(&self, model: ModelId) -> Result<(), NotTaken> {
+    fn may_take(&self, model: ModelId) -> Result<(), RejectReason> {
         match &self.engine.phase {
             _ if self.draining => {
                 kernel::sometimes!(true, "worker: a job comes while it drains");
-                Err(NotTaken::Draining)
+                Err(RejectReason::Draining)
             }
             Phase::Loading => {
                 kernel::sometimes!(true, "worker: a job comes while the engine loads");
-                Err(NotTaken::Loading)
+                Err(RejectReason::Loading)
             }
             // The origin then waits for the model, and finds the reason in the advert.
-            Phase::Failed(_) if self.engine.is_coming(model) => Err(NotTaken::Loading),
+            Phase::Failed(_) if self.engine.is_coming(model) => Err(RejectReason::Loading),
             Phase::Failed(why) => {
                 kernel::sometimes!(true, "worker: a job comes while the engine is failed");
-                Err(NotTaken::EngineFailed(why.clone()))
+                Err(RejectReason::EngineFailed(why.clone()))
             }
             Phase::Ready(_) if self.engine.is_coming(model) => {
                 kernel::sometimes!(true, "worker: a job comes while its model is loaded");
-                Err(NotTaken::Loading)
+                Err(RejectReason::Loading)
             }
             Phase::Ready(_) if self.engine.advert(model).is_none() => {
                 kernel::sometimes!(true, "worker: a job names a model that is not served");
-                Err(NotTaken::NoModel)
+                Err(RejectReason::NoModel)
             }
             Phase::Ready(_) => Ok(()),
         }
@@ -102,30 +102,30 @@ impl InferenceWorker {
 
     /// Checks for capacity. If the owner has limited the device, members may run one job at a time
     /// and may not queue.
-    fn has_room(&self, id: JobId, limited: bool) -> Result<(), NotTaken> {
+    fn has_room(&self, id: JobId, limited: bool) -> Result<(), RejectReason> {
         let load = self.load();
         let is_full = load.active >= load.slots;
         let most = usize::try_from(self.seed.per_origin_max).unwrap_or(usize::MAX);
         let of_origin = self.jobs.keys().filter(|of| of.origin == id.origin);
         if of_origin.count() >= most {
             kernel::sometimes!(true, "worker: an origin has all the jobs it may");
-            return Err(NotTaken::OriginHasAll);
+            return Err(RejectReason::OriginHasAll);
         }
         if self.jobs.contains_key(&id) {
             kernel::sometimes!(true, "worker: the same job comes by another sink");
             // The engine identifies jobs by id alone.
-            return Err(NotTaken::Twice);
+            return Err(RejectReason::Twice);
         }
         if limited && (is_full || self.jobs.keys().any(|of| of.origin != self.seed.me)) {
             kernel::sometimes!(
                 true,
                 "worker: the owner lets members have one job at a time"
             );
-            return Err(NotTaken::OwnerLimits);
+            return Err(RejectReason::OwnerLimits);
         }
         if is_full && !self.may_wait(id.origin, load) {
             kernel::sometimes!(true, "worker: the queue is full");
-            return Err(NotTaken::QueueFull);
+            return Err(RejectReason::QueueFull);
         }
         Ok(())
     }
@@ -135,7 +135,7 @@ impl InferenceWorker {
         &mut self,
         sink: Sink,
         (id, model): (JobId, ModelId),
-        why: NotTaken,
+        why: RejectReason,
         out: &mut Outbox,
     ) {
         let why = self.refusal(why);
@@ -154,20 +154,20 @@ impl InferenceWorker {
     }
 
     /// Records the detailed reason for local users, and maps it to the refusal for the sender.
-    fn refusal(&mut self, why: NotTaken) -> Refusal {
+    fn refusal(&mut self, why: RejectReason) -> Refusal {
         self.refusals.add(&why);
         match why {
-            NotTaken::Draining => Refusal::Draining,
-            NotTaken::EngineFailed(why) => Refusal::EngineFailed(why),
+            RejectReason::Draining => Refusal::Draining,
+            RejectReason::EngineFailed(why) => Refusal::EngineFailed(why),
             // The origin's advert is stale; it will soon receive the new one.
-            NotTaken::NoModel | NotTaken::OutsideScope => Refusal::NoModel,
-            NotTaken::Loading => Refusal::Busy {
+            RejectReason::NoModel | RejectReason::OutsideScope => Refusal::NoModel,
+            RejectReason::Loading => Refusal::Busy {
                 retry_after_ms: RETRY_AFTER_MS,
             },
-            NotTaken::OriginHasAll
-            | NotTaken::Twice
-            | NotTaken::OwnerLimits
-            | NotTaken::QueueFull => self.busy(),
+            RejectReason::OriginHasAll
+            | RejectReason::Twice
+            | RejectReason::OwnerLimits
+            | RejectReason::QueueFull => self.busy(),
         }
     }
 
@@ -362,7 +362,7 @@ fn refuse(sink: Sink, attempt: u32, why: Refusal, out: &mut Outbox) {
 
 /// The reason for rejecting a job on arrival.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum NotTaken {
+enum RejectReason {
     #[error("this computer is leaving")]
     Draining,
     #[error("the engine is loading its models")]

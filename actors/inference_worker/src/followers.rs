@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// Tracks whether an answer can migrate with its KV cache, and whether it should.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Leave {
+pub(crate) struct Migration {
     /// Whether the sink supports the `Keeps` reply.
     is_understood: bool,
     /// Whether `Keeps` was sent.
@@ -20,7 +20,7 @@ pub(crate) struct Leave {
     due: Option<Mono>,
 }
 
-impl Leave {
+impl Migration {
     pub(crate) fn of(sink: Sink, job: &Job) -> Self {
         Self {
             is_understood: matches!(sink, Sink::Proxy(_)) || job.options.peer_moves_caches,

@@ -22,13 +22,13 @@ pub(crate) struct Import {
     began: Mono,
     /// When the source last answered.
     heard: Mono,
-    reading: Reading,
+    reading: Prefill,
     stage: Stage,
 }
 
 /// The state of the job's prefill during the copy.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-enum Reading {
+enum Prefill {
     /// Prefill is held back until this time.
     Held(Mono),
     /// Prefill is running: its start time, and its last reported time and position.
@@ -70,8 +70,8 @@ impl Copying {
 impl Import {
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let held = match self.reading {
-            Reading::Held(until) => Some(until),
-            Reading::Since(..) => None,
+            Prefill::Held(until) => Some(until),
+            Prefill::Since(..) => None,
         };
         let own = match self.stage {
             Stage::Due(at) => Some(at),
@@ -82,7 +82,7 @@ impl Import {
     }
 
     pub(crate) const fn is_held(&self) -> bool {
-        matches!(self.reading, Reading::Held(_))
+        matches!(self.reading, Prefill::Held(_))
     }
 
     /// Whether the copy uses memory, or is about to.
@@ -91,14 +91,14 @@ impl Import {
     }
 
     pub(crate) const fn on_progress(&mut self, now: Mono, tokens: u32) {
-        if let Reading::Since(_, latest) = &mut self.reading {
+        if let Prefill::Since(_, latest) = &mut self.reading {
             *latest = Some((now, tokens));
         }
     }
 
     /// Whether the job should stop waiting for its cache and start prefill.
     fn should_proceed(&self, now: Mono) -> bool {
-        let Reading::Held(until) = self.reading else {
+        let Prefill::Held(until) = self.reading else {
             return false;
         };
         let rest = until.since(now);
@@ -110,7 +110,7 @@ impl Import {
         let Stage::Copying(it) = &self.stage else {
             return is_silent && matches!(self.stage, Stage::Asked);
         };
-        let Reading::Since(since, Some((at, tokens))) = self.reading else {
+        let Prefill::Since(since, Some((at, tokens))) = self.reading else {
             return is_silent;
         };
         let copying = it.runner(now);
@@ -194,7 +194,7 @@ impl InferenceWorker {
             wanted,
             began: now.mono,
             heard: now.mono,
-            reading: Reading::Held(until),
+            reading: Prefill::Held(until),
             stage: Stage::Due(now.mono),
         };
         self.imports.insert(job, import);
@@ -218,7 +218,7 @@ impl InferenceWorker {
                 if (1..=wanted.bytes_max).contains(&offer.bytes)
                     && wanted.need.is_met_by(offer.tokens) =>
             {
-                if let Reading::Held(until) = &mut import.reading {
+                if let Prefill::Held(until) = &mut import.reading {
                     let gain = offer.tokens - wanted.need.known;
                     let wait = head_start(self.measured.prompt_pace(model), gain);
                     *until = (*until).min(import.began + wait);
@@ -288,7 +288,7 @@ impl InferenceWorker {
             let (source, model) = (import.source, import.model);
             let proceeds = import.should_proceed(now.mono);
             if proceeds {
-                import.reading = Reading::Since(now.mono, None);
+                import.reading = Prefill::Since(now.mono, None);
             }
             for part in import.take_questions(now.mono, has_room) {
                 self.ask(source, part, out);

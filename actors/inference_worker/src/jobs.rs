@@ -1,7 +1,7 @@
 //! Per-job state, and the queue of jobs waiting for a slot.
 
 use crate::InferenceWorker;
-use crate::followers::Leave;
+use crate::followers::Migration;
 use kernel::Deadline;
 use messages::inference_worker::{READ_EVERY, Sink};
 use messages::limits::TOKENS_MAX;
@@ -53,7 +53,7 @@ pub(crate) struct Entry {
     pub(crate) follow: Option<Follow>,
     /// The source of the job's KV cache. Cleared when the copy starts.
     pub(crate) source: Option<Source>,
-    pub(crate) leave: Leave,
+    pub(crate) leave: Migration,
     pub(crate) scope: Scope,
     /// The helpers last reported to the sink; `None` if it does not support that reply.
     pub(crate) helpers: Option<Vec<NodeId>>,
@@ -94,7 +94,7 @@ impl Entry {
             taken: count(job.resume.len()),
             follow: job.options.transfer.follow,
             source: job.options.transfer.source,
-            leave: Leave::of(sink, job),
+            leave: Migration::of(sink, job),
             scope: job.options.scope.clone(),
             helpers: (!matches!(sink, Sink::Stream(_)) || job.options.peer_reads_helpers)
                 .then(Vec::new),

@@ -425,7 +425,7 @@ impl Machine for InferenceWorker {
         }
         let serves = self.engine.models().is_some();
         assert!(serves || self.jobs.is_empty(), "a job without an engine");
-        assert!(self.watched.len() <= AGAIN_MAX, "too many watched actors");
+        assert!(self.watched.len() <= RESYNCS_MAX, "too many watched actors");
     }
 }
 
@@ -435,4 +435,4 @@ const SLOTS_MAX: u32 = 4_096;
 /// The most queued jobs per device. Each holds a prompt in memory.
 const QUEUE_MAX: u32 = 4_096;
 /// The most pending resyncs: engine, router, observer and one publisher per network.
-const AGAIN_MAX: usize = 3 + 64;
+const RESYNCS_MAX: usize = 3 + 64;

@@ -14,7 +14,7 @@ pub(crate) struct Measured {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Model {
-    tokens: Line,
+    tokens: Regression,
     /// Prefill time per token, in microseconds.
     prompt: u32,
     told: Pace,
@@ -83,12 +83,12 @@ impl Measured {
     /// get no more requests, and so never be measured again.
     pub(crate) fn ends(&self) -> Option<Mono> {
         let told = self.models.values().filter(|it| it.told != Pace::default());
-        told.map(|it| it.last + MEMORY).min()
+        told.map(|it| it.last + LIFETIME).min()
     }
 
     /// Drops expired measurements.
     pub(crate) fn forget_old(&mut self, now: Mono) {
-        self.models.retain(|_, it| now < it.last + MEMORY);
+        self.models.retain(|_, it| now < it.last + LIFETIME);
     }
 
     /// Drops the measurements of models that are not served.
@@ -110,7 +110,7 @@ fn micros(span: Micros) -> u32 {
 /// An exponentially weighted linear regression of token latency on the number of other jobs in the
 /// batch.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Line {
+struct Regression {
     count: u32,
     weight: f64,
     others: f64,
@@ -119,7 +119,7 @@ struct Line {
     products: f64,
 }
 
-impl Line {
+impl Regression {
     fn add(&mut self, others: u32, span: u32) {
         let (others, span) = (f64::from(others), f64::from(span));
         self.count = self.count.saturating_add(1);
@@ -130,7 +130,7 @@ impl Line {
             (&mut self.squares, others * others),
             (&mut self.products, others * span),
         ] {
-            *sum = *sum * MEMORY_OF_TOKENS + new;
+            *sum = *sum * DECAY + new;
         }
     }
 
@@ -155,7 +155,7 @@ impl Line {
 }
 
 /// The decay factor per sample.
-const MEMORY_OF_TOKENS: f64 = 63.0 / 64.0;
+const DECAY: f64 = 63.0 / 64.0;
 /// The minimum variance in batch size needed to estimate a slope.
 const SPREAD_MIN: f64 = 0.125;
 
@@ -179,7 +179,7 @@ const PAUSE: Micros = Micros::from_secs(1);
 /// The interval doubles up to a minute, because members store and forward each report.
 const DOUBLINGS_MAX: u32 = 6;
 /// The lifetime of a measurement: long enough for a game to end or a battery to charge.
-const MEMORY: Micros = Micros::from_secs(600);
+const LIFETIME: Micros = Micros::from_secs(600);
 /// The minimum number of samples for a report. The first tokens include leftover prefill work.
 const TOKENS_MIN: u32 = 4;
 /// Any shorter prompt costs about one decode step, regardless of its length.
@@ -244,7 +244,7 @@ mod tests {
             times += u32::from(measured.take_news(now));
         }
         assert!((8..=20).contains(&times), "{times} in twelve minutes");
-        assert_eq!(measured.ends(), Some(now + MEMORY));
+        assert_eq!(measured.ends(), Some(now + LIFETIME));
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(crate) struct Admissions {
     queued: Queues<Work>,
     /// Work awaiting a verdict.
     waiting: Queues<Admit>,
-    places: BTreeMap<Work, Place>,
+    places: BTreeMap<Work, QueueKey>,
     /// The owner's account in each network. All of the owner's computers are exempt from the cap.
     owner: BTreeMap<NetworkId, Account>,
 }
@@ -45,7 +45,7 @@ struct Admitted {
 
 /// The key of an entry in `waiting`.
 #[derive(Debug, Serialize, Deserialize)]
-struct Place {
+struct QueueKey {
     account: Account,
     arrival: u64,
 }
@@ -107,7 +107,8 @@ impl Admissions {
         self.arrivals += 1;
         let (account, arrival) = (admit.account.clone(), self.arrivals);
         self.waiting.insert(account.clone(), arrival, admit.clone());
-        self.places.insert(admit.work, Place { account, arrival });
+        self.places
+            .insert(admit.work, QueueKey { account, arrival });
     }
 
     /// Unnamed people all share one account, so it never counts as the owner's.

@@ -2,7 +2,7 @@
 //!
 //! # Role
 //! Searches the local network for lost members (`search.rs`), and learns this node's public address
-//! from a STUN server (`outside.rs`). There is one per node. Dialling is the roster's job.
+//! from a STUN server (`public_address.rs`). There is one per node. Dialling is the roster's job.
 //!
 //! # Inputs
 //! `locator::Input`: members, local addresses and STUN servers from the observer; the
@@ -32,7 +32,7 @@
 //! # After restart
 //! It requests the members and the setting again. The transport keeps the public address meanwhile.
 
-mod outside;
+mod public_address;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -41,7 +41,7 @@ use kernel::{Deadline, Failure, Machine, Outbox, Signal, View};
 use messages::lan::Places;
 use messages::locator::Input;
 use messages::{Address, Follower, Message, Mono, NetworkId, Now, lender, observer};
-use outside::Outside;
+use public_address::PublicAddress;
 use search::Search;
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +49,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Locator {
     search: Search,
-    outside: Outside,
+    outside: PublicAddress,
 }
 
 impl Locator {

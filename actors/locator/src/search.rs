@@ -1,7 +1,7 @@
 //! Searches the local network for lost members.
 
 use kernel::{Deadline, Outbox};
-use messages::lan::{Addrs, Place};
+use messages::lan::{Addrs, MemberLocation};
 use messages::ports::lan::Command;
 use messages::{Message, Micros, Mono, NetworkId, NodeId, roster};
 use serde::{Deserialize, Serialize};
@@ -52,12 +52,13 @@ impl Search {
         now: Mono,
         network: NetworkId,
         addrs: Addrs,
-        members: &[Place],
+        members: &[MemberLocation],
     ) -> bool {
         let before = BTreeMap::from_iter(self.networks.remove(&network).unwrap_or_default());
         // A member that connects only to reject this node does not reset the backoff.
         let has_lasted = |since: &Option<Mono>| since.is_some_and(|at| at + LASTING <= now);
-        let is_lost = |it: &Place| !it.is_here && before.get(&it.node).is_none_or(has_lasted);
+        let is_lost =
+            |it: &MemberLocation| !it.is_here && before.get(&it.node).is_none_or(has_lasted);
         let has_moved = !addrs.is_empty() && addrs != self.addrs;
         let has_changed = has_moved || members.iter().any(is_lost);
         let since = |node| before.get(&node).copied().flatten().unwrap_or(now);
@@ -75,7 +76,7 @@ impl Search {
     }
 
     fn begin_again(&mut self, now: Mono) {
-        let earliest = self.last.map_or(now, |last| now.max(last + FIRST_PAUSE));
+        let earliest = self.last.map_or(now, |last| now.max(last + BACKOFF_MIN));
         (self.next, self.repeats) = (Some(earliest), 0);
     }
 
@@ -166,7 +167,7 @@ impl Search {
             self.next = None;
             return;
         }
-        let later = now + FIRST_PAUSE.doubled(self.repeats, LONGEST_PAUSE);
+        let later = now + BACKOFF_MIN.doubled(self.repeats, BACKOFF_MAX);
         if *self.next.get_or_insert(later) <= now {
             self.send(lost, false, out);
             (self.last, self.next) = (Some(now), Some(later));
@@ -196,9 +197,9 @@ impl Search {
 
 /// More computers than a home or lab network has. A full beacon takes eight packets.
 const SOUGHT_MAX: usize = 64;
-const FIRST_PAUSE: Micros = Micros::from_secs(1);
+const BACKOFF_MIN: Micros = Micros::from_secs(1);
 /// A listen-only member is found within this time after it starts.
-const LONGEST_PAUSE: Micros = Micros::from_secs(30);
+const BACKOFF_MAX: Micros = Micros::from_secs(30);
 /// Slightly below the shortest beacon interval, so that no legitimate beacon is dropped.
 const HEARD_PAUSE: Micros = Micros::from_millis(900);
 /// Longer than a handshake, so a rejected connection never lasts this long.

@@ -2,7 +2,7 @@
 
 use super::*;
 use kernel::{Bench, Effect, Exit, Harness, told};
-use messages::lan::Place;
+use messages::lan::MemberLocation;
 use messages::locator::Mapping;
 use messages::ports::{lan, transport};
 use messages::{List, Micros, NodeId, RelayAccess, Wall, roster};
@@ -16,7 +16,7 @@ fn places(ip: [u8; 4], is_here: bool) -> Places {
     Places {
         addrs: List::truncated([(ip, 7).into()]),
         stun: Vec::new(),
-        members: vec![Place {
+        members: vec![MemberLocation {
             node: PEER,
             name,
             is_here,

@@ -88,7 +88,11 @@ impl Backlog {
 
 /// The retry delay for a returned message.
 pub(crate) const fn retry_after(why: ReturnReason) -> Micros {
-    if why.is_full() { UNSENT_AGAIN } else { AWAY }
+    if why.is_full() {
+        FULL_RETRY
+    } else {
+        ABSENT_RETRY
+    }
 }
 
 /// Enough for the messages that a peer sends during a roster restart.
@@ -96,6 +100,6 @@ const UNSENT_MAX: usize = 16;
 /// Matches the most revocations that a peer forwards at once.
 const REVOKED_KEPT: usize = 64;
 /// The retry delay after a full mailbox.
-pub(crate) const UNSENT_AGAIN: Micros = Micros::from_millis(200);
+pub(crate) const FULL_RETRY: Micros = Micros::from_millis(200);
 /// The retry delay when the recipient is absent.
-const AWAY: Micros = Micros::from_secs(10);
+const ABSENT_RETRY: Micros = Micros::from_secs(10);

@@ -1,6 +1,6 @@
 //! Turns the decisions of the session's components into effects.
 
-use crate::backlog::UNSENT_AGAIN;
+use crate::backlog::FULL_RETRY;
 use crate::links::Action;
 use crate::report::Status;
 use crate::streams::Attempt;
@@ -110,7 +110,7 @@ impl PeerSession {
             if let Some(own) = self.peer.own_record() {
                 let (from, entries) = (peer, List::truncated([own.clone()]));
                 let input = roster::Input::Introduced { from, entries };
-                self.backlog.keep(input, now + UNSENT_AGAIN);
+                self.backlog.keep(input, now + FULL_RETRY);
             }
         }
     }

@@ -102,7 +102,7 @@ impl Handshake {
     /// When to resend the greeting if the peer's Hello has not arrived.
     pub(crate) fn greet_at(&self) -> Option<Mono> {
         let greeted = self.hello_sent_at.filter(|_| self.greeted.is_none());
-        greeted.map(|at| at + GREET_AGAIN)
+        greeted.map(|at| at + HELLO_RETRY)
     }
 
     pub(crate) fn on_hello(&mut self, now: Mono, hello: Hello) -> Greeting {
@@ -167,7 +167,7 @@ impl Handshake {
     pub(crate) fn ask(&mut self, now: Mono) -> Option<Box<Credential>> {
         let greeted = self.greeted.as_mut()?;
         let (credential, _) = greeted.proof.as_ref()?;
-        greeted.ask_at = Some(now + ASK_AGAIN);
+        greeted.ask_at = Some(now + VERDICT_RETRY);
         Some(credential.clone())
     }
 
@@ -192,7 +192,7 @@ impl Handshake {
             Verdict::Unknown => {
                 // An existing admission stays valid while the roster loads.
                 kernel::sometimes!(true, "session: the roster cannot judge yet");
-                self.ask_again_at(now.mono + UNKNOWN_AGAIN);
+                self.ask_again_at(now.mono + UNKNOWN_RETRY);
                 None
             }
             Verdict::Deny(why) => Some(Admission::Refused(why)),
@@ -306,11 +306,11 @@ impl HelloBudget {
 /// rest allows for a roster restart.
 pub(crate) const HANDSHAKE: Micros = Micros::from_secs(5);
 /// The retry interval for an unanswered greeting. Longer than an intercontinental round trip.
-const GREET_AGAIN: Micros = Micros::from_millis(500);
+const HELLO_RETRY: Micros = Micros::from_millis(500);
 /// The retry interval while the roster is loading.
-const UNKNOWN_AGAIN: Micros = Micros::from_millis(200);
+const UNKNOWN_RETRY: Micros = Micros::from_millis(200);
 /// The retry interval for a lost verdict.
-const ASK_AGAIN: Micros = Micros::from_secs(1);
+const VERDICT_RETRY: Micros = Micros::from_secs(1);
 /// The most Hellos that a peer may send per [`HELLO_WINDOW`], since each costs a verification. A
 /// session that crashes until its restarts run out sends six.
 const HELLOS_MAX: u32 = 16;

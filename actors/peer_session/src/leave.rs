@@ -25,7 +25,7 @@ impl Leave {
         let replaces = |(before, _)| who == Leaver::ThisNode && before != who;
         let is_new = self.0.is_none_or(replaces);
         if is_new {
-            self.0 = Some((who, now + LEAVE));
+            self.0 = Some((who, now + GRACE_PERIOD));
         }
         is_new
     }
@@ -51,4 +51,4 @@ impl Leave {
 }
 
 /// The grace period for running jobs.
-const LEAVE: Micros = Micros::from_secs(60);
+const GRACE_PERIOD: Micros = Micros::from_secs(60);

@@ -147,7 +147,7 @@ impl Liveness {
             Some((before, since)) if number > before => {
                 self.answered = self.answered.max(since);
                 if !self.pings_fast && self.wake_probe.is_none() {
-                    self.ping_at = self.ping_at.max(now + ASKED);
+                    self.ping_at = self.ping_at.max(now + PING_DEFERRAL);
                 }
             }
             Some(_) | None => {}
@@ -156,7 +156,7 @@ impl Liveness {
     }
 
     fn fresh_until(&self) -> Mono {
-        (self.heard + FRESH).min(self.answered + ANSWERED)
+        (self.heard + FRESH).min(self.answered + PONG_TIMEOUT)
     }
 
     pub(crate) fn refresh(&mut self, now: Mono) {
@@ -182,7 +182,7 @@ impl Liveness {
     pub(crate) fn has_slept(&mut self, now: Now) -> bool {
         let ahead = now.wall.0.saturating_sub(now.mono.0);
         let before = self.ahead.replace(ahead).unwrap_or(ahead);
-        ahead.saturating_sub(before) >= ASLEEP.0
+        ahead.saturating_sub(before) >= SLEEP_MIN.0
     }
 
     /// Records a ping and returns its number. `has_jobs`: local jobs are running at the peer.
@@ -203,7 +203,7 @@ impl Liveness {
     pub(crate) fn probe(&mut self, now: Mono, has_jobs: bool) -> u64 {
         self.pong = self.ping;
         let number = self.ping(now, has_jobs);
-        self.wake_probe = Some((number, now + AWAKE));
+        self.wake_probe = Some((number, now + PROBE_TIMEOUT));
         number
     }
 
@@ -235,7 +235,7 @@ impl Liveness {
 /// The ping interval of an active session.
 const PING: Micros = Micros::from_secs(1);
 /// How long a received ping postpones this side's own: the ping interval plus a quarter.
-const ASKED: Micros = Micros::from_millis(1_250);
+const PING_DEFERRAL: Micros = Micros::from_millis(1_250);
 /// The ping interval while local jobs are running at the peer.
 const PING_IN_USE: Micros = Micros::from_millis(200);
 /// Jobs look for another provider once a ping is unanswered for this long. Including the ping
@@ -246,12 +246,12 @@ const QUIET: Micros = Micros::from_millis(450);
 const FRESH: Micros = Micros::from_millis(2_500);
 /// Routing to the peer stops after this long without a Pong, since inbound frames do not prove that
 /// outbound ones arrive. Exceeds [`FRESH`] by one lost and retried round trip.
-const ANSWERED: Micros = Micros::from_millis(3_500);
+const PONG_TIMEOUT: Micros = Micros::from_millis(3_500);
 /// The session ends after being stale for this long. The transport times out much earlier.
 const SILENT: Micros = Micros::from_secs(15);
 /// The smallest wall clock jump treated as sleep. A peer times out after ten seconds, and the
 /// session reads its clocks every second. Disciplined clocks drift far less.
-const ASLEEP: Micros = Micros::from_secs(5);
+const SLEEP_MIN: Micros = Micros::from_secs(5);
 /// The timeout for the probe after a sleep: several round trips on the slowest path, but under five
 /// seconds including a redial.
-const AWAKE: Micros = Micros::from_secs(2);
+const PROBE_TIMEOUT: Micros = Micros::from_secs(2);

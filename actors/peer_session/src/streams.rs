@@ -123,22 +123,22 @@ impl Streams {
     ) -> Result<DeviceId, Refusal> {
         let why = if !gate.is_admitted {
             kernel::sometimes!(true, "session: a job comes before admission");
-            NotTaken::NotAdmitted
+            RejectReason::NotAdmitted
         } else if gate.is_leaving {
             kernel::sometimes!(true, "session: a job comes while it leaves");
-            NotTaken::Leaving
+            RejectReason::Leaving
         } else if self.peers() >= JOBS_PER_PEER_MAX {
             kernel::sometimes!(true, "session: a peer has all the jobs it may");
-            NotTaken::PeerHasAll
+            RejectReason::PeerHasAll
         } else if self.accepting == Accepting::Busy {
             kernel::sometimes!(true, "session: a job comes where the owner takes none");
-            NotTaken::OwnerTakesNone
+            RejectReason::OwnerTakesNone
         } else if let Some(device) = self.device_for(model) {
             self.open.insert(stream, Side::Peers(device));
             return Ok(device);
         } else {
             kernel::sometimes!(true, "session: a job names a model that is not served");
-            NotTaken::NoModel
+            RejectReason::NoModel
         };
         self.refusals.add(why);
         Err(why.refusal())
@@ -207,7 +207,7 @@ const fn why_not_opened(is_full: bool) -> NotOpened {
 
 /// The reason for rejecting a peer's job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum NotTaken {
+enum RejectReason {
     #[error("the peer is not an admitted member")]
     NotAdmitted,
     #[error("this node is leaving")]
@@ -220,7 +220,7 @@ enum NotTaken {
     NoModel,
 }
 
-impl NotTaken {
+impl RejectReason {
     /// The refusal to send to the peer.
     const fn refusal(self) -> Refusal {
         match self {

@@ -195,7 +195,7 @@ impl RelaySignaler {
         }
         // Reset the backoff after a long gap, since the member was reachable in between.
         let lately = last.filter(|last| now < last.next + last.pause);
-        let pause = lately.map_or(FIRST_PAUSE, |last| last.pause.doubled(1, LONGEST_PAUSE));
+        let pause = lately.map_or(BACKOFF_MIN, |last| last.pause.doubled(1, BACKOFF_MAX));
         self.calls += 1;
         let attempt = Attempt {
             boot: self.seed.boot,
@@ -420,9 +420,9 @@ fn remember<T>(of: &mut BTreeMap<NodeId, T>, peer: NodeId, new: T, when: fn(&T) 
 /// The bits of the call number that count within one incarnation.
 const CALLS_BITS: u32 = 32;
 /// The backoff after the first call. Shorter than the roster's dial interval.
-const FIRST_PAUSE: Micros = Micros::from_secs(20);
+const BACKOFF_MIN: Micros = Micros::from_secs(20);
 /// The backoff limit. Most silent members are offline, and will call when they return.
-const LONGEST_PAUSE: Micros = Micros::from_secs(3_600);
+const BACKOFF_MAX: Micros = Micros::from_secs(3_600);
 /// Each answer costs a relay one event. Honest members call less often than this.
 const ANSWER_PAUSE: Micros = Micros::from_secs(5);
 /// The longest delay before reporting a change. A relay accepts five reports per second.

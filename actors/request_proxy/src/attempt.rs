@@ -1,6 +1,6 @@
 //! One attempt at one provider, with its inter-token latency and its deadlines.
 
-use crate::reading::Reading;
+use crate::prefill::Reading;
 use crate::search::SEARCH_MAX;
 use kernel::{Deadline, Outbox};
 use messages::inference_worker::{self, Sink};

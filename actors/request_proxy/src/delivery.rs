@@ -1,6 +1,6 @@
 //! Delivers text to the gateway one chunk at a time, with backpressure from the client.
 
-use crate::search::Question;
+use crate::search::QueryState;
 use crate::{Phase, RequestProxy};
 use kernel::Outbox;
 use messages::limits::PROMPT_BYTES_MAX;
@@ -129,7 +129,7 @@ impl RequestProxy {
             } else {
                 attempt.resume(now);
             }
-        } else if !full && self.phase.question() == Some(Question::Held) {
+        } else if !full && self.phase.question() == Some(QueryState::Held) {
             self.ask_router(now, out);
         }
     }

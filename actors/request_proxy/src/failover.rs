@@ -2,7 +2,7 @@
 
 use crate::attempt::{Attempt, CLOSING_WAIT};
 use crate::conversation::turn;
-use crate::search::{ASK_AGAIN, Question, Why};
+use crate::search::{ASK_AGAIN, QueryState, Why};
 use crate::{ATTEMPTS_MAX, Phase, RequestProxy, is_due};
 use kernel::{Deadline, Outbox, ReturnReason};
 use messages::ports::gateway;
@@ -24,7 +24,7 @@ impl RequestProxy {
         let query = self.query(now, suspected);
         out.tell(Message::Router(router::Input::Route(Box::new(query))));
         self.is_reviewing = false;
-        self.phase.ask(Question::asked(now));
+        self.phase.ask(QueryState::asked(now));
     }
 
     /// Builds a routing query that excludes the suspected provider.
@@ -227,7 +227,7 @@ impl RequestProxy {
 
     /// Handles the router finding no provider for now.
     pub(crate) fn found_nobody(&mut self, now: Mono, why: Why, out: &mut Outbox) {
-        self.phase.ask(Question::pause(now));
+        self.phase.ask(QueryState::pause(now));
         if self.phase.attempt().is_some() {
             kernel::sometimes!(true, "request: no other provider for a suspected one");
             return;
@@ -280,7 +280,7 @@ impl RequestProxy {
         } else if self.may_move() && (self.counted < ATTEMPTS_MAX || self.is_uncounted()) {
             self.ask_router(now, out);
         } else {
-            self.phase.ask(Question::Held);
+            self.phase.ask(QueryState::Held);
         }
     }
 
@@ -393,7 +393,7 @@ impl RequestProxy {
             self.give_up(why, out);
         } else if loss == Loss::TooSlow {
             // Another provider would be blocked by the same slow client.
-            self.phase.ask(Question::Held);
+            self.phase.ask(QueryState::Held);
         } else {
             self.ask_router(now, out);
             self.give_up_if_due(now, out);
@@ -464,7 +464,7 @@ impl RequestProxy {
         if result == Outcome::Served {
             self.report_kept(out);
         }
-        let routing = Phase::Routing(Question::Held);
+        let routing = Phase::Routing(QueryState::Held);
         if let Phase::Serving(attempt, _) = std::mem::replace(&mut self.phase, routing) {
             attempt.end(result, cancel, out);
         }
@@ -587,8 +587,10 @@ impl RequestProxy {
     /// When the search for a provider times out.
     pub(crate) fn gives_up(&self) -> Option<Deadline> {
         match self.phase.question()? {
-            Question::Asked(_) | Question::Pause(_) => self.search.gives_up(self.last_progress()),
-            Question::Held => None,
+            QueryState::Asked(_) | QueryState::Pause(_) => {
+                self.search.gives_up(self.last_progress())
+            }
+            QueryState::Held => None,
         }
     }
 

@@ -148,9 +148,9 @@ mod limits;
 mod log;
 mod narrowing;
 mod permit;
+mod prefill;
 mod preset;
 mod progress;
-mod reading;
 mod replies;
 mod scores;
 mod search;
@@ -173,8 +173,8 @@ use messages::wire::latest::Accepted;
 use messages::{
     Address, EndReason, Label, Message, ModelAdvert, ModelId, Mono, NodeId, Now, Usage, router,
 };
-use router::{Kept, Loss, Outcome, WhyNot};
-use search::{ProviderSearch, Question, Why};
+use router::{CacheLocation, Loss, Outcome, WhyNot};
+use search::{ProviderSearch, QueryState, Why};
 use serde::{Deserialize, Serialize};
 use stalled::Stalled;
 use std::fmt;
@@ -232,7 +232,7 @@ pub struct RequestProxy {
     stalled: Option<Stalled>,
     following: Following,
     /// The cache of the previous, still healthy provider, for the next one to copy.
-    left: Option<Kept>,
+    left: Option<CacheLocation>,
     /// Whether a provider may have copied another's cache for this request.
     has_moved_cache: bool,
     witnesses: Witnesses,
@@ -260,9 +260,9 @@ pub struct RequestProxy {
 )]
 enum Phase {
     /// Waiting for the router to choose a provider.
-    Routing(Question),
+    Routing(QueryState),
     /// A provider has the job. While it is overdue, the router is queried for another.
-    Serving(Attempt, Option<Question>),
+    Serving(Attempt, Option<QueryState>),
     Done,
 }
 
@@ -275,7 +275,7 @@ impl Phase {
     }
 
     /// The state of the router query, if there is one.
-    const fn question(&self) -> Option<Question> {
+    const fn question(&self) -> Option<QueryState> {
         match self {
             Self::Routing(question) => Some(*question),
             Self::Serving(_, question) => *question,
@@ -283,7 +283,7 @@ impl Phase {
         }
     }
 
-    const fn ask(&mut self, next: Question) {
+    const fn ask(&mut self, next: QueryState) {
         match self {
             Self::Routing(question) => *question = next,
             Self::Serving(_, question) => *question = Some(next),
@@ -293,7 +293,7 @@ impl Phase {
 
     /// Whether a router query is in flight.
     const fn is_asked(&self) -> bool {
-        matches!(self.question(), Some(Question::Asked(_)))
+        matches!(self.question(), Some(QueryState::Asked(_)))
     }
 }
 
@@ -310,7 +310,7 @@ impl RequestProxy {
             describes_all_tools: false,
             entropy: ctx.entropy,
             expires: None,
-            phase: Phase::Routing(Question::Held),
+            phase: Phase::Routing(QueryState::Held),
             slow: false,
             full: false,
             search: ProviderSearch::default(),
@@ -538,7 +538,7 @@ impl Machine for RequestProxy {
         if is_due(self.following.deadline(), now) {
             self.end_round(now, false, out);
         }
-        let asks = |question: &Question| is_due(question.deadline(), now);
+        let asks = |question: &QueryState| is_due(question.deadline(), now);
         match &self.phase {
             Phase::Done => {}
             _ if self.expires.is_some_and(|at| at <= now) => {
@@ -592,11 +592,11 @@ impl Machine for RequestProxy {
 
     fn invariants(&self) {
         match &self.phase {
-            Phase::Routing(Question::Held) => {
+            Phase::Routing(QueryState::Held) => {
                 assert!(self.full || self.expires.is_none(), "it waits for nothing");
             }
             Phase::Serving(attempt, _) => attempt.invariants(),
-            Phase::Routing(Question::Asked(_) | Question::Pause(_)) | Phase::Done => {}
+            Phase::Routing(QueryState::Asked(_) | QueryState::Pause(_)) | Phase::Done => {}
         }
         let attempts = ATTEMPTS_MAX.min(self.attempts);
         assert!(self.counted <= attempts, "too many attempts");

@@ -7,12 +7,12 @@ use crate::RequestProxy;
 use crate::attempt::Attempt;
 use crate::conversation::turn;
 use kernel::Outbox;
-use messages::router::{self, Choice, Kept, Via};
+use messages::router::{self, CacheLocation, Choice, Via};
 use messages::wire::cache::{Permit, Source};
 use messages::{JobLevel, Message, Micros, Token, inference_worker, peer_session};
 
 /// Whether the chosen provider can import this cache and would save noticeable time.
-pub(crate) fn is_worth_copying(kept: &Kept, to: &Choice) -> bool {
+pub(crate) fn is_worth_copying(kept: &CacheLocation, to: &Choice) -> bool {
     let can_take = to.level >= JobLevel::Caches
         && to.advert.model == kept.model
         && to.advert.details.split.helpers.is_empty();
@@ -23,8 +23,8 @@ pub(crate) fn is_worth_copying(kept: &Kept, to: &Choice) -> bool {
 
 impl RequestProxy {
     /// The attempt's cache, if its provider has announced one.
-    pub(crate) fn kept_by(&self, attempt: &Attempt) -> Option<Kept> {
-        Some(Kept {
+    pub(crate) fn kept_by(&self, attempt: &Attempt) -> Option<CacheLocation> {
+        Some(CacheLocation {
             via: attempt.via,
             device: attempt.keeps?,
             model: attempt.advert.model,
@@ -34,7 +34,7 @@ impl RequestProxy {
     }
 
     /// The current attempt's cache.
-    pub(crate) fn kept(&self) -> Option<Kept> {
+    pub(crate) fn kept(&self) -> Option<CacheLocation> {
         self.kept_by(self.phase.attempt()?)
     }
 
@@ -50,7 +50,12 @@ impl RequestProxy {
     }
 
     /// Sends a permit to the cache's provider if copying is worthwhile. Returns the job's source.
-    pub(crate) fn permit(&mut self, kept: Kept, to: &Choice, out: &mut Outbox) -> Option<Source> {
+    pub(crate) fn permit(
+        &mut self,
+        kept: CacheLocation,
+        to: &Choice,
+        out: &mut Outbox,
+    ) -> Option<Source> {
         if !is_worth_copying(&kept, to) || !self.seed.audience.includes_provider(kept.via) {
             return None;
         }

@@ -24,12 +24,12 @@ pub(crate) struct ProviderSearch {
     /// The search does not time out before this time.
     pub(crate) not_before: Mono,
     /// Excluded providers, oldest first; at most [`EXCLUDED_MAX`].
-    ruled_out: VecDeque<RuledOut>,
+    ruled_out: VecDeque<Exclusion>,
 }
 
 /// The state of the router query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum QueryState {
     /// In flight. If unanswered by this time, the query was lost in a router crash.
     Asked(Mono),
     /// Will be retried at this time.
@@ -49,13 +49,13 @@ pub(crate) enum Why {
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct RuledOut {
+struct Exclusion {
     via: Via,
     /// `None` excludes the provider permanently.
     until: Option<Mono>,
 }
 
-impl Question {
+impl QueryState {
     pub(crate) fn asked(now: Mono) -> Self {
         Self::Asked(now + ANSWER_WAIT)
     }
@@ -109,7 +109,7 @@ impl ProviderSearch {
             self.ruled_out.pop_front();
         }
         let until = wait.map(|wait| now + wait);
-        self.ruled_out.push_back(RuledOut { via, until });
+        self.ruled_out.push_back(Exclusion { via, until });
     }
 
     pub(crate) fn is_ruled_out(&self, now: Mono, via: Via) -> bool {
@@ -156,7 +156,7 @@ impl ProviderSearch {
     }
 }
 
-impl RuledOut {
+impl Exclusion {
     fn stands(&self, now: Mono) -> bool {
         self.until.is_none_or(|until| now < until)
     }

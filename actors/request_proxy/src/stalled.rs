@@ -5,7 +5,7 @@
 //! the replacement catches up, the request switches back.
 
 use crate::attempt::{Attempt, SILENCE_MAX};
-use crate::search::Question;
+use crate::search::QueryState;
 use crate::witnesses::name_helpers;
 use crate::{Phase, RequestProxy};
 use kernel::{Deadline, Outbox};
@@ -30,7 +30,7 @@ impl RequestProxy {
     /// Leaves the suspected provider, which keeps its job if it has prefilled enough tokens.
     pub(crate) fn leave_suspected(&mut self, now: Mono, out: &mut Outbox) {
         let may_keep = self.stalled.is_none() && self.suspicions <= RETURNS_MAX;
-        match std::mem::replace(&mut self.phase, Phase::Routing(Question::Held)) {
+        match std::mem::replace(&mut self.phase, Phase::Routing(QueryState::Held)) {
             Phase::Serving(attempt, _) if may_keep && attempt.has_read_much() => {
                 self.stalled = Some(Stalled {
                     attempt,

@@ -1,7 +1,7 @@
 //! Waits for a sleeping computer. The router triggers the wake-up and reports it in every reply.
 
 use crate::RequestProxy;
-use crate::search::Question;
+use crate::search::QueryState;
 use kernel::Outbox;
 use messages::ports::gateway::Interim;
 use messages::request_proxy::Failure;
@@ -34,7 +34,7 @@ impl RequestProxy {
         self.search.forget();
         self.search.not_before = now + RESUME_WAIT;
         self.search.has_seen_model = true;
-        self.phase.ask(Question::Pause(now + ASK_AGAIN));
+        self.phase.ask(QueryState::Pause(now + ASK_AGAIN));
         self.deliver_interim(
             Interim::Waking {
                 name,

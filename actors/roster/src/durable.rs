@@ -23,7 +23,7 @@ pub(crate) struct Durable {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Pending {
-    what: What,
+    what: WriteKind,
     writes: Vec<Write>,
     /// When to retry a failed write.
     again: Option<Mono>,
@@ -31,7 +31,7 @@ struct Pending {
 
 /// The purpose of a write, which determines what happens when it completes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum What {
+pub(crate) enum WriteKind {
     Advert(SignedRecord),
     /// A new ticket, and its text for the requesting user.
     Issued(QueryId, TicketKey, Issued, String),
@@ -110,7 +110,7 @@ impl Durable {
         has_room
     }
 
-    pub(crate) fn commit(&mut self, what: What, rows: &[Row]) -> Command {
+    pub(crate) fn commit(&mut self, what: WriteKind, rows: &[Row]) -> Command {
         let token = Token(self.next);
         self.next = self.next.wrapping_add(1);
         let pending = Pending {
@@ -127,43 +127,43 @@ impl Durable {
 
     /// Writes the choices, superseding any earlier write that awaits a retry.
     pub(crate) fn commit_choices(&mut self, query: Option<QueryId>, row: Row) -> Command {
-        (self.pending).retain(|_, pending| pending.what != What::Choices(None));
+        (self.pending).retain(|_, pending| pending.what != WriteKind::Choices(None));
         // An in-flight write may still fail, and its retry must not undo this one.
         for pending in self.pending.values_mut() {
-            if let What::Choices(_) = pending.what {
+            if let WriteKind::Choices(_) = pending.what {
                 pending.writes = vec![row.write(self.network)];
             }
         }
-        self.commit(What::Choices(query), &[row])
+        self.commit(WriteKind::Choices(query), &[row])
     }
 
     /// Whether a successor is being written.
     pub(crate) fn writes_successor(&self) -> bool {
-        self.waits_for(|what| matches!(what, What::Successor(..)))
+        self.waits_for(|what| matches!(what, WriteKind::Successor(..)))
     }
 
     /// Completes a durable write and returns its pending action.
-    pub(crate) fn committed(&mut self, token: Token) -> Option<What> {
+    pub(crate) fn committed(&mut self, token: Token) -> Option<WriteKind> {
         Some(self.pending.remove(&token)?.what)
     }
 
     /// Handles a failed write. Returns the action if a user awaits it; user requests are not
     /// retried.
-    pub(crate) fn failed(&mut self, now: Mono, token: Token) -> Option<What> {
+    pub(crate) fn failed(&mut self, now: Mono, token: Token) -> Option<WriteKind> {
         let pending = self.pending.get_mut(&token)?;
         kernel::sometimes!(true, "roster: a write fails");
-        if let What::Issued(..) | What::Withdrawn(..) = pending.what {
+        if let WriteKind::Issued(..) | WriteKind::Withdrawn(..) = pending.what {
             return Some(self.pending.remove(&token)?.what);
         }
         // A revocation still applies: a full disk must not let anyone back in.
         kernel::sometimes!(
-            matches!(pending.what, What::Revoked(..)),
+            matches!(pending.what, WriteKind::Revoked(..)),
             "roster: a revocation takes effect without a disk"
         );
         pending.again = Some(now + ASK_AGAIN);
         // Retry choices: they are already in force, and the row may hold a renewal.
-        if let What::Choices(query) = &mut pending.what {
-            return Some(What::Choices(query.take()));
+        if let WriteKind::Choices(query) = &mut pending.what {
+            return Some(WriteKind::Choices(query.take()));
         }
         None
     }
@@ -179,7 +179,8 @@ impl Durable {
         for ticket in written {
             self.unwritten.remove(ticket);
         }
-        if self.unwritten.is_empty() || self.waits_for(|what| matches!(what, What::Revoked(_))) {
+        if self.unwritten.is_empty() || self.waits_for(|what| matches!(what, WriteKind::Revoked(_)))
+        {
             return None;
         }
         kernel::sometimes!(
@@ -190,7 +191,7 @@ impl Durable {
         let (tickets, rows): (_, Vec<_>) = batch
             .map(|(ticket, record)| (*ticket, Row::Revoked(*ticket, record.clone().into())))
             .unzip();
-        Some(self.commit(What::Revoked(tickets), &rows))
+        Some(self.commit(WriteKind::Revoked(tickets), &rows))
     }
 
     /// Schedules a write of changed members.
@@ -213,8 +214,8 @@ impl Durable {
 
     /// Writes the next `batch` of members, unless one is in flight.
     pub(crate) fn write_members(&mut self, batch: impl FnOnce() -> Vec<Row>) -> Option<Command> {
-        let rows = (!self.waits_for(|what| *what == What::Members)).then(batch)?;
-        (!rows.is_empty()).then(|| self.commit(What::Members, &rows))
+        let rows = (!self.waits_for(|what| *what == WriteKind::Members)).then(batch)?;
+        (!rows.is_empty()).then(|| self.commit(WriteKind::Members, &rows))
     }
 
     pub(crate) fn deadline(&self) -> Option<Deadline> {
@@ -243,7 +244,7 @@ impl Durable {
         );
     }
 
-    fn waits_for(&self, is_such: impl Fn(&What) -> bool) -> bool {
+    fn waits_for(&self, is_such: impl Fn(&WriteKind) -> bool) -> bool {
         self.pending.values().any(|pending| is_such(&pending.what))
     }
 }

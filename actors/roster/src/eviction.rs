@@ -43,7 +43,7 @@ pub(crate) enum Presence {
 pub(crate) struct NoRoom;
 
 /// The member to evict to make room, or `None` if there is a free slot.
-pub(crate) type Room = Result<Option<NodeId>, NoRoom>;
+pub(crate) type SlotResult = Result<Option<NodeId>, NoRoom>;
 
 /// Members ordered by the time of their last change, oldest first.
 type Row = BTreeSet<(Mono, NodeId)>;
@@ -136,7 +136,7 @@ impl Tally {
 
     /// Finds a slot for an indirectly known member, evicting from a larger share if necessary.
     /// `full` means that the table has no free slot.
-    pub(crate) fn room(&self, provenance: Provenance, full: bool) -> Room {
+    pub(crate) fn room(&self, provenance: Provenance, full: bool) -> SlotResult {
         if self.of_introducer(provenance).indirect >= BY_INTRODUCER_MAX {
             kernel::sometimes!(true, "roster: an introducer's share is spent");
             return Err(NoRoom);

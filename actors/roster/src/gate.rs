@@ -1,7 +1,7 @@
 //! The single admission check: whether a peer is a member, and whether this node still is. The
 //! `membership` crate verifies the signatures.
 
-use crate::eviction::{NoRoom, Room};
+use crate::eviction::{NoRoom, SlotResult};
 use crate::identity::Identity;
 use crate::members::capabilities_of;
 use crate::tickets::Tickets;
@@ -139,7 +139,7 @@ impl Gate {
         node: &Identity,
         entry: &Introduction,
         now: Wall,
-        room: impl FnOnce() -> Room,
+        room: impl FnOnce() -> SlotResult,
     ) -> Result<(Option<NodeId>, Capabilities), Skipped> {
         let evicted = if self.revoked.voids(&entry.credential) {
             Err(Skipped::NotAMember(Deny::Revoked))

@@ -3,7 +3,7 @@
 
 use crate::Roster;
 use crate::advert::{Bound, Publish};
-use crate::durable::What;
+use crate::durable::WriteKind;
 use crate::effects::Step;
 use crate::eviction::NoRoom;
 use crate::gate::{Admission, OwnMembership, Skipped, no_longer_a_member};
@@ -308,7 +308,7 @@ impl Roster {
                 let (stamp, credential) = (record.record.stamp, self.node.seed.credential.clone());
                 let own = (Some((*record).clone()), credential, Known::Lasted);
                 let rows = [Row::Stamp(stamp), Row::Member(me, Some(own.into()))];
-                step.store([self.durable.commit(What::Advert(*record), &rows)]);
+                step.store([self.durable.commit(WriteKind::Advert(*record), &rows)]);
             }
             None => {}
         }
@@ -721,48 +721,50 @@ impl Roster {
 
     pub(crate) fn on_committed(&mut self, token: Token, step: &mut Step<'_>) {
         match self.durable.committed(token) {
-            Some(What::Advert(record)) => {
+            Some(WriteKind::Advert(record)) => {
                 self.advert.written(record);
                 let own = self.advert.introduction(&self.node);
                 self.pass_on(own.as_slice(), self.node.seed.me, step);
                 self.call_away(step);
                 self.publish(step);
             }
-            Some(What::Issued(query, ticket, issued, text)) => {
+            Some(WriteKind::Issued(query, ticket, issued, text)) => {
                 self.gate.add_ticket(ticket, issued);
                 step.answer(query, Answer::Ticket(text));
             }
-            Some(What::Revoked(tickets)) => step.store(self.durable.next_revocations(&tickets)),
-            Some(What::Withdrawn(query, ticket, record)) => {
+            Some(WriteKind::Revoked(tickets)) => {
+                step.store(self.durable.next_revocations(&tickets))
+            }
+            Some(WriteKind::Withdrawn(query, ticket, record)) => {
                 self.apply_revocation(ticket, &record, None, step);
                 step.store(self.durable.next_revocations(&[ticket]));
                 step.answer(query, Answer::Done);
             }
-            Some(What::Successor(ticket, issued)) => {
+            Some(WriteKind::Successor(ticket, issued)) => {
                 self.gate.add_ticket(ticket, issued);
                 self.promote_all(step);
             }
-            Some(What::Choices(Some(query))) => step.answer(query, Answer::Done),
-            Some(What::Members | What::Choices(None)) | None => {}
+            Some(WriteKind::Choices(Some(query))) => step.answer(query, Answer::Done),
+            Some(WriteKind::Members | WriteKind::Choices(None)) | None => {}
         }
     }
 
     pub(crate) fn on_commit_failed(&mut self, token: Token, step: &mut Step<'_>) {
         match self.durable.failed(step.now, token) {
             // A full disk must not prevent a removal.
-            Some(What::Withdrawn(query, ticket, record)) => {
+            Some(WriteKind::Withdrawn(query, ticket, record)) => {
                 self.revoke(ticket, &record, None, step);
                 step.answer(query, Answer::Unsaved);
             }
-            Some(What::Issued(query, ..) | What::Choices(Some(query))) => {
+            Some(WriteKind::Issued(query, ..) | WriteKind::Choices(Some(query))) => {
                 step.refuse(query, Refusal::NotWritten);
             }
             Some(
-                What::Advert(_)
-                | What::Revoked(_)
-                | What::Successor(..)
-                | What::Choices(None)
-                | What::Members,
+                WriteKind::Advert(_)
+                | WriteKind::Revoked(_)
+                | WriteKind::Successor(..)
+                | WriteKind::Choices(None)
+                | WriteKind::Members,
             )
             | None => {}
         }

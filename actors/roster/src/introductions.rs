@@ -15,13 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Introductions {
     /// The position of the next page, for each peer that has not received them all.
     cursors: BTreeMap<NodeId, Cursor>,
-    waiting: Waiting,
+    waiting: PendingUpdates,
     at: Option<Mono>,
 }
 
 /// Updates other than pages that are queued for the next round.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingUpdates {
     /// Peers whose session missed `Serves` because its mailbox was full.
     pub(crate) serves: BTreeSet<NodeId>,
     /// Peers whose session missed `Offers` because its mailbox was full.
@@ -90,7 +90,7 @@ impl Introductions {
     }
 
     /// Starts a round. Returns the peers due for their next page, and the other queued updates.
-    pub(crate) fn take_round(&mut self, now: Mono) -> (Vec<NodeId>, Waiting) {
+    pub(crate) fn take_round(&mut self, now: Mono) -> (Vec<NodeId>, PendingUpdates) {
         self.at = (self.cursors.len() > PEERS_MAX).then(|| now + PAGE_PAUSE);
         kernel::sometimes!(
             self.at.is_some(),

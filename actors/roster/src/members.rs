@@ -1,6 +1,6 @@
 //! The known members and their addresses. The table is private to this file.
 
-use crate::eviction::{NoRoom, Presence, Provenance, Room, Standing, Tally, Via};
+use crate::eviction::{NoRoom, Presence, Provenance, SlotResult, Standing, Tally, Via};
 use crate::rows::{Row, StoredMember};
 use messages::gossip_store::Input;
 use messages::limits::{ADDRS_MAX, MEMBERS_MAX};
@@ -269,7 +269,12 @@ impl Members {
     }
 
     /// Records a credential that the member presented itself. Returns the evicted member, if any.
-    pub(crate) fn judged(&mut self, now: Mono, peer: NodeId, credential: &Credential) -> Room {
+    pub(crate) fn judged(
+        &mut self,
+        now: Mono,
+        peer: NodeId,
+        credential: &Credential,
+    ) -> SlotResult {
         if let Some(mut member) = self.take(peer) {
             member.back |= member.is_judged();
             if !member.is_judged() || member.credential != *credential {
@@ -284,7 +289,7 @@ impl Members {
         kernel::sometimes!(self.is_full(), "roster: the members are too many");
         let evict = || self.tally.to_evict(credential.ticket(), now).ok_or(NoRoom);
         let evicted = self.is_full().then(evict).transpose()?;
-        self.evict(evicted, Why::Connected);
+        self.evict(evicted, EvictionReason::Connected);
         let mut member = Member::new(credential.clone(), Known::Presented, Via::Itself, now);
         member.here = true;
         self.put(peer, member);
@@ -316,8 +321,8 @@ impl Members {
         };
         self.put(peer, member);
         let (evicted, why) = match room {
-            Ok(other) => (other?, Why::Share),
-            Err(NoRoom) => (peer, Why::LeftEarly),
+            Ok(other) => (other?, EvictionReason::Share),
+            Err(NoRoom) => (peer, EvictionReason::LeftEarly),
         };
         self.evict(Some(evicted), why);
         Some(evicted)
@@ -353,7 +358,7 @@ impl Members {
     }
 
     /// Finds a slot for an introduced member, before the introduction is verified.
-    pub(crate) fn room_for(&self, entry: &Introduction, from: NodeId) -> Room {
+    pub(crate) fn room_for(&self, entry: &Introduction, from: NodeId) -> SlotResult {
         match self.table.get(&entry.record.record.author) {
             Some(known) if known.is_same(&entry.credential) => Ok(None),
             known => {
@@ -373,7 +378,10 @@ impl Members {
     ) {
         let author = entry.record.record.author;
         let provenance = provenance_of(entry, from);
-        self.evict(evicted.filter(|other| *other != author), Why::Share);
+        self.evict(
+            evicted.filter(|other| *other != author),
+            EvictionReason::Share,
+        );
         let via = provenance.via;
         let new = || Member::new(entry.credential.clone(), Known::Indirect, via, now);
         let mut member = self.take(author).unwrap_or_else(new);
@@ -450,7 +458,7 @@ impl Members {
             Presence::Lasted => {
                 // A trusted member takes precedence over one that is known indirectly.
                 let least = self.tally.least().filter(|_| self.is_full());
-                self.evict(least, Why::Connected);
+                self.evict(least, EvictionReason::Connected);
                 !self.is_full()
             }
             Presence::Indirect => self.tally.room(member.provenance(), self.is_full()) == Ok(None),
@@ -505,7 +513,7 @@ impl Members {
     }
 
     /// Evicts a member. Its records remain valid.
-    fn evict(&mut self, peer: Option<NodeId>, why: Why) {
+    fn evict(&mut self, peer: Option<NodeId>, why: EvictionReason) {
         if let Some(peer) = peer {
             self.evictions.add(Evicted { peer, why });
             let known = self.table.get(&peer).filter(|member| member.told);
@@ -624,12 +632,12 @@ const BATCH_MAX: usize = 64;
 #[error("{}, because {why}", peer.short())]
 struct Evicted {
     peer: NodeId,
-    why: Why,
+    why: EvictionReason,
 }
 
 /// Why a member is evicted.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-enum Why {
+enum EvictionReason {
     #[error("a connected member needed its place")]
     Connected,
     #[error("its ticket or introducer had more members than another")]

@@ -3,7 +3,7 @@
 use crate::identity::Identity;
 use crate::members::{Members, capabilities_of};
 use kernel::Deadline;
-use messages::lan::Place;
+use messages::lan::MemberLocation;
 use messages::limits::{NAMED_MAX, PLACES_MAX};
 use messages::{
     Accepting, Capabilities, Credential, MemberFact, Micros, ModelAdvert, Mono, Name, NodeId, Rank,
@@ -66,7 +66,7 @@ impl Naming {
         node: &Identity,
         members: &Members,
         chosen: &Title,
-    ) -> (Vec<MemberFact>, Vec<Place>, bool) {
+    ) -> (Vec<MemberFact>, Vec<MemberLocation>, bool) {
         let seed = &node.seed;
         let own = fact(seed.me, &seed.credential, seed.computer.clone(), true);
         let mut titles = vec![(own.rank, chosen.clone())];
@@ -120,7 +120,12 @@ fn fact(node: NodeId, credential: &Credential, computer: Name, is_here: bool) ->
     }
 }
 
-fn place(node: NodeId, published: &Capabilities, is_here: bool, has_stopped: bool) -> Place {
+fn place(
+    node: NodeId,
+    published: &Capabilities,
+    is_here: bool,
+    has_stopped: bool,
+) -> MemberLocation {
     let has_mac = published.cards.iter().any(|card| card.mac.is_some());
     let lends = published.accepting != Accepting::Busy
         || !is_here
@@ -130,7 +135,7 @@ fn place(node: NodeId, published: &Capabilities, is_here: bool, has_stopped: boo
     let is_whole =
         |it: &&ModelAdvert| !it.compute.is_coming() && it.details.split.helpers.is_empty();
     let models = published.llms.iter().filter(|it| may_wake && is_whole(it));
-    Place {
+    MemberLocation {
         node,
         name: match published.name.is_empty() {
             true => Name::new(&node.short()),

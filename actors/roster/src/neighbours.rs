@@ -8,7 +8,7 @@ mod sessions;
 
 use crate::introductions::Introductions;
 use crate::members::{Addrs, Members};
-use dials::{Dials, SPREAD, Whom};
+use dials::{DialMode, Dials, SPREAD};
 use kernel::{Deadline, Entropy, Exit, Reasons, ReturnReason};
 use messages::limits::UNREACHED_MAX;
 use messages::observer::Unreached;
@@ -16,7 +16,7 @@ use messages::peer_session::{Ended, LinkLoss};
 use messages::ports::transport::DialError;
 use messages::wire::latest::Deny;
 use messages::{Credential, LinkId, List, Micros, Mono, Neighbourhood, NodeId};
-use plan::{Plan, Purpose};
+use plan::{Purpose, Topology};
 use serde::{Deserialize, Serialize};
 use sessions::Sessions;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ pub(crate) struct Neighbours {
     me: NodeId,
     sessions: Sessions,
     dials: Dials,
-    plan: Plan,
+    plan: Topology,
     /// The last dial error per member, up to the number shown to users.
     unreached: BTreeMap<NodeId, DialError>,
     /// Counts links rejected by the handshake limits, by reason.
@@ -113,7 +113,7 @@ impl Neighbours {
             me,
             sessions: Sessions::default(),
             dials: Dials::default(),
-            plan: Plan::new(neighbourhood),
+            plan: Topology::new(neighbourhood),
             unreached: BTreeMap::new(),
             crowded_out: Reasons::default(),
         }
@@ -318,11 +318,11 @@ impl Neighbours {
     /// Updates the dial mode. `is_out` means that this node's membership has ended.
     pub(crate) fn gauge(&mut self, is_out: bool) {
         let whom = if is_out || !self.plan.has_begun() {
-            Whom::Nobody
+            DialMode::Nobody
         } else if self.plan.lacks_sessions(&self.sessions, &self.dials) {
-            Whom::AllDue
+            DialMode::AllDue
         } else {
-            Whom::Chosen
+            DialMode::Chosen
         };
         self.dials.dial_only(whom);
     }

@@ -2,7 +2,7 @@
 
 use crate::Roster;
 use crate::choices::{Choices, may_name};
-use crate::durable::What;
+use crate::durable::WriteKind;
 use crate::effects::Step;
 use crate::gate::Skipped;
 use crate::relays::Notify;
@@ -164,7 +164,7 @@ impl Roster {
         let made = tickets.issue(&self.node, revoked, new, step.wall, &mut self.entropy);
         let (ticket, issued) = made?;
         let key = ticket.grant.grant.ticket;
-        let what = What::Issued(query, key, issued.clone(), ticket.to_string());
+        let what = WriteKind::Issued(query, key, issued.clone(), ticket.to_string());
         step.store([self.durable.commit(what, &[Row::Issued(key, issued)])]);
         Ok(())
     }
@@ -187,7 +187,7 @@ impl Roster {
         let record = node.revocation(step.wall, ticket, value);
         let record = record.ok_or(Refusal::NoKey)?;
         let rows = [Row::Revoked(ticket, record.clone().into())];
-        let what = What::Withdrawn(query, ticket, record);
+        let what = WriteKind::Withdrawn(query, ticket, record);
         step.store([self.durable.commit(what, &rows)]);
         Ok(())
     }
@@ -213,7 +213,7 @@ impl Roster {
         } else if !self.durable.writes_successor() {
             let (key, mut issued) = (ticket.key(), Issued::of(&ticket.grant.grant));
             issued.controls = true;
-            let what = What::Successor(key, issued.clone());
+            let what = WriteKind::Successor(key, issued.clone());
             step.store([self.durable.commit(what, &[Row::Issued(key, issued)])]);
         }
     }

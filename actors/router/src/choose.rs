@@ -1,11 +1,12 @@
 //! Ranks providers, picks one and explains the choice.
 
-use crate::conversations::{Reader, of_standby};
-use crate::names::Standing;
+use crate::conversations::{Affinity, of_standby};
+use crate::names::Validity;
 use crate::table::{Provider, Report, Table};
 use kernel::Entropy;
 use messages::router::{
-    Because, Choice, Contact, Kept, NoRoute, OTHERS_MAX, Other, Prefill, Query, Via, Why, WhyNot,
+    Because, CacheLocation, Choice, Contact, NoRoute, OTHERS_MAX, Other, Prefill, Query, Via, Why,
+    WhyNot,
 };
 use messages::{Accepting, Compute, JobLevel, Micros, ModelAdvert, ModelId, Mono, Pace};
 use std::cmp::Ordering;
@@ -61,7 +62,7 @@ pub(crate) fn choose(
     };
     let via = chosen.via;
     table.remember_choice(via, now);
-    let reader = Reader {
+    let reader = Affinity {
         via,
         model: choice.advert.model,
         tokens: query.prompt,
@@ -76,7 +77,7 @@ pub(crate) fn choose(
 }
 
 /// The previous turn's cache, if its computer is still reachable, even if paused.
-fn kept_before(table: &Table, query: &Query) -> Option<Kept> {
+fn kept_before(table: &Table, query: &Query) -> Option<CacheLocation> {
     let kept = table.conversations.reader(query.turn.before)?.kept?;
     let provider = table.providers.get(&kept.via)?;
     let is_allowed = query.audience.includes_provider(kept.via);
@@ -323,7 +324,7 @@ pub(crate) fn bar(
 ) -> Option<WhyNot> {
     let is_unwanted = !query.allows(via, advert, report.level);
     let excluded = query.exclude.contains(&via);
-    let is_withdrawn = report.standing == Standing::Withdrawn;
+    let is_withdrawn = report.standing == Validity::Withdrawn;
     let is_private = report.accepting == Accepting::Busy;
     let is_quiet = report.contact == Contact::Quiet;
     let mute = query.resumable && !advert.compute.resumable;
@@ -393,7 +394,7 @@ fn best_of<'a>(
     query: &Query,
     others: &mut Vec<Other>,
 ) -> Result<Ranked<'a>, NoRoute> {
-    let meaning = Meaning::of(table, query);
+    let meaning = ModelSelector::of(table, query);
     let (mut ranked, mut fit) = (Ranked::default(), Vec::new());
     let (mut outdated, mut unwanted, mut is_full) = (0, 0, false);
     for (via, provider) in &table.providers {
@@ -500,10 +501,10 @@ fn level_of(report: &Report, advert: &ModelAdvert) -> JobLevel {
 
 /// Ensures that `others` includes a paused provider of the model, if any, so that a request that
 /// hit a daily limit elsewhere is not told to wait until midnight.
-fn add_paused(table: &Table, meaning: &Meaning<'_>, query: &Query, others: &mut Vec<Other>) {
+fn add_paused(table: &Table, meaning: &ModelSelector<'_>, query: &Query, others: &mut Vec<Other>) {
     let is_meant = |model: &ModelId| match meaning {
-        Meaning::Model(meant) => model == meant,
-        Meaning::Lineage(_) => Some(*model) == meant(table, query),
+        ModelSelector::Model(meant) => model == meant,
+        ModelSelector::Lineage(_) => Some(*model) == meant(table, query),
     };
     let paused = table.providers.iter().find(|(via, provider)| {
         let is_wanted = query.wish.iter().all(|wish| wish.allows(via.node()));
@@ -519,7 +520,7 @@ fn add_paused(table: &Table, meaning: &Meaning<'_>, query: &Query, others: &mut 
 
 /// Why the model has no provider. This node may have lost its membership of the network that served
 /// it.
-fn unknown(table: &Table, meaning: &Meaning<'_>, query: &Query) -> NoRoute {
+fn unknown(table: &Table, meaning: &ModelSelector<'_>, query: &Query) -> NoRoute {
     // A model that is not served has no entry in the name table, so compare names directly.
     let is_meant = |it: &ModelAdvert| meaning.fits(it) || *it.name == *query.model;
     let left = table.left.network_of(is_meant);
@@ -534,9 +535,9 @@ fn unknown(table: &Table, meaning: &Meaning<'_>, query: &Query) -> NoRoute {
 
 /// The model that a query refers to, if known.
 pub(crate) fn meant(table: &Table, query: &Query) -> Option<ModelId> {
-    match Meaning::of(table, query) {
-        Meaning::Model(model) => Some(model),
-        lineage @ Meaning::Lineage(_) => {
+    match ModelSelector::of(table, query) {
+        ModelSelector::Model(model) => Some(model),
+        lineage @ ModelSelector::Lineage(_) => {
             let providers = table.providers.values();
             let adverts = providers.flat_map(|provider| provider.report.models.iter());
             let mut known = adverts.chain(table.elsewhere());
@@ -546,14 +547,14 @@ pub(crate) fn meant(table: &Table, query: &Query) -> Option<ModelId> {
 }
 
 /// The interpretation of a query's model name.
-pub(crate) enum Meaning<'a> {
+pub(crate) enum ModelSelector<'a> {
     /// A specific model. Once a request has started, it is pinned to that model.
     Model(ModelId),
     /// No model has this name, so match by family and mode.
     Lineage(&'a str),
 }
 
-impl<'a> Meaning<'a> {
+impl<'a> ModelSelector<'a> {
     pub(crate) fn of(table: &Table, query: &'a Query) -> Self {
         let model = query.pinned.or_else(|| match &query.auto {
             Some(auto) => crate::auto::best(table, query, auto),

@@ -1,31 +1,31 @@
 //! Cache affinity: tracks each conversation's provider, which only needs to prefill the new turn.
 
 use messages::ModelId;
-use messages::router::{Kept, Via};
+use messages::router::{CacheLocation, Via};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The providers of recent conversation turns, for this node's requests only.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Conversations {
-    readers: BTreeMap<u64, Reader>,
+    readers: BTreeMap<u64, Affinity>,
     /// Oldest first.
     order: VecDeque<u64>,
 }
 
 /// The provider that has a conversation cached up to a given turn.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Reader {
+pub(crate) struct Affinity {
     pub(crate) via: Via,
     pub(crate) model: ModelId,
     /// The approximate number of cached tokens.
     pub(crate) tokens: u32,
     /// Set once the turn ends, if another provider can copy the cache.
-    pub(crate) kept: Option<Kept>,
+    pub(crate) kept: Option<CacheLocation>,
 }
 
-impl From<Kept> for Reader {
-    fn from(kept: Kept) -> Self {
+impl From<CacheLocation> for Affinity {
+    fn from(kept: CacheLocation) -> Self {
         Self {
             via: kept.via,
             model: kept.model,
@@ -41,12 +41,12 @@ pub(crate) fn of_standby(turn: Option<u64>) -> Option<u64> {
 }
 
 impl Conversations {
-    pub(crate) fn reader(&self, turn: Option<u64>) -> Option<Reader> {
+    pub(crate) fn reader(&self, turn: Option<u64>) -> Option<Affinity> {
         self.readers.get(&turn?).copied()
     }
 
     /// Records a turn's provider.
-    pub(crate) fn remember(&mut self, turn: Option<u64>, reader: Reader) {
+    pub(crate) fn remember(&mut self, turn: Option<u64>, reader: Affinity) {
         let Some(turn) = turn else {
             return;
         };

@@ -8,7 +8,7 @@
 //! Providers never return in a network that this node has left. A request for a model served there
 //! fails immediately, with an error that names the network.
 
-use crate::names::{Names, Standing};
+use crate::names::{Names, Validity};
 use messages::limits::{MODELS_MAX, NAME_BYTES_MAX};
 use messages::{Label, Micros, ModelAdvert, Mono, NetworkId};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use std::slice::from_ref;
 
 /// The networks that this node has left, and the models served there.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Left(BTreeMap<NetworkId, Network>);
+pub(crate) struct LeftNetworks(BTreeMap<NetworkId, Network>);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Network {
@@ -26,7 +26,7 @@ struct Network {
     served: Vec<ModelAdvert>,
 }
 
-impl Left {
+impl LeftNetworks {
     /// Records that membership of a network has ended. Returns whether this is new.
     pub(crate) fn add(&mut self, network: NetworkId, name: Label<NAME_BYTES_MAX>) -> bool {
         let is_new = !self.0.contains_key(&network);
@@ -84,32 +84,32 @@ impl Left {
 
 /// The models of recently lost providers, oldest first.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Lately {
+pub(crate) struct RecentlyLost {
     gone: VecDeque<Gone>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Gone {
     until: Mono,
-    whence: Whence,
+    whence: ProviderOrigin,
     advert: ModelAdvert,
 }
 
 /// The origin of a lost provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Whence {
+pub(crate) struct ProviderOrigin {
     /// The provider's network; `None` for a local device.
     pub(crate) network: Option<NetworkId>,
     /// Whether the provider is still a member, and so may return.
     pub(crate) may_return: bool,
 }
 
-impl Lately {
+impl RecentlyLost {
     /// Records the models of a lost provider.
     pub(crate) fn remember(
         &mut self,
         now: Mono,
-        whence: Whence,
+        whence: ProviderOrigin,
         models: &[ModelAdvert],
         names: &mut Names,
     ) {
@@ -121,9 +121,9 @@ impl Lately {
             kernel::sometimes!(is_full, "router: too many models left at once");
             let replaced = known.or_else(|| is_full.then_some(0));
             if let Some(replaced) = replaced.and_then(|at| self.gone.remove(at)) {
-                names.remove(Standing::Current, None, from_ref(&replaced.advert));
+                names.remove(Validity::Current, None, from_ref(&replaced.advert));
             }
-            names.add(Standing::Current, None, from_ref(advert));
+            names.add(Validity::Current, None, from_ref(advert));
             self.gone.push_back(Gone {
                 until: now + GONE_MEMORY,
                 whence,
@@ -136,7 +136,7 @@ impl Lately {
     pub(crate) fn forget(&mut self, now: Mono, names: &mut Names) -> bool {
         let before = self.gone.len();
         while let Some(gone) = self.gone.pop_front_if(|gone| gone.until <= now) {
-            names.remove(Standing::Current, None, from_ref(&gone.advert));
+            names.remove(Validity::Current, None, from_ref(&gone.advert));
         }
         self.gone.len() < before
     }
@@ -146,7 +146,7 @@ impl Lately {
     }
 
     /// The recently served models and their origins.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Whence, &ModelAdvert)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ProviderOrigin, &ModelAdvert)> {
         self.gone.iter().map(|gone| (gone.whence, &gone.advert))
     }
 }

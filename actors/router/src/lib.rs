@@ -25,9 +25,9 @@
 //!
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from
-//! rosters, `Route`, `Outcome` and `Kept` from requests, `Standby` from gossip stores, `Held`
-//! from the lender, `Sleepers` from the waker. After `Down` of a session or a worker nothing is
-//! routed to its provider until the next incarnation reports.
+//! rosters, `Route`, `Outcome` and `CacheLocation` from requests, `Standby` from gossip stores,
+//! `Held` from the lender, `Sleepers` from the waker. After `Down` of a session or a worker nothing
+//! is routed to its provider until the next incarnation reports.
 //!
 //! # Output
 //! Exactly one `Proxy::Routed` per query. When the model list changes, `Gateway::Models` and the
@@ -112,7 +112,7 @@ use messages::{
     Address, List, Message, Micros, ModelAdvert, ModelId, Mono, NodeId, Now, limits::LISTED_MAX,
     observer, peer_session, request_proxy, roster, waker,
 };
-use room::Named;
+use room::Referrals;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use table::Table;
@@ -127,7 +127,7 @@ pub const WAITING_MAX: usize = 1_024;
 pub struct Router {
     entropy: Entropy,
     table: Table,
-    named: Named,
+    named: Referrals,
     /// Start time of this incarnation.
     born: Option<Mono>,
     /// Queries with no eligible provider yet, oldest first.
@@ -145,7 +145,7 @@ impl Router {
         Self {
             entropy: ctx.entropy,
             table: Table::default(),
-            named: Named::default(),
+            named: Referrals::default(),
             born: None,
             waiting: VecDeque::new(),
             told: None,
@@ -271,7 +271,7 @@ impl Router {
         if premature || self.told.as_ref() == Some(&models) {
             return;
         }
-        for reader in READERS {
+        for reader in SUBSCRIBERS {
             tell_reader(reader, &models, out);
         }
         self.told = Some(models);
@@ -364,7 +364,7 @@ impl Machine for Router {
         match signal {
             Signal::Started(_) => {
                 self.born = Some(now.mono);
-                for reader in READERS {
+                for reader in SUBSCRIBERS {
                     self.follow(now, reader, out);
                 }
             }
@@ -377,7 +377,7 @@ impl Machine for Router {
     }
 
     fn follows(&self, who: Address) -> bool {
-        READERS.contains(&who)
+        SUBSCRIBERS.contains(&who)
     }
 
     fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
@@ -439,7 +439,7 @@ fn tell_reader(reader: Address, models: &List<ModelAdvert, LISTED_MAX>, out: &mu
 }
 
 /// Subscribers to the model list.
-const READERS: [Address; 2] = [Address::Gateway, Address::Observer];
+const SUBSCRIBERS: [Address; 2] = [Address::Gateway, Address::Observer];
 /// Time for sessions and workers to resend their state after a restart, allowing for one slow step.
 const GATHERING: Micros = Micros::from_millis(500);
 

@@ -27,7 +27,7 @@ pub(crate) type Name = Label<NAME_BYTES_MAX>;
 pub(crate) struct Names {
     /// Advert count per name and model. Smaller ids sort first and withdrawn models last, so
     /// resolving a name needs no scan.
-    adverts: BTreeMap<(Name, Standing, ModelId), usize>,
+    adverts: BTreeMap<(Name, Validity, ModelId), usize>,
     /// Adverts shown to clients, now or once loaded, with their provider counts.
     listed: BTreeMap<Rank, (ModelAdvert, usize)>,
     /// Incremented whenever name resolution or the list changes.
@@ -35,7 +35,7 @@ pub(crate) struct Names {
 }
 
 /// Sort key: by name, then id, with a model's local advert first.
-type Rank = (Name, ModelId, Place, Variant);
+type Rank = (Name, ModelId, Locality, Variant);
 
 /// Distinguishes adverts of the same model. Adverts with details sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,14 +47,14 @@ struct Variant {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Place {
+pub(crate) enum Locality {
     Here,
     Remote,
 }
 
 /// Whether an advert is still valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Standing {
+pub(crate) enum Validity {
     /// Its author has not superseded it.
     Current,
     /// The node is up but does not serve the model. A name resolves to such a model only if no
@@ -64,7 +64,7 @@ pub(crate) enum Standing {
 
 impl Names {
     /// Adds one provider's adverts. They are listed for clients only if `place` is set.
-    pub(crate) fn add(&mut self, standing: Standing, place: Option<Place>, of: &[ModelAdvert]) {
+    pub(crate) fn add(&mut self, standing: Validity, place: Option<Locality>, of: &[ModelAdvert]) {
         for advert in of {
             let count = self.adverts.entry(key(standing, advert)).or_default();
             *count += 1;
@@ -79,7 +79,12 @@ impl Names {
     }
 
     /// Removes one provider's adverts. The arguments must match those passed to `add`.
-    pub(crate) fn remove(&mut self, standing: Standing, place: Option<Place>, of: &[ModelAdvert]) {
+    pub(crate) fn remove(
+        &mut self,
+        standing: Validity,
+        place: Option<Locality>,
+        of: &[ModelAdvert],
+    ) {
         for advert in of {
             if let Entry::Occupied(mut known) = self.adverts.entry(key(standing, advert)) {
                 *known.get_mut() -= 1;
@@ -104,7 +109,7 @@ impl Names {
     /// too many, remote models are dropped, starting with those that lack their plain name.
     pub(crate) fn models(&self) -> List<ModelAdvert, LISTED_MAX> {
         let mut last: Option<(&Name, ModelId)> = None;
-        let mut listed: Vec<(Place, bool, &ModelAdvert, _)> = Vec::new();
+        let mut listed: Vec<(Locality, bool, &ModelAdvert, _)> = Vec::new();
         // Clients poll the list for a model and send requests as soon as it appears.
         let there = self.listed.iter();
         let there = there.filter(|(_, (advert, _))| !advert.compute.is_coming());
@@ -191,15 +196,15 @@ impl Names {
             let fits = *found == name && *stands == standing && model.short().starts_with(digits);
             fits.then_some(*model)
         };
-        first(Standing::Current).or_else(|| first(Standing::Withdrawn))
+        first(Validity::Current).or_else(|| first(Validity::Withdrawn))
     }
 }
 
-fn key(standing: Standing, advert: &ModelAdvert) -> (Name, Standing, ModelId) {
+fn key(standing: Validity, advert: &ModelAdvert) -> (Name, Validity, ModelId) {
     (advert.name.clone(), standing, advert.model)
 }
 
-fn rank(place: Place, advert: &ModelAdvert) -> Rank {
+fn rank(place: Locality, advert: &ModelAdvert) -> Rank {
     let variant = Variant {
         lacks_details: !advert.details.are_known(),
         compute: advert.compute.digest,

@@ -4,21 +4,22 @@
 use crate::table::{Provider, Table};
 use kernel::Entropy;
 use messages::router::Via;
-use messages::wire::latest::{ROOM_MAX, Room};
+use messages::wire::latest::{ROOM_MAX, SpareCapacity};
 use messages::{Accepting, List, Micros, ModelId, Mono, NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// Recent referrals from full providers, oldest first.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Named(VecDeque<(Mono, NetworkId, Room)>);
+pub(crate) struct Referrals(VecDeque<(Mono, NetworkId, SpareCapacity)>);
 
-impl Named {
-    pub(crate) fn remember(&mut self, now: Mono, network: NetworkId, room: Room) {
-        let is_same = |of: NetworkId, known: &Room| of == network && known.model == room.model;
+impl Referrals {
+    pub(crate) fn remember(&mut self, now: Mono, network: NetworkId, room: SpareCapacity) {
+        let is_same =
+            |of: NetworkId, known: &SpareCapacity| of == network && known.model == room.model;
         self.0
-            .retain(|(at, of, known)| now.since(*at) < ROOM_LASTS && !is_same(*of, known));
-        if self.0.len() >= NAMED_MAX {
+            .retain(|(at, of, known)| now.since(*at) < REFERRAL_TTL && !is_same(*of, known));
+        if self.0.len() >= REFERRALS_MAX {
             self.0.pop_front();
         }
         self.0.push_back((now, network, room));
@@ -32,8 +33,8 @@ impl Named {
         model: ModelId,
     ) -> List<NodeId, ROOM_MAX> {
         let mut known = self.0.iter();
-        let is_it = |(at, of, room): &&(Mono, NetworkId, Room)| {
-            now.since(*at) < ROOM_LASTS && *of == network && room.model == model
+        let is_it = |(at, of, room): &&(Mono, NetworkId, SpareCapacity)| {
+            now.since(*at) < REFERRAL_TTL && *of == network && room.model == model
         };
         known
             .find(is_it)
@@ -50,7 +51,7 @@ impl Table {
         member: NodeId,
         model: ModelId,
         entropy: &mut Entropy,
-    ) -> Vec<(NetworkId, Room)> {
+    ) -> Vec<(NetworkId, SpareCapacity)> {
         let networks = self.networks().into_iter();
         let is_met = |network: &NetworkId| {
             let via = Via::Peer(*network, member);
@@ -76,7 +77,7 @@ impl Table {
             }
             if !nodes.is_empty() {
                 let nodes = List::truncated(nodes);
-                room.push((network, Room { model, nodes }));
+                room.push((network, SpareCapacity { model, nodes }));
             }
         }
         room
@@ -93,6 +94,6 @@ impl Provider {
 }
 
 /// Lifetime of a referral. It is short because free slots fill quickly.
-const ROOM_LASTS: Micros = Micros::from_secs(1);
+const REFERRAL_TTL: Micros = Micros::from_secs(1);
 /// Maximum number of models with a cached referral.
-const NAMED_MAX: usize = 32;
+const REFERRALS_MAX: usize = 32;

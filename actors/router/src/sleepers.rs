@@ -1,7 +1,7 @@
 //! Sleeping members that can be woken. Their models are listed but not routable.
 
-use crate::choose::{Meaning, bar};
-use crate::names::{Place, Standing};
+use crate::choose::{ModelSelector, bar};
+use crate::names::{Locality, Validity};
 use crate::table::Table;
 use messages::router::{NoRoute, Query, Via, Wake};
 use messages::waker::Sleeper;
@@ -10,7 +10,7 @@ use messages::{Compute, List, ModelAdvert};
 impl Table {
     pub(crate) fn set_sleepers(&mut self, mut sleepers: Vec<Sleeper>) {
         // Models on online computers take precedence for names.
-        let (standing, place) = (Standing::Withdrawn, Some(Place::Remote));
+        let (standing, place) = (Validity::Withdrawn, Some(Locality::Remote));
         for sleeper in &mut sleepers {
             sleeper
                 .models
@@ -35,7 +35,7 @@ impl Table {
         {
             return None;
         }
-        let meaning = Meaning::of(self, query);
+        let meaning = ModelSelector::of(self, query);
         let fits = |advert: &ModelAdvert| match query.auto {
             Some(_) if query.pinned.is_none() => advert.lineage.writes(),
             Some(_) | None => meaning.fits(advert),

@@ -2,8 +2,8 @@
 
 use crate::PROVIDERS_MAX;
 use crate::conversations::Conversations;
-use crate::gone::{Lately, Left, Whence};
-use crate::names::{Names, Place, Standing};
+use crate::gone::{LeftNetworks, ProviderOrigin, RecentlyLost};
+use crate::names::{Locality, Names, Validity};
 use kernel::Outbox;
 use messages::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
 use messages::router::{Contact, PeerState, Via};
@@ -22,7 +22,7 @@ pub(crate) struct Table {
     /// Name index and client-facing list. The index includes departed providers' models.
     pub(crate) names: Names,
     /// Models of recently departed providers.
-    pub(crate) lately: Lately,
+    pub(crate) lately: RecentlyLost,
     /// The models of members that are not neighbours, by network.
     offered: BTreeMap<NetworkId, List<ModelAdvert, LISTED_MAX>>,
     /// Networks in which some members are not neighbours.
@@ -33,7 +33,7 @@ pub(crate) struct Table {
     /// Whether the owner needs this computer.
     pub(crate) is_held: bool,
     /// Networks that this node has had to leave.
-    pub(crate) left: Left,
+    pub(crate) left: LeftNetworks,
     /// The members that can be woken.
     pub(crate) sleepers: Vec<messages::waker::Sleeper>,
 }
@@ -68,7 +68,7 @@ pub(crate) struct Report {
     /// Measured speed per model.
     paces: Paces,
     /// Whether `models` is current or withdrawn.
-    pub(crate) standing: Standing,
+    pub(crate) standing: Validity,
     /// Whether the owner allows jobs from members, possibly only one at a time.
     pub(crate) accepting: Accepting,
     /// The job feature level that it supports.
@@ -102,7 +102,7 @@ impl Table {
     ) -> bool {
         let before = self.offered.remove(&network).unwrap_or_default();
         // Models served by neighbours take precedence for names, whatever other records claim.
-        let (standing, place) = (Standing::Withdrawn, Some(Place::Remote));
+        let (standing, place) = (Validity::Withdrawn, Some(Locality::Remote));
         self.names.remove(standing, place, &before);
         self.names.add(standing, place, &models);
         let is_new = before != models;
@@ -160,7 +160,7 @@ impl Table {
 
     /// Models offered by recently departed providers or by non-neighbours.
     pub(crate) fn elsewhere(&self) -> impl Iterator<Item = &ModelAdvert> {
-        let may_return = |of: &Whence| of.may_return && !self.left.contains(of.network);
+        let may_return = |of: &ProviderOrigin| of.may_return && !self.left.contains(of.network);
         let lately = self.lately.iter().filter(move |(of, _)| may_return(of));
         let offered = self.offered.values().flat_map(|models| models.iter());
         lately.map(|(_, advert)| advert).chain(offered)
@@ -186,7 +186,7 @@ impl Table {
             models: messages::List::truncated(models),
             withheld: state.withheld,
             paces: state.paces,
-            standing: Standing::Current,
+            standing: Validity::Current,
             accepting: state.accepting,
             level: state.level,
             load: state.load,
@@ -211,7 +211,7 @@ impl Table {
             models,
             withheld: Vec::new(),
             paces,
-            standing: Standing::Current,
+            standing: Validity::Current,
             accepting: Accepting::Available,
             level: JobLevel::Scopes,
             load,
@@ -245,12 +245,12 @@ impl Table {
             chosen_at: Mono(0),
             failed_at: None,
         });
-        if provider.report.standing == Standing::Current && provider.report.models != report.models
+        if provider.report.standing == Validity::Current && provider.report.models != report.models
         {
             let is_withdrawn = |advert: &&ModelAdvert| !report.models.contains(advert);
             let withdrawn = provider.report.models.iter().filter(is_withdrawn);
             let withdrawn: Vec<ModelAdvert> = withdrawn.cloned().collect();
-            let whence = Whence {
+            let whence = ProviderOrigin {
                 network: network(via),
                 may_return: true,
             };
@@ -261,7 +261,7 @@ impl Table {
             // The engine is down. Keep its models so that requests can wait briefly for it.
             kernel::sometimes!(true, "router: a provider's engine is away");
             report.models = provider.report.models.clone();
-            report.standing = Standing::Withdrawn;
+            report.standing = Validity::Withdrawn;
             report.contact = Contact::Silent;
         }
         let was_full = provider.is_full(Mono(0));
@@ -330,7 +330,7 @@ impl Table {
                 let its = self.only_in(left, models.iter());
                 self.left.remember(left, &its);
             }
-            let whence = Whence {
+            let whence = ProviderOrigin {
                 network,
                 may_return,
             };
@@ -434,10 +434,10 @@ impl Report {
     }
 
     /// Whether its models are listed as local or remote. `None` if it is silent.
-    fn place(&self, via: Via) -> Option<Place> {
+    fn place(&self, via: Via) -> Option<Locality> {
         let place = match via {
-            Via::Local(..) => Place::Here,
-            Via::Peer(..) => Place::Remote,
+            Via::Local(..) => Locality::Here,
+            Via::Peer(..) => Locality::Remote,
         };
         self.is_fresh().then_some(place)
     }

@@ -10,7 +10,7 @@ use messages::ports::processes::{Cause, Command, Exit, Report};
 use messages::{Micros, ModelId, Mono, Now, Wall};
 
 /// How long running jobs may delay a user-requested load. Longer jobs resume on another node.
-const ANSWERS_WAIT: Micros = Micros::from_secs(60);
+const DRAIN_TIMEOUT: Micros = Micros::from_secs(60);
 const UNLOADED: &str = "a model is being loaded or unloaded";
 const OUT_OF_TURN: &str = "the engine's process sent an unexpected reply";
 
@@ -62,7 +62,7 @@ impl Scheduler {
         if is_urged && child.cut_at.is_none() {
             self.jobs.on_unloading(id);
         }
-        child.cut_at = is_urged.then(|| child.cut_at.unwrap_or(now.mono + ANSWERS_WAIT));
+        child.cut_at = is_urged.then(|| child.cut_at.unwrap_or(now.mono + DRAIN_TIMEOUT));
         let idle = self
             .jobs
             .idle_since(id)

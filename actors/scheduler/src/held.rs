@@ -30,7 +30,7 @@ impl Held {
     /// Whether to reject jobs for this model because one just timed out waiting for it. Its node
     /// would retry immediately and stall the running models again.
     pub(crate) fn refuses(&self, now: Mono, model: ModelId) -> bool {
-        let is_recent = |at: &Mono| now.since(*at) < PAUSE;
+        let is_recent = |at: &Mono| now.since(*at) < REJECT_PERIOD;
         !self.open.contains(&model) && self.in_vain.get(&model).is_some_and(is_recent)
     }
 
@@ -105,7 +105,7 @@ const GRACE: Micros = Micros::from_secs(10);
 /// How long a job waits for running jobs, which it never preempts: one long response on a CPU.
 const WAIT_MAX: Micros = Micros::from_secs(180);
 /// Longer than a request's search for a free provider.
-const PAUSE: Micros = Micros::from_secs(60);
+const REJECT_PERIOD: Micros = Micros::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(held.expire(START + Micros(WAIT_MAX.0 - 1)), []);
         assert_eq!(numbers(&held.expire(START + WAIT_MAX)), [1]);
         let refuses = |after, model| held.refuses(START + WAIT_MAX + after, model);
-        assert!(refuses(GRACE, B) && !refuses(GRACE, A) && !refuses(PAUSE, B));
+        assert!(refuses(GRACE, B) && !refuses(GRACE, A) && !refuses(REJECT_PERIOD, B));
         assert_eq!(held.without_model(|_| true), []);
         assert_eq!(numbers(&held.without_model(|model| model == B)), [2]);
     }

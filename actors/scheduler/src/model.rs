@@ -234,7 +234,7 @@ impl Model {
         match exit.cause {
             _ if self.is_stopping() => {}
             Cause::HelpersLost => self.enter(State::Queued),
-            Cause::NoPlan => self.enter(State::Retrying(now + PLAN_AGAIN)),
+            Cause::NoPlan => self.enter(State::Retrying(now + REPLAN_DELAY)),
             // Reload on the next request, which may not crash the new process.
             _ if self.loaded().is_some() => self.stop(false),
             Cause::Unservable => self.leave_out(ModelState::Failed, &exit.advice),
@@ -292,7 +292,7 @@ impl Model {
 }
 
 /// Retry delay after the splitter fails to find a plan.
-const PLAN_AGAIN: Micros = Micros::from_secs(10);
+const REPLAN_DELAY: Micros = Micros::from_secs(10);
 const UNLOADED: &str = "it was unloaded on request";
 /// Loading such a model would make the computer thrash.
 const TOO_LARGE: &str =

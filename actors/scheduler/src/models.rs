@@ -3,7 +3,7 @@
 use crate::model::{Child, Model, State};
 use messages::ModelId;
 use messages::memory::{Footprint, MemoryKind};
-use messages::ports::processes::{Plan, Start};
+use messages::ports::processes::{DevicePlan, Start};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
@@ -12,7 +12,7 @@ pub(crate) struct Models {
     /// Planned models in plan order, then unplanned ones that still have a process.
     pub(crate) all: Vec<Model>,
     /// The last plan, without its models.
-    pub(crate) plan: Plan,
+    pub(crate) plan: DevicePlan,
     /// Kept across reviews, or requests for an evicted model would change the LRU victim.
     eviction: Option<Eviction>,
     /// Logical clock, advanced by each request and plan.
@@ -68,7 +68,7 @@ impl Models {
     }
 
     /// Applies a new plan. Models in the first plan do not count as user-requested.
-    pub(crate) fn follow(&mut self, mut plan: Plan, is_first: bool) {
+    pub(crate) fn follow(&mut self, mut plan: DevicePlan, is_first: bool) {
         self.clock += 1;
         let mut old = std::mem::take(&mut self.all);
         for mut spec in std::mem::take(&mut plan.models) {

@@ -11,14 +11,14 @@ use kernel::{Bench, Effect, Incarnation, scripted};
 use messages::memory::{Budget, Footprint, MemoryKind};
 use messages::observer::ModelState;
 use messages::{ModelAdvert, ModelId, Wall};
-use processes::{Cause, Changes, Command, Feed, Loaded, ModelSpec, Plan, Policy, Report};
+use processes::{Cause, Changes, Command, DevicePlan, Feed, Loaded, ModelSpec, Policy, Report};
 
 const fn model(n: u8) -> ModelId {
     ModelId([n; 32])
 }
 
 /// A plan for a 15 GiB GPU, with model weight sizes given in GiB.
-fn plan(weights: &[u64]) -> Plan {
+fn plan(weights: &[u64]) -> DevicePlan {
     let spec = |(n, gib): (u8, &u64)| ModelSpec {
         id: model(n),
         name: format!("m{n}"),
@@ -40,7 +40,7 @@ fn plan(weights: &[u64]) -> Plan {
         keep_loaded: None,
         changes: Changes::default(),
     };
-    Plan {
+    DevicePlan {
         models: (0..).zip(weights).map(spec).collect(),
         budget: Budget {
             free: Some(16 << 30),
@@ -48,13 +48,13 @@ fn plan(weights: &[u64]) -> Plan {
             kind: MemoryKind::Dedicated(15 << 30),
         },
         silence_max: Micros::from_secs(20),
-        ..Plan::default()
+        ..DevicePlan::default()
     }
 }
 
 struct Rig {
     on: Bench<Scheduler>,
-    plan: Plan,
+    plan: DevicePlan,
     token: Token,
     /// Pending driver commands, and the events sent to the worker.
     orders: Vec<Command>,
@@ -132,7 +132,7 @@ impl Rig {
         ));
     }
 
-    fn change(&mut self, change: impl FnOnce(&mut Plan)) {
+    fn change(&mut self, change: impl FnOnce(&mut DevicePlan)) {
         change(&mut self.plan);
         self.tell(Input::Driver(
             self.token,

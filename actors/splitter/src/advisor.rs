@@ -18,9 +18,9 @@ use std::collections::BTreeMap;
 /// Offer timeout. A computer with GPUs has to query their drivers first.
 const OFFER_WAIT: Micros = Micros::from_secs(10);
 /// Polling interval per member, since free memory changes.
-const ASK_AGAIN: Micros = Micros::from_secs(300);
+const POLL_EVERY: Micros = Micros::from_secs(300);
 /// Polling interval during a survey, when someone may be enabling lending.
-const ASK_SOON: Micros = Micros::from_secs(5);
+const SURVEY_POLL_EVERY: Micros = Micros::from_secs(5);
 /// How long a survey runs after the user's last request. Also the polling interval of a
 /// long-running survey, such as on a page left open.
 const SURVEY: Micros = Micros::from_secs(30);
@@ -38,7 +38,7 @@ pub(crate) struct Advisor {
     networks: Vec<(NetworkId, Vec<NodeId>)>,
     /// `None` until the networks have reported.
     members: Option<BTreeMap<NodeId, Member>>,
-    question: Option<Question>,
+    question: Option<PendingQuery>,
     /// The last advice given, by model name.
     given: BTreeMap<String, String>,
     is_outdated: bool,
@@ -66,7 +66,7 @@ enum Memory {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Question {
+struct PendingQuery {
     link: Token,
     peer: NodeId,
     until: Mono,
@@ -195,9 +195,9 @@ impl Advisor {
         step.close(question.link);
         if let Some(member) = (self.members.as_mut()).and_then(|it| it.get_mut(&question.peer)) {
             let (wait, failures) = match memory {
-                Some(_) => (ASK_AGAIN, 0),
+                Some(_) => (POLL_EVERY, 0),
                 None => (
-                    RETRY.doubled(member.failures, ASK_AGAIN),
+                    RETRY.doubled(member.failures, POLL_EVERY),
                     member.failures.saturating_add(1),
                 ),
             };
@@ -216,9 +216,9 @@ impl Advisor {
     /// The next member to query, and when.
     fn next(&self) -> Option<(Mono, NodeId)> {
         let most = match self.survey {
-            Some((began, end)) if end.since(began) < SURVEY + SURVEY => ASK_SOON,
+            Some((began, end)) if end.since(began) < SURVEY + SURVEY => SURVEY_POLL_EVERY,
             Some(_) => SURVEY,
-            None => self.splittable().map(|_| ASK_AGAIN)?,
+            None => self.splittable().map(|_| POLL_EVERY)?,
         };
         // A new survey ignores earlier replies, since a user may have just enabled lending.
         let began = self.survey.map_or(Mono(0), |(began, _)| began);
@@ -258,7 +258,7 @@ impl Advisor {
             });
             let (link, until) = (step.connect(peer), step.now + OFFER_WAIT);
             step.out.tell(Command::ToHelper(link, vec![ask]).into());
-            self.question = Some(Question {
+            self.question = Some(PendingQuery {
                 link,
                 peer,
                 until,

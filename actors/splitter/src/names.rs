@@ -212,7 +212,7 @@ fn bears(text: &str, member: &MemberFact, computer: &Name) -> bool {
 }
 
 fn is_id(text: &str, node: NodeId) -> bool {
-    text.len() >= ID_LEAST && node.to_string().starts_with(text)
+    text.len() >= ID_PREFIX_MIN && node.to_string().starts_with(text)
 }
 
 /// Whether a pin is in a closed network although this node has an open one with members. The user
@@ -290,7 +290,7 @@ fn describe(
 }
 
 /// Minimum id prefix length, so that a name is unlikely to match by accident.
-const ID_LEAST: usize = 6;
+const ID_PREFIX_MIN: usize = 6;
 /// How long a match must be stable. A newly joined node is still discovering members.
 const SETTLED_AFTER: Micros = Micros::from_secs(2);
 /// How long a name must stay unmatched. Longer, because the user must undo a wrong result.

@@ -25,7 +25,7 @@ use loss::{RETRY_AT_ONCE, RETRY_LATER};
 use messages::splitter::{Computed, Helper, Model, Pass, Planned};
 use messages::wire::stage::{Ask, FromHelper, Offer, Span, Stage, ToHelper};
 use messages::{Audience, Digest, Label, Micros, Mono, NodeId};
-use peer::{News, Peer, SILENCE_MAX};
+use peer::{Peer, PeerEvent, SILENCE_MAX};
 use pipeline::Pipeline;
 use serde::{Deserialize, Serialize};
 use split::CANDIDATES_MAX;
@@ -158,7 +158,7 @@ impl Search {
         self.now = now;
         let mut out = Vec::new();
         self.on_input(input, &mut out);
-        if self.model.has_served && self.alone() >= PAUSE_MAX {
+        if self.model.has_served && self.alone() >= OUTAGE_MAX {
             out.push(Effect::Alone(self.why_late()));
             return out;
         }
@@ -178,12 +178,12 @@ impl Search {
     /// When the next `Tick` is needed.
     pub(crate) fn due(&self) -> Option<Mono> {
         let after = |wait| self.alone_since.map(|since| since + wait);
-        let give_up = after(PAUSE_MAX).filter(|_| self.model.has_served);
+        let give_up = after(OUTAGE_MAX).filter(|_| self.model.has_served);
         let mut waits = Vec::new();
         if !self.is_settled() {
             waits.extend([SILENCE_MAX, NAMED_FIRST].map(after));
             waits.extend([
-                Some(self.gap_since + ALONE_MAX),
+                Some(self.gap_since + RECONNECT_WAIT),
                 Some(self.fetch_at),
                 self.choose_at(),
             ]);
@@ -256,17 +256,17 @@ impl Search {
             return Ok(());
         };
         match peer.on_frame(self.now, frame, &self.model, out)? {
-            News::None => {}
-            News::Offer => {
+            PeerEvent::None => {}
+            PeerEvent::Offer => {
                 self.failures.remove(&node);
                 self.note_news();
             }
-            News::Fetch => {
+            PeerEvent::Fetch => {
                 self.lacking.insert(node);
                 // Another computer may have the file.
                 self.note_news();
             }
-            News::Reply(reply) => {
+            PeerEvent::Reply(reply) => {
                 if self.pipeline.on_reply(node, reply)? {
                     peer.on_answered();
                 }
@@ -326,7 +326,7 @@ impl Search {
 
     /// Whether the wait for a failed helper has timed out.
     fn is_out_of_time(&self) -> bool {
-        let is_late = self.now.since(self.gap_since) >= ALONE_MAX;
+        let is_late = self.now.since(self.gap_since) >= RECONNECT_WAIT;
         self.model.plan.is_some() && !self.is_covered() && is_late
     }
 
@@ -367,7 +367,7 @@ impl Search {
         if peer.stage.is_some() {
             self.pipeline.stop(node);
             // A helper that fails after every load must not keep extending the timeout.
-            if self.alone_since.is_none() || self.now.since(peer.assigned) >= ALONE_MAX {
+            if self.alone_since.is_none() || self.now.since(peer.assigned) >= RECONNECT_WAIT {
                 self.gap_since = self.now;
             }
             if self.alone_since.is_none() {
@@ -520,10 +520,10 @@ impl Search {
 }
 
 /// How long responses wait for a lost helper to return, once all others have been tried.
-const ALONE_MAX: Micros = Micros::from_secs(10);
+const RECONNECT_WAIT: Micros = Micros::from_secs(10);
 /// How long responses wait for a helper to load: enough for 20 GB from disk or a wired network.
 /// After that they resume on other providers, and the model reloads from scratch.
-const PAUSE_MAX: Micros = Micros::from_secs(300);
+const OUTAGE_MAX: Micros = Micros::from_secs(300);
 /// How long named computers have to connect before fallbacks are queried.
 const NAMED_FIRST: Micros = Micros::from_secs(10);
 /// Delay from a lost helper's last frame until a replacement fetches its stage. Long enough for a

@@ -87,7 +87,7 @@ impl Rig {
             slots: 1,
             ..Stage::default()
         };
-        model.plan = Some(messages::splitter::Plan {
+        model.plan = Some(messages::splitter::SplitPlan {
             stage,
             ..Default::default()
         });
@@ -347,7 +347,7 @@ impl Rig {
         let mut rig = Self::new(&[FAMILY, CLUB]);
         rig.store(Stored::Group(Some(group_of("big", FAMILY, nodes)), 0));
         let mut model = model("");
-        let mut plan = messages::splitter::Plan::default();
+        let mut plan = messages::splitter::SplitPlan::default();
         (plan.network, plan.stage.span) = (Some(FAMILY), Span::between(0, 20));
         (model.with, model.plan) = (Vec::new(), Some(plan));
         rig.tell(Input::Begin(RUN, model.into()));

@@ -15,9 +15,9 @@ const GIB: u64 = 1 << 30;
 const FAMILY: NetworkId = NetworkId([1; 32]);
 const ANNA: NodeId = NodeId([1; 32]);
 /// Link id of an owner that speaks protocol version 2.
-const SECOND: u64 = 77;
+const V2_LINK: u64 = 77;
 /// Link id of an owner that speaks protocol version 1.
-const RELEASED: u64 = 99;
+const V1_LINK: u64 = 99;
 const STAGE: Stage = Stage {
     span: Span::between(8, 12),
     snapshots: 0,
@@ -127,8 +127,8 @@ impl Rig {
             peer: ANNA,
             networks: vec![FAMILY],
             version: match link {
-                RELEASED => 1,
-                SECOND => 2,
+                V1_LINK => 1,
+                V2_LINK => 2,
                 _ => 3,
             },
         });
@@ -406,9 +406,9 @@ fn deletes_stages_when_lending_stops_not_on_pause() {
 #[test]
 fn offer_frames_match_protocol_version() {
     let mut rig = Rig::new(&[]);
-    rig.offer(RELEASED, 1);
+    rig.offer(V1_LINK, 1);
     rig.offer(1, 2);
-    rig.offer(SECOND, 3);
+    rig.offer(V2_LINK, 3);
     let first = |link| {
         rig.sent.iter().find_map(|message| {
             let Message::Transport(transport::Command::Stage(command)) = message else {
@@ -421,10 +421,10 @@ fn offer_frames_match_protocol_version() {
             (to.0 == link && offers).then(|| (frames[0].clone(), frames.len()))
         })
     };
-    assert!(matches!(first(RELEASED), Some((FromHelper::Offer(_), 1))));
-    assert!(matches!(first(SECOND), Some((FromHelper::Holds(_), 2))));
+    assert!(matches!(first(V1_LINK), Some((FromHelper::Offer(_), 1))));
+    assert!(matches!(first(V2_LINK), Some((FromHelper::Holds(_), 2))));
     assert!(matches!(first(1), Some((FromHelper::Architectures(_), 3))));
-    assert!(matches!(rig.last(RELEASED), Some(FromHelper::Offer(_))));
+    assert!(matches!(rig.last(V1_LINK), Some(FromHelper::Offer(_))));
 }
 
 #[test]

@@ -16,14 +16,14 @@ use serde::{Deserialize, Serialize};
 /// Initial retry timeout for an unanswered query or write. Doubles on each attempt.
 const ANSWER_WAIT: Micros = Micros::from_secs(5);
 /// Initial backoff when the roster is starting or busy.
-const LATER: Micros = Micros::from_millis(250);
+const BUSY_BACKOFF: Micros = Micros::from_millis(250);
 const RETRY_MAX: Micros = Micros::from_secs(60);
 /// Attempts per new ticket, taking about eight seconds. Revocations are retried forever.
 const TICKET_TRIES: u32 = 6;
 /// Time for members to accept: three relayed round trips plus a large network's report.
-const TAKE_WAIT: Micros = Micros::from_secs(4);
+const ACCEPT_WAIT: Micros = Micros::from_secs(4);
 /// Time for a restarted node to reconnect to its members, even through a relay.
-const MEETING: Micros = Micros::from_secs(15);
+const RECONNECT_WAIT: Micros = Micros::from_secs(15);
 
 /// The clock, token counter and outbox for one step.
 pub(crate) struct Step<'a> {
@@ -114,7 +114,7 @@ impl Progress {
             is_reported: false,
             phase: Phase::Meeting,
             token: Token(0),
-            due: now + MEETING,
+            due: now + RECONNECT_WAIT,
             tries: 0,
             renewed: Vec::new(),
             offered: Vec::new(),
@@ -189,7 +189,7 @@ impl Progress {
                 self.on_away(text, step);
             }
             (Phase::Inviting | Phase::Offering(_) | Phase::Revoking, RosterAnswer::Later(_)) => {
-                self.due = step.now + LATER.doubled(self.tries.saturating_sub(1), RETRY_MAX);
+                self.due = step.now + BUSY_BACKOFF.doubled(self.tries.saturating_sub(1), RETRY_MAX);
             }
             (Phase::Inviting, RosterAnswer::Ticket(text)) => {
                 self.enter(Phase::Offering(text), step);
@@ -241,7 +241,7 @@ impl Progress {
         if next(self).is_some() {
             self.enter(Phase::Inviting, step);
         } else {
-            (self.phase, self.due) = (Phase::Confirming, step.now + TAKE_WAIT);
+            (self.phase, self.due) = (Phase::Confirming, step.now + ACCEPT_WAIT);
         }
     }
 

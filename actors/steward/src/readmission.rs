@@ -5,9 +5,9 @@ use messages::{Micros, Mono, Standing};
 use serde::{Deserialize, Serialize};
 
 /// Retry often at first, since operators fix mistakes within minutes.
-const OFTEN: Micros = Micros::from_secs(5);
-const TRIES_OFTEN: u32 = 60;
-const SELDOM: Micros = Micros::from_secs(60);
+const FAST_RETRY: Micros = Micros::from_secs(5);
+const FAST_TRIES: u32 = 60;
+const SLOW_RETRY: Micros = Micros::from_secs(60);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Readmission {
@@ -20,7 +20,7 @@ impl Readmission {
     pub(crate) fn on_standing(&mut self, now: Mono, standing: Standing) {
         let is_community = standing.is_labelled && !standing.is_own;
         if is_community && (standing.is_refused || !standing.has_sessions) {
-            self.due.get_or_insert(now + OFTEN);
+            self.due.get_or_insert(now + FAST_RETRY);
         } else {
             *self = Self::default();
         }
@@ -35,10 +35,10 @@ impl Readmission {
         let is_due = self.due.is_some_and(|due| due <= now);
         if is_due {
             self.tries = self.tries.saturating_add(1);
-            let wait = if self.tries < TRIES_OFTEN {
-                OFTEN
+            let wait = if self.tries < FAST_TRIES {
+                FAST_RETRY
             } else {
-                SELDOM
+                SLOW_RETRY
             };
             self.due = Some(now + wait);
         }

@@ -1,7 +1,7 @@
 //! Wakeable members and wakes in progress.
 
 use kernel::{Deadline, Outbox};
-use messages::lan::{Card, Mac, Place, Subnet};
+use messages::lan::{Card, Mac, MemberLocation, Subnet};
 use messages::ports::lan;
 use messages::waker::{Sleep, Sleeper, SleeperFact, WAKE_WAIT};
 use messages::{Message, Micros, Mono, NetworkId, NodeId, peer_session, roster};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Sleepers {
     /// Members that publish network cards, by network.
-    networks: BTreeMap<NetworkId, Vec<Place>>,
+    networks: BTreeMap<NetworkId, Vec<MemberLocation>>,
     wakes: BTreeMap<NodeId, Wake>,
     /// Consecutive failed wakes per member.
     failures: BTreeMap<NodeId, u32>,
@@ -36,7 +36,7 @@ struct Budget {
 }
 
 impl Sleepers {
-    pub(crate) fn follow(&mut self, network: NetworkId, mut members: Vec<Place>) {
+    pub(crate) fn follow(&mut self, network: NetworkId, mut members: Vec<MemberLocation>) {
         members.retain(|it| !it.cards.is_empty());
         self.networks.insert(network, members);
         let networks = &self.networks;
@@ -113,7 +113,7 @@ impl Sleepers {
         }
     }
 
-    fn round(&self, wake: &Wake, sleeper: &Place, own: &[Card], out: &mut Outbox) {
+    fn round(&self, wake: &Wake, sleeper: &MemberLocation, own: &[Card], out: &mut Outbox) {
         let (network, peer) = (wake.network, sleeper.node);
         for (subnet, mac) in packets(own, sleeper) {
             out.tell(Message::Lan(lan::Command::Wake(subnet, mac)));
@@ -134,20 +134,24 @@ impl Sleepers {
         ));
     }
 
-    fn wakeable(&self, network: NetworkId, node: NodeId) -> Option<&Place> {
+    fn wakeable(&self, network: NetworkId, node: NodeId) -> Option<&MemberLocation> {
         let mut members = self.networks.get(&network)?.iter();
         members.find(|it| it.node == node && !it.wakes_for.is_empty())
     }
 
     /// Connected members whose broadcasts reach the sleeper.
-    fn neighbours(&self, network: NetworkId, sleeper: &Place) -> impl Iterator<Item = NodeId> {
+    fn neighbours(
+        &self,
+        network: NetworkId,
+        sleeper: &MemberLocation,
+    ) -> impl Iterator<Item = NodeId> {
         let members = self.networks.get(&network).into_iter().flatten();
         let others = members.filter(|it| it.is_here && it.node != sleeper.node);
         let near = others.filter(|it| packets(&it.cards, sleeper).next().is_some());
         near.map(|it| it.node)
     }
 
-    fn state(&self, network: NetworkId, sleeper: &Place, own: &[Card]) -> Sleep {
+    fn state(&self, network: NetworkId, sleeper: &MemberLocation, own: &[Card]) -> Sleep {
         let node = &sleeper.node;
         if self.wakes.contains_key(node) {
             Sleep::Waking
@@ -172,7 +176,7 @@ impl Sleepers {
         }
     }
 
-    fn all(&self, own: &[Card]) -> impl Iterator<Item = (NetworkId, &Place, Sleep)> {
+    fn all(&self, own: &[Card]) -> impl Iterator<Item = (NetworkId, &MemberLocation, Sleep)> {
         let networks = self.networks.iter();
         let members = networks.flat_map(|(id, members)| members.iter().map(|it| (*id, it)));
         let wakeable = members.filter(|(_, it)| !it.wakes_for.is_empty());
@@ -184,7 +188,7 @@ impl Sleepers {
     pub(crate) fn offered(&self, own: &[Card]) -> Vec<Sleeper> {
         let all = self.all(own);
         let offered = all.filter(|(.., state)| matches!(state, Sleep::Asleep | Sleep::Waking));
-        let sleeper = |(network, it, _): (_, &Place, _)| Sleeper {
+        let sleeper = |(network, it, _): (_, &MemberLocation, _)| Sleeper {
             network,
             node: it.node,
             name: it.name.clone(),
@@ -202,7 +206,7 @@ impl Sleepers {
     }
 
     pub(crate) fn facts(&self, own: &[Card]) -> Vec<SleeperFact> {
-        let fact = |(_, it, state): (_, &Place, _)| SleeperFact {
+        let fact = |(_, it, state): (_, &MemberLocation, _)| SleeperFact {
             node: it.node,
             state,
             models: it.wakes_for.iter().map(|it| it.name.to_string()).collect(),
@@ -233,7 +237,7 @@ impl Sleepers {
 }
 
 /// The magic packets that a computer with `cards` can send to the sleeper.
-fn packets(cards: &[Card], sleeper: &Place) -> impl Iterator<Item = (Subnet, Mac)> {
+fn packets(cards: &[Card], sleeper: &MemberLocation) -> impl Iterator<Item = (Subnet, Mac)> {
     sleeper.cards.iter().filter_map(|its| {
         let near = cards.iter().find(|card| card.shares_lan(its))?;
         Some((near.subnet, its.mac?))

@@ -2,7 +2,7 @@
 
 use super::*;
 use kernel::{Bench, Effect, Exit, Harness, scripted, told};
-use messages::lan::{Mac, Place, Subnet};
+use messages::lan::{Mac, MemberLocation, Subnet};
 use messages::waker::Sleep;
 use messages::{NodeId, Wall, peer_session};
 
@@ -23,8 +23,8 @@ fn cards(node: u8, home: u8) -> Cards {
     }])
 }
 
-fn member(node: u8, home: u8, is_here: bool) -> Place {
-    Place {
+fn member(node: u8, home: u8, is_here: bool) -> MemberLocation {
+    MemberLocation {
         node: NodeId([node; 32]),
         name: "tower".into(),
         is_here,
@@ -33,7 +33,7 @@ fn member(node: u8, home: u8, is_here: bool) -> Place {
     }
 }
 
-fn network(members: &[Place]) -> Input {
+fn network(members: &[MemberLocation]) -> Input {
     let addrs = List::truncated([([192, 168, 1, 9], 7).into()]);
     Input::Network(
         NETWORK,
@@ -46,7 +46,7 @@ fn network(members: &[Place]) -> Input {
 }
 
 /// A waker for node 0, which is in home 0.
-fn waker(members: &[Place]) -> Bench<Waker> {
+fn waker(members: &[MemberLocation]) -> Bench<Waker> {
     let mut bench = Bench::new(Waker::default(), Wall(1 << 50));
     bench.start();
     bench.tell(network(members));
@@ -105,7 +105,7 @@ fn sleeper_is_late_from_twenty_seconds_until_seen() {
 
 #[test]
 fn retries_failed_sleeper_when_another_is_late() {
-    let other = Place {
+    let other = MemberLocation {
         wakes_for: vec![scripted::advert()],
         ..member(2, 0, false)
     };
@@ -149,7 +149,7 @@ fn checks_relayed_wake_against_local_record() {
     let mut bench = waker(&[member(1, 0, false), member(2, 0, true)]);
     let effects = bench.tell(ASKED);
     assert_eq!((packets(&effects).len(), asked(&effects)), (1, Vec::new()));
-    let paused = Place {
+    let paused = MemberLocation {
         wakes_for: Vec::new(),
         ..member(1, 0, false)
     };

@@ -13,7 +13,7 @@ pub struct Options {
     /// The kind of output.
     pub output: Output,
     /// The constraint on the output text.
-    pub form: Form,
+    pub form: Constraint,
     /// Keeps the `k` most likely tokens; 0 keeps all.
     pub top_k: u32,
     /// Drops tokens whose probability is below this fraction of the top token's, in millionths.
@@ -104,7 +104,7 @@ impl JobLevel {
 #[serde(remote = "Options")]
 pub(crate) struct OptionFields {
     output: Output,
-    form: Form,
+    form: Constraint,
     top_k: u32,
     min_p_e6: Option<u32>,
     frequency_penalty_e6: i32,
@@ -153,7 +153,7 @@ pub enum Output {
 /// A constraint on the output that follows the model's reasoning. A schema, grammar or tool list is
 /// limited to [`FORM_BYTES_MAX`] bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Form {
+pub enum Constraint {
     /// Unconstrained text.
     #[default]
     Free,
@@ -195,8 +195,10 @@ impl Options {
     #[must_use]
     pub fn are_needed(&self) -> bool {
         let form = match &self.form {
-            Form::Calls { .. } => Form::Free,
-            form @ (Form::Free | Form::Json(_) | Form::Grammar(_)) => form.clone(),
+            Constraint::Calls { .. } => Constraint::Free,
+            form @ (Constraint::Free | Constraint::Json(_) | Constraint::Grammar(_)) => {
+                form.clone()
+            }
         };
         let needed = Self {
             form,
@@ -214,7 +216,7 @@ impl Options {
     pub fn dropped_at(&self, level: JobLevel) -> Vec<&'static str> {
         let it = &self.controls;
         let has_window = self.has_repeat_penalty() && it.repeat_last_n.is_some();
-        let has_calls = matches!(self.form, Form::Calls { .. });
+        let has_calls = matches!(self.form, Constraint::Calls { .. });
         let [options, controls] = [JobLevel::Options, JobLevel::Controls].map(|it| level < it);
         let all = [
             ("tool_choice", options && has_calls),
@@ -254,8 +256,10 @@ impl Options {
     #[must_use]
     pub fn weight(&self) -> usize {
         let form = match &self.form {
-            Form::Free => 0,
-            Form::Json(text) | Form::Grammar(text) | Form::Calls { tools: text, .. } => text.len(),
+            Constraint::Free => 0,
+            Constraint::Json(text)
+            | Constraint::Grammar(text)
+            | Constraint::Calls { tools: text, .. } => text.len(),
         };
         let controls = self.controls.schema.len() + self.controls.deferred_tools.len();
         form + controls + self.variables.len() + self.biases.len() * 8 + self.media.files.len() * 72

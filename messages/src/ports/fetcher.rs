@@ -36,7 +36,7 @@ pub enum Operation {
     /// Resolve the user's text to a model. Answered by `Resolved`.
     Resolve(String),
     /// Check that there is disk space for these files. Later operations refer to them.
-    Begin(Box<Plan>),
+    Begin(Box<DownloadPlan>),
     /// Lock this file and read any existing data. Answered by `Opened`, `Locked` or `Finished`.
     Open(usize),
     /// Append the missing part of a piece that starts at this offset. Answered by `Written`.
@@ -52,7 +52,7 @@ pub enum Operation {
 
 /// The files to download.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
+pub struct DownloadPlan {
     /// The title shown to users.
     pub title: String,
     /// A warning for users about the selected files.
@@ -123,7 +123,7 @@ pub enum Resolved {
     /// A bare name, which only members can resolve.
     Name,
     /// Files on the hub, with an optional note for the user about that hub.
-    Hub(Box<Plan>, Option<String>),
+    Hub(Box<DownloadPlan>, Option<String>),
     /// The hub did not list this repository, for the given reason.
     Unlisted(HubName, String),
 }

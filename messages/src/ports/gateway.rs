@@ -150,7 +150,7 @@ pub struct Resumption {
 
 /// A Delta's position relative to the text already received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum DeltaPosition {
     /// The Delta directly follows the received text.
     Next,
     /// The Delta is a duplicate.
@@ -159,7 +159,7 @@ pub enum Place {
     Gap,
 }
 
-impl Place {
+impl DeltaPosition {
     /// Classifies `len` bytes at `offset`, given `taken` contiguous bytes received so far.
     #[must_use]
     pub fn of(taken: u64, offset: u64, len: usize) -> Self {

@@ -66,14 +66,14 @@ pub enum Feed {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// The models that the device should serve.
-    Plan(Box<Plan>),
+    Plan(Box<DevicePlan>),
     /// A report about a model's process.
     Child(ModelId, Report),
 }
 
 /// A device's models and memory budget.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Plan {
+pub struct DevicePlan {
     /// The models, in order of priority for memory.
     pub models: Vec<ModelSpec>,
     /// The name of each configured model that cannot be served, and the reason.

@@ -22,7 +22,7 @@ fn precedence_is_client_then_name_then_file() {
     preset.fill_options(&mut options, given);
     let expected = Options {
         top_k: 7,
-        min_p_e6: Some(WHOLE),
+        min_p_e6: Some(ONE_E6),
         ..Options::default()
     };
     assert_eq!(options, expected);

@@ -2,7 +2,9 @@
 //! and an update to this list.
 
 pub use super::v1::actors;
-pub use super::v1::control::{ControlFrame, Deny, Hello, Introduction, Load, ROOM_MAX, Room};
+pub use super::v1::control::{
+    ControlFrame, Deny, Hello, Introduction, Load, ROOM_MAX, SpareCapacity,
+};
 pub use super::v1::frame::{Frame, FrameError, HEADER_BYTES, Header};
 pub use super::v1::gossip::{
     AUTHORS_MAX, AskId, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, BRANCHES, ENTRIES_MAX, Entry, Gossip,

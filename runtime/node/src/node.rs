@@ -538,7 +538,7 @@ async fn start_actors(
 ) -> Result<ActorSystem, StartError> {
     let listens = Arc::clone(&factory.monitor.listens);
     let services = Arc::clone(&factory.node);
-    let plan = tree::Plan {
+    let plan = tree::TreeConfig {
         networks: services.networks.seeds()?,
         workers,
         machine: services.machine.clone(),

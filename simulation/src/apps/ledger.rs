@@ -24,7 +24,7 @@ pub(super) enum Note {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Promises {
+pub(super) struct Guarantees {
     /// Acknowledged messages that no user could have deleted.
     pub(super) kept: Texts,
     /// In-flight writes that no deletion has superseded.
@@ -42,10 +42,10 @@ pub(super) struct Promises {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ledger(Arc<Mutex<Promises>>);
+pub(super) struct Ledger(Arc<Mutex<Guarantees>>);
 
 impl Ledger {
-    pub(super) fn promises(&self) -> MutexGuard<'_, Promises> {
+    pub(super) fn promises(&self) -> MutexGuard<'_, Guarantees> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -51,7 +51,7 @@ pub(crate) enum TurnAction {
 
 /// One node's chats, tools and settings, which survive its crashes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Desk(Arc<Mutex<State>>);
+pub(crate) struct TurnFixture(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -94,7 +94,7 @@ pub(crate) struct Record {
     audience: Option<BTreeSet<NodeIndex>>,
 }
 
-impl Desk {
+impl TurnFixture {
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -219,7 +219,11 @@ impl Mesh {
 }
 
 /// The request that the web page would send to a running turn for this action.
-fn request_of(desk: &Desk, (id, turn): (TurnId, &Turn), action: &TurnAction) -> Option<Request> {
+fn request_of(
+    desk: &TurnFixture,
+    (id, turn): (TurnId, &Turn),
+    action: &TurnAction,
+) -> Option<Request> {
     let (mut state, current) = (desk.state(), settled(turn.journal()));
     let record = state.turns.get_mut(&id)?;
     if let TurnAction::Approve(is_approved) = *action {

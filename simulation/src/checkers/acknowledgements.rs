@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 /// The interval at which a node's disk is rechecked between acknowledgements.
-const LOOK_US: Time = 2_000_000;
+const RECHECK_US: Time = 2_000_000;
 
 #[derive(Default)]
 pub(super) struct Acknowledgements(BTreeMap<NodeIndex, Commands>);
@@ -98,7 +98,7 @@ impl Checker for Acknowledgements {
         if world.time < commands.look {
             return;
         }
-        commands.look = world.time + LOOK_US;
+        commands.look = world.time + RECHECK_US;
         let writes = &commands.writes;
         for (at, write) in writes.iter().enumerate().filter(|(_, it)| it.is_confirmed) {
             let mut allowed = (writes[at..].iter()).filter(|it| it.value.replaces(&write.value));

@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// How long a node may keep serving a ticket after learning of its revocation.
 const REVOKED_WITHIN_US: Time = 1_000_000;
 /// The recheck interval while a session has yet to process its disconnect message.
-const CUT_LOOK: Time = 100_000;
+const CUT_RECHECK_US: Time = 100_000;
 /// The time for the slowest session to drain a full mailbox: 5,120 messages at 6 ms each.
 const CUT_MAX: Time = 31_000_000;
 /// The hops from revocation to disconnect: roster, session and transport. On a busy node, each may
@@ -105,7 +105,8 @@ impl Checker for Admission {
                 let late = world.time >= since + CUT_MAX;
                 if !late && is_about_to_be_cut(world, node, (network, *peer)) {
                     // A slow actor must first work through the earlier messages in its mailbox.
-                    self.due.set(world.time + CUT_LOOK, node, (network, ticket));
+                    self.due
+                        .set(world.time + CUT_RECHECK_US, node, (network, ticket));
                 } else {
                     let peer = found.name(*peer);
                     let what = format!("it still admits {peer}, whose ticket was revoked");

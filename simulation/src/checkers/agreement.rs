@@ -18,23 +18,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The convergence time after the last fault or actor restart. A long-absent peer is dialled every
 /// 30 s, and the first dial may arrive before that peer has noticed the outage.
-const CALM_US: Time = 60_000_000;
+const CONVERGENCE_US: Time = 60_000_000;
 /// The convergence time with bounded neighbourhoods, where a node with enough neighbours dials one
 /// random extra peer per minute.
-const BOUNDED_CALM_US: Time = 240_000_000;
+const BOUNDED_CONVERGENCE_US: Time = 240_000_000;
 /// Extra time per unreachable node. A new node dials four known peers at a time, for five seconds
 /// each, and some of them twice.
 const PER_DEAD_US: Time = 2_500_000;
 /// A discrepancy is reported only if it persists for this long.
-const AGAIN_US: Time = 5_000_000;
+const RECHECK_US: Time = 5_000_000;
 /// The check interval while there are no discrepancies.
-const LOOK_US: Time = 60_000_000;
+const CHECK_INTERVAL_US: Time = 60_000_000;
 /// A session this long is persisted: the roster requires 10 s, plus time for the disk write.
 const REMEMBERED_US: Time = 15_000_000;
 /// How long a session may stay active on a dead link: the idle timeout plus one second.
 const DEAD_US: Time = 11_000_000;
 /// A mailbox depth that shows a busy node is lagging, since it processes fewer per round.
-const UNREAD: usize = 64;
+const BACKLOG_MIN: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Agreement {
@@ -85,7 +85,7 @@ impl Checker for Agreement {
     }
 
     fn after(&mut self, world: &World, _node: NodeIndex, found: &mut Findings) {
-        let look = *self.look.get_or_insert(self.disturbed + CALM_US);
+        let look = *self.look.get_or_insert(self.disturbed + CONVERGENCE_US);
         if world.time < look {
             return;
         }
@@ -104,7 +104,11 @@ impl Checker for Agreement {
             let calm = (world.time - self.disturbed) / 1_000_000;
             found.report(*node, format!("{what}, {calm} s after the last fault"));
         }
-        let pause = if now.is_empty() { LOOK_US } else { AGAIN_US };
+        let pause = if now.is_empty() {
+            CHECK_INTERVAL_US
+        } else {
+            RECHECK_US
+        };
         self.look = Some(world.time + pause);
         self.suspected = now;
     }
@@ -181,7 +185,11 @@ impl Agreement {
     fn differences(&self, world: &World, found: &Findings) -> BTreeSet<(NodeIndex, String)> {
         let up: Vec<_> = world.nodes.iter().filter(|node| is_up(node)).collect();
         let bounded = up.len() > world.full_max();
-        let calm = if bounded { BOUNDED_CALM_US } else { CALM_US };
+        let calm = if bounded {
+            BOUNDED_CONVERGENCE_US
+        } else {
+            CONVERGENCE_US
+        };
         let is_due = world.time >= self.disturbed + calm;
         let mut parts = Vec::new();
         if bounded && is_due {
@@ -295,7 +303,7 @@ fn is_behind(world: &World, node: &Node) -> bool {
     let boot = boot.filter(|_| world.busy.contains_key(&node.index) && node.frozen.is_none());
     boot.is_some_and(|boot| {
         let mut mailboxes = boot.mailboxes.each();
-        mailboxes.any(|(_, mailbox)| mailbox.mail.len() >= UNREAD)
+        mailboxes.any(|(_, mailbox)| mailbox.mail.len() >= BACKLOG_MIN)
     })
 }
 

@@ -16,14 +16,14 @@ const GRACE_US: Time = 5_000_000;
 
 #[derive(Default)]
 pub(super) struct RequestsEndOnce {
-    known: BTreeMap<(NodeIndex, RequestId), Known>,
+    known: BTreeMap<(NodeIndex, RequestId), RequestState>,
     due: Deadlines<RequestId, GRACE_US>,
     /// Requests whose clients may have received data during this event.
     new: Vec<(NodeIndex, RequestId)>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct RequestState {
     /// The expected text, while the response is streaming.
     text: Option<Unbroken>,
     /// The inter-token timeout.
@@ -44,10 +44,10 @@ impl Checker for RequestsEndOnce {
     fn see(&mut self, at: &EventContext, seen: &Seen<'_>, _found: &mut Findings) {
         if let Seen::Asked(seed) = seen {
             let due = at.time + seed.silence.0 + GRACE_US;
-            let known = Known {
+            let known = RequestState {
                 text: Unbroken::of(seed),
                 silence: seed.silence.0,
-                ..Known::default()
+                ..RequestState::default()
             };
             self.known.insert((at.node, seed.request), known);
             self.due.set(due, at.node, seed.request);

@@ -172,7 +172,7 @@ struct Progress {
     /// The position at which the context is full.
     room: u32,
     prefill: prefill::Prefill,
-    moving: caches::Moving,
+    moving: caches::TransferState,
 }
 
 impl Engine {
@@ -380,7 +380,7 @@ impl Engine {
         let seed = self.device.model.seed(job.sampling.seed);
         let progress = Progress {
             prefill: prefill::Prefill::default(),
-            moving: caches::Moving::default(),
+            moving: caches::TransferState::default(),
             seed: match self.device.other_tokens && !job.resume.is_empty() {
                 true => !seed,
                 false => seed,

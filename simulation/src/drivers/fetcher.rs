@@ -11,7 +11,7 @@ use bytes::Bytes;
 use messages::downloader::{Downloaded, Failure, Input};
 use messages::model_name::{DEFAULT_HUB, HubName};
 use messages::ports::fetcher::{
-    Command, Disconnect, Event, Operation, Outcome, Plan, RemoteFile, Resolved, Unfinished,
+    Command, Disconnect, DownloadPlan, Event, Operation, Outcome, RemoteFile, Resolved, Unfinished,
 };
 use messages::wire::files::{
     FileAnswer, FileQuestion, FileRow, PIECE_BYTES, digest_of, model_name,
@@ -25,7 +25,7 @@ const PIECE: u64 = PIECE_BYTES as u64;
 const FILE_BYTES: u64 = 30 * PIECE + PIECE / 2;
 const SCRIPTED_FILE: &str = "scripted.gguf";
 /// The weights id of a valid piece.
-const SOUND: u8 = 1;
+const VALID_WEIGHTS: u8 = 1;
 /// A member's response time. Six parallel requests are twice as fast as the hub.
 pub(crate) const MEMBER_US: Time = 300_000;
 /// Time to fetch half a piece from the hub.
@@ -79,7 +79,7 @@ impl Files {
 
     /// Answers a member's file request.
     pub(crate) fn answer(&self, question: FileQuestion) -> FileAnswer {
-        let weights = SOUND + u8::from(self.gives_wrong_file);
+        let weights = VALID_WEIGHTS + u8::from(self.gives_wrong_file);
         match question {
             FileQuestion::Files(_) => FileAnswer::Files(List::truncated([FileRow {
                 name: Label::truncated(SCRIPTED_FILE),
@@ -112,7 +112,7 @@ impl Files {
             bytes: FILE_BYTES,
             sha256: Some(String::new()),
         };
-        let plan = Plan {
+        let plan = DownloadPlan {
             title: repo.clone(),
             warning: None,
             repo: Some(repo.clone()),
@@ -149,7 +149,7 @@ pub(crate) struct Fetcher(BTreeMap<Token, Job>);
 
 #[derive(Debug, Default)]
 struct Job {
-    plan: Option<Plan>,
+    plan: Option<DownloadPlan>,
     /// The file locked by this job.
     open: Option<String>,
     /// Half pieces received on the current hub connection.
@@ -201,7 +201,8 @@ impl Fetcher {
         let others = self.0.iter().filter(|(it, _)| **it != token);
         let locked: Vec<String> = others.filter_map(|(_, job)| job.open.clone()).collect();
         let (job, files) = (self.0.get_mut(&token)?, &mut disk.downloads.files);
-        let path_of = |plan: &Plan, at: usize| format!("{}/{}", plan.folder, plan.files[at].path);
+        let path_of =
+            |plan: &DownloadPlan, at: usize| format!("{}/{}", plan.folder, plan.files[at].path);
         Some(match operation {
             Operation::Begin(plan) => {
                 job.plan = Some(*plan);
@@ -221,7 +222,8 @@ impl Fetcher {
             Operation::Append(offset, piece) => {
                 let file = files.get_mut(job.open.as_ref()?)?;
                 if (offset..offset + PIECE).contains(&file.done) {
-                    file.is_wrong |= piece.first() != Some(&SOUND) || !is_in_place(&piece, offset);
+                    file.is_wrong |=
+                        piece.first() != Some(&VALID_WEIGHTS) || !is_in_place(&piece, offset);
                     file.done = FILE_BYTES.min(offset + PIECE);
                 }
                 Outcome::Written(file.done)

@@ -8,7 +8,7 @@ use super::DriverOut;
 use crate::event::{Driven, NodeIndex, Time};
 use kernel::{Effect, Signal};
 use lending::Account;
-use messages::ports::gateway::{Command, Place, Resumption};
+use messages::ports::gateway::{Command, DeltaPosition, Resumption};
 use messages::preset::Given;
 use messages::request_proxy::{Failure, Flow, Input, Seed};
 use messages::{
@@ -43,7 +43,7 @@ pub struct Ask {
 }
 
 /// How long a client waits for the next token.
-const PATIENCE: Micros = Micros::from_secs(600);
+const TOKEN_TIMEOUT: Micros = Micros::from_secs(600);
 /// Above this many buffered bytes the request is sent `Full`, as in the real server.
 const HIGH_BYTES: usize = 16 << 10;
 /// Above this many buffered bytes the request is aborted for ignoring `Full`.
@@ -55,7 +55,7 @@ const STALL_US: u64 = 30_000_000;
 /// The final state of a response with a gap in its text.
 const DEFECT: State = State::Failed(Failure::Internal);
 /// The interval between a slow client's reads, in microseconds.
-const LOOK_US: u64 = 250_000;
+const READ_INTERVAL_US: u64 = 250_000;
 
 impl Ask {
     /// Creates a request for the scripted model with the given seed.
@@ -70,7 +70,7 @@ impl Ask {
             top_k: 0,
             reasoning_budget: None,
             media: Media::default(),
-            silence: PATIENCE,
+            silence: TOKEN_TIMEOUT,
             account: Account::Owner,
             is_auto: false,
             only: None,
@@ -256,7 +256,7 @@ pub(crate) struct Gateway {
     /// Slow clients, each with the final state to deliver once its buffer drains.
     readers: BTreeMap<RequestId, (Reader, Option<State>)>,
     chats: BTreeMap<(messages::ActorName, u64), actor_chats::ActorChat>,
-    tabs: BTreeMap<RequestId, tabs::Tab>,
+    tabs: BTreeMap<RequestId, tabs::MeteredRequest>,
 }
 
 impl Answer {
@@ -419,8 +419,8 @@ impl Gateway {
             // A request that started during a server restart may not know that its client is gone.
             return out.tell(Address::Gateway, Message::Proxy(request, Input::ClientGone));
         };
-        match Place::of(answer.taken, offset, text.len()) {
-            Place::Next => {
+        match DeltaPosition::of(answer.taken, offset, text.len()) {
+            DeltaPosition::Next => {
                 answer.taken += u64::try_from(text.len()).unwrap_or(0);
                 let text = String::from_utf8_lossy(&text.0);
                 let taken = Message::Proxy(request, Input::Taken);
@@ -435,10 +435,10 @@ impl Gateway {
                 out.tell(Address::Gateway, taken);
                 self.pump(request, out);
             }
-            Place::Repeat => {
+            DeltaPosition::Repeat => {
                 out.tell(Address::Gateway, Message::Proxy(request, Input::Taken));
             }
-            Place::Gap => self.break_off(now, request, DEFECT, out),
+            DeltaPosition::Gap => self.break_off(now, request, DEFECT, out),
         }
     }
 
@@ -590,7 +590,11 @@ impl Reader {
     fn look(&mut self) -> Option<u64> {
         let waits = !self.socket.is_empty() && !self.looks;
         self.looks |= waits;
-        waits.then_some(if self.rate == 0 { STALL_US } else { LOOK_US })
+        waits.then_some(if self.rate == 0 {
+            STALL_US
+        } else {
+            READ_INTERVAL_US
+        })
     }
 
     /// Returns the text read in this interval and any flow signal, or `None` if the client is
@@ -601,7 +605,7 @@ impl Reader {
             kernel::sometimes!(true, "gateway: a client reads nothing for too long");
             return None;
         }
-        let most = self.rate.saturating_mul(LOOK_US) / 1_000_000;
+        let most = self.rate.saturating_mul(READ_INTERVAL_US) / 1_000_000;
         let mut most = usize::try_from(most).unwrap_or(usize::MAX).max(1);
         let (mut text, mut flow) = (String::new(), None);
         while most > 0 && !self.is_empty() {

@@ -8,7 +8,7 @@ use messages::library::Inventory;
 use messages::memory::{Budget, Footprint, MemoryKind};
 use messages::ports::engine::{self, Drawn, Stepped};
 use messages::ports::processes::{
-    Cause, Changes, Command, Event, Exit, Feed, Loaded, ModelSpec, Plan, Policy, Report,
+    Cause, Changes, Command, DevicePlan, Event, Exit, Feed, Loaded, ModelSpec, Policy, Report,
 };
 use messages::scheduler::Order;
 use messages::{
@@ -55,7 +55,7 @@ pub(crate) enum Health {
 pub(crate) struct Processes {
     /// The attached scheduler's token. Set once the earlier scheduler's processes have exited.
     token: Option<Token>,
-    plan: Plan,
+    plan: DevicePlan,
     pub(crate) all: BTreeMap<ModelId, Process>,
     ticks: u64,
     /// Per-model keep-alive times requested by clients.
@@ -367,7 +367,7 @@ impl Process {
     }
 }
 
-fn plan_of(inventory: &Inventory) -> Plan {
+fn plan_of(inventory: &Inventory) -> DevicePlan {
     let mut models: Vec<ModelSpec> = Vec::new();
     for file in inventory.files() {
         // A download of `scripted` must not compete with the model of the node's other device.
@@ -410,7 +410,7 @@ fn plan_of(inventory: &Inventory) -> Plan {
             changes: Changes::default(),
         });
     }
-    Plan {
+    DevicePlan {
         models,
         budget: Budget {
             free: Some(2 * MEMORY),
@@ -419,6 +419,6 @@ fn plan_of(inventory: &Inventory) -> Plan {
         },
         checking: inventory.files().any(|it| !it.is_checked).then_some(0),
         silence_max: SILENCE_MAX,
-        ..Plan::default()
+        ..DevicePlan::default()
     }
 }

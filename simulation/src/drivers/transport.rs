@@ -14,7 +14,7 @@ mod tests;
 
 use super::DriverOut;
 use crate::event::{Driven, NodeIndex, Time};
-use crate::network::{Body, Hearing, IDLE_TIMEOUT, Network, OnWire, Packet};
+use crate::network::{Body, IDLE_TIMEOUT, Liveness, Network, OnWire, Packet};
 use dials::Dial;
 use flow::Outgoing;
 use jobs::{End, Stream};
@@ -298,21 +298,21 @@ impl Transport {
     }
 
     /// Checks a connection for a reset or an idle timeout.
-    pub(crate) fn check(&mut self, connection: u64, hears: Hearing, ctx: &mut DriverCtx<'_>) {
+    pub(crate) fn check(&mut self, connection: u64, hears: Liveness, ctx: &mut DriverCtx<'_>) {
         let Some(link) = self.link_of(connection) else {
             return;
         };
         match hears {
-            Hearing::Fine => {}
-            Hearing::Reset => {
+            Liveness::Fine => {}
+            Liveness::Reset => {
                 kernel::sometimes!(true, "transport: a link is answered by a reset");
                 self.lose(link, LinkLoss::Reset, ctx);
             }
-            Hearing::Nothing(since) if ctx.now >= since + IDLE_TIMEOUT.0 => {
+            Liveness::Nothing(since) if ctx.now >= since + IDLE_TIMEOUT.0 => {
                 kernel::sometimes!(true, "transport: a link is idle for too long");
                 self.lose(link, LinkLoss::TimedOut, ctx);
             }
-            Hearing::Nothing(since) => {
+            Liveness::Nothing(since) => {
                 let rest = Micros(since + IDLE_TIMEOUT.0 - ctx.now);
                 ctx.later(rest, Driven::IdleCheck(connection));
             }

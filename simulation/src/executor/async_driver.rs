@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 /// Retry delay when the exchange's mailbox is full.
-const SEND_AGAIN: Micros = Micros::from_millis(10);
+const RETRY_DELAY: Micros = Micros::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Simulated {
@@ -244,7 +244,7 @@ impl Machine for Simulated {
                     self.watched.on_returned(now.mono, Address::Exchange, why);
                 } else if why.is_full() {
                     self.unsent.0.push(*message);
-                    self.unsent.1.get_or_insert(now.mono + SEND_AGAIN);
+                    self.unsent.1.get_or_insert(now.mono + RETRY_DELAY);
                 }
             }
         }

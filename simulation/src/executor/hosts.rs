@@ -24,16 +24,16 @@ const ONE: Depth = Depth::of(&Class::Control);
 pub(crate) struct Hosts {
     runtime: Runtime,
     root: ActorRef<Supervise>,
-    stage: Stage,
+    stage: Collector,
     incarnations: BTreeMap<Address, (Incarnation, ActorRef<Envelope>, Arc<Gauge>)>,
 }
 
 /// Collects reports from hosts and supervisors.
 #[derive(Clone, Default)]
-struct Stage(Arc<Mutex<Scene>>, Registry);
+struct Collector(Arc<Mutex<CollectorState>>, Registry);
 
 #[derive(Default)]
-struct Scene {
+struct CollectorState {
     now: Now,
     unborn: BTreeMap<Incarnation, (Ctx, Arc<Gauge>)>,
     born: Option<(Incarnation, ActorRef<Envelope>)>,
@@ -51,7 +51,7 @@ impl Hosts {
         let runtime = Builder::new_current_thread()
             .build()
             .expect("a runtime of one thread");
-        let stage = Stage(Arc::default(), apps);
+        let stage = Collector(Arc::default(), apps);
         let supervisor = Supervisor {
             branch: Branch::Node,
             factory: Arc::new(stage.clone()),
@@ -68,7 +68,7 @@ impl Hosts {
     }
 
     /// Runs the actors until `found` returns a result.
-    fn until<T>(&self, mut found: impl FnMut(&mut Scene) -> Option<T>) -> T {
+    fn until<T>(&self, mut found: impl FnMut(&mut CollectorState) -> Option<T>) -> T {
         self.runtime.block_on(async {
             loop {
                 if let Some(found) = found(&mut self.stage.0.locked()) {
@@ -150,7 +150,7 @@ impl Executor for Hosts {
     }
 }
 
-impl ActorFactory for Stage {
+impl ActorFactory for Collector {
     fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, String> {
         let unborn = self.0.locked().unborn.remove(&incarnation);
         let (ctx, gauge) = unborn.ok_or("an incarnation without a context")?;
@@ -174,7 +174,7 @@ impl ActorFactory for Stage {
     }
 }
 
-impl Post for Stage {
+impl Post for Collector {
     fn now(&self) -> Now {
         self.0.locked().now
     }

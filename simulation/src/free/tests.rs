@@ -133,7 +133,7 @@ fn told(free: &mut FreeMesh, incarnation: Incarnation, boot: u64) -> usize {
         node: 1,
         boot,
         at: Address::Gateway,
-        what: Want::Take(Some(incarnation), mail),
+        what: CallKind::Take(Some(incarnation), mail),
     };
     answer(&mut free.mesh, &free.running, call);
     free.mesh().models(1).len()

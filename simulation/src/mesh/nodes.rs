@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// The drain timeout and polling interval of a leaving node, as in production.
 const DRAIN_WAIT: Micros = Micros::from_secs(10);
-const DRAIN_LOOK: Micros = Micros::from_millis(5);
+const DRAIN_POLL: Micros = Micros::from_millis(5);
 
 /// One boot of a node that is draining, with `until` as its deadline.
 #[derive(Debug)]
@@ -425,7 +425,7 @@ impl Mesh {
             }
             if !is_released && self.addresses(node).iter().any(is_stream) {
                 let jitter = self.world.plan.net.path.latency.jitter;
-                leaving.confirmed = time + DRAIN_LOOK.0 + jitter.0;
+                leaving.confirmed = time + DRAIN_POLL.0 + jitter.0;
             }
             let is_done =
                 time >= leaving.confirmed && !self.addresses(node).iter().any(needs_peers);
@@ -434,7 +434,7 @@ impl Mesh {
                 leaving.left = true;
             }
         }
-        leaving.look = time + DRAIN_LOOK.0;
+        leaving.look = time + DRAIN_POLL.0;
         self.leaving.push(leaving);
     }
 }

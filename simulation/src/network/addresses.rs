@@ -253,14 +253,14 @@ impl Reach {
 
 /// The result of routing a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Landed {
+pub(super) struct Delivery {
     pub(super) node: NodeIndex,
     /// The source address as seen by the receiver.
     pub(super) seen: SocketAddrV4,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Home {
+struct Attachment {
     behind: Option<usize>,
     addr: SocketAddrV4,
     moves: u8,
@@ -269,7 +269,7 @@ struct Home {
 /// The topology of nodes and NATs.
 #[derive(Debug)]
 pub(super) struct AddressPlan {
-    homes: Vec<Home>,
+    homes: Vec<Attachment>,
     boxes: Vec<NatBox>,
     /// The NAT that each external address was assigned to, in assignment order.
     given: Vec<usize>,
@@ -290,7 +290,7 @@ const LAN_FIRST: u32 = 0xC0A8_0102;
 
 impl AddressPlan {
     pub(super) fn new(nodes: usize) -> Self {
-        let home = |node| Home {
+        let home = |node| Attachment {
             behind: None,
             addr: open_address(node, 0),
             moves: 0,
@@ -427,10 +427,10 @@ impl AddressPlan {
         now: Time,
         from: NodeIndex,
         to: SocketAddrV4,
-    ) -> Result<Landed, Obstacle> {
+    ) -> Result<Delivery, Obstacle> {
         let mut seen = self.homes[from].addr;
         if seen == to {
-            return Ok(Landed { node: from, seen });
+            return Ok(Delivery { node: from, seen });
         }
         self.climb(now, from, to, &mut seen)
     }
@@ -448,11 +448,11 @@ impl AddressPlan {
         from: NodeIndex,
         to: SocketAddrV4,
         seen: &mut SocketAddrV4,
-    ) -> Result<Landed, Obstacle> {
+    ) -> Result<Delivery, Obstacle> {
         let (mut realm, mut hop) = (self.homes[from].behind, Hop::Node(from));
         loop {
             match self.neighbour(realm, to) {
-                Some(Hop::Node(node)) => return Ok(Landed { node, seen: *seen }),
+                Some(Hop::Node(node)) => return Ok(Delivery { node, seen: *seen }),
                 Some(Hop::Box(down)) => return self.descend(now, down, *seen, to),
                 None => {}
             }
@@ -511,7 +511,7 @@ impl AddressPlan {
         mut at: usize,
         seen: SocketAddrV4,
         mut to: SocketAddrV4,
-    ) -> Result<Landed, Obstacle> {
+    ) -> Result<Delivery, Obstacle> {
         loop {
             let of = &self.boxes[at];
             if of.nat.udp_blocked {
@@ -519,7 +519,7 @@ impl AddressPlan {
             }
             let (hop, inside) = of.inbound(now, seen, to.port()).ok_or(Obstacle::Filtered)?;
             match hop {
-                Hop::Node(node) => return Ok(Landed { node, seen }),
+                Hop::Node(node) => return Ok(Delivery { node, seen }),
                 Hop::Box(inner) => (at, to) = (inner, inside),
             }
         }

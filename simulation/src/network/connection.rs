@@ -18,7 +18,7 @@ pub(super) const fn other(side: Side) -> Side {
 
 /// The state of the connection at one end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hold {
+pub(super) enum EndState {
     /// The end has no connection.
     Absent,
     /// The connection is open at this end.
@@ -32,7 +32,7 @@ pub(super) enum Hold {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct End {
     pub(super) node: NodeIndex,
-    pub(super) hold: Hold,
+    pub(super) hold: EndState,
     /// The peer's address as seen from this end.
     pub(super) remote: SocketAddrV4,
 }
@@ -90,7 +90,8 @@ pub(super) struct Connection {
 impl Connection {
     /// The side a node is on. A self-dial has it on both, but never completes the handshake.
     pub(super) fn side(&self, node: NodeIndex) -> Option<Side> {
-        let at = |side: Side| self.ends[side].node == node && self.ends[side].hold != Hold::Absent;
+        let at =
+            |side: Side| self.ends[side].node == node && self.ends[side].hold != EndState::Absent;
         [DIALLER, ACCEPTOR].into_iter().find(|side| at(*side))
     }
 
@@ -101,7 +102,7 @@ impl Connection {
 
     /// Whether both ends are open.
     pub(super) fn is_open(&self) -> bool {
-        self.ends.iter().all(|end| end.hold == Hold::Open)
+        self.ends.iter().all(|end| end.hold == EndState::Open)
     }
 }
 
@@ -134,7 +135,7 @@ impl Connections {
         let name = u64::from(self.begun) << 32 | place as u64;
         self.places[place] = Some(Connection {
             name,
-            ends: [end(Hold::Open), end(Hold::Absent)],
+            ends: [end(EndState::Open), end(EndState::Absent)],
             directions: Default::default(),
             relayed: false,
             boxed: false,
@@ -174,15 +175,15 @@ impl Connections {
     }
 
     /// Closes one end. Returns the peer if its end is still open.
-    pub(super) fn let_go(&mut self, name: u64, side: Side, hold: Hold) -> Option<NodeIndex> {
+    pub(super) fn let_go(&mut self, name: u64, side: Side, hold: EndState) -> Option<NodeIndex> {
         let connection = self.get_mut(name)?;
-        if connection.ends[side].hold != Hold::Open {
+        if connection.ends[side].hold != EndState::Open {
             return None;
         }
         connection.ends[side].hold = hold;
         connection.directions[side].held = Vec::new();
         let rest = connection.ends[other(side)];
-        if rest.hold == Hold::Open {
+        if rest.hold == EndState::Open {
             return Some(rest.node);
         }
         self.places[place_of(name)] = None;
@@ -197,7 +198,7 @@ const fn place_of(name: u64) -> usize {
 
 /// The peer's liveness, as observed from one end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hearing {
+pub(crate) enum Liveness {
     /// The other end sends at least every [`KEEP_ALIVE`].
     Fine,
     /// The peer has closed the connection and answers every packet with a reset.
@@ -208,21 +209,21 @@ pub(crate) enum Hearing {
 
 impl Network {
     /// The liveness that a node observes on a connection.
-    pub(crate) fn hearing(&self, now: Time, name: u64, node: NodeIndex) -> Hearing {
+    pub(crate) fn hearing(&self, now: Time, name: u64, node: NodeIndex) -> Liveness {
         let Some((connection, side)) = self.connections.at(name, node) else {
-            return Hearing::Fine;
+            return Liveness::Fine;
         };
         let peer = connection.ends[other(side)];
-        if connection.ends[side].hold != Hold::Open || peer.hold == Hold::Absent {
-            return Hearing::Fine;
+        if connection.ends[side].hold != EndState::Open || peer.hold == EndState::Absent {
+            return Liveness::Fine;
         }
         let (to_here, from_here) = (
             &connection.directions[other(side)],
             &connection.directions[side],
         );
         let dead = match peer.hold {
-            Hold::Dead(since) => Some(since),
-            Hold::Absent | Hold::Open | Hold::Closed(_) => None,
+            EndState::Dead(since) => Some(since),
+            EndState::Absent | EndState::Open | EndState::Closed(_) => None,
         };
         let since = [
             self.faults.cut_since(peer.node, node),
@@ -234,14 +235,14 @@ impl Network {
             dead,
         ];
         let since = since.into_iter().flatten().min();
-        let Hold::Closed(closed) = peer.hold else {
-            return since.map_or(Hearing::Fine, Hearing::Nothing);
+        let EndState::Closed(closed) = peer.hold else {
+            return since.map_or(Liveness::Fine, Liveness::Nothing);
         };
         let asks = self.faults.cut_since(node, peer.node).is_none() && from_here.blocked.is_none();
         match since {
-            None if asks => Hearing::Reset,
-            None => Hearing::Nothing(closed),
-            Some(since) => Hearing::Nothing(since.min(closed)),
+            None if asks => Liveness::Reset,
+            None => Liveness::Nothing(closed),
+            Some(since) => Liveness::Nothing(since.min(closed)),
         }
     }
 
@@ -250,7 +251,7 @@ impl Network {
         let hears = |name, node| self.hearing(now, name, node);
         let ends = self.connections.ends();
         let ends = ends.map(|(side, of)| (of.name, of.ends[side].node));
-        let deaf = ends.filter(|(name, node)| hears(*name, *node) == Hearing::Nothing(now));
+        let deaf = ends.filter(|(name, node)| hears(*name, *node) == Liveness::Nothing(now));
         for (name, node) in deaf.collect::<Vec<_>>() {
             self.check_at(now + IDLE_TIMEOUT.0, name, node);
         }
@@ -285,7 +286,7 @@ impl Network {
     /// answered with a reset.
     pub(crate) fn let_go(&mut self, now: Time, name: u64, node: NodeIndex) {
         if let Some((_, side)) = self.connections.at(name, node)
-            && let Some(peer) = self.connections.let_go(name, side, Hold::Closed(now))
+            && let Some(peer) = self.connections.let_go(name, side, EndState::Closed(now))
         {
             let late = self.paths.of(node, peer).probe_timeout();
             self.check_at(now + KEEP_ALIVE.0 + late, name, peer);
@@ -295,26 +296,26 @@ impl Network {
     /// Handles a process crash. The next process has new keys, so it cannot reset the old
     /// connections.
     pub(crate) fn died(&mut self, now: Time, node: NodeIndex) {
-        self.gave_up(node, Hold::Dead(now));
+        self.gave_up(node, EndState::Dead(now));
         self.check_hearing(now);
     }
 
     /// Handles a restart of a node's endpoint.
     pub(crate) fn renewed(&mut self, now: Time, node: NodeIndex) {
         let held = self.held_by(node);
-        self.gave_up(node, Hold::Closed(now));
+        self.gave_up(node, EndState::Closed(now));
         for (name, peer) in held {
             self.check_at(now + KEEP_ALIVE.0, name, peer);
         }
     }
 
-    fn gave_up(&mut self, node: NodeIndex, hold: Hold) {
+    fn gave_up(&mut self, node: NodeIndex, hold: EndState) {
         let ends = self.connections.ends();
         let here = ends.filter(|(side, of)| of.ends[*side].node == node);
         for (name, side) in here.map(|(side, of)| (of.name, side)).collect::<Vec<_>>() {
             self.connections.let_go(name, side, hold);
             if let Some(connection) = self.connections.get_mut(name)
-                && let of @ Hold::Closed(_) = &mut connection.ends[side].hold
+                && let of @ EndState::Closed(_) = &mut connection.ends[side].hold
             {
                 *of = hold;
             }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A set of one-way paths that drop or delay packets.
 #[derive(Debug)]
-pub(super) struct Closed {
+pub(super) struct BlockedPaths {
     from: BTreeSet<NodeIndex>,
     to: BTreeSet<NodeIndex>,
     since: Time,
@@ -16,16 +16,16 @@ pub(super) struct Closed {
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     /// Cuts last until they are healed.
-    pub(super) cuts: Vec<Closed>,
+    pub(super) cuts: Vec<BlockedPaths>,
     /// Clogs expire on their own.
-    clogs: Vec<Closed>,
+    clogs: Vec<BlockedPaths>,
     /// Nodes that neither send nor acknowledge: dead or frozen.
     pub(super) silent: BTreeMap<NodeIndex, Time>,
     /// (sender, receiver) pairs whose receiver has stopped reading.
     unread: BTreeSet<(NodeIndex, NodeIndex)>,
 }
 
-impl Closed {
+impl BlockedPaths {
     pub(super) fn new(from: &[NodeIndex], to: &[NodeIndex], since: Time, until: Time) -> Self {
         Self {
             from: from.iter().copied().collect(),
@@ -43,7 +43,7 @@ impl Closed {
 impl Faults {
     pub(super) fn clog(&mut self, now: Time, until: Time, from: &[NodeIndex], to: &[NodeIndex]) {
         self.clogs.retain(|clog| clog.until > now);
-        self.clogs.push(Closed::new(from, to, now, until));
+        self.clogs.push(BlockedPaths::new(from, to, now, until));
     }
 
     /// When the last clog ends.

@@ -19,7 +19,7 @@ mod tests;
 pub(crate) use access::Rates;
 pub(crate) use addresses::Reach;
 pub use addresses::{Dependence, Nat, Obstacle};
-pub(crate) use connection::Hearing;
+pub(crate) use connection::Liveness;
 pub(crate) use packet::{Body, OnWire, Packet, Way};
 pub use path::{Latency, PathModel, Tail};
 
@@ -27,8 +27,8 @@ use crate::event::{Driven, NodeIndex, Time};
 use crate::releases::Release;
 use access::Access;
 use addresses::AddressPlan;
-use connection::{Connections, DIALLER, Hold};
-use faults::{Closed, Faults};
+use connection::{Connections, DIALLER, EndState};
+use faults::{BlockedPaths, Faults};
 use kernel::Entropy;
 use messages::locator::Mapping;
 use messages::{Micros, NodeId};
@@ -64,7 +64,7 @@ pub enum PathClass {
 
 /// The network configuration.
 #[derive(Clone, Debug)]
-pub(crate) struct Plan {
+pub(crate) struct NetworkConfig {
     /// The default path model.
     pub(crate) path: PathModel,
     /// NATs and the nodes behind them, innermost first.
@@ -144,7 +144,7 @@ pub(crate) struct Network {
     pub(crate) dials: BTreeMap<NodeIndex, u64>,
 }
 
-impl Plan {
+impl NetworkConfig {
     /// Uniform paths and no NATs.
     pub(crate) const fn new(path: PathModel) -> Self {
         Self {
@@ -160,7 +160,7 @@ impl Plan {
 }
 
 impl Network {
-    pub(crate) fn new(plan: &Plan, ids: Vec<NodeId>, entropy: Entropy) -> Self {
+    pub(crate) fn new(plan: &NetworkConfig, ids: Vec<NodeId>, entropy: Entropy) -> Self {
         let mut addresses = AddressPlan::new(ids.len());
         for (behind, nat) in &plan.boxes {
             addresses.shelter(behind, *nat);
@@ -268,7 +268,7 @@ impl Network {
 
     /// Cuts the paths from one set of nodes to another from now on.
     pub(crate) fn cut(&mut self, now: Time, from: &[NodeIndex], to: &[NodeIndex]) {
-        let cut = Closed::new(from, to, now, Time::MAX);
+        let cut = BlockedPaths::new(from, to, now, Time::MAX);
         self.faults.cuts.push(cut);
         self.check_hearing(now);
     }
@@ -337,7 +337,7 @@ impl Network {
     /// Whether the dialler is still waiting for a reply on this connection.
     pub(crate) fn is_wanted(&self, connection: u64) -> bool {
         let connection = self.connections.get(connection);
-        connection.is_some_and(|of| of.ends[DIALLER].hold == Hold::Open)
+        connection.is_some_and(|of| of.ends[DIALLER].hold == EndState::Open)
     }
 
     /// The kind of path between two nodes.

@@ -6,8 +6,8 @@
 //! the path.
 
 use super::access::Way as Line;
-use super::addresses::{AddressPlan, Landed};
-use super::connection::{ACCEPTOR, Connection, DIALLER, Hold, Side, other};
+use super::addresses::{AddressPlan, Delivery};
+use super::connection::{ACCEPTOR, Connection, DIALLER, EndState, Side, other};
 use super::packet::{Body, Packet, Way};
 use super::path::PathModel;
 use super::{Counts, IDLE_TIMEOUT, KEEP_ALIVE, Network, Obstacle, PTO_MAX};
@@ -65,10 +65,10 @@ impl Network {
             let dialled = SocketAddrV4::new(ip, addr.port());
             match self.addresses.walk(now, from, dialled) {
                 // iroh recognises its own address.
-                Ok(Landed { node, .. }) if node == from => {
+                Ok(Delivery { node, .. }) if node == from => {
                     obstacle = obstacle.max(Some(Obstacle::SomebodyElse));
                 }
-                Ok(Landed { node, seen }) => ways.push((node, Some(Way { seen, dialled }))),
+                Ok(Delivery { node, seen }) => ways.push((node, Some(Way { seen, dialled }))),
                 Err(why) => obstacle = obstacle.max(Some(why)),
             }
         }
@@ -108,7 +108,7 @@ impl Network {
         {
             // The acceptor may already have replied over another route.
             let end = &mut connection.ends[ACCEPTOR];
-            (end.node, end.hold) = (from, Hold::Open);
+            (end.node, end.hold) = (from, EndState::Open);
         }
         self.loosely(now, packet, way.is_none());
     }
@@ -207,7 +207,7 @@ impl Network {
         let Some(side) = connection.side(from) else {
             return;
         };
-        if matches!(connection.ends[side].hold, Hold::Dead(_)) {
+        if matches!(connection.ends[side].hold, EndState::Dead(_)) {
             return;
         }
         let waits = !connection.directions[side].held.is_empty();

@@ -1,4 +1,4 @@
-use super::addresses::{AddressPlan, Hop, Landed, NatBox};
+use super::addresses::{AddressPlan, Delivery, Hop, NatBox};
 use super::*;
 use messages::{NetworkId, StreamId};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -14,7 +14,7 @@ fn rough() -> PathModel {
 
 fn connected(path: PathModel) -> (Network, u64) {
     let ids = vec![NodeId([1; 32]), NodeId([2; 32])];
-    let mut network = Network::new(&Plan::new(path), ids, Entropy::from_number(7));
+    let mut network = Network::new(&NetworkConfig::new(path), ids, Entropy::from_number(7));
     let name = network.begin(0);
     let way = Some(Way {
         seen: network.addresses.address(0),
@@ -134,7 +134,7 @@ fn tracks_order_only_for_streams_in_flight() {
 fn reuses_slots_and_ignores_stale_connection_ids() {
     let (mut network, name) = connected(rough());
     network.let_go(0, name, 0);
-    assert_eq!(network.hearing(1, name, 1), Hearing::Reset);
+    assert_eq!(network.hearing(1, name, 1), Liveness::Reset);
     network.let_go(0, name, 1);
     let next = network.begin(0);
     assert_ne!(next, name);
@@ -146,20 +146,20 @@ fn reuses_slots_and_ignores_stale_connection_ids() {
 #[test]
 fn detects_silent_peer_after_idle_timeout() {
     let (mut network, name) = connected(rough());
-    assert_eq!(network.hearing(5, name, 1), Hearing::Fine);
+    assert_eq!(network.hearing(5, name, 1), Liveness::Fine);
     network.cut(7, &[0], &[1]);
-    assert_eq!(network.hearing(9, name, 1), Hearing::Nothing(7));
-    assert_eq!(network.hearing(9, name, 0), Hearing::Fine, "one way only");
+    assert_eq!(network.hearing(9, name, 1), Liveness::Nothing(7));
+    assert_eq!(network.hearing(9, name, 0), Liveness::Fine, "one way only");
     let deaf = 7 + IDLE_TIMEOUT.0;
     assert!(matches!(network.timers[..], [(at, 1, _)] if at == deaf));
     network.heal(20);
-    assert_eq!(network.hearing(21, name, 1), Hearing::Fine);
+    assert_eq!(network.hearing(21, name, 1), Liveness::Fine);
     network.silence(30, 0, true);
     network.died(30, 0);
     network.silence(40, 0, false);
     assert_eq!(
         network.hearing(50, name, 1),
-        Hearing::Nothing(30),
+        Liveness::Nothing(30),
         "no reset"
     );
 }
@@ -191,7 +191,7 @@ fn nat_filters_inbound_packets_as_configured() {
             let first = seen(&mut addresses, 0, one);
             let _ = addresses.walk(0, 0, port);
             let case = format!("{mapping:?} {filtering:?}");
-            let home = Ok(Landed { node: 0, seen: one });
+            let home = Ok(Delivery { node: 0, seen: one });
             assert_eq!(addresses.walk(0, 1, first), home, "{case}");
             let mut fresh = boxed(nat);
             let first = seen(&mut fresh, 0, one);

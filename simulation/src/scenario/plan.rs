@@ -282,7 +282,7 @@ impl Plan {
         builder
     }
 
-    fn lay_paths(&self, net: &mut crate::network::Plan) {
+    fn lay_paths(&self, net: &mut crate::network::NetworkConfig) {
         let part = &self.file.mesh;
         let path = PathPart {
             latency: part.latency,

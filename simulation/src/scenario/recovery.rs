@@ -24,7 +24,7 @@ const AGREEMENT: Micros = secs(120);
 /// Time for all requests affected by faults to end.
 const ENDING: Micros = secs(120);
 /// Time for a worker to detect a lost engine step (30 s of silence) and reload the engine.
-const FOUND_OUT: Micros = secs(31);
+const STALL_DETECTION: Micros = secs(31);
 /// Time for a node with a new address to detect which peers it has lost.
 const MOVED: Micros = secs(3);
 /// Time for a healthy core to answer a ten-token request, or return an error.
@@ -32,7 +32,7 @@ const ANSWERING: Micros = secs(20);
 /// Time for a draining node to stop: running jobs get ten seconds.
 const STOPPING: Micros = secs(12);
 /// Time for an owner's command to reach the disk, barring faults.
-const TOLD: Micros = secs(1);
+const PERSIST_TIME: Micros = secs(1);
 /// Time for members to retry a provider that refused them because of a pause or limit.
 const REFUSED: Micros = secs(31);
 /// Time for a library to be retried and to hash all of a seed's large files.
@@ -46,11 +46,11 @@ const DOWNLOAD: Micros = secs(60);
 /// The first attempt may hit a parked downloader, and the second corrupt bytes from a member.
 const DOWNLOAD_TRIES: usize = 4;
 /// A client's retry delay when all providers are busy.
-const AGAIN: Micros = secs(1);
+const RETRY_DELAY: Micros = secs(1);
 /// How long the core's sessions must remain stable.
-const CALM: Micros = secs(20);
+const STABLE_PERIOD: Micros = secs(20);
 /// The polling interval for wait conditions.
-const LOOK: Micros = millis(20);
+const POLL_INTERVAL: Micros = millis(20);
 /// Time for records to converge: nodes sync with each neighbour at least once a minute, and forward
 /// what they learn.
 const SAME: Micros = secs(130);
@@ -243,7 +243,7 @@ impl<'a> Recovery<'a> {
                 let end = self.mesh.time() + SPLIT.0;
                 while !self.mesh.is_helped(owner) && self.mesh.time() < end {
                     helpers.iter().for_each(|it| self.mesh.lend_memory(*it, 6));
-                    self.mesh.run_for(TOLD);
+                    self.mesh.run_for(PERSIST_TIME);
                 }
                 if !self.mesh.is_helped(owner) {
                     self.failures
@@ -290,7 +290,7 @@ impl<'a> Recovery<'a> {
             for node in &left {
                 self.mesh.lift_rules(*node);
             }
-            self.mesh.run_for(TOLD);
+            self.mesh.run_for(PERSIST_TIME);
             left.retain(|node| !self.mesh.has_no_rules(*node));
         }
         if !left.is_empty() {
@@ -318,7 +318,7 @@ impl<'a> Recovery<'a> {
             let end = self.mesh.time() + AGREEMENT.0;
             while !self.mesh.knows_revoked(0, *gone) && self.mesh.time() < end {
                 self.mesh.revoke(*gone);
-                self.mesh.run_for(TOLD);
+                self.mesh.run_for(PERSIST_TIME);
             }
             if !self.mesh.knows_revoked(0, *gone) {
                 let what = format!("the healed owner cannot revoke node {gone}");
@@ -361,7 +361,7 @@ impl<'a> Recovery<'a> {
         }
         let mut fresh = self.ask_core();
         fresh.extend(self.ask_libraries());
-        self.mesh.run_for(CALM);
+        self.mesh.run_for(STABLE_PERIOD);
         if self.core.is_bounded {
             // Sessions churn in bounded neighbourhoods, and a dropped node looks for new
             // neighbours.
@@ -382,7 +382,7 @@ impl<'a> Recovery<'a> {
             self.fault_history.engines_stood,
             self.fault_history.moved.is_empty(),
         ) {
-            (true, _) => FOUND_OUT,
+            (true, _) => STALL_DETECTION,
             (false, false) => MOVED,
             (false, true) => Micros(0),
         }
@@ -450,7 +450,7 @@ impl<'a> Recovery<'a> {
             }
             asked.extend(fresh);
             if !nodes.is_empty() {
-                self.mesh.run_for(AGAIN);
+                self.mesh.run_for(RETRY_DELAY);
             }
         }
         asked
@@ -582,7 +582,7 @@ impl<'a> Recovery<'a> {
 
 /// Runs the mesh until the condition holds or the limit expires, polling periodically.
 fn until(mesh: &mut Mesh, limit: Micros, holds: impl Fn(&Mesh) -> bool) -> bool {
-    mesh.look_until(limit, LOOK, holds)
+    mesh.look_until(limit, POLL_INTERVAL, holds)
 }
 
 /// Core nodes that list a model which no node serves, or omit one that is served.

@@ -19,14 +19,14 @@ use super::file::fault::Fault;
 use super::run::Run;
 use crate::event::Time;
 use crate::{ClientId, Mesh, millis, secs};
-use causes::{Request, Rest};
-use excuses::Since;
+use causes::{Baseline, Request};
+use excuses::SinceBaseline;
 use features::Promises;
 use messages::Micros;
 
 /// Time for an armed crash to fire.
-const FIRST_LOOK: Micros = secs(1);
-const LOOK: Micros = millis(900);
+const FIRST_POLL: Micros = secs(1);
+const POLL_INTERVAL: Micros = millis(900);
 /// An upper bound on a node's response time for a command.
 const ANSWER: Micros = millis(100);
 /// After a sleep, a session pings its peer with a 2 s timeout.
@@ -48,8 +48,8 @@ const SLOW: Micros = secs(150);
 #[derive(Debug, Default)]
 pub(crate) struct Reference {
     /// The state when the mesh last settled.
-    rest: Option<Rest>,
-    since: Since,
+    rest: Option<Baseline>,
+    since: SinceBaseline,
     promises: Promises,
     /// When the last episode with a fault ended.
     struck: Time,
@@ -95,7 +95,7 @@ impl Run<'_> {
                 let placed = |it| format!("after {limit} of rest, {it}");
                 return found.into_iter().map(placed).collect();
             }
-            self.mesh.run_for(LOOK);
+            self.mesh.run_for(POLL_INTERVAL);
         }
     }
 
@@ -108,7 +108,8 @@ impl Run<'_> {
             let dead = |mesh: &Mesh| {
                 Vec::from_iter(nodes.iter().flat_map(|it| status::dead_peers(mesh, *it)))
             };
-            self.mesh.look_until(limit, LOOK, |it| dead(it).is_empty());
+            self.mesh
+                .look_until(limit, POLL_INTERVAL, |it| dead(it).is_empty());
             failures.extend(
                 dead(&self.mesh)
                     .iter()
@@ -152,7 +153,7 @@ impl Run<'_> {
 
     /// Lets the mesh settle and returns its differences from the model.
     pub(crate) fn settle(&mut self) -> Vec<String> {
-        self.mesh.run_for(FIRST_LOOK);
+        self.mesh.run_for(FIRST_POLL);
         self.mesh.disarm();
         let mut failures = self.await_dead_peers();
         failures.extend(self.await_requests());
@@ -176,7 +177,7 @@ impl Run<'_> {
         self.mesh.run_for(ANSWER);
         failures.extend(features::limit_differences(&self.mesh));
         let reference = &mut self.reference;
-        reference.rest = Some(Rest::new(&self.mesh, reference));
+        reference.rest = Some(Baseline::new(&self.mesh, reference));
         if std::mem::take(&mut reference.since).faults > 0 {
             reference.struck = self.mesh.time();
         }

@@ -17,7 +17,7 @@ use messages::Micros;
 use std::collections::BTreeMap;
 
 /// The interval at which client responses are polled.
-const LOOK: Micros = millis(5);
+const POLL_INTERVAL: Micros = millis(5);
 /// How long a fault waits for its `waiting` condition to become true.
 pub(crate) const WAITING_MAX: Micros = secs(1);
 /// The maximum number of failures reported per run. The first few are enough to diagnose it.
@@ -188,7 +188,7 @@ impl<'a> Run<'a> {
         let questions = self.questions.iter().map(|question| question.at);
         let until = due.chain(waits).chain(questions).min();
         let until = until.unwrap_or(u64::MAX);
-        let until = until.min(now + LOOK.0);
+        let until = until.min(now + POLL_INTERVAL.0);
         let file = &self.plan.file;
         let end = if self.is_done() {
             file.lasts

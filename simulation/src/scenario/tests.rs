@@ -420,7 +420,7 @@ that = [{{ first = {{ of = "a", at_most = "8s" }} }}, {{ first = {{ of = "b", at
 }
 
 /// A valid scenario file.
-const RIGHT: &str = r#"guards = "an answer crosses the mesh"
+const VALID: &str = r#"guards = "an answer crosses the mesh"
 seeds = "0..4"
 
 [each]
@@ -448,7 +448,7 @@ do = { start = "server of a" }
 that = { answered = "a" }
 "#;
 
-/// Three lines per case: a substring of [`RIGHT`], its replacement and the expected error.
+/// Three lines per case: a substring of [`VALID`], its replacement and the expected error.
 const ERRORS: &str = include_str!("tests/errors.txt");
 
 #[test]
@@ -458,15 +458,15 @@ fn parse_error_reports_location_and_allowed_values() {
         let [right, wrong, told] = lines.as_slice() else {
             panic!("{lines:?}")
         };
-        assert!(RIGHT.contains(right), "{right}");
-        let error = Scenario::parse(&RIGHT.replacen(right, wrong, 1)).expect_err(told);
+        assert!(VALID.contains(right), "{right}");
+        let error = Scenario::parse(&VALID.replacen(right, wrong, 1)).expect_err(told);
         assert_eq!(error.to_string(), *told);
     }
 }
 
 #[test]
 fn valid_file_runs_deterministically() {
-    let scenario = Scenario::parse(RIGHT).expect("it is right");
+    let scenario = Scenario::parse(VALID).expect("it is right");
     assert_eq!(scenario.guards(), "an answer crosses the mesh");
     for seed in scenario.seeds() {
         let outcome = scenario.run(*seed);
@@ -479,7 +479,7 @@ fn valid_file_runs_deterministically() {
 
 #[test]
 fn failed_expectation_reports_line_and_reason() {
-    let source = RIGHT.replace("{ answered = \"a\" }", "{ drawn = { at_most = 2 } }");
+    let source = VALID.replace("{ answered = \"a\" }", "{ drawn = { at_most = 2 } }");
     let outcome = Scenario::parse(&source).expect("it is right").run(0);
     let [failure] = outcome.failures.as_slice() else {
         panic!("{outcome:?}")

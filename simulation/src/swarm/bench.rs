@@ -95,11 +95,11 @@ const FULL: Neighbourhood = match Neighbourhood::new(200, 800) {
     Err(_) => Neighbourhood::DEFAULT,
 };
 /// The polling interval, and therefore the resolution of time measurements.
-const LOOK: Micros = millis(10);
+const POLL_INTERVAL: Micros = millis(10);
 /// Time for the records published at startup to reach every node.
 const SETTLED: Micros = secs(5);
 /// The timeout for every wait.
-const PATIENCE: Micros = secs(300);
+const TIMEOUT: Micros = secs(300);
 /// The number of provider kills when killed nodes stay down.
 const KILLS: u64 = 3;
 /// The number of provider kills when killed nodes restart.
@@ -377,7 +377,7 @@ fn until_alike(mesh: &mut Mesh, nodes: &[NodeIndex], held: u64) -> bool {
         };
         nodes.iter().all(holds)
     };
-    mesh.look_until(PATIENCE, millis(100), alike)
+    mesh.look_until(TIMEOUT, millis(100), alike)
 }
 
 /// Measures the time and per-node traffic until the condition holds, then the idle traffic.
@@ -426,7 +426,7 @@ fn killed(mesh: &mut Mesh, asks: NodeIndex, kills: u64, rest: Option<Micros>) ->
         if let Some(server) = server {
             mesh.kill(server);
         }
-        mesh.run_until(PATIENCE, |mesh| !mesh.answer(client).is_open());
+        mesh.run_until(TIMEOUT, |mesh| !mesh.answer(client).is_open());
         let answer = mesh.answer(client);
         pauses.push(answer.pause_us_max);
         whole += u64::from(answer.text == crate::expected_text(position, TOKENS));
@@ -446,7 +446,7 @@ fn killed(mesh: &mut Mesh, asks: NodeIndex, kills: u64, rest: Option<Micros>) ->
 
 /// Runs until the client has read more than `pieces` deltas or its request ends.
 fn reads(mesh: &mut Mesh, client: ClientId, pieces: u64) {
-    mesh.run_until(PATIENCE, |mesh| {
+    mesh.run_until(TIMEOUT, |mesh| {
         let answer = mesh.answer(client);
         answer.deltas > pieces || !answer.is_open()
     });
@@ -455,7 +455,7 @@ fn reads(mesh: &mut Mesh, client: ClientId, pieces: u64) {
 /// Microseconds until the condition holds.
 fn time_to(mesh: &mut Mesh, holds: impl Fn(&Mesh) -> bool) -> u64 {
     let begun = mesh.time();
-    mesh.look_until(PATIENCE, LOOK, holds);
+    mesh.look_until(TIMEOUT, POLL_INTERVAL, holds);
     mesh.time() - begun
 }
 

@@ -10,13 +10,13 @@ use kernel::Entropy;
 use lending::Day;
 
 /// Lending faults for one seed, drawn from a separate random stream.
-pub(super) struct Owners {
+pub(super) struct LendingFaults {
     draw: Entropy,
     /// The chance of a fault in a round, per mille.
     often: u64,
 }
 
-impl Owners {
+impl LendingFaults {
     pub(super) fn new(seed: u64) -> Self {
         let mut draw = section(seed, "lending");
         let often = one_of(&mut draw, &[0, 0, 300, 700]);

@@ -41,7 +41,7 @@ const HEALTHS: [Health; 4] = [
 ];
 
 /// Library faults for one seed, drawn from a separate random stream.
-pub(super) struct Collectors {
+pub(super) struct LibraryFaults {
     draw: Entropy,
     /// The chance of a fault in a round, per mille.
     often: u64,
@@ -49,7 +49,7 @@ pub(super) struct Collectors {
     pub(super) node: Option<usize>,
 }
 
-impl Collectors {
+impl LibraryFaults {
     pub(super) fn new(plan: &Plan) -> Self {
         let mut draw = section(plan.seed, "library");
         let often = one_of(&mut draw, &[0, 0, 0, 500, 900]);

@@ -3,8 +3,8 @@
 use super::apps::Users;
 use super::conversations::Conversation;
 use super::downloads::Downloaders;
-use super::lending::Owners;
-use super::library::Collectors;
+use super::lending::LendingFaults;
+use super::library::LibraryFaults;
 use super::plan::{Plan, index, of, one_of};
 use super::removals::Removals;
 use super::splits::Helpers;
@@ -33,7 +33,7 @@ const IDS: u64 = 4;
 
 /// Maximum timeout of an impatient client: about the length of a long response, and below the time
 /// allowed for a request that starts as a frozen node resumes.
-const HASTE_MAX: Micros = secs(4);
+const CLIENT_TIMEOUT_MAX: Micros = secs(4);
 
 impl Plan {
     /// Runs the plan. Any panic is caught and reported as a failure of the seed.
@@ -94,16 +94,16 @@ impl Plan {
         let mut records = section(self.seed, "records");
         // Two seeds in five publish no records.
         let often = one_of(&mut records, &[0, 0, 200, 500, 900]);
-        let mut owners = Owners::new(self.seed);
+        let mut owners = LendingFaults::new(self.seed);
         let mut downloaders = Downloaders::new(self.seed);
         let mut removals = Removals::new(self.seed);
-        let (mut collectors, mut users) = (Collectors::new(self), Users::new(self));
+        let (mut collectors, mut users) = (LibraryFaults::new(self), Users::new(self));
         if collectors.node.is_some() || !users.nodes.is_empty() {
             collectors.begin(stage);
             users.begin(stage);
             stage.wait(SETTING_UP);
         }
-        let mut chatter = super::turns::Chatter::new(self);
+        let mut chatter = super::turns::ChatWorkload::new(self);
         chatter.begin(stage);
         for _ in 0..self.rounds {
             if let Some(conversation) = &mut conversation {
@@ -163,7 +163,7 @@ impl Plan {
                 let slow = of(draw, workload.slow);
                 let bytes_per_sec = slow.then(|| 20 + draw.below(2_000));
                 let hasty = of(draw, workload.hasty);
-                let within = hasty.then(|| Span(Micros(draw.below(HASTE_MAX.0))));
+                let within = hasty.then(|| Span(Micros(draw.below(CLIENT_TIMEOUT_MAX.0))));
                 // Derive this from the seed to avoid shifting the random stream.
                 let is_second = !self.second.is_empty() && seed % 3 == 0;
                 if !stage.run.mesh.is_up(node) {

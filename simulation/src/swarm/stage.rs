@@ -30,7 +30,7 @@ pub(super) struct Stage<'a> {
     /// The recording. Borrowed so that it survives a simulator panic.
     file: &'a mut File,
     /// The most recent point between two events at which faults are injected.
-    between: Option<Between>,
+    between: Option<InjectionPoint>,
     /// Faults that had an effect on some node.
     pub(super) struck: BTreeSet<FaultKind>,
     pub(super) pairs: BTreeSet<Pair>,
@@ -38,7 +38,7 @@ pub(super) struct Stage<'a> {
 
 /// Where to inject the next fault among events that share a timestamp.
 #[derive(Clone, Debug)]
-struct Between {
+struct InjectionPoint {
     time: u64,
     /// Inject once this condition holds, or directly after the previous fault if `None`.
     after: Option<Waiting>,
@@ -77,7 +77,7 @@ impl<'a> Stage<'a> {
         let is_busy = mesh.run_until(WAITING_MAX, |mesh| mesh.waiting(node) >= BUSY);
         let number = BUSY;
         let time = self.run.mesh.time();
-        self.between = is_busy.then_some(Between {
+        self.between = is_busy.then_some(InjectionPoint {
             time,
             after: Some(Waiting { node, number, from }),
         });
@@ -89,7 +89,7 @@ impl<'a> Stage<'a> {
         let now = self.run.mesh.time();
         let between = self.between.take().filter(|between| between.time == now);
         let (is_between, waiting) = (between.is_some(), between.and_then(|it| it.after));
-        self.between = is_between.then_some(Between {
+        self.between = is_between.then_some(InjectionPoint {
             time: now,
             after: None,
         });

@@ -10,12 +10,12 @@ use crate::scenario::values::Who;
 use kernel::Entropy;
 use messages::Micros;
 
-pub(super) struct Chatter {
+pub(super) struct ChatWorkload {
     draw: Entropy,
     pub(super) node: Option<usize>,
 }
 
-impl Chatter {
+impl ChatWorkload {
     pub(super) fn new(plan: &Plan) -> Self {
         let mut draw = section(plan.seed, "turns");
         let node = index(&mut draw, plan.nodes);

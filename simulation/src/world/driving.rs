@@ -14,7 +14,7 @@ use crate::drivers::stages::StageRunner;
 use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::DriverCtx;
 use crate::event::{Driven, NodeIndex, Occurrence, Time};
-use crate::network::{Hearing, Packet};
+use crate::network::{Liveness, Packet};
 use crate::node::Drivers;
 use kernel::{Exit, Incarnation, Mail, Source};
 use messages::ports::stage_link::Link;
@@ -106,7 +106,7 @@ impl World {
                 Driven::DialTimeout(connection) => transport.dial_again(connection, ctx),
                 Driven::IdleCheck(connection) => {
                     let mut hears = ctx.network.hearing(ctx.now, connection, node);
-                    if let Hearing::Nothing(since) = &mut hears {
+                    if let Liveness::Nothing(since) = &mut hears {
                         *since += clock.missed(*since, ctx.now);
                     }
                     transport.check(connection, hears, ctx);

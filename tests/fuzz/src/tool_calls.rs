@@ -12,9 +12,9 @@ mod calls;
 #[path = "../../../runtime/engine/llama/src/preview.rs"]
 #[expect(dead_code, reason = "the engine uses the rest")]
 mod preview;
-#[path = "../../../runtime/engine/llama/src/reader.rs"]
+#[path = "../../../runtime/engine/llama/src/reasoning.rs"]
 #[expect(dead_code, reason = "the engine uses the rest")]
-mod reader;
+mod reasoning;
 
 /// The reader needs only this of the module that calls llama.cpp.
 mod chat {
@@ -27,7 +27,7 @@ mod chat {
 }
 
 use api::parts::{Reader, Whole};
-use calls::{Calls, Form};
+use calls::{CallFormat, Calls};
 use dialogue::Dialogue;
 use messages::tools::{CALL_OPEN, THOUGHTS_CLOSE, THOUGHTS_OPEN, TOOLS_CLOSE, TOOLS_OPEN};
 use messages::{ChatMessage, EndReason, Role};
@@ -56,8 +56,8 @@ fn read_thoughts(tokens: &[&str]) {
     };
     let special = ["start", "channel", "message", "end"].map(|it| format!("<|{it}|>"));
     for special in [special.into_iter().zip(0..).collect(), [].into()] {
-        let marks = reader::Marks::of(&special, Some(&thoughts));
-        let mut reader = reader::Reader::new(false, true);
+        let marks = reasoning::Marks::of(&special, Some(&thoughts));
+        let mut reader = reasoning::Reader::new(false, true);
         for token in tokens {
             reader.text(
                 &marks,
@@ -72,10 +72,10 @@ fn read_thoughts(tokens: &[&str]) {
 
 /// What the engine holds back is not lost.
 fn read_in_engine(tokens: &[&str]) {
-    let form = Form {
+    let form = CallFormat {
         starts: vec![CALL_OPEN.to_owned()],
         depth: Some(1),
-        ..Form::default()
+        ..CallFormat::default()
     };
     let (mut calls, mut sent) = (Calls::new(form, vec![tool()], true), Vec::new());
     for token in tokens {

@@ -6,7 +6,7 @@ use crate::members::{Group, Survey};
 use kernel::Outbox;
 use kernel::pieces::QUESTION_WAIT;
 use messages::downloader::{Failure, Providers, Wanted};
-use messages::ports::fetcher::{MEMBERS_FOLDER, Plan, Resolved};
+use messages::ports::fetcher::{DownloadPlan, MEMBERS_FOLDER, Resolved};
 use messages::wire::files::{FileQuestion, model_name};
 use messages::{Message, Micros, Mono, observer};
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ const SEARCH_WAIT: Micros = Micros::from_secs(30);
 pub(super) struct Search {
     wanted: Wanted,
     /// The fallback if no member has the model: fetch from the hub, or fail.
-    otherwise: Result<Plan, Failure>,
+    otherwise: Result<DownloadPlan, Failure>,
     /// Whether to query the observer again at the deadline.
     is_early: bool,
 }
@@ -117,7 +117,7 @@ impl Download {
         }
     }
 
-    fn begin(&mut self, now: Mono, plan: Plan, group: Option<Group>, out: &mut Outbox) {
+    fn begin(&mut self, now: Mono, plan: DownloadPlan, group: Option<Group>, out: &mut Outbox) {
         let job = &mut Job {
             token: self.job,
             out,

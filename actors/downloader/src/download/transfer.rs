@@ -6,7 +6,7 @@ use crate::members::Group;
 use kernel::pieces::{Pieces, Source};
 use kernel::sometimes;
 use messages::downloader::{Failure, MemberAnswer, Progress, Question};
-use messages::ports::fetcher::{Disconnect, Operation, Outcome, Plan};
+use messages::ports::fetcher::{Disconnect, DownloadPlan, Operation, Outcome};
 use messages::{Micros, Mono, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -15,14 +15,14 @@ const SILENCE_MAX: Micros = Micros::from_secs(300);
 /// A disk slower than this is considered hung.
 const DISK_BYTES_PER_SEC_MIN: u64 = 1 << 20;
 /// Poll interval for a file that another program is writing.
-const LOOK: Micros = Micros::from_millis(500);
+const LOCK_POLL: Micros = Micros::from_millis(500);
 /// Members that send less than `PATIENCE_BYTES` in this time are almost always slower than the hub.
 const PATIENCE: Micros = Micros::from_secs(10);
 const PATIENCE_BYTES: u64 = 10_000_000;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Transfer {
-    plan: Plan,
+    plan: DownloadPlan,
     /// The members that have the plan's first files.
     group: Option<Group>,
     /// Members left to try individually, or `None` until the group's files prove wrong.
@@ -74,7 +74,12 @@ impl From<Mono> for Speed {
 }
 
 impl Transfer {
-    pub(super) fn begin(now: Mono, plan: Plan, group: Option<Group>, job: &mut Job<'_>) -> Self {
+    pub(super) fn begin(
+        now: Mono,
+        plan: DownloadPlan,
+        group: Option<Group>,
+        job: &mut Job<'_>,
+    ) -> Self {
         job.work(Operation::Begin(Box::new(plan.clone())));
         let mut transfer = Self {
             plan,
@@ -195,7 +200,7 @@ impl Transfer {
             }
             Outcome::Locked(done) => {
                 self.set_done(now, *done, self.done > 0);
-                (self.state, self.until) = (State::Locked, now + LOOK);
+                (self.state, self.until) = (State::Locked, now + LOCK_POLL);
             }
             Outcome::Written(done) => {
                 self.set_done(now, *done, true);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::neighbours::Neighbour;
-use crate::sync::{ANSWER_WAIT, Pace};
+use crate::sync::{ANSWER_WAIT, BatchSize};
 use messages::limits::RECORD_BYTES_MAX;
 use messages::wire::latest::{AskId, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Part, TreeMessage};
 
@@ -297,7 +297,7 @@ fn received_record_spreads_by_sync_not_republishing() {
 /// Simulates repeated queries over a path. Returns the mean size of the last 100 responses and how
 /// many of them timed out.
 fn sync_over(bytes_per_sec: u64, round_trip: Micros) -> (u64, usize) {
-    let (mut pace, mut answers) = (Pace::FIRST, Vec::new());
+    let (mut pace, mut answers) = (BatchSize::FIRST, Vec::new());
     // The root response is only a few bytes.
     pace.answered(round_trip, 0);
     for _ in 0..120 {

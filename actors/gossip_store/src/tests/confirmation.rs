@@ -3,7 +3,7 @@
 use super::admin::SECOND;
 use super::agreement::cost;
 use super::*;
-use crate::confirmed::{Confirmed, NoPlace};
+use crate::confirmed::{AuthorRejected, Confirmed};
 use crate::neighbours::Resync;
 use crate::registers::Refused;
 use crate::unknown::UNKNOWN_MAX;
@@ -441,7 +441,7 @@ fn keeps_records_of_member_evicted_from_roster() {
     assert_eq!(world.value(0, 1, "a"), None);
 }
 
-fn add(to: &mut Confirmed, ticket: u8, n: u8) -> Result<Option<NodeId>, NoPlace> {
+fn add(to: &mut Confirmed, ticket: u8, n: u8) -> Result<Option<NodeId>, AuthorRejected> {
     let author = NodeId([n; 32]);
     let added = to.add(author, proof_by(ticket, author, None));
     to.invariants();
@@ -456,11 +456,11 @@ fn evicts_author_from_heaviest_ticket() {
     }
     assert_eq!(add(&mut confirmed, 2, 200), Ok(None));
     // A newcomer from the heaviest ticket is rejected unless its id is smaller.
-    assert_eq!(add(&mut confirmed, 1, 13), Err(NoPlace));
+    assert_eq!(add(&mut confirmed, 1, 13), Err(AuthorRejected));
     assert_eq!(add(&mut confirmed, 1, 9), Ok(Some(NodeId([12; 32]))));
     assert_eq!(add(&mut confirmed, 3, 250), Ok(Some(NodeId([11; 32]))));
     // Another author would tie the second ticket with the first, so it evicts one of its own.
-    assert_eq!(add(&mut confirmed, 2, 201), Err(NoPlace));
+    assert_eq!(add(&mut confirmed, 2, 201), Err(AuthorRejected));
     assert_eq!(add(&mut confirmed, 2, 199), Ok(Some(NodeId([200; 32]))));
     assert_eq!(add(&mut confirmed, 1, 8), Ok(Some(NodeId([10; 32]))));
     assert_eq!(confirmed.len(), 4);

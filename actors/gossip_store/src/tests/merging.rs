@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::registers::{AUTHOR_RECORDS_MAX, LEASE, TOMBSTONE_AGE_MAX};
-use crate::registers::{FREE, Ground, RENEWED_AFTER, ROOM, Refused, Registers};
+use crate::registers::{CAPACITY, FREE, Ground, RENEWED_AFTER, Refused, Registers};
 use messages::limits::{AHEAD_MAX, RECORD_BYTES_MAX};
 use messages::{Digest, Prefix};
 
@@ -168,10 +168,10 @@ fn full_network_evicts_from_heaviest_author() {
     let pattern = record(0, "", WALL, Some("x"));
     let ticket = |n: u8| Some(TicketKey([n; 32]));
     // A ticket holder creates many ids and fills the network with their records.
-    let made_up = ROOM / AUTHOR_RECORDS_MAX + 10;
+    let made_up = CAPACITY / AUTHOR_RECORDS_MAX + 10;
     crowd(&mut into, made_up, ticket(1));
     into.invariants();
-    assert_eq!(into.len(), ROOM + made_up * FREE);
+    assert_eq!(into.len(), CAPACITY + made_up * FREE);
     // Other authors can still publish, even maximum-size records.
     for author in 1_000..1_010 {
         into.admit(many(author), Ground::Member, ticket(2));

@@ -91,7 +91,7 @@ fn signed(n: u8, record: Record) -> SignedRecord {
 }
 
 fn is_of(signed: &SignedRecord) -> bool {
-    crate::taking::is_signed(&key(0), signed)
+    crate::receive::is_signed(&key(0), signed)
 }
 
 fn admin(query: u64, request: AdminRequest) -> Input {

@@ -2,7 +2,7 @@
 
 use super::admin::{SECOND, prompt, publish};
 use super::*;
-use crate::registers::{AUTHOR_RECORDS_MAX, LEASE, RENEWED_AFTER, ROOM, TOMBSTONE_AGE_MAX};
+use crate::registers::{AUTHOR_RECORDS_MAX, CAPACITY, LEASE, RENEWED_AFTER, TOMBSTONE_AGE_MAX};
 use messages::limits::RECORD_BYTES_MAX;
 
 #[test]
@@ -82,7 +82,7 @@ fn keeps_value_republished_as_tombstone_expires() {
 fn keeps_own_records_when_network_is_full() {
     let mut world = World::new(1);
     let registers = &mut world.nodes[0].on.actor.registers;
-    super::merging::crowd(registers, ROOM / AUTHOR_RECORDS_MAX + 1, None);
+    super::merging::crowd(registers, CAPACITY / AUTHOR_RECORDS_MAX + 1, None);
     registers.take_changed(usize::MAX, |_| true);
     for n in 0..100 {
         publish(&mut world, n, &n.to_string(), Some("x"));

@@ -21,7 +21,9 @@ use messages::ports::{stream, transport};
 use messages::request_proxy::NotOpened;
 use messages::router::Contact::{self, Fresh, Quiet, Silent};
 use messages::wire::cache::{Permit, Source};
-use messages::wire::latest::{ControlFrame, Deny, Gossip, Hello, Introduction, Load, Room};
+use messages::wire::latest::{
+    ControlFrame, Deny, Gossip, Hello, Introduction, Load, SpareCapacity,
+};
 use messages::{
     Accepting, Address, Capabilities, Credential, DeviceId, Digest, Job, JobId, Kind, Label,
     LinkId, List, Message, ModelAdvert, ModelId, NetworkId, NodeId, Options, Record, RecordClass,
@@ -161,8 +163,8 @@ fn credential(label: &str) -> Credential {
     }
 }
 
-fn room() -> Room {
-    Room {
+fn room() -> SpareCapacity {
+    SpareCapacity {
         model: MODEL,
         nodes: List::truncated([NodeId([3; 32])]),
     }

@@ -2,7 +2,7 @@
 
 use super::*;
 use messages::limits::JOBS_PER_PEER_MAX;
-use messages::{Form, Refusal};
+use messages::{Constraint, Refusal};
 
 fn refusal(bench: &mut Fixture, input: Input) -> Option<Refusal> {
     bench.tell(input);
@@ -40,7 +40,7 @@ fn sent(bench: &mut Fixture, options: &Options) -> Result<Options, NotOpened> {
 #[test]
 fn sends_no_options_to_first_release_peer() {
     let told = Options {
-        form: Form::Calls {
+        form: Constraint::Calls {
             tools: Text::from("[]"),
             required: true,
             several: false,

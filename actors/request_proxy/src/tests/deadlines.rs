@@ -7,11 +7,11 @@ use messages::router::{Loss, NoRoute, Outcome, Via};
 use messages::{EndReason, Micros, Refusal};
 
 /// A faulty provider's behaviour in each 100 ms tick.
-type Misdeed = fn(&mut Rig, u64);
+type Misbehaviour = fn(&mut Rig, u64);
 
 /// Runs a request against providers that all behave as `misdeed`, routing to any that is not
 /// excluded. Returns the end time in milliseconds and the result.
-fn run(rig: &mut Rig, providers: &[Via], misdeed: Misdeed) -> (u64, Ended) {
+fn run(rig: &mut Rig, providers: &[Via], misdeed: Misbehaviour) -> (u64, Ended) {
     for tick in 0..7_000 {
         if rig.on.actor.phase.is_asked() {
             let free = providers.iter().find(|via| !rig.excludes(**via));
@@ -28,7 +28,7 @@ fn run(rig: &mut Rig, providers: &[Via], misdeed: Misdeed) -> (u64, Ended) {
     panic!("it hangs")
 }
 
-fn check(providers: &[Via], misdeed: Misdeed, within: std::ops::RangeInclusive<u64>) -> Rig {
+fn check(providers: &[Via], misdeed: Misbehaviour, within: std::ops::RangeInclusive<u64>) -> Rig {
     let mut rig = Rig::new(seed());
     let (millis, ended) = run(&mut rig, providers, misdeed);
     assert!(within.contains(&millis), "{millis} ms: {ended:?}");
@@ -60,7 +60,7 @@ fn times_out_when_sole_provider_keeps_resetting() {
 
 #[test]
 fn times_out_when_sole_provider_makes_no_progress() {
-    let misdeeds: [(&str, Misdeed); 7] = [
+    let misdeeds: [(&str, Misbehaviour); 7] = [
         ("silence", |rig, _| accept(rig)),
         ("a repeated promise", |rig, _| drop(rig.accept())),
         ("an engine that stands still", |rig, _| {
@@ -116,7 +116,7 @@ fn accepted_and_first_beacon_do_not_extend_timeout() {
 fn times_out_within_30s_when_all_providers_stall() {
     let rig = check(&MANY, |rig, _| accept(rig), 13_000..=31_000);
     assert!(rig.attempt() >= MANY.len() as u32, "all are asked");
-    let busy: Misdeed = |rig, _| {
+    let busy: Misbehaviour = |rig, _| {
         accept(rig);
         rig.beacon(7);
     };

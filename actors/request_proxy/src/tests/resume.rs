@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 const TOKENS: u32 = 40;
 
 /// A name, the loss reported to the router, and a function that injects the fault.
-type Way = (&'static str, Loss, fn(&mut Rig, u32) -> Vec<Effect>);
+type FailureMode = (&'static str, Loss, fn(&mut Rig, u32) -> Vec<Effect>);
 
-const WAYS: [Way; 10] = [
+const FAILURE_MODES: [FailureMode; 10] = [
     ("its stream ends", Loss::Severed, |rig, _| {
         rig.stream_ended()
     }),
@@ -58,7 +58,7 @@ const WAYS: [Way; 10] = [
 const WORKER: &str = "its worker goes down";
 
 /// Loses the provider after `k` tokens, then finishes on another.
-fn check(draw: u64, (way, loss, lose): Way, k: u32) {
+fn check(draw: u64, (way, loss, lose): FailureMode, k: u32) {
     let mut rig = Rig::new(Seed {
         seed: Some(draw),
         ..seed()
@@ -127,7 +127,7 @@ fn failover_is_lossless_at_every_token() {
                 Ok(_) => between += 1,
                 Err(_) => inside += 1,
             }
-            for way in WAYS {
+            for way in FAILURE_MODES {
                 check(draw, way, k);
             }
         }

@@ -1,6 +1,6 @@
 //! Dial scheduling and backoff for all peers.
 
-use super::fair_queue::{FairQueue, Place};
+use super::fair_queue::{FairQueue, QueueKey};
 use crate::eviction::Standing;
 use kernel::{Awaited, Deadline, Entropy};
 use messages::{Micros, Mono, NodeId, TicketKey};
@@ -15,11 +15,11 @@ pub(super) struct Dials {
     indirect: FairQueue,
     /// Dials awaiting a result from the transport.
     in_flight: Awaited<NodeId, Standing>,
-    whom: Whom,
+    whom: DialMode,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Whom {
+pub(super) enum DialMode {
     /// No dials: the roster is still loading, or this node's membership has provably ended.
     #[default]
     Nobody,
@@ -74,31 +74,31 @@ impl Dial {
     }
 
     /// The dial's key in its queue.
-    const fn place(&self) -> Place {
+    const fn place(&self) -> QueueKey {
         let (provenance, failed) = (self.standing.provenance, self.failed);
-        Place { provenance, failed }
+        QueueKey { provenance, failed }
     }
 }
 
 impl Dials {
     /// Sets the dial mode, unless the node is shutting down.
-    pub(super) fn dial_only(&mut self, whom: Whom) {
+    pub(super) fn dial_only(&mut self, whom: DialMode) {
         if !self.is_over() {
             self.whom = whom;
         }
     }
 
     pub(super) const fn leave(&mut self) {
-        self.whom = Whom::Over;
+        self.whom = DialMode::Over;
     }
 
     pub(super) const fn is_over(&self) -> bool {
-        matches!(self.whom, Whom::Over)
+        matches!(self.whom, DialMode::Over)
     }
 
     /// Whether dialling is enabled.
     const fn is_open(&self) -> bool {
-        matches!(self.whom, Whom::Chosen | Whom::AllDue)
+        matches!(self.whom, DialMode::Chosen | DialMode::AllDue)
     }
 
     /// Schedules a dial at `at`, unless one is already scheduled or in flight.
@@ -221,7 +221,7 @@ impl Dials {
 
     /// When the next dial within the concurrency limits is due.
     fn first(&self) -> Option<Mono> {
-        if self.whom != Whom::AllDue || self.in_flight.len() >= DIALS_MAX {
+        if self.whom != DialMode::AllDue || self.in_flight.len() >= DIALS_MAX {
             kernel::sometimes!(
                 self.in_flight.len() >= DIALS_MAX,
                 "roster: all dials are in flight"

@@ -9,7 +9,7 @@ use std::ops::Bound;
 /// Identifies a subqueue. Failed peers are queued separately, so that a new peer does not wait
 /// behind many unresponsive ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct QueueKey {
     pub(super) provenance: Provenance,
     pub(super) failed: bool,
 }
@@ -18,18 +18,18 @@ pub(super) struct Place {
 /// other peers by only one dial.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct FairQueue {
-    rows: BTreeMap<Place, BTreeSet<(Mono, NodeId)>>,
+    rows: BTreeMap<QueueKey, BTreeSet<(Mono, NodeId)>>,
     last_ticket: Option<TicketKey>,
     /// The last subqueue served for each ticket with queued dials.
-    last_row: BTreeMap<Option<TicketKey>, Place>,
+    last_row: BTreeMap<Option<TicketKey>, QueueKey>,
 }
 
 impl FairQueue {
-    pub(super) fn insert(&mut self, place: Place, at: Mono, peer: NodeId) {
+    pub(super) fn insert(&mut self, place: QueueKey, at: Mono, peer: NodeId) {
         self.rows.entry(place).or_default().insert((at, peer));
     }
 
-    pub(super) fn remove(&mut self, place: Place, at: Mono, peer: NodeId) {
+    pub(super) fn remove(&mut self, place: QueueKey, at: Mono, peer: NodeId) {
         let Some(row) = self.rows.get_mut(&place) else {
             return;
         };
@@ -79,10 +79,10 @@ impl FairQueue {
     fn rows_of(
         &self,
         ticket: Option<TicketKey>,
-    ) -> impl Iterator<Item = (&Place, &BTreeSet<(Mono, NodeId)>)> {
+    ) -> impl Iterator<Item = (&QueueKey, &BTreeSet<(Mono, NodeId)>)> {
         let via = Via::default();
         let provenance = Provenance { ticket, via };
-        let from = Place {
+        let from = QueueKey {
             provenance,
             failed: false,
         };
@@ -108,7 +108,7 @@ fn pick(row: &BTreeSet<(Mono, NodeId)>, now: Mono, draw: Option<u64>) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use super::{FairQueue, Place};
+    use super::{FairQueue, QueueKey};
     use crate::eviction::{Provenance, Via};
     use messages::{Mono, NodeId, TicketKey};
 
@@ -118,7 +118,7 @@ mod tests {
         for peer in 0..6 {
             let ticket = Some(TicketKey([peer % 3; 32]));
             let via = Via::default();
-            let place = Place {
+            let place = QueueKey {
                 provenance: Provenance { ticket, via },
                 failed: false,
             };

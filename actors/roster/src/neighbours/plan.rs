@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Decides when to dial beyond the low watermark, and which sessions to release above the high one.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Plan {
+pub(super) struct Topology {
     low: usize,
     high: usize,
     /// When the next exploratory dial is due; `None` before the start.
@@ -48,7 +48,7 @@ pub(super) enum Purpose {
     Request,
 }
 
-impl Plan {
+impl Topology {
     pub(super) fn new(neighbourhood: Neighbourhood) -> Self {
         Self {
             low: neighbourhood.low(),

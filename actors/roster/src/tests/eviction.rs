@@ -1,7 +1,7 @@
 //! Quotas, eviction and dial order for indirectly known members.
 
 use super::*;
-use crate::eviction::{BY_INTRODUCER_MAX, BY_TICKET_MAX, NoRoom, Room};
+use crate::eviction::{BY_INTRODUCER_MAX, BY_TICKET_MAX, NoRoom, SlotResult};
 use crate::members::{Known, Members as Table};
 use messages::limits::MEMBERS_MAX;
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ impl Members {
         entry
     }
 
-    fn hear(&mut self, number: usize, ticket: usize, from: u8) -> Room {
+    fn hear(&mut self, number: usize, ticket: usize, from: u8) -> SlotResult {
         let (entry, from) = (self.entry(number, ticket), NodeId([from; 32]));
         let evicted = self.0.room_for(&entry, from)?;
         let (table, capabilities) = (&mut self.0, Capabilities::default());
@@ -45,11 +45,11 @@ impl Members {
         Ok(evicted)
     }
 
-    fn judge(&mut self, number: usize, now: Mono) -> Room {
+    fn judge(&mut self, number: usize, now: Mono) -> SlotResult {
         self.judge_by(number, 0, now)
     }
 
-    fn judge_by(&mut self, number: usize, ticket: usize, now: Mono) -> Room {
+    fn judge_by(&mut self, number: usize, ticket: usize, now: Mono) -> SlotResult {
         let credential = self.entry(number, ticket).credential;
         let judged = self.0.judged(now, minted(number), &credential);
         self.0.invariants(NodeId([ME; 32]));

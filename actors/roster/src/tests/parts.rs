@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::advert::{Advert, Bound, Publish};
-use crate::durable::{Durable, What};
+use crate::durable::{Durable, WriteKind};
 use crate::gate::OwnMembership;
-use crate::introductions::{Introductions, Waiting};
+use crate::introductions::{Introductions, PendingUpdates};
 use crate::members::Members;
 use crate::neighbours::{Closed, Context, Decision, Link, Neighbours};
 use crate::offers::{Offered, Offers};
@@ -106,7 +106,7 @@ fn introductions_restart_after_missed_update() {
     let (mut introductions, update) = (Introductions::default(), ToSession::Introduce(List::new()));
     introductions.missed(NOW, (node(PEER), &update), ReturnReason::Busy, true);
     assert_eq!(introductions.deadline().unwrap().at, NOW + SECOND);
-    let round = (vec![node(PEER)], Waiting::default());
+    let round = (vec![node(PEER)], PendingUpdates::default());
     assert_eq!(introductions.take_round(NOW + SECOND), round);
 }
 
@@ -210,7 +210,7 @@ fn retries_failed_writes_except_user_requests() {
     assert!(durable.loaded());
     let write = durable.revoke(ticket_key(7), revocation(7)).unwrap();
     assert_eq!(durable.revoke(ticket_key(8), revocation(8)), None);
-    let awaited = What::Withdrawn(QueryId(5), ticket_key(9), revocation(9));
+    let awaited = WriteKind::Withdrawn(QueryId(5), ticket_key(9), revocation(9));
     durable.commit(awaited.clone(), &[]);
     let told = [1, 2].map(|token| durable.failed(NOW, Token(token)));
     assert_eq!(told, [None, Some(awaited)]);
@@ -218,7 +218,7 @@ fn retries_failed_writes_except_user_requests() {
     assert_eq!(durable.take_due(NOW + SECOND.times(5)), [write]);
     assert_eq!(
         durable.committed(Token(1)),
-        Some(What::Revoked(vec![ticket_key(7)]))
+        Some(WriteKind::Revoked(vec![ticket_key(7)]))
     );
 }
 

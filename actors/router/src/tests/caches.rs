@@ -1,10 +1,10 @@
 //! Cache location tracking and standby selection.
 
 use super::*;
-use messages::router::{Kept, Turn};
+use messages::router::{CacheLocation, Turn};
 
-pub(super) const fn kept(peer: u8) -> Kept {
-    Kept {
+pub(super) const fn kept(peer: u8) -> CacheLocation {
+    CacheLocation {
         via: peer_via(peer),
         device: DeviceId(0),
         model: ModelId([1; 32]),

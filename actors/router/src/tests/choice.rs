@@ -7,7 +7,7 @@ use super::{
 use kernel::Effect;
 use messages::request_proxy::Input as Told;
 use messages::router::{
-    Because, Input, Loss, NoRoute, Outcome, PeerState, Query, Turn, Via, WhyNot, Wish,
+    Because, Input, Loss, NoRoute, NodeFilter, Outcome, PeerState, Query, Turn, Via, WhyNot,
 };
 use messages::wire::latest::{Load, ROOM_MAX};
 use messages::{
@@ -919,7 +919,7 @@ fn honours_node_filter_without_fallback() {
     );
     assert_eq!(told.collect::<Vec<_>>(), [id.parse().ok()]);
     for none in ["", "not not a", "a b", "18", "ä"] {
-        assert!(none.parse::<Wish>().is_err(), "{none:?}");
+        assert!(none.parse::<NodeFilter>().is_err(), "{none:?}");
     }
 }
 

@@ -12,7 +12,7 @@ use messages::observer::{Fact, FactKey, Input as Observed};
 use messages::ports::gateway::Command;
 use messages::request_proxy::Input as Told;
 use messages::router::{Choice, Contact, Input, Loss, NoRoute, Outcome, PeerState, Query, Via};
-use messages::wire::latest::{Load, Room};
+use messages::wire::latest::{Load, SpareCapacity};
 use messages::{
     Accepting, Address, Compute, DeviceId, Digest, Label, List, Message, Micros, ModelAdvert,
     ModelId, Mono, NetworkId, NodeId, Now, RequestId, peer_session, roster,
@@ -267,8 +267,8 @@ pub(super) fn no_room(origin: u8) -> Input {
 }
 
 /// A referral to `nodes` for model 1.
-pub(super) fn room(nodes: &[u8]) -> Room {
-    Room {
+pub(super) fn room(nodes: &[u8]) -> SpareCapacity {
+    SpareCapacity {
         model: ModelId([1; 32]),
         nodes: List::truncated(nodes.iter().copied().map(node)),
     }

@@ -3,7 +3,7 @@
 use super::peer::Peer;
 use super::{Effect, Loss, Search};
 use kernel::sometimes;
-use messages::splitter::{HELPERS_MAX, Plan, Planned};
+use messages::splitter::{HELPERS_MAX, Planned, SplitPlan};
 use messages::wire::stage::{Span, Stage};
 use messages::{Micros, Mono, NodeId};
 use split::{Helper, Planner, Share, Shortage, size, state_cache};
@@ -13,7 +13,7 @@ const PLAN_WAIT: Micros = Micros::from_secs(15);
 /// How long a repair waits for more offers. Responses are stalled meanwhile.
 const REPAIR_WAIT: Micros = Micros::from_millis(400);
 /// Speed assumed for all replacements, since there is no time to measure.
-const ANY_SPEED: u64 = 10 << 30;
+const ASSUMED_SPEED: u64 = 10 << 30;
 
 /// The stage assigned to each computer.
 type Layout = Vec<(NodeId, Stage)>;
@@ -89,7 +89,7 @@ impl Search {
                 (terms.holdings.iter_mut()).for_each(|it| it.has_model = false);
             }
             if self.model.plan.is_some() {
-                (terms.offer.speed, terms.trip) = (ANY_SPEED, Micros::ZERO);
+                (terms.offer.speed, terms.trip) = (ASSUMED_SPEED, Micros::ZERO);
             }
             offers.nodes.push(peer.who.node);
             offers.terms.push(terms);
@@ -240,7 +240,7 @@ impl Search {
         self.shortage = offers.nodes.first().map(|node| (*node, text));
     }
 
-    fn describe(&self, plan: Plan, offers: &Offers, shares: &[Share]) -> String {
+    fn describe(&self, plan: SplitPlan, offers: &Offers, shares: &[Share]) -> String {
         let of = |share: &Share| {
             let name = self.name_of(offers.nodes[share.helper]);
             let [bytes, room] = [share.bytes, offers.terms[share.helper].offer.room].map(size);

@@ -60,7 +60,7 @@ enum File {
 }
 
 /// The outcome of a frame, for the search to act on.
-pub(super) enum News {
+pub(super) enum PeerEvent {
     None,
     Offer,
     /// The peer does not have its stage file.
@@ -172,7 +172,7 @@ impl Peer {
         frame: FromHelper,
         model: &Model,
         out: &mut Vec<Effect>,
-    ) -> Result<News, Loss> {
+    ) -> Result<PeerEvent, Loss> {
         (self.heard, self.is_suspect) = (now, false);
         match (frame, self.phase) {
             (FromHelper::Alive, _) => {}
@@ -204,15 +204,15 @@ impl Peer {
             (FromHelper::Fetch(_), _) if !self.who.may_fetch => return Err(Loss::NotShared),
             (FromHelper::Fetch(from), Phase::Loading(File::NotAskedFor)) => {
                 self.phase = Phase::Loading(File::AskedFor(from));
-                return Ok(News::Fetch);
+                return Ok(PeerEvent::Fetch);
             }
             (FromHelper::Loaded(digest), Phase::Loading(_)) => {
                 (self.phase, self.asked) = (Phase::Ready(digest), None);
             }
-            (FromHelper::Reply(reply), Phase::Ready(_)) => return Ok(News::Reply(reply)),
+            (FromHelper::Reply(reply), Phase::Ready(_)) => return Ok(PeerEvent::Reply(reply)),
             _ => return Err(Loss::OutOfTurn),
         }
-        Ok(News::None)
+        Ok(PeerEvent::None)
     }
 
     /// Measures the round trip with a few row-sized echoes, unless a plan already exists.
@@ -222,16 +222,16 @@ impl Peer {
         echoes: u32,
         model: &Model,
         out: &mut Vec<Effect>,
-    ) -> Result<News, Loss> {
+    ) -> Result<PeerEvent, Loss> {
         if echoes < ECHOES && model.plan.is_none() {
             let row = model.costs.width.saturating_mul(4).min(PIECE_BYTES as u32);
             self.phase = Phase::Measuring(echoes);
             self.ask(now, vec![ToHelper::Echo(row)], out);
-            return Ok(News::None);
+            return Ok(PeerEvent::None);
         }
         (self.phase, self.asked) = (Phase::Offered(now), None);
         let Some(stage) = self.stage else {
-            return Ok(News::Offer);
+            return Ok(PeerEvent::Offer);
         };
         let needed = Planner(&model.costs).helper(stage, self.offer.is_gpu);
         if needed > self.offer.room {
@@ -242,7 +242,7 @@ impl Peer {
             return Err(Loss::TooOld);
         }
         self.load(now, stage, out);
-        Ok(News::None)
+        Ok(PeerEvent::None)
     }
 
     pub(super) fn load(&mut self, now: Mono, stage: Stage, out: &mut Vec<Effect>) {

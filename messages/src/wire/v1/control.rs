@@ -162,7 +162,7 @@ pub struct Load {
 /// The sender's neighbours that have spare capacity for a model. Sent when one of the receiver's
 /// jobs is queued or rejected as [`Busy`](crate::Refusal::Busy).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Room {
+pub struct SpareCapacity {
     /// The model.
     pub model: ModelId,
     /// The members.
@@ -201,7 +201,7 @@ pub enum ControlFrame {
     /// Another node is using the receiver's identity, from a copy of its home directory.
     Duplicate(()),
     /// Alternative providers for a job that the sender queued or rejected.
-    Room(Room),
+    Room(SpareCapacity),
     /// A replacement credential for the receiver to present from now on.
     Renew(Box<Credential>),
     /// Authorises the receiver to give another node the cache of one of the sender's conversations.
@@ -256,7 +256,7 @@ frames!(ControlFrame, CONTROL_FRAME_BYTES_MAX, {
     10 => Leave(bool),
     11 => Gossip(Box<Gossip>),
     12 => Duplicate(()),
-    13 => Room(Room),
+    13 => Room(SpareCapacity),
     14 => Renew(Box<Credential>),
     15 => Permit(Box<Permit>),
     16 => Wake(NodeId),

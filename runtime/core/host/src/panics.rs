@@ -10,9 +10,9 @@ type Hook = Box<dyn Fn(&PanicHookInfo<'_>) + Send + Sync>;
 
 thread_local! {
     /// Whether this thread is running a step. Only such panics are handled here.
-    static IN_TURN: Cell<bool> = const { Cell::new(false) };
+    static IN_STEP: Cell<bool> = const { Cell::new(false) };
     /// The location of the last panic in a step.
-    static PLACE: RefCell<Option<String>> = const { RefCell::new(None) };
+    static PANIC_LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// The maximum length of an exit reason in a log line or view.
@@ -22,10 +22,10 @@ pub(crate) const WHY_BYTES_MAX: usize = 256;
 /// message, is not called.
 pub(crate) fn guard<T>(step: impl FnOnce() -> T) -> Result<T, String> {
     install_hook();
-    IN_TURN.set(true);
+    IN_STEP.set(true);
     let result = catch_unwind(AssertUnwindSafe(step));
-    IN_TURN.set(false);
-    let place = PLACE.take();
+    IN_STEP.set(false);
+    let place = PANIC_LOCATION.take();
     result.map_err(|_| place.unwrap_or_else(|| "at an unknown place".to_owned()))
 }
 
@@ -37,14 +37,14 @@ pub(crate) fn bounded(mut why: String) -> String {
 
 /// Installs this module's hook in front of the existing one, once.
 fn install_hook() {
-    static MINDED: Once = Once::new();
-    MINDED.call_once(|| put_before(take_hook()));
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| put_before(take_hook()));
 }
 
 /// Sets a hook that forwards panics outside steps to `others`.
 pub(crate) fn put_before(others: Hook) {
-    set_hook(Box::new(move |panic| match IN_TURN.get() {
-        true => PLACE.set(Some(place_of(panic.location()))),
+    set_hook(Box::new(move |panic| match IN_STEP.get() {
+        true => PANIC_LOCATION.set(Some(place_of(panic.location()))),
         false => others(panic),
     }));
 }

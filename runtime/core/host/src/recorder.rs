@@ -15,11 +15,11 @@ pub type Running = Arc<Mutex<Recording>>;
 
 /// A node's recordings.
 #[derive(Debug, Default)]
-pub struct Recorder(Mutex<BTreeMap<Address, Kept>>);
+pub struct Recorder(Mutex<BTreeMap<Address, ActorRecordings>>);
 
 /// One actor's recordings.
 #[derive(Debug, Default)]
-struct Kept {
+struct ActorRecordings {
     running: Option<Running>,
     /// The last failed incarnation, which is usually the one worth replaying.
     failed: Option<Running>,

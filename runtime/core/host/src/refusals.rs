@@ -14,10 +14,10 @@ use tracing::info;
 
 /// Deduplicates refusal log lines, because any peer can trigger refusals at any rate.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals(Mutex<Known>);
+pub(crate) struct Refusals(Mutex<RefusalState>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct RefusalState {
     since: Mono,
     refusals: Vec<(NodeId, Ended)>,
     /// Peers with a session. Only these can be reported as lost.
@@ -63,7 +63,7 @@ impl Refusals {
 
     fn is_new(&self, now: Mono, peer: NodeId, why: &Ended) -> bool {
         let mut known = self.0.locked();
-        if now.since(known.since) >= REPEATED {
+        if now.since(known.since) >= DEDUP_WINDOW {
             known.since = now;
             known.refusals.clear();
         }
@@ -77,7 +77,7 @@ impl Refusals {
 }
 
 /// The deduplication window. Refused peers redial every 30 s, and one line per hour is enough.
-const REPEATED: Micros = Micros::from_secs(3_600);
+const DEDUP_WINDOW: Micros = Micros::from_secs(3_600);
 /// The maximum number of tracked sessions, well above what a node has.
 const PEERS_MAX: usize = 4_096;
 /// The maximum lines per window, well above a network's number of distinct peer and reason pairs.
@@ -85,7 +85,7 @@ const LINES_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
-    use super::{LINES_MAX, REPEATED, Refusals};
+    use super::{DEDUP_WINDOW, LINES_MAX, Refusals};
     use kernel::Effect;
     use messages::peer_session::{Ended, LinkLoss};
     use messages::wire::latest::Deny;
@@ -122,6 +122,6 @@ mod tests {
         assert!(log.is_new(Mono(2), peer(0), &Ended::DeniedByPeer(Deny::Revoked)));
         let new = (1..1_000).filter(|n| log.is_new(Mono(3), peer(*n), &revoked));
         assert_eq!(new.count(), LINES_MAX - 2);
-        assert!(log.is_new(Mono(0) + REPEATED, peer(0), &revoked));
+        assert!(log.is_new(Mono(0) + DEDUP_WINDOW, peer(0), &revoked));
     }
 }

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 /// How long shutdown waits for each group of actors before moving on.
 const STOP_WAIT: Duration = Duration::from_secs(3);
 /// How often shutdown polls for a group to exit.
-const STOP_LOOK: Duration = Duration::from_millis(5);
+const STOP_POLL: Duration = Duration::from_millis(5);
 
 /// The configuration of an actor system.
 pub struct ActorSystemConfig {
@@ -54,14 +54,14 @@ pub struct ActorSystem {
 }
 
 /// The future that starts an actor system.
-type Starts = Pin<Box<dyn Future<Output = Result<ActorSystem, String>> + Send>>;
+type StartFuture = Pin<Box<dyn Future<Output = Result<ActorSystem, String>> + Send>>;
 
 impl ActorSystem {
     /// Starts the root, then the children in order.
     ///
     /// # Errors
     /// Fails if the root supervisor cannot be spawned.
-    pub fn start(config: ActorSystemConfig, children: Vec<Child>) -> Starts {
+    pub fn start(config: ActorSystemConfig, children: Vec<Child>) -> StartFuture {
         // A future is compiled in the crate that awaits it, which would pull in all actor code.
         // Boxing keeps that code in this crate, which is built with optimisations.
         Box::pin(Self::begin(config, children))
@@ -137,7 +137,7 @@ impl ActorSystem {
             self.directory.apply(Source::World, &mut stops);
             let gone = async {
                 while self.directory.has_any(in_group) {
-                    tokio::time::sleep(STOP_LOOK).await;
+                    tokio::time::sleep(STOP_POLL).await;
                 }
             };
             if tokio::time::timeout(STOP_WAIT, gone).await.is_err() {

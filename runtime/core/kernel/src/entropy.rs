@@ -9,21 +9,21 @@ use crate::Incarnation;
 
 /// A per-actor random stream. Draws in one actor never affect another's stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(from = "Place", into = "Place")]
+#[serde(from = "StreamPosition", into = "StreamPosition")]
 pub struct Entropy(ChaCha8Rng);
 
 /// A stream's seed and the number of words drawn so far.
 #[derive(Serialize, Deserialize)]
-struct Place([u8; 32], u128);
+struct StreamPosition([u8; 32], u128);
 
-impl From<Entropy> for Place {
+impl From<Entropy> for StreamPosition {
     fn from(Entropy(stream): Entropy) -> Self {
         Self(stream.get_seed(), stream.get_word_pos())
     }
 }
 
-impl From<Place> for Entropy {
-    fn from(Place(seed, drawn): Place) -> Self {
+impl From<StreamPosition> for Entropy {
+    fn from(StreamPosition(seed, drawn): StreamPosition) -> Self {
         let mut stream = ChaCha8Rng::from_seed(seed);
         stream.set_word_pos(drawn);
         Self(stream)

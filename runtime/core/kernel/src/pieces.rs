@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum requests in flight per member, so that network transfer overlaps with disk I/O.
-const LANES: usize = 6;
+const MEMBER_REQUESTS_MAX: usize = 6;
 /// The maximum requests in flight overall. `pull` sends them through the control socket, which
 /// accepts 32 concurrent commands.
-const LANES_ALL: usize = 12;
+const REQUESTS_MAX: usize = 12;
 /// The read-ahead window: the maximum number of pieces requested or buffered.
 const AHEAD: u32 = 24;
 /// The maximum consecutive failed rounds. One more drops the member.
@@ -44,7 +44,7 @@ pub struct Pieces {
     /// The number of pieces that the fetcher has yet to write.
     writing: u32,
     members: Vec<Member>,
-    open: Vec<Open>,
+    open: Vec<PendingRequest>,
     do_differ: bool,
 }
 
@@ -58,7 +58,7 @@ struct Member {
 
 /// An in-flight request.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Open {
+struct PendingRequest {
     peer: NodeId,
     about: FileQuestion,
     since: Mono,
@@ -84,7 +84,7 @@ impl Pieces {
         let piece = u32::try_from(done / PIECE).ok()?;
         let member = |node: &NodeId| Member {
             node: *node,
-            lanes: LANES,
+            lanes: MEMBER_REQUESTS_MAX,
             failures: 0,
             paused_until: None,
         };
@@ -137,7 +137,7 @@ impl Pieces {
         about: FileQuestion,
         answer: MemberAnswer,
     ) {
-        let is_it = |open: &Open| open.peer == peer && open.about == about;
+        let is_it = |open: &PendingRequest| open.peer == peer && open.about == about;
         let Some(at) = self.open.iter().position(is_it) else {
             return;
         };
@@ -170,7 +170,7 @@ impl Pieces {
         }
     }
 
-    fn on_failed(&mut self, now: Mono, open: Open) {
+    fn on_failed(&mut self, now: Mono, open: PendingRequest) {
         if let FileQuestion::Piece(id) = open.about {
             self.again.insert(id.piece);
         }
@@ -224,7 +224,7 @@ impl Pieces {
 
     /// Expires timed-out requests and returns the new ones to send.
     pub fn ask(&mut self, now: Mono) -> Vec<(NodeId, FileQuestion)> {
-        let is_late = |open: &Open| open.since + QUESTION_WAIT <= now;
+        let is_late = |open: &PendingRequest| open.since + QUESTION_WAIT <= now;
         while let Some(at) = self.open.iter().position(is_late) {
             let late = self.open.remove(at);
             self.on_failed(now, late);
@@ -237,7 +237,7 @@ impl Pieces {
             && let Some(about) = self.next_question()
         {
             let since = now;
-            self.open.push(Open { peer, about, since });
+            self.open.push(PendingRequest { peer, about, since });
             asked.push((peer, about));
         }
         asked
@@ -248,7 +248,7 @@ impl Pieces {
         let is_free = |it: &&Member| it.paused_until.is_none() && load(it) < it.lanes;
         let free = self.members.iter().filter(is_free);
         let best = free.min_by_key(|it| (it.failures, load(it)))?;
-        (self.open.len() < LANES_ALL).then_some(best.node)
+        (self.open.len() < REQUESTS_MAX).then_some(best.node)
     }
 
     fn next_question(&mut self) -> Option<FileQuestion> {

@@ -157,7 +157,7 @@ impl Recording {
 }
 
 /// The metadata that precedes the inputs in a file.
-type About = (Origin, Option<Vec<u8>>, u64, u64, Option<Exit>);
+type Metadata = (Origin, Option<Vec<u8>>, u64, u64, Option<Exit>);
 
 impl Recorded {
     /// Parses a file. Returns `None` if it is malformed or has another format version.
@@ -165,7 +165,7 @@ impl Recorded {
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let rest = bytes.strip_prefix(HEAD)?;
         let ((origin, state, count, left_out, end), mut rest) =
-            postcard::take_from_bytes::<About>(rest).ok()?;
+            postcard::take_from_bytes::<Metadata>(rest).ok()?;
         let mut inputs = Vec::new();
         for _ in 0..count {
             let (input, more) = postcard::take_from_bytes(rest).ok()?;

@@ -208,7 +208,7 @@ impl Trace {
             return;
         }
         let begun = self.pending.len();
-        if postcard::serialize_with_flavor(entry, Behind(&mut self.pending)).is_err() {
+        if postcard::serialize_with_flavor(entry, Appender(&mut self.pending)).is_err() {
             self.pending.truncate(begun);
         }
         if self.pending.len() >= PENDING_BYTES {
@@ -244,9 +244,9 @@ impl Trace {
 }
 
 /// Appends to a vector. Ids are serialised byte by byte and make up most of a trace.
-struct Behind<'a>(&'a mut Vec<u8>);
+struct Appender<'a>(&'a mut Vec<u8>);
 
-impl Flavor for Behind<'_> {
+impl Flavor for Appender<'_> {
     type Output = ();
 
     fn try_push(&mut self, byte: u8) -> postcard::Result<()> {

@@ -65,7 +65,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
 
 /// The configuration of a node's supervision tree.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Plan {
+pub struct TreeConfig {
     /// One seed per network.
     pub networks: Vec<roster::Seed>,
     /// One seed per device.
@@ -92,7 +92,7 @@ pub struct Plan {
     pub apps: Vec<app::Seed>,
 }
 
-impl Plan {
+impl TreeConfig {
     /// The static children in start order.
     #[must_use]
     pub fn children(&self) -> Vec<Child> {

@@ -3,7 +3,7 @@
 use crate::cuts::{self, ABOUT, Division, Seat};
 use crate::memory::{Sizes, sum};
 use messages::Micros;
-use messages::splitter::{Costs, HELPERS_MAX, Plan, Requirements};
+use messages::splitter::{Costs, HELPERS_MAX, Requirements, SplitPlan};
 use messages::wire::stage::{Holdings, Offer, Span, Stage};
 
 /// The arithmetic of a model with these costs.
@@ -76,7 +76,7 @@ impl Planner<'_> {
         wanted: Requirements,
         owner: Offer,
         helpers: &[Helper],
-    ) -> Result<(Plan, Vec<Share>), Shortage> {
+    ) -> Result<(SplitPlan, Vec<Share>), Shortage> {
         let all = Vec::from_iter(settings(wanted).map(|stage| Sizes::new(self.0, stage)));
         let task = |sizes| Task {
             sizes,
@@ -101,7 +101,7 @@ impl Planner<'_> {
         };
         let cut = shares.last().map_or(0, |last| last.stage.span.end());
         let own = sizes.layers(Span::between(cut, self.count()));
-        let plan = Plan {
+        let plan = SplitPlan {
             stage: Stage {
                 span: Span::between(0, cut),
                 ..sizes.stage

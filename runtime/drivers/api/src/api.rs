@@ -3,7 +3,7 @@
 
 use crate::body::Unread;
 pub(crate) use crate::body::Whole;
-use crate::budget::Room;
+use crate::budget::MemoryReservation;
 use crate::caller::{Caller, while_admitted};
 use crate::completion::Arrival;
 use crate::config::ApiKey;
@@ -20,7 +20,7 @@ use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use lending::Account;
-use messages::router::{BadWish, Wish};
+use messages::router::{InvalidFilter, NodeFilter};
 use messages::{Audience, RequestId, TraceContext};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
         parent: given,
         wish,
         audience,
-        room: Room::default(),
+        room: MemoryReservation::default(),
         events: None,
         tenant: gate.front.tenant(key),
         account: match side {
@@ -246,13 +246,13 @@ fn given_trace(headers: &HeaderMap) -> Option<TraceContext> {
 }
 
 /// Which computer the client wants: by its name, or by its id.
-fn wish(headers: &HeaderMap, gate: &Gate) -> Result<Option<Wish>, BadWish> {
+fn wish(headers: &HeaderMap, gate: &Gate) -> Result<Option<NodeFilter>, InvalidFilter> {
     let mut values = headers.get_all(WISH).iter();
     let Some(value) = values.next() else {
         return Ok(None);
     };
     if values.next().is_some() || headers.contains_key(ONLY) {
-        return Err(BadWish);
+        return Err(InvalidFilter);
     }
     let text = String::from_utf8_lossy(value.as_bytes()).to_lowercase();
     let (not, named) = match text.trim().strip_prefix("not ") {
@@ -267,10 +267,15 @@ fn wish(headers: &HeaderMap, gate: &Gate) -> Result<Option<Wish>, BadWish> {
 }
 
 /// The only computers that may see the request, by their full ids.
-fn only(headers: &HeaderMap) -> Result<Audience, BadWish> {
+fn only(headers: &HeaderMap) -> Result<Audience, InvalidFilter> {
     let values = headers.get_all(ONLY).iter();
     let ids = values.flat_map(|it| it.to_str().unwrap_or_default().split(','));
-    let nodes = ids.map(|id| id.trim().to_ascii_lowercase().parse().map_err(|_| BadWish));
+    let nodes = ids.map(|id| {
+        id.trim()
+            .to_ascii_lowercase()
+            .parse()
+            .map_err(|_| InvalidFilter)
+    });
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
     Ok(match nodes.is_empty() {
         true => Audience::default(),

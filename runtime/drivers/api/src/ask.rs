@@ -28,7 +28,7 @@ use fields::{Fields, Kind};
 pub(crate) use ignored::Ignored;
 use messages::limits::{FORM_BYTES_MAX, NAME_BYTES_MAX, PROMPT_BYTES_MAX};
 use messages::preset::{Given, Parameter, Stops};
-use messages::{Form, Label, List, ModelAdvert, Options, Output, Prompt, Text};
+use messages::{Constraint, Label, List, ModelAdvert, Options, Output, Prompt, Text};
 use options::Variables;
 use prompt::Conversation;
 pub(crate) use rerank::Ranking;
@@ -320,28 +320,31 @@ impl Ask {
         let controls = &mut self.options.controls;
         if !offer.names.iter().any(|(_, may)| *may) {
             // A form that the client sets has no room for calls.
-            if self.options.form == Form::Free {
+            if self.options.form == Constraint::Free {
                 self.options.form = offer.form;
             }
         } else {
             controls.deferred_tools = offer.deferred.into();
             match std::mem::replace(&mut self.options.form, offer.form) {
-                Form::Free | Form::Calls { .. } => {}
-                Form::Json(schema) => {
+                Constraint::Free | Constraint::Calls { .. } => {}
+                Constraint::Json(schema) => {
                     // The model cannot choose well between two forms of which it knows one.
                     offer.instructions += WITHOUT_CALL;
                     offer.instructions += &String::from_utf8_lossy(&schema.0);
                     match self.options.form {
-                        Form::Calls { required: true, .. } => {}
+                        Constraint::Calls { required: true, .. } => {}
                         _ if offer.bytes + schema.len() <= FORM_BYTES_MAX => {
                             controls.schema = schema;
                         }
-                        Form::Calls { .. } | Form::Free | Form::Json(_) | Form::Grammar(_) => {
+                        Constraint::Calls { .. }
+                        | Constraint::Free
+                        | Constraint::Json(_)
+                        | Constraint::Grammar(_) => {
                             fields.ignore("response_format");
                         }
                     }
                 }
-                Form::Grammar(_) => {
+                Constraint::Grammar(_) => {
                     let message = "`grammar` is not supported together with tools: leave one out";
                     return Err(ApiError::unsupported("grammar", message));
                 }

@@ -1,7 +1,7 @@
 //! The bodies of requests, within the limits of size and time. They share one budget of memory.
 
 use crate::api::Listener;
-use crate::budget::{Claim, Room};
+use crate::budget::{Claim, MemoryReservation};
 use crate::completion::Arrival;
 use crate::error::ApiError;
 use axum::body::{Body, Bytes, HttpBody};
@@ -26,7 +26,7 @@ pub struct Whole(pub Bytes);
 
 struct Counted {
     bytes: Bytes,
-    _room: Room,
+    _room: MemoryReservation,
 }
 
 impl AsRef<[u8]> for Counted {
@@ -86,7 +86,7 @@ pub async fn read(
     request: Request,
     at: &Listener,
     holds: Holds,
-) -> Result<(Bytes, Room), ApiError> {
+) -> Result<(Bytes, MemoryReservation), ApiError> {
     let limits = at.gate.front.config().limits;
     let most = match holds {
         Holds::Text => limits.body_bytes,

@@ -46,11 +46,11 @@ struct Held {
 
 /// A whole body's part of the budget, which is free again once nobody holds this.
 #[derive(Clone, Debug, Default)]
-pub struct Room {
+pub struct MemoryReservation {
     _held: Option<Arc<Claim>>,
 }
 
-impl From<Claim> for Room {
+impl From<Claim> for MemoryReservation {
     fn from(claim: Claim) -> Self {
         Self {
             _held: (claim.text.all.is_some() || claim.files.all.is_some()).then(|| Arc::new(claim)),
@@ -137,11 +137,11 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    fn fill(budget: &Budget, bytes: usize, is_owner: bool) -> Vec<Room> {
+    fn fill(budget: &Budget, bytes: usize, is_owner: bool) -> Vec<MemoryReservation> {
         let next = || {
             let mut claim = Claim::default();
             budget.grow(&mut claim, bytes, is_owner).ok()?;
-            Some(Room::from(claim))
+            Some(MemoryReservation::from(claim))
         };
         std::iter::from_fn(next).take(1_000).collect()
     }

@@ -3,7 +3,7 @@
 use crate::api::{ONLY, STEPS, WISH, reply};
 use crate::ask::{Ask, Ignored, Shape};
 use crate::auto;
-use crate::budget::Room;
+use crate::budget::MemoryReservation;
 use crate::chat_events;
 use crate::error::ApiError;
 use crate::health::loading;
@@ -19,7 +19,7 @@ use axum::response::Response;
 use messages::model_name::is_spelling_of;
 use messages::preset::Parameter;
 use messages::request_proxy::{Failure, Seed};
-use messages::router::{BadWish, Wish};
+use messages::router::{InvalidFilter, NodeFilter};
 use messages::{
     Audience, ChatEvent, Digest, Label, Micros, Now, Pace, Prompt, RequestId, TraceContext,
 };
@@ -58,7 +58,7 @@ pub struct Arrival {
     /// The client's own span.
     pub(crate) parent: Option<TraceContext>,
     /// Which computer the client wants.
-    pub(crate) wish: Result<Option<Wish>, BadWish>,
+    pub(crate) wish: Result<Option<NodeFilter>, InvalidFilter>,
     /// Who may see it.
     pub(crate) audience: Audience,
     /// Salts the reuse of prompts that were read before.
@@ -66,7 +66,7 @@ pub struct Arrival {
     /// For whom it is counted.
     pub account: lending::Account,
     /// The memory that its body takes, until its last answer is over.
-    pub(crate) room: Room,
+    pub(crate) room: MemoryReservation,
     /// Set if a caller inside the process follows it.
     pub(crate) events: Option<Events>,
 }
@@ -82,7 +82,7 @@ pub(crate) enum Events {
 
 impl Arrival {
     /// Which computer the client wants, unless its headers name none properly.
-    pub(crate) fn wish(&self) -> Result<Option<Wish>, ApiError> {
+    pub(crate) fn wish(&self) -> Result<Option<NodeFilter>, ApiError> {
         self.wish.clone().map_err(|why| {
             let message = format!(
                 "the header {WISH} does not name a computer: {why}. Or send {ONLY} alone, with \

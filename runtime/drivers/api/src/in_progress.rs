@@ -3,7 +3,7 @@
 //! Each client has a queue of events, which is limited in bytes, and always emptied completely.
 
 use crate::budget::Budget;
-use crate::budget::Room;
+use crate::budget::MemoryReservation;
 use crate::error::{ApiError, failure_of};
 use crate::front::Front;
 use crate::metrics::Measured;
@@ -18,7 +18,7 @@ use lending::{Account, Demand, Used};
 use messages::lender::{self, Verdict};
 use messages::observer::Snapshot;
 use messages::ports::control::Answer;
-use messages::ports::gateway::{Command, Interim, Place};
+use messages::ports::gateway::{Command, DeltaPosition, Interim};
 use messages::request_proxy::{Failure, Flow, Input, Seed};
 use messages::{
     Address, Audience, ChatEvent, Message, ModelAdvert, Mono, NodeId, Output, QueryId, RequestId,
@@ -103,7 +103,7 @@ pub(crate) struct Call {
     queue: Arc<ClientQueue>,
     /// Events that are out of the queue.
     pub(crate) waiting: IntoIter<Event>,
-    pub(crate) room: Room,
+    pub(crate) room: MemoryReservation,
     /// Is told of each computer that sees the request.
     pub(crate) witnesses: Option<mpsc::Sender<ChatEvent>>,
 }
@@ -171,7 +171,7 @@ impl Gate {
             id,
             queue,
             waiting: IntoIter::default(),
-            room: Room::default(),
+            room: MemoryReservation::default(),
             witnesses: None,
         })
     }
@@ -576,10 +576,10 @@ impl ClientQueue {
         full: impl FnOnce(),
     ) -> Result<(), &'static str> {
         let mut inner = self.0.locked();
-        match Place::of(inner.taken, offset, text.len()) {
-            Place::Next => {}
-            Place::Repeat => return Ok(()),
-            Place::Gap => return Err("text of an answer was lost on the way"),
+        match DeltaPosition::of(inner.taken, offset, text.len()) {
+            DeltaPosition::Next => {}
+            DeltaPosition::Repeat => return Ok(()),
+            DeltaPosition::Gap => return Err("text of an answer was lost on the way"),
         }
         let bytes = inner.bytes + text.len() + EVENT_BYTES;
         if bytes > HARD_BYTES {

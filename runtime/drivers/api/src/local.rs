@@ -5,7 +5,7 @@
 //! errors are the same as over HTTP.
 
 use crate::ask::{Ask, Shape};
-use crate::budget::Room;
+use crate::budget::MemoryReservation;
 use crate::completion::{self, Arrival, Events};
 use crate::error::ApiError;
 use crate::front::Front;
@@ -401,7 +401,7 @@ fn arrival(gate: &Gate, who: &Principal) -> Arrival {
         audience: who.audience.clone(),
         tenant: who.tenant,
         account: who.account.clone(),
-        room: Room::default(),
+        room: MemoryReservation::default(),
         events: None,
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct Whole {
 pub(crate) struct Reader {
     /// Without tools there are no calls.
     tools: Offered,
-    place: Place,
+    place: ParserState,
     /// Text that may yet belong to a mark or a call.
     held: String,
     /// The blanks before a possible call, which belong to the text if it is no call.
@@ -74,7 +74,7 @@ pub(crate) struct Reader {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Place {
+enum ParserState {
     /// Only blanks so far.
     #[default]
     Begin,
@@ -139,7 +139,7 @@ impl Reader {
         // Otherwise something else comes first, or the call has overtaken its preview.
         let is_next = matches!(
             self.place,
-            Place::Begin | Place::Thought | Place::Start | Place::Text
+            ParserState::Begin | ParserState::Thought | ParserState::Start | ParserState::Text
         ) && self.held.trim().is_empty();
         if let Some(streamed) = self.streamed.as_mut().filter(|_| is_next) {
             streamed.advance(&self.preview, &self.tools, emit);
@@ -163,7 +163,7 @@ impl Reader {
 
     /// Reads the next piece and emits the parts that it adds.
     pub(crate) fn feed(&mut self, text: &str, emit: &mut dyn FnMut(Part<'_>)) {
-        if self.place == Place::Text && self.tools.is_empty() {
+        if self.place == ParserState::Text && self.tools.is_empty() {
             // Nothing but text can follow, so none is held back.
             if !text.is_empty() {
                 emit(Part::Text(text.into()));
@@ -173,7 +173,11 @@ impl Reader {
         self.held.push_str(text);
         self.checked(emit, |reader, emit| while reader.step(emit) {});
         // Bare JSON is a call only if nothing follows it, which is known at the end.
-        if let Some(streamed) = self.streamed.as_mut().filter(|_| self.place == Place::Call) {
+        if let Some(streamed) = self
+            .streamed
+            .as_mut()
+            .filter(|_| self.place == ParserState::Call)
+        {
             streamed.advance(&self.held, &self.tools, emit);
         }
     }
@@ -181,7 +185,7 @@ impl Reader {
     /// Emits the parts that were held back, at the end of the answer.
     pub(crate) fn finish(&mut self, why: EndReason, emit: &mut dyn FnMut(Part<'_>)) {
         let is_open = self.streamed.as_ref().is_some_and(Streamed::is_open);
-        if is_open && self.place != Place::Call {
+        if is_open && self.place != ParserState::Call {
             // These are the blanks before a call of which only the preview came.
             self.held.clear();
         }
@@ -192,36 +196,38 @@ impl Reader {
     }
 
     fn flush(&mut self, why: EndReason, emit: &mut dyn FnMut(Part<'_>)) {
-        if self.place == Place::Begin && !self.held.is_empty() {
-            self.place = Place::Start;
+        if self.place == ParserState::Begin && !self.held.is_empty() {
+            self.place = ParserState::Start;
             while self.step(emit) {}
         }
-        if self.place == Place::Bare && Call::read(&self.held, &self.tools).is_err() {
+        if self.place == ParserState::Bare && Call::read(&self.held, &self.tools).is_err() {
             // There may be a call behind it.
-            self.place = Place::Text;
+            self.place = ParserState::Text;
             while self.step(emit) {}
         }
         let held = std::mem::take(&mut self.held);
-        let place = std::mem::replace(&mut self.place, Place::Text);
+        let place = std::mem::replace(&mut self.place, ParserState::Text);
         // The end of the answer can replace the closing mark of a call.
-        if matches!(place, Place::Bare | Place::Call)
+        if matches!(place, ParserState::Bare | ParserState::Call)
             && let Ok(calls) = Call::read(&held, &self.tools)
         {
             return self.allowed(calls).for_each(emit);
         }
         let text = match place {
-            Place::Thoughts if !held.is_empty() => return emit(Part::Thoughts(held.into())),
+            ParserState::Thoughts if !held.is_empty() => return emit(Part::Thoughts(held.into())),
             // A truncated call is of no use.
-            Place::Call if why == EndReason::Length => String::new(),
-            Place::Call => self.no_call(&held),
-            Place::Text if why == EndReason::Length && begun(&held, CALL_OPEN) > 0 => String::new(),
-            Place::Gap => String::new(),
-            Place::Begin
-            | Place::Thoughts
-            | Place::Thought
-            | Place::Start
-            | Place::Text
-            | Place::Bare => held,
+            ParserState::Call if why == EndReason::Length => String::new(),
+            ParserState::Call => self.no_call(&held),
+            ParserState::Text if why == EndReason::Length && begun(&held, CALL_OPEN) > 0 => {
+                String::new()
+            }
+            ParserState::Gap => String::new(),
+            ParserState::Begin
+            | ParserState::Thoughts
+            | ParserState::Thought
+            | ParserState::Start
+            | ParserState::Text
+            | ParserState::Bare => held,
         };
         if !text.is_empty() {
             emit(Part::Text(text.into()));
@@ -248,49 +254,49 @@ impl Reader {
     /// Reads on in the held text. Returns whether there may be more to read.
     fn step(&mut self, emit: &mut dyn FnMut(Part<'_>)) -> bool {
         match self.place {
-            Place::Begin => {
+            ParserState::Begin => {
                 let text = self.held.trim_start();
                 if let Some(thoughts) = text.strip_prefix(THINK_OPEN) {
                     self.held = thoughts.to_owned();
-                    self.place = Place::Thoughts;
+                    self.place = ParserState::Thoughts;
                 } else if !THINK_OPEN.starts_with(text) || self.held.len() >= BLANKS_MAX {
-                    self.place = Place::Start;
+                    self.place = ParserState::Start;
                 }
-                self.place != Place::Begin
+                self.place != ParserState::Begin
             }
-            Place::Thoughts => self.in_thoughts(emit),
-            Place::Thought => {
+            ParserState::Thoughts => self.in_thoughts(emit),
+            ParserState::Thought => {
                 self.held = self.held.trim_start().to_owned();
                 if !self.held.is_empty() {
-                    self.place = Place::Start;
+                    self.place = ParserState::Start;
                 }
-                self.place == Place::Start
+                self.place == ParserState::Start
             }
-            Place::Start if self.tools.is_empty() => {
-                self.place = Place::Text;
+            ParserState::Start if self.tools.is_empty() => {
+                self.place = ParserState::Text;
                 emit(Part::Text(std::mem::take(&mut self.held).into()));
                 false
             }
-            Place::Start => {
+            ParserState::Start => {
                 match begins_call(self.held.trim_start(), &self.tools) {
-                    Some(true) => self.place = Place::Bare,
-                    Some(false) => self.place = Place::Text,
+                    Some(true) => self.place = ParserState::Bare,
+                    Some(false) => self.place = ParserState::Text,
                     None => {}
                 }
-                self.place == Place::Text
+                self.place == ParserState::Text
             }
-            Place::Text => self.in_text(emit),
-            Place::Call => self.in_call(emit),
-            Place::Gap => {
+            ParserState::Text => self.in_text(emit),
+            ParserState::Call => self.in_call(emit),
+            ParserState::Gap => {
                 let text = self.held.trim_start();
                 if !text.is_empty() {
                     let line = if self.has_text { "\n" } else { "" };
                     self.held = format!("{line}{text}");
-                    self.place = Place::Text;
+                    self.place = ParserState::Text;
                 }
-                self.place == Place::Text
+                self.place == ParserState::Text
             }
-            Place::Bare => false,
+            ParserState::Bare => false,
         }
     }
 
@@ -303,7 +309,7 @@ impl Reader {
         }
         if close.is_some() {
             self.held.drain(..THINK_CLOSE.len());
-            self.place = Place::Thought;
+            self.place = ParserState::Thought;
         }
         close.is_some()
     }
@@ -317,7 +323,7 @@ impl Reader {
                 emit(Part::Text(text.into()));
             }
             self.held.drain(..at + CALL_OPEN.len());
-            (self.place, self.looked, self.inner) = (Place::Call, 0, 0);
+            (self.place, self.looked, self.inner) = (ParserState::Call, 0, 0);
             return true;
         }
         let end = self.held.len() - begun(&self.held, CALL_OPEN);
@@ -343,7 +349,7 @@ impl Reader {
         match Call::read(&call[..end], &self.tools) {
             Ok(calls) => {
                 self.allowed(calls).for_each(emit);
-                self.place = Place::Gap;
+                self.place = ParserState::Gap;
             }
             // The closing mark is inside a string of the arguments.
             Err(why) if why.is_eof() && self.inner < INNER_MAX => {
@@ -354,7 +360,7 @@ impl Reader {
             }
             Err(_) => {
                 emit(Part::Text(self.no_call(&call).into()));
-                self.place = Place::Text;
+                self.place = ParserState::Text;
             }
         }
         true

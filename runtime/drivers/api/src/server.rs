@@ -2,7 +2,7 @@
 
 pub use crate::api::{Listener, Named, Sent, done, ok, reply};
 pub use crate::body::{Holds, Whole};
-pub use crate::budget::Room;
+pub use crate::budget::MemoryReservation;
 pub use crate::caller::{Caller, revocation};
 pub use crate::completion::Arrival;
 pub use crate::downloads::ask_downloader;

@@ -3,7 +3,7 @@
 
 use crate::DiskCache;
 use host::Locked;
-use messages::ports::processes::{Changes, ModelSpec, Plan, Policy};
+use messages::ports::processes::{Changes, DevicePlan, ModelSpec, Policy};
 use messages::scheduler::Order;
 use messages::{Compute, Micros, ModelId};
 use models::{Checked, LlamaConfig, ModelFile};
@@ -78,7 +78,7 @@ impl Assignment {
     }
 
     /// Sends a plan now, and one for each order.
-    pub(crate) async fn serve(&self, mut orders: mpsc::Receiver<Order>, send: impl Fn(Plan)) {
+    pub(crate) async fn serve(&self, mut orders: mpsc::Receiver<Order>, send: impl Fn(DevicePlan)) {
         let (mut next, mut is_first) = (Some(Order::Replan), true);
         while let Some(order) = next {
             let (mut plan, config) = self.plan(order);
@@ -98,7 +98,7 @@ impl Assignment {
         }
     }
 
-    fn plan(&self, order: Order) -> (Plan, Arc<LlamaConfig>) {
+    fn plan(&self, order: Order) -> (DevicePlan, Arc<LlamaConfig>) {
         let mut state = self.state.locked();
         if let Order::KeepAlive(model, time) = order {
             state.keep_alive.insert(model, time);
@@ -110,9 +110,9 @@ impl Assignment {
 }
 
 impl State {
-    fn plan(&self, order: Order) -> Plan {
+    fn plan(&self, order: Order) -> DevicePlan {
         let config = &self.config;
-        Plan {
+        DevicePlan {
             models: config
                 .models
                 .iter()

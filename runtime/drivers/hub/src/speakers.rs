@@ -1,7 +1,7 @@
 //! The download of the speaker model. Its makers publish it on PyPI, and not on the hub.
 
 use data_encoding::HEXLOWER;
-use messages::ports::fetcher::{Plan, RemoteFile};
+use messages::ports::fetcher::{DownloadPlan, RemoteFile};
 use models::{SPEAKERS_FILE, SPEAKERS_FOLDER};
 use sha2::{Digest, Sha256};
 use std::fs;
@@ -38,8 +38,8 @@ impl SpeakersSource {
         fs::metadata(path).is_ok_and(|it| it.len() == self.bytes) && fs::read(path).is_ok_and(is_it)
     }
 
-    pub(crate) fn plan(&self) -> Plan {
-        Plan {
+    pub(crate) fn plan(&self) -> DownloadPlan {
+        DownloadPlan {
             title: "the speaker model".to_owned(),
             warning: None,
             repo: Some(FOLDER_AT_SERVER.to_owned()),

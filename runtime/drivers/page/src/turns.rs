@@ -33,7 +33,7 @@ use approved::Approved;
 use chat_store::{FileName, MessageId};
 use chats::ChatId;
 use driver_api::HttpConfig;
-use driver_api::server::{ApiError, Gate, Principal, Room};
+use driver_api::server::{ApiError, Gate, MemoryReservation, Principal};
 use driver_handle::Messenger;
 use driver_tools::{Choice, Workspace};
 use messages::{Digest, Name, NodeId, Speaker};
@@ -129,7 +129,7 @@ struct Input {
     revocation: routes::Revocable,
     /// Whether its turn's lease holds it. Before that, only its client does.
     is_leased: watch::Sender<bool>,
-    _room: Room,
+    _room: MemoryReservation,
 }
 
 /// What was read when the question was stored.

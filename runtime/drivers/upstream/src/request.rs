@@ -5,7 +5,7 @@ use data_encoding::BASE64;
 use dialogue::Dialogue;
 use messages::tools::RESULT_OPEN;
 use messages::{
-    ChatMessage, Controls, Form, Infill, Job, Label, Media, Output, Passage, Prompt, Refusal,
+    ChatMessage, Constraint, Controls, Infill, Job, Label, Media, Output, Passage, Prompt, Refusal,
     SourceFile, Text,
 };
 use serde_json::{Map, Value, json};
@@ -141,10 +141,10 @@ pub(crate) fn request(job: &Job, name: &str, kind: Kind) -> Result<Request, Refu
         (Output::Relevance, Prompt::Pair { query, document }) => {
             return rerank(name, query, document, kind);
         }
-        (Output::Text, Prompt::Infill(infill)) if job.options.form == Form::Free => {
+        (Output::Text, Prompt::Infill(infill)) if job.options.form == Constraint::Free => {
             infill_of(infill, kind)?
         }
-        (Output::Text, Prompt::Raw(text)) if job.options.form == Form::Free => {
+        (Output::Text, Prompt::Raw(text)) if job.options.form == Constraint::Free => {
             ("/v1/completions", prompt_of(text))
         }
         (Output::Text, Prompt::Raw(_) | Prompt::Infill(_)) => {
@@ -328,26 +328,26 @@ fn prompt_of(text: &Text) -> Map<String, Value> {
 }
 
 /// The messages, the tools and the form of the answer.
-fn chat(dialogue: &Dialogue, form: &Form, kind: Kind) -> Result<Map<String, Value>, Refusal> {
+fn chat(dialogue: &Dialogue, form: &Constraint, kind: Kind) -> Result<Map<String, Value>, Refusal> {
     let mut body = Map::new();
     let messages = serde_json::to_value(&dialogue.messages).unwrap_or_default();
     body.insert("messages".to_owned(), messages);
     match form {
         // The form of a call has no room for very many tools.
-        Form::Free if !dialogue.tools.is_empty() => {
+        Constraint::Free if !dialogue.tools.is_empty() => {
             body.insert("tools".to_owned(), json!(dialogue.tools));
         }
-        Form::Free => {}
-        Form::Json(schema) => {
+        Constraint::Free => {}
+        Constraint::Json(schema) => {
             let schema: Value = serde_json::from_slice(&schema.0).unwrap_or_default();
             let schema = json!({ "name": "answer", "schema": schema });
             let form = json!({ "type": "json_schema", "json_schema": schema });
             body.insert("response_format".to_owned(), form);
         }
-        Form::Grammar(_) => {
+        Constraint::Grammar(_) => {
             return Err(unsupported("the upstream server does not support grammars"));
         }
-        Form::Calls {
+        Constraint::Calls {
             tools,
             required,
             several,
@@ -508,7 +508,7 @@ mod tests {
             (Role::Assistant, call),
             (Role::User, "<tool_response>\nsun\n</tool_response>"),
         ]);
-        asked.options.form = Form::Calls {
+        asked.options.form = Constraint::Calls {
             tools: r#"[{"name":"sky","parameters":{}}]"#.into(),
             required: true,
             several: false,
@@ -538,7 +538,7 @@ mod tests {
         assert_eq!(plain.body["messages"][0]["content"], tools);
         assert_eq!(plain.body["messages"][2]["content"], call);
         assert!(plain.body.get("tools").is_none() && plain.body.get("tool_choice").is_none());
-        asked.options.form = Form::Free;
+        asked.options.form = Constraint::Free;
         let all = request(&asked, "m", Kind::Other).unwrap().body["tools"].clone();
         assert_eq!(all.as_array().unwrap().len(), 2, "too many for a form");
     }
@@ -546,10 +546,10 @@ mod tests {
     #[test]
     fn forms_and_texts_have_their_own_routes_and_the_rest_is_refused() {
         let mut asked = job(&[(Role::User, "Hi")]);
-        asked.options.form = Form::Json(r#"{"type":"object"}"#.into());
+        asked.options.form = Constraint::Json(r#"{"type":"object"}"#.into());
         let form = &body(&asked)["response_format"];
         assert_eq!(form["json_schema"]["schema"], json!({ "type": "object" }));
-        asked.options.form = Form::Grammar("start: \"a\"".into());
+        asked.options.form = Constraint::Grammar("start: \"a\"".into());
         assert!(request(&asked, "m", Kind::Other).is_err());
         let mut raw = job(&[]);
         raw.prompt = Prompt::Raw("Once".into());
@@ -559,12 +559,12 @@ mod tests {
             ("/v1/completions", &json!("Once"))
         );
         assert_eq!(sent.body["stream_options"]["continuous_usage_stats"], true);
-        raw.options.form = Form::Json("{}".into());
+        raw.options.form = Constraint::Json("{}".into());
         assert!(
             request(&raw, "m", Kind::Other).is_err(),
             "its form would be lost"
         );
-        raw.options.form = Form::Free;
+        raw.options.form = Constraint::Free;
         raw.options.output = Output::Embedding;
         let sent = request(&raw, "m", Kind::Other).unwrap();
         assert_eq!(

@@ -1,7 +1,7 @@
 use super::{Upstream, UpstreamEngine};
 use messages::ports::engine::{Command, Drawn, Event};
 use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN};
-use messages::{EndReason, Form, Output, Prompt, Refusal, Role};
+use messages::{Constraint, EndReason, Output, Prompt, Refusal, Role};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -303,7 +303,7 @@ async fn a_model_without_tools_reads_of_them_in_words() {
         let tools = format!("{TOOLS_OPEN}{tool}\n{TOOLS_CLOSE}");
         let asked = chat(&[(Role::System, &tools), (Role::User, "Hi")]);
         let mut job = world.job(asked);
-        job.options.form = Form::Calls {
+        job.options.form = Constraint::Calls {
             tools: r#"[{"name":"sky"}]"#.into(),
             required: false,
             several: true,

@@ -1,9 +1,9 @@
 //! Benchmarks a model: its predictions for a fixed text, and its prefill and decode speed.
 
+use super::batching::Pace;
 use super::heartbeat::{Heartbeat, now};
 use super::kernels::Chosen;
-use super::llama::{Llama, Place, Vocabulary, Weights, narrow, wide};
-use super::plan::Pace;
+use super::llama::{BatchToken, Llama, Vocabulary, Weights, narrow, wide};
 use super::{gpus, lacking, model, native};
 use messages::{Label, List};
 use models::ipc::bench::{Event, LIKELIEST, POSITIONS, Prediction, Speed, Task};
@@ -90,7 +90,7 @@ impl Bench<'_> {
     /// Appends tokens to the single sequence, requesting logits for the last one.
     fn read(&mut self, tokens: &[i32]) -> Result<(), String> {
         let (first, begin) = (self.llama.length(0), now());
-        let places = tokens.iter().enumerate().map(|(at, token)| Place {
+        let places = tokens.iter().enumerate().map(|(at, token)| BatchToken {
             token: *token,
             slot: 0,
             position: first + at,

@@ -5,7 +5,7 @@
 //! whole responses.
 
 use super::preview::Preview;
-use super::reader::find;
+use super::reasoning::find;
 use messages::tools::{CALL_CLOSE, CALL_OPEN};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -15,7 +15,7 @@ use std::fmt::Write;
 
 /// A model's tool call format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-pub(super) struct Form {
+pub(super) struct CallFormat {
     /// Whether this is the generic format, which any model can be prompted to use.
     pub(super) is_general: bool,
     /// Whether the template expects calls in the message text, in the generic format.
@@ -42,7 +42,7 @@ pub(super) struct Call {
 /// Tool call parser for one response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calls {
-    pub(super) form: Form,
+    pub(super) form: CallFormat,
     /// The available tools, in OpenAI API format.
     pub(super) tools: Vec<Value>,
     names: BTreeSet<String>,
@@ -82,7 +82,7 @@ pub(super) enum Arguments {
 }
 
 impl Calls {
-    pub(super) fn new(form: Form, tools: Vec<Value>, several: bool) -> Self {
+    pub(super) fn new(form: CallFormat, tools: Vec<Value>, several: bool) -> Self {
         let names = tools.iter().map(|tool| &tool["function"]["name"]);
         let names = names.filter_map(Value::as_str).map(str::to_owned);
         Self {
@@ -291,9 +291,9 @@ mod tests {
     use super::*;
 
     fn calls(starts: &[&str]) -> Calls {
-        let form = Form {
+        let form = CallFormat {
             starts: starts.iter().map(|start| (*start).to_owned()).collect(),
-            ..Form::default()
+            ..CallFormat::default()
         };
         let tools = ["get", "get-all", "write_file"];
         let tools = tools.map(|name| serde_json::json!({ "function": { "name": name } }));

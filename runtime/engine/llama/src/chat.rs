@@ -7,7 +7,7 @@
 //! two such chains: one renders prompts concurrently with inference, and the other handles short
 //! queries that block the engine.
 
-use super::calls::{Call, Calls, Form};
+use super::calls::{Call, CallFormat, Calls};
 use super::{native, sandbox};
 use dialogue::{Dialogue, Message};
 use messages::Wall;
@@ -28,7 +28,7 @@ pub(super) struct Chat(Pipes);
 
 /// A query for the template process.
 #[derive(Debug, Serialize)]
-pub(super) struct Question<'a> {
+pub(super) struct ChatQuery<'a> {
     template: &'a str,
     /// The BOS and EOS tokens.
     begin: &'a str,
@@ -57,7 +57,7 @@ pub(super) struct Answer {
     lacks_text: bool,
     thoughts: Option<Thoughts>,
     /// The model's native tool call format, if it has one.
-    form: Option<Form>,
+    form: Option<CallFormat>,
     reads_thoughts: bool,
     calls: Vec<Call>,
 }
@@ -74,7 +74,7 @@ pub(super) enum ChatError {
 }
 
 /// A callback that runs a query.
-pub(super) type Ask<'a> = &'a dyn Fn(&Question<'_>) -> Result<Answer, ChatError>;
+pub(super) type Ask<'a> = &'a dyn Fn(&ChatQuery<'_>) -> Result<Answer, ChatError>;
 
 impl Chat {
     pub(super) fn start(is_unconfined: bool) -> Result<Self, String> {
@@ -90,7 +90,7 @@ impl Chat {
     }
 
     /// Sends a query and waits for the reply.
-    pub(super) fn ask(&self, question: &Question<'_>) -> Result<Answer, ChatError> {
+    pub(super) fn ask(&self, question: &ChatQuery<'_>) -> Result<Answer, ChatError> {
         let time = match question.dialogue.tools.is_empty() {
             true => TIME_MAX,
             false => TIME_MAX_WITH_TOOLS,
@@ -122,7 +122,7 @@ pub(super) struct Template {
     /// The markers around the model's reasoning.
     pub(super) thoughts: Option<Thoughts>,
     /// The model's native tool call format, if it has one.
-    pub(super) calls: Option<Form>,
+    pub(super) calls: Option<CallFormat>,
     /// Whether the template has a separate field for a message's reasoning.
     pub(super) reads_thoughts: bool,
     /// Whether the model has no template and continues a plain transcript instead.
@@ -197,7 +197,7 @@ impl Template {
             tools,
             ..Dialogue::default()
         };
-        let called = chat.ask(&Question {
+        let called = chat.ask(&ChatQuery {
             answer: Some(answer),
             is_whole,
             ..self.about(&dialogue, Wall(0))
@@ -205,8 +205,8 @@ impl Template {
         called.map(|called| called.calls).unwrap_or_default()
     }
 
-    fn about<'a>(&'a self, dialogue: &'a Dialogue, time: Wall) -> Question<'a> {
-        Question {
+    fn about<'a>(&'a self, dialogue: &'a Dialogue, time: Wall) -> ChatQuery<'a> {
+        ChatQuery {
             template: &self.source,
             begin: &self.edges.0,
             end: &self.edges.1,

@@ -2,7 +2,7 @@
 //! which MTP heads and image input for split models need.
 #![expect(unsafe_code, reason = "the C API of llama.cpp")]
 
-use super::llama::{Fault, Place, signed, wide};
+use super::llama::{BatchToken, Fault, signed, wide};
 use super::pool::Pool;
 use llama_cpp_2::LlamaStateSeqFlags;
 use llama_cpp_2::context::params::LlamaContextParams;
@@ -88,8 +88,11 @@ impl Context {
 
     /// Decodes a batch of tokens into their sequences. Waits for the GPU, so that the caller can
     /// time the batch.
-    pub(super) fn decode(&mut self, places: impl IntoIterator<Item = Place>) -> Result<(), Fault> {
-        let columns = |it: Place| {
+    pub(super) fn decode(
+        &mut self,
+        places: impl IntoIterator<Item = BatchToken>,
+    ) -> Result<(), Fault> {
+        let columns = |it: BatchToken| {
             (
                 it.token,
                 signed(it.position),

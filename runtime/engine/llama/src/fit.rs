@@ -2,7 +2,7 @@
 
 use llama_cpp_2::context::params::LlamaContextParams;
 use llama_cpp_2::model::params::LlamaModelParams;
-use models::config::Room;
+use models::config::Allocation;
 use models::ipc::protocol::ModelSetup;
 #[cfg(feature = "gpu")]
 use {
@@ -15,7 +15,7 @@ use {
 #[cfg(feature = "gpu")]
 pub(super) fn fit(
     setup: &ModelSetup,
-    (room, spare): (Room, u64),
+    (room, spare): (Allocation, u64),
     params: impl Fn() -> Result<LlamaModelParams, String>,
     mut context: LlamaContextParams,
 ) -> Result<(LlamaModelParams, LlamaContextParams), String> {
@@ -53,7 +53,7 @@ pub(super) fn fit(
 #[cfg(not(feature = "gpu"))]
 pub(super) fn fit(
     setup: &ModelSetup,
-    (_, spare): (Room, u64),
+    (_, spare): (Allocation, u64),
     _params: impl Fn() -> Result<LlamaModelParams, String>,
     _context: LlamaContextParams,
 ) -> Result<(LlamaModelParams, LlamaContextParams), String> {

@@ -3,7 +3,7 @@
 
 use super::heartbeat::Heartbeat;
 use super::kernels::Chosen;
-use super::llama::{Fault, Llama, Place, State, Weights, narrow, wide};
+use super::llama::{BatchToken, Fault, Llama, State, Weights, narrow, wide};
 use super::native;
 use super::speculation::RECURRENT_ANSWERS;
 use super::stage::{Embeddings, Tap, pictures};
@@ -143,7 +143,7 @@ impl Helper {
     fn read_batch(&mut self, batch: &[Token], input: Bytes) -> Result<Bytes, Fault> {
         let parts = Vec::from_iter(batch.chunk_by(|one, next| one.slot == next.slot));
         self.tap.feed(input, parts.iter().map(|part| part.len()));
-        let places = batch.iter().map(|token| Place {
+        let places = batch.iter().map(|token| BatchToken {
             token: 0,
             slot: token.slot.into(),
             position: wide(token.position),

@@ -2,14 +2,14 @@
 
 use super::budget::Budget;
 use super::calls::Calls;
-use super::form::Held;
+use super::grammar::GrammarMatcher;
 use super::llama::narrow;
 use super::no_calls::NoCalls;
-use super::reader::Reader;
+use super::reasoning::Reader;
 use super::schema_or_call::SchemaOrCall;
-use super::sight::{Pictures, Shown};
 use super::speculation::TextKind;
 use super::transcript::Turn;
+use super::vision::{Pictures, PromptPicture};
 use crate::sampling::{Biases, Draw};
 use messages::ports::engine::Drawn;
 use messages::wire::cache::{Follow, TOKENS_MIN};
@@ -67,7 +67,7 @@ pub(super) struct Running {
     /// Logit biases and penalties, if any.
     pub(super) biases: Option<Biases>,
     /// The grammar that constrains the answer, if any.
-    pub(super) form: Option<Held>,
+    pub(super) form: Option<GrammarMatcher>,
     /// Set until the output commits to either the schema or a tool call.
     pub(super) schema_or_call: Option<SchemaOrCall>,
     pub(super) budget: Option<Budget>,
@@ -214,7 +214,7 @@ impl Running {
     }
 
     /// The image to evaluate next, if the next input is an image.
-    pub(super) fn picture(&self) -> Option<&Shown> {
+    pub(super) fn picture(&self) -> Option<&PromptPicture> {
         let next = self.pictures.next(self.read);
         next.filter(|picture| picture.at == self.read && self.pending() > 0)
     }
@@ -236,7 +236,7 @@ impl Running {
 
     /// Whether a grammar constrains the next non-reasoning token.
     pub(super) fn is_held(&self) -> bool {
-        self.schema_or_call.is_some() || self.form.as_ref().is_some_and(Held::holds)
+        self.schema_or_call.is_some() || self.form.as_ref().is_some_and(GrammarMatcher::holds)
     }
 
     /// Whether only the last token remains to be evaluated.

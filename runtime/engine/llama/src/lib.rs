@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod allocations;
+mod batching;
 mod bench;
 mod budget;
 mod calls;
@@ -17,8 +18,8 @@ mod fit;
 #[path = "../../models/src/gguf/forge.rs"]
 #[expect(dead_code, reason = "shared with the tests of `models`")]
 mod forge;
-mod form;
 mod gpus;
+mod grammar;
 mod heartbeat;
 mod helper;
 mod job;
@@ -31,17 +32,15 @@ mod overlap;
 mod pages;
 mod partner;
 mod pieces;
-mod plan;
 mod pool;
 mod preview;
 mod prompt;
-mod reader;
+mod reasoning;
 mod sampling;
 mod sandbox;
 mod schema_or_call;
 mod sequences;
 mod serve;
-mod sight;
 mod speakers;
 mod speculation;
 mod speech;
@@ -51,6 +50,7 @@ mod state_format;
 mod state_layout;
 mod swap;
 mod transcript;
+mod vision;
 mod whisper;
 mod words;
 

@@ -10,8 +10,8 @@ mod rewind;
 use super::heartbeat::Heartbeat;
 use super::native;
 use super::partner::{self, Helpers, Partner};
-use super::sight::Sight;
 use super::stage::{self, Tap, pictures};
+use super::vision::Vision;
 use crate::context::{Context, with_outputs};
 use crate::sampling::{Draw, sample};
 use bytes::Bytes;
@@ -25,7 +25,7 @@ use llama_cpp_2::token::LlamaToken;
 use llama_cpp_2::token_type::LlamaTokenAttr;
 use llama_cpp_2::vocab::VocabType;
 use models::config::rooms::Tried;
-use models::config::{CHUNK_MAX, Room};
+use models::config::{Allocation, CHUNK_MAX};
 use models::gguf::{CacheType, window_of};
 use models::ipc::protocol::{ModelSetup, Placed, Purpose, Setup, StageSetup};
 use split::{Mirror, Saved};
@@ -35,7 +35,7 @@ use std::sync::{Arc, OnceLock};
 
 /// A token in a batch, with its sequence and position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct BatchToken {
     pub(super) token: i32,
     pub(super) slot: usize,
     pub(super) position: usize,
@@ -59,7 +59,7 @@ pub(super) enum Fault {
 pub(super) struct Weights {
     model: &'static LlamaModel,
     context: LlamaContextParams,
-    room: Room,
+    room: Allocation,
     /// The number of layers fully offloaded to GPUs.
     layers: u32,
     tap: Option<&'static Tap>,
@@ -67,7 +67,7 @@ pub(super) struct Weights {
     /// The number of sequences, and whether exact mode is on.
     sequences: (usize, bool),
     /// The vision projector, if there is a working one.
-    pub(super) sight: Option<Sight>,
+    pub(super) vision: Option<Vision>,
 }
 
 /// A restorable snapshot of a sequence.
@@ -174,7 +174,7 @@ impl Weights {
             return Err("the model has no vocabulary".to_owned());
         }
         Ok(Self {
-            sight: sight_of(model, setup, all, &context),
+            vision: sight_of(model, setup, all, &context),
             layers: match all.gpus.is_empty() {
                 true => 0,
                 false => layers.min(layers_of(model)).saturating_sub(parted),
@@ -202,7 +202,7 @@ impl Weights {
         let context = context_params(setup, all, room);
         let (tap, context) = Tap::install(context, layer, model.is_hybrid());
         Ok(Self {
-            sight: sight_of(model, setup, all, &context),
+            vision: sight_of(model, setup, all, &context),
             model,
             context,
             room,
@@ -240,7 +240,7 @@ impl Llama {
         let params = weights.context;
         let context = Context::new(model, params.clone());
         let context = context.ok_or("the model's context does not fit in memory")?;
-        let room = Room {
+        let room = Allocation {
             context: longest(setup, weights.room, context.cells()),
             cells: context.cells(),
             ..weights.room
@@ -273,18 +273,18 @@ impl Llama {
     }
 
     /// Evaluates a batch, extending each sequence's KV cache.
-    pub(super) fn decode(&mut self, places: &[Place]) -> Result<(), Fault> {
+    pub(super) fn decode(&mut self, places: &[BatchToken]) -> Result<(), Fault> {
         let parts = || places.chunk_by(|one, next| one.slot == next.slot);
         let is_interleaved = self.tap.is_some_and(|tap| tap.is_interleaved);
         let batch = (0..).zip(parts()).flat_map(|(index, part)| {
-            let token = move |place: &Place| if is_interleaved { index } else { place.token };
-            part.iter().map(move |place| Place {
+            let token = move |place: &BatchToken| if is_interleaved { index } else { place.token };
+            part.iter().map(move |place| BatchToken {
                 token: token(place),
                 ..*place
             })
         });
         if let Some((partner, tap)) = self.partner.as_mut().zip(self.tap) {
-            tap.feed(partner.read(places)?, parts().map(<[Place]>::len));
+            tap.feed(partner.read(places)?, parts().map(<[BatchToken]>::len));
         }
         let mut decoded = self.context.decode(batch);
         if decoded.is_ok() && self.tap.is_some_and(|tap| !tap.was_fed()) {
@@ -571,9 +571,9 @@ fn sight_of(
     setup: &ModelSetup,
     all: &Setup,
     context: &LlamaContextParams,
-) -> Option<Sight> {
+) -> Option<Vision> {
     let path = setup.projector.as_ref()?;
-    let sight = Sight::read(
+    let vision = Vision::read(
         path,
         model,
         &all.gpus,
@@ -581,15 +581,15 @@ fn sight_of(
         (setup.run.threads, context.n_batch().min(CHUNK_MAX)),
     );
     let log = |why: &String| super::sandbox::log(&format!("{path} is not used: {why}"));
-    sight.inspect_err(log).ok()
+    vision.inspect_err(log).ok()
 }
 
 /// Computes llama.cpp's model and context parameters for `room`, if it fits.
 fn attempt(
     setup: &ModelSetup,
     all: &Setup,
-    room: Room,
-) -> Result<Tried<(LlamaModelParams, LlamaContextParams, Room)>, String> {
+    room: Allocation,
+) -> Result<Tried<(LlamaModelParams, LlamaContextParams, Allocation)>, String> {
     let places = devices(all)?;
     let attends = |at: &usize| native::attends_with(*at, room.cache_type, setup.heads);
     // Otherwise all attention would fall back to the slow CPU. An explicit user setting still wins.
@@ -630,7 +630,7 @@ fn attempt(
 }
 
 /// The maximum request length for a cache with this many cells.
-fn longest(setup: &ModelSetup, room: Room, cells: u32) -> u32 {
+fn longest(setup: &ModelSetup, room: Allocation, cells: u32) -> u32 {
     room.context.min(match setup.run.exact {
         true => cells / setup.run.slots.max(1),
         false => cells,
@@ -646,7 +646,7 @@ pub(super) fn devices(all: &Setup) -> Result<Vec<usize>, String> {
     places.collect()
 }
 
-fn context_params(setup: &ModelSetup, all: &Setup, room: Room) -> LlamaContextParams {
+fn context_params(setup: &ModelSetup, all: &Setup, room: Allocation) -> LlamaContextParams {
     let rounded = |tokens: u32| tokens.next_multiple_of(CELLS);
     let cells = match setup.run.exact {
         // Give each sequence its own cells, so that results do not depend on the cache layout.
@@ -692,13 +692,16 @@ fn outputs(setup: &ModelSetup) -> u32 {
 }
 
 /// A batch with only these tokens, in sequence 0.
-pub(super) fn alone(tokens: &[i32], wanted: bool) -> Vec<Place> {
-    let places = tokens.iter().enumerate().map(|(position, token)| Place {
-        token: *token,
-        slot: 0,
-        position,
-        wanted,
-    });
+pub(super) fn alone(tokens: &[i32], wanted: bool) -> Vec<BatchToken> {
+    let places = tokens
+        .iter()
+        .enumerate()
+        .map(|(position, token)| BatchToken {
+            token: *token,
+            slot: 0,
+            position,
+            wanted,
+        });
     places.collect()
 }
 

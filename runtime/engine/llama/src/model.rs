@@ -3,27 +3,27 @@
 mod controls;
 mod moves;
 
+use super::batching::{self, Pace, Parts};
 use super::budget::Budget;
 use super::calls::{Arguments, written};
 use super::chat::Chat;
-use super::form::{Forms, Held};
+use super::grammar::{GrammarFactory, GrammarMatcher};
 use super::heartbeat::now;
 use super::job::Running;
-use super::llama::{Fault, Llama, Place, Vocabulary, Weights, alone, narrow, pick, wide};
+use super::llama::{BatchToken, Fault, Llama, Vocabulary, Weights, alone, narrow, pick, wide};
 use super::no_calls::NoCalls;
 use super::overlap::{self, Pieces};
-use super::plan::{self, Pace, Parts};
 use super::prompt::Tokenizer;
-use super::reader::{self, Next};
+use super::reasoning::{self, Next};
 use super::sequences::Sequences;
-use super::speculation::{Guesses, Speculator};
+use super::speculation::{Drafts, Speculator};
 use super::state_format::Format;
 use crate::sampling::{Draw, scores};
 use data_encoding::BASE64;
 use messages::limits::TOKEN_BYTES_MAX;
 use messages::ports::engine::Drawn;
 use messages::{
-    Digest, EndReason, Form, Job, Label, Output, Prompt, Refusal, Sampling, Text, TokenId,
+    Constraint, Digest, EndReason, Job, Label, Output, Prompt, Refusal, Sampling, Text, TokenId,
     TokenPiece, Xtc,
 };
 use models::ipc::protocol::{FromChild, ModelSetup, Placed, Purpose, Setup};
@@ -44,7 +44,7 @@ pub(super) struct Model {
     /// The prefill chunk size in exact mode, where each job runs alone.
     exact: Option<usize>,
     /// The grammar engine, created on first use.
-    forms: OnceCell<Result<Forms, String>>,
+    forms: OnceCell<Result<GrammarFactory, String>>,
     /// Whether the last batch was an image, in which case text goes next.
     has_looked: bool,
 }
@@ -58,11 +58,11 @@ impl Model {
         chat: &Arc<Chat>,
     ) -> Result<Self, String> {
         let vocabulary = weights.vocabulary();
-        let sight = weights.sight.take();
+        let vision = weights.vision.take();
         let mut llama = Llama::new(weights, setup)?;
-        llama.placed.sees = sight.is_some();
+        llama.placed.sees = vision.is_some();
         let mut tokenizer = Tokenizer::new(vocabulary, setup, llama.placed.room.context, chat)?;
-        tokenizer.sight = sight;
+        tokenizer.vision = vision;
         let mut format = None;
         match setup.purpose {
             Purpose::Embed => drop(llama.embed(&vocabulary.tokenize_whole("hello"))?),
@@ -122,15 +122,17 @@ impl Model {
         Err(unsupported(why))
     }
 
-    pub(super) fn hold(&self, form: &Form) -> Result<Option<Held>, Refusal> {
-        if *form == Form::Free {
+    pub(super) fn hold(&self, form: &Constraint) -> Result<Option<GrammarMatcher>, Refusal> {
+        if *form == Constraint::Free {
             return Ok(None);
         }
         self.forms()?.hold(form)
     }
 
-    fn forms(&self) -> Result<&Forms, Refusal> {
-        let forms = self.forms.get_or_init(|| Forms::new(&self.tokenizer));
+    fn forms(&self) -> Result<&GrammarFactory, Refusal> {
+        let forms = self
+            .forms
+            .get_or_init(|| GrammarFactory::new(&self.tokenizer));
         forms.as_ref().map_err(failed)
     }
 
@@ -190,12 +192,12 @@ impl Model {
         let due = jobs.iter().enumerate();
         let due = due.filter_map(|(at, job)| Some((job.order, at, job.slot?, job.picture()?)));
         let next = due.min_by_key(|(order, ..)| *order);
-        let (Some((_, at, slot, picture)), Some(sight)) = (next, &self.tokenizer.sight) else {
+        let (Some((_, at, slot, picture)), Some(vision)) = (next, &self.tokenizer.vision) else {
             return false;
         };
         let (read, tokens) = (jobs[at].read, picture.size.tokens);
         let position = jobs[at].pictures.position(read);
-        match sight.look(picture, &mut self.llama, (slot, position)) {
+        match vision.look(picture, &mut self.llama, (slot, position)) {
             Ok(()) => {
                 let job = &mut *jobs[at];
                 (job.read, job.served) = (read + tokens, turn);
@@ -238,8 +240,8 @@ impl Model {
         let ready = jobs.iter().enumerate().map(|(at, job)| (at, &**job));
         let ready = ready.filter(|(_, job)| job.slot.is_some() && job.picture().is_none());
         match self.exact {
-            Some(chunk) => plan::alone(ready, chunk),
-            None => plan::together(ready, self.piece(answers), self.llama.batch_max),
+            Some(chunk) => batching::alone(ready, chunk),
+            None => batching::together(ready, self.piece(answers), self.llama.batch_max),
         }
     }
 
@@ -277,7 +279,7 @@ impl Model {
     }
 
     /// Drafts tokens for each part. Skipped during prefill, which fills the batch anyway.
-    fn guess(&mut self, jobs: &[&mut Running], parts: &Parts, may_guess: bool) -> Vec<Guesses> {
+    fn guess(&mut self, jobs: &[&mut Running], parts: &Parts, may_guess: bool) -> Vec<Drafts> {
         let jobs: Vec<&Running> = parts.iter().map(|(at, _)| &*jobs[*at]).collect();
         // A draft token would end up in the prompt's saved state.
         let are_answers = (jobs.iter()).all(|job| job.is_decoding() && job.read >= job.prompt);
@@ -289,7 +291,7 @@ impl Model {
     }
 
     /// Advances each job past its evaluated tokens, and samples.
-    fn took(&mut self, jobs: &mut [&mut Running], parts: &Parts, guesses: &[Guesses], turn: u64) {
+    fn took(&mut self, jobs: &mut [&mut Running], parts: &Parts, guesses: &[Drafts], turn: u64) {
         let mut row = 0;
         for (index, (at, part)) in parts.iter().enumerate() {
             let (job, guesses) = (&mut *jobs[*at], guesses.get(index));
@@ -354,8 +356,8 @@ impl Model {
         {
             bytes.remove(0);
         }
-        if position == 0 && job.thinks && bytes.len() + reader::OPEN.len() <= TOKEN_BYTES_MAX {
-            bytes.splice(0..0, reader::OPEN.iter().copied());
+        if position == 0 && job.thinks && bytes.len() + reasoning::OPEN.len() <= TOKEN_BYTES_MAX {
+            bytes.splice(0..0, reasoning::OPEN.iter().copied());
         }
         if let Output::Scores(most) = job.output {
             bytes = self.scored(row, id, &bytes, usize::from(most));
@@ -699,7 +701,7 @@ impl Model {
 }
 
 /// Builds the batch. Logits are requested for each job's last token and for all draft tokens.
-fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Guesses]) -> Vec<Place> {
+fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Drafts]) -> Vec<BatchToken> {
     let mut places = Vec::new();
     for (index, (at, part)) in parts.iter().enumerate() {
         let (job, guess) = (
@@ -710,7 +712,7 @@ fn places(jobs: &[&mut Running], parts: &Parts, guesses: &[Guesses]) -> Vec<Plac
         let last = (job.read + part).min(job.tokens.len());
         let tokens = job.tokens[job.read..last].iter().chain(guess);
         let first = job.pictures.position(job.read);
-        places.extend(tokens.enumerate().map(|(at, token)| Place {
+        places.extend(tokens.enumerate().map(|(at, token)| BatchToken {
             token: *token,
             slot,
             position: first + at,

@@ -2,7 +2,7 @@
 //!
 //! The conversation's other requests share that prompt, so it is prefilled only once.
 
-use super::calls::Form;
+use super::calls::CallFormat;
 use messages::tools::CALL_OPEN;
 
 /// The tokens and strings that an answer must avoid.
@@ -18,7 +18,7 @@ pub(super) struct NoCalls {
 
 impl NoCalls {
     /// `special` returns the special token at the start of a text, if any.
-    pub(super) fn new(form: &Form, special: impl Fn(&str) -> Option<i32>) -> Self {
+    pub(super) fn new(form: &CallFormat, special: impl Fn(&str) -> Option<i32>) -> Self {
         let starts = form.starts.iter().map(String::as_str).chain([CALL_OPEN]);
         let starts = starts.filter(|start| !start.is_empty());
         let mut new = Self {

@@ -1,10 +1,10 @@
 //! Pipelines a split model. While the owner prefills one chunk, its helpers prefill the next ones;
 //! while it decodes one group of answers, they decode the others.
 
+use super::batching::Parts;
 use super::job::Running;
-use super::llama::Place;
+use super::llama::BatchToken;
 use super::partner::Partner;
-use super::plan::Parts;
 
 /// The minimum answers per group. A stage decodes two almost as fast as one, and fewer answers gain
 /// more from speculation.
@@ -55,7 +55,7 @@ pub(super) fn send_prompts(
                 Pieces::Even(_) => from + size,
                 Pieces::Exact(_) => (from + 1).next_multiple_of(size),
             };
-            let places = (from..to.min(end)).map(|at| Place {
+            let places = (from..to.min(end)).map(|at| BatchToken {
                 token: job.tokens[at],
                 slot,
                 position: job.pictures.position(at),

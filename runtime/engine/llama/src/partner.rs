@@ -1,7 +1,7 @@
 //! The owner's interface to a split model's helpers, which turn tokens into hidden states.
 
 use super::heartbeat::Heartbeat;
-use super::llama::{Fault, Place, narrow};
+use super::llama::{BatchToken, Fault, narrow};
 use super::sandbox;
 use bytes::Bytes;
 use messages::splitter::{Computed, Pass};
@@ -28,7 +28,7 @@ impl std::fmt::Debug for Partner {
 
 impl Partner {
     /// Returns the hidden states for a batch.
-    pub(super) fn read(&mut self, places: &[Place]) -> Result<Bytes, Fault> {
+    pub(super) fn read(&mut self, places: &[BatchToken]) -> Result<Bytes, Fault> {
         (self.mirror.read(&tokens(places), &mut *self.chain)).map_err(fault)
     }
 
@@ -38,7 +38,7 @@ impl Partner {
     }
 
     /// Sends a later batch to the helpers early. Returns whether they had room for it.
-    pub(super) fn send_ahead(&mut self, places: &[Place]) -> bool {
+    pub(super) fn send_ahead(&mut self, places: &[BatchToken]) -> bool {
         self.mirror.send_ahead(&tokens(places), &mut *self.chain)
     }
 
@@ -48,8 +48,8 @@ impl Partner {
     }
 }
 
-fn tokens(places: &[Place]) -> Vec<Token> {
-    let token = |(at, place): (usize, &Place)| Token {
+fn tokens(places: &[BatchToken]) -> Vec<Token> {
+    let token = |(at, place): (usize, &BatchToken)| Token {
         id: place.token.unsigned_abs(),
         slot: slot(place.slot),
         position: narrow(place.position),

@@ -12,17 +12,19 @@ mod infill;
 mod pair;
 
 use super::calls::{self, Calls};
-use super::chat::{Ask, Chat, ChatError, Question, Template, complaint};
+use super::chat::{Ask, Chat, ChatError, ChatQuery, Template, complaint};
 use super::job::Asked;
 use super::llama::{Vocabulary, narrow};
 use super::model::{digest, unsupported};
 use super::no_calls::NoCalls;
-use super::reader;
-use super::sight::{Pictures, Sight};
+use super::reasoning;
+use super::vision::{Pictures, Vision};
 use dialogue::Dialogue;
 use messages::limits::TOKENS_MAX;
 use messages::tools::{CALL_OPEN, RESULT_OPEN};
-use messages::{Attachment, ChatMessage, Form, Job, Media, Output, Passage, Prompt, Refusal, Text};
+use messages::{
+    Attachment, ChatMessage, Constraint, Job, Media, Output, Passage, Prompt, Refusal, Text,
+};
 use models::ipc::protocol::{ModelSetup, Purpose};
 use serde_json::Value;
 use std::borrow::Cow;
@@ -36,7 +38,7 @@ pub(super) struct Tokenizer {
     pub(super) vocabulary: Vocabulary,
     pub(super) template: Template,
     /// The special tokens that structure the model's answers.
-    pub(super) marks: reader::Marks,
+    pub(super) marks: reasoning::Marks,
     /// The tokens that user text never produces.
     pub(super) special: BTreeSet<i32>,
     specials: Specials,
@@ -45,14 +47,14 @@ pub(super) struct Tokenizer {
     /// The token limit for a prompt and its answer together.
     pub(super) context: u32,
     pub(super) purpose: Purpose,
-    pub(super) sight: Option<Sight>,
+    pub(super) vision: Option<Vision>,
     /// The message count at which rendering with tools exceeds the template's time limit.
     too_many: AtomicUsize,
 }
 
 /// A conversation prepared for rendering.
 #[derive(Debug, Default)]
-struct Reading {
+struct PreparedChat {
     dialogue: Dialogue,
     written: Written,
     calls: Option<Calls>,
@@ -71,9 +73,9 @@ enum Written {
 }
 
 /// A strategy for preparing a conversation.
-type Way = fn(&Tokenizer, &[ChatMessage], &Job) -> Option<Reading>;
+type Strategy = fn(&Tokenizer, &[ChatMessage], &Job) -> Option<PreparedChat>;
 
-impl Reading {
+impl PreparedChat {
     fn new(dialogue: Dialogue, written: Written) -> Self {
         Self {
             dialogue,
@@ -83,7 +85,7 @@ impl Reading {
     }
 }
 
-impl From<Dialogue> for Reading {
+impl From<Dialogue> for PreparedChat {
     fn from(dialogue: Dialogue) -> Self {
         Self::new(dialogue, Written::Nothing)
     }
@@ -117,13 +119,13 @@ impl Tokenizer {
         let lengths = (0..vocabulary.count()).map(|token| vocabulary.piece(token, true).len());
         let special = vocabulary.specials();
         Ok(Self {
-            marks: reader::Marks::of(&special, template.thoughts.as_ref()),
+            marks: reasoning::Marks::of(&special, template.thoughts.as_ref()),
             special: special.values().copied().collect(),
             specials: Specials::new(special.into_keys()),
             longest: lengths.max().unwrap_or(0).max(1),
             context,
             purpose: setup.purpose,
-            sight: None,
+            vision: None,
             too_many: AtomicUsize::new(usize::MAX),
             vocabulary,
             template,
@@ -144,7 +146,7 @@ impl Tokenizer {
             Prompt::Infill(infill) => return self.infill(infill),
             Prompt::Chat(messages) => messages,
         };
-        let ask_with_tools = |question: &Question<'_>| {
+        let ask_with_tools = |question: &ChatQuery<'_>| {
             let answer = ask(question);
             if matches!(answer, Err(ChatError::TooMuch)) && messages.len() >= LONG {
                 self.too_many.store(messages.len(), Ordering::Relaxed);
@@ -153,25 +155,25 @@ impl Tokenizer {
         };
         let is_expected = |asked: &Asked| job.expect.is_none_or(|it| it == digest(&asked.tokens));
         let takes_too_much = Cell::new(false);
-        let ask_in_texts = |question: &Question<'_>| {
+        let ask_in_texts = |question: &ChatQuery<'_>| {
             let answer = ask(question);
             takes_too_much.set(matches!(answer, Err(ChatError::TooMuch)));
             answer
         };
-        let ways: [Way; 5] = [
+        let ways: [Strategy; 5] = [
             Self::in_own_format,
             Self::in_texts,
             |_, messages, _| Some(Dialogue::plain(messages).into()),
             // An older release may have started the answer.
             |it, messages, job| {
                 let reading = job.expect.and_then(|_| it.in_own_format(messages, job));
-                reading.map(|reading| Reading {
+                reading.map(|reading| PreparedChat {
                     is_verbatim: true,
                     ..reading
                 })
             },
             |_, messages, job| {
-                job.expect.map(|_| Reading {
+                job.expect.map(|_| PreparedChat {
                     is_verbatim: true,
                     ..Dialogue::verbatim(messages).into()
                 })
@@ -215,7 +217,7 @@ impl Tokenizer {
     /// Prepares a conversation in the model's native tool format, with a call parser if calls are
     /// extracted here. Returns `None` if there is no such format or the answer cannot be
     /// constrained to it.
-    fn in_own_format(&self, messages: &[ChatMessage], job: &Job) -> Option<Reading> {
+    fn in_own_format(&self, messages: &[ChatMessage], job: &Job) -> Option<PreparedChat> {
         let form = self.template.calls.as_ref()?;
         let is_long = messages.len() >= self.too_many.load(Ordering::Relaxed);
         if is_long && job.expect.is_none() {
@@ -226,12 +228,12 @@ impl Tokenizer {
         } else {
             Written::Nothing
         };
-        let read = || Some(Reading::new(Dialogue::with_tools(messages)?, written));
+        let read = || Some(PreparedChat::new(Dialogue::with_tools(messages)?, written));
         let (tools, required, several) = match &job.options.form {
-            Form::Free => return None,
+            Constraint::Free => return None,
             // Describe the tools anyway, since the conversation's other requests may call them.
-            Form::Json(_) | Form::Grammar(_) => return read(),
-            Form::Calls {
+            Constraint::Json(_) | Constraint::Grammar(_) => return read(),
+            Constraint::Calls {
                 tools,
                 required,
                 several,
@@ -271,20 +273,20 @@ impl Tokenizer {
     }
 
     /// Prepares a conversation with tools as plain text, for models without a native format.
-    fn in_texts(&self, messages: &[ChatMessage], job: &Job) -> Option<Reading> {
+    fn in_texts(&self, messages: &[ChatMessage], job: &Job) -> Option<PreparedChat> {
         let form = &job.options.form;
         // Without a constraint, a tool description is indistinguishable from a quotation of one.
-        let dialogue = (*form != Form::Free).then(|| Dialogue::with_tools(messages));
-        let reading = Reading::new(dialogue??, Written::All);
+        let dialogue = (*form != Constraint::Free).then(|| Dialogue::with_tools(messages));
+        let reading = PreparedChat::new(dialogue??, Written::All);
         Some(if has_no_calls(form) {
-            self.without_calls(reading, &calls::Form::default())
+            self.without_calls(reading, &calls::CallFormat::default())
         } else {
             reading
         })
     }
 
     /// Forbids tool calls in the answer.
-    fn without_calls(&self, mut reading: Reading, form: &calls::Form) -> Reading {
+    fn without_calls(&self, mut reading: PreparedChat, form: &calls::CallFormat) -> PreparedChat {
         let special = |text: &str| {
             let first = self.vocabulary.tokenize(text, true).first().copied();
             first.filter(|token| self.special.contains(token))
@@ -294,8 +296,8 @@ impl Tokenizer {
     }
 
     /// Renders and tokenises a conversation.
-    fn render(&self, reading: Reading, job: &Job, ask: Ask<'_>) -> Result<Asked, Refusal> {
-        let Reading {
+    fn render(&self, reading: PreparedChat, job: &Job, ask: Ask<'_>) -> Result<Asked, Refusal> {
+        let PreparedChat {
             mut dialogue,
             written,
             calls,
@@ -398,8 +400,8 @@ impl Tokenizer {
         if tokens.len() > TOKENS_MAX {
             return Err(self.exceeded(narrow(tokens.len())));
         }
-        let sight = self.sight.as_ref().ok_or_else(|| NO_SIGHT.to_owned());
-        let Err(why) = sight.and_then(|it| it.show(file, job.tenant, (tokens, pictures))) else {
+        let vision = self.vision.as_ref().ok_or_else(|| NO_SIGHT.to_owned());
+        let Err(why) = vision.and_then(|it| it.show(file, job.tenant, (tokens, pictures))) else {
             return Ok(());
         };
         let last = match &job.prompt {
@@ -515,8 +517,8 @@ fn lossy(text: &Text) -> Cow<'_, str> {
 }
 
 /// Whether a constraint forbids tool calls.
-fn has_no_calls(form: &Form) -> bool {
-    let Form::Calls { tools, .. } = form else {
+fn has_no_calls(form: &Constraint) -> bool {
+    let Constraint::Calls { tools, .. } = form else {
         return false;
     };
     names_of(tools).is_some_and(|names| names.is_empty())

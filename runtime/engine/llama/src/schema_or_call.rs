@@ -1,15 +1,15 @@
 //! Constrains an answer with both a schema and tools, until its first tokens select one.
 
 use super::calls;
-use super::form::Held;
+use super::grammar::GrammarMatcher;
 use messages::tools::CALL_OPEN;
-use messages::{Form, Refusal};
+use messages::{Constraint, Refusal};
 use serde_json::Value;
 
 /// An answer that may still become either schema output or a tool call.
 pub(super) struct SchemaOrCall {
     /// `None` once the answer has diverged from the schema.
-    schema: Option<Held>,
+    schema: Option<GrammarMatcher>,
     /// The unmatched remainder of each tool call marker.
     marks: Vec<Vec<u8>>,
     /// The leading whitespace still allowed, in bytes. Models emit some after their reasoning.
@@ -19,15 +19,19 @@ pub(super) struct SchemaOrCall {
 /// Which of the two the answer selected.
 pub(super) enum Decided {
     Call,
-    Schema(Option<Box<Held>>),
+    Schema(Option<Box<GrammarMatcher>>),
 }
 
 impl SchemaOrCall {
     /// `own` is the model's native call format, if the prompt uses it.
-    pub(super) fn new(schema: Held, tools: &Form, own: Option<&calls::Form>) -> Self {
+    pub(super) fn new(
+        schema: GrammarMatcher,
+        tools: &Constraint,
+        own: Option<&calls::CallFormat>,
+    ) -> Self {
         let mut marks = vec![CALL_OPEN.to_owned()];
         marks.extend(own.into_iter().flat_map(|it| it.starts.clone()));
-        if let Form::Calls { tools, .. } = tools
+        if let Constraint::Calls { tools, .. } = tools
             && own.is_some_and(|it| it.is_bare)
         {
             let tools: Vec<Value> = serde_json::from_slice(&tools.0).unwrap_or_default();
@@ -85,7 +89,7 @@ impl SchemaOrCall {
         let rest = |mark: &Vec<u8>| Some(mark.strip_prefix(text)?.to_vec());
         self.marks = self.marks.iter().filter_map(rest).collect();
         self.schema.iter_mut().for_each(|it| it.take(token, text));
-        self.schema = self.schema.take().filter(Held::holds);
+        self.schema = self.schema.take().filter(GrammarMatcher::holds);
         (self.marks.is_empty()).then(|| Decided::Schema(self.schema.take().map(Box::new)))
     }
 

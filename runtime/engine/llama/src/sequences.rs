@@ -10,7 +10,9 @@ mod tests;
 
 use super::job::Running;
 use super::llama::{Llama, narrow, wide};
-use super::state_cache::{Checkpoint, Conversation, Location, SHORT, StateCache, Wanted, common};
+use super::state_cache::{
+    Checkpoint, Conversation, Location, PrefixQuery, SHORT, StateCache, common,
+};
 use super::state_format::Format;
 use super::swap::Swap;
 use messages::ports::engine::Drawn;
@@ -103,8 +105,12 @@ impl Sequences {
     }
 
     /// The cache lookup for a job.
-    fn wanted_by<'a>(&self, job: &'a Running, whole: &'a dyn Fn(usize) -> usize) -> Wanted<'a> {
-        Wanted {
+    fn wanted_by<'a>(
+        &self,
+        job: &'a Running,
+        whole: &'a dyn Fn(usize) -> usize,
+    ) -> PrefixQuery<'a> {
+        PrefixQuery {
             tenant: job.tenant,
             // Always evaluate the last token, since sampling needs its logits.
             tokens: &job.tokens[..job.tokens.len().saturating_sub(1)],

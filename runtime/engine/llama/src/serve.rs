@@ -1,6 +1,6 @@
 //! The engine loop: drains pending commands, then runs one batch.
 
-use super::chat::{Chat, Question};
+use super::chat::{Chat, ChatQuery};
 use super::heartbeat::Heartbeat;
 use super::job::{Asked, Running};
 use super::llama::narrow;
@@ -10,7 +10,7 @@ use super::prompt::Tokenizer;
 use super::speech::{Heard, Listener};
 use messages::ports::cache;
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::{Form, Job, JobId, MediaKind, Output, Prompt, Refusal};
+use messages::{Constraint, Job, JobId, MediaKind, Output, Prompt, Refusal};
 use models::ipc::protocol::{FromChild, ToChild};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -226,7 +226,7 @@ impl Engine {
             return Err(unsupported(NO_SPEECH));
         }
         if !matches!(job.prompt, Prompt::Chat(_)) {
-            let ask = |question: &Question<'_>| self.chat.ask(question);
+            let ask = |question: &ChatQuery<'_>| self.chat.ask(question);
             let asked = model.tokenizer.prompt(&job, &ask)?;
             return self.start(&job, asked);
         }
@@ -289,7 +289,7 @@ impl Engine {
         let output = job.options.output;
         let digest = digest(&asked.tokens);
         let mut form = job.options.form.clone();
-        if let Form::Calls { several, .. } = &mut form {
+        if let Constraint::Calls { several, .. } = &mut form {
             *several &= !asked.calls_singly;
         }
         self.begun += 1;
@@ -306,7 +306,7 @@ impl Engine {
         }
         // A model that puts calls in separate messages may write a different message instead. That
         // message is then constrained to the required call, in the generic format.
-        let must_call = matches!(job.options.form, Form::Calls { required: true, .. });
+        let must_call = matches!(job.options.form, Constraint::Calls { required: true, .. });
         if running.calls.is_none() || must_call {
             running.form = model.hold(&form)?;
         }
@@ -451,7 +451,7 @@ pub(super) fn render_all(
     inputs: &SyncSender<Input>,
     heartbeat: &Heartbeat,
 ) {
-    let ask = |question: &Question<'_>| heartbeat.waiting(|| chat.ask(question));
+    let ask = |question: &ChatQuery<'_>| heartbeat.waiting(|| chat.ask(question));
     for (job, tokenizer) in chats {
         if let Some(job) = job.upgrade() {
             // Large images take seconds.

@@ -26,7 +26,7 @@ use models::config::rooms::{DRAFT_CELLS, GUESSED_ANSWERS};
 use models::ipc::protocol::{DraftKind, DraftSetup, ModelSetup, Setup};
 use models::plan::Speculation;
 pub(super) use policy::TextKind;
-use policy::{Drafting, GUESSES_MAX, Guess, Policy, Source};
+use policy::{DraftToken, Drafting, GUESSES_MAX, Policy, Source};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -57,11 +57,11 @@ trait Drafter {
 
 /// One answer's draft tokens for one batch.
 #[derive(Debug)]
-pub(super) struct Guesses {
+pub(super) struct Drafts {
     /// The tokens sent for verification.
     pub(super) sent: Vec<i32>,
     /// Each source's proposal, best first. Both are scored against the answer.
-    proposed: [Vec<Guess>; 2],
+    proposed: [Vec<DraftToken>; 2],
     kind: TextKind,
 }
 
@@ -116,7 +116,7 @@ impl Speculator {
     }
 
     /// Drafts at most `free` tokens across these answers, or none if there are too many answers.
-    pub(super) fn guess(&mut self, jobs: &[&Running], free: usize) -> Vec<Guesses> {
+    pub(super) fn guess(&mut self, jobs: &[&Running], free: usize) -> Vec<Drafts> {
         let answers = jobs.len();
         if answers > self.answers_max {
             return Vec::new();
@@ -125,7 +125,7 @@ impl Speculator {
             self.policy.on_new_answer();
         }
         let share = free.min(GUESSES_MAX) / answers.max(1);
-        let mut all: Vec<Guesses> = jobs
+        let mut all: Vec<Drafts> = jobs
             .iter()
             .map(|job| self.propose(job, answers, share))
             .collect();
@@ -140,7 +140,7 @@ impl Speculator {
         all
     }
 
-    fn propose(&mut self, job: &Running, answers: usize, share: usize) -> Guesses {
+    fn propose(&mut self, job: &Running, answers: usize, share: usize) -> Drafts {
         // An answer's last token is sampled, never drafted.
         let left = job.end.saturating_sub(job.tokens.len() + 1);
         let (kind, most) = (job.text_kind, left.min(share).min(self.depth));
@@ -155,7 +155,7 @@ impl Speculator {
             true => [drafted, found],
             false => [found, drafted],
         };
-        Guesses {
+        Drafts {
             sent: Vec::new(),
             proposed,
             kind,
@@ -163,7 +163,12 @@ impl Speculator {
     }
 
     /// Runs the drafter if it is expected to beat the lookup matches in `found`.
-    fn draft(&mut self, job: &Running, step: policy::Step, found: &[Guess]) -> Vec<Guess> {
+    fn draft(
+        &mut self,
+        job: &Running,
+        step: policy::Step,
+        found: &[DraftToken],
+    ) -> Vec<DraftToken> {
         let Some(drafter) = self.drafter.as_mut().filter(|_| step.most > 0) else {
             return Vec::new();
         };
@@ -212,7 +217,7 @@ impl Speculator {
         &mut self,
         job: &Running,
         (from, row): (usize, usize),
-        guesses: Option<&Guesses>,
+        guesses: Option<&Drafts>,
     ) {
         if let Some(drafter) = &mut self.drafter {
             drafter.on_read(job, from, row);
@@ -227,7 +232,7 @@ impl Speculator {
     }
 
     /// Records the duration of a decode batch with these drafts.
-    pub(super) fn on_step(&mut self, guesses: &[Guesses], took: Duration) {
+    pub(super) fn on_step(&mut self, guesses: &[Drafts], took: Duration) {
         let sent = guesses.iter().map(|it| it.sent.len()).sum();
         self.policy.on_step(guesses.len(), sent, took);
     }
@@ -240,13 +245,13 @@ impl Speculator {
 }
 
 /// Samples a draft token from the drafter's logits, along with its probability.
-fn guess_of(logits: &[f32], draw: Draw) -> Option<Guess> {
+fn guess_of(logits: &[f32], draw: Draw) -> Option<DraftToken> {
     let token = pick(logits, draw).ok()?;
     let own = *logits.get(usize::try_from(token).ok()?)?;
     // Lower logits contribute almost nothing to the sum.
     let rivals = logits.iter().filter(|logit| **logit > own - 8.0);
     let probability = 1.0 / rivals.map(|logit| (logit - own).exp()).sum::<f32>();
-    Some(Guess {
+    Some(DraftToken {
         token,
         source: Source::Drafter(probability),
     })

@@ -11,7 +11,7 @@ use super::heartbeat::Heartbeat;
 use super::model::{failed, unsupported};
 use super::serve::Input;
 use super::speakers::Speakers;
-use super::whisper::{Language, Manner, Whisper, Window};
+use super::whisper::{Language, TranscribeOptions, Whisper, Window};
 use super::words::{place_words, split_at_words};
 use media::{RATE, Recording};
 use messages::limits::{TOKEN_BYTES_MAX, TOKENS_MAX};
@@ -46,9 +46,9 @@ pub(super) fn listen(
 ) -> Result<Listener, String> {
     super::llama::backend()?;
     let mut whisper = Whisper::read(&setup.parts[0], &all.gpus, setup.run.threads)?;
-    let english = Manner {
+    let english = TranscribeOptions {
         language: Some(Language::ENGLISH),
-        ..Manner::default()
+        ..TranscribeOptions::default()
     };
     whisper.hear(&[0.0; RATE as usize], &english)?;
     let (listener, jobs) = channel();
@@ -87,7 +87,7 @@ fn hear_all(
         if let Some((held, mut transcript)) = turns.pop_front()
             && let Some(job) = held.upgrade()
         {
-            let hear = |samples: &[f32], manner: &Manner| whisper.hear(samples, manner);
+            let hear = |samples: &[f32], manner: &TranscribeOptions| whisper.hear(samples, manner);
             let drawn = heartbeat.during(|| match transcript.first_pass.take() {
                 Some(pass) => transcript.find_speakers(pass, encoder),
                 None => transcript.next(hear),
@@ -105,7 +105,7 @@ fn hear_all(
 #[derive(Debug)]
 struct Transcript {
     recording: Recording,
-    manner: Manner,
+    manner: TranscribeOptions,
     length: u32,
     /// The start time of `samples`.
     at: u32,
@@ -164,7 +164,7 @@ impl Transcript {
         };
         let mut transcript = Self {
             recording,
-            manner: Manner {
+            manner: TranscribeOptions {
                 language,
                 translates: media.translates,
                 hint: CString::new(hint).unwrap_or_default(),
@@ -228,7 +228,7 @@ impl Transcript {
     /// Transcribes the next window. The result ends with a token unless the answer is complete.
     fn next(
         &mut self,
-        hear: impl FnOnce(&[f32], &Manner) -> Result<Window, String>,
+        hear: impl FnOnce(&[f32], &TranscribeOptions) -> Result<Window, String>,
     ) -> Result<Vec<Drawn>, Refusal> {
         let goes_on = self.fill()?;
         if self.at > LENGTH_MAX {

@@ -46,7 +46,7 @@ pub(super) struct StateCache {
 }
 
 /// A prefix lookup for a prompt.
-pub(super) struct Wanted<'a> {
+pub(super) struct PrefixQuery<'a> {
     pub(super) tenant: Digest,
     pub(super) tokens: &'a [i32],
     /// The prefill chunk size. Only whole chunks are reused, so that results never depend on
@@ -58,7 +58,7 @@ pub(super) struct Wanted<'a> {
     pub(super) whole: &'a dyn Fn(usize) -> usize,
 }
 
-impl Wanted<'_> {
+impl PrefixQuery<'_> {
     /// How many tokens can be reused from a conversation with these checkpoints. Tenants share
     /// nothing, since response times would reveal each other's prompts.
     pub(super) fn usable(&self, of: &Outline, checkpoints: impl Iterator<Item = usize>) -> usize {
@@ -164,7 +164,7 @@ impl StateCache {
     /// veto a candidate.
     pub(super) fn find(
         &self,
-        wanted: &Wanted<'_>,
+        wanted: &PrefixQuery<'_>,
         may_use: impl Fn(usize, usize) -> bool,
     ) -> Option<(usize, usize)> {
         let found = self.all.iter().enumerate().filter_map(|(at, it)| {

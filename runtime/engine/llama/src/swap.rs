@@ -1,7 +1,7 @@
 //! Swaps conversations to and from the parent's encrypted disk cache.
 
 use super::llama::State;
-use super::state_cache::{Checkpoint, Conversation, Location, Wanted};
+use super::state_cache::{Checkpoint, Conversation, Location, PrefixQuery};
 use bytes::{Buf, Bytes};
 use messages::Digest;
 use models::gguf::CacheType;
@@ -94,7 +94,7 @@ impl Swap {
     }
 
     /// The saved state with the longest usable prefix, if it is well beyond `known` tokens.
-    pub(super) fn find(&self, wanted: &Wanted<'_>, known: usize) -> Option<Saved> {
+    pub(super) fn find(&self, wanted: &PrefixQuery<'_>, known: usize) -> Option<Saved> {
         let gain = |saved: &Saved| {
             let usable = wanted.usable(&saved.outline, saved.checkpoints.iter().map(|it| it.0));
             let gain = usable.saturating_sub(known);

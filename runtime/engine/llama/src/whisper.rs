@@ -59,7 +59,7 @@ pub(super) struct Language(u8);
 
 /// Transcription options.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Manner {
+pub(super) struct TranscribeOptions {
     /// `None` to detect the language.
     pub(super) language: Option<Language>,
     pub(super) translates: bool,
@@ -130,7 +130,11 @@ impl Whisper {
     }
 
     /// Transcribes the first 30 seconds of these samples.
-    pub(super) fn hear(&mut self, samples: &[f32], manner: &Manner) -> Result<Window, String> {
+    pub(super) fn hear(
+        &mut self,
+        samples: &[f32],
+        manner: &TranscribeOptions,
+    ) -> Result<Window, String> {
         let context = self.context.as_ptr();
         let count = c_int::try_from(samples.len()).map_err(|error| error.to_string())?;
         // SAFETY: the context is alive and exclusively borrowed, the samples and strings outlive

@@ -18,7 +18,7 @@ pub(crate) mod tests;
 pub(crate) mod together;
 
 pub use offload::{BATCH_MAX, BATCH_MIN};
-pub use rooms::{Room, Rooms};
+pub use rooms::{Allocation, Rooms};
 pub use together::CONTEXT_USUAL;
 
 /// Settings for splitting an engine's single model across helpers.
@@ -308,10 +308,10 @@ impl LlamaConfig {
         let (longest, mut context) = (self.longest(model), 0);
         for cache_type in self.cache_types(model) {
             if context < longest.min(rooms::CONTEXT_LONG) {
-                let room = Room {
+                let room = Allocation {
                     cache_type,
                     speculates: self.speculation(model) == Speculation::Always,
-                    ..Room::default()
+                    ..Allocation::default()
                 };
                 context = longest.min(self.tokens_within(model, room, memory));
             }
@@ -320,7 +320,7 @@ impl LlamaConfig {
     }
 
     /// The tokens per request that fit in `memory` after the model's other allocations.
-    fn tokens_within(&self, model: &ModelFile, room: Room, memory: u64) -> u32 {
+    fn tokens_within(&self, model: &ModelFile, room: Allocation, memory: u64) -> u32 {
         let draft = self.draft_bytes(model) * u64::from(room.speculates);
         let taken = sum([model.bytes(), self.computing(model), draft].into_iter());
         let cells = |left| self.cells(model, &self.layout(model, room), left);

@@ -28,7 +28,7 @@ pub use summary::Summary;
 pub use view::Reader;
 pub use view::View;
 
-use facts::{Facts, Source};
+use facts::{Metadata, Source};
 use layout::{Pair, Tensor};
 use messages::wire::stage::Sample;
 use std::collections::BTreeSet;
@@ -299,7 +299,7 @@ pub(crate) fn read_later_part(file: impl Read, length: u64) -> Result<Part, Gguf
 
 /// The header of one file.
 struct Parsed {
-    facts: Facts,
+    facts: Metadata,
     pairs: Vec<Pair>,
     tensors: Vec<Tensor>,
 }
@@ -326,7 +326,7 @@ fn read(file: impl Read, length: u64) -> Result<Parsed, GgufError> {
     }
     let tensors = source.count("tensors", TENSORS_MAX, TENSOR_BYTES_MIN)?;
     let count = source.count("keys", PAIRS_MAX, PAIR_BYTES_MIN)?;
-    let (mut facts, mut pairs) = (Facts::default(), Vec::new());
+    let (mut facts, mut pairs) = (Metadata::default(), Vec::new());
     let mut keys = BTreeSet::new();
     for _ in 0..count {
         let key = source.text("a key", KEY_BYTES_MAX)?;

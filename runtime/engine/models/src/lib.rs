@@ -2,12 +2,12 @@
 //!
 //! | module      | its job                                                              |
 //! |-------------|----------------------------------------------------------------------|
-//! | [`gguf`]    | checks a file in safe Rust, before llama.cpp is told of it           |
+//! | [`gguf`]    | checks a file in safe Rust, before llama.cpp opens it                |
 //! | [`files`]   | finds and digests the files of a model reference                     |
 //! | [`plan`]    | assigns models to devices, by the computer and the user's settings   |
 //! | [`config`]  | the settings of one device, and the context that each model gets     |
 //! | [`ipc`]     | starts an engine's process and talks to it; a plan needs its devices |
-//! | [`kernels`] | remembers which kernels are faster on this processor                 |
+//! | [`kernels`] | remembers which kernels are faster on this CPU                       |
 
 pub mod config;
 pub mod files;

@@ -9,7 +9,7 @@ use crate::{
 use gpus::{choose, find, mark_reserved};
 use messages::DeviceId;
 use messages::limits::MODELS_MAX;
-use place::{Need, Placement, place};
+use place::{Placement, Requirements, place};
 use platform::hardware;
 use std::path::Path;
 use std::thread::available_parallelism;
@@ -164,11 +164,11 @@ impl Capacity {
 
     /// Each engine's RAM budget. CPU and unified-memory engines share one pool, in proportion to
     /// their models' needs.
-    fn budgets(&self, seats: &[Placement], needs: &[Need]) -> Vec<u64> {
+    fn budgets(&self, seats: &[Placement], needs: &[Requirements]) -> Vec<u64> {
         let demand = |seat: &Placement| {
             let is_shared = seat.gpus.iter().all(|at| self.gpus[*at].shares_memory());
             let models = seat.models.iter().map(|at| &needs[*at]);
-            let bytes = |need: &Need| u128::from(need.bytes);
+            let bytes = |need: &Requirements| u128::from(need.bytes);
             // On-demand models are swapped in and out, so only the largest counts.
             let served = models.clone().filter(|need| !need.is_on_demand);
             let demand = models.map(bytes).max()?.max(served.map(bytes).sum());
@@ -260,7 +260,7 @@ pub fn engines(
         let is_on_demand = found.on_demand.contains(&model.id());
         need(model, is_on_demand, settings, machine)
     });
-    let needs = needs.collect::<Result<Vec<Need>, _>>()?;
+    let needs = needs.collect::<Result<Vec<Requirements>, _>>()?;
     let most = |gpu| machine.limit_on(std::slice::from_ref(gpu), settings);
     let rooms = machine.gpus.iter().map(|gpu| gpu_room(gpu.free, most(gpu)));
     let mut seats = place(&rooms.collect::<Vec<u64>>(), &needs);
@@ -406,12 +406,12 @@ fn need(
     is_on_demand: bool,
     settings: &LlamaSettings,
     machine: &Capacity,
-) -> Result<Need, String> {
+) -> Result<Requirements, String> {
     let gpus = gpus_of(settings.models.get(&model.name), settings, machine);
     let gpus = gpus.map_err(|why| format!("{}: {why}", model.name))?;
     let sequences = Sequences::unified(settings.parallel.unwrap_or(RESERVED_REQUESTS));
     let context = model.header.cache.bytes(CONTEXT_SHORT, sequences);
-    Ok(Need {
+    Ok(Requirements {
         is_on_demand,
         bytes: model
             .bytes()

@@ -17,7 +17,7 @@ mod windows;
 pub use encoder::{Encoder, LoadError};
 
 use ndarray::{Array2, ArrayView2};
-use windows::{Cut, LONG, SHORT, Window};
+use windows::{LONG, SHORT, Window, Windowing};
 
 /// The maximum number of speakers per recording. The model confuses voices well below this.
 pub const SPEAKERS_MAX: usize = 15;
@@ -50,7 +50,13 @@ struct Series {
 }
 
 impl Series {
-    fn extend(&mut self, encoder: &Encoder, spectrum: &(Array2<f32>, Vec<f32>), cut: Cut, at: u32) {
+    fn extend(
+        &mut self,
+        encoder: &Encoder,
+        spectrum: &(Array2<f32>, Vec<f32>),
+        cut: Windowing,
+        at: u32,
+    ) {
         let (mel, power) = spectrum;
         let found = windows::find(power, cut);
         let inputs = found.iter().map(|it| it.levelled(mel, power));

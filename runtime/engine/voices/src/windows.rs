@@ -4,7 +4,7 @@ use ndarray::{Array2, s};
 
 /// Parameters for splitting speech into windows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cut {
+pub(crate) struct Windowing {
     pub(crate) length: u32,
     step: usize,
     /// The longest silence that a window may span.
@@ -12,13 +12,13 @@ pub(crate) struct Cut {
 }
 
 /// For identifying voices: the model's training length, bridging gaps within words.
-pub(crate) const LONG: Cut = Cut {
+pub(crate) const LONG: Windowing = Windowing {
     length: 160,
     step: 60,
     pause: 20,
 };
 /// For locating speaker changes: a quick "Yes" gets its own window.
-pub(crate) const SHORT: Cut = Cut {
+pub(crate) const SHORT: Windowing = Windowing {
     length: 100,
     step: 50,
     pause: 8,
@@ -58,7 +58,7 @@ impl Window {
 }
 
 /// Finds the speech windows, given the mean power of each 10 ms frame.
-pub(crate) fn find(power: &[f32], cut: Cut) -> Vec<Window> {
+pub(crate) fn find(power: &[f32], cut: Windowing) -> Vec<Window> {
     let mut sorted = power.to_vec();
     sorted.sort_by(f32::total_cmp);
     let percentile = |percent: usize| *sorted.get(sorted.len() * percent / 100).unwrap_or(&0.0);

@@ -1,6 +1,6 @@
 //! In-memory fakes of the `turns` drivers.
 
-use super::{Desk, Health, Record, SERVER, SHELL, State};
+use super::{Health, Record, SERVER, SHELL, State, TurnFixture};
 use crate::drivers::gateway::actor_chats::CALLS;
 use actor::{Chat, ChatRequest, Registration, Task};
 use std::future::pending;
@@ -13,7 +13,7 @@ const WRITE: Duration = Duration::from_millis(20);
 const CALL: Duration = Duration::from_millis(400);
 const START: Duration = Duration::from_millis(700);
 /// The polling interval for rights and server health.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const TOKENS: u32 = 24;
 
 type Outcome = Result<Done, Fault>;
@@ -30,7 +30,7 @@ fn full() -> Fault {
     Fault::new("not_kept", "The disk is full.")
 }
 
-impl Desk {
+impl TurnFixture {
     pub(super) fn registrations(&self) -> [Registration; 4] {
         let [a, b, c, d] = [(); 4].map(|()| self.clone());
         [
@@ -56,7 +56,7 @@ impl Desk {
     async fn lease(self, mut task: Task<Notice>) -> Outcome {
         let mut known = None;
         loop {
-            task.sleep(LOOK).await;
+            task.sleep(POLL_INTERVAL).await;
             let rights = self.state().rights();
             if known.replace(rights.clone()).as_ref() != Some(&rights) {
                 task.send(Notice::Rights(rights)).await?;
@@ -128,7 +128,7 @@ impl Desk {
                 let _session = Session(self.clone(), id);
                 task.send(()).await?;
                 while health(id) != Some(Health::Ended) {
-                    task.sleep(LOOK).await;
+                    task.sleep(POLL_INTERVAL).await;
                 }
                 Err(ended())
             }
@@ -155,7 +155,7 @@ impl Desk {
 }
 
 /// Stops the server when the request that opened it is dropped.
-struct Session(Desk, u64);
+struct Session(TurnFixture, u64);
 
 impl Drop for Session {
     fn drop(&mut self) {

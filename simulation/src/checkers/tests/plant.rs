@@ -6,16 +6,16 @@ use crate::world::World;
 use kernel::{Effect, View};
 use messages::Address;
 
-type Hands = Box<dyn FnMut(NodeIndex, Address, Effect) -> Vec<Effect>>;
-type Mirrors = Box<dyn Fn(NodeIndex, Address, View) -> View>;
+type EffectHook = Box<dyn FnMut(NodeIndex, Address, Effect) -> Vec<Effect>>;
+type ViewHook = Box<dyn Fn(NodeIndex, Address, View) -> View>;
 
 /// The bugs injected into a world.
 #[derive(Default)]
 pub(crate) struct Plants {
     /// Rewrites the effects of a driver or machine.
-    pub(crate) hands: Option<Hands>,
+    pub(crate) hands: Option<EffectHook>,
     /// Rewrites an actor's view.
-    pub(crate) mirrors: Option<Mirrors>,
+    pub(crate) mirrors: Option<ViewHook>,
 }
 
 impl World {

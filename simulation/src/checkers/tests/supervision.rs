@@ -24,7 +24,7 @@ fn dying(failures: usize) -> Mesh {
 fn start(mesh: &mut Mesh) {
     // Make the supervisor forget the router and its failure count.
     mesh.stop(0, Address::Router, How::Kill);
-    let plan = tree::Plan {
+    let plan = tree::TreeConfig {
         networks: Vec::new(),
         workers: Vec::new(),
         machine: messages::catalog_publisher::Machine::default(),

@@ -31,7 +31,7 @@ struct State {
 
 /// A job's cache transfer state.
 #[derive(Debug, Default)]
-pub(super) struct Moving {
+pub(super) struct TransferState {
     tenant: Digest,
     /// The tenant-independent digest and token count of each prompt prefix.
     prefixes: Vec<(Digest, u32)>,
@@ -41,7 +41,7 @@ pub(super) struct Moving {
     arrived: Option<State>,
 }
 
-impl Moving {
+impl TransferState {
     fn state(&self, prefill: &Prefill, position: u32) -> Option<State> {
         let &(prompt, tokens) = self.prefixes.last()?;
         let tokens = match prefill.is_done() {
@@ -82,12 +82,12 @@ impl Engine {
         let Some(it) = self.jobs.get_mut(&job.id).filter(|_| moves) else {
             return;
         };
-        it.moving = Moving {
+        it.moving = TransferState {
             tenant: job.tenant,
             prefixes: prefixes(job, &[]),
             follows: job.options.transfer.follow.is_some(),
             is_held: job.options.transfer.source.is_some(),
-            ..Moving::default()
+            ..TransferState::default()
         };
         let wanted = Wanted {
             need: Need {

@@ -11,9 +11,9 @@ use messages::ports::engine::Event;
 use messages::{Digest, Hasher, Job, JobId, Pace};
 
 /// The context length at which the prefill cost per token doubles.
-const READING_DOUBLES: u32 = 3_500;
+const PREFILL_DOUBLES_AT: u32 = 3_500;
 /// The context length at which the decode cost per token doubles.
-const WRITING_DOUBLES: u64 = 1_000;
+const DECODE_DOUBLES_AT: u64 = 1_000;
 /// Prompt cache capacity. No run fills it, so there is no memory pressure.
 const CACHED_MAX: usize = 4_096;
 
@@ -87,10 +87,10 @@ impl Engine {
             };
             let from = prefill.read;
             if prefill.is_done() {
-                span += device.step_us * u64::from(from) / WRITING_DOUBLES;
+                span += device.step_us * u64::from(from) / DECODE_DOUBLES_AT;
                 continue;
             }
-            let time = |to: u32| device.token_us * Pace::work(from..to, READING_DOUBLES);
+            let time = |to: u32| device.token_us * Pace::work(from..to, PREFILL_DOUBLES_AT);
             let batch = (CHUNK_US / prompts / time(from + 1)).max(1) as u32;
             prefill.read = prefill.total.min(from + batch);
             span += time(prefill.read);

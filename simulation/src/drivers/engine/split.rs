@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 /// The sequence resets at this length, so a replay takes at most two calls.
 const SEQUENCE_MAX: u32 = 1_000;
 /// Delay before retrying the splitter.
-const AGAIN_US: Time = 1_000_000;
+const RETRY_US: Time = 1_000_000;
 
 #[derive(Debug)]
 pub(super) struct Split {
@@ -232,7 +232,7 @@ impl Engine {
             },
             out,
         );
-        self.later(AGAIN_US, Work::Split, out);
+        self.later(RETRY_US, Work::Split, out);
     }
 
     pub(crate) fn signal(&mut self, signal: &Signal, out: &mut DriverOut) {

@@ -13,14 +13,14 @@ use messages::{Address, Message, ModelId, NodeId, RequestId};
 const DENIED: State = State::Failed(Failure::Busy { retry_after_ms: 0 });
 
 #[derive(Debug)]
-pub(super) struct Tab {
+pub(super) struct MeteredRequest {
     account: Account,
     /// The request, until it is admitted.
     waiting: Option<Seed>,
     served: Option<(ModelId, NodeId)>,
 }
 
-impl Tab {
+impl MeteredRequest {
     /// Returns `None` until a provider has accepted the request.
     fn report(&self, request: RequestId, used: Used, is_last: bool) -> Option<Input> {
         let (model, node) = self.served?;
@@ -58,7 +58,7 @@ impl Gateway {
         };
         let (request, waiting, served) = (seed.request, Some(seed), None);
         self.answers.insert(request, Answer::asked(now));
-        let tab = Tab {
+        let tab = MeteredRequest {
             account,
             waiting,
             served,

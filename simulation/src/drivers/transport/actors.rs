@@ -1,6 +1,6 @@
 //! Actor streams, sent over the simulated network as packets with per-stream flow control.
 
-use super::flow::{READ_TOLD_BYTES, STREAM_WINDOW};
+use super::flow::{STREAM_WINDOW, WINDOW_UPDATE_BYTES};
 use super::{DriverCtx, Transport};
 use crate::network::Body;
 use messages::ports::actor_stream::{CONFIRMED, Command, Event, Stream, WINDOW};
@@ -85,7 +85,7 @@ impl End {
                 ctx.tell(self.stream.event(Event::Frames(frames)));
             }
         }
-        if self.read >= READ_TOLD_BYTES {
+        if self.read >= WINDOW_UPDATE_BYTES {
             parts.push(Part::Read(std::mem::take(&mut self.read)));
         }
         Some(parts)

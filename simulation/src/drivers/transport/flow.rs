@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 /// The per-stream receive window, matching the real transport's configuration.
 pub(super) const STREAM_WINDOW: usize = 64 * 1024;
 /// The requester sends a window update after reading this much, the same fraction that noq uses.
-pub(super) const READ_TOLD_BYTES: usize = 8 * 1024;
+pub(super) const WINDOW_UPDATE_BYTES: usize = 8 * 1024;
 /// The worker is sent `Full` at the high watermark and `Ready` at the low one, as in the real
 /// driver.
 const HIGH_WATER: usize = 64 * 1024;

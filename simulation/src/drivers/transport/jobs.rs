@@ -1,6 +1,6 @@
 //! Job streams. Each end is a leaf actor.
 
-use super::flow::{Outbox, READ_TOLD_BYTES};
+use super::flow::{Outbox, WINDOW_UPDATE_BYTES};
 use super::{DriverCtx, Transport, decode};
 use crate::event::{Driven, Time};
 use crate::network::Body;
@@ -373,7 +373,7 @@ impl Transport {
             ctx.out.tell(Address::Stream(stream), reply);
         }
         let (left, ended) = (inbox.held.len(), inbox.ended);
-        if inbox.read >= READ_TOLD_BYTES {
+        if inbox.read >= WINDOW_UPDATE_BYTES {
             let bytes = std::mem::take(&mut inbox.read);
             let connection = self.streams[&stream].connection;
             self.packet(connection, Body::JobRead { stream, bytes }, ctx);

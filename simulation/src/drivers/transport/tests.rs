@@ -4,7 +4,7 @@ use super::flow::{CONTROL_BYTES_MAX, STREAM_WINDOW};
 use super::{DriverCtx, Transport};
 use crate::drivers::DriverOut;
 use crate::event::{Driven, Time};
-use crate::network::{Body, Latency, Network, OnWire, Packet, PathModel, Plan};
+use crate::network::{Body, Latency, Network, NetworkConfig, OnWire, Packet, PathModel};
 use crate::node::Mailbox;
 use kernel::{Effect, Entropy, Incarnation, Mail, ReturnReason, Signal};
 use messages::limits::FRAMES_WAITING_BYTES_MAX;
@@ -62,7 +62,11 @@ impl Bench {
 fn linked() -> Bench {
     let me = NodeId([1; 32]);
     let path = PathModel::new(Latency::new(Micros(1), Micros(0)));
-    let mut network = Network::new(&Plan::new(path), vec![me, PEER], Entropy::from_number(1));
+    let mut network = Network::new(
+        &NetworkConfig::new(path),
+        vec![me, PEER],
+        Entropy::from_number(1),
+    );
     let mut bench = Bench {
         connection: network.begin(1),
         transport: Transport::new(0, 1),

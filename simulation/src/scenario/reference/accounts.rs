@@ -1,8 +1,8 @@
 //! Checks admission and usage accounting for API keys and guests.
 
-use super::causes::{Request, Rest};
+use super::causes::{Baseline, Request};
 use super::status::Differences;
-use super::{Reference, Since};
+use super::{Reference, SinceBaseline};
 use crate::Mesh;
 use crate::event::{NodeIndex, Time};
 use lending::{Account, Rules, Used};
@@ -43,15 +43,15 @@ impl Accounts {
     }
 }
 
-impl Since {
+impl SinceBaseline {
     fn requests_of(&self, node: NodeIndex, account: &Account) -> impl Iterator<Item = &Request> {
         (self.requests.iter()).filter(move |it| it.client.node() == node && it.account == *account)
     }
 }
 
-impl Rest {
+impl Baseline {
     /// Whether the client's own node must admit a request. `None` if either outcome is valid.
-    pub(super) fn admits(&self, since: &Since, request: &Request) -> Option<bool> {
+    pub(super) fn admits(&self, since: &SinceBaseline, request: &Request) -> Option<bool> {
         let (node, account) = (request.client.node(), &request.account);
         let accounts = &self.nodes[node].accounts;
         let rules = &accounts.rules;

@@ -3,7 +3,7 @@
 //! must fail.
 
 use super::accounts::Accounts;
-use super::{Reference, Since};
+use super::{Reference, SinceBaseline};
 use crate::event::{NodeIndex, Time};
 use crate::mesh::settings::PERSON;
 use crate::models::Model;
@@ -100,7 +100,7 @@ impl Request {
 
 /// A snapshot of the settled mesh.
 #[derive(Debug)]
-pub(super) struct Rest {
+pub(super) struct Baseline {
     pub(super) at: Time,
     pub(super) nodes: Vec<Node>,
     /// The models of each provider that a requester knows it may wake, by (requester, provider).
@@ -203,7 +203,7 @@ fn network_allowance(mesh: &Mesh, node: NodeIndex) -> Option<u64> {
     )
 }
 
-impl Rest {
+impl Baseline {
     pub(super) fn new(mesh: &Mesh, reference: &Reference) -> Self {
         let all = 0..mesh.world.nodes.len();
         let nodes = Vec::from_iter(all.clone().map(|node| Node::new(mesh, reference, node)));
@@ -236,7 +236,13 @@ impl Rest {
     }
 
     /// The longest pause allowed if this provider must serve the request; otherwise `None`.
-    fn duty(&self, mesh: &Mesh, since: &Since, request: &Request, at: NodeIndex) -> Option<Micros> {
+    fn duty(
+        &self,
+        mesh: &Mesh,
+        since: &SinceBaseline,
+        request: &Request,
+        at: NodeIndex,
+    ) -> Option<Micros> {
         let (asker, provider) = (request.client.node(), &self.nodes[at]);
         let answer = mesh.answer(request.client);
         let has_begun_here = answer.served_by == Some(mesh.id(at)) && answer.deltas > 0;
@@ -304,7 +310,7 @@ impl Rest {
 
     /// Whether a request must wake the sleeper. It wakes no node while an awake one offers the
     /// model, and may try others first.
-    fn is_woken_for(&self, mesh: &Mesh, since: &Since, request: &Request) -> bool {
+    fn is_woken_for(&self, mesh: &Mesh, since: &SinceBaseline, request: &Request) -> bool {
         let first = mesh.answer(request.client).served_by;
         let has_died = |at: NodeIndex| !mesh.is_up(at) && first == Some(mesh.id(at));
         let rivals = self.nodes.iter().enumerate().filter(|(at, it)| {
@@ -335,7 +341,7 @@ impl Rest {
     }
 }
 
-impl Since {
+impl SinceBaseline {
     /// Whether the only fault was draining this provider, and the response can finish in time.
     fn may_finish(&self, mesh: &Mesh, request: &Request, provider: NodeIndex) -> bool {
         let plan = &mesh.world.plan;
@@ -356,7 +362,7 @@ impl Since {
 }
 
 /// Whether the requester, or one of its peers, is on the sleeping node's LAN.
-fn has_neighbour(mesh: &Mesh, since: &Since, asker: NodeIndex, sleeper: NodeIndex) -> bool {
+fn has_neighbour(mesh: &Mesh, since: &SinceBaseline, asker: NodeIndex, sleeper: NodeIndex) -> bool {
     let lan = |node| mesh.world.network.lan_of(node);
     let is_cut = |node| mesh.is_cut(node, sleeper);
     let near = mesh.peers(asker).into_iter().chain([asker]);
@@ -464,7 +470,7 @@ impl Reference {
     }
 }
 
-impl Since {
+impl SinceBaseline {
     /// Whether a request was rejected because another model's job still held the memory.
     fn is_crowded_out(&self, mesh: &Mesh, request: &Request) -> bool {
         let answer = mesh.answer(request.client);
@@ -475,7 +481,7 @@ impl Since {
     }
 
     /// Whether a request may legitimately be queued behind others.
-    fn may_be_queued(&self, mesh: &Mesh, rest: &Rest) -> bool {
+    fn may_be_queued(&self, mesh: &Mesh, rest: &Baseline) -> bool {
         let rooms = rest.nodes.iter().map(|it| it.room);
         let mut rooms = rooms.chain([mesh.world.plan.slots.into()]);
         rooms.any(|it| it < self.requests.len() as u64)

@@ -15,7 +15,7 @@ const SLEEP_US: Time = 6_000_000;
 
 /// The requests and faults since the mesh last settled.
 #[derive(Debug, Default)]
-pub(super) struct Since {
+pub(super) struct SinceBaseline {
     pub(super) requests: Vec<Request>,
     /// The worst impact on each node as a provider.
     pub(super) providers: BTreeMap<NodeIndex, Harm>,
@@ -125,7 +125,7 @@ fn is_crash(fault: &Fault) -> bool {
     is_killed || matches!(effect_of(fault), Some((_, Effect::Crash(_))))
 }
 
-impl Since {
+impl SinceBaseline {
     pub(super) fn note(&mut self, fault: &Fault, mesh: &Mesh) {
         self.faults += 1;
         self.may_time_out |= !is_crash(fault);

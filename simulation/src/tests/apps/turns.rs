@@ -1,7 +1,7 @@
 //! Tests of chat turns on node 0, served by nodes 1 and 2. The checkers verify every tool call.
 
 use super::fact;
-use crate::apps::turns::{Desk, Health, TurnAction};
+use crate::apps::turns::{Health, TurnAction, TurnFixture};
 use crate::tests::met;
 use crate::{Mesh, millis, secs};
 use TurnAction::{Accept, Approve, Full, HangServers, OnlyMine, Own, Stop, Untick};
@@ -34,7 +34,7 @@ fn begun(seed: u64, before: &[TurnAction], rounds: u32) -> Mesh {
     mesh
 }
 
-fn desk(mesh: &Mesh) -> Desk {
+fn desk(mesh: &Mesh) -> TurnFixture {
     mesh.world.plan.apps.desks[&0].clone()
 }
 

@@ -5,10 +5,10 @@ pub(super) mod gossip;
 use crate::tests::{delegated, grant, joined};
 use crate::wire::latest::{
     Accepted, Beacon, ControlFrame, Deny, End, Hello, Introduction, JobReply, JobRequest, Load,
-    Preview, Progress, Refused, Reused, Room, UsageReport, Waits,
+    Preview, Progress, Refused, Reused, SpareCapacity, UsageReport, Waits,
 };
 use crate::{
-    ChatMessage, Compute, Credential, Digest, EndReason, Form, Job, JobId, Kind, Label, List,
+    ChatMessage, Compute, Constraint, Credential, Digest, EndReason, Job, JobId, Kind, Label, List,
     ModelId, NodeId, Options, Output, Prompt, RecordClass, Refusal, RequestId, Role, Sampling,
     Signature, SignedRecord, Text, TokenBatch, TokenId, TokenPiece, TraceContext, Wall,
 };
@@ -86,7 +86,7 @@ pub(super) fn control() -> Vec<ControlFrame> {
         ControlFrame::Leave(false),
         ControlFrame::Leave(true),
         ControlFrame::Duplicate(()),
-        ControlFrame::Room(Room {
+        ControlFrame::Room(SpareCapacity {
             model: ModelId([4; 32]),
             nodes: List::truncated([NodeId([1; 32]), NodeId([2; 32])]),
         }),
@@ -147,7 +147,7 @@ pub(super) fn requests() -> [JobRequest; 3] {
             scope: crate::Scope::default(),
             transfer: crate::wire::cache::Transfer::default(),
             output: Output::Scores(5),
-            form: Form::Calls {
+            form: Constraint::Calls {
                 tools: Text::from("[]"),
                 required: true,
                 several: false,

@@ -1,6 +1,6 @@
 //! Access control for files, folders and pipes.
 
-use super::user::{self, ABOVE, text_of};
+use super::user::{self, PRIVILEGED, text_of};
 use super::{check, check_code, wide};
 use std::ffi::c_void;
 use std::io;
@@ -152,7 +152,7 @@ unsafe fn is_trusted(sid: PSID) -> io::Result<bool> {
     }
     // SAFETY: guaranteed by the caller.
     let sid = unsafe { text_of(sid) }?;
-    Ok(OWNERS.contains(&&*sid) || ABOVE.contains(&&*sid) || sid == user::own()?)
+    Ok(OWNERS.contains(&&*sid) || PRIVILEGED.contains(&&*sid) || sid == user::own()?)
 }
 
 /// The placeholder SIDs CREATOR OWNER and OWNER RIGHTS.

@@ -1,7 +1,7 @@
 //! Maps TCP connections to their owning processes.
 
 use super::check_code;
-use super::user::{self, ABOVE};
+use super::user::{self, PRIVILEGED};
 use crate::connection::Connection;
 use std::io;
 use windows_sys::Win32::Foundation::ERROR_INSUFFICIENT_BUFFER;
@@ -21,7 +21,7 @@ pub(crate) fn is_own(connection: &Connection) -> bool {
             return Ok(false);
         };
         let user = user::of_process(process)?;
-        Ok(ABOVE.contains(&&*user) || user == user::own()?)
+        Ok(PRIVILEGED.contains(&&*user) || user == user::own()?)
     };
     is_own().unwrap_or(false)
 }

@@ -12,7 +12,7 @@ use windows_sys::Win32::System::Threading::{
 };
 
 /// SYSTEM and Administrators, which have full access anyway.
-pub(super) const ABOVE: [&str; 2] = ["S-1-5-18", "S-1-5-32-544"];
+pub(super) const PRIVILEGED: [&str; 2] = ["S-1-5-18", "S-1-5-32-544"];
 
 /// The SID of this process's user.
 ///

@@ -7,7 +7,7 @@ use super::sampling::{count, known};
 use super::{Ask, Shape, chat, context, infill, options};
 use crate::error::ApiError;
 use messages::preset::Parameter;
-use messages::{Form, Prompt, Role, Text};
+use messages::{Constraint, Prompt, Role, Text};
 
 pub(super) fn ask(shape: Shape, fields: &Fields<'_>) -> Result<Ask, ApiError> {
     let mut ask = Ask::new(shape, fields)?;
@@ -94,7 +94,7 @@ fn is_nothing(value: &str) -> bool {
     value == "\"\""
 }
 
-fn form(fields: &Fields<'_>) -> Result<Option<Form>, ApiError> {
+fn form(fields: &Fields<'_>) -> Result<Option<Constraint>, ApiError> {
     match (fields.kind("format"), fields.raw("format")) {
         (Some(Kind::Object), Some(schema)) if !is_empty(schema) => {
             options::json("format", schema).map(Some)

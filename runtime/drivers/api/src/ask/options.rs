@@ -7,7 +7,7 @@ use super::{Ask, Shape};
 use crate::error::ApiError;
 use crate::render::quoted;
 use messages::limits::{FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
-use messages::{Form, List, Output, Text};
+use messages::{Constraint, List, Output, Text};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -73,8 +73,8 @@ impl Ask {
     }
 
     /// Sets the format that a parameter asks for, unless an earlier one did.
-    fn set_format_once(&mut self, name: &str, form: Form) -> Result<(), ApiError> {
-        if self.options.form != Form::Free {
+    fn set_format_once(&mut self, name: &str, form: Constraint) -> Result<(), ApiError> {
+        if self.options.form != Constraint::Free {
             let message = format!(
                 "`{name}` and another parameter both set the answer's format: leave one out"
             );
@@ -139,7 +139,7 @@ impl Ask {
 
 /// The format that an object of OpenAI's API describes; nothing for plain text. `of` names the
 /// inner object that has the schema, where there is one.
-fn format(named: &Fields<'_>, of: &str) -> Result<Option<Form>, ApiError> {
+fn format(named: &Fields<'_>, of: &str) -> Result<Option<Constraint>, ApiError> {
     match named.string("type")?.as_deref() {
         Some("text") => Ok(None),
         Some("json_object") => match named.raw("schema") {
@@ -164,28 +164,28 @@ fn format(named: &Fields<'_>, of: &str) -> Result<Option<Form>, ApiError> {
     }
 }
 
-pub(super) fn any_object() -> Form {
-    Form::Json(Text::from("{\"type\":\"object\"}"))
+pub(super) fn any_object() -> Constraint {
+    Constraint::Json(Text::from("{\"type\":\"object\"}"))
 }
 
 /// JSON that matches a schema.
-pub(super) fn json(path: &str, schema: &RawValue) -> Result<Form, ApiError> {
+pub(super) fn json(path: &str, schema: &RawValue) -> Result<Constraint, ApiError> {
     if depth(schema.get()) > DEPTH_MAX {
         let message = format!("`{path}` may be nested {DEPTH_MAX} levels deep at most");
         return Err(ApiError::value(path, &message));
     }
-    within_size_limit(path, schema.get().as_bytes()).map(Form::Json)
+    within_size_limit(path, schema.get().as_bytes()).map(Constraint::Json)
 }
 
 /// Text that matches a grammar, in the syntax of llguidance or in that of llama.cpp.
-fn grammar(path: &str, text: &str) -> Result<Form, ApiError> {
+fn grammar(path: &str, text: &str) -> Result<Constraint, ApiError> {
     within_size_limit(path, text.as_bytes())?;
     let lark = to_lark(text).transpose().map_err(|why| {
         let message = format!("`{path}` is not a valid grammar: {why}");
         ApiError::value(path, &message)
     })?;
     let lark = lark.as_deref().unwrap_or(text);
-    within_size_limit(path, lark.as_bytes()).map(Form::Grammar)
+    within_size_limit(path, lark.as_bytes()).map(Constraint::Grammar)
 }
 
 /// Escapes a pattern for use between slashes. Many users write `\/` for a slash anyway.

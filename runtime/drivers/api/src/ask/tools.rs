@@ -7,7 +7,7 @@ use crate::parts::Offered;
 use crate::render::quoted;
 use messages::limits::FORM_BYTES_MAX;
 use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN, TOOLS_OPTIONAL};
-use messages::{Form, Text};
+use messages::{Constraint, Text};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -66,7 +66,7 @@ pub(super) struct Offer {
     pub(super) names: Offered,
     pub(super) declared: BTreeMap<String, Declared>,
     pub(super) instructions: String,
-    pub(super) form: Form,
+    pub(super) form: Constraint,
     /// The definitions that the instructions leave out.
     pub(super) deferred: String,
     /// The bytes of the form and of these definitions.
@@ -249,7 +249,7 @@ impl<'a> Tools<'a> {
         }
         // Where there are too many tools, only the text describes the form of a call.
         if forms.len() <= FORM_BYTES_MAX {
-            offer.form = Form::Calls {
+            offer.form = Constraint::Calls {
                 tools: Text::from(forms),
                 required,
                 // Small models that must call a tool go on calling as long as they may.

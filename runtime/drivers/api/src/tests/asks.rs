@@ -1,7 +1,7 @@
 //! Tests of parsing alone: which values are accepted, and which parameter an error names.
 
 use crate::ask::{Ask, Shape};
-use messages::{Form, List, Options, Output, Text, TokenId};
+use messages::{Constraint, List, Options, Output, Text, TokenId};
 use serde_json::{Value, json};
 
 fn base(shape: Shape) -> Value {
@@ -206,8 +206,8 @@ fn a_form_is_read_by_all_its_names() {
     ] {
         for (given, wanted) in rows(table) {
             let wanted = match wanted.as_str() {
-                Some(grammar) => Form::Grammar(Text::from(grammar)),
-                None => Form::Json(Text::from(wanted.to_string())),
+                Some(grammar) => Constraint::Grammar(Text::from(grammar)),
+                None => Constraint::Json(Text::from(wanted.to_string())),
             };
             let ask = with(shape, given).expect("a form");
             assert_eq!(ask.options.form, wanted, "{given}");

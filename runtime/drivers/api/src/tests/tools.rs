@@ -6,7 +6,7 @@ use super::{CHAT, Stage, script};
 use crate::ask::Ask;
 use crate::routes::COMPLETIONS;
 use messages::ports::gateway::{Command, Interim, Resumption};
-use messages::{Form, Output, Role};
+use messages::{Constraint, Output, Role};
 use serde_json::{Value, json};
 
 /// The script by which the worker's probe makes a call, cut into tokens.
@@ -246,7 +246,7 @@ async fn a_models_calls_are_held_to_the_choice_of_tools_and_its_prompt_stays() {
         body["tool_choice"] = choice;
         let job = stage.job_of(CHAT, &body).await;
         prompts.push(said(&job.prompt));
-        let Form::Calls {
+        let Constraint::Calls {
             tools,
             required,
             several,

@@ -7,7 +7,7 @@ use crate::log::Log;
 use messages::splitter::Pass;
 use messages::wire::stage::{Call, Reply, Sample, Span, Stage, Token};
 use messages::{Digest, List, ModelId};
-use models::config::{Room, Rooms, Run};
+use models::config::{Allocation, Rooms, Run};
 use models::gguf::{self, Table};
 use models::ipc::process;
 use models::ipc::protocol::{FromChild, ModelSetup, Setup, StageSetup, ToChild, encode, pieces};
@@ -42,11 +42,11 @@ pub(super) fn setup_of(
     model.parts = files.collect();
     model.snapshots = stage.snapshots;
     let (context, cells, view) = (stage.context, stage.context, source.view);
-    model.rooms = Rooms::only(Room {
+    model.rooms = Rooms::only(Allocation {
         context,
         cells,
         speculates: model.speculation != Speculation::Off || stage.snapshots > 0,
-        ..Room::default()
+        ..Allocation::default()
     });
     (model.run.slots, model.run.exact) = (stage.slots, stage.exact);
     model.stage = Some(StageSetup {

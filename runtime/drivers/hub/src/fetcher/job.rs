@@ -6,7 +6,7 @@ use crate::client::{Hub, HubError};
 use crate::part::{BUFFER, Part, bytes_at, part_of};
 use crate::{LocalModels, gigabytes};
 use messages::downloader::{Downloaded, Failure};
-use messages::ports::fetcher::{Disconnect, Operation, Outcome, Plan, RemoteFile};
+use messages::ports::fetcher::{Disconnect, DownloadPlan, Operation, Outcome, RemoteFile};
 use messages::wire::files::{PIECE_BYTES, model_name};
 use messages::{Micros, ModelId};
 use platform::files;
@@ -26,7 +26,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(200);
 pub(super) struct Job {
     config: Arc<FetcherConfig>,
     hub: Option<Hub>,
-    plan: Option<(Plan, Awake)>,
+    plan: Option<(DownloadPlan, Awake)>,
     open: Option<Open>,
     /// The operations that were sent after one that has failed are not run.
     has_failed: bool,
@@ -87,7 +87,7 @@ impl Job {
         }
     }
 
-    fn folder(&self, plan: &Plan) -> PathBuf {
+    fn folder(&self, plan: &DownloadPlan) -> PathBuf {
         LocalModels::downloads(&self.config.home).join(&plan.folder)
     }
 
@@ -98,7 +98,7 @@ impl Job {
     }
 
     /// Nothing begins that the disk cannot hold.
-    fn begin(&mut self, plan: Plan) -> Result<(), Failure> {
+    fn begin(&mut self, plan: DownloadPlan) -> Result<(), Failure> {
         let folder = self.folder(&plan);
         let missing = |file: &RemoteFile| {
             file.bytes

@@ -9,7 +9,7 @@ use crate::{LocalModel, LocalModels, Owner, SPEAKERS, gigabytes};
 use messages::downloader::{Downloaded, Failure};
 use messages::library;
 use messages::model_name::{HubName, Pick, Quantization, Unresolved};
-use messages::ports::fetcher::{Plan, RemoteFile, Resolved};
+use messages::ports::fetcher::{DownloadPlan, RemoteFile, Resolved};
 use models::files::draft::Draft;
 use models::gguf::Header;
 use models::plan::{Capacity, LlamaSettings, can_split, why_unsplittable};
@@ -62,7 +62,7 @@ pub(super) fn resolve(
         }
     };
     let head = draft(&files, chosen).filter(|file| usable_head(hub, repo, file).is_some());
-    let plan = Plan {
+    let plan = DownloadPlan {
         title: format!("{repo}:{}", chosen.quant),
         warning,
         repo: Some(model.repo.clone()),

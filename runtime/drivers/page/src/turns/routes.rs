@@ -13,8 +13,8 @@ use chat_store::{FileName, hex_id};
 use driver_api::Restarting;
 use driver_api::body::{self, Holds};
 use driver_api::server::{
-    Acknowledgement, Api, ApiError, Arrival, Listener, Named, Principal, Room, Sent, Side, ok,
-    revocation,
+    Acknowledgement, Api, ApiError, Arrival, Listener, MemoryReservation, Named, Principal, Sent,
+    Side, ok, revocation,
 };
 use messages::Digest;
 use platform::Locked;
@@ -73,7 +73,10 @@ pub(crate) fn routes() -> Api {
         .reply::<Acknowledgement>()
 }
 
-async fn parse(at: &Listener, request: extract::Request) -> Result<(Request, Room), ApiError> {
+async fn parse(
+    at: &Listener,
+    request: extract::Request,
+) -> Result<(Request, MemoryReservation), ApiError> {
     driver_api::guard::check_json(request.method(), request.headers())?;
     // Only the node's own user may send several long documents at once.
     let holds = match at.side {

@@ -5,7 +5,7 @@ use crate::job::Running;
 use crate::schema_or_call::{Decided, SchemaOrCall};
 use messages::limits::TOKEN_BYTES_MAX;
 use messages::tools::THOUGHTS_CLOSE;
-use messages::{Form, Job};
+use messages::{Constraint, Job};
 
 impl Model {
     /// Sets up the controls before the first token is sampled.
@@ -17,11 +17,11 @@ impl Model {
             running.stop_tokens.extend(special);
         }
         if !controls.schema.is_empty()
-            && let Form::Calls {
+            && let Constraint::Calls {
                 required: false, ..
             } = form
             // Tool calls still work if the schema can only be described in the prompt.
-            && let Ok(Some(schema)) = self.hold(&Form::Json(controls.schema.clone()))
+            && let Ok(Some(schema)) = self.hold(&Constraint::Json(controls.schema.clone()))
         {
             let own = self.tokenizer.template.calls.as_ref();
             let own = own.filter(|it| it.is_bare || running.calls.is_some());

@@ -5,7 +5,7 @@ use crate::forge::Home;
 use crate::forge::Random;
 use crate::heartbeat::Heartbeat;
 use crate::job::tests::running;
-use crate::llama::{Fault, Place, Weights};
+use crate::llama::{BatchToken, Fault, Weights};
 use crate::serve::tests::model;
 use crate::stage::tests::made_up;
 use std::sync::Arc;
@@ -176,8 +176,8 @@ impl Rig {
     }
 }
 
-fn places(tokens: &[i32], slot: usize, from: usize) -> Vec<Place> {
-    let place = |(position, &token)| Place {
+fn places(tokens: &[i32], slot: usize, from: usize) -> Vec<BatchToken> {
+    let place = |(position, &token)| BatchToken {
         token,
         slot,
         position,

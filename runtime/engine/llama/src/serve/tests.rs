@@ -5,7 +5,7 @@ use crate::forge::Forge;
 use crate::forge::Home;
 use crate::llama::Weights;
 use messages::{Digest, ModelId, Text};
-use models::config::{Room, Rooms, Run};
+use models::config::{Allocation, Rooms, Run};
 use models::ipc::pipes::Pipes;
 use models::ipc::protocol::{ModelSetup, Saved, Setup};
 use models::plan::Speculation;
@@ -79,11 +79,11 @@ pub(crate) fn model(path: &Path) -> ModelSetup {
     ModelSetup {
         id: ModelId([0; 32]),
         parts: vec![path.to_str().unwrap().to_owned()],
-        rooms: Rooms::only(Room {
+        rooms: Rooms::only(Allocation {
             context: 2_048,
             cells: 2_048,
             speculates: true,
-            ..Room::default()
+            ..Allocation::default()
         }),
         template: None,
         run: Run {

@@ -110,7 +110,7 @@ impl DraftModel {
     fn read(&mut self, at: usize, tokens: &[i32]) -> Option<usize> {
         let last = tokens.len().checked_sub(1)?;
         let first = self.sequences[at].tokens.len();
-        let place = |(row, &token)| crate::llama::Place {
+        let place = |(row, &token)| crate::llama::BatchToken {
             token,
             slot: at,
             position: first + row,

@@ -1,6 +1,6 @@
 //! N-gram lookup: drafts whatever followed the same tokens earlier in the prompt or answer. Pure.
 
-use super::policy::{Guess, Source};
+use super::policy::{DraftToken, Source};
 
 /// A single-token match is too weak a predictor.
 const MATCH_MIN: usize = 2;
@@ -11,7 +11,7 @@ const LOOK_BACK: usize = 16_384;
 
 /// Up to `most` tokens that followed the longest earlier match of the last tokens. Ties go to the
 /// latest match.
-pub(super) fn guess(tokens: &[i32], most: usize) -> Vec<Guess> {
+pub(super) fn guess(tokens: &[i32], most: usize) -> Vec<DraftToken> {
     let recent = &tokens[tokens.len().saturating_sub(LOOK_BACK)..];
     let mut best = (0, 0);
     for end in (1..recent.len()).rev() {
@@ -30,7 +30,7 @@ pub(super) fn guess(tokens: &[i32], most: usize) -> Vec<Guess> {
     }
     // Wrap around at the end, since the text is then periodic. Never draft image tokens.
     let following = recent[end..].iter().cycle().take_while(|it| **it >= 0);
-    let guess = |(token, matched): (&i32, usize)| Guess {
+    let guess = |(token, matched): (&i32, usize)| DraftToken {
         token: *token,
         source: Source::Lookup(matched),
     };

@@ -41,7 +41,7 @@ pub(super) enum Source {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Guess {
+pub(super) struct DraftToken {
     pub(super) token: i32,
     pub(super) source: Source,
 }
@@ -142,14 +142,14 @@ impl Odds {
 
 /// The acceptance rates for one kind of text.
 #[derive(Clone, Copy, Debug)]
-struct Record {
+struct AcceptanceRates {
     by_match: [Odds; 6],
     by_confidence: [Odds; 6],
     /// The drafter's overall rate, for tokens not yet drafted.
     drafter: Odds,
 }
 
-impl Record {
+impl AcceptanceRates {
     fn new() -> Self {
         Self {
             by_match: [0.25, 0.4, 0.55, 0.7, 0.85, 0.93].map(Odds::assumed),
@@ -209,7 +209,7 @@ pub(super) struct Policy {
     /// Whether to draft regardless of cost, which makes decisions independent of timing.
     is_forced: bool,
     costs: [Costs; GUESSED_ANSWERS as usize],
-    records: [Record; 4],
+    records: [AcceptanceRates; 4],
     /// The drafter's seconds per draft token and per catch-up token.
     drafting: (Estimate, Estimate),
     /// The seconds available for trials.
@@ -221,7 +221,7 @@ impl Policy {
         Self {
             is_forced,
             costs: Default::default(),
-            records: [Record::new(); 4],
+            records: [AcceptanceRates::new(); 4],
             drafting: Default::default(),
             credit: 0.0,
         }
@@ -256,7 +256,7 @@ impl Policy {
 
     /// Scores drafts against the sampled tokens, even if they were never sent, so that unused
     /// sources are measured for free.
-    pub(super) fn on_drawn(&mut self, kind: TextKind, guesses: &[Guess], drawn: &[i32]) {
+    pub(super) fn on_drawn(&mut self, kind: TextKind, guesses: &[DraftToken], drawn: &[i32]) {
         let record = &mut self.records[kind.index()];
         for (guess, drawn) in guesses.iter().zip(drawn) {
             let is_right = guess.token == *drawn;
@@ -291,7 +291,7 @@ impl Policy {
     pub(super) fn drafting(
         &self,
         step: Step,
-        found: &[Guess],
+        found: &[DraftToken],
         lag: usize,
         left: usize,
     ) -> Drafting {
@@ -321,7 +321,7 @@ impl Policy {
     }
 
     /// Whether to draft another token after these.
-    pub(super) fn drafts_on(&self, drafting: Drafting, step: Step, guesses: &[Guess]) -> bool {
+    pub(super) fn drafts_on(&self, drafting: Drafting, step: Step, guesses: &[DraftToken]) -> bool {
         match drafting {
             Drafting::No => false,
             Drafting::Trial => guesses.is_empty(),
@@ -331,13 +331,13 @@ impl Policy {
     }
 
     /// Whether the drafter's tokens are expected to beat the lookup matches.
-    pub(super) fn prefers(&self, step: Step, drafted: &[Guess], found: &[Guess]) -> bool {
+    pub(super) fn prefers(&self, step: Step, drafted: &[DraftToken], found: &[DraftToken]) -> bool {
         let [by_drafter, by_lookup] = [drafted, found].map(|it| self.best(step, it, false).1);
         !drafted.is_empty() && (self.is_forced || by_drafter >= by_lookup)
     }
 
     /// How many draft tokens to verify for each answer in the next batch.
-    pub(super) fn to_send(&self, proposals: &[(TextKind, &[Guess])]) -> Vec<usize> {
+    pub(super) fn to_send(&self, proposals: &[(TextKind, &[DraftToken])]) -> Vec<usize> {
         if self.is_forced {
             return proposals.iter().map(|(_, it)| it.len()).collect();
         }
@@ -366,7 +366,7 @@ impl Policy {
     }
 
     /// For each draft token, the probability that it and all earlier ones are accepted.
-    fn reached(&self, kind: TextKind, guesses: &[Guess]) -> impl Iterator<Item = f64> {
+    fn reached(&self, kind: TextKind, guesses: &[DraftToken]) -> impl Iterator<Item = f64> {
         let mut record = self.records[kind.index()];
         guesses.iter().scan(1.0, move |chance, guess| {
             *chance *= record.odds(guess.source).chance();
@@ -376,7 +376,7 @@ impl Policy {
 
     /// The best draft length and its speedup. With `goes_on`, the drafter may extend `guesses`, and
     /// the drafting time is included.
-    fn best(&self, step: Step, guesses: &[Guess], goes_on: bool) -> (usize, f64) {
+    fn best(&self, step: Step, guesses: &[DraftToken], goes_on: bool) -> (usize, f64) {
         let costs = &self.costs[step.answers - 1];
         let (most, each) = match goes_on {
             true => (step.most, self.guess_cost(step) * step.answers as f64),

@@ -22,7 +22,7 @@ fn with_samples(samples: Vec<f32>, resume: &[TokenId]) -> Job {
 }
 
 /// A fake model that emits twelve-second words, each naming its start time in seconds.
-fn hear(samples: &[f32], _: &Manner) -> Result<Window, String> {
+fn hear(samples: &[f32], _: &TranscribeOptions) -> Result<Window, String> {
     let length = (samples.len() / SAMPLES) as u32;
     let has_more = length > WINDOW;
     let starts = (0..if has_more { 2_400 } else { length }).step_by(1_200);

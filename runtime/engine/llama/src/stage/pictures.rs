@@ -2,7 +2,7 @@
 //! rows as embeddings, with the positions and attention that `mtmd` would use.
 
 use crate::context::{inner, outcome};
-use crate::llama::{Fault, Llama, Place, narrow};
+use crate::llama::{BatchToken, Fault, Llama, narrow};
 use crate::partner;
 use bytes::Bytes;
 use llama_cpp_2::mtmd::{MtmdContext, MtmdInputChunks};
@@ -33,12 +33,14 @@ pub(crate) fn look(
 ) -> Result<(), Fault> {
     for (index, chunk) in (0..).map_while(|index| Some((index, chunks.get(index)?))) {
         if let Some(tokens) = chunk.text_tokens() {
-            let places = (position..).zip(tokens).map(|(position, token)| Place {
-                token: token.0,
-                slot,
-                position,
-                wanted: false,
-            });
+            let places = (position..)
+                .zip(tokens)
+                .map(|(position, token)| BatchToken {
+                    token: token.0,
+                    slot,
+                    position,
+                    wanted: false,
+                });
             let places = Vec::from_iter(places);
             (places.chunks(llama.batch_max)).try_for_each(|batch| llama.decode(batch))?;
         } else {

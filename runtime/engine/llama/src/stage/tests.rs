@@ -5,7 +5,7 @@ use super::pictures::{self, Target};
 use crate::forge::Home;
 use crate::heartbeat::Heartbeat;
 use crate::helper::Helper;
-use crate::llama::{Llama, Place, Weights};
+use crate::llama::{BatchToken, Llama, Weights};
 use crate::serve::tests::model;
 use messages::List;
 use messages::splitter::{Computed, Pass};
@@ -136,11 +136,11 @@ impl Both {
     }
 
     /// A batch that extends each `(slot, count)` sequence by `count` tokens.
-    fn places(&self, parts: &[(usize, usize)]) -> Vec<Place> {
+    fn places(&self, parts: &[(usize, usize)]) -> Vec<BatchToken> {
         let mut places = Vec::new();
         for (slot, count) in parts.iter().copied() {
             let from = self.whole.length(slot);
-            places.extend((from..from + count).map(|position| Place {
+            places.extend((from..from + count).map(|position| BatchToken {
                 token: i32::try_from((position * 7 + slot) % 64).unwrap(),
                 slot,
                 position,
@@ -151,7 +151,7 @@ impl Both {
     }
 
     /// The largest difference between the two models' logits, relative to their range.
-    fn difference(&mut self, places: &[Place]) -> f32 {
+    fn difference(&mut self, places: &[BatchToken]) -> f32 {
         self.whole.decode(places).unwrap();
         self.owner.decode(places).unwrap();
         let rows = (0..places.len()).filter(|row| places[*row].wanted);
@@ -280,7 +280,7 @@ fn image_passes_all_stages_and_replays_to_new_helper() {
             pictures::read(llama, 1, &batches).unwrap();
         }
         let (token, slot, position, wanted) = (7, 1, end as usize, true);
-        let behind = [Place {
+        let behind = [BatchToken {
             token,
             slot,
             position,

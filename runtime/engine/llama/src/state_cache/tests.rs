@@ -35,8 +35,8 @@ fn add(cache: &mut StateCache, tokens: &[i32], checkpoints: &[usize], location: 
     cache.all.push(new);
 }
 
-fn wanted(tokens: &[i32]) -> Wanted<'_> {
-    Wanted {
+fn wanted(tokens: &[i32]) -> PrefixQuery<'_> {
+    PrefixQuery {
         tenant: ME,
         tokens,
         unit: 1,
@@ -54,7 +54,7 @@ fn exact_state_is_truncated_at_batch_boundary() {
     let (mut cache, tokens) = (StateCache::new(100), [1, 2, -3, -4, -5, -6, 7, 8, 9]);
     add(&mut cache, &tokens, &[], memory(10));
     for (length, usable) in [(7, 6), (5, 4)] {
-        let wanted = Wanted {
+        let wanted = PrefixQuery {
             unit: 4,
             ..wanted(&tokens[..length])
         };
@@ -146,7 +146,7 @@ fn evicts_newest_checkpoint_last() {
 fn does_not_match_prefix_of_longer_image() {
     let mut cache = StateCache::new(100);
     add(&mut cache, &[1, 2, -3, -4, -3, -4, 7], &[], memory(10));
-    let wanted = Wanted {
+    let wanted = PrefixQuery {
         whole: &|count| if count == 3 { 2 } else { count },
         ..wanted(&[1, 2, -3, -4, 7])
     };

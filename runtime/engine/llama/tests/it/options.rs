@@ -4,7 +4,7 @@ use crate::home::resumed;
 use crate::world::{Answer, World, says};
 use messages::limits::TOKENS_MAX;
 use messages::ports::engine::Command;
-use messages::{Dry, EndReason, Form, Job, List, Options, Output, Prompt, Text, TokenId};
+use messages::{Constraint, Dry, EndReason, Job, List, Options, Output, Prompt, Text, TokenId};
 use serde_json::{Value, json};
 
 /// Longer than any of these answers.
@@ -36,21 +36,21 @@ fn with(change: impl FnOnce(&mut Options)) -> Options {
     options
 }
 
-fn form(form: Form) -> Options {
+fn form(form: Constraint) -> Options {
     with(|options| options.form = form)
 }
 
-fn json(schema: &Value) -> Form {
-    Form::Json(Text::from(schema.to_string()))
+fn json(schema: &Value) -> Constraint {
+    Constraint::Json(Text::from(schema.to_string()))
 }
 
-fn calls(required: bool) -> Form {
+fn calls(required: bool) -> Constraint {
     let city = json!({
         "type": "object",
         "properties": { "city": { "type": "string", "maxLength": 5 } },
         "required": ["city"],
     });
-    Form::Calls {
+    Constraint::Calls {
         tools: Text::from(json!([{ "name": "weather", "parameters": city }]).to_string()),
         required,
         several: false,
@@ -114,7 +114,7 @@ async fn enforces_grammar_including_after_resume() {
     assert!(body["place"].is_string(), "{body}");
     assert!(body["id"].is_string(), "{body}");
 
-    let grammar = Form::Grammar(Text::from("start: \"yes\" | \"no\""));
+    let grammar = Constraint::Grammar(Text::from("start: \"yes\" | \"no\""));
     let (asked, answer) = answered(&mut world, form(grammar)).await;
     assert!(["yes", "no"].contains(&&*answer.text()));
     resumes(&mut world, &asked, &answer).await;
@@ -175,13 +175,13 @@ async fn rejects_invalid_grammars_and_keeps_serving() {
     let long = json(&json!({ "pattern": "(a|b|ab){1,3000}c{1,3000}", "type": "string" }));
     for (name, bad) in [
         ("schema", json(&json!({ "type": "nonsense" }))),
-        ("no schema", Form::Json(Text::from("{"))),
-        ("grammar", Form::Grammar(Text::from("start: ("))),
-        ("no start", Form::Grammar(Text::from("a: \"x\""))),
-        ("endless", Form::Grammar(Text::from("start: start"))),
-        ("pattern", Form::Grammar(Text::from("start: /[0-9/"))),
-        ("GBNF", Form::Grammar(Text::from("root ::= \"x\""))),
-        ("deep", Form::Grammar(Text::from(deep))),
+        ("no schema", Constraint::Json(Text::from("{"))),
+        ("grammar", Constraint::Grammar(Text::from("start: ("))),
+        ("no start", Constraint::Grammar(Text::from("a: \"x\""))),
+        ("endless", Constraint::Grammar(Text::from("start: start"))),
+        ("pattern", Constraint::Grammar(Text::from("start: /[0-9/"))),
+        ("GBNF", Constraint::Grammar(Text::from("root ::= \"x\""))),
+        ("deep", Constraint::Grammar(Text::from(deep))),
     ] {
         let asked = hello(&mut world, form(bad));
         let why = world.unsupported(&asked).await;
@@ -191,7 +191,7 @@ async fn rejects_invalid_grammars_and_keeps_serving() {
     // A potentially expensive grammar stays within the per-step limit.
     let rules = (0..30).map(|n| format!("a{n}: a{0} a{0}\n", n + 1));
     let ambiguous = "start: \"{\" a0\na30: \"x\"?\n".to_owned() + &rules.collect::<String>();
-    for costly in [Form::Grammar(Text::from(ambiguous)), long] {
+    for costly in [Constraint::Grammar(Text::from(ambiguous)), long] {
         let asked = hello(&mut world, form(costly));
         world.begin(&asked).await;
         world.step(&[asked.id]).await;
@@ -308,7 +308,7 @@ async fn invalid_tool_schema_does_not_affect_other_tools() {
     let begun = "<tool_call>{\"name\": \"read\", \"arguments\": {\"start\": 1, \"end\": 2,";
     for required in [false, true] {
         let tools = Text::from(tools.to_string());
-        let calls = Form::Calls {
+        let calls = Constraint::Calls {
             tools,
             required,
             several: false,

@@ -4,7 +4,7 @@ use crate::forge::Value as Field;
 use crate::home::{LONG, config, put};
 use crate::world::{World, chat};
 use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN};
-use messages::{Digest, EndReason, Form, Job, Output, Role, Text};
+use messages::{Constraint, Digest, EndReason, Job, Output, Role, Text};
 
 /// Like Qwen 3.5: the system message must come first, and a user message is required.
 const STRICT: &str = "{% set found = namespace(question=false) %}{% for m in messages %}\
@@ -132,7 +132,7 @@ async fn keeps_text_that_template_drops_next_to_tool_call() {
     ] {
         let mut world = world_of(Some(template)).await;
         let mut job = world.job(chat(&messages));
-        job.options.form = Form::Calls {
+        job.options.form = Constraint::Calls {
             tools: Text::from("[{\"name\":\"x\",\"parameters\":{}}]"),
             required: false,
             several: false,
@@ -231,7 +231,7 @@ async fn quoted_tool_description_stays_user_text() {
     let tool = "{\"type\":\"function\",\"function\":{\"name\":\"x\"}}\n";
     let quoted = format!("Read: {TOOLS_OPEN}{tool}{TOOLS_CLOSE}");
     let mut job = world.job(chat(&[(Role::User, &quoted)]));
-    job.options.form = Form::Calls {
+    job.options.form = Constraint::Calls {
         tools: Text::from("[]"),
         required: false,
         several: false,

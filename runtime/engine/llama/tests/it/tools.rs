@@ -6,7 +6,8 @@ use crate::world::{World, chat};
 use messages::ports::engine::{Command, Drawn};
 use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN};
 use messages::{
-    ChatMessage, EndReason, Form, Job, Label, List, Options, Output, Prompt, Role, Text, TokenId,
+    ChatMessage, Constraint, EndReason, Job, Label, List, Options, Output, Prompt, Role, Text,
+    TokenId,
 };
 use serde_json::{Value, json};
 
@@ -124,8 +125,8 @@ fn job(world: &mut World, text: &str) -> Job {
     }
 }
 
-fn form(tools: &Value, required: bool, several: bool) -> Form {
-    Form::Calls {
+fn form(tools: &Value, required: bool, several: bool) -> Constraint {
+    Constraint::Calls {
         tools: Text::from(tools.to_string()),
         required,
         several,
@@ -133,14 +134,14 @@ fn form(tools: &Value, required: bool, several: bool) -> Form {
 }
 
 /// A constraint that allows calls to the test tools.
-fn free(several: bool) -> Form {
+fn free(several: bool) -> Constraint {
     let tools = ["weather", "note", "now"];
     let tools = tools.map(|name| json!({ "name": name, "parameters": {} }));
     form(&json!(tools), false, several)
 }
 
 /// A constraint that requires a call to `now`.
-fn demanded() -> Form {
+fn demanded() -> Constraint {
     let now = json!([{ "name": "now", "parameters": { "type": "object" } }]);
     form(&now, true, false)
 }
@@ -312,7 +313,7 @@ async fn resumes_in_original_tool_format() {
     let mut world = world_of(&template(TAGGED), LONG).await;
     let own = job(&mut world, "");
     let mut general = own.clone();
-    general.options.form = Form::Free;
+    general.options.form = Constraint::Free;
     let own = world.answer(&own, 1).await.prompt;
     let general = world.answer(&general, 1).await.prompt;
     assert_ne!(own, general);
@@ -575,7 +576,7 @@ async fn enforces_reasoning_budget_across_resumes() {
     ] {
         let mut world = world_of(&template, LONG).await;
         let mut asked = job(&mut world, begun);
-        asked.options.form = Form::Free;
+        asked.options.form = Constraint::Free;
         asked.options.controls.reasoning_budget = Some(3);
         prefer(&mut asked, b'x', 40);
         let answer = world.answer(&asked, MANY).await;

@@ -29,7 +29,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, String> {
     })?;
     let (mut document, cache) = (Document::default(), InterpreterCache::new());
     let (mut scans, mut unreadable, mut pictures) = (Pages::new(), Pages::new(), BTreeSet::new());
-    let (mut notes, mut earlier) = (Annotations::default(), layout::Earlier::default());
+    let (mut notes, mut earlier) = (Annotations::default(), layout::PageContext::default());
     for (number, page) in (1..).zip(pdf.pages().iter()) {
         let mut canvas = Canvas::of(page, &cache);
         if canvas.is_scan() {

@@ -41,7 +41,7 @@ impl Mixer {
 
 impl Polarity {
     fn follow(&mut self, channel: impl Iterator<Item = f32>, mix: &[f32]) {
-        let kept = MEMORY / (MEMORY + mix.len() as f32);
+        let kept = DECAY_SAMPLES / (DECAY_SAMPLES + mix.len() as f32);
         self.product *= kept;
         self.own_energy *= kept;
         self.mix_energy *= kept;
@@ -67,6 +67,6 @@ const fn bounded(sample: f32) -> f32 {
 }
 
 /// The decay time of the sums, in samples: a syllable or two at common rates.
-const MEMORY: f32 = 8_192.0;
+const DECAY_SAMPLES: f32 = 8_192.0;
 /// Below this correlation, averaging loses at most 6 dB.
 const CORRELATED: f32 = 0.5;

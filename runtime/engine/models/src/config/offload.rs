@@ -2,7 +2,7 @@
 //! engine takes the first two from here and asks llama.cpp for the third.
 
 use super::rooms::{CONTEXT_LONG, Tried};
-use super::{CHUNK_MAX, CONTEXT_USUAL, LlamaConfig, Room, own_cells};
+use super::{Allocation, CHUNK_MAX, CONTEXT_USUAL, LlamaConfig, own_cells};
 use crate::files::ModelFile;
 use messages::memory::COMPUTING;
 
@@ -62,7 +62,7 @@ impl LlamaConfig {
     /// The context reserved on the GPU before any layers are offloaded. Keeping experts in RAM
     /// costs little speed, so an MoE model's context grows until it suffices for an agent or has
     /// displaced all experts.
-    pub(super) fn floor(&self, model: &ModelFile, room: Room) -> u32 {
+    pub(super) fn floor(&self, model: &ModelFile, room: Allocation) -> u32 {
         let longest = self.longest(model);
         let usual = longest.min(CONTEXT_USUAL);
         if self.run(model).keeps_context {
@@ -88,7 +88,7 @@ impl LlamaConfig {
 
     /// Predicts the allocation for the model at this index, and whether it fits entirely on GPUs.
     #[must_use]
-    pub fn expected(&self, at: usize) -> (Room, bool) {
+    pub fn expected(&self, at: usize) -> (Allocation, bool) {
         let (model, (rooms, _)) = (&self.models[at], self.budget(at, &[]));
         if !self.is_fitted(model) {
             let layers = self.run(model).gpu_layers.filter(|_| !self.gpus.is_empty());
@@ -97,7 +97,7 @@ impl LlamaConfig {
                 layers > Some(model.header.shape.block_count),
             );
         }
-        let attempt = |room: Room| {
+        let attempt = |room: Allocation| {
             let fits = self.tokens_within(model, room, self.room_on_gpus(model));
             let (context, is_whole) = (fits.clamp(room.floor, room.context), fits >= room.floor);
             let cells = context.saturating_mul(own_cells(self.run(model)));
@@ -105,7 +105,7 @@ impl LlamaConfig {
                 context,
                 is_whole,
                 result: (
-                    Room {
+                    Allocation {
                         context,
                         cells,
                         ..room

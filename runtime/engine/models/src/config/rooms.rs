@@ -28,7 +28,7 @@ const DRAFT_COMPUTING: u64 = 128 << 20;
 
 /// A candidate allocation of a model's memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Room {
+pub struct Allocation {
     /// The maximum tokens per request, including the response.
     pub context: u32,
     /// The total tokens across all requests.
@@ -45,14 +45,14 @@ pub struct Room {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rooms {
     /// Ordered by descending cache precision. Within each precision, speculation comes first.
-    pub all: Vec<Room>,
+    pub all: Vec<Allocation>,
     /// Below this context length, a less precise cache is preferred.
     pub(crate) long: u32,
     /// The minimum context that speculative decoding must leave.
     pub(crate) least: u32,
 }
 
-/// The outcome of trying a [`Room`].
+/// The outcome of trying a [`Allocation`].
 #[derive(Debug)]
 pub struct Tried<T> {
     /// The context that fits.
@@ -65,7 +65,7 @@ pub struct Tried<T> {
 
 impl Rooms {
     /// Creates a set with a single candidate.
-    pub fn only(room: Room) -> Self {
+    pub fn only(room: Allocation) -> Self {
         Self {
             all: vec![room],
             ..Self::default()
@@ -76,7 +76,7 @@ impl Rooms {
     /// The cache type is chosen first: precision is never traded for speculative decoding.
     pub fn choose<T>(
         &self,
-        mut attempt: impl FnMut(Room) -> Result<Tried<T>, String>,
+        mut attempt: impl FnMut(Allocation) -> Result<Tried<T>, String>,
     ) -> Result<T, String> {
         let mut best = Err("there is not enough memory for the model".to_owned());
         let is_enough = |it: &Tried<T>, context: u32| it.is_whole && it.context >= context;
@@ -112,8 +112,8 @@ impl Rooms {
     }
 
     /// The best candidate, assuming that each fits as planned.
-    pub fn planned(&self) -> Room {
-        let planned = |room: Room| {
+    pub fn planned(&self) -> Allocation {
+        let planned = |room: Allocation| {
             Ok(Tried {
                 context: room.context,
                 is_whole: true,
@@ -126,7 +126,7 @@ impl Rooms {
 
 impl LlamaConfig {
     /// The expected allocation of each model.
-    pub(crate) fn rooms(&self) -> Vec<Room> {
+    pub(crate) fn rooms(&self) -> Vec<Allocation> {
         let models = self.models.iter().zip(self.shares());
         let planned = |(model, share)| self.rooms_of(model, share).planned();
         models.map(planned).collect()
@@ -169,9 +169,9 @@ impl LlamaConfig {
         bytes: u64,
         cache_type: CacheType,
         speculates: bool,
-    ) -> (Room, bool) {
+    ) -> (Allocation, bool) {
         let (run, longest) = (self.run(model), self.longest(model));
-        let mut room = Room {
+        let mut room = Allocation {
             context: longest,
             cells: 0,
             floor: longest,
@@ -224,7 +224,7 @@ impl LlamaConfig {
         self.draft_bytes(model) * u64::from(self.speculation(model) == Speculation::Always)
     }
 
-    pub(super) fn layout(&self, model: &ModelFile, room: Room) -> Cache {
+    pub(super) fn layout(&self, model: &ModelFile, room: Allocation) -> Cache {
         let snapshots = Self::snapshots(model) * u32::from(room.speculates);
         self.cache_of(model).with(room.cache_type, snapshots)
     }

@@ -120,7 +120,7 @@ impl OllamaManifest {
         let mut new = Modelfile::default();
         (new.unused).extend(self.file("template").map(|_| "template".to_owned()));
         new.preset.system = Text::from(&*String::from_utf8_lossy(&layer("system")?));
-        let said: Vec<Said> = parse("messages", &layer("messages")?)?;
+        let said: Vec<ModelfileMessage> = parse("messages", &layer("messages")?)?;
         let said = Vec::from_iter(said.into_iter().map(ChatMessage::from));
         new.preset.messages = List::try_from(said).map_err(|_| too_long())?;
         for (name, value) in parse::<Map<String, Value>>("params", &layer("params")?)? {
@@ -161,13 +161,13 @@ impl OllamaManifest {
 
 /// A message in a Modelfile.
 #[derive(Deserialize)]
-struct Said {
+struct ModelfileMessage {
     role: String,
     content: String,
 }
 
-impl From<Said> for ChatMessage {
-    fn from(said: Said) -> Self {
+impl From<ModelfileMessage> for ChatMessage {
+    fn from(said: ModelfileMessage) -> Self {
         let role = match &*said.role {
             "system" => Role::System,
             "assistant" => Role::Assistant,

@@ -85,7 +85,7 @@ fn words_in_common(file: &Path, model: &Path) -> Option<usize> {
     own.retain(|word| {
         // Skips quantisation suffixes such as `Q8_0` and `Q4_K_M`.
         after_quant = is_quant(word) || after_quant && word.len() == 1;
-        !after_quant && !GENERAL.contains(&&**word)
+        !after_quant && !GENERIC_WORDS.contains(&&**word)
     });
     own.iter()
         .all(|word| model.contains(word))
@@ -93,7 +93,7 @@ fn words_in_common(file: &Path, model: &Path) -> Option<usize> {
 }
 
 /// Generic words that do not identify a model.
-const GENERAL: [&str; 8] = ["", "mmproj", "model", "f16", "fp16", "bf16", "f32", "fp32"];
+const GENERIC_WORDS: [&str; 8] = ["", "mmproj", "model", "f16", "fp16", "bf16", "f32", "fp32"];
 
 #[cfg(test)]
 mod tests {

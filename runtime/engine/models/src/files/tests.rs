@@ -149,9 +149,9 @@ fn home_takes_precedence_over_working_directory() {
     // Tests run in the package directory.
     let name = format!("stands-{}", std::process::id());
     let here = std::env::current_dir().unwrap().join(&name);
-    let bare = Here::put(here.clone());
+    let bare = WorkingDirFile::put(here.clone());
     assert_eq!(locate(&name, &home.0), Ok(bare.0.clone()));
-    let here = Here::put(here.with_extension("gguf"));
+    let here = WorkingDirFile::put(here.with_extension("gguf"));
     let file = format!("{name}.gguf");
     for reference in [&name, &file] {
         assert_eq!(locate(reference, &home.0), Ok(here.0.clone()));
@@ -166,16 +166,16 @@ fn home_takes_precedence_over_working_directory() {
 }
 
 /// A file in the working directory, removed on drop.
-struct Here(PathBuf);
+struct WorkingDirFile(PathBuf);
 
-impl Here {
+impl WorkingDirFile {
     fn put(path: PathBuf) -> Self {
         fs::write(&path, Forge::tiny(1).bytes()).unwrap();
         Self(path)
     }
 }
 
-impl Drop for Here {
+impl Drop for WorkingDirFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }

@@ -1,7 +1,7 @@
 //! The architectures that can be split. A test runs each one both staged and unsplit, and requires
 //! identical logits.
 
-use super::facts::Facts;
+use super::facts::Metadata;
 use super::layout::MTP_LAYERS;
 
 /// The properties of an architecture that affect splitting.
@@ -102,7 +102,7 @@ pub const ARCHITECTURES: [Architecture; 23] = [
 ];
 
 /// Returns the architecture and its layer count excluding MTP, or why it cannot be split.
-pub(super) fn find(facts: &Facts, name: &str) -> Result<(Architecture, u32), String> {
+pub(super) fn find(facts: &Metadata, name: &str) -> Result<(Architecture, u32), String> {
     let number = |key: &str| facts.number(&format!("{name}.{key}")).unwrap_or(0);
     let layers = number("block_count").saturating_sub(number(MTP_LAYERS));
     let Some(found) = ARCHITECTURES.iter().find(|known| known.name == name) else {
@@ -115,14 +115,14 @@ pub(super) fn find(facts: &Facts, name: &str) -> Result<(Architecture, u32), Str
             "llama.cpp cannot split a {name} model with {layers} layers"
         ));
     }
-    match UNSPLIT.iter().find(|(key, _)| number(key) > 0) {
+    match UNSPLITTABLE_KEYS.iter().find(|(key, _)| number(key) > 0) {
         Some((_, why)) => Err((*why).to_owned()),
         None => Ok((*found, layers)),
     }
 }
 
 /// Keys indicating that layers exchange more than the hidden state, with error messages.
-const UNSPLIT: [(&str, &str); 3] = [
+const UNSPLITTABLE_KEYS: [(&str, &str); 3] = [
     (
         "n_deepstack_layers",
         "its pictures enter several layers, and llama.cpp needs those in one place",

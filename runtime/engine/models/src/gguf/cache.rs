@@ -2,7 +2,7 @@
 //! state. The rules mirror `llama_model::create_memory` in the pinned version, and a test compares
 //! them with actual allocations.
 
-use super::facts::Facts;
+use super::facts::Metadata;
 use serde::{Deserialize, Serialize};
 
 /// The memory cost of a model's context. Sizes are untrusted, so all arithmetic saturates.
@@ -137,7 +137,7 @@ impl Cache {
 
     /// Derives the costs from the metadata. Unknown architectures are assumed to use full attention
     /// in every layer, which is the worst case.
-    pub(super) fn of(facts: &Facts, architecture: &str) -> Self {
+    pub(super) fn of(facts: &Metadata, architecture: &str) -> Self {
         let model = Model {
             facts,
             architecture,
@@ -152,11 +152,11 @@ impl Cache {
             model.number("attention.sliding_window"),
         );
         let (mut cache, state) = (Self::default(), model.state_bytes());
-        cache.rolls_back = ROLL_BACK.contains(&architecture);
+        cache.rolls_back = ROLLBACK_ARCHITECTURES.contains(&architecture);
         // Cache quantisation adds graph nodes. For Granite MoE they overflow llama.cpp's
         // preallocated graph, and it aborts.
         cache.quantizes = model.quantizes() && architecture != "granitemoe";
-        if drafting == Some(1) && HEADS.contains(&architecture) {
+        if drafting == Some(1) && MTP_ARCHITECTURES.contains(&architecture) {
             cache.head_bytes_per_token = model.token_bytes(layers, false);
         }
         for layer in 0..layers {
@@ -182,7 +182,7 @@ impl Cache {
 }
 
 /// A layer's KV cache bytes per token and recurrent state bytes per sequence.
-pub(super) fn of_layer(facts: &Facts, architecture: &str, layer: u32) -> (u64, u64) {
+pub(super) fn of_layer(facts: &Metadata, architecture: &str, layer: u32) -> (u64, u64) {
     let model = Model {
         facts,
         architecture,
@@ -197,7 +197,7 @@ pub(super) fn of_layer(facts: &Facts, architecture: &str, layer: u32) -> (u64, u
 
 /// Metadata scoped to one architecture.
 struct Model<'a> {
-    facts: &'a Facts,
+    facts: &'a Metadata,
     architecture: &'a str,
 }
 
@@ -366,9 +366,9 @@ const BATCH: u64 = crate::config::CHUNK_MAX as u64;
 /// llama.cpp rounds a cache's cell count up to a multiple of this.
 const CELLS_PADDING: u64 = 256;
 /// Recurrent architectures with tested rollback. llama.cpp supports a few more.
-const ROLL_BACK: [&str; 3] = ["qwen35", "qwen35moe", "lfm2"];
+const ROLLBACK_ARCHITECTURES: [&str; 3] = ["qwen35", "qwen35moe", "lfm2"];
 /// Architectures with tested MTP layers.
-const HEADS: [&str; 2] = ["qwen35", "qwen35moe"];
+const MTP_ARCHITECTURES: [&str; 2] = ["qwen35", "qwen35moe"];
 /// The number of values per quantisation block.
 const BLOCK: u64 = 32;
 const F16_BYTES: u64 = 2;

@@ -117,7 +117,7 @@ impl<R: Read> Source<R> {
 }
 
 /// Key prefixes that indicate recurrent layers or a sliding window.
-const STATES: [&str; 5] = [
+const STATE_KEY_PREFIXES: [&str; 5] = [
     "ssm.",
     "wkv.",
     "kda.",
@@ -127,7 +127,7 @@ const STATES: [&str; 5] = [
 
 /// The metadata values retained from a header.
 #[derive(Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct Metadata {
     /// Integer values. Arrays are stored as their maximum, and booleans as 0 or 1.
     numbers: BTreeMap<String, u32>,
     /// Arrays short enough to hold per-layer values.
@@ -138,7 +138,7 @@ pub(super) struct Facts {
     sampling: Values,
 }
 
-impl Facts {
+impl Metadata {
     /// Reads a key's type tag and value.
     pub(super) fn take<R: Read>(
         &mut self,
@@ -294,7 +294,11 @@ impl Facts {
         let begin = format!("{architecture}.");
         let own = self.numbers.iter();
         let mut own = own.filter_map(|(key, number)| Some((key.strip_prefix(&begin)?, number)));
-        let is_state = |key: &str| STATES.iter().any(|state| key.starts_with(state));
+        let is_state = |key: &str| {
+            STATE_KEY_PREFIXES
+                .iter()
+                .any(|state| key.starts_with(state))
+        };
         // llama.cpp ignores phi3's sliding window.
         architecture != "phi3" && own.any(|(key, number)| *number > 0 && is_state(key))
             // llama.cpp hard-codes a window for these architectures.

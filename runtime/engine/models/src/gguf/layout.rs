@@ -1,7 +1,7 @@
 //! Locates a model's metadata and tensors in its files, and computes per-layer costs.
 
 use super::architectures::{self, Architecture};
-use super::facts::Facts;
+use super::facts::Metadata;
 use super::view::Piece;
 use super::{Header, Parsed, Sample, block_of};
 use messages::splitter::{Costs, Layer};
@@ -46,7 +46,7 @@ pub struct Layout {
     /// The element type and raw bytes of each per-layer array.
     pub(super) by_layer: BTreeMap<String, (u32, Vec<u8>)>,
     pub(super) tensors: Vec<Tensor>,
-    facts: Facts,
+    facts: Metadata,
 }
 
 /// A helper's embedding table, stored after its stage's tensors. It is hidden from llama.cpp, which

@@ -3,12 +3,12 @@ use super::{Header, Shape, Split, Summary, read_header, read_part};
 use std::io::Read;
 
 /// Counts the bytes read, and panics on oversized read buffers.
-struct Counted<'a> {
+struct CountingReader<'a> {
     bytes: &'a [u8],
     read: usize,
 }
 
-impl Read for Counted<'_> {
+impl Read for CountingReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         // Buffers are allocated before they are filled, so none may exceed the file size.
         assert!(buffer.len() <= self.bytes.len().max(8 * 1024));
@@ -19,7 +19,7 @@ impl Read for Counted<'_> {
 }
 
 fn read(bytes: &[u8]) -> Result<Header, String> {
-    let counted = Counted { bytes, read: 0 };
+    let counted = CountingReader { bytes, read: 0 };
     read_header(counted, bytes.len() as u64).map_err(|error| error.to_string())
 }
 
@@ -201,7 +201,7 @@ fn identifies_other_formats_and_suggests_fix() {
 #[test]
 fn reads_only_prefix_of_non_gguf_file() {
     let bytes = vec![b'x'; 1 << 20];
-    let mut counted = Counted {
+    let mut counted = CountingReader {
         bytes: &bytes,
         read: 0,
     };

@@ -104,7 +104,7 @@ pub fn spawn(
     let complaint = |error: std::io::Error| format!("the engine could not start: {error}");
     let (pipes, theirs) = Pipes::pair().map_err(complaint)?;
     let (log, errors) = pipe().map_err(complaint)?;
-    let own = std::fs::read_link(OWN).unwrap_or_default();
+    let own = std::fs::read_link(SELF_EXE).unwrap_or_default();
     let program = running(program, own.to_str(), cfg!(feature = "portable"))?;
     let mut command = Command::new(program);
     command
@@ -113,7 +113,7 @@ pub fn spawn(
         .envs(environment.iter().map(|(name, value)| (name, value)))
         // Otherwise, an abort launches a debugger and hangs.
         .env("GGML_NO_BACKTRACE", "1")
-        .env("GOMP_SPINCOUNT", SPINS)
+        .env("GOMP_SPINCOUNT", SPIN_COUNT)
         .stderr(errors);
     // Ctrl-C in a terminal must reach only the node, which handles it.
     #[cfg(unix)]
@@ -150,7 +150,7 @@ fn running<'a>(
     let replaced = own.and_then(|own| own.strip_suffix(" (deleted)"));
     match replaced == Some(program) {
         true if has_libraries => Err(REPLACED.to_owned()),
-        true => Ok(OWN),
+        true => Ok(SELF_EXE),
         false => Ok(program),
     }
 }
@@ -427,12 +427,12 @@ const CACHE_SIZES: [(&str, &str); 3] = [
 /// The spin count before a llama.cpp thread sleeps at a barrier, roughly the cost of a wake-up.
 /// OpenMP's default is dozens of times higher: on a busy computer, spinning threads starve the
 /// others and responses take twice as long.
-const SPINS: &str = "4000";
+const SPIN_COUNT: &str = "4000";
 /// `CREATE_NEW_PROCESS_GROUP` and `CREATE_NO_WINDOW`.
 #[cfg(windows)]
 const OWN_GROUP: u32 = 0x200 | 0x0800_0000;
 /// The running executable, even if its file has been replaced.
-const OWN: &str = "/proc/self/exe";
+const SELF_EXE: &str = "/proc/self/exe";
 const REPLACED: &str = "another version of mesh-node has been installed. Restart mesh-node";
 /// A large document takes several seconds.
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
@@ -446,7 +446,7 @@ const LINE_BYTES_MAX: u64 = 4_096;
 
 #[cfg(test)]
 mod tests {
-    use super::{LIST_WAITS, OWN, REPLACED, patiently, running};
+    use super::{LIST_WAITS, REPLACED, SELF_EXE, patiently, running};
 
     #[test]
     fn waits_for_slow_driver_and_retries_on_failure() {
@@ -480,7 +480,7 @@ mod tests {
         let program = "/usr/bin/mesh-node";
         let replaced = Some("/usr/bin/mesh-node (deleted)");
         assert_eq!(running(program, Some(program), true).unwrap(), program);
-        assert_eq!(running(program, replaced, false).unwrap(), OWN);
+        assert_eq!(running(program, replaced, false).unwrap(), SELF_EXE);
         assert_eq!(running(program, replaced, true).unwrap_err(), REPLACED);
         // A different executable was configured.
         assert_eq!(running("/bin/other", replaced, true).unwrap(), "/bin/other");

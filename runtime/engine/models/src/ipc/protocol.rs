@@ -4,7 +4,7 @@
 //! and could be compromised, so the parent treats its frames as untrusted.
 #![expect(missing_docs, reason = "the comment on a frame describes its fields")]
 
-use crate::config::{Room, Rooms, Run};
+use crate::config::{Allocation, Rooms, Run};
 use crate::gguf::{CacheType, Heads, Table, View};
 use crate::ipc::bench;
 use crate::ipc::process::Device;
@@ -242,7 +242,7 @@ pub struct StageSetup {
 /// The placement and memory allocation of a loaded model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
-    pub room: Room,
+    pub room: Allocation,
     /// Whether the draft model or MTP head is loaded.
     pub drafts: bool,
     /// The number of layers fully offloaded to GPUs.

@@ -6,7 +6,7 @@ use platform::hardware::Maker;
 
 /// The GPUs reported by llama.cpp.
 #[derive(Debug, Default)]
-pub(super) struct Listed {
+pub(super) struct GpuList {
     pub(super) gpus: Vec<Device>,
     /// The number of distinct GPUs. Later entries are aliases that settings may refer to.
     pub(super) separate: usize,
@@ -15,13 +15,13 @@ pub(super) struct Listed {
 }
 
 /// Lists the GPUs. If the driver fails, the node starts anyway and uses the CPU.
-pub(super) fn list(command: &[String], settings: &LlamaSettings) -> Result<Listed, String> {
+pub(super) fn list(command: &[String], settings: &LlamaSettings) -> Result<GpuList, String> {
     if !crate::HAS_GPU {
         if asks_for_layers(settings) {
             tracing::warn!("gpu_layers has no effect: mesh-node was built without GPU support");
         }
         return match settings.devices.first() {
-            None => Ok(Listed::default()),
+            None => Ok(GpuList::default()),
             Some(name) => Err(format!(
                 "the device {name} cannot be used: mesh-node was built without GPU support"
             )),
@@ -31,7 +31,7 @@ pub(super) fn list(command: &[String], settings: &LlamaSettings) -> Result<Liste
     let names_none = settings.devices.is_empty() && of_models.all(|it| it.devices.is_empty());
     // This lets users skip the wait for a hanging driver.
     if is_turned_off(settings) && names_none {
-        return Ok(Listed::default());
+        return Ok(GpuList::default());
     }
     let found = crate::ipc::process::named_devices(command, &settings.environment);
     let found = found.inspect_err(|why| tracing::warn!("{why}"));
@@ -41,7 +41,7 @@ pub(super) fn list(command: &[String], settings: &LlamaSettings) -> Result<Liste
         tracing::info!("no GPU with a driver was found, so models run on the processor");
     }
     gpus.sort_by_key(|(_, is_repeated)| *is_repeated);
-    Ok(Listed {
+    Ok(GpuList {
         separate: gpus.partition_point(|(_, is_repeated)| !is_repeated),
         gpus: gpus.into_iter().map(|(gpu, _)| gpu).collect(),
         has_failed,
@@ -63,7 +63,7 @@ fn is_turned_off(settings: &LlamaSettings) -> bool {
 /// reports, and `has_support` is whether this build supports GPUs.
 pub(super) fn why_unused(
     makers: &[Maker],
-    listed: &Listed,
+    listed: &GpuList,
     settings: &LlamaSettings,
     has_support: bool,
 ) -> Option<String> {
@@ -152,7 +152,7 @@ mod tests {
     fn explains_why_installed_gpu_is_unused() {
         let said = |makers: &[Maker], found: Option<&[DeviceKind]>, gpu_layers, has_support| {
             let gpu = |kind: &DeviceKind| crate::plan::tests::gpu(0, *kind, 1);
-            let listed = Listed {
+            let listed = GpuList {
                 gpus: found.unwrap_or_default().iter().map(gpu).collect(),
                 separate: 0,
                 has_failed: found.is_none(),

@@ -58,7 +58,7 @@ fn by_ulimit(limits: &str) -> Option<u64> {
             .into_iter()
             .flatten()
             .min()?
-            .saturating_sub(ADDRESSES),
+            .saturating_sub(ADDRESS_SPACE_OVERHEAD),
     )
 }
 
@@ -69,7 +69,7 @@ fn first_number(text: &str, key: &str) -> Option<u64> {
 }
 
 /// Address space that an engine reserves but does not use, for thread stacks and heaps.
-const ADDRESSES: u64 = 512 << 20;
+const ADDRESS_SPACE_OVERHEAD: u64 = 512 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -88,7 +88,10 @@ mod tests {
         };
         let unlimited = "Max data size  unlimited  unlimited  bytes\n";
         assert_eq!(with(&[("proc/self/limits", unlimited)]), None);
-        let limited = format!("{unlimited}Max address space {} unlimited", ADDRESSES + 900);
+        let limited = format!(
+            "{unlimited}Max address space {} unlimited",
+            ADDRESS_SPACE_OVERHEAD + 900
+        );
         assert_eq!(with(&[("proc/self/limits", &limited)]), Some(900));
         let second = [
             (

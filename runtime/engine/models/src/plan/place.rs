@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 /// A model's placement requirements.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Need {
+pub(super) struct Requirements {
     /// The bytes needed for the weights and a short context.
     pub(super) bytes: u64,
     /// The GPUs that the model may use. Empty for the CPU.
@@ -24,12 +24,12 @@ pub(super) struct Placement {
 /// the most free memory, or spans several if no single one can hold it. A GPU left empty gets a
 /// replica of the least replicated model, to share the load. On-demand models never affect the
 /// placement of others. `free` holds each GPU's free bytes.
-pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
+pub(super) fn place(free: &[u64], models: &[Requirements]) -> Vec<Placement> {
     let placements = (0..free.len()).map(|gpu| Placement {
         gpus: vec![gpu],
         models: Vec::new(),
     });
-    let mut plan = Plan {
+    let mut plan = Planner {
         free,
         models,
         placements: placements.collect(),
@@ -73,13 +73,13 @@ pub(super) fn place(free: &[u64], models: &[Need]) -> Vec<Placement> {
     placements
 }
 
-struct Plan<'a> {
+struct Planner<'a> {
     free: &'a [u64],
-    models: &'a [Need],
+    models: &'a [Requirements],
     placements: Vec<Placement>,
 }
 
-impl Plan<'_> {
+impl Planner<'_> {
     /// The bytes still unclaimed in this placement.
     fn room(&self, placement: usize) -> u64 {
         let Placement { gpus, models } = &self.placements[placement];
@@ -88,7 +88,7 @@ impl Plan<'_> {
     }
 
     /// Picks a placement for a model, merging several if it needs more than one.
-    fn placement_for(&mut self, need: &Need) -> Option<usize> {
+    fn placement_for(&mut self, need: &Requirements) -> Option<usize> {
         let placements = 0..self.placements.len();
         let mut allowed: Vec<usize> = placements
             .filter(|placement| within(&self.placements[*placement].gpus, &need.gpus))
@@ -133,7 +133,7 @@ impl Plan<'_> {
     }
 
     /// Picks a placement for an on-demand model: one large enough, with the most free memory.
-    fn host_for(&self, need: &Need) -> Option<usize> {
+    fn host_for(&self, need: &Requirements) -> Option<usize> {
         let placements = self.placements.iter().enumerate();
         let allowed =
             placements.filter(|(_, it)| it.gpus.iter().any(|gpu| need.gpus.contains(gpu)));
@@ -182,7 +182,7 @@ mod tests {
     /// Asserts each engine's GPUs and models. `models` lists each model's size and allowed GPUs.
     #[track_caller]
     fn check(free: &[u64], models: &[(u64, &[usize])], expected: &[(&[usize], &[usize])]) {
-        let models = models.iter().map(|(bytes, gpus)| Need {
+        let models = models.iter().map(|(bytes, gpus)| Requirements {
             bytes: *bytes,
             gpus: gpus.to_vec(),
             is_on_demand: false,
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn on_demand_models_do_not_displace_served_models() {
-        let need = |bytes, is_on_demand| Need {
+        let need = |bytes, is_on_demand| Requirements {
             bytes,
             gpus: BOTH.to_vec(),
             is_on_demand,

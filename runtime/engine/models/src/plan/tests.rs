@@ -304,7 +304,7 @@ fn integrated_gpu_shares_budget_with_cpu() {
     let settings = LlamaSettings::default();
     let lent = computer("any", &[], (&settings, &here), Path::new("")).unwrap();
     assert_eq!(lent.room, 7 << 30, "the free main memory, less its reserve");
-    let need = |bytes, is_on_demand| Need {
+    let need = |bytes, is_on_demand| Requirements {
         bytes,
         gpus: Vec::new(),
         is_on_demand,

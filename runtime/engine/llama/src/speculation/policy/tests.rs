@@ -39,13 +39,13 @@ impl World {
     }
 
     /// A draft token that is correct `percent` % of the time. The correct token is always 1.
-    fn guess(&mut self, percent: usize, source: Source) -> Guess {
+    fn guess(&mut self, percent: usize, source: Source) -> DraftToken {
         let token = i32::from(self.random.below(100) < percent);
-        Guess { token, source }
+        DraftToken { token, source }
     }
 
     /// The drafter's tokens and their cost, a tenth of a batch each.
-    fn draft(&mut self, step: Step, percent: usize, lag: &mut usize) -> (Vec<Guess>, f64) {
+    fn draft(&mut self, step: Step, percent: usize, lag: &mut usize) -> (Vec<DraftToken>, f64) {
         let (mut guesses, mut time) = (Vec::new(), 0.0);
         let drafting = self.policy.drafting(step, &[], *lag, usize::MAX);
         if drafting != Drafting::No && *lag > GUESSES_MAX + 1 {
@@ -178,7 +178,7 @@ fn sends_likeliest_drafts_across_answers() {
     } = World::on(GPU);
     let guesses = |length| {
         let source = Source::Lookup(length);
-        [Guess { token: 1, source }; 4]
+        [DraftToken { token: 1, source }; 4]
     };
     let proposals = [(kind, &guesses(2)[..]), (kind, &guesses(30)), (kind, &[])];
     assert_eq!(policy.to_send(&proposals), [0; 3], "nothing is measured");

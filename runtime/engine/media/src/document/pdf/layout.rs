@@ -34,7 +34,7 @@ pub(super) struct Line {
 
 /// Layout state carried over from earlier pages.
 #[derive(Debug, Default)]
-pub(super) struct Earlier {
+pub(super) struct PageContext {
     /// The headings of the previous page's last table.
     headings: Option<Headings>,
     /// Whether the first text had space glyphs. A page with only a table may have none.
@@ -44,7 +44,7 @@ pub(super) struct Earlier {
 pub(super) fn text(
     glyphs: Vec<Glyph>,
     drawn: &[hayro_interpret::kurbo::Line],
-    pages: &mut Earlier,
+    pages: &mut PageContext,
 ) -> String {
     // A figure in a TeX paper may contain a few space glyphs.
     let has_blanks = 100 * glyphs.iter().filter(|it| it.text == " ").count() > glyphs.len();

@@ -3,7 +3,7 @@
 use hayro_interpret::kurbo::{Affine, Line};
 
 /// Lines within this many points are merged, since each cell may draw its own border.
-const SAME: f64 = 3.5;
+const MERGE_DISTANCE: f64 = 3.5;
 
 /// An axis-aligned line: its position, start and end.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ impl Rules {
     /// The x positions of the cell borders at `y`. Empty for a plain box around text.
     pub(super) fn walls(&self, y: f64) -> Vec<f64> {
         let mut all = Vec::from_iter(crossing(&self.vertical, y, (f64::MIN, f64::MAX)));
-        all.dedup_by(|next, kept| *next - *kept < SAME);
+        all.dedup_by(|next, kept| *next - *kept < MERGE_DISTANCE);
         if all.len() > 2 { all } else { Vec::new() }
     }
 }

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::schema::{BLANKS, NOTES, merged, strict, with_options, without};
+use super::schema::{ANNOTATIONS, BLANKS, merged, strict, with_options, without};
 use llguidance::api::TopLevelGrammar;
 use llguidance::{ParserFactory, TokenParser};
 use serde_json::{Map, Value, json};
@@ -25,7 +25,7 @@ pub(super) enum Purpose {
 
 /// Strategies for generating a grammar, in the order tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum Strategy {
     AnyOrder,
     /// Like `AnyOrder`, but each leaf is first compiled alone and relaxed until it compiles.
     Repaired,
@@ -37,7 +37,7 @@ enum Way {
 pub(super) struct Rules<'a> {
     factory: &'a ParserFactory,
     purpose: Purpose,
-    way: Way,
+    way: Strategy,
     text: String,
     count: usize,
     /// Rule name per leaf schema. Most properties share a few leaves.
@@ -66,8 +66,8 @@ pub(super) fn compile(
         }));
         parser.map_err(|error| error.to_string())
     };
-    let parser = attempt(Way::AnyOrder).or_else(|_| attempt(Way::Repaired));
-    parser.or_else(|_| attempt(Way::Ordered))
+    let parser = attempt(Strategy::AnyOrder).or_else(|_| attempt(Strategy::Repaired));
+    parser.or_else(|_| attempt(Strategy::Ordered))
 }
 
 /// Quotes text as a grammar or JSON string literal.
@@ -80,8 +80,10 @@ impl Rules<'_> {
     pub(super) fn grammar_of(mut self, schema: &Value) -> TopLevelGrammar {
         match self.way {
             // These errors cite no lines of a generated grammar that the client has never seen.
-            Way::Ordered => TopLevelGrammar::from_json_schema(with_options(strict(schema.clone()))),
-            Way::AnyOrder | Way::Repaired => {
+            Strategy::Ordered => {
+                TopLevelGrammar::from_json_schema(with_options(strict(schema.clone())))
+            }
+            Strategy::AnyOrder | Strategy::Repaired => {
                 let start = self.of(schema);
                 self.finish(&start)
             }
@@ -93,7 +95,7 @@ impl Rules<'_> {
         let root = strict(schema.clone());
         self.references.clear();
         let before = self.text.len();
-        let rule = (self.way != Way::Ordered).then(|| self.value(&root, &root, 0));
+        let rule = (self.way != Strategy::Ordered).then(|| self.value(&root, &root, 0));
         rule.flatten().unwrap_or_else(|| {
             self.text.truncate(before);
             self.leaves.clear();
@@ -248,8 +250,8 @@ impl Rules<'_> {
             return name.clone();
         }
         let schema = match self.way {
-            Way::AnyOrder => schema,
-            Way::Repaired | Way::Ordered => self.repaired(schema),
+            Strategy::AnyOrder => schema,
+            Strategy::Repaired | Strategy::Ordered => self.repaired(schema),
         };
         let name = self.name();
         self.text += &format!("{name}: %json {}\n", with_options(schema));
@@ -314,7 +316,9 @@ fn standalone(schema: &Value, root: &Value) -> Option<Value> {
     let Some(fields) = schema.as_object() else {
         return (schema == true).then(|| json!({}));
     };
-    let own = fields.iter().filter(|(name, _)| !NOTES.contains(&&***name));
+    let own = fields
+        .iter()
+        .filter(|(name, _)| !ANNOTATIONS.contains(&&***name));
     let mut own: Map<String, Value> = own.map(|(name, it)| (name.clone(), it.clone())).collect();
     let text = Value::Object(own.clone()).to_string();
     let mut paths = text.split("\"$ref\":\"").skip(1).peekable();

@@ -13,7 +13,7 @@ use llguidance::earley::SlicedBiasComputer;
 use llguidance::toktrie::{ApproximateTokEnv, InferenceCapabilities, TokEnv, TokRxInfo, TokTrie};
 use llguidance::{Matcher, ParserFactory, TokenParser};
 use messages::tools::{CALL_CLOSE as CLOSE, CALL_OPEN as OPEN};
-use messages::{Form, Label, Refusal, Text};
+use messages::{Constraint, Label, Refusal, Text};
 use rules::{Purpose, Rules, compile, literal};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -22,21 +22,21 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 /// Builds constraints for one model's vocabulary.
-pub(super) struct Forms {
+pub(super) struct GrammarFactory {
     factory: ParserFactory,
     vocabulary: Vocabulary,
 }
 
 /// The constraint on one response.
-pub(super) struct Held {
+pub(super) struct GrammarMatcher {
     matcher: Matcher,
-    place: Place,
+    place: Activation,
     vocabulary: Vocabulary,
 }
 
 /// Whether the constraint is active.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
+enum Activation {
     Inside,
     /// Activates after a call's opening marker. Holds text that may be the start of that marker.
     Before(String),
@@ -52,7 +52,7 @@ struct Tool {
     parameters: Value,
 }
 
-impl Forms {
+impl GrammarFactory {
     /// Indexes the whole vocabulary, which takes a few hundred milliseconds.
     pub(super) fn new(tokenizer: &Tokenizer) -> Result<Self, String> {
         let vocabulary = tokenizer.vocabulary;
@@ -83,7 +83,7 @@ impl Forms {
         })
     }
 
-    pub(super) fn hold(&self, form: &Form) -> Result<Option<Held>, Refusal> {
+    pub(super) fn hold(&self, form: &Constraint) -> Result<Option<GrammarMatcher>, Refusal> {
         let calls = |tools: &Text, open: &str, several: bool| {
             let tools: Vec<Tool> = parse(tools)?;
             compile(&self.factory, Purpose::Arguments, |rules| {
@@ -91,33 +91,37 @@ impl Forms {
             })
         };
         let (parser, place) = match form {
-            Form::Free => return Ok(None),
-            Form::Json(schema) => {
+            Constraint::Free => return Ok(None),
+            Constraint::Json(schema) => {
                 let parser = parse(schema).and_then(|it| self.of_schema(&it, Purpose::Answer));
-                (parser, Place::Inside)
+                (parser, Activation::Inside)
             }
-            Form::Grammar(text) => {
+            Constraint::Grammar(text) => {
                 let text = String::from_utf8_lossy(&text.0).into_owned();
                 let parser = self.factory.create_parser(TopLevelGrammar::from_lark(text));
-                (parser.map_err(|error| error.to_string()), Place::Inside)
+                (
+                    parser.map_err(|error| error.to_string()),
+                    Activation::Inside,
+                )
             }
-            Form::Calls {
+            Constraint::Calls {
                 tools,
                 required: true,
                 several,
-            } => (calls(tools, OPEN, *several), Place::Inside),
+            } => (calls(tools, OPEN, *several), Activation::Inside),
             // The constraint starts once the model has written the marker.
-            Form::Calls { tools, several, .. } => {
-                (calls(tools, "", *several), Place::Before(String::new()))
-            }
+            Constraint::Calls { tools, several, .. } => (
+                calls(tools, "", *several),
+                Activation::Before(String::new()),
+            ),
         };
         self.held(parser, place)
     }
 
     /// A constraint for a call's arguments, if their schema can be enforced.
-    pub(super) fn hold_arguments(&self, schema: &Value) -> Option<Held> {
+    pub(super) fn hold_arguments(&self, schema: &Value) -> Option<GrammarMatcher> {
         let parser = self.of_schema(schema, Purpose::Arguments);
-        self.held(parser, Place::Inside).ok().flatten()
+        self.held(parser, Activation::Inside).ok().flatten()
     }
 
     fn of_schema(&self, schema: &Value, purpose: Purpose) -> Result<TokenParser, String> {
@@ -127,12 +131,12 @@ impl Forms {
     fn held(
         &self,
         parser: Result<TokenParser, String>,
-        place: Place,
-    ) -> Result<Option<Held>, Refusal> {
+        place: Activation,
+    ) -> Result<Option<GrammarMatcher>, Refusal> {
         match parser {
             Ok(parser) => {
                 let matcher = Matcher::new(Ok(parser));
-                let mut held = Held {
+                let mut held = GrammarMatcher {
                     matcher,
                     place,
                     vocabulary: self.vocabulary,
@@ -144,16 +148,16 @@ impl Forms {
                 Ok(Some(held))
             }
             // Even without a constraint, the prompt describes the call format.
-            Err(_) if place != Place::Inside => Ok(None),
+            Err(_) if place != Activation::Inside => Ok(None),
             Err(why) => Err(refused(&why)),
         }
     }
 }
 
-impl Held {
+impl GrammarMatcher {
     /// Whether it constrains the next token.
     pub(super) fn holds(&self) -> bool {
-        self.place == Place::Inside
+        self.place == Activation::Inside
     }
 
     /// Feeds text that the response already contains.
@@ -194,14 +198,14 @@ impl Held {
     /// Advances the constraint by one token with the given text.
     pub(super) fn take(&mut self, token: i32, text: &[u8]) {
         match &mut self.place {
-            Place::Beyond => {}
+            Activation::Beyond => {}
             // A grammar that is too expensive is reported when the next token is sampled.
-            Place::Inside => match self.allows(token) {
+            Activation::Inside => match self.allows(token) {
                 Ok(true) => drop(self.matcher.consume_token(token.unsigned_abs())),
-                Ok(false) => self.place = Place::Beyond,
+                Ok(false) => self.place = Activation::Beyond,
                 Err(_) => {}
             },
-            Place::Before(tail) => {
+            Activation::Before(tail) => {
                 tail.push_str(&String::from_utf8_lossy(text));
                 let Some(at) = tail.find(OPEN) else {
                     let from = tail.len().saturating_sub(OPEN.len());
@@ -210,7 +214,7 @@ impl Held {
                 };
                 // The marker may end in the middle of a token.
                 let behind = tail.split_off(at + OPEN.len());
-                self.place = Place::Inside;
+                self.place = Activation::Inside;
                 self.take_text(&behind);
             }
         }

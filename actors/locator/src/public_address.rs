@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Outside {
+pub(crate) struct PublicAddress {
     servers: BTreeMap<NetworkId, Vec<Relay>>,
     mapping: Option<Mapping>,
     /// The last address reported by a server. Kept while probes go unanswered.
@@ -22,7 +22,7 @@ pub(crate) struct Outside {
     repeats: u32,
 }
 
-impl Outside {
+impl PublicAddress {
     /// `has_changed`: this node moved or lost a member, so its public address may have changed.
     pub(crate) fn follow(
         &mut self,
@@ -34,7 +34,7 @@ impl Outside {
         let before = self.servers();
         self.servers.insert(network, servers);
         if has_changed || before != self.servers() {
-            self.next = Some(self.last.map_or(now, |last| now.max(last + FIRST_PAUSE)));
+            self.next = Some(self.last.map_or(now, |last| now.max(last + BACKOFF_MIN)));
             self.repeats = 0;
         }
     }
@@ -57,7 +57,7 @@ impl Outside {
             Mapping::KeepsPorts(ip) => Some(ip),
             Mapping::ChangesPorts => None,
             Mapping::Unanswered => {
-                self.next = self.next.min(Some(now + WHILE_LOST));
+                self.next = self.next.min(Some(now + BACKOFF_MAX));
                 self.ip
             }
         };
@@ -79,8 +79,8 @@ impl Outside {
         } else if self.next.is_some_and(|at| at <= now) {
             out.tell(Message::Lan(lan::Command::Probe(servers)));
             let is_settled = !has_lost && self.mapping.is_some_and(|it| it != Mapping::Unanswered);
-            let pause = FIRST_PAUSE.doubled(self.repeats, WHILE_LOST);
-            self.next = Some(now + if is_settled { WHILE_TOGETHER } else { pause });
+            let pause = BACKOFF_MIN.doubled(self.repeats, BACKOFF_MAX);
+            self.next = Some(now + if is_settled { REFRESH_INTERVAL } else { pause });
             (self.last, self.repeats) = (Some(now), self.repeats.saturating_add(1));
         }
     }
@@ -112,8 +112,8 @@ impl Outside {
     }
 }
 
-const FIRST_PAUSE: Micros = Micros::from_secs(2);
+const BACKOFF_MIN: Micros = Micros::from_secs(2);
 /// The longest probe interval while a member is lost or no server answers.
-const WHILE_LOST: Micros = Micros::from_secs(60);
+const BACKOFF_MAX: Micros = Micros::from_secs(60);
 /// The probe interval otherwise, when only the next invitation needs the address.
-const WHILE_TOGETHER: Micros = Micros::from_secs(300);
+const REFRESH_INTERVAL: Micros = Micros::from_secs(300);

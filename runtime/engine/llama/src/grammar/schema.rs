@@ -28,7 +28,7 @@ fn combine(schema: &mut Value, references: &mut BTreeSet<String>) {
     match schema {
         Value::Object(fields) => {
             let mut keys = fields.keys();
-            let is_alone = keys.all(|key| key == "allOf" || NOTES.contains(&&**key));
+            let is_alone = keys.all(|key| key == "allOf" || ANNOTATIONS.contains(&&**key));
             let parts = fields.get_mut("allOf").and_then(Value::as_array_mut);
             match parts.map(|parts| (parts.len() == 1 && is_alone, parts)) {
                 Some((true, parts)) => {
@@ -55,7 +55,9 @@ fn combine(schema: &mut Value, references: &mut BTreeSet<String>) {
 /// Collects the references that apply to the same value as this schema.
 fn refer(schema: &Value, references: &mut BTreeSet<String>) {
     references.extend(schema["$ref"].as_str().map(str::to_owned));
-    let all = CHOICES.iter().filter_map(|name| schema[name].as_array());
+    let all = COMBINATORS
+        .iter()
+        .filter_map(|name| schema[name].as_array());
     all.flatten().for_each(|part| refer(part, references));
 }
 
@@ -64,7 +66,8 @@ fn refer(schema: &Value, references: &mut BTreeSet<String>) {
 fn fit(schema: &mut Value, is_alone: bool, combined: &BTreeSet<String>) {
     match schema {
         Value::Object(fields) => {
-            let looks_around = |pattern: &str| LOOKS.iter().any(|look| pattern.contains(look));
+            let looks_around =
+                |pattern: &str| LOOKAROUNDS.iter().any(|look| pattern.contains(look));
             let pattern = fields.get("pattern").and_then(Value::as_str);
             if pattern.is_some_and(looks_around) {
                 fields.remove("pattern");
@@ -72,7 +75,7 @@ fn fit(schema: &mut Value, is_alone: bool, combined: &BTreeSet<String>) {
             let has_all = fields.contains_key("allOf");
             for (name, part) in fields.iter_mut() {
                 let is_definitions = ["$defs", "definitions"].contains(&&**name);
-                let is_choice = CHOICES.contains(&&**name);
+                let is_choice = COMBINATORS.contains(&&**name);
                 if let Some(parts) = part.as_array_mut().filter(|_| is_choice) {
                     // Alternatives inherit `is_alone` from their parent.
                     let are_alone = is_alone && name != "allOf" && !has_all;
@@ -155,7 +158,7 @@ pub(super) fn merged(schema: &Value, root: &Value) -> Value {
         is_open |= others.is_some_and(|it| it != false);
         let path = part["$ref"].as_str().filter(|it| seen.insert(*it));
         open.extend(path.and_then(|it| Some((root.pointer(it.strip_prefix('#')?)?, holds))));
-        for name in CHOICES {
+        for name in COMBINATORS {
             let parts = part[name].as_array().into_iter().flatten().rev();
             open.extend(parts.map(|it| (it, holds && name == "allOf")));
         }
@@ -179,9 +182,9 @@ fn is_integer(of: Option<&Value>) -> bool {
 }
 
 /// Keywords whose subschemas apply to the same value as their parent.
-const CHOICES: [&str; 3] = ["allOf", "anyOf", "oneOf"];
+const COMBINATORS: [&str; 3] = ["allOf", "anyOf", "oneOf"];
 /// Keywords that do not constrain the value.
-pub(super) const NOTES: [&str; 9] = [
+pub(super) const ANNOTATIONS: [&str; 9] = [
     "title",
     "description",
     "default",
@@ -197,7 +200,7 @@ const INTEGER_MAX: i64 = 9_000_000_000_000_000_000;
 /// All integers below this are exact in an `f64`.
 const WHOLE_MAX: f64 = 9e15;
 /// Regex lookahead and lookbehind syntax.
-const LOOKS: [&str; 4] = ["(?=", "(?!", "(?<=", "(?<!"];
+const LOOKAROUNDS: [&str; 4] = ["(?=", "(?!", "(?<=", "(?<!"];
 /// Numeric bound keywords: upper bounds first, then lower.
 const BOUNDS: [&str; 4] = ["maximum", "exclusiveMaximum", "minimum", "exclusiveMinimum"];
 /// Whitespace between JSON tokens: one space or tab, or a newline with indentation.

@@ -18,7 +18,7 @@ use std::sync::Mutex;
 
 /// A model's vision projector. Usable from any thread.
 #[derive(Debug)]
-pub(super) struct Sight {
+pub(super) struct Vision {
     projector: Mutex<MtmdContext>,
     /// Whether images are encoded on the CPU, which limits their token count.
     is_on_processor: bool,
@@ -38,7 +38,7 @@ pub(super) struct Size {
 
 /// An image in a prompt.
 #[derive(Clone, Debug)]
-pub(super) struct Shown {
+pub(super) struct PromptPicture {
     /// The index of its first token.
     pub(super) at: usize,
     pub(super) size: Size,
@@ -49,9 +49,9 @@ pub(super) struct Shown {
 
 /// A prompt's images, in order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Pictures(Vec<Shown>);
+pub(super) struct Pictures(Vec<PromptPicture>);
 
-impl Sight {
+impl Vision {
     pub(super) fn read(
         path: &str,
         model: &LlamaModel,
@@ -138,7 +138,7 @@ impl Sight {
     /// Evaluates an image at `position`, the end of the sequence.
     pub(super) fn look(
         &self,
-        picture: &Shown,
+        picture: &PromptPicture,
         llama: &mut Llama,
         (slot, position): (usize, usize),
     ) -> Result<(), Fault> {
@@ -187,7 +187,7 @@ impl Pictures {
         let digest = file.digest().0;
         let words = digest.as_chunks().0.iter().cycle().take(size.tokens);
         tokens.extend(words.map(|word| i32::from_le_bytes(*word) | i32::MIN));
-        self.0.push(Shown {
+        self.0.push(PromptPicture {
             at,
             size,
             file,
@@ -196,7 +196,7 @@ impl Pictures {
     }
 
     /// The first image that starts at or after this token.
-    pub(super) fn next(&self, from: usize) -> Option<&Shown> {
+    pub(super) fn next(&self, from: usize) -> Option<&PromptPicture> {
         self.0.iter().find(|picture| picture.at >= from)
     }
 
