@@ -72,7 +72,6 @@ pub struct Table {
     pub clients: Clients,
     /// Active grants.
     pub grants: Grants,
-    /// Suspended grants.
     pub suspended: Grants,
 }
 
@@ -81,15 +80,11 @@ pub struct Table {
 pub struct Row {
     /// The id for revoking this entry, such as `key:editor`.
     pub id: String,
-    /// The party that has access.
     pub who: String,
-    /// The permitted actions.
     pub rights: String,
-    /// The expiry time, if any.
     pub until: Option<Wall>,
     /// Any other condition that ends the access.
     pub basis: String,
-    /// Whether the access is suspended.
     pub suspended: bool,
 }
 
@@ -104,7 +99,6 @@ pub enum Request {
     LogIn {
         /// The login link that was opened. Not required for the node's own user.
         link: Option<Digest>,
-        /// The browser's new key.
         key: Digest,
     },
     /// Log out the browser whose key has this [`Digest::short`].
@@ -119,7 +113,6 @@ pub enum Request {
         code: Digest,
         /// The key to replace.
         earlier: Option<Digest>,
-        /// The phone's new key.
         key: Digest,
         /// The device name reported by the browser.
         name: Name,
@@ -146,7 +139,6 @@ pub enum Answer {
 /// A message to the actor. All but `Keys` and `Network` come from its driver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// A request and its correlation id.
     Request(QueryId, Box<Request>),
     /// This phone has made a request.
     Used(u64),
@@ -163,7 +155,6 @@ pub enum Input {
 }
 
 impl Input {
-    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         if let Self::Network(view) = self {

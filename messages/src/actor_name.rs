@@ -41,9 +41,6 @@ impl ActorName {
     };
 
     /// Validates a name for registration.
-    ///
-    /// # Errors
-    /// [`InvalidName`].
     pub const fn new(text: &str) -> Result<Self, InvalidName> {
         match Self::EMPTY.append(text, ROOT_BYTES_MAX) {
             Ok(name) => Ok(Self {
@@ -54,10 +51,6 @@ impl ActorName {
         }
     }
 
-    /// The name of this actor's child.
-    ///
-    /// # Errors
-    /// [`InvalidName`].
     pub const fn child(mut self, key: &str) -> Result<Self, InvalidName> {
         if self.len as usize == BYTES_MAX {
             return Err(InvalidName);
@@ -109,7 +102,6 @@ impl ActorName {
         self.truncated(self.root_len)
     }
 
-    /// The name of the parent, if any.
     #[must_use]
     pub fn parent(self) -> Option<Self> {
         let is_slash = |at: &u8| self.bytes[usize::from(*at)] == b'/';
@@ -128,7 +120,6 @@ impl ActorName {
         Self { len, ..self }
     }
 
-    /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         str::from_utf8(&self.bytes[..self.len.into()]).unwrap_or_default()

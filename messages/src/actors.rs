@@ -204,13 +204,10 @@ impl Address {
 pub struct Profile {
     /// The type's name in the source code.
     pub kind: &'static str,
-    /// The supervisor that starts the actor.
     pub supervisor: Branch,
-    /// The restart policy.
     pub restart: Restart,
     /// Whether the actor does I/O. Otherwise it is a machine, which also runs in the simulator.
     pub is_driver: bool,
-    /// The mailbox limits.
     pub mailbox: MailboxLimits,
     /// The uptime after which an incarnation counts as healthy and the restart budget resets.
     pub healthy: Micros,
@@ -254,7 +251,6 @@ pub enum Branch {
     Node,
     /// Database and identity.
     Store,
-    /// The endpoint.
     Transport,
     /// Engines and workers.
     Inference,
@@ -266,7 +262,6 @@ pub enum Branch {
     Gateway,
     /// Requests in progress.
     Requests,
-    /// Application actors.
     Apps,
     /// Children of application actors. Separate, so that a burst of spawns delays no other restart.
     Children,

@@ -10,9 +10,7 @@ use std::borrow::Cow;
 /// An application actor's startup parameters, besides the program's own constructor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The actor's name.
     pub name: ActorName,
-    /// This node.
     pub me: NodeId,
     /// The network in which it sends and receives.
     pub network: NetworkId,
@@ -39,7 +37,6 @@ pub struct Spawned {
     pub kind: Cow<'static, str>,
     /// The initial state of each incarnation.
     pub state: Payload,
-    /// The restart policy.
     pub restart: Restart,
 }
 
@@ -60,7 +57,6 @@ pub enum Input {
         node: NodeId,
         /// The name in that node's signed ticket.
         person: Name,
-        /// The message.
         envelope: Box<Envelope>,
     },
     /// From the exchange: a node's actors, or `None` if the node is unreachable.
@@ -131,7 +127,6 @@ impl Step {
 pub struct NodeActors {
     /// Changes whenever the stream to the node is replaced, which may lose messages.
     pub epoch: Token,
-    /// The actors.
     pub actors: Directory,
 }
 

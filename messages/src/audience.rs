@@ -34,7 +34,6 @@ pub struct Scope {
 }
 
 impl Audience {
-    /// Restricts the audience to these computers.
     pub fn only(computers: impl IntoIterator<Item = NodeId>) -> Self {
         Self(Some(Box::new(Limits {
             computers: Some(computers.into_iter().collect()),
@@ -65,7 +64,6 @@ impl Audience {
         self
     }
 
-    /// Whether the audience is unrestricted.
     #[must_use]
     pub const fn is_anyone(&self) -> bool {
         self.0.is_none()

@@ -10,9 +10,7 @@ use std::ops::Deref;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{len} elements where at most {max} are allowed")]
 pub struct TooLong {
-    /// The actual length.
     pub len: usize,
-    /// The maximum length.
     pub max: usize,
 }
 
@@ -34,7 +32,6 @@ impl TooLong {
 pub struct List<T, const MAX: usize>(Vec<T>);
 
 impl<T, const MAX: usize> List<T, MAX> {
-    /// The empty list.
     #[must_use]
     pub const fn new() -> Self {
         Self(Vec::new())
@@ -45,7 +42,6 @@ impl<T, const MAX: usize> List<T, MAX> {
         Self(items.into_iter().take(MAX).collect())
     }
 
-    /// The elements, by value.
     #[must_use]
     pub fn into_vec(self) -> Vec<T> {
         self.0

@@ -40,7 +40,6 @@ pub struct Call {
     pub to: NodeId,
     /// The call's id, echoed in the answer.
     pub attempt: Attempt,
-    /// Whether this is the answer to a call.
     pub answers: bool,
     /// The caller's listen addresses.
     pub addrs: List<SocketAddr, ADDRS_MAX>,

@@ -15,7 +15,6 @@ use std::net::SocketAddr;
 /// A catalog publisher's startup parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The network.
     pub network: NetworkId,
     /// The devices whose workers report what this node serves.
     pub devices: Vec<DeviceId>,
@@ -26,7 +25,6 @@ pub struct Seed {
 /// A node's published software and hardware description.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
-    /// The program's version.
     pub app_version: Label<NAME_BYTES_MAX>,
     /// CPU, memory and GPUs, one line each, most significant first.
     pub hardware: List<Label<NAME_BYTES_MAX>, HARDWARE_MAX>,
@@ -43,25 +41,13 @@ pub struct Machine {
 pub enum Input {
     /// From a worker: the models that a device serves.
     Models {
-        /// The device.
         device: DeviceId,
-        /// The served models.
         models: List<ModelAdvert, MODELS_MAX>,
     },
     /// From a worker: the measured speeds of a device's models.
-    Paces {
-        /// The device.
-        device: DeviceId,
-        /// The speed of each measured model.
-        paces: Paces,
-    },
+    Paces { device: DeviceId, paces: Paces },
     /// From a worker: a device's load.
-    Load {
-        /// The device.
-        device: DeviceId,
-        /// The current load.
-        load: Load,
-    },
+    Load { device: DeviceId, load: Load },
     /// From the gossip store: whether the owner lets members use this node.
     Accepting(Accepting),
     /// From the roster: how to reach this node.
@@ -89,7 +75,6 @@ pub enum Input {
 }
 
 impl Input {
-    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

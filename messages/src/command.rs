@@ -15,9 +15,7 @@ pub enum Manage {
     Get(String),
     /// Stop a download, or remove it from the list.
     Dismiss(String),
-    /// Load a model.
     Load(String),
-    /// Unload a model.
     Unload(String),
     /// Delete a downloaded model.
     Delete(String),

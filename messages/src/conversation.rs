@@ -18,9 +18,7 @@ pub struct Conversation {
 /// One message in a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Turn {
-    /// The speaker.
     pub role: Speaker,
-    /// The message text.
     pub content: String,
     /// The model, and the node that started the answer.
     #[serde(default)]
@@ -31,8 +29,6 @@ pub struct Turn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Speaker {
-    /// The user.
     User,
-    /// The model.
     Assistant,
 }

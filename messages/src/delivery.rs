@@ -30,11 +30,9 @@ pub enum Coalesce {
     Path,
     /// This node's load.
     Load,
-    /// The list of models.
     Models,
     /// A model that no connected provider serves.
     Wanted(ModelId),
-    /// The view of a network.
     Network(NetworkId),
     /// The application actors of a node.
     Node(NodeId),
@@ -46,6 +44,5 @@ pub enum Coalesce {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a message to {to} reached an actor of another kind")]
 pub struct WrongActor {
-    /// The message's destination.
     pub to: Address,
 }

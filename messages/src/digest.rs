@@ -44,7 +44,6 @@ impl fmt::Debug for Digest {
 pub struct Hasher(blake3::Hasher);
 
 impl Hasher {
-    /// Creates a hasher for `context`.
     #[must_use]
     pub fn new(context: &str) -> Self {
         let mut hasher = blake3::Hasher::new();

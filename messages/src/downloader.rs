@@ -42,7 +42,6 @@ pub enum Request {
     Start(String),
     /// Stop a download and remove it from the list, keeping its files.
     Forget(String),
-    /// List the downloads.
     List,
 }
 
@@ -114,7 +113,6 @@ impl Progress {
 /// A downloaded model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Downloaded {
-    /// The display name.
     pub name: String,
     /// The path of the first file.
     pub path: String,
@@ -141,7 +139,6 @@ pub enum Failure {
     /// No member returned the model's file list.
     #[error("{name} cannot be copied: {why}")]
     NotShared {
-        /// The model.
         name: String,
         /// The last member's reason.
         why: String,
@@ -166,7 +163,6 @@ pub enum Failure {
     TooLarge {
         /// The message for the user.
         why: String,
-        /// The repository.
         repo: String,
         /// The size of that model.
         bytes: u64,
@@ -220,11 +216,8 @@ pub enum Providers {
 /// A model and the members that serve it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Served {
-    /// The model's name.
     pub name: String,
-    /// The model's id.
     pub model: ModelId,
-    /// The members.
     pub nodes: Vec<NodeId>,
 }
 
@@ -257,11 +250,8 @@ impl Providers {
 /// A download's request to a member, echoed in the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
-    /// The download's job.
     pub job: Token,
-    /// The member.
     pub peer: NodeId,
-    /// The request.
     pub about: FileQuestion,
 }
 

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// The exchange's startup parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// This node.
     pub me: NodeId,
     /// The node's application actors, including the handle if there is one.
     pub actors: Vec<app::Seed>,
@@ -19,22 +18,15 @@ pub struct Seed {
 pub enum Input {
     /// From an application actor, on startup and after the exchange restarts. The exchange replies
     /// with a report for each node, then `Attached`.
-    Attach {
-        /// The actor.
-        name: ActorName,
-        /// The actor's incarnation number.
-        incarnation: u64,
-    },
+    Attach { name: ActorName, incarnation: u64 },
     /// From an application actor: the messages from one step, each with its destination node.
     Send(Vec<(NodeId, Envelope)>),
     /// From an application actor: requests one `app::Input::Down`. Used when node reports do not
     /// cover the target, which is when the target or the watcher is a child.
     Watch {
-        /// The watching actor.
         watcher: ActorName,
         /// The target's node.
         node: NodeId,
-        /// The target.
         target: ActorName,
     },
     /// From an application actor: requests `app::Input::Flushed` with this id, ordered after all
@@ -42,20 +34,15 @@ pub enum Input {
     Flush(ActorName, u64),
     /// A step between two local actors or drivers, ordered with their messages.
     Step {
-        /// The sender.
         from: ActorName,
-        /// The receiver.
         to: ActorName,
         /// The id of the ask or child.
         id: u64,
-        /// The step.
         step: app::Step,
     },
     /// From a session whose peer has application actors.
     Session {
-        /// The network.
         network: NetworkId,
-        /// The peer.
         peer: NodeId,
         /// `None` unless both sides have admitted each other.
         admitted: Option<Admitted>,

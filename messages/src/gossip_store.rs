@@ -17,9 +17,7 @@ use serde::{Deserialize, Serialize};
 /// A gossip store's startup parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The network.
     pub network: NetworkId,
-    /// This node.
     pub me: NodeId,
     /// Whether opt-in records are exchanged by default.
     pub shares: bool,
@@ -30,7 +28,6 @@ pub struct Seed {
 pub struct Fact {
     /// Determines which nodes may store the record.
     pub class: RecordClass,
-    /// The record kind.
     pub kind: Kind,
     /// The id among this node's records of this kind.
     pub id: Label<NAME_BYTES_MAX>,
@@ -81,10 +78,8 @@ pub enum Setting {
 /// The other authors whose prompts and permissions this node uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trusted {
-    /// All members.
     #[default]
     All,
-    /// Only these nodes.
     Only(List<NodeId, TRUSTED_MAX>),
 }
 
@@ -127,11 +122,8 @@ impl Settings {
 /// The shared records and the settings of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shared {
-    /// This node.
     pub me: NodeId,
-    /// The network.
     pub network: NetworkId,
-    /// This node's settings for the network.
     pub settings: Settings,
     /// Records stamped after this are future-dated. When several authors use one id, such records
     /// rank below all others.
@@ -178,7 +170,6 @@ pub enum Input {
     NotConfirmed {
         /// The neighbour.
         from: NodeId,
-        /// The authors.
         authors: Vec<NodeId>,
     },
     /// From the roster: these tickets are revoked, which removes everyone who joined with them.
@@ -203,17 +194,14 @@ pub enum Input {
     Withdraw,
     /// From a user, through the control socket or the management API.
     Admin {
-        /// The correlation id.
         query: QueryId,
         /// The recipient of the response.
         asker: Asker,
-        /// The request.
         request: Box<AdminRequest>,
     },
 }
 
 impl Input {
-    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

@@ -63,7 +63,6 @@ pub struct Overview {
 /// The memory lent by the connected members of one network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
-    /// The network.
     pub network: NetworkId,
     /// Each lender with the bytes it offers, largest first.
     pub lenders: Vec<(NodeId, u64)>,
@@ -74,11 +73,9 @@ pub struct Pool {
 /// A stage that this computer hosts for a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loan {
-    /// The member.
     pub owner: NodeId,
     /// The member's name for the model.
     pub model: String,
-    /// The stage's layers.
     pub span: Span,
     /// The stage's memory use.
     pub bytes: u64,

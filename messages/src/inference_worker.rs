@@ -10,9 +10,7 @@ use serde::{Deserialize, Serialize};
 /// A worker's startup parameters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
-    /// This node.
     pub me: NodeId,
-    /// The device.
     pub device: DeviceId,
     /// Maximum concurrently decoding jobs.
     pub slots: u32,
@@ -42,7 +40,6 @@ pub enum Input {
     Job {
         /// The destination for replies.
         sink: Sink,
-        /// The job.
         job: Box<Job>,
         /// Whether the owner limits members to one job at a time, with no queueing.
         limited: bool,
@@ -50,19 +47,9 @@ pub enum Input {
         network: Option<NetworkId>,
     },
     /// From a sink: its buffer is full or has drained.
-    Sink {
-        /// The sink.
-        sink: Sink,
-        /// Full or ready.
-        flow: Flow,
-    },
+    Sink { sink: Sink, flow: Flow },
     /// From a local request: cancel the attempt. A peer resets its stream instead.
-    Cancel {
-        /// The sink of the cancelled job.
-        sink: Sink,
-        /// The attempt.
-        attempt: u32,
-    },
+    Cancel { sink: Sink, attempt: u32 },
     /// From a catalog publisher: subscribes to the models that this device serves.
     Attach(NetworkId),
     /// From the engine.
@@ -71,7 +58,6 @@ pub enum Input {
     Drain,
     /// From a local request, every [`READ_EVERY`] tokens: acknowledges the tokens consumed.
     Read {
-        /// The sink.
         sink: Sink,
         /// The token count, including resumed tokens.
         tokens: u32,
@@ -80,7 +66,6 @@ pub enum Input {
     Permit {
         /// The requester's session. The permit expires when it closes.
         session: Option<(NetworkId, NodeId)>,
-        /// The permit.
         permit: Box<cache::Permit>,
     },
     /// From the transport: an admitted peer requests a KV cache.
@@ -123,7 +108,6 @@ impl Sink {
 }
 
 impl Input {
-    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

@@ -181,7 +181,6 @@ impl Rank {
         matches!(self, Self::CoOwner | Self::Founder)
     }
 
-    /// The display name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -234,7 +233,6 @@ impl Credential {
         mark.filter(counts).unwrap_or(Mark::Plain)
     }
 
-    /// The holder's rank.
     #[must_use]
     pub fn rank(&self) -> Rank {
         match (self, self.mark()) {

@@ -47,7 +47,6 @@ fn token_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::E
 /// Consecutive tokens of one attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenBatch {
-    /// The attempt number.
     pub attempt: u32,
     /// The first token's zero-based position in the whole answer, including resumed tokens.
     pub first: u32,
@@ -60,9 +59,7 @@ pub struct TokenBatch {
 pub enum Role {
     /// Operator instructions (`system`, `developer`).
     System,
-    /// The user.
     User,
-    /// The model.
     Assistant,
     /// A tool result.
     Tool,
@@ -71,7 +68,6 @@ pub enum Role {
 /// One chat message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChatMessage {
-    /// The author's role.
     pub role: Role,
     /// The text, verbatim.
     pub content: Text,
@@ -85,12 +81,7 @@ pub enum Prompt {
     /// Raw text for the model to continue.
     Raw(Text),
     /// A query and a document, for a reranking model.
-    Pair {
-        /// The search query.
-        query: Text,
-        /// The candidate document.
-        document: Text,
-    },
+    Pair { query: Text, document: Text },
     /// Code with a gap that the model fills.
     Infill(Box<Infill>),
 }
@@ -124,7 +115,6 @@ impl Prompt {
         u32::try_from(self.len() / 4).unwrap_or(u32::MAX)
     }
 
-    /// Whether the prompt contains no text.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -165,7 +155,6 @@ pub struct Job {
     pub prompt: Prompt,
     /// The wall time that the chat template may show; the same in every attempt.
     pub template_time: Wall,
-    /// The sampling parameters.
     pub sampling: Sampling,
     /// Maximum tokens to generate, including resumed ones. `None` means until the context is full.
     pub max_tokens: Option<u32>,
@@ -176,7 +165,6 @@ pub struct Job {
     /// Salts the prefix cache, so that tenants never share it. The provider's session binds it to
     /// the requesting peer.
     pub tenant: Digest,
-    /// Additional generation options.
     pub options: Options,
 }
 
@@ -283,7 +271,6 @@ pub enum Refusal {
 /// The quantity that a daily limit applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Counted {
-    /// Requests.
     Requests,
     /// Prompt and completion tokens.
     Tokens,

@@ -13,7 +13,6 @@ pub type Cards = List<Card, CARDS_MAX>;
 /// An IPv4 subnet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subnet {
-    /// The network address.
     pub network: Ipv4Addr,
     /// The prefix length in bits.
     pub prefix: u8,
@@ -65,9 +64,7 @@ pub struct Places {
 /// A member, as described by its signed record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberLocation {
-    /// The member's id.
     pub node: NodeId,
-    /// The computer's display name.
     pub name: Name,
     /// Whether the member has a session with this node.
     pub is_here: bool,

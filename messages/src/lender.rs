@@ -34,7 +34,6 @@ pub enum Input {
     AttachAccess,
     /// From the control socket. Answered with a [`Status`].
     Admin {
-        /// The correlation id.
         query: QueryId,
         /// Rule changes. Applied on top of the stored rules, which a user may have edited.
         changes: Vec<Change>,
@@ -60,7 +59,6 @@ pub enum Input {
 }
 
 impl Input {
-    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
@@ -102,7 +100,6 @@ pub enum Work {
 /// An admission request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admit {
-    /// The work to admit.
     pub work: Work,
     /// The account to charge.
     pub account: Account,
@@ -134,13 +131,11 @@ pub enum Milestone {
 /// A usage report. It includes the account, so it still counts after the lender restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// The work being reported.
     pub work: Work,
     /// The account to charge.
     pub account: Account,
     /// The network on which a member's request arrived.
     pub network: Option<NetworkId>,
-    /// The model used.
     pub model: ModelId,
     /// The other computer: a job's sender or a request's provider.
     pub node: NodeId,
@@ -157,9 +152,7 @@ pub struct Report {
 /// `Limit` and `Usage` records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Records {
-    /// The network.
     pub network: NetworkId,
-    /// This node.
     pub me: NodeId,
     /// Whether this is a full snapshot rather than a delta.
     pub is_all: bool,
@@ -187,7 +180,6 @@ pub struct NetworkLimits {
 /// The lender's view of a model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Model {
-    /// The model's id.
     pub id: ModelId,
     /// The name shown in usage reports.
     pub name: String,
@@ -198,7 +190,6 @@ pub struct Model {
 /// The current rules and their state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// The rules.
     pub rules: Rules,
     /// Whether there are unsaved changes that a node restart would lose.
     pub is_unsaved: bool,
@@ -213,7 +204,6 @@ pub struct Status {
 #[serde(default)]
 #[non_exhaustive]
 pub struct RulesInForce {
-    /// The rules.
     pub rules: Rules,
     /// Whether there are unsaved changes that a restart would lose.
     pub is_unsaved: bool,
@@ -226,7 +216,6 @@ pub struct RulesInForce {
 }
 
 impl RulesInForce {
-    /// Combines the responses of the lender and the splitter.
     #[must_use]
     pub fn new(status: Status, helpers: Vec<String>) -> Self {
         Self {

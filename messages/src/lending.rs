@@ -14,9 +14,7 @@ use serde::{Deserialize, Serialize};
 /// Why a request was denied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denial {
-    /// Lending is paused.
     Paused,
-    /// The request's API key was revoked.
     KeyRevoked,
     /// A daily limit is exhausted.
     Limit(DailyLimit),

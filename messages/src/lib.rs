@@ -4,6 +4,11 @@
 //! [`Address`] is derived from it. The bytes between peers live in [`wire`]; the messages to an
 //! actor live in the module of its name; the commands and events of the drivers live in [`ports`].
 
+#![expect(
+    missing_docs,
+    reason = "a field has no comment if its name and type say it all"
+)]
+
 mod actor_name;
 mod actors;
 mod audience;

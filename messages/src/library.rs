@@ -23,11 +23,9 @@ pub struct Seed {
 pub enum Input {
     /// From the control socket or the gateway. Gets exactly one response.
     Request {
-        /// The correlation id.
         query: QueryId,
         /// The recipient of the response.
         asker: Asker,
-        /// The request.
         request: Request,
     },
     /// From the model store.
@@ -63,12 +61,10 @@ pub enum Request {
     Find(String),
     /// Keep a model loaded for this long after its last request. Zero applies only once.
     KeepLoaded {
-        /// The model's name.
         model: String,
         /// The idle timeout.
         time: Micros,
     },
-    /// List the known models.
     List,
     /// Measure this computer's speed in the background. The reply does not wait for the result.
     Measure,
@@ -85,14 +81,12 @@ pub enum Reply {
     Found {
         /// The canonical name.
         name: String,
-        /// The model's id.
         id: ModelId,
     },
     /// The model is new, and will be offered once its file is verified.
     Offered,
     /// The idle timeout is set.
     Kept,
-    /// The known models.
     Models(Vec<ModelInfo>),
 }
 
@@ -105,7 +99,6 @@ pub enum Error {
     /// Several different files have this name.
     #[error("{name} matches several models. Choose one of them: {}", choices.join(", "))]
     Ambiguous {
-        /// The name.
         name: String,
         /// An unambiguous name for each match.
         choices: Vec<String>,

@@ -37,7 +37,6 @@ pub enum Mapping {
 }
 
 impl Input {
-    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

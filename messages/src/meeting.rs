@@ -28,7 +28,6 @@ pub enum Meeting {
     Offer {
         /// The code's first digits.
         digits: Label<PUBLIC_DIGITS>,
-        /// The member.
         node: NodeId,
         /// The member's proof of membership.
         credential: Credential,

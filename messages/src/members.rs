@@ -33,13 +33,11 @@ pub struct MembersFact {
 /// A member computer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberFact {
-    /// The node id.
     pub node: NodeId,
     /// The name in the member's signed ticket.
     pub person: Name,
     /// The self-reported computer name.
     pub computer: Name,
-    /// The member's rank.
     pub rank: Rank,
     /// The tickets that the membership depends on.
     pub basis: Basis,
@@ -70,7 +68,6 @@ pub struct Names {
 /// Why a name does not resolve to exactly one node or network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotFound {
-    /// Nothing matches.
     #[error("no name or id starts with that. `mesh-node status` lists them.")]
     Unknown,
     /// All of these names match.
@@ -99,7 +96,6 @@ impl Names {
         names
     }
 
-    /// Adds a former member's name.
     pub fn add_former(&mut self, node: NodeId, name: String) {
         self.nodes.entry(node).or_insert(name);
     }
@@ -125,9 +121,6 @@ impl Names {
     }
 
     /// Resolves a name, an id, or a prefix of either among these nodes.
-    ///
-    /// # Errors
-    /// [`NotFound`].
     pub fn find_node(
         &self,
         text: &str,
@@ -139,9 +132,6 @@ impl Names {
 
     /// Strict resolution for granting rights. An attacker could pick a name that matches better
     /// than the intended one, so only a full `person/computer` takes precedence over other matches.
-    ///
-    /// # Errors
-    /// [`NotFound`].
     pub fn find_only_node(
         &self,
         text: &str,
@@ -166,9 +156,6 @@ impl Names {
     }
 
     /// Resolves a name, an id, or a prefix of either among these networks.
-    ///
-    /// # Errors
-    /// [`NotFound`].
     pub fn find_network(
         &self,
         text: &str,

@@ -27,7 +27,6 @@ pub trait Named {
         None
     }
 
-    /// The model's id, if known.
     fn id(&self) -> Option<ModelId> {
         None
     }
@@ -50,7 +49,6 @@ pub enum Quantization {
 /// Why a name does not resolve to exactly one model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unresolved {
-    /// No model matches.
     NotFound,
     /// Several different models match. Holds an unambiguous name for each.
     Ambiguous(Vec<String>),
@@ -72,9 +70,6 @@ pub fn with_id(name: &str, id: ModelId) -> String {
 }
 
 /// Resolves `text` to exactly one model. `hub` is the URL of the user's hub.
-///
-/// # Errors
-/// [`Unresolved`].
 pub fn resolve<'a, T: Named>(
     text: &str,
     hub: &str,

@@ -21,18 +21,10 @@ pub enum NeighbourhoodFault {
         "a computer must keep at least four times as many neighbours as it seeks: \
          {}", u32::from(*.low) * 4
     )]
-    Narrow {
-        /// The low watermark.
-        low: u16,
-        /// The high watermark.
-        high: u16,
-    },
+    Narrow { low: u16, high: u16 },
     /// The high watermark exceeds the transport's connection limit.
     #[error("a computer can keep at most {HIGH_WATERMARK_MAX} neighbours")]
-    Wide {
-        /// The high watermark.
-        high: u16,
-    },
+    Wide { high: u16 },
 }
 
 impl Neighbourhood {

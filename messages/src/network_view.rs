@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 /// A network, as last reported by its roster and gossip store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkView {
-    /// The network's id.
     pub id: NetworkId,
     /// All of this node's networks, including those whose rosters are still loading. A follower's
     /// seed lacks networks joined after startup.
@@ -86,7 +85,6 @@ pub enum Follower {
 }
 
 impl Follower {
-    /// The follower's address.
     #[must_use]
     pub const fn address(self) -> Address {
         match self {
@@ -102,7 +100,6 @@ impl Follower {
         }
     }
 
-    /// Wraps a view in a message to this follower.
     #[must_use]
     pub fn message(self, view: NetworkView) -> Message {
         let view = Box::new(view);

@@ -22,15 +22,9 @@ pub enum Input {
     /// From any actor: remove the report with this key.
     Forget(FactKey),
     /// From the switchboard: a supervised child changed state.
-    Supervised {
-        /// The child.
-        address: Address,
-        /// The new state.
-        state: ChildState,
-    },
+    Supervised { address: Address, state: ChildState },
     /// From the gateway or the control socket: requests the snapshot.
     Query {
-        /// The correlation id.
         query: QueryId,
         /// The recipient of the response.
         asker: Asker,
@@ -52,18 +46,14 @@ pub enum Input {
 pub enum Asker {
     /// The HTTP server.
     Gateway,
-    /// The control socket.
     Control,
 }
 
 /// The subject of a fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FactKey {
-    /// A network.
     Network(NetworkId),
-    /// A peer in a network.
     Peer(NetworkId, NodeId),
-    /// A device.
     Device(DeviceId),
     /// The models available to clients.
     Models,
@@ -71,7 +61,6 @@ pub enum FactKey {
     Relay,
     /// The state of each of an engine's models.
     Engine(DeviceId),
-    /// The members of a network.
     Members(NetworkId),
     /// Offline members that can be woken.
     Sleepers,
@@ -129,7 +118,6 @@ pub const DUPLICATE: &str = "another node runs with this node's identity, on a c
 /// A member that could not be dialled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unreached {
-    /// The member.
     pub peer: NodeId,
     /// The last dial error.
     pub why: DialError,
@@ -142,7 +130,6 @@ pub struct PeerFact {
     pub phase: Label<32>,
     /// Whether traffic was received recently.
     pub fresh: bool,
-    /// The network path to the peer.
     pub path: PathInfo,
     /// The names of the models that the peer serves.
     pub models: List<Label<NAME_BYTES_MAX>, MODELS_MAX>,
@@ -167,24 +154,19 @@ pub struct PeerFact {
 pub struct Inventory {
     /// The computer's state and capacity.
     pub condition: Condition,
-    /// The computer's models.
     pub models: Vec<ModelUse>,
 }
 
 /// A model on a computer, with its memory use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelUse {
-    /// The model's id.
     pub model: ModelId,
-    /// The model's name.
     pub name: Label<NAME_BYTES_MAX>,
-    /// Whether the model is loaded.
     pub is_loaded: bool,
     /// Memory use when loaded, or 0 if unknown.
     pub memory_bytes: u64,
     /// Total file size, or 0 if unknown.
     pub file_bytes: u64,
-    /// The model's capabilities.
     pub abilities: Abilities,
 }
 
@@ -223,14 +205,12 @@ impl PeerFact {
 /// A worker's view of its device.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceFact {
-    /// Whether the engine is ready.
     pub ready: bool,
     /// Why the engine is not ready. If it is: where its models run, and why any are not served.
     pub why_not: Option<Label<REASON_BYTES_MAX>>,
     /// The served models.
     #[serde(with = "crate::record::brief")]
     pub models: List<ModelAdvert, MODELS_MAX>,
-    /// The current load.
     pub load: Load,
     /// Jobs finished since the worker started.
     pub finished: u64,
@@ -240,7 +220,6 @@ impl DeviceFact {
     /// The not-ready reason while the engine is loading its models.
     pub const LOADING: &str = "loading";
 
-    /// Whether the engine is loading its models.
     #[must_use]
     pub fn is_loading(&self) -> bool {
         self.why_not.as_deref() == Some(Self::LOADING)
@@ -252,7 +231,6 @@ impl DeviceFact {
 pub struct ModelFact {
     /// The user's name for the model.
     pub name: Label<NAME_BYTES_MAX>,
-    /// The load state.
     pub state: ModelState,
     /// Load progress, placement, or the reason that the model is not served.
     pub text: Label<REASON_BYTES_MAX>,
@@ -291,9 +269,7 @@ pub enum ModelState {
 /// This node's relay, and the connectivity information obtained from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayFact {
-    /// The relay's URL.
     pub url: Label<RELAY_URL_BYTES_MAX>,
-    /// Whether this node is connected to the relay.
     pub connected: bool,
     /// The relay's reason for rejecting this node or, if it works, the other relays that are down.
     pub refused: Option<Label<REASON_BYTES_MAX>>,
@@ -345,23 +321,18 @@ impl RelayFact {
 /// The state of a supervised child.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChildState {
-    /// The child is running.
     Running {
         /// The number of starts since the node booted.
         starts: u64,
     },
     /// The child failed and will be restarted.
     Restarting {
-        /// The failure reason.
         why: Label<REASON_BYTES_MAX>,
         /// The scheduled restart time.
         at: Mono,
     },
     /// The child exhausted its restart budget and is retried once a minute.
-    Failed {
-        /// The failure reason.
-        why: Label<REASON_BYTES_MAX>,
-    },
+    Failed { why: Label<REASON_BYTES_MAX> },
     /// The child exited and will not be restarted.
     Gone,
 }
@@ -369,7 +340,6 @@ pub enum ChildState {
 /// A point-in-time view of the node, as shown by consoles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The wall-clock time of the snapshot.
     pub wall: Wall,
     /// Time since boot.
     pub uptime: Mono,
@@ -380,7 +350,6 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// This node's networks.
     pub fn networks(&self) -> impl Iterator<Item = (NetworkId, &NetworkFact)> {
         self.facts.iter().filter_map(|(key, fact)| {
             if let (FactKey::Network(id), Fact::Network(fact)) = (key, fact) {
@@ -390,7 +359,6 @@ impl Snapshot {
         })
     }
 
-    /// The members of each network.
     pub fn members(&self) -> impl Iterator<Item = (NetworkId, &MembersFact)> {
         self.facts.iter().filter_map(|(key, fact)| {
             if let (FactKey::Members(id), Fact::Members(fact)) = (key, fact) {
@@ -457,7 +425,6 @@ impl Snapshot {
         })
     }
 
-    /// This node's devices.
     pub fn devices(&self) -> impl Iterator<Item = (DeviceId, &DeviceFact)> {
         self.facts.iter().filter_map(|(key, fact)| {
             if let (FactKey::Device(id), Fact::Device(fact)) = (key, fact) {
@@ -505,7 +472,6 @@ impl Snapshot {
 }
 
 impl Input {
-    /// The delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

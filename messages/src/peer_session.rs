@@ -13,9 +13,7 @@ use serde::{Deserialize, Serialize};
 /// A session's startup parameters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The network.
     pub network: NetworkId,
-    /// This node.
     pub me: NodeId,
     /// This node's boot number.
     pub boot: u64,
@@ -36,24 +34,17 @@ pub struct Seed {
 pub enum Input {
     /// From the roster: another connection to the same peer.
     Link {
-        /// The connection.
         link: LinkId,
         /// Whether this side dialled.
         dialled: bool,
     },
     /// From the transport: a connection was lost.
-    LinkDown {
-        /// The connection.
-        link: LinkId,
-        /// The reason.
-        why: LinkLoss,
-    },
+    LinkDown { link: LinkId, why: LinkLoss },
     /// From the transport: a decoded, size-checked control frame. If the mailbox is full, the
     /// transport closes the session's link rather than leave a gap in the stream.
     Frame {
         /// The connection that it arrived on.
         link: LinkId,
-        /// The frame.
         frame: ControlFrame,
     },
     /// From the transport: a malformed control frame. The control stream is reset.
@@ -65,11 +56,8 @@ pub enum Input {
     },
     /// From the transport: the current path to the peer.
     Path {
-        /// The connection.
         link: LinkId,
-        /// The path.
         path: PathInfo,
-        /// The connection's traffic counters.
         traffic: Traffic,
     },
     /// From the transport: a job from the peer. Its stream waits until a worker accepts the job or
@@ -77,25 +65,19 @@ pub enum Input {
     Inbound {
         /// The local end of the job's stream.
         stream: StreamId,
-        /// The connection.
         link: LinkId,
-        /// The job.
         job: Box<Job>,
     },
     /// From the transport: the requested job stream is open.
     Opened {
         /// The local end of the stream.
         stream: StreamId,
-        /// The request.
         request: RequestId,
-        /// The attempt.
         attempt: u32,
     },
     /// From the transport: a job stream could not be opened.
     OpenFailed {
-        /// The request.
         request: RequestId,
-        /// The attempt.
         attempt: u32,
         /// Whether the peer's stream limit was reached. Otherwise the link is down.
         is_full: bool,
@@ -125,12 +107,7 @@ pub enum Input {
     /// From the roster: this node has enough neighbours, so close the session unless it is in use.
     Release,
     /// From a request: open a job stream to the peer.
-    Open {
-        /// The request.
-        request: RequestId,
-        /// The job.
-        job: Box<Job>,
-    },
+    Open { request: RequestId, job: Box<Job> },
     /// From the gossip store: send this to the peer.
     Gossip(Box<Gossip>),
     /// From the router: members with capacity for a job of the peer's that was queued or rejected.
@@ -160,7 +137,6 @@ pub enum Verdict {
 /// Why a connection was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LinkLoss {
-    /// Closed by the peer.
     #[error("it closed the connection")]
     ClosedByPeer,
     /// The transport's idle timeout expired.
@@ -169,7 +145,6 @@ pub enum LinkLoss {
     /// The connection was reset, or the transport restarted.
     #[error("the connection was reset")]
     Reset,
-    /// Closed by this side.
     #[error("this computer closed the connection")]
     ClosedHere,
     /// This side dropped the connection because the peer overran its buffers.
@@ -180,7 +155,6 @@ pub enum LinkLoss {
 /// Why a session ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ended {
-    /// The connection was lost.
     LinkLost(LinkLoss),
     /// The peer rejected us. If the denial is final, redialling with the same credential is futile.
     DeniedByPeer(Deny),
@@ -191,7 +165,6 @@ pub enum Ended {
 }
 
 impl Input {
-    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

@@ -94,7 +94,6 @@ impl Values {
         self.0 = List::truncated(others.chain(value.is_finite().then_some(new)));
     }
 
-    /// The values with their parameter names.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, f64)> {
         let all = Parameter::NUMBERS.into_iter();
         all.filter_map(|(it, name)| Some((name, self.get(it)? as f64 / it.scale())))
@@ -124,7 +123,6 @@ pub struct Preset {
 /// A preset within an advert. Adverts are small, so large presets use separate records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Advertised {
-    /// The model has no preset.
     #[default]
     None,
     /// The preset, inline.

@@ -20,7 +20,6 @@ pub enum Section {
     Reasoning(usize),
     /// In the whitespace after the reasoning, which is not sent to clients.
     Gap,
-    /// In the answer itself.
     Answer,
 }
 

@@ -130,7 +130,6 @@ pub struct Record {
     pub network: NetworkId,
     /// Determines which nodes may store the record.
     pub class: RecordClass,
-    /// The record kind.
     pub kind: Kind,
     /// The only writer of this register.
     pub author: NodeId,
@@ -166,7 +165,6 @@ pub struct SignedRecord(Arc<Sealed>);
 /// The contents of a [`SignedRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
-    /// The record.
     pub record: Record,
     /// The signature, made with the key `record.author`.
     pub signature: Signature,

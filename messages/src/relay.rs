@@ -46,7 +46,6 @@ impl Relay {
         url_of(&self.url).as_ref() == Ok(&self.url)
     }
 
-    /// Whether this is a Nostr relay.
     #[must_use]
     pub fn is_nostr(&self) -> bool {
         self.url.starts_with(NOSTR)
@@ -58,7 +57,6 @@ impl Relay {
         self.url.strip_prefix(STUN)?.strip_suffix('/')
     }
 
-    /// Whether this is a STUN server.
     #[must_use]
     pub fn is_stun(&self) -> bool {
         self.url.starts_with(STUN)
@@ -136,9 +134,7 @@ pub fn pin_of(certificate: &[u8]) -> Digest {
 /// A relay and the secret for registering a network with it, as printed by `mesh-relay`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RelayAccess {
-    /// The relay.
     pub relay: Relay,
-    /// The relay's secret, if any.
     pub secret: Option<[u8; 16]>,
 }
 
@@ -310,7 +306,6 @@ pub struct Pass {
     /// Nodes and their membership proofs. A credential is bound to its holder, so any client may
     /// present it.
     pub members: List<(NodeId, Credential), PASS_MEMBERS_MAX>,
-    /// Ticket revocations.
     pub revocations: List<SignedRecord, PASS_REVOCATIONS_MAX>,
 }
 

@@ -10,11 +10,8 @@ use std::net::SocketAddr;
 /// Startup parameters for a relay signaler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The network.
     pub network: NetworkId,
-    /// This node.
     pub me: NodeId,
-    /// This node's boot number.
     pub boot: u64,
 }
 
@@ -23,7 +20,6 @@ pub struct Seed {
 pub enum Input {
     /// From the roster: the network's Nostr relays and this node's listen addresses.
     Reached {
-        /// The relays.
         relays: List<Relay, RELAYS_MAX>,
         /// This node's listen addresses.
         addrs: List<SocketAddr, ADDRS_MAX>,
@@ -34,18 +30,14 @@ pub enum Input {
     Serves(ServedModels, Lent),
     /// From the roster: dialling this member failed.
     NotReached {
-        /// The member.
         peer: NodeId,
-        /// The member's Nostr key.
         key: NostrKey,
         /// This node's introduction, for a member that cannot know this node yet.
         introduction: Option<Box<crate::wire::latest::Introduction>>,
     },
     /// From the roster: the caller's claimed identity is confirmed.
     Confirmed {
-        /// The member.
         peer: NodeId,
-        /// The member's Nostr key.
         key: NostrKey,
         /// Identifies the call.
         attempt: Attempt,
@@ -56,20 +48,17 @@ pub enum Input {
     Listed {
         /// The signer's key.
         key: NostrKey,
-        /// The members' keys.
         members: Vec<NostrKey>,
     },
     /// From the Nostr client: a signed call.
     Heard {
         /// The signer's key.
         key: NostrKey,
-        /// The call.
         call: Box<Call>,
     },
 }
 
 impl Input {
-    /// The message's delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

@@ -21,18 +21,15 @@ pub const FOLLOWERS_FROM: u32 = 1 << 31;
 /// Startup parameters for a request actor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The request id.
     pub request: RequestId,
     /// The client's trace, or a new one, with the request's span as parent.
     pub trace: TraceContext,
     /// The client's span, for exported traces. Not serialised, because no actor reads it.
     #[serde(skip)]
     pub parent: Option<TraceContext>,
-    /// This node.
     pub me: NodeId,
     /// The model's name or digest, as the client gave it.
     pub model: Label<NAME_BYTES_MAX>,
-    /// The prompt.
     pub prompt: Prompt,
     /// The arrival time. Every attempt renders the chat template with this time.
     pub arrived: Wall,
@@ -46,7 +43,6 @@ pub struct Seed {
     pub max_tokens: Option<u32>,
     /// Stop sequences, which are excluded from the output.
     pub stops: Stops,
-    /// Additional generation options.
     pub options: Options,
     /// The parameters that the client set explicitly. The model's preset overrides the others.
     pub given: Given,
@@ -81,36 +77,21 @@ pub enum Input {
     },
     /// From a session: the job's stream is open.
     Opened {
-        /// The attempt.
         attempt: u32,
         /// The local end of the stream.
         stream: StreamId,
     },
     /// From a session: the stream could not be opened.
-    NotOpened {
-        /// The attempt.
-        attempt: u32,
-        /// The reason.
-        why: NotOpened,
-    },
+    NotOpened { attempt: u32, why: NotOpened },
     /// From a stream or a worker: the provider's reply.
     Reply(JobReply),
     /// From a stream: the job upload is still making progress.
-    Sending {
-        /// The attempt.
-        attempt: u32,
-    },
+    Sending { attempt: u32 },
     /// From a stream: the stream has ended.
-    StreamEnded {
-        /// The attempt.
-        attempt: u32,
-    },
+    StreamEnded { attempt: u32 },
     /// From a session: the provider is not answering pings. Its engine may still be running, but no
     /// replies arrive.
-    Silent {
-        /// The attempt.
-        attempt: u32,
-    },
+    Silent { attempt: u32 },
     /// From the gateway: the client disconnected.
     ClientGone,
     /// From the gateway: backpressure from the client's buffer has started or ended.
@@ -147,10 +128,7 @@ pub enum Failure {
     },
     /// Every provider is full.
     #[error("all computers with the model are busy")]
-    Busy {
-        /// The suggested retry delay in milliseconds.
-        retry_after_ms: u32,
-    },
+    Busy { retry_after_ms: u32 },
     /// The engine does not support a requested feature.
     #[error("the engine does not support this request")]
     Unsupported(Label<NAME_BYTES_MAX>),
@@ -166,10 +144,8 @@ pub enum Failure {
         #[serde(skip)]
         engine_error: Option<Label<REASON_BYTES_MAX>>,
     },
-    /// Timed out waiting for a token.
     #[error("the model did not respond in time")]
     DeadlineExceeded,
-    /// An internal error on this node.
     #[error("an internal error on this computer")]
     Internal,
     /// This node is shutting down, and the answer did not finish in time.
@@ -232,7 +208,6 @@ pub enum GaveUp {
 }
 
 impl Input {
-    /// The attempt that this message concerns, if any.
     #[must_use]
     pub const fn attempt(&self) -> Option<u32> {
         match self {
@@ -247,7 +222,6 @@ impl Input {
         }
     }
 
-    /// The message's delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

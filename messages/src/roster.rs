@@ -19,11 +19,8 @@ use std::net::SocketAddr;
 /// Startup parameters for a roster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The network.
     pub network: NetworkId,
-    /// This node.
     pub me: NodeId,
-    /// This node's boot number.
     pub boot: u64,
     /// The key that signs grants and revocations: the network key or the owner's node id.
     pub owner: NodeId,
@@ -54,9 +51,7 @@ pub struct Seed {
 /// A node and its known addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contact {
-    /// The node.
     pub node: NodeId,
-    /// The addresses.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
 }
 
@@ -77,18 +72,12 @@ pub enum Input {
     LinkUp {
         /// The peer, as authenticated by TLS.
         peer: NodeId,
-        /// The connection.
         link: LinkId,
         /// Whether this side dialled.
         dialled: bool,
     },
     /// From the transport: a dial failed.
-    DialFailed {
-        /// The dialled peer.
-        peer: NodeId,
-        /// The cause of the failure.
-        why: DialError,
-    },
+    DialFailed { peer: NodeId, why: DialError },
     /// From a session: verify that this peer is a member.
     Judge {
         /// The peer, as authenticated by TLS.
@@ -97,30 +86,15 @@ pub enum Input {
         credential: Box<Credential>,
     },
     /// From a session: both sides have admitted each other.
-    Active {
-        /// The peer.
-        peer: NodeId,
-    },
+    Active { peer: NodeId },
     /// From a session: the session has ended.
-    Ended {
-        /// The peer.
-        peer: NodeId,
-        /// The reason.
-        why: Ended,
-    },
+    Ended { peer: NodeId, why: Ended },
     /// From a session: the peer reports another node with this node's identity.
-    Duplicate {
-        /// The peer.
-        peer: NodeId,
-    },
+    Duplicate { peer: NodeId },
     /// From a session that was asked to close: it is still in use.
-    InUse {
-        /// The peer.
-        peer: NodeId,
-    },
+    InUse { peer: NodeId },
     /// From the router: a request needs a model that no connected provider can serve now.
     Wanted {
-        /// The model.
         model: ModelId,
         /// Whether neighbours serve the model but are at capacity.
         is_served: bool,
@@ -143,28 +117,22 @@ pub enum Input {
     Revoked {
         /// The forwarding peer.
         from: NodeId,
-        /// The signed revocation.
         record: Box<SignedRecord>,
     },
     /// From a session: the peer sent this node a replacement credential.
     Renewed {
-        /// The peer.
         from: NodeId,
-        /// The credential.
         credential: Box<Credential>,
     },
     /// From the gossip store: verify credentials received from a peer.
     Confirm {
-        /// The peer.
         from: NodeId,
         /// Authors, each with the credential that the peer sent.
         shown: Vec<(NodeId, Credential)>,
     },
     /// From the gossip store: a peer requests the credentials of these record authors.
     Who {
-        /// The peer.
         peer: NodeId,
-        /// The authors.
         authors: List<NodeId, AUTHORS_MAX>,
     },
     /// From the gossip store: each member's complete set of offer records. An empty set withdraws
@@ -181,16 +149,13 @@ pub enum Input {
     Admin {
         /// Matches the response to the request.
         query: QueryId,
-        /// The request.
         request: AdminRequest,
     },
     /// From the relay signaler at startup: request the relay list.
     Signaler,
     /// From the relay signaler: a node announced its listen addresses under this Nostr key.
     Called {
-        /// The node.
         peer: NodeId,
-        /// The key.
         key: NostrKey,
         /// The node's listen addresses.
         addrs: List<SocketAddr, ADDRS_MAX>,
@@ -205,7 +170,6 @@ pub enum Input {
     Leave,
     /// From the locator or the waker: dial a member now, unless a session exists.
     Seek {
-        /// The member.
         peer: NodeId,
         /// The address from the member's beacon.
         at: Option<SocketAddr>,
@@ -215,9 +179,7 @@ pub enum Input {
 /// A user's request to a roster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminRequest {
-    /// Issue a ticket.
     TicketNew {
-        /// The ticket's name.
         name: Label<NAME_BYTES_MAX>,
         /// When the granted membership expires.
         expires: Option<Wall>,
@@ -226,14 +188,11 @@ pub enum AdminRequest {
     },
     /// List the tickets that this node issued.
     TicketList,
-    /// Revoke a ticket.
     TicketRevoke {
-        /// The ticket.
         ticket: TicketKey,
     },
     /// Set the network's relays if it has none yet.
     RelaysNew {
-        /// The relays.
         relays: List<Relay, RELAYS_MAX>,
     },
     /// Issue a ticket for a person.
@@ -247,9 +206,7 @@ pub enum AdminRequest {
     },
     /// Replace a connected member's credential with one derived from a ticket.
     Renew {
-        /// The member.
         peer: NodeId,
-        /// The ticket's text.
         ticket: String,
     },
     /// Change and persist a setting.
@@ -261,7 +218,6 @@ pub enum AdminRequest {
 pub enum Offer {
     /// The highest role that this node's invitations grant by default.
     Usual,
-    /// A controller.
     Controller,
     /// An owner, once it receives the network key.
     CoOwner,
@@ -272,7 +228,6 @@ pub enum Offer {
 /// A network-wide setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Choice {
-    /// The network's name.
     Name(Name),
     /// Whether members invited by this owner may invite others.
     MembersInvite(bool),
@@ -281,7 +236,6 @@ pub enum Choice {
 }
 
 impl Input {
-    /// The message's delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

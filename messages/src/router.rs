@@ -22,33 +22,25 @@ pub enum Input {
     Peer(Box<PeerState>),
     /// From a session: the peer is gone.
     PeerGone {
-        /// The network.
         network: NetworkId,
-        /// The peer.
         peer: NodeId,
         /// Whether the peer's membership has ended, so it will not return.
         is_final: bool,
     },
     /// From a worker: a local device's models and load.
     Local {
-        /// This node.
         me: NodeId,
-        /// The device.
         device: DeviceId,
-        /// The device's models.
         models: List<ModelAdvert, MODELS_MAX>,
         /// The measured speed of each model.
         paces: Paces,
-        /// The device's load.
         load: Load,
     },
     /// From a roster: the models of non-neighbour members, and this node's membership status.
     /// Requests are not routed to those members, but a request for such a model makes the roster
     /// connect to one.
     Offered {
-        /// The network.
         network: NetworkId,
-        /// The models.
         models: List<ModelAdvert, LISTED_MAX>,
         /// Whether there are non-neighbour members, which may serve the neighbours' models too.
         is_part: bool,
@@ -60,7 +52,6 @@ pub enum Input {
     NoRoom {
         /// The member that submitted the job.
         origin: NodeId,
-        /// The model.
         model: ModelId,
     },
     /// From a session: a full provider suggests members with spare capacity.
@@ -71,7 +62,6 @@ pub enum Input {
     Outcome {
         /// The provider that was attempted.
         via: Via,
-        /// The result.
         result: Outcome,
     },
     /// From a finishing request: a provider holds the KV cache for the turn with this fingerprint.
@@ -90,9 +80,7 @@ pub enum Input {
 pub struct CacheLocation {
     /// The provider that holds the cache.
     pub via: Via,
-    /// The provider's device.
     pub device: DeviceId,
-    /// The model.
     pub model: ModelId,
     /// The request that populated the cache.
     pub request: RequestId,
@@ -114,13 +102,10 @@ pub enum Contact {
 /// The router's view of a peer. Each update replaces the whole state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerState {
-    /// The network.
     pub network: NetworkId,
-    /// The peer.
     pub peer: NodeId,
     /// The peer's liveness.
     pub contact: Contact,
-    /// The models that the peer serves.
     pub models: List<ModelAdvert, MODELS_MAX>,
     /// Models that the peer would serve if its owner enabled sharing.
     pub withheld: Vec<ModelId>,
@@ -134,16 +119,13 @@ pub struct PeerState {
     pub load: Load,
     /// The number of this node's jobs in flight on the peer.
     pub in_flight: u32,
-    /// Round-trip time.
     pub rtt: Micros,
 }
 
 /// A request's query for a provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Query {
-    /// The request.
     pub request: RequestId,
-    /// The attempt.
     pub attempt: u32,
     /// The model's name or digest, as the client gave it.
     pub model: Label<NAME_BYTES_MAX>,
@@ -272,7 +254,6 @@ impl Query {
 pub struct Auto {
     /// The networks whose providers may serve the request, in addition to this node.
     pub networks: Vec<NetworkId>,
-    /// Whether the request includes tools.
     pub has_tools: bool,
 }
 
@@ -378,9 +359,7 @@ pub struct InvalidFilter;
 /// The route to a provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Via {
-    /// A local device.
     Local(NodeId, DeviceId),
-    /// A peer.
     Peer(NetworkId, NodeId),
 }
 
@@ -433,13 +412,11 @@ pub enum Loss {
     /// The provider tokenised the prompt differently, and keeps running the job until cancelled.
     #[error("it tokenizes the prompt differently")]
     Rejected,
-    /// The provider is leaving.
     #[error("it is leaving")]
     Leaving,
     /// The client stalled for too long.
     #[error("it stopped waiting for the client")]
     TooSlow,
-    /// The provider has stopped serving the model.
     #[error("it does not serve the model any more")]
     NoModel,
     /// The provider does not recognise this node as a member.
@@ -491,9 +468,7 @@ pub struct Choice {
     pub preset: crate::preset::Preset,
     /// The route to the provider.
     pub via: Via,
-    /// The provider's advert for the model.
     pub advert: ModelAdvert,
-    /// The reason for this choice.
     pub why: Why,
     /// The estimated time for the whole answer, or zero if no provider has been measured.
     pub time: Micros,
@@ -506,7 +481,6 @@ pub struct Choice {
 /// Why a provider was chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Why {
-    /// Whether the provider is remote.
     pub is_peer: bool,
     /// The deciding factor over the runner-up.
     pub because: Because,
@@ -579,9 +553,7 @@ pub const OTHERS_MAX: usize = 8;
 /// A provider of the model that was not chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Other {
-    /// The provider's node id.
     pub provider: NodeId,
-    /// Why the provider was not chosen.
     pub why: WhyNot,
 }
 
@@ -606,7 +578,6 @@ pub enum WhyNot {
     /// Its release is too old for the request.
     #[error("its version cannot do this")]
     Outdated,
-    /// It is at capacity.
     #[error("takes no more jobs")]
     Full,
     /// Another provider matches the first provider's compute digest.
@@ -674,10 +645,7 @@ pub enum NoRoute {
     Outdated,
     /// All providers are at capacity.
     #[error("all computers that have it are busy")]
-    Busy {
-        /// The suggested retry delay in milliseconds.
-        retry_after_ms: u32,
-    },
+    Busy { retry_after_ms: u32 },
     /// The model was served in the named network, where this node's membership has ended.
     #[error("this computer is no longer a member of its network")]
     NotMember(Label<NAME_BYTES_MAX>),
@@ -693,7 +661,6 @@ pub enum NoRoute {
 }
 
 impl Input {
-    /// The message's delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

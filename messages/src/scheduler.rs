@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// Startup parameters for a scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// The device.
     pub device: DeviceId,
 }
 

@@ -67,7 +67,6 @@ impl Input {
 /// An engine's session with the splitter, from `Begin` until `End` or [`Update::Alone`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// The engine's device.
     pub device: DeviceId,
     /// Identifies the run. The engine never reuses a token.
     pub token: Token,
@@ -76,9 +75,7 @@ pub struct Run {
 /// A model to split.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Model {
-    /// The model's id.
     pub id: ModelId,
-    /// The model's name.
     pub name: String,
     /// The repository that the model was downloaded from.
     pub repo: Option<String>,
@@ -88,13 +85,11 @@ pub struct Model {
     pub costs: Costs,
     /// The benchmark that all computers use to measure their speed.
     pub sample: Sample,
-    /// The runtime requirements.
     pub requirements: Requirements,
     /// Whether the model needs helpers with protocol version 2 or later.
     pub needs_v2: bool,
     /// The model's architecture, if helpers must announce support for it.
     pub needs_announced: Option<String>,
-    /// Whether the model has a vision projector.
     pub has_projector: bool,
     /// The plan from a previous splitter incarnation, if the engine has loaded layers under it.
     pub plan: Option<SplitPlan>,
@@ -130,9 +125,7 @@ pub enum Update {
 /// A computer that has loaded its stage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Helper {
-    /// The helper's node id.
     pub node: NodeId,
-    /// The display name.
     pub name: String,
     /// The helper's layer range.
     pub span: Span,
@@ -141,7 +134,6 @@ pub struct Helper {
 /// A plan, with the details that the engine needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Planned {
-    /// The plan.
     pub plan: SplitPlan,
     /// The owner's spare memory for caching the state of finished requests, in bytes.
     pub state_cache: u64,
@@ -241,7 +233,6 @@ impl From<Call> for Pass {
 /// The complete reply to a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Computed {
-    /// All rows.
     pub rows: Bytes,
     /// The final part of the reply.
     pub end: Reply,
@@ -250,7 +241,6 @@ pub struct Computed {
 /// The memory cost of a model's parts, derived from its file header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Costs {
-    /// The per-layer costs.
     pub layers: Vec<Layer>,
     /// The period of the layer-type pattern. Cuts must fall on a multiple of it.
     pub period: u32,
@@ -262,7 +252,6 @@ pub struct Costs {
     pub width: u32,
     /// The size of the widest activation within a layer, in values per token.
     pub widest: u64,
-    /// The vocabulary size.
     pub vocabulary: u64,
     /// The projector's size in bytes.
     pub projector: u64,

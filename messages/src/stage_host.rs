@@ -20,7 +20,6 @@ pub enum Input {
     Accepted {
         /// The connection. The runner uses the same token to identify the loan.
         link: Token,
-        /// The member.
         peer: NodeId,
         /// The networks that have admitted the member.
         networks: Vec<NetworkId>,

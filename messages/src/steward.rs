@@ -45,7 +45,6 @@ pub enum Input {
 /// change completes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The network.
     pub network: NetworkId,
     /// The members who get a new ticket.
     pub renewals: List<Renewal, RENEWALS_MAX>,
@@ -56,7 +55,6 @@ pub struct Change {
 /// A new ticket for one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewal {
-    /// The member.
     pub node: NodeId,
     /// The member's current ticket.
     pub held: Option<TicketKey>,
@@ -164,7 +162,6 @@ pub const fn has_asked(query: QueryId) -> bool {
 }
 
 impl Input {
-    /// The message's delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {

@@ -15,7 +15,6 @@ impl Text {
         self.0.len()
     }
 
-    /// Whether the text is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()

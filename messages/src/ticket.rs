@@ -48,7 +48,6 @@ pub enum TicketError {
 /// The membership granted to the holder of the ticket's secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The network's owner.
     pub owner: NodeId,
     /// The label that identifies the network among the owner's networks.
     pub label: Label<NAME_BYTES_MAX>,
@@ -119,7 +118,6 @@ pub fn key_under(controller: NodeId, ticket: TicketKey) -> TicketKey {
 /// A grant and its signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedGrant {
-    /// The grant.
     pub grant: Grant,
     /// The signature of `grant.owner` or of the issuing controller.
     pub signature: Signature,
@@ -144,7 +142,6 @@ pub enum Credential {
 /// A node that issues tickets on the owner's behalf, with proof of its authority.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delegate {
-    /// The controller.
     pub controller: NodeId,
     /// The proof that the node is a controller.
     pub by: Joined,
@@ -162,7 +159,6 @@ pub struct Delegated {
 /// A ticket holder's proof of membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
-    /// The signed grant.
     pub grant: SignedGrant,
     /// The ticket's signature over the peer's node id.
     pub signature: Signature,
@@ -260,7 +256,6 @@ pub enum Right {
 /// An invitation, shared as a single lowercase base32 string.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ticket {
-    /// The signed grant.
     pub grant: SignedGrant,
     /// The ticket's secret key. Anyone who holds it can join.
     pub secret: [u8; 32],

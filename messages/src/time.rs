@@ -14,13 +14,11 @@ impl Micros {
     /// The zero duration.
     pub const ZERO: Self = Self(0);
 
-    /// Creates a duration from milliseconds.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis * 1_000)
     }
 
-    /// Creates a duration from seconds.
     #[must_use]
     pub const fn from_secs(secs: u64) -> Self {
         Self(secs * 1_000_000)

@@ -28,7 +28,6 @@ pub enum Input {
 }
 
 impl Input {
-    /// The message's delivery class.
     #[must_use]
     pub const fn class(&self) -> Class {
         match self {
@@ -44,11 +43,8 @@ impl Input {
 pub struct Sleeper {
     /// The network in which the member serves this node.
     pub network: NetworkId,
-    /// The member's node id.
     pub node: NodeId,
-    /// The display name.
     pub name: Name,
-    /// The member's models.
     pub models: Vec<ModelAdvert>,
     /// Whether the member is slow to wake or failed to wake last time. It may be powered off.
     pub is_late: bool,
@@ -57,9 +53,7 @@ pub struct Sleeper {
 /// An offline member whose owner lets others wake it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SleeperFact {
-    /// The member's node id.
     pub node: NodeId,
-    /// The wake state.
     pub state: Sleep,
     /// The names of the member's models.
     pub models: Vec<String>,
@@ -71,7 +65,6 @@ pub struct SleeperFact {
 pub enum Sleep {
     /// Asleep. A request for one of its models will wake it.
     Asleep,
-    /// A wake-up is in progress.
     Waking,
     /// No member on its local network is awake.
     OutOfReach,

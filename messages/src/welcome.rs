@@ -21,7 +21,6 @@ const TEXT_CHARS_MAX: usize = 4_096;
 /// like a ticket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The community's name.
     pub name: Label<NAME_BYTES_MAX>,
     /// The node's proof of membership.
     pub credential: Credential,

@@ -45,7 +45,6 @@ impl LocalNetwork {
 pub struct Link {
     /// The digest of the link's secret.
     pub digest: Digest,
-    /// The expiry time.
     pub until: Wall,
     /// The networks on which the link is valid.
     pub networks: Vec<LocalNetwork>,
@@ -102,7 +101,6 @@ pub struct Visitors {
     pub phone_port: u16,
     /// The chat link.
     pub guests: Option<Link>,
-    /// The phones that are logged in.
     pub phones: Vec<Phone>,
     /// The most recently assigned phone id.
     pub phones_made: u64,

@@ -94,7 +94,6 @@ macro_rules! actors {
                 }
             }
 
-            /// The profile of the actor at this address.
             #[must_use]
             pub const fn profile(self) -> Profile {
                 match self {
@@ -119,7 +118,6 @@ macro_rules! actors {
         }
 
         impl Message {
-            /// The destination address.
             #[must_use]
             pub const fn to(&self) -> Address {
                 match self {
@@ -127,7 +125,6 @@ macro_rules! actors {
                 }
             }
 
-            /// The delivery class.
             #[must_use]
             pub fn class(&self) -> Class {
                 match self {

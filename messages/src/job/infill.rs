@@ -26,12 +26,10 @@ pub struct Infill {
 pub struct SourceFile {
     /// The file's path.
     pub name: Text,
-    /// The file's contents.
     pub text: Text,
 }
 
 impl Infill {
-    /// All text in the prompt.
     pub fn texts(&self) -> impl Iterator<Item = &Text> {
         let files = self.files.iter().flat_map(|file| [&file.name, &file.text]);
         files.chain([&self.prefix, &self.middle, &self.suffix])

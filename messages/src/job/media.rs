@@ -25,7 +25,6 @@ pub enum MediaKind {
 }
 
 impl MediaKind {
-    /// Whether this is audio.
     #[must_use]
     pub const fn is_sound(self) -> bool {
         matches!(self, Self::Sound | Self::Speakers)
@@ -56,7 +55,6 @@ pub struct Media {
 /// A segment of a message's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage<'a> {
-    /// Plain text.
     Words(&'a str),
     /// The position of an image.
     Picture(&'a Attachment),
@@ -71,7 +69,6 @@ impl Attachment {
     /// The placeholder for an image that is not passed to the model.
     pub const UNSEEN: &'static str = "[a picture that you cannot see]";
 
-    /// Creates an attachment from these bytes.
     #[must_use]
     pub fn new(kind: MediaKind, bytes: Bytes) -> Self {
         Self {
@@ -82,7 +79,6 @@ impl Attachment {
         }
     }
 
-    /// The digest of its bytes.
     #[must_use]
     pub const fn digest(&self) -> Digest {
         self.digest
@@ -147,9 +143,6 @@ impl Media {
     }
 
     /// Splits the bytes that followed the job among the files, verifying each digest.
-    ///
-    /// # Errors
-    /// [`OtherBytes`].
     pub fn fill(&mut self, mut all: Bytes) -> Result<(), OtherBytes> {
         if all.len() != self.length() {
             return Err(OtherBytes);

@@ -10,7 +10,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// Logit adjustments applied before sampling, and the output format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Options {
-    /// The kind of output.
     pub output: Output,
     /// The constraint on the output text.
     pub form: Constraint,
@@ -134,7 +133,6 @@ pub(crate) struct OptionFields {
 /// The kind of output. It is always encoded as text, so that another provider can resume it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Output {
-    /// Generated text.
     #[default]
     Text,
     /// One line per token: the sampled token, then this many top candidates, separated by spaces.
@@ -154,7 +152,6 @@ pub enum Output {
 /// limited to [`FORM_BYTES_MAX`] bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Constraint {
-    /// Unconstrained text.
     #[default]
     Free,
     /// JSON that matches a schema.

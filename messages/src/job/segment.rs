@@ -6,7 +6,6 @@ use std::fmt;
 /// A transcript segment. Times are in hundredths of a second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Segment {
-    /// The start time.
     pub start: u32,
     /// The end time. All audio before it has been transcribed.
     pub end: u32,
@@ -32,9 +31,7 @@ pub struct Segment {
 pub struct Word {
     /// The word's length in bytes, including any leading space.
     pub bytes: usize,
-    /// The start time.
     pub start: u32,
-    /// The end time.
     pub end: u32,
 }
 

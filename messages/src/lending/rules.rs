@@ -25,7 +25,6 @@ pub struct Rules {
     pub everybody: Limit,
     /// Individual limits, by lowercase name.
     pub persons: BTreeMap<Name, Limit>,
-    /// Named API keys.
     pub keys: BTreeMap<Name, Key>,
     /// Bytes of memory lent for members' split models. `None` disables hosting them.
     pub memory: Option<u64>,
@@ -46,7 +45,6 @@ pub struct Rules {
 pub struct Key {
     /// The key's digest. The key itself is never stored.
     pub digest: Digest,
-    /// The key's daily limit.
     pub limit: Limit,
 }
 
@@ -60,7 +58,6 @@ impl Key {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Limit {
-    /// Maximum requests per day.
     pub requests_per_day: Option<u64>,
     /// Maximum prompt and completion tokens per day.
     pub tokens_per_day: Option<u64>,
@@ -85,7 +82,6 @@ impl Rules {
         is_new
     }
 
-    /// The limit that applies to an account.
     #[must_use]
     pub fn limit_of(&self, account: &Account) -> Limit {
         let of_person = |name: &Name| self.persons.get(name).copied().unwrap_or(self.everybody);
@@ -97,7 +93,6 @@ impl Rules {
         }
     }
 
-    /// The digest of each key.
     #[must_use]
     pub fn key_digests(&self) -> BTreeMap<Name, Digest> {
         let keys = self.keys.iter();
@@ -135,7 +130,6 @@ impl Rules {
         all.collect()
     }
 
-    /// Applies one change.
     pub fn apply(&mut self, change: Change) {
         match change {
             Change::Paused(is_paused) => self.is_paused = is_paused,
@@ -157,25 +151,17 @@ impl Rules {
 /// A change to the [`Rules`], sent to the running node by a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Sets [`Rules::is_paused`].
     Paused(bool),
-    /// Sets [`Rules::when_idle`].
     WhenIdle(bool),
-    /// Sets [`Rules::everybody`].
     Everybody(Limit),
-    /// Sets [`Rules::memory`].
     Memory(Option<u64>),
     /// Sets or removes a person's limit.
     Person(Name, Option<Limit>),
     /// Adds or revokes a key.
     Key(Name, Option<Key>),
-    /// Sets [`Rules::at_once`].
     AtOnce(Option<u32>),
-    /// Sets [`Rules::wake`].
     Wake(bool),
-    /// Sets [`Rules::local_search`].
     LocalSearch(Option<bool>),
-    /// Sets [`Rules::proxy_keys`].
     ProxyKeys(Option<bool>),
 }
 

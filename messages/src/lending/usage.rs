@@ -29,7 +29,6 @@ impl Account {
     /// The name shared by all members whose tickets are unnamed.
     pub const UNNAMED: &str = "unnamed";
 
-    /// The account's display name.
     #[must_use]
     pub fn name(&self) -> Name {
         match self {
@@ -50,13 +49,11 @@ impl Day {
     /// Seconds per day.
     pub const SECS: u64 = 86_400;
 
-    /// The day that contains this time.
     #[must_use]
     pub fn of(now: Wall) -> Self {
         Self(now.as_secs() / Self::SECS)
     }
 
-    /// The seconds remaining in this day.
     #[must_use]
     pub fn secs_left(self, now: Wall) -> u32 {
         let left = ((self.0 + 1) * Self::SECS).saturating_sub(now.as_secs());
@@ -69,7 +66,6 @@ impl Day {
 pub struct Used {
     /// Requests accepted by a provider.
     pub requests: u64,
-    /// Prompt tokens.
     pub prompt_tokens: u64,
     /// Generated tokens.
     pub answer_tokens: u64,
@@ -83,7 +79,6 @@ impl Used {
         answer_tokens: 0,
     };
 
-    /// The total token count.
     #[must_use]
     pub const fn tokens(self) -> u64 {
         self.prompt_tokens.saturating_add(self.answer_tokens)
@@ -100,11 +95,9 @@ impl Used {
 /// Usage for one combination of account, model and other computer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    /// The account.
     pub account: Account,
     /// The model and the computer, or `None` if the day's row limit was exceeded.
     pub of: Option<(ModelId, NodeId)>,
-    /// The total usage.
     pub used: Used,
     /// The usage per UTC hour.
     #[serde(default)]

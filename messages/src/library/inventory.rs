@@ -9,11 +9,9 @@ use serde::{Deserialize, Serialize};
 pub struct ModelInfo {
     /// A `--model` argument that works from any directory: `builtin`, a path, or `NAME=PATH`.
     pub reference: String,
-    /// The display name.
     pub name: String,
     /// The path of the first file, with directory symlinks resolved.
     pub path: String,
-    /// The source repository.
     pub repo: Option<String>,
     /// The total size of the model's files.
     pub bytes: u64,
@@ -44,7 +42,6 @@ impl Named for ModelInfo {
 /// A model in the inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The model's file.
     pub file: ModelInfo,
     /// Whether the model loads on its first request rather than at startup.
     pub is_on_demand: bool,
@@ -70,7 +67,6 @@ pub struct FailedModel {
     pub reference: String,
     /// The name that the model would have.
     pub name: String,
-    /// The reason.
     pub why: String,
     /// The model's line in the `served` file. Kept in case its disk is only temporarily absent.
     pub line: Option<String>,
@@ -116,14 +112,12 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    /// Looks up an entry by reference.
     #[must_use]
     pub fn entry(&self, reference: &str) -> Option<&Entry> {
         let mut entries = self.entries.iter();
         entries.find(|entry| entry.file.reference == reference)
     }
 
-    /// The file of each entry.
     pub fn files(&self) -> impl Iterator<Item = &ModelInfo> + Clone {
         self.entries.iter().map(|entry| &entry.file)
     }

@@ -32,7 +32,6 @@ pub enum Command {
     Open(LinkId),
     /// Like `Open`, for a peer that supports wide streams, whose window adapts to the path.
     OpenWide(LinkId),
-    /// Write a batch.
     Write(Vec<ActorFrame>),
     /// The exchange is ready for [`CONFIRMED`] more batches.
     Read,

@@ -16,13 +16,11 @@ pub enum Command {
     Release(Token),
     /// Store a piece of the cache that a job is copying. Answered by `Written`.
     Write {
-        /// The job.
         job: JobId,
         /// The total size of the cache.
         total: u64,
         /// The piece's byte range.
         span: Span,
-        /// The piece.
         piece: Piece,
     },
     /// Verify and load the cache once all pieces are written. Answered by `Imported`.
@@ -36,7 +34,6 @@ pub enum Command {
 /// The conversation to export, as identified by a permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Export {
-    /// The snapshot's id.
     pub token: Token,
     /// The conversation's tenant.
     pub tenant: Digest,
@@ -75,7 +72,6 @@ pub struct Wanted {
 }
 
 impl Event {
-    /// The job that the event refers to, if any.
     #[must_use]
     pub const fn job(&self) -> Option<JobId> {
         match self {

@@ -13,16 +13,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
     /// The response to a query that the driver forwarded.
-    Answer {
-        /// The correlation id.
-        query: QueryId,
-        /// The response.
-        answer: Box<Answer>,
-    },
+    Answer { query: QueryId, answer: Box<Answer> },
     /// From the transport: a control request from a connected peer, which waits for an
     /// [`Answer`](super::transport::Command::Answer).
     Asked {
-        /// The correlation id.
         ask: u64,
         /// The peer, authenticated by its connection.
         peer: NodeId,
@@ -37,7 +31,6 @@ pub enum Command {
     /// From the steward, for the log: it finished a change that was interrupted or that left
     /// members without new tickets. The user may have stopped waiting.
     Changed {
-        /// The network.
         network: NetworkId,
         /// Whether the change was interrupted.
         is_resumed: bool,
@@ -57,13 +50,11 @@ pub enum Answer {
     Snapshot(Snapshot),
     /// An encoded ticket.
     Ticket(String),
-    /// The tickets that this node issued.
     Tickets(Vec<TicketRow>),
     /// The shared records and settings.
     Shared(Box<Shared>),
     /// The change is applied and durable.
     Done,
-    /// The request was rejected.
     Refused(Label<REASON_BYTES_MAX>),
     /// The code is active on the local network and at these relays.
     Offered(List<Label<RELAY_URL_BYTES_MAX>, RELAYS_MAX>),
@@ -96,14 +87,11 @@ pub enum Answer {
 pub struct TicketRow {
     /// The ticket's key, as accepted by `ticket revoke`.
     pub ticket: TicketKey,
-    /// The ticket's name.
     pub name: Label<NAME_BYTES_MAX>,
-    /// The issue time.
     pub issued: Wall,
     /// When the membership expires.
     pub expires: Option<Wall>,
     /// Whether its holders become controllers.
     pub controls: bool,
-    /// Whether the ticket was revoked.
     pub revoked: bool,
 }

@@ -44,21 +44,15 @@ pub enum Event {
     },
     /// A job's prompt was tokenised, and the job can be stepped.
     Began {
-        /// The job.
         job: JobId,
         /// The digest of the prompt's tokens, excluding resumed ones.
         prompt: Digest,
-        /// The number of prompt tokens.
         prompt_tokens: u32,
     },
-    /// A job was rejected.
     Rejected {
-        /// The job.
         job: JobId,
-        /// The reason.
         why: Refusal,
     },
-    /// The results of a step.
     Stepped(Vec<Stepped>),
     /// A liveness signal while there is nothing else to report, as during a long prefill.
     Beacon {
@@ -72,16 +66,13 @@ pub enum Event {
     },
     /// Before a job's first token: a prefix of its prompt was already cached.
     Reused {
-        /// The job.
         job: JobId,
         /// The number of cached prompt tokens.
         tokens: u32,
     },
     /// Before a job's last token or end: usage from a server whose chunks are not tokens.
     Usage {
-        /// The job.
         job: JobId,
-        /// The token counts.
         usage: Usage,
     },
     /// Models that are loading or queued to load, and not yet served. Replaced by the next Ready or
@@ -97,14 +88,12 @@ pub enum Event {
     Waiting(Option<Box<ModelAdvert>>),
     /// Between Began and a job's first token: prefill progress.
     Progress {
-        /// The job.
         job: JobId,
         /// Tokens prefilled so far, including cached and resumed ones.
         tokens: u32,
     },
     /// The next chunk of a tool call whose tokens are held back until it is complete.
     Preview {
-        /// The job.
         job: JobId,
         /// The next bytes of the call's JSON, at most [`crate::limits::PREVIEW_BYTES_MAX`].
         text: Text,
@@ -118,21 +107,17 @@ pub enum Event {
 /// One job's result in a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stepped {
-    /// The job.
     pub job: JobId,
-    /// The result.
     pub drawn: Drawn,
 }
 
 /// The result of a decode step for one job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Drawn {
-    /// The next token.
     Token(TokenPiece),
     /// No token yet, because other jobs were faster. Step the job again.
     Later,
     /// Generation has finished.
     End(EndReason),
-    /// The job failed.
     Failed(Refusal),
 }

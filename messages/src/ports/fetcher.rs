@@ -72,7 +72,6 @@ pub struct DownloadPlan {
 pub struct RemoteFile {
     /// The path within the repository.
     pub path: String,
-    /// The size in bytes.
     pub bytes: u64,
     /// The SHA-256 in hex. The hub provides it for all large files.
     pub sha256: Option<String>,
@@ -95,7 +94,6 @@ pub enum Event {
 /// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The resolved model.
     Resolved(Resolved),
     /// The file is locked for this job, and has this size.
     Opened(u64),

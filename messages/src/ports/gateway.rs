@@ -15,31 +15,23 @@ use serde::{Deserialize, Serialize};
 pub enum Command {
     /// A provider accepted the job, so the response can begin.
     Started {
-        /// The request.
         request: RequestId,
-        /// The serving node.
         served_by: NodeId,
         /// The serving model.
         model: Box<ModelAdvert>,
-        /// The number of prompt tokens.
         prompt_tokens: u32,
     },
     /// The next chunk of text. Never splits a character.
     Delta {
-        /// The request.
         request: RequestId,
         /// The chunk's byte offset in the answer, so that a lost Delta can be detected.
         offset: u64,
-        /// The text.
         text: Text,
     },
     /// The answer is complete.
     Finished {
-        /// The request.
         request: RequestId,
-        /// The finish reason.
         reason: EndReason,
-        /// The token usage.
         usage: Usage,
         /// The total bytes of text sent, so that a lost final Delta can be detected.
         total: u64,
@@ -49,41 +41,26 @@ pub enum Command {
         stop: Option<u16>,
     },
     /// The request failed. No more output follows.
-    Failed {
-        /// The request.
-        request: RequestId,
-        /// The reason.
-        why: Failure,
-    },
+    Failed { request: RequestId, why: Failure },
     /// The models available to clients, from which the server answers. Models loading for the first
     /// time come last and are hidden from listings.
     Models(List<ModelAdvert, LISTED_MAX>),
     /// The response to a records request or a snapshot query.
-    Answer {
-        /// The correlation id.
-        query: QueryId,
-        /// The response.
-        answer: Box<Answer>,
-    },
+    Answer { query: QueryId, answer: Box<Answer> },
     /// Another provider has taken over the answer.
     Moved {
-        /// The request.
         request: RequestId,
-        /// The new serving node.
         served_by: NodeId,
     },
     /// Before `Started` or `Moved`: the provider ignores some parameters.
     Ignored {
-        /// The request.
         request: RequestId,
         /// The comma-separated parameter names.
         names: crate::Label<{ crate::limits::REASON_BYTES_MAX }>,
     },
     /// From the lender: the admission decision for a request.
     Verdict {
-        /// The request.
         request: RequestId,
-        /// The verdict.
         verdict: crate::lender::Verdict,
     },
     /// From the lender, once its rules are loaded: requests the model list.
@@ -97,9 +74,7 @@ pub enum Command {
     Interim(RequestId, Interim),
     /// Nodes that received the request but are not reported by `Started` or `Moved`.
     Seen {
-        /// The request.
         request: RequestId,
-        /// The nodes.
         nodes: Vec<NodeId>,
         /// Whether they are the helpers of a split model.
         are_helpers: bool,
@@ -132,7 +107,6 @@ pub enum Interim {
     Preview(Text),
     /// The computer that has the model is being woken. Precedes `Started`.
     Waking {
-        /// The computer's display name.
         name: crate::Name,
         /// The time until the request times out.
         left: Micros,
@@ -175,7 +149,6 @@ impl DeltaPosition {
 }
 
 impl Command {
-    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

@@ -15,7 +15,6 @@ pub enum Command {
     Listen(Vec<NodeId>),
     /// From the locator: broadcast a beacon that only these members can read.
     Beacon {
-        /// The members.
         to: Vec<NodeId>,
         /// This node's listen addresses.
         addrs: Addrs,

@@ -9,12 +9,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Load the rules and the usage of these days. Answered by [`Loaded`].
-    Load {
-        /// The correlation id.
-        token: Token,
-        /// The days.
-        days: Vec<Day>,
-    },
+    Load { token: Token, days: Vec<Day> },
     /// Persist changes. Answered by [`Saved`].
     Save(Box<Save>),
     /// The terms have changed. The store forwards them to the file sharing code, which has no
@@ -42,32 +37,26 @@ impl Terms {
 /// One day's usage rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DayRows {
-    /// The day.
     pub day: Day,
-    /// The day's rows.
     pub rows: Vec<Row>,
 }
 
 /// A batch of changes to persist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Save {
-    /// The correlation id.
     pub token: Token,
     /// The rules, if changed. If the write fails, the store keeps them in memory for the next load,
     /// so that they survive a lender restart.
     pub rules: Option<Rules>,
     /// The days that have changed.
     pub days: Vec<DayRows>,
-    /// Model names by id.
     pub models: BTreeMap<ModelId, String>,
 }
 
 /// The result of a load.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loaded {
-    /// The command's correlation id.
     pub token: Token,
-    /// The rules.
     pub rules: Result<Rules, StoreError>,
     /// Whether the rules came from memory because their last write failed.
     pub is_unsaved: bool,
@@ -78,7 +67,6 @@ pub struct Loaded {
 /// The result of a save.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
-    /// The command's correlation id.
     pub token: Token,
     /// The result of writing the rules.
     pub rules: Result<(), StoreError>,
@@ -92,7 +80,6 @@ pub enum StoreError {
     /// The rules cannot be read.
     #[error("{0}")]
     Unreadable(String),
-    /// A write failed.
     #[error("{0}")]
     Unwritten(String),
     /// The store is down or its disk is unresponsive.

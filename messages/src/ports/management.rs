@@ -34,10 +34,8 @@ pub enum ProtocolError {
          version {VERSION}. Use the same mesh-node for both."
     )]
     Version(u16),
-    /// The message exceeds the size limit.
     #[error("a control message of {0} bytes is too long")]
     TooLong(usize),
-    /// The bytes are not a valid message.
     #[error("the control message is malformed")]
     Malformed,
 }
@@ -47,42 +45,34 @@ pub enum ProtocolError {
 pub enum Request {
     /// Get the node's state, without network members.
     Status,
-    /// Issue a ticket.
     TicketNew {
         /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
-        /// The ticket's name.
         name: String,
         /// When the granted membership expires.
         expires: Option<Wall>,
         /// Whether holders become controllers, who can issue tickets too.
         controls: bool,
     },
-    /// List the tickets of a network.
     TicketList {
         /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
     },
-    /// Revoke a ticket.
     TicketRevoke {
         /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
-        /// The ticket's key.
         ticket: TicketKey,
     },
     /// Read or change shared records and settings.
     Records {
         /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
-        /// The request.
         request: AdminRequest,
     },
-    /// Join a network with a ticket.
     Join {
         /// The encoded ticket.
         ticket: String,
     },
-    /// Stop the node.
     Stop,
     /// Offer a ticket once to a node that knows the code, on the local network or at a relay.
     TicketCode {
@@ -93,7 +83,6 @@ pub enum Request {
     },
     /// Set the relays of this node's own network, if it has none yet.
     RelaysNew {
-        /// The relays.
         relays: List<Relay, RELAYS_MAX>,
     },
     /// Like `Follow`, for older consoles that may not know all routing reasons.
@@ -103,21 +92,17 @@ pub enum Request {
     },
     /// Terminate an actor as if it had crashed, so that its supervisor restarts it.
     Restart {
-        /// The actor's address.
         actor: Address,
     },
     /// Forward a request to another node that has granted this one access.
     At {
-        /// The target node.
         node: NodeId,
         /// The request, encoded as a [`Question`].
         question: Question,
     },
     /// Close the session with a peer. Running jobs may finish first, and the nodes may reconnect.
     Disconnect {
-        /// The network.
         network: NetworkId,
-        /// The peer.
         peer: NodeId,
     },
     /// Record an actor's inputs.
@@ -134,7 +119,6 @@ pub enum Request {
     },
     /// Load or unload a local model.
     Load {
-        /// The model's name.
         model: String,
         /// True to load, false to unload.
         is_loaded: bool,
@@ -146,21 +130,17 @@ pub enum Request {
     /// Offer a model from this node's home directory, to be loaded on its first request. Also drops
     /// such models whose files were deleted.
     Want {
-        /// The model's name.
         model: String,
     },
     /// Keep a local model loaded after its last request.
     KeepLoaded {
-        /// The model's name.
         model: String,
         /// The idle timeout in seconds. Zero applies only once.
         secs: u64,
     },
     /// Query a member for the files of a model that it serves.
     Fetch {
-        /// The member.
         node: NodeId,
-        /// The query.
         question: FileQuestion,
     },
     /// Get whether members may copy this node's models.
@@ -177,9 +157,7 @@ pub enum Request {
     Look,
     /// Send a request to a network's roster.
     Roster {
-        /// The network.
         network: NetworkId,
-        /// The request.
         request: roster::AdminRequest,
     },
     /// Reload the lending rules and persist usage.
@@ -193,9 +171,7 @@ pub enum Request {
     },
     /// Send a network's key to a connected member.
     GiveKey {
-        /// The network.
         network: NetworkId,
-        /// The member.
         node: NodeId,
     },
     /// From an owner's node: store a network's key.
@@ -373,11 +349,8 @@ impl Request {
 /// An operation on the chat page's conversations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kept {
-    /// List the conversations.
     List,
-    /// Get the messages of the conversation with this id.
     Read(String),
-    /// Delete the conversation with this id.
     Delete(String),
     /// List the conversations with their folders, including those on the user's other computers.
     Overview,
@@ -385,18 +358,14 @@ pub enum Kept {
     SetFolder(String, String),
     /// Get as many messages as fit in one response, starting at an offset.
     ReadFrom {
-        /// The conversation.
         id: String,
-        /// The number of messages to skip.
         skip: u32,
         /// Whether to read the other branches instead of the current one.
         others: bool,
     },
     /// Like `ReadFrom`, but each message's content is the JSON of its tool call rounds.
     CallsFrom {
-        /// The conversation.
         id: String,
-        /// The number of messages to skip.
         skip: u32,
         /// Whether to read the other branches instead of the current one.
         others: bool,
@@ -423,9 +392,6 @@ pub struct Question(pub Bytes);
 
 impl Question {
     /// Encodes a request.
-    ///
-    /// # Errors
-    /// [`ProtocolError::TooLong`].
     pub fn new(request: &Request) -> Result<Self, ProtocolError> {
         Ok(Self(encode(request, REQUEST_BYTES_MAX)?.into()))
     }
@@ -444,11 +410,9 @@ pub enum Role {
 /// Information about the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
-    /// The node.
     pub node: NodeId,
     /// The node's boot number.
     pub boot: u64,
-    /// The program's version.
     pub version: String,
     /// The API's listen address.
     pub api: String,
@@ -465,15 +429,12 @@ pub enum Response {
     Status(About, Box<Snapshot>),
     /// An encoded ticket.
     Ticket(String),
-    /// The tickets of a network.
     Tickets(Vec<TicketRow>),
     /// The shared records and settings.
     Shared(Box<Shared>),
-    /// The network that was joined.
     Joined(NetworkId),
     /// The change is applied and durable.
     Done,
-    /// The request was rejected for this reason.
     Refused(String),
     /// The code is active on the local network and at these relays.
     Offered(List<Label<RELAY_URL_BYTES_MAX>, RELAYS_MAX>),
@@ -481,7 +442,6 @@ pub enum Response {
     Changed,
     /// The node's state and its activity since the console's last poll.
     View(About, Box<Snapshot>, Box<Activity>),
-    /// The contents of a recording file.
     Recording(Bytes),
     /// Guest chat is enabled.
     Guests {
@@ -498,13 +458,11 @@ pub enum Response {
     Link(String),
     /// A member's response to a file query.
     File(FileAnswer),
-    /// Whether members may copy this node's models.
     SharesFiles(bool),
     /// Applied but not yet durable: the write failed and will be retried.
     Unsaved,
     /// The current rules, as JSON so that later releases can add fields.
     RulesInForce(String),
-    /// The library's response.
     Library(library::Answer),
     /// The steward's response.
     MembersChanged(steward::Answer),
@@ -514,13 +472,11 @@ pub enum Response {
     Managed(String),
     /// The caller may not manage this node.
     NotManager,
-    /// The networks that match the request.
     Networks(Vec<NetworkId>),
     /// An application actor's reply.
     Actor(Payload),
     /// The response to [`Kept::Overview`], as JSON so that later releases can add fields.
     Overview(String),
-    /// The access list.
     Access(Vec<crate::access::Row>),
     /// The connected members that are not lending, with their reasons.
     Holds(Vec<(NodeId, crate::Hold)>),

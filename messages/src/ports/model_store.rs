@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A command from the library. Answered by one [`Event`] with the same token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// The correlation id.
     pub token: Token,
-    /// The operation to run.
     pub operation: Operation,
 }
 
@@ -28,9 +26,7 @@ pub enum Operation {
     Digest(String),
     /// Activate the next version of the inventory, and write the `served` file.
     Apply {
-        /// The inventory.
         inventory: Box<Inventory>,
-        /// The reason for the change.
         purpose: Purpose,
     },
 }
@@ -49,25 +45,20 @@ pub enum Purpose {
 /// A response from the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// The command's correlation id.
     pub token: Token,
-    /// The operation's outcome.
     pub outcome: Outcome,
 }
 
 /// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The response to `Open`.
     Opened {
         /// The active inventory.
         inventory: Inventory,
         /// Whether the `served` file is up to date.
         is_saved: bool,
     },
-    /// The response to `Scan`.
     Scanned {
-        /// The models in the home directory.
         files: Vec<HomeFile>,
         /// References of entries to drop because their files were changed or deleted.
         changed: Vec<String>,
@@ -79,7 +70,6 @@ pub enum Outcome {
         /// Whether the `served` file is up to date.
         is_saved: bool,
     },
-    /// The inventory was rejected.
     Rejected(Rejection),
 }
 
@@ -97,11 +87,9 @@ pub enum Rejection {
 /// A model in the home directory, identified only by its file name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeFile {
-    /// The display name.
     pub name: String,
     /// The absolute path of the first file, which is also the model's reference.
     pub path: String,
-    /// The source repository.
     pub repo: Option<String>,
     /// Whether the model was downloaded. Downloads are offered automatically.
     pub is_download: bool,

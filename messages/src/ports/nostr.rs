@@ -16,7 +16,6 @@ pub enum Command {
     Send {
         /// The recipient's key.
         to: NostrKey,
-        /// The call.
         call: Box<Call>,
     },
     /// Report this node's status to the community's relay. Dropped if not connected.
@@ -26,11 +25,9 @@ pub enum Command {
 /// A node's status report to its community's relay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReport {
-    /// The node.
     pub node: NodeId,
     /// The node's listen addresses.
     pub addrs: List<SocketAddr, ADDRS_MAX>,
-    /// The served models.
     pub models: ServedModels,
     /// The resources that the node lends.
     pub lent: Lent,

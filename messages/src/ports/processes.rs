@@ -32,7 +32,6 @@ pub enum Command {
 /// Parameters for starting a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
-    /// The model to load.
     pub model: ModelId,
     /// The models that share the memory, including this one.
     pub together: Vec<ModelId>,
@@ -78,7 +77,6 @@ pub struct DevicePlan {
     pub models: Vec<ModelSpec>,
     /// The name of each configured model that cannot be served, and the reason.
     pub unserved: Vec<(String, String)>,
-    /// The memory budget.
     pub budget: Budget,
     /// File hashing progress in percent. Nothing is served until it completes.
     pub checking: Option<u64>,
@@ -95,7 +93,6 @@ pub struct DevicePlan {
 /// One model in a plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ModelSpec {
-    /// The model's id.
     pub id: ModelId,
     /// The model's primary name.
     pub name: String,
@@ -103,7 +100,6 @@ pub struct ModelSpec {
     pub adverts: Vec<ModelAdvert>,
     /// Notes appended to the model's status.
     pub remarks: Vec<String>,
-    /// The memory requirements.
     pub footprint: Footprint,
     /// The context length if this is the only model on the device.
     pub context_alone: u32,
@@ -137,7 +133,6 @@ pub enum Policy {
 pub struct Changes {
     /// The model's files have changed.
     pub files: bool,
-    /// The projector has changed.
     pub projector: bool,
     /// The user has requested a load.
     pub load: bool,
@@ -181,7 +176,6 @@ pub struct Loaded {
     pub bytes: u64,
     /// The context length per request, including the answer.
     pub context: u32,
-    /// The compute digest.
     pub compute: Compute,
     /// Whether the vision projector is loaded.
     pub sees: bool,
@@ -223,11 +217,9 @@ pub enum Cause {
     Sandbox,
     /// It was killed externally, usually by the OS for lack of memory.
     Killed,
-    /// It aborted or exited unexpectedly.
     Crashed,
     /// It hung or violated the protocol.
     Faulty,
-    /// Its helpers were lost.
     HelpersLost,
     /// The splitter gave up without finding a plan.
     NoPlan,

@@ -23,7 +23,6 @@ pub enum Command {
     SaveGroup(Token, Option<Group>),
     /// Measure the memory available for a model, and the speed if a sample is given.
     Measure {
-        /// The correlation id.
         token: Token,
         /// The name of the model whose settings apply.
         model: String,
@@ -32,27 +31,20 @@ pub enum Command {
     },
     /// Get the size of a stage's file.
     Length {
-        /// The correlation id.
         token: Token,
-        /// The model.
         model: ModelId,
-        /// The layers of the stage.
         span: Span,
     },
     /// Read up to [`CHUNK_BYTES`] of a stage's file.
     Read {
-        /// The correlation id.
         token: Token,
-        /// The model.
         model: ModelId,
-        /// The layers of the stage.
         span: Span,
         /// The byte offset to read from.
         offset: u64,
     },
     /// Add advice to the status of an oversized model.
     Advise {
-        /// The model's name.
         model: String,
         /// The advice, which names computers with room for the rest of the model.
         advice: String,
@@ -70,9 +62,7 @@ pub enum Event {
     Saved(Token, bool),
     /// The response to `Measure`. The speed is 0 if even the sample does not fit.
     Measured(Token, Result<Offer, String>),
-    /// The response to `Length`.
     Length(Token, Result<u64, String>),
-    /// The response to `Read`.
     Read(Token, Result<Bytes, String>),
     /// Unsplit models that did not fit this computer at startup.
     Oversized(Vec<Oversized>),
@@ -81,7 +71,6 @@ pub enum Event {
 /// A model that is too large for this computer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Oversized {
-    /// The model's name.
     pub name: String,
     /// Whether the model is unsupported by version 1 helpers.
     pub needs_v2: bool,
@@ -115,6 +104,5 @@ pub enum Resolution {
 pub struct Pin {
     /// The network whose members may act as standbys for them.
     pub network: NetworkId,
-    /// The computers.
     pub nodes: Vec<NodeId>,
 }

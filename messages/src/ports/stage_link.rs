@@ -45,7 +45,6 @@ pub enum Command {
 /// An event on a connection whose peer sends frames of type `F`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event<F> {
-    /// A frame has arrived.
     Frame(F),
     /// The oldest batch was written.
     Sent,
@@ -82,7 +81,6 @@ impl Link {
 }
 
 impl Command {
-    /// The connection that the command refers to.
     #[must_use]
     pub const fn link(&self) -> Option<Link> {
         match self {

@@ -57,7 +57,6 @@ pub enum Outcome {
     Found(bool),
     /// The number of bytes already fetched over an earlier connection.
     Opened(u64),
-    /// A piece was written.
     Written,
     /// The stage's cost according to its header.
     Checked(Costs),

@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The key of a durable item.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Key {
-    /// The network.
     pub network: NetworkId,
-    /// The table.
     pub table: Table,
     /// The row key, at most [`Table::row_bytes_max`] bytes.
     pub row: Bytes,
@@ -85,13 +83,10 @@ pub type Item = (Key, Bytes);
 /// An actor that stores rows in the database. Each has its own tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Asker {
-    /// A network's roster.
     Roster(NetworkId),
-    /// A network's gossip store.
     GossipStore(NetworkId),
     /// The steward, for a network's unfinished changes.
     Steward(NetworkId),
-    /// An application actor.
     App(ActorName),
 }
 
@@ -106,7 +101,6 @@ impl Asker {
         ]
     }
 
-    /// The network that the actor's rows belong to.
     #[must_use]
     pub const fn network(self) -> NetworkId {
         match self {
@@ -150,9 +144,7 @@ pub enum Command {
     /// Apply these writes atomically, in order with other commits. Answered by `Committed` or
     /// `CommitFailed`.
     Commit {
-        /// The sender.
         asker: Asker,
-        /// The correlation id.
         token: Token,
         /// Each key with its new value, or `None` to delete it.
         writes: Vec<(Key, Option<Bytes>)>,

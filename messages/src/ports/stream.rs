@@ -27,7 +27,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

@@ -24,9 +24,7 @@ pub enum Command {
     Detach(NetworkId),
     /// Listen and look for peers at these relays, replacing the previous set.
     Relays {
-        /// The network.
         network: NetworkId,
-        /// The relays.
         relays: List<Relay, RELAYS_MAX>,
         /// This node's proof of membership, for members-only relays.
         credential: Box<Credential>,
@@ -35,9 +33,7 @@ pub enum Command {
     },
     /// Charge a peer's jobs to this person. Sent just before the peer is admitted.
     Person {
-        /// The network.
         network: NetworkId,
-        /// The peer.
         peer: NodeId,
         /// The name in the peer's signed ticket.
         person: crate::Name,
@@ -46,7 +42,6 @@ pub enum Command {
     Held(bool),
     /// Notify the network's relays of revoked tickets.
     Revoked {
-        /// The network.
         network: NetworkId,
         /// The revocations, signed by the issuers.
         records: Vec<SignedRecord>,
@@ -54,9 +49,7 @@ pub enum Command {
     /// Connect to a peer, reusing any existing connection. A dial in progress restarts if there is
     /// a new address. Answered by `LinkUp` or `DialFailed`.
     Dial {
-        /// The network.
         network: NetworkId,
-        /// The peer.
         peer: NodeId,
         /// The peer's addresses. Packets are sent only to these and to the network's relays.
         addrs: List<SocketAddr, ADDRS_MAX>,
@@ -64,7 +57,6 @@ pub enum Command {
     /// Offer this ticket once to a node on the local network that knows the code. The response goes
     /// to the control socket.
     Offer {
-        /// The correlation id.
         query: QueryId,
         /// The eight-digit code.
         code: Label<8>,
@@ -73,20 +65,15 @@ pub enum Command {
     },
     /// Send a control request to a connected peer. The response goes to the control socket.
     Ask {
-        /// The correlation id.
         query: QueryId,
-        /// The peer.
         peer: NodeId,
         /// The request, in the control socket's encoding.
         request: Bytes,
     },
     /// Query a connected peer for a model's files. The response goes to the control socket.
     Fetch {
-        /// The correlation id.
         query: QueryId,
-        /// The peer.
         peer: NodeId,
-        /// The query.
         question: FileQuestion,
     },
     /// Like `Fetch`, but the response goes to the downloader.
@@ -95,30 +82,23 @@ pub enum Command {
     Stage(super::stage_link::Command),
     /// Respond to a peer's request that arrived as [`Asked`](super::control::Command::Asked).
     Answer {
-        /// The request's id.
         ask: u64,
         /// The response, in the control socket's encoding.
         response: Bytes,
     },
     /// Send a frame on a link's control stream for this network. The first frame opens the stream.
     Send {
-        /// The connection.
         link: LinkId,
-        /// The network.
         network: NetworkId,
-        /// The frame.
         frame: Box<ControlFrame>,
     },
     /// Open a job stream. The session gets `Opened` or `OpenFailed`; replies and the end of the
     /// stream go to the request. Fails immediately if the peer's stream limit is reached.
     Open {
-        /// The connection.
         link: LinkId,
-        /// The network.
         network: NetworkId,
         /// The peer, whose session gets the response.
         peer: NodeId,
-        /// The request.
         request: RequestId,
         /// The job, sent as the stream's first frame.
         job: Box<Job>,
@@ -126,9 +106,7 @@ pub enum Command {
     /// Close a session's streams, and the link if no other session uses it. Pending data is flushed
     /// first, for at most one second.
     Close {
-        /// The connection.
         link: LinkId,
-        /// The network.
         network: NetworkId,
         /// The reason sent to the peer.
         why: Label<REASON_BYTES_MAX>,
@@ -148,16 +126,13 @@ pub enum Command {
 /// Why a dial produced no session. The last two variants come from the roster, after a handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum DialError {
-    /// No address was given.
     #[error("no address is known")]
     NoAddress,
-    /// The dial timed out.
     #[error("it does not answer at any known address")]
     TimedOut,
     /// A different node answered.
     #[error("a different computer answers at its addresses")]
     WrongPeer,
-    /// The peer refused the connection.
     #[error("it refused the connection")]
     Refused,
     /// The endpoint is closed or restarting.
@@ -177,34 +152,27 @@ pub enum PathKind {
     /// Unknown or unreachable.
     #[default]
     None,
-    /// A direct connection.
     Direct,
-    /// Through a relay.
     Relayed,
 }
 
 /// A path and its quality.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathInfo {
-    /// The kind of path.
     pub kind: PathKind,
     /// The peer's address, if the path is direct.
     pub addr: Option<SocketAddr>,
-    /// Round-trip time.
     pub rtt: Micros,
 }
 
 /// A connection's byte counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
-    /// Bytes sent to the peer.
     pub sent: u64,
-    /// Bytes received from the peer.
     pub received: u64,
 }
 
 impl Command {
-    /// The delivery class.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {

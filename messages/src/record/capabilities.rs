@@ -19,7 +19,6 @@ use std::str::FromStr;
 /// One model that a node serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelAdvert {
-    /// The model's id.
     pub model: ModelId,
     /// The display name.
     pub name: Label<NAME_BYTES_MAX>,

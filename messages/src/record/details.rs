@@ -21,7 +21,6 @@ pub struct ModelDetails {
     pub architecture: Label<LINEAGE_BYTES_MAX>,
     /// The predominant weight type, such as `Q4_K_M`.
     pub quantization: Label<LINEAGE_BYTES_MAX>,
-    /// The parameter count.
     pub parameters: u64,
     /// The embedding dimension.
     pub embedding_length: u32,

@@ -37,7 +37,6 @@ impl fmt::Debug for RecordKey {
 }
 
 impl Record {
-    /// The key of this record's register.
     #[must_use]
     pub fn key(&self) -> RecordKey {
         RecordKey::of(self.kind, self.author, &self.id)

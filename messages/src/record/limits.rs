@@ -35,9 +35,7 @@ fields!(SharedLimit, RECORD_BYTES_MAX, {
 /// person's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedUsage {
-    /// The day that the usage covers.
     pub day: Day,
-    /// The amount used.
     pub used: Used,
     /// The most recent answers that the author did not finish. Another computer may resume them.
     pub unfinished: List<AnswerId, UNFINISHED_MAX>,

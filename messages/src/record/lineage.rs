@@ -93,7 +93,6 @@ impl Lineage {
         *self.mode == *Self::TRANSCRIPTION
     }
 
-    /// Whether the model accepts this kind of media.
     #[must_use]
     pub fn takes(&self, kind: MediaKind) -> bool {
         match kind {
@@ -113,13 +112,11 @@ impl Lineage {
         }
     }
 
-    /// Whether this is an embedding model.
     #[must_use]
     pub fn embeds(&self) -> bool {
         *self.mode == *Self::EMBEDDING
     }
 
-    /// Whether this is a reranking model.
     #[must_use]
     pub fn reranks(&self) -> bool {
         *self.mode == *Self::RERANK

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 /// The value of a `Prompt` record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharedPrompt {
-    /// The display name.
     pub name: Label<NAME_BYTES_MAX>,
     /// The system message.
     pub system: Label<PROMPT_TEXT_BYTES_MAX>,
@@ -87,7 +86,6 @@ pub enum ToolMode {
 /// The value of a `ToolPermission` record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ToolPermission {
-    /// The permission level.
     pub mode: ToolMode,
     /// Commands that run without asking the user. They must match exactly.
     pub always_accept: List<Label<COMMAND_BYTES_MAX>, COMMANDS_MAX>,

@@ -25,7 +25,6 @@ pub struct Permit {
     pub source: Source,
     /// The only node that may use the permit.
     pub target: NodeId,
-    /// The model.
     pub model: ModelId,
     /// The conversation's tenant. The source's session binds it to the requester, as for a job.
     pub tenant: Digest,
@@ -36,7 +35,6 @@ pub struct Permit {
 /// The location of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// The node.
     pub node: NodeId,
     /// The device that holds the cache.
     pub device: DeviceId,
@@ -45,7 +43,6 @@ pub struct Source {
 }
 
 impl Source {
-    /// Builds a request to this source.
     #[must_use]
     pub const fn question(self, part: Part) -> Question {
         Question {

@@ -37,7 +37,6 @@ pub enum FileQuestion {
 /// Identifies a piece of a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PieceId {
-    /// The model.
     pub model: ModelId,
     /// The file's index within the model.
     pub file: u16,
@@ -54,7 +53,6 @@ pub enum FileAnswer {
     Files(List<FileRow, PARTS_MAX>),
     /// Consecutive BLAKE3 piece digests, up to the end of the file or the response limit.
     Digests(List<Digest, DIGESTS_MAX>),
-    /// The piece's contents.
     Piece(Bytes),
     /// A shared file's modification time in Unix nanoseconds. Sent in response to `Files` for a
     /// shared file, which only nodes that support this variant request.
@@ -100,7 +98,6 @@ pub fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(message).unwrap_or_default()
 }
 
-/// The digest of a piece.
 #[must_use]
 pub fn digest_of(piece: &[u8]) -> Digest {
     Digest(*blake3::hash(piece).as_bytes())
@@ -116,7 +113,6 @@ pub struct FileHasher {
 }
 
 impl FileHasher {
-    /// Creates a hasher for a file of the given length.
     #[must_use]
     pub fn new(length: u64) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -128,7 +124,6 @@ impl FileHasher {
         }
     }
 
-    /// Hashes the next bytes of the file.
     pub fn update(&mut self, mut bytes: &[u8]) {
         const PART: u64 = 1 << 20;
         while !bytes.is_empty() {

@@ -104,7 +104,6 @@ pub enum FromHelper {
 /// An owner's request for help with a model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
-    /// The model's id.
     pub model: ModelId,
     /// The model's name, which the helper may use to find a local copy.
     pub name: Label<NAME_BYTES_MAX>,
@@ -133,7 +132,6 @@ pub struct Sample {
 pub struct Offer {
     /// The available memory in bytes.
     pub room: u64,
-    /// Whether the memory is GPU memory.
     pub is_gpu: bool,
     /// Single-token throughput in weight bytes per second, or 0 without a sample.
     pub speed: u64,

@@ -37,11 +37,8 @@ impl fmt::Debug for Payload {
 /// A message between two actors. Their nodes are implied by the stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
-    /// The sender.
     pub from: ActorName,
-    /// The receiver.
     pub to: ActorName,
-    /// The contents.
     pub body: Body,
 }
 
@@ -63,7 +60,6 @@ pub enum Body {
 pub enum Rejection {
     /// The actor is not running, or is not shared with this network.
     NoActor,
-    /// The actor's mailbox is full.
     MailboxFull,
     /// The actor expects a different version of the message type.
     Incompatible,
@@ -108,7 +104,6 @@ pub type Directory = List<(ActorName, u64), ACTORS_MAX>;
 pub enum ActorFrame {
     /// The actors that the sender shares with this network. Sent first and after every change.
     Directory(Directory),
-    /// A message.
     Envelope(Envelope),
     /// Requests a single `Down` for this child. Directories do not list children.
     Watch(ActorName),

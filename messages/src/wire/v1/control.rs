@@ -17,9 +17,7 @@ const HELLO_BYTES: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[u8; HELLO_BYTES]", into = "[u8; HELLO_BYTES]")]
 pub struct Hello {
-    /// The lowest version that the sender supports.
     pub version_min: u16,
-    /// The highest version that the sender supports.
     pub version_max: u16,
     /// One bit per optional feature, except [`Hello::ANSWER`], which marks a Hello as a reply.
     pub features: u64,
@@ -89,19 +87,14 @@ impl From<[u8; HELLO_BYTES]> for Hello {
 /// Why a peer is denied or loses admission. The peer displays the reason to its user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Deny {
-    /// No version in common.
     Version,
-    /// The credential failed verification.
     BadCredential,
-    /// The ticket has expired.
     Expired,
-    /// The ticket was revoked.
     Revoked,
     /// The member or handshake limit has been reached.
     Full,
     /// The handshake timed out.
     TooSlow,
-    /// The peer violated the protocol.
     Protocol(Label<REASON_BYTES_MAX>),
     /// The sender has enough neighbours. This is not an error and does not affect membership.
     Enough,
@@ -151,11 +144,9 @@ pub struct Introduction {
 pub struct Load {
     /// The number of jobs decoding.
     pub active: u32,
-    /// The number of queued jobs.
     pub queued: u32,
     /// The maximum number of concurrently decoding jobs.
     pub slots: u32,
-    /// The maximum number of queued jobs.
     pub queue_max: u32,
 }
 
@@ -163,9 +154,7 @@ pub struct Load {
 /// jobs is queued or rejected as [`Busy`](crate::Refusal::Busy).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpareCapacity {
-    /// The model.
     pub model: ModelId,
-    /// The members.
     pub nodes: List<NodeId, ROOM_MAX>,
 }
 
@@ -185,7 +174,6 @@ pub enum ControlFrame {
     Deny(Deny),
     /// Requests a `Pong` with the same number.
     Ping(u64),
-    /// The reply to a `Ping`.
     Pong(u64),
     /// Members and their adverts, starting with the sender's own.
     Introductions(List<Introduction, INTRODUCTIONS_MAX>),

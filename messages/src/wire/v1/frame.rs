@@ -23,14 +23,10 @@ pub enum FrameError {
     Undersize(usize),
     /// The body does not match its kind, or has trailing bytes.
     #[error("the body of a frame of kind {kind} is malformed")]
-    Malformed {
-        /// The kind.
-        kind: u16,
-    },
+    Malformed { kind: u16 },
     /// An outgoing frame exceeds the limit.
     #[error("a frame of kind {kind} would take {len} bytes, over the limit of {max}")]
     TooLarge {
-        /// The kind.
         kind: u16,
         /// The encoded length.
         len: usize,
@@ -42,7 +38,6 @@ pub enum FrameError {
 /// A frame header, validated before the body is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The frame kind.
     pub kind: u16,
     /// The body length in bytes.
     pub body: usize,
@@ -77,16 +72,12 @@ pub trait Frame: Sized {
     /// This variant's kind number. Numbers are never reused.
     fn kind(&self) -> u16;
 
-    /// Appends the body.
     fn encode_body(&self, body: &mut Vec<u8>);
 
     /// The encoded size, including the header.
     fn encoded_len(&self) -> usize;
 
     /// Decodes a body. Returns `Ok(None)` for an unknown kind, which the caller should skip.
-    ///
-    /// # Errors
-    /// [`FrameError::Malformed`].
     fn decode_body(kind: u16, body: &[u8]) -> Result<Option<Self>, FrameError>;
 
     /// Encodes the header and body.

@@ -45,7 +45,6 @@ pub enum Gossip {
     Compare {
         /// The request id.
         ask: AskId,
-        /// The record class.
         class: RecordClass,
         /// Prefixes, each with the requester's digest.
         places: List<(Prefix, Digest), PLACES_MAX>,
@@ -63,14 +62,12 @@ pub enum Gossip {
         ask: AskId,
         /// The record class. Records of other classes are not sent.
         class: RecordClass,
-        /// The record keys.
         keys: List<RecordKey, BATCH_RECORDS_MAX>,
     },
     /// The response to `Want`: the requested records that the sender has.
     Have {
         /// The request id.
         ask: AskId,
-        /// The records.
         records: List<SignedRecord, BATCH_RECORDS_MAX>,
     },
     /// Requests the credentials of unknown authors whose records the sender received.
@@ -88,9 +85,7 @@ pub enum Gossip {
 pub enum TreeMessage {
     /// Records that are new to the sender.
     Payload {
-        /// The hop count.
         hops: u16,
-        /// The records.
         records: List<SignedRecord, BATCH_RECORDS_MAX>,
     },
     /// The sender received a duplicate payload, and wants only announcements from now on.

@@ -103,7 +103,6 @@ impl From<Box<Job>> for JobRequest {
 }
 
 impl JobRequest {
-    /// Converts the request into a job.
     #[must_use]
     pub fn into_job(self) -> Box<Job> {
         let (mut transfer, mut scope) = (Transfer::default(), Scope::default());
@@ -136,7 +135,6 @@ impl JobRequest {
 /// The provider accepted the job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accepted {
-    /// The attempt.
     pub attempt: u32,
     /// The digest of the tokenised prompt. A provider that resumes the answer must match it.
     pub prompt: Digest,
@@ -149,7 +147,6 @@ pub struct Accepted {
 /// The provider has a prefix of the prompt cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reused {
-    /// The attempt.
     pub attempt: u32,
     /// The number of prompt tokens reused from the cache.
     pub tokens: u32,
@@ -158,7 +155,6 @@ pub struct Reused {
 /// The job's prefill progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The attempt.
     pub attempt: u32,
     /// Tokens prefilled so far, including cached and resumed ones.
     pub tokens: u32,
@@ -168,7 +164,6 @@ pub struct Progress {
 /// follows later as regular tokens, so any provider can resume the answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preview {
-    /// The attempt.
     pub attempt: u32,
     /// The number of bytes of the call already sent in this attempt.
     pub offset: u32,
@@ -180,7 +175,6 @@ pub struct Preview {
 /// Token counts from the provider's upstream server. They replace the provider's estimates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageReport {
-    /// The attempt.
     pub attempt: u32,
     /// Token usage for the whole job.
     pub usage: Usage,
@@ -189,7 +183,6 @@ pub struct UsageReport {
 /// A heartbeat for a running or queued job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beacon {
-    /// The attempt.
     pub attempt: u32,
     /// The engine loop's step count. If it stops increasing, the engine has stalled.
     pub steps: u64,
@@ -199,7 +192,6 @@ pub struct Beacon {
 /// requests that the answer be moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waits {
-    /// The attempt.
     pub attempt: u32,
 }
 
@@ -213,9 +205,7 @@ pub const ARRIVING: Beacon = Beacon {
 /// The answer completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct End {
-    /// The attempt.
     pub attempt: u32,
-    /// The finish reason.
     pub reason: EndReason,
     /// The answer's token count, including resumed tokens. Detects lost frames.
     pub tokens: u32,
@@ -224,9 +214,7 @@ pub struct End {
 /// The job was rejected or aborted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refused {
-    /// The attempt.
     pub attempt: u32,
-    /// The reason.
     pub why: Refusal,
 }
 
@@ -234,16 +222,13 @@ pub struct Refused {
 /// skip this frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limited {
-    /// The attempt.
     pub attempt: u32,
-    /// The limit that was reached.
     pub limit: DailyLimit,
 }
 
 /// The provider holds a cache of this conversation that another provider can copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keeps {
-    /// The attempt.
     pub attempt: u32,
     /// The device that holds the cache.
     pub device: DeviceId,
@@ -252,7 +237,6 @@ pub struct Keeps {
 /// A follower has finished copying the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copied {
-    /// The attempt.
     pub attempt: u32,
     /// The number of tokens copied, including the prompt, or 0 if the follower must prefill
     /// instead.
@@ -262,7 +246,6 @@ pub struct Copied {
 /// The helpers that compute the job from now on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Helpers {
-    /// The attempt.
     pub attempt: u32,
     /// The helpers, in layer order.
     pub nodes: List<NodeId, HELPERS_MAX>,
@@ -304,7 +287,6 @@ pub enum JobReply {
 }
 
 impl JobReply {
-    /// The attempt that this reply belongs to.
     #[must_use]
     pub const fn attempt(&self) -> u32 {
         match self {

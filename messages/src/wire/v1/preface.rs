@@ -24,7 +24,6 @@ pub enum Purpose {
 /// The first 33 bytes of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Preface {
-    /// The stream's purpose.
     pub purpose: Purpose,
     /// Identifies the network without revealing it to peers that do not already know it.
     pub tag: [u8; 32],

@@ -5,7 +5,6 @@ use super::goldens::Golden;
 /// Minimum and maximum version, features and boot, all fixed-width little-endian.
 pub(super) const HELLO: &str = "010003020b0a0908070605042c01000000000000";
 
-/// Control frames.
 pub(super) const CONTROL: [Golden; 24] = [
     (
         "hello",
@@ -82,7 +81,6 @@ pub(super) const CONTROL: [Golden; 24] = [
     ),
 ];
 
-/// Gossip frames.
 pub(super) const GOSSIP: [Golden; 18] = [
     (
         "update",
@@ -186,7 +184,6 @@ pub(super) const GOSSIP: [Golden; 18] = [
     ("disconnect", "060000000b0008000501"),
 ];
 
-/// Job requests.
 pub(super) const REQUESTS: [Golden; 3] = [
     (
         "open",
@@ -214,7 +211,6 @@ pub(super) const REQUESTS: [Golden; 3] = [
     ),
 ];
 
-/// Job replies.
 pub(super) const REPLIES: [Golden; 19] = [
     (
         "accepted",

@@ -16,7 +16,6 @@ use samples::gossip::entry;
 
 const KIND: u16 = 11;
 
-/// A maximum-size record.
 fn largest_record() -> SignedRecord {
     let mut signed = samples::record(None);
     signed.record.id = Label::truncated(&"x".repeat(NAME_BYTES_MAX));
