@@ -72,7 +72,6 @@ pub(crate) fn sort(grants: Grants, reports: &Reports, is_settled: bool) -> (Gran
     (valid, suspended)
 }
 
-/// The state of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Valid,

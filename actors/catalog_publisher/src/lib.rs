@@ -318,7 +318,6 @@ impl Machine for CatalogPublisher {
     fn invariants(&self) {}
 }
 
-/// Debounce window for changes.
 const DEBOUNCE: Micros = Micros::from_millis(250);
 /// How long the first publication waits for missing reports.
 const REPORT_TIMEOUT: Micros = Micros::from_secs(2);

@@ -40,7 +40,6 @@ impl Monitors {
         (self.targets.entry(watcher).or_default()).insert((route, target));
     }
 
-    /// The targets watched over a route.
     pub(crate) fn targets_on(&self, route: Route) -> Vec<ActorName> {
         let targets = self.watchers.get(&route).into_iter().flatten();
         targets.map(|(target, _)| *target).collect()

@@ -37,7 +37,6 @@ pub(crate) const OVERRULED: &str = "This computer last changed the prompt while 
 pub(crate) const NOT_WRITTEN: &str =
     "Writing to the disk failed, so nothing was changed. Check whether the disk is full.";
 
-/// A request's id and reply destination.
 pub(crate) type Reply = (QueryId, Asker);
 
 /// The settings and the requests waiting for a write.

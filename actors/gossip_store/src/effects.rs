@@ -164,7 +164,6 @@ impl GossipStore {
     }
 }
 
-/// Replies to user requests.
 pub(crate) fn answer(to: Vec<Reply>, with: &control::Answer, out: &mut Outbox) {
     for (query, asker) in to {
         let answer = Box::new(with.clone());

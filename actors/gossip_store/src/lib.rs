@@ -350,7 +350,6 @@ impl GossipStore {
     }
 }
 
-/// Formats a short prefix of both digests.
 fn short(digests: &RootDigests) -> String {
     let opt_in = digests.opt_in.unwrap_or_default();
     format!("{:016x} {:016x}", digests.public.short(), opt_in.short())

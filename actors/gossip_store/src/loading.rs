@@ -10,7 +10,6 @@ use messages::{Credential, Micros, Mono, NodeId, SignedRecord};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Retry delay for loading the rows.
 pub(crate) const LOAD_AGAIN: Micros = Micros::from_secs(2);
 
 /// Deferred values, the latest offer and user requests. Their stamps and replies depend on the

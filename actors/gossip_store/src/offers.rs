@@ -118,7 +118,6 @@ fn valid_offer(now: Wall, author: NodeId, registers: &Registers) -> Vec<SignedRe
     models.chain(of(Kind::ADDRESSES, 1)).cloned().collect()
 }
 
-/// Builds the withdrawal of a local record.
 pub(crate) fn withdrawal(signed: &SignedRecord) -> Fact {
     let record = &signed.record;
     Fact {

@@ -44,7 +44,6 @@ impl Own {
         self.batches().flatten()
     }
 
-    /// The newest pending record of a register.
     pub(crate) fn newest_pending(&self, key: &RecordKey) -> Option<&SignedRecord> {
         let found = self.batches().filter_map(|batch| batch.get(key));
         found.max_by_key(|signed| signed.record.stamp)

@@ -184,7 +184,6 @@ impl GossipStore {
         false
     }
 
-    /// Merges one record and returns whether it is new.
     pub(crate) fn merge(&mut self, now: Wall, signed: &SignedRecord) -> Result<bool, Refused> {
         let is_signed = |signed: &SignedRecord| is_signed(&*self.signer, signed);
         let is_new = self.registers.merge(now, signed.clone(), is_signed)?;

@@ -52,7 +52,6 @@ const SWEEP_EVERY: u64 = HOUR;
 /// Maximum remembered rejections. Beyond this, some records are fetched again.
 const REFUSALS_MAX: usize = 1_024;
 
-/// The reason a record is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
     #[error("the record belongs to another network")]
@@ -111,7 +110,6 @@ pub(crate) struct Registers {
     by_age: BTreeSet<(NodeId, Stamp, RecordKey)>,
     shares: Shares,
     trees: [Tree; 2],
-    /// The time of the next expiry sweep.
     sweep_at: Wall,
     /// Registers that changed since they were last written to the database.
     changed: BTreeSet<RecordKey>,
@@ -183,7 +181,6 @@ impl Registers {
         self.registers.values().map(|register| &register.newest)
     }
 
-    /// Whether `version` is newer than the stored version of the register.
     fn is_new(&self, key: &RecordKey, version: Version) -> bool {
         let known = self.trees.iter().find_map(|tree| tree.versions.get(key));
         known.is_none_or(|known| *known < version)

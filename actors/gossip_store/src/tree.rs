@@ -27,7 +27,6 @@ struct TreeNode {
 }
 
 impl Tree {
-    /// Sets the version of a register's newest record.
     pub(crate) fn set(&mut self, key: RecordKey, version: Version) {
         let is_new = self.versions.insert(key, version).is_none();
         self.root

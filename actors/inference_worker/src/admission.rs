@@ -360,7 +360,6 @@ fn refuse(sink: Sink, attempt: u32, why: Refusal, out: &mut Outbox) {
     out.tell(sink.reply(JobReply::Refused(Refused { attempt, why })));
 }
 
-/// The reason for rejecting a job on arrival.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum RejectReason {
     #[error("this computer is leaving")]

@@ -13,7 +13,6 @@ pub(crate) const SILENCE_MAX: Micros = Micros::from_secs(30);
 /// The models that a device serves.
 pub(crate) type Models = List<ModelAdvert, MODELS_MAX>;
 
-/// The engine's readiness.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) enum Phase {
     /// The engine has not answered `Attach` yet.
@@ -65,7 +64,6 @@ impl Engine {
         self.network.is_none_or(|only| only == network)
     }
 
-    /// Returns the advert of a served model.
     pub(crate) fn advert(&self, model: ModelId) -> Option<&ModelAdvert> {
         self.models()?.iter().find(|advert| advert.model == model)
     }
@@ -120,7 +118,6 @@ impl Engine {
         self.phase = phase;
     }
 
-    /// Whether a step is in flight.
     pub(crate) const fn is_stepping(&self) -> bool {
         self.step.is_some()
     }

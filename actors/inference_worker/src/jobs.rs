@@ -59,7 +59,6 @@ pub(crate) struct Entry {
     pub(crate) helpers: Option<Vec<NodeId>>,
 }
 
-/// A job's lifecycle stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stage {
     /// The job is waiting for a slot.
@@ -136,7 +135,6 @@ impl Queue {
         self.jobs.len()
     }
 
-    /// The origin of each queued job.
     pub(crate) fn origins(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.jobs.iter().map(|job| job.id.origin)
     }

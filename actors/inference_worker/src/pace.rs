@@ -86,12 +86,10 @@ impl Measured {
         told.map(|it| it.last + LIFETIME).min()
     }
 
-    /// Drops expired measurements.
     pub(crate) fn forget_old(&mut self, now: Mono) {
         self.models.retain(|_, it| now < it.last + LIFETIME);
     }
 
-    /// Drops the measurements of models that are not served.
     pub(crate) fn retain(&mut self, is_served: impl Fn(ModelId) -> bool) {
         self.models.retain(|model, _| is_served(*model));
     }

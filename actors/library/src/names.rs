@@ -35,7 +35,6 @@ impl Library {
         all
     }
 
-    /// Resolves a name to a model in the inventory.
     pub(crate) fn resolve(&self, text: &str, among: Quantization) -> Result<&ModelInfo, Error> {
         self.resolve_among(text, self.candidates(text).into_iter(), among)
     }

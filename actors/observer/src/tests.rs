@@ -220,7 +220,6 @@ fn full_table_rejects_new_keys_but_updates_existing() {
     assert!(observer.actor.facts.contains_key(&KEY));
 }
 
-/// The recipient of each message in these effects.
 fn receivers(effects: &[Effect]) -> Vec<Address> {
     let to = |effect: &Effect| {
         let Effect::Tell(message) = effect else {

@@ -86,7 +86,6 @@ impl Backlog {
     }
 }
 
-/// The retry delay for a returned message.
 pub(crate) const fn retry_after(why: ReturnReason) -> Micros {
     if why.is_full() {
         FULL_RETRY
@@ -101,5 +100,4 @@ const UNSENT_MAX: usize = 16;
 const REVOKED_KEPT: usize = 64;
 /// The retry delay after a full mailbox.
 pub(crate) const FULL_RETRY: Micros = Micros::from_millis(200);
-/// The retry delay when the recipient is absent.
 const ABSENT_RETRY: Micros = Micros::from_secs(10);

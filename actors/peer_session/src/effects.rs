@@ -18,7 +18,6 @@ use messages::{
 };
 
 impl PeerSession {
-    /// Executes the actions returned by `Links`.
     pub(crate) fn apply(&mut self, now: Mono, actions: Vec<Action>, out: &mut Outbox) {
         let peer = self.seed.peer;
         for action in actions {

@@ -10,7 +10,6 @@ use messages::wire::latest::{Deny, Hello, VERSION};
 use messages::{Credential, JobLevel, Micros, Mono, Name, Now, Wall};
 use serde::{Deserialize, Serialize};
 
-/// The handshake of one link.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Handshake {
     /// When this side last sent Hello on this link.
@@ -25,7 +24,6 @@ struct Greeted {
     hello: Hello,
     /// When the Hello arrived.
     at: Mono,
-    /// Whether this side has sent its own Proof.
     proof_sent: bool,
     /// The peer's Proof and its verification stage.
     proof: Option<(Box<Credential>, Stage)>,
@@ -238,7 +236,6 @@ impl Handshake {
         proof.map(|(shown, _)| shown.person()).unwrap_or_default()
     }
 
-    /// The job level that the peer supports.
     pub(crate) fn peer_level(&self) -> JobLevel {
         if !self.peer_has(Hello::OPTIONS) {
             JobLevel::Plain
@@ -314,5 +311,4 @@ const VERDICT_RETRY: Micros = Micros::from_secs(1);
 /// The most Hellos that a peer may send per [`HELLO_WINDOW`], since each costs a verification. A
 /// session that crashes until its restarts run out sends six.
 const HELLOS_MAX: u32 = 16;
-/// The rate limit window for Hellos.
 const HELLO_WINDOW: Micros = Micros::from_secs(10);

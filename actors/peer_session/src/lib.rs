@@ -177,7 +177,6 @@ impl PeerSession {
         matches!(self.state, State::Active)
     }
 
-    /// Why the session ended, if it has.
     const fn ended(&self) -> Option<&Ended> {
         match &self.state {
             State::Ended(why) => Some(why),

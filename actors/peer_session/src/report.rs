@@ -15,7 +15,6 @@ use messages::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The state that the peer advertises.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Advertised {
     models: List<ModelAdvert, MODELS_MAX>,
@@ -267,7 +266,6 @@ impl Report {
         self.router.hold = hold.or(self.router.hold);
     }
 
-    /// Forces a new report to the observer.
     pub(crate) const fn resync_observer(&mut self) {
         self.fact.what = None;
     }

@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 /// A local request and its attempt number.
 pub(crate) type Attempt = (RequestId, u32);
 
-/// The job streams to and from the peer.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Streams {
     /// Streams that the transport is still opening.
@@ -205,7 +204,6 @@ const fn why_not_opened(is_full: bool) -> NotOpened {
     }
 }
 
-/// The reason for rejecting a peer's job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum RejectReason {
     #[error("the peer is not an admitted member")]

@@ -16,10 +16,8 @@ use std::collections::VecDeque;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Attempt {
-    /// The attempt's number within the request.
     pub(crate) number: u32,
     pub(crate) via: Via,
-    /// The provider's advert for the model.
     pub(crate) advert: ModelAdvert,
     pub(crate) level: messages::JobLevel,
     /// The names of the parameters that the provider does not support.

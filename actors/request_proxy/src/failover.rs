@@ -18,7 +18,6 @@ impl RequestProxy {
         (self.phase.attempt()).is_some_and(|current| current.number == attempt)
     }
 
-    /// Asks the router for a provider.
     pub(crate) fn ask_router(&mut self, now: Mono, out: &mut Outbox) {
         let suspected = self.phase.attempt().map(|attempt| attempt.via);
         let query = self.query(now, suspected);
@@ -225,7 +224,6 @@ impl RequestProxy {
         has_no_reply && self.attempts < UNANSWERED_MAX
     }
 
-    /// Handles the router finding no provider for now.
     pub(crate) fn found_nobody(&mut self, now: Mono, why: Why, out: &mut Outbox) {
         self.phase.ask(QueryState::pause(now));
         if self.phase.attempt().is_some() {
@@ -236,7 +234,6 @@ impl RequestProxy {
         self.give_up_if_due(now, out);
     }
 
-    /// Handles the stream to a remote provider opening.
     pub(crate) fn on_opened(&mut self, now: Mono, stream: StreamId, out: &mut Outbox) {
         let Phase::Serving(attempt, question) = &mut self.phase else {
             return;
@@ -284,7 +281,6 @@ impl RequestProxy {
         }
     }
 
-    /// Handles a failure to open a stream to the provider.
     pub(crate) fn on_not_opened(&mut self, now: Mono, why: NotOpened, out: &mut Outbox) {
         let loss = match why {
             NotOpened::Refused(why) => return self.on_refusal(now, why, out),

@@ -14,11 +14,9 @@ use messages::wire::latest::JobReply;
 use messages::{Message, Micros, Mono, StreamId};
 use serde::{Deserialize, Serialize};
 
-/// A request's handover state.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Handover {
     outgoing: Option<Outgoing>,
-    /// The number of failed handovers.
     failures: u32,
     /// The earliest time for the next handover.
     not_before: Mono,

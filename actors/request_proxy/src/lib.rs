@@ -209,7 +209,6 @@ pub struct RequestProxy {
     search: ProviderSearch,
     /// The deadline for a sleeping computer to wake, once the wait has begun.
     wakes_by: Option<Mono>,
-    /// The number of attempts so far.
     attempts: u32,
     /// Attempts that count against [`ATTEMPTS_MAX`].
     counted: u32,
@@ -252,7 +251,6 @@ pub struct RequestProxy {
     delivery: Delivery,
 }
 
-/// The request's phase and its phase-specific state.
 #[derive(Serialize, Deserialize)]
 #[expect(
     clippy::large_enum_variant,

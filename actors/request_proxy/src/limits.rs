@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Limits {
-    /// The most recently reported limit.
     last: Option<DailyLimit>,
     /// The providers tried, and whether each reported a limit.
     asked: BTreeMap<NodeId, bool>,

@@ -27,7 +27,6 @@ pub(crate) struct ProviderSearch {
     ruled_out: VecDeque<Exclusion>,
 }
 
-/// The state of the router query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum QueryState {
     /// In flight. If unanswered by this time, the query was lost in a router crash.

@@ -13,7 +13,6 @@ use messages::{
     gossip_store, peer_session, relay_signaler, roster,
 };
 
-/// The time and the outbox of one step.
 #[derive(Debug)]
 pub(crate) struct Step<'a> {
     pub(crate) now: Mono,

@@ -474,7 +474,6 @@ impl Members {
         }
     }
 
-    /// Whether there are unwritten changes.
     pub(crate) fn is_dirty(&self) -> bool {
         !self.dirty.is_empty()
     }
@@ -529,7 +528,6 @@ impl Members {
         such.map(|(peer, _)| *peer).collect()
     }
 
-    /// A member's introduction.
     pub(crate) fn introduction(&self, peer: NodeId) -> Option<Introduction> {
         let member = self.table.get(&peer)?;
         let record = member.record.clone()?;
@@ -580,7 +578,6 @@ impl Members {
     }
 }
 
-/// Decodes the capabilities in a record, if it has any.
 pub(crate) fn capabilities_of(signed: &SignedRecord) -> Option<Capabilities> {
     Capabilities::decode(signed.record.value.as_deref()?).ok()
 }
@@ -635,7 +632,6 @@ struct Evicted {
     why: EvictionReason,
 }
 
-/// Why a member is evicted.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 enum EvictionReason {
     #[error("a connected member needed its place")]

@@ -147,7 +147,6 @@ impl Neighbours {
         self.dials.is_over()
     }
 
-    /// Handles a new connection for this network.
     pub(crate) fn link_up(&mut self, cx: &mut Context<'_>, peer: NodeId, link: Link) -> Decisions {
         if peer == self.me {
             return vec![Decision::Close(link, Closed::Itself)];

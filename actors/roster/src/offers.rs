@@ -53,7 +53,6 @@ impl Offers {
         providers.map(|(peer, _)| *peer)
     }
 
-    /// A member's models, if any.
     pub(crate) fn of(&self, peer: NodeId) -> Option<Models> {
         self.by.get(&peer).cloned()
     }

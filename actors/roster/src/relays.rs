@@ -109,7 +109,6 @@ impl Relays {
         self.own().iter().any(is_public)
     }
 
-    /// The network's Nostr relays.
     pub(crate) fn nostr(&self) -> RelayList {
         self.of_owners(Relay::is_nostr)
     }
@@ -145,7 +144,6 @@ impl Relays {
         self.configured.iter().find_map(Relay::issuer_key)
     }
 
-    /// The owner's Nostr key.
     pub(crate) fn owners_key(&self) -> Option<NostrKey> {
         self.published.as_ref()?.key
     }
@@ -230,7 +228,6 @@ impl Relays {
         is_new
     }
 
-    /// Forgets a former member.
     pub(crate) fn forget(&mut self, peer: NodeId) -> Vec<Notify> {
         self.calls.remove(&peer);
         self.set_added(peer, false, List::new())

@@ -119,7 +119,6 @@ impl Roster {
         !self.choices.latest(self.naming.title()).owners_invite_alone
     }
 
-    /// The ticket terms for an offer.
     fn terms(
         &self,
         person: &Name,
@@ -266,7 +265,6 @@ impl Roster {
         self.promote_all(step);
     }
 
-    /// Applies the choices.
     pub(crate) fn set_choices(&mut self, choices: Choices, step: &mut Step<'_>) {
         let renewed = choices.in_place_of(self.joined_by);
         if let Some(credential) = renewed.filter(|it| **it != self.node.seed.credential) {

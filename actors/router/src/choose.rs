@@ -351,12 +351,10 @@ pub(crate) fn bar(
     first.map(|(_, why)| why)
 }
 
-/// The ranked candidates.
 #[derive(Default)]
 struct Ranked<'a> {
     /// The candidates tied for best.
     best: Vec<Candidate<'a>>,
-    /// A runner-up.
     second: Option<Candidate<'a>>,
     /// A sample of the worse candidates.
     beaten: Vec<Candidate<'a>>,

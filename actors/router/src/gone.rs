@@ -95,7 +95,6 @@ struct Gone {
     advert: ModelAdvert,
 }
 
-/// The origin of a lost provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProviderOrigin {
     /// The provider's network; `None` for a local device.
@@ -105,7 +104,6 @@ pub(crate) struct ProviderOrigin {
 }
 
 impl RecentlyLost {
-    /// Records the models of a lost provider.
     pub(crate) fn remember(
         &mut self,
         now: Mono,
@@ -145,7 +143,6 @@ impl RecentlyLost {
         self.gone.front().map(|gone| gone.until)
     }
 
-    /// The recently served models and their origins.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (ProviderOrigin, &ModelAdvert)> {
         self.gone.iter().map(|gone| (gone.whence, &gone.advert))
     }

@@ -71,7 +71,6 @@ pub(crate) struct Report {
     pub(crate) standing: Validity,
     /// Whether the owner allows jobs from members, possibly only one at a time.
     pub(crate) accepting: Accepting,
-    /// The job feature level that it supports.
     pub(crate) level: JobLevel,
     load: Load,
     /// This node's jobs in flight, as counted by the session.
@@ -389,7 +388,6 @@ impl Provider {
         u64::from(self.report.in_flight) + u64::from(self.chosen_lately(now))
     }
 
-    /// The provider's speed for a model, if known.
     pub(crate) fn pace(&self, model: ModelId) -> Option<Pace> {
         let mut paces = self.report.paces.iter();
         let known = paces.find(|(of, pace)| *of == model && pace.answer > 0);

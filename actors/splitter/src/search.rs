@@ -41,7 +41,6 @@ pub(crate) enum Input {
     Unresolved(Option<String>),
     /// The owner's free memory in bytes. Only relevant until there is a plan.
     Room(u64),
-    /// A frame arrived from a computer.
     Frame(NodeId, FromHelper),
     /// A computer was lost for a reason not carried in a frame.
     Lost(NodeId, Loss),
@@ -55,9 +54,7 @@ pub(crate) enum Input {
 pub(crate) enum Effect {
     /// Connects to a computer.
     Open(NodeId),
-    /// Sends frames to a computer.
     Send(NodeId, Vec<ToHelper>),
-    /// Tells a computer to load a stage.
     Load(NodeId, Stage),
     /// Sends the stage file, starting at this offset.
     SendFile(NodeId, u64),

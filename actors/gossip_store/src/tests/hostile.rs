@@ -192,7 +192,6 @@ fn encoded(gossip: Gossip) -> Vec<u8> {
     ControlFrame::Gossip(Box::new(gossip)).encode().unwrap()
 }
 
-/// Decodes a frame body, if it is valid gossip.
 fn decoded(body: &[u8]) -> Option<Gossip> {
     match ControlFrame::decode_body(KIND, body) {
         Ok(Some(ControlFrame::Gossip(gossip))) => Some(*gossip),

@@ -49,7 +49,6 @@ fn id(n: u8) -> NodeId {
     NodeId(key(n).0.verifying_key().to_bytes())
 }
 
-/// Node `n` as a roster member entry.
 fn member(n: u8) -> (NodeId, Option<TicketKey>) {
     (id(n), None)
 }

@@ -5,7 +5,6 @@ use super::*;
 use crate::offers::GRACE;
 use messages::limits::MODELS_MAX;
 
-/// A fact that offers a model.
 pub(super) fn model(id: &str, value: &str) -> Fact {
     Fact {
         kind: Kind::MODEL,

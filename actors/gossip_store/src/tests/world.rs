@@ -371,7 +371,6 @@ impl World {
         }
     }
 
-    /// An author's credential.
     pub(super) fn proof(&self, author: NodeId) -> Credential {
         proof_by(self.tickets[&author], author, None)
     }

@@ -25,7 +25,6 @@ use messages::{
 
 const DEVICE: DeviceId = DeviceId(3);
 
-/// A worker, its clock, and its last effects.
 pub(crate) struct Bench {
     pub(crate) on: kernel::Bench<InferenceWorker>,
     /// Every effect of the last input.
@@ -179,7 +178,6 @@ pub(crate) fn check(lines: Vec<String>, expected: &[&str]) {
     assert_eq!(kept, expected);
 }
 
-/// Extracts the stream reply from an effect, if any.
 pub(crate) fn reply_of(effect: &Effect) -> Option<(StreamId, &JobReply)> {
     if let Effect::Tell(Message::Stream(stream, stream::Command::Reply(reply))) = effect {
         return Some((*stream, reply));
@@ -294,7 +292,6 @@ pub(crate) fn name(id: JobId) -> String {
     )
 }
 
-/// A node id made from one letter.
 pub(crate) const fn node(letter: char) -> NodeId {
     NodeId([letter as u8; 32])
 }

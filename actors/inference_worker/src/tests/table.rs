@@ -109,7 +109,6 @@ fn cell(phase: &str, input: &str) -> String {
     of_peer
 }
 
-/// The job under test.
 const SUBJECT: JobId = id('a', 1, 1);
 
 /// Builds a worker in the given phase. The job under test has an expected prompt digest.

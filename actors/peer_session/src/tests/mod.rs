@@ -40,7 +40,6 @@ const LINK: LinkId = LinkId(10);
 const MODEL: ModelId = ModelId([7; 32]);
 const WALL: Wall = Wall(1_000_000_000_000);
 
-/// One session and its recorded effects.
 struct Fixture {
     on: kernel::Bench<PeerSession>,
     /// Whether the peer is registered with the gossip store as a neighbour.
@@ -77,7 +76,6 @@ impl Harness for Fixture {
 }
 
 impl Fixture {
-    /// A session that has not started.
     fn unstarted(me: NodeId, peer: NodeId) -> Self {
         let actor = PeerSession::new(seed(me, peer, LINK, true), ctx());
         Self {
@@ -206,7 +204,6 @@ fn proof() -> Input {
     frame(ControlFrame::Proof(credential("peer").into()))
 }
 
-/// The roster's verdict admitting the peer.
 const ADMIT: Input = Input::Verdict(Verdict::Admit { until: None });
 
 fn hello(answers: bool, boot: u64) -> ControlFrame {
@@ -263,7 +260,6 @@ fn send_open(n: u64) -> Message {
     })
 }
 
-/// The transport command that sends a frame.
 fn send(frame: ControlFrame) -> Message {
     let (link, network, frame) = (LINK, NETWORK, Box::new(frame));
     Message::Transport(transport::Command::Send {

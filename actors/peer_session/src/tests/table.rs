@@ -161,7 +161,6 @@ fn effects_after(bench: &mut Fixture, millis: u64) -> Vec<Seen> {
 const LOST: Ended = Ended::LinkLost(LinkLoss::Reset);
 const REVOKED: Ended = Ended::DeniedHere(Deny::Revoked);
 
-/// Rows for links and the handshake.
 fn handshake_rows() -> Vec<Row> {
     use Phase::{Active, Admitting, Closing, Greeting, Judging};
     let (link, why) = (LINK, Label::truncated("oversize"));
@@ -285,7 +284,6 @@ fn member_rows() -> Vec<Row> {
     ]
 }
 
-/// Rows for credential renewal.
 fn renewal_rows() -> Vec<Row> {
     let other = || Box::new(credential("other"));
     let begins_again = except(

@@ -73,7 +73,6 @@ impl Dial {
         }
     }
 
-    /// The dial's key in its queue.
     const fn place(&self) -> QueueKey {
         let (provenance, failed) = (self.standing.provenance, self.failed);
         QueueKey { provenance, failed }

@@ -56,7 +56,6 @@ const ADMITTED: Verdict = Verdict::Admit { until: None };
 const REVOKED: Verdict = Verdict::Deny(Deny::Revoked);
 const UNFIT: Verdict = Verdict::Deny(Deny::BadCredential);
 
-/// A node's key, derived from its number.
 fn key(node: u8) -> SigningKey {
     SigningKey::from_bytes(&[node; 32])
 }
@@ -202,7 +201,6 @@ fn model(number: u8) -> ModelAdvert {
     kernel::scripted::plain(number, "m")
 }
 
-/// Capabilities with these addresses and models.
 fn capabilities(
     addrs: impl IntoIterator<Item = SocketAddr>,
     models: impl IntoIterator<Item = ModelAdvert>,
@@ -257,7 +255,6 @@ fn seed(me: u8) -> Seed {
     }
 }
 
-/// A roster on a test bench, with a log of its effects.
 struct Fixture {
     on: kernel::Bench<Roster>,
     sent: Vec<Effect>,

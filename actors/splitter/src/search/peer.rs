@@ -20,7 +20,6 @@ use split::{ALIVE_EVERY, Helper, Planner};
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Peer {
     pub(super) who: Candidate,
-    /// Its assigned stage.
     pub(super) stage: Option<Stage>,
     /// Whether this helper has been silent for long enough to be replaced.
     pub(super) is_suspect: bool,
