@@ -145,7 +145,6 @@ mod chat {
         Ok(source.ok_or("CMake names no source of llama.cpp")?.into())
     }
 
-    /// llama.cpp's CMake build directory.
     pub(super) fn build_folder() -> Result<PathBuf, Box<dyn Error>> {
         // The variable is OUT/lib/cmake.
         let packages = PathBuf::from(env::var("DEP_LLAMA_GGML_CMAKE_DIR")?);

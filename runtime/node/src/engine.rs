@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Without the call, an engine would run the program's own `main`.
 static WAS_CALLED: AtomicBool = AtomicBool::new(false);
 
-/// Why this program cannot start an engine.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoEngine {
     /// It has no llama.cpp.

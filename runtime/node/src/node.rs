@@ -80,7 +80,6 @@ pub enum StartError {
     Config(String),
 }
 
-/// What a node is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     /// It serves the programs of its user.

@@ -121,7 +121,6 @@ impl Client {
         Ok(())
     }
 
-    /// Makes a ticket for a person.
     pub(crate) fn new_ticket(
         &self,
         network: NetworkId,

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 /// Requests that are kept: what somebody scrolls through.
 const REQUESTS_MAX: usize = 500;
-/// Lines of the log that are kept.
 const LINES_MAX: usize = 2_000;
 /// Steps of one request that are kept: more than any client waits for. A peer may repeat its ids.
 const STEPS_MAX: usize = 64;

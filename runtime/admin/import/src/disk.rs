@@ -31,7 +31,6 @@ pub(crate) trait Disk {
     fn sync(&mut self, name: &str) -> Result<(), HomeError>;
     /// Renames a file, in place of any that has the new name. The name is not durable yet.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), HomeError>;
-    /// The rows of an asker.
     fn rows(&mut self, asker: Asker) -> Result<Vec<Item>, HomeError>;
     /// Makes all of these writes durable, or none.
     fn commit(&mut self, writes: &[(Key, Option<Bytes>)]) -> Result<(), HomeError>;
@@ -58,7 +57,6 @@ fn folders(name: &str) -> Vec<&str> {
     std::iter::once("").chain(ends).collect()
 }
 
-/// The home on the real disk.
 #[derive(Debug)]
 pub(crate) struct HomeDisk<'a> {
     home: &'a Home,

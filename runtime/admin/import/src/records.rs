@@ -29,7 +29,6 @@ pub(crate) enum Reply {
 }
 
 impl Records {
-    /// Opens a store over these rows.
     pub(crate) fn open(
         signer: Arc<NodeSigner>,
         network: NetworkId,

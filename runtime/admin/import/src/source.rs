@@ -44,9 +44,6 @@ pub struct Source {
 
 impl Source {
     /// Refuses to import from a folder into itself, or into one below it: it is only read.
-    ///
-    /// # Errors
-    /// A sentence.
     pub fn check_apart(from: &Path, home: &Path) -> Result<(), ImportError> {
         let Ok(source) = fs::canonicalize(from) else {
             // The reader reports that it is missing.

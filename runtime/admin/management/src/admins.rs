@@ -101,9 +101,6 @@ impl Admins {
 
     /// Writes the file after a revocation. A full disk has no room for a second file, so there the
     /// old one is overwritten. A crash may then keep the grant, but gives none.
-    ///
-    /// # Errors
-    /// [`AdminsError`].
     pub fn write_revocation(&self, home: &Path) -> Result<(), AdminsError> {
         let overwrite = || -> io::Result<()> {
             let mut file = File::options().write(true).open(home.join(FILE))?;
@@ -136,9 +133,6 @@ impl Admins {
 
     /// Writes the file of a home, unless a command has changed it or is about to. Returns whether
     /// it has written.
-    ///
-    /// # Errors
-    /// [`AdminsError`].
     pub fn update(home: &Path, before: &Grants, after: Grants) -> Result<bool, AdminsError> {
         match try_lock(home) {
             Some(_edit) if Self::read(home)?.0 == *before => Self(after).write(home).map(|()| true),

@@ -152,7 +152,6 @@ fn digests(files: &[(&Path, u64)], from: PieceId) -> io::Result<List<Digest, DIG
     Ok(List::truncated(digests.collect::<io::Result<Vec<_>>>()?))
 }
 
-/// The pieces of a file from this one on.
 fn pieces(
     files: &[(&Path, u64)],
     from: PieceId,

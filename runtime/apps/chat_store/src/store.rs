@@ -118,7 +118,6 @@ impl<F: Folder> Store<F> {
         Ok(found)
     }
 
-    /// The length of a picture.
     pub(crate) fn length(&self, area: Area, name: FileName, key: u64) -> Option<u32> {
         self.folder
             .stat(area, &name.picture(key))?

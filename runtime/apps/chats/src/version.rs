@@ -18,7 +18,6 @@ struct Run {
     turns: u32,
 }
 
-/// A version of a chat.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Version(Vec<Run>);
 

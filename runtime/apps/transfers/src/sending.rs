@@ -11,7 +11,6 @@ use std::time::Duration;
 /// How often an undecided offer is repeated, for days if need be: twice in the 20 s for which the
 /// receiver holds it. A decision or a restart over there is reported without waiting for this.
 const OFFER_EVERY: Duration = Duration::from_secs(8);
-/// How often the progress is asked for.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 /// A file may be missing for so long: a computer starts before its disks and shares are mounted.
 const MISSING_MAX: Duration = Duration::from_secs(600);

@@ -134,7 +134,6 @@ impl Directory {
         }
     }
 
-    /// Registers a leaf.
     pub(crate) fn leaf_up(&self, at: Address, leaf: Arc<dyn Leaf>) -> Incarnation {
         let mut board = self.board.locked();
         let incarnation = board.switchboard.leaf_up(at);
@@ -146,7 +145,6 @@ impl Directory {
         incarnation
     }
 
-    /// Registers a newly started incarnation.
     pub(crate) fn started(
         &self,
         who: Address,

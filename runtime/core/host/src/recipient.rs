@@ -66,7 +66,6 @@ impl Gauge {
             .fetch_sub(less.frame_bytes, Ordering::Relaxed);
     }
 
-    /// Takes the newest coalesced message for a key.
     pub(crate) fn take_newest(&self, key: &Coalesce) -> Option<Message> {
         self.newest.locked().remove(key)
     }
@@ -86,14 +85,12 @@ impl Gauge {
 pub(crate) enum Recipient {
     /// An actor's mailbox and its gauge.
     Actor(ActorRef<Envelope>, Arc<Gauge>),
-    /// A leaf.
     Leaf(Arc<dyn Leaf>),
 }
 
 /// Why a message was not enqueued.
 #[derive(Debug)]
 pub(crate) enum Undelivered {
-    /// The mailbox is full.
     Full(Box<Message>),
     /// The incarnation has exited. The message is absent if coalescing has consumed it.
     Dead(Option<Box<Message>>),

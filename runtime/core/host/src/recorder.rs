@@ -17,7 +17,6 @@ pub type Running = Arc<Mutex<Recording>>;
 #[derive(Debug, Default)]
 pub struct Recorder(Mutex<BTreeMap<Address, ActorRecordings>>);
 
-/// One actor's recordings.
 #[derive(Debug, Default)]
 struct ActorRecordings {
     running: Option<Running>,

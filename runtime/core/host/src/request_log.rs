@@ -328,7 +328,6 @@ fn listed(others: &[Other]) -> String {
     others.iter().map(each).collect::<Vec<_>>().join(", ")
 }
 
-/// Logs a step.
 fn write(request: RequestId, step: &Step) {
     if !enabled!(target: REQUEST, Level::DEBUG) {
         return;

@@ -53,7 +53,6 @@ pub struct ActorSystem {
     _timer: JoinSet<()>,
 }
 
-/// The future that starts an actor system.
 type StartFuture = Pin<Box<dyn Future<Output = Result<ActorSystem, String>> + Send>>;
 
 impl ActorSystem {

@@ -29,7 +29,6 @@ pub(crate) struct Timer {
 }
 
 impl Timer {
-    /// Schedules a wake-up.
     pub(crate) fn arm(&self, at: Mono, who: WakeTarget) {
         let mut deadlines = self.deadlines.locked();
         let first = deadlines.first().is_none_or(|(first, _)| at < *first);

@@ -49,7 +49,6 @@ impl Work {
             .is_none_or(|(at, _)| now.since(*at) >= INSIDE_AGE)
     }
 
-    /// Stores a new snapshot.
     pub(crate) fn show(&self, now: Mono, view: &View) {
         let text =
             |(name, value): &(&str, String)| (Label::truncated(name), Label::truncated(value));

@@ -93,17 +93,11 @@ impl Lending {
     }
 
     /// Begins a request under all rules, and reserves what it can take.
-    ///
-    /// # Errors
-    /// [`Denial`].
     pub fn admit(&mut self, now: Wall, account: &Account, demand: Demand) -> Result<Tab, Denial> {
         self.admit_in(now, account, None, demand)
     }
 
     /// The same for a member's request, which counts towards the limits of its network too.
-    ///
-    /// # Errors
-    /// [`Denial`].
     pub fn admit_in(
         &mut self,
         now: Wall,
@@ -148,9 +142,6 @@ impl Lending {
 
     /// Checks a request again before it begins: rules and usage may have changed while it waited.
     /// One that has begun always passes.
-    ///
-    /// # Errors
-    /// [`Denial`].
     pub fn recheck(&mut self, now: Wall, tab: &Tab) -> Result<(), Denial> {
         if tab.served.is_some() {
             return Ok(());

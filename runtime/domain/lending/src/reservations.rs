@@ -19,7 +19,6 @@ pub struct Reservations {
 }
 
 impl Reservations {
-    /// Returns the id of the new reservation.
     pub(crate) fn add(&mut self, account: &Account, tokens: u64) -> u64 {
         self.next += 1;
         let (own, has_begun) = (self.by_account.entry(account.clone()).or_default(), false);

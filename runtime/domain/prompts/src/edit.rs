@@ -95,9 +95,6 @@ fn fact(shared: &Shared, kind: Kind, id: Label<NAME_BYTES_MAX>, value: Bytes) ->
 }
 
 /// Adds a prompt, or changes one that is in force, also one of another member.
-///
-/// # Errors
-/// [`EditError`].
 pub fn edit_prompt(
     shared: &Shared,
     which: &str,
@@ -108,9 +105,6 @@ pub fn edit_prompt(
 }
 
 /// The same, and with `tools` it also replaces the prompt's list of tools.
-///
-/// # Errors
-/// [`EditError`].
 pub fn edit_prompt_and_tools(
     shared: &Shared,
     which: &str,
@@ -149,9 +143,6 @@ pub fn edit_prompt_and_tools(
 }
 
 /// Names of tools as a record has them: in their order, each once.
-///
-/// # Errors
-/// [`EditError`].
 pub fn tools_of(names: &[String]) -> Result<PromptTools, EditError> {
     let mut all = Vec::new();
     for name in names.iter().map(|it| it.trim()).filter(|it| !it.is_empty()) {
@@ -165,9 +156,6 @@ pub fn tools_of(names: &[String]) -> Result<PromptTools, EditError> {
 }
 
 /// Removes a prompt for all nodes that trust this one, also one of another member.
-///
-/// # Errors
-/// [`EditError::NoSuchPrompt`].
 pub fn remove_prompt(shared: &Shared, which: &str) -> Result<Fact, EditError> {
     if prompt(shared, which).is_none() {
         return Err(EditError::NoSuchPrompt(which.to_owned()));
@@ -181,9 +169,6 @@ pub fn remove_prompt(shared: &Shared, which: &str) -> Result<Fact, EditError> {
 }
 
 /// Changes this node's own setting for a tool.
-///
-/// # Errors
-/// [`EditError`].
 pub fn edit_permission(
     shared: &Shared,
     tool: &str,
@@ -210,9 +195,6 @@ pub fn edit_permission(
 }
 
 /// Withdraws this node's own setting for a tool; returns nothing if it has none.
-///
-/// # Errors
-/// [`EditError`].
 pub fn unset_permission(shared: &Shared, tool: &str) -> Result<Option<Fact>, EditError> {
     if permission(shared, tool).own.is_none() {
         return Ok(None);

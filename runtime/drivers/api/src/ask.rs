@@ -136,7 +136,6 @@ impl Shape {
         )
     }
 
-    /// The parameter that holds the prompt.
     pub(crate) const fn prompt_param(self) -> &'static str {
         match self {
             Self::Chat | Self::Messages | Self::Count | Self::OllamaChat => "messages",

@@ -344,7 +344,6 @@ impl ApiError {
         json!(ErrorBody::new(self))
     }
 
-    /// The error object in the format of Anthropic's API.
     pub(crate) fn of_anthropic(&self) -> Value {
         let kind = match self.status {
             401 => "authentication_error",
@@ -359,7 +358,6 @@ impl ApiError {
         json!(AnthropicError::new(kind, &self.message))
     }
 
-    /// The same in the format of Ollama's API.
     pub(crate) fn of_ollama(&self) -> Value {
         json!(OllamaError::new(&self.message))
     }

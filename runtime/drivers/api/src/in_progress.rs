@@ -176,7 +176,6 @@ impl Gate {
         })
     }
 
-    /// Does what a request, or another actor, tells the gateway.
     pub(crate) fn command(&self, command: Command) {
         match command {
             Command::Started {
@@ -369,7 +368,6 @@ impl Gate {
         }
     }
 
-    /// The queue for a request's next piece of text.
     fn queue_for_text(&self, id: RequestId) -> Option<Arc<ClientQueue>> {
         let mut calls = self.calls.locked();
         let open = calls.get_mut(&id)?;
@@ -472,7 +470,6 @@ const fn is_answer(seed: &Seed) -> bool {
 }
 
 impl Call {
-    /// Waits until there are events of the request.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.waiting.len() == 0 {
             let events = self.queue.poll(cx, || {

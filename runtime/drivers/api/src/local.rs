@@ -27,7 +27,6 @@ use tokio::time::{sleep, timeout};
 const GATEWAY_WAIT: Duration = Duration::from_secs(5);
 /// So long after its start, a node may not have met the member that serves a model.
 const MEETING_WAIT: Micros = Micros::from_secs(10);
-/// The pause before such a request is made again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// A part of an answer.

@@ -44,17 +44,11 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     }
 
     /// What was stored last about phones and guests.
-    ///
-    /// # Errors
-    /// The system's.
     fn read_visitors(&self) -> io::Result<Vec<u8>> {
         Err(io::ErrorKind::NotFound.into())
     }
 
     /// Stores that durably.
-    ///
-    /// # Errors
-    /// The system's.
     fn write_visitors(&self, _bytes: &[u8]) -> io::Result<()> {
         Ok(())
     }

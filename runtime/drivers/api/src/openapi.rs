@@ -25,7 +25,6 @@ macro_rules! replies {
         }
 
         impl $name {
-            /// Computes the fields.
             $vis fn new($($argument)*) -> Self {
                 Self { $($field: $value,)* }
             }

@@ -161,7 +161,6 @@ impl Reader {
         self.streamed = streamed;
     }
 
-    /// Reads the next piece and emits the parts that it adds.
     pub(crate) fn feed(&mut self, text: &str, emit: &mut dyn FnMut(Part<'_>)) {
         if self.place == ParserState::Text && self.tools.is_empty() {
             // Nothing but text can follow, so none is held back.

@@ -47,9 +47,7 @@ pub(crate) struct Ending {
     pub(crate) reason: EndReason,
     pub(crate) usage: Usage,
     pub(crate) resumption: Resumption,
-    /// Which of its stops ended it.
     pub(crate) stop: Option<u16>,
-    /// The time at which it ended.
     pub(crate) at: Wall,
     pub(crate) phases: Phases,
 }
@@ -137,14 +135,12 @@ impl Completed {
         }
     }
 
-    /// The parts of its text.
     fn parts(&self) -> Whole {
         Whole::read(&self.plain(), &self.answer.ask.tools, self.ending.reason)
     }
 }
 
 impl Answer {
-    /// The answer with this index to a request.
     pub(crate) const fn new(ask: Ask, index: usize, key: String, created: Wall) -> Self {
         Self {
             ask,

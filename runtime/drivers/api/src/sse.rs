@@ -231,7 +231,6 @@ impl Choices {
         Some(first.end_of_all(usage))
     }
 
-    /// The answer that this is the body of.
     pub(crate) fn response(self, content_type: &'static str) -> Response {
         let headers = [
             ("content-type", content_type),

@@ -206,7 +206,6 @@ pub(crate) fn unanswered(message: &Message) -> Option<(QueryId, &'static str)> {
     None
 }
 
-/// What serves connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Handler {
     pub(crate) config: ControlConfig,
@@ -520,7 +519,6 @@ impl Handler {
             .await
     }
 
-    /// Sends a query to an actor, and waits for its answer.
     pub(crate) async fn query(
         &self,
         message: impl FnOnce(QueryId) -> Message,

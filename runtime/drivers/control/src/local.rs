@@ -43,9 +43,6 @@ impl LocalClient {
     }
 
     /// Sends a request, and blocks until it is answered. Do not call it from an async task.
-    ///
-    /// # Errors
-    /// [`LocalError`].
     pub fn ask(&self, request: &Request) -> Result<Response, LocalError> {
         if let Err(error) = encode(request, REQUEST_BYTES_MAX) {
             return Ok(Response::Refused(error.to_string()));

@@ -87,7 +87,6 @@ impl Handler {
         Err("The two computers are not connected in that network.".to_owned())
     }
 
-    /// The network that a request is about, if it is about one.
     fn network_of(&self, request: &Request) -> Option<NetworkId> {
         if let Request::Records { network, .. } = request {
             return Some(network.unwrap_or(self.config.network));
@@ -133,7 +132,6 @@ impl Handler {
         Ok(Response::Networks(with_stun.map(|(id, _)| id).collect()))
     }
 
-    /// Asks another node.
     pub(crate) async fn ask_node(
         &self,
         peer: NodeId,
@@ -163,7 +161,6 @@ fn without_values(response: Response) -> Response {
     Response::Shared(shared)
 }
 
-/// The response in another node's answer.
 pub(crate) fn response_of(answer: &[u8]) -> Response {
     let response = body(answer).and_then(|body| decode(body).ok());
     response.unwrap_or_else(|| Response::Refused(OTHER_RELEASE.to_owned()))

@@ -50,9 +50,6 @@ pub(crate) type Stream = NamedPipeServer;
 
 impl Socket {
     /// Makes the pipe of a home, in a runtime. The home's lock is held by the caller.
-    ///
-    /// # Errors
-    /// The system's.
     pub fn bind(home: &Path, _runtime: &Path) -> Result<Self, PlaceError> {
         let failed = |source| PlaceError::Io {
             path: home.to_owned(),
@@ -88,7 +85,6 @@ impl Drop for Socket {
     }
 }
 
-/// Accepts commands.
 #[derive(Debug)]
 pub(crate) struct Listener(Arc<Socket>);
 
@@ -125,7 +121,6 @@ pub fn find(home: &Path) -> PathBuf {
     fs::read_to_string(&pointer).map_or(pointer, PathBuf::from)
 }
 
-/// Connects to the node of a home.
 pub(crate) fn connect(home: &Path, wait: Duration) -> io::Result<File> {
     let path = find(home);
     if !path.to_string_lossy().starts_with(PIPES) {

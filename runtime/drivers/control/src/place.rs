@@ -11,7 +11,6 @@ use tokio::io::AsyncWriteExt;
 
 /// The longest path of a Unix socket: on Linux 107 bytes, on macOS 103.
 const SOCKET_PATH_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
-/// The socket's name in the home.
 const SOCKET: &str = platform::home::SOCKET;
 /// Holds the socket's path where the home's own is too long.
 const POINTER: &str = platform::home::SOCKET_PATH;
@@ -95,7 +94,6 @@ impl Socket {
 /// A connection to a command.
 pub(crate) type Stream = tokio::net::UnixStream;
 
-/// Accepts commands.
 #[derive(Debug)]
 pub(crate) struct Listener(tokio::net::UnixListener);
 
@@ -116,7 +114,6 @@ pub(crate) async fn finish(stream: &mut Stream) -> io::Result<()> {
     stream.shutdown().await
 }
 
-/// Connects to the node of a home.
 pub(crate) fn connect(home: &Path, wait: Duration) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(find(home))?;
     stream.set_read_timeout(Some(wait))?;
@@ -141,7 +138,6 @@ pub fn find(home: &Path) -> PathBuf {
     }
 }
 
-/// This process's user.
 fn own_uid() -> u32 {
     rustix::process::getuid().as_raw()
 }

@@ -10,7 +10,6 @@ use std::sync::mpsc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::oneshot;
 
-/// A child that is being started.
 #[derive(Debug)]
 pub(crate) struct Starting {
     /// Dropping it kills the child and collects its exit status.

@@ -77,7 +77,6 @@ impl DiskCache {
         self.0.locked().bytes_max
     }
 
-    /// The bytes that an engine's models have here.
     pub(crate) fn bytes_of(&self, device: DeviceId) -> u64 {
         let shelf = self.0.locked();
         let own = shelf.entries.iter().filter(|it| it.owner.0 == device);

@@ -29,9 +29,6 @@ const OPERATIONS_MAX: usize = 16;
 /// Writes the file `served`.
 pub trait SaveLines: fmt::Debug + Send + Sync {
     /// Makes the change from one list of lines to the next durable.
-    ///
-    /// # Errors
-    /// The system's.
     fn save(&self, before: &[String], after: &[String]) -> io::Result<()>;
 }
 

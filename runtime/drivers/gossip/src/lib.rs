@@ -305,7 +305,6 @@ impl BroadcastTree for Tree {
     }
 }
 
-/// The protocol's form of an instant.
 fn instant(now: Mono) -> Instant {
     // An instant has no other beginning.
     static BEGIN: LazyLock<Instant> = LazyLock::new(Instant::now);

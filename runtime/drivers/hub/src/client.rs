@@ -141,9 +141,6 @@ impl Hub {
     }
 
     /// The files of a repository.
-    ///
-    /// # Errors
-    /// [`HubError`].
     pub fn files(&self, repo: &str) -> Result<Vec<RemoteFile>, HubError> {
         let first = format!(
             "{}/api/models/{repo}/tree/main?recursive=true",
@@ -197,9 +194,6 @@ impl Hub {
     }
 
     /// The beginning of a file, as far as it is read.
-    ///
-    /// # Errors
-    /// [`HubError`].
     pub fn beginning(&self, repo: &str, file: &RemoteFile) -> Result<impl Read, HubError> {
         let (_, answer) = self.open(repo, &file.path, 0)?;
         Ok(answer.take(file.bytes.min(HEADER_MAX)))

@@ -44,7 +44,6 @@ impl Entry {
 }
 
 impl Variant {
-    /// The length of all its files.
     #[must_use]
     pub(crate) fn bytes(&self) -> u64 {
         self.files

@@ -180,9 +180,6 @@ impl LocalModels {
     }
 
     /// The one model that a user means by a name.
-    ///
-    /// # Errors
-    /// [`Unresolved`].
     pub fn resolve(
         &self,
         text: &str,

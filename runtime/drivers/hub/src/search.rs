@@ -51,9 +51,6 @@ struct Gguf {
 
 impl Hub {
     /// The most downloaded repositories whose names have these words.
-    ///
-    /// # Errors
-    /// [`HubError`].
     pub fn find(&self, words: &str) -> Result<Vec<Found>, HubError> {
         let named = HubName::parse(words, self.endpoint()).map(|it| it.repo);
         let limit = RESULTS_MAX.to_string();

@@ -28,9 +28,6 @@ pub trait Members: Send + Sync {
 
 /// Downloads a model unless it is there, and shows each change of its status. What has arrived
 /// stays, and the next call continues from there.
-///
-/// # Errors
-/// [`Failure`].
 pub fn pull(
     config: FetcherConfig,
     asked: &str,

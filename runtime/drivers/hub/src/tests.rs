@@ -40,7 +40,6 @@ impl Drop for Folder {
     }
 }
 
-/// What a request to the server was.
 #[derive(Clone, Debug)]
 struct Asked {
     path: String,
@@ -51,7 +50,6 @@ struct Asked {
 
 type Answers = dyn Fn(&Asked, &mut TcpStream) + Send + Sync;
 
-/// A server, and what it was asked.
 struct Server {
     port: u16,
     asked: Arc<Mutex<Vec<Asked>>>,

@@ -18,7 +18,6 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// The ALPN of connections that carry these questions.
 pub(crate) const ADMIN_ALPN: &[u8] = b"mesh-node/admin/1";
 /// A question: as much as the control socket takes.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
@@ -59,7 +58,6 @@ impl Consoles {
         Some((ask, answer))
     }
 
-    /// Answers a question of a peer.
     pub(crate) fn answer(&self, ask: u64, response: Bytes) {
         let mut asked = self.0.locked();
         if let Some(waiting) = asked.get_mut(&ask).and_then(|(_, waiting)| waiting.take()) {

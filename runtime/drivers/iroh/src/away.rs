@@ -106,7 +106,6 @@ impl Shared {
     }
 }
 
-/// Whether a relay takes connections.
 pub(crate) async fn takes_connections(endpoint: &Endpoint, url: &RelayUrl) -> bool {
     let (Ok(resolver), Some(port)) = (endpoint.dns_resolver(), url.port_or_known_default()) else {
         return true;

@@ -25,7 +25,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// The ALPN of connections on which a code is exchanged.
 pub(crate) const CODE_ALPN: &[u8] = b"mesh-node/code/1";
 /// The mDNS service name of an offer.
 pub(crate) const SERVICE: &str = "mesh-node-code";

@@ -275,7 +275,6 @@ pub(crate) fn open_now(conn: &Connection) -> Result<(SendStream, RecvStream), Un
     }
 }
 
-/// Why no stream opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unopened {
     /// The peer's limit allows no other one now.
@@ -284,7 +283,6 @@ pub(crate) enum Unopened {
     Gone,
 }
 
-/// Resets both halves of a stream.
 pub(crate) fn reset(send: &mut SendStream, recv: &mut RecvStream, code: iroh::endpoint::VarInt) {
     // A half that is closed already needs no reset.
     let _ = send.reset(code);

@@ -15,7 +15,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// A dial that is underway.
 #[derive(Debug)]
 pub(crate) struct Dial {
     /// The networks that wait for it.

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The direct path of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct DirectPath {
     /// Whether there was one, and it may come back.

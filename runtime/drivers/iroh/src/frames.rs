@@ -127,12 +127,10 @@ impl<F: Frame> FrameReader<F> {
         self.buffer.len()
     }
 
-    /// The stream, so that the caller can end it.
     pub(crate) fn into_recv(self) -> RecvStream {
         self.recv
     }
 
-    /// The stream.
     pub(crate) const fn recv_mut(&mut self) -> &mut RecvStream {
         &mut self.recv
     }

@@ -128,7 +128,6 @@ struct Ask {
     leaf: LeafPort,
 }
 
-/// The stream itself.
 struct JobStream {
     /// The preface, the request and its files.
     bytes: Vec<Bytes>,

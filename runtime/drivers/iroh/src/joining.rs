@@ -127,7 +127,6 @@ const NOT_FOUND: &str = "No computer on this local network is offering this code
 /// Why an offer gave no ticket, in order: the last variant tells the user most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Miss {
-    /// The connection failed.
     Unreached,
     /// There is no offer, or another one is being answered.
     Taken,

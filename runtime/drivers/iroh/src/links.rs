@@ -52,9 +52,7 @@ pub(crate) const DRAIN_WAIT: Duration = Duration::from_millis(500);
 /// that no source can take all places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// An address.
     Address(IpAddr),
-    /// A relay.
     Relay,
 }
 
@@ -115,7 +113,6 @@ impl Links {
     }
 }
 
-/// One connection.
 pub(crate) struct Link {
     pub(crate) peer: NodeId,
     pub(crate) conn: Connection,
@@ -185,7 +182,6 @@ impl Links {
         self.minted
     }
 
-    /// All sessions' ends of links.
     pub(crate) fn ends(&self) -> Vec<End> {
         let sessions = self.links.values().flat_map(|link| link.sessions.values());
         sessions.map(|session| session.end).collect()
@@ -197,7 +193,6 @@ impl Links {
         session.filter(|session| !session.closing)
     }
 
-    /// Which carried network a tag names.
     pub(crate) fn network_of(&self, link: LinkId, tag: &[u8; 32]) -> Option<NetworkId> {
         let exported = &self.links.get(&link)?.exported;
         let mut attached = self.attached.iter().copied();
@@ -232,7 +227,6 @@ impl Links {
         shaking.count() + self.links.iter().filter(from).count()
     }
 
-    /// Whether a session of the link admitted the peer.
     pub(crate) fn is_admitted(&self, link: LinkId) -> bool {
         self.links.get(&link).is_some_and(|link| {
             let mut networks = link.sessions.keys();
@@ -244,12 +238,10 @@ impl Links {
         self.admitted.contains(&(network, peer))
     }
 
-    /// Whether a session of any network admitted the peer.
     pub(crate) fn admits_anywhere(&self, peer: NodeId) -> bool {
         self.admitted.iter().any(|(_, admitted)| *admitted == peer)
     }
 
-    /// The networks whose sessions admitted the peer.
     pub(crate) fn that_admit(&self, peer: NodeId) -> Vec<NetworkId> {
         let admitted = self.admitted.iter();
         let its = admitted.filter(|(_, admitted)| *admitted == peer);
@@ -364,7 +356,6 @@ impl Shared {
         self.close_if_unused(&mut links, end.link, reason);
     }
 
-    /// Closes a link that carries no session any more.
     pub(crate) fn close_if_unused(&self, links: &mut Links, link: LinkId, reason: &str) {
         let found = links.links.get(&link);
         if found.is_some_and(|link| link.sessions.is_empty())
@@ -445,7 +436,6 @@ impl Session {
     }
 }
 
-/// The reason that sessions are given for a lost connection.
 fn loss_of(error: &ConnectionError) -> LinkLoss {
     match error {
         ConnectionError::ConnectionClosed(_) | ConnectionError::ApplicationClosed(_) => {

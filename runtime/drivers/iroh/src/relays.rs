@@ -71,7 +71,6 @@ struct Update {
     /// current one again.
     is_renewed: bool,
     revocations: VecDeque<SignedRecord>,
-    /// Whether it is being sent.
     on_its_way: bool,
 }
 
@@ -127,7 +126,6 @@ impl Relays {
         urls.filter(|url| !away.contains(url)).cloned().collect()
     }
 
-    /// The relays of all networks.
     pub(crate) fn all(&self) -> BTreeSet<RelayUrl> {
         self.state.locked().named()
     }

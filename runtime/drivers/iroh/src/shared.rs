@@ -104,7 +104,6 @@ impl Shared {
         self.port.tell(Message::Session(network, peer, input));
     }
 
-    /// Answers a query of the control socket.
     pub(crate) fn tell_control(&self, query: QueryId, answer: Answer) {
         let answer = Box::new(answer);
         let answer = control::Command::Answer { query, answer };
@@ -193,7 +192,6 @@ pub(crate) mod code {
 
     /// The session, or the transport's incarnation, is over.
     pub(crate) const OVER: VarInt = VarInt::from_u32(0);
-    /// The job was cancelled.
     pub(crate) const CANCELLED: VarInt = VarInt::from_u32(1);
     /// An unauthenticated peer asks for what members get.
     pub(crate) const UNAUTHENTICATED: VarInt = VarInt::from_u32(2);

@@ -19,7 +19,6 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-/// What is known about the router.
 #[derive(Debug, Default)]
 pub(crate) struct Router(Mutex<Option<Seen>>);
 

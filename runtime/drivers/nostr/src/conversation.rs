@@ -282,7 +282,6 @@ fn read_call(now: Wall, content: &str) -> Option<Call> {
     }
 }
 
-/// The keys on a list of members.
 fn read_members(event: &Event) -> Vec<NostrKey> {
     let members = event.tags.iter().filter(|tag| tag.kind() == "member");
     let keys = members.filter_map(|tag| PublicKey::from_hex(Tag::content(tag)?).ok());

@@ -189,9 +189,6 @@ pub fn export_path(home: &Path, number: u64) -> PathBuf {
 }
 
 /// Writes that export.
-///
-/// # Errors
-/// [`ExportError`].
 pub fn export_running(home: &Path, database: &Database, number: u64) -> Result<(), ExportError> {
     let lost = || HomeError::LostKey {
         path: home.join(KEY_FILE),

@@ -30,9 +30,6 @@ pub fn read(home: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Applies the change from one list to the next. Lines that a user has edited meanwhile stay.
-///
-/// # Errors
-/// The system's.
 pub fn update(home: &Path, before: &[String], after: &[String]) -> io::Result<()> {
     let mut all = read(home)?;
     all.retain(|line| after.contains(line) || !before.contains(line));
@@ -46,9 +43,6 @@ pub fn update(home: &Path, before: &[String], after: &[String]) -> io::Result<()
 
 /// Removes references from the models that the node of this home serves again when it starts.
 /// Returns them.
-///
-/// # Errors
-/// The system's.
 pub fn remove(home: &Path, is_meant: impl Fn(&str) -> bool) -> io::Result<Vec<String>> {
     let all = read(home)?;
     let (gone, left): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| is_meant(it));

@@ -72,7 +72,6 @@ impl Drop for Processes {
     }
 }
 
-/// What a process has written so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Output(Arc<Mutex<Written>>);
 

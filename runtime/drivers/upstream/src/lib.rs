@@ -50,7 +50,6 @@ pub struct UpstreamEngine {
 #[derive(Debug)]
 struct Shared {
     server: Upstream,
-    /// The device for which it stands.
     device: DeviceId,
     port: Port,
     offered: Mutex<(Kind, BTreeMap<ModelId, Offered>)>,
@@ -61,7 +60,6 @@ struct Shared {
     news: Notify,
 }
 
-/// What a server lists.
 #[derive(Debug, PartialEq, Eq)]
 struct Listed {
     models: Vec<ModelAdvert>,

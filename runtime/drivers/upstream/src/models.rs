@@ -10,11 +10,8 @@ use time::format_description::well_known::Rfc3339;
 /// What answers at the address: programs say the length of a conversation in different places.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Ollama.
     Ollama,
-    /// LM Studio.
     LmStudio,
-    /// llama.cpp's own server.
     LlamaCpp,
     /// vLLM, which says it in its list.
     Vllm,
@@ -26,7 +23,6 @@ pub(crate) enum Kind {
     Other,
 }
 
-/// A model that the server offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Offered {
     /// Its name there.
@@ -265,7 +261,6 @@ impl Offered {
     }
 }
 
-/// The last part of a path.
 fn last(path: &str) -> &str {
     let path = path.trim_end_matches(['/', '\\']);
     path.rsplit(['/', '\\']).next().unwrap_or(path)

@@ -10,7 +10,6 @@ use messages::{
 };
 use serde_json::{Map, Value, json};
 
-/// What is sent to the server.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Request {
     pub(crate) path: &'static str,

@@ -94,7 +94,6 @@ fn compile_back_end() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The reason not to tune for the host CPU, if any.
 fn why_not_native() -> Result<Option<&'static str>, env::VarError> {
     let flags = env::var("CARGO_ENCODED_RUSTFLAGS")?;
     let mut flags = flags.rsplit('\u{1f}');

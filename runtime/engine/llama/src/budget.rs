@@ -63,7 +63,6 @@ impl Budget {
         self.closed += 1;
     }
 
-    /// The next forced token, if any.
     pub(super) fn forced(&self) -> Option<i32> {
         self.forced.front().copied()
     }

@@ -13,7 +13,6 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// A model's tool call format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(super) struct CallFormat {
     /// Whether this is the generic format, which any model can be prompted to use.
@@ -31,7 +30,6 @@ pub(super) struct CallFormat {
     pub(super) names: Vec<String>,
 }
 
-/// A tool call by the model.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Call {
     pub(super) name: String,
@@ -58,7 +56,6 @@ pub(super) struct Calls {
     pub(super) preview: Preview,
 }
 
-/// State of the JSON scanner.
 #[derive(Clone, Debug, Default)]
 struct Scan {
     /// The number of bytes read.

@@ -26,7 +26,6 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(super) struct Chat(Pipes);
 
-/// A query for the template process.
 #[derive(Debug, Serialize)]
 pub(super) struct ChatQuery<'a> {
     template: &'a str,
@@ -62,7 +61,6 @@ pub(super) struct Answer {
     calls: Vec<Call>,
 }
 
-/// Why a query failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ChatError {
     /// The worker exceeded its time or memory limit and was killed.
@@ -73,7 +71,6 @@ pub(super) enum ChatError {
     Failed(String),
 }
 
-/// A callback that runs a query.
 pub(super) type Ask<'a> = &'a dyn Fn(&ChatQuery<'_>) -> Result<Answer, ChatError>;
 
 impl Chat {
@@ -89,7 +86,6 @@ impl Chat {
         Self(ours)
     }
 
-    /// Sends a query and waits for the reply.
     pub(super) fn ask(&self, question: &ChatQuery<'_>) -> Result<Answer, ChatError> {
         let time = match question.dialogue.tools.is_empty() {
             true => TIME_MAX,
@@ -113,7 +109,6 @@ impl Chat {
     }
 }
 
-/// A model's chat template.
 #[derive(Debug)]
 pub(super) struct Template {
     pub(super) source: String,

@@ -277,7 +277,6 @@ pub(super) fn with_outputs(params: LlamaContextParams, outputs: u32) -> LlamaCon
     unsafe { std::mem::transmute::<sys::llama_context_params, LlamaContextParams>(raw) }
 }
 
-/// Converts a llama.cpp return code to a result.
 pub(super) fn outcome(code: i32, failure: &str) -> Result<(), Fault> {
     match code {
         0 => Ok(()),

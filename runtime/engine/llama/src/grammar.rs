@@ -34,7 +34,6 @@ pub(super) struct GrammarMatcher {
     vocabulary: Vocabulary,
 }
 
-/// Whether the constraint is active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Activation {
     Inside,
@@ -45,7 +44,6 @@ enum Activation {
     Beyond,
 }
 
-/// A tool as declared in a job.
 #[derive(Debug, Deserialize)]
 struct Tool {
     name: String,
@@ -167,7 +165,6 @@ impl GrammarMatcher {
         }
     }
 
-    /// Whether a token may come next.
     pub(super) fn allows(&mut self, token: i32) -> Result<bool, Refusal> {
         let allowed = match self.vocabulary.ends(token) {
             true if self.matcher.is_stopped() => Ok(true),

@@ -97,7 +97,6 @@ impl Heartbeat {
         state.send(&FromChild::Loading { permille: 0 });
     }
 
-    /// Reports loading progress.
     pub(super) fn loading(&self, permille: u16) {
         let mut state = self.0.locked();
         let is_new =

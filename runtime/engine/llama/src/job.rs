@@ -64,7 +64,6 @@ pub(super) struct Running {
     is_announced: bool,
     /// The sampling parameters for the first token.
     pub(super) draw: Draw,
-    /// Logit biases and penalties, if any.
     pub(super) biases: Option<Biases>,
     /// The grammar that constrains the answer, if any.
     pub(super) form: Option<GrammarMatcher>,
@@ -254,7 +253,6 @@ impl Running {
         !self.drawn.is_empty() || self.over.is_some()
     }
 
-    /// Takes the next result.
     pub(super) fn take(&mut self) -> Drawn {
         let drawn = self.drawn.pop_front().or_else(|| self.over.clone());
         drawn.unwrap_or(Drawn::Later)

@@ -49,7 +49,6 @@ fn missing(has_kernels: bool, instructions: &[native::Instructions]) -> Vec<&'st
     missing
 }
 
-/// The kernel selection for this process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chosen(Option<Timing>);
 

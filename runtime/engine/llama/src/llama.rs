@@ -33,7 +33,6 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::{Arc, OnceLock};
 
-/// A token in a batch, with its sequence and position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BatchToken {
     pub(super) token: i32,
@@ -43,7 +42,6 @@ pub(super) struct BatchToken {
     pub(super) wanted: bool,
 }
 
-/// Why a batch failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Fault {
     /// The KV cache is full. No tokens were evaluated.
@@ -98,7 +96,6 @@ impl State {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vocabulary(&'static LlamaModel);
 
-/// The special tokens for fill-in-the-middle completion.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct InfillTokens {
     pub(super) prefix: i32,
@@ -125,7 +122,6 @@ pub(super) struct PairTokens {
 pub(super) struct Llama {
     pub(super) model: &'static LlamaModel,
     pub(super) context: Context,
-    /// The context's parameters.
     pub(super) params: LlamaContextParams,
     /// The maximum batch size, in tokens.
     pub(super) batch_max: usize,
@@ -137,7 +133,6 @@ pub(super) struct Llama {
     pub(super) shares: bool,
     /// Whether a sequence can be truncated. A recurrent state cannot: it covers all tokens so far.
     pub(super) cuts: bool,
-    /// The sliding window, if any layer has one.
     pub(super) window: Option<Window>,
     /// Tokens that the model's author forbids.
     suppressed: Vec<usize>,
@@ -148,7 +143,6 @@ pub(super) struct Llama {
 }
 
 impl Weights {
-    /// Loads a model from its file.
     pub(super) fn read(
         setup: &ModelSetup,
         all: &Setup,
@@ -517,7 +511,6 @@ impl Vocabulary {
         (vocab.should_add_bos() && self.knows(begin)).then_some(begin)
     }
 
-    /// The fill-in-the-middle tokens, if the vocabulary has them.
     pub(super) fn infill_tokens(self) -> Option<InfillTokens> {
         let vocab = self.0.vocab();
         Some(InfillTokens {
@@ -710,7 +703,6 @@ fn layers_of(model: &LlamaModel) -> u32 {
     model.n_layer() + 1
 }
 
-/// A sliding attention window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Window {
     pub(super) size: usize,

@@ -669,7 +669,6 @@ impl Model {
         Ok(())
     }
 
-    /// Releases a job's sequence.
     pub(super) fn release(&mut self, job: &Running) {
         if let Some(speculator) = self.speculator.as_mut().filter(|_| job.slot.is_some()) {
             speculator.release(job);

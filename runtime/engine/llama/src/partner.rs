@@ -16,7 +16,6 @@ pub(super) type Helpers = Box<dyn Chain + Send>;
 pub(super) struct Partner {
     pub(super) mirror: Mirror,
     pub(super) chain: Helpers,
-    /// The number of helpers in the plan.
     pub(super) count: usize,
 }
 

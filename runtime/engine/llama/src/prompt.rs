@@ -52,7 +52,6 @@ pub(super) struct Tokenizer {
     too_many: AtomicUsize,
 }
 
-/// A conversation prepared for rendering.
 #[derive(Debug, Default)]
 struct PreparedChat {
     dialogue: Dialogue,
@@ -285,7 +284,6 @@ impl Tokenizer {
         })
     }
 
-    /// Forbids tool calls in the answer.
     fn without_calls(&self, mut reading: PreparedChat, form: &calls::CallFormat) -> PreparedChat {
         let special = |text: &str| {
             let first = self.vocabulary.tokenize(text, true).first().copied();
@@ -516,7 +514,6 @@ fn lossy(text: &Text) -> Cow<'_, str> {
     String::from_utf8_lossy(&text.0)
 }
 
-/// Whether a constraint forbids tool calls.
 fn has_no_calls(form: &Constraint) -> bool {
     let Constraint::Calls { tools, .. } = form else {
         return false;

@@ -9,9 +9,7 @@ use super::chat::Thoughts;
 use messages::tools::{THOUGHTS_CLOSE, THOUGHTS_OPEN};
 use std::collections::BTreeMap;
 
-/// The tag that opens reasoning.
 pub(super) const OPEN: &[u8] = THOUGHTS_OPEN.as_bytes();
-/// The tag that closes reasoning.
 const CLOSE: &[u8] = THOUGHTS_CLOSE.as_bytes();
 
 /// The markers that structure a model's answers.

@@ -14,10 +14,8 @@ mod tests;
 use messages::{Controls, Options, Sampling, Xtc};
 use std::collections::BTreeMap;
 
-/// The parameters for sampling one token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Draw {
-    /// The temperature, top-p and seed.
     pub(crate) sampling: Sampling,
     /// The zero-based position in the answer.
     pub(crate) position: u32,
@@ -275,7 +273,6 @@ impl Biases {
         })
     }
 
-    /// Counts a generated token.
     pub(crate) fn count(&mut self, token: i32) {
         if let Ok(token) = usize::try_from(token) {
             *self.counts.entry(token).or_default() += 1.0;

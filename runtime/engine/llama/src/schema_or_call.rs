@@ -16,7 +16,6 @@ pub(super) struct SchemaOrCall {
     blanks: usize,
 }
 
-/// Which of the two the answer selected.
 pub(super) enum Decided {
     Call,
     Schema(Option<Box<GrammarMatcher>>),

@@ -22,7 +22,6 @@ pub(super) mod tests;
 
 #[derive(Debug)]
 pub(super) enum Input {
-    /// A frame from the parent.
     Frame(ToChild),
     /// A job's chat has been rendered.
     Rendered(Arc<Job>, Box<Result<Asked, Refusal>>),
@@ -41,7 +40,6 @@ pub(super) enum Input {
 /// A chat queued for rendering. It is skipped if its job has ended.
 pub(super) type Unrendered = (Weak<Job>, Arc<Tokenizer>);
 
-/// The model that this process serves.
 pub(super) enum Served {
     Model(Box<Model>),
     /// A speech model, which runs on its own thread.

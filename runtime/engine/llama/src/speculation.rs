@@ -51,7 +51,6 @@ trait Drafter {
     /// Reports that the main model evaluated the job's tokens from `from`, starting at batch row
     /// `row`.
     fn on_read(&mut self, _job: &Running, _from: usize, _row: usize) {}
-    /// Frees the state of a finished job.
     fn release(&mut self, job: &Running);
 }
 
@@ -65,7 +64,6 @@ pub(super) struct Drafts {
     kind: TextKind,
 }
 
-/// Runs speculative decoding for one model.
 pub(super) struct Speculator {
     policy: Policy,
     drafter: Option<Box<dyn Drafter>>,

@@ -45,7 +45,6 @@ pub(super) struct StateCache {
     pub(super) clock: u64,
 }
 
-/// A prefix lookup for a prompt.
 pub(super) struct PrefixQuery<'a> {
     pub(super) tenant: Digest,
     pub(super) tokens: &'a [i32],

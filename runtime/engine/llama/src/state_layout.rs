@@ -7,7 +7,6 @@
 #[cfg(test)]
 mod tests;
 
-/// The binary layout of a model's states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Layout {
     magic: u32,
@@ -174,7 +173,6 @@ impl Section {
     }
 }
 
-/// The unparsed bytes.
 #[derive(Clone, Copy)]
 struct Input<'a>(&'a [u8]);
 

@@ -36,7 +36,6 @@ pub(super) struct Size {
     pub(super) positions: usize,
 }
 
-/// An image in a prompt.
 #[derive(Clone, Debug)]
 pub(super) struct PromptPicture {
     /// The index of its first token.

@@ -57,7 +57,6 @@ unsafe impl Send for Whisper {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Language(u8);
 
-/// Transcription options.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TranscribeOptions {
     /// `None` to detect the language.

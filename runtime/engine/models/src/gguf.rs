@@ -511,7 +511,6 @@ const TENSOR_NAME_BYTES_MAX: u64 = 63;
 const DIMENSIONS_MAX: u32 = 4;
 /// llama.cpp stores element counts as signed integers.
 const ELEMENTS_MAX: u64 = 1 << 62;
-/// The size of a half-precision float.
 const HALF_BYTES: u64 = 2;
 /// The tensors of an encoder's classification head.
 const CLASSIFIERS: [&str; 2] = ["cls.weight", "cls.output.weight"];

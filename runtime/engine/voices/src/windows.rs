@@ -2,7 +2,6 @@
 
 use ndarray::{Array2, s};
 
-/// Parameters for splitting speech into windows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Windowing {
     pub(crate) length: u32,

@@ -4,7 +4,6 @@ use messages::ports::control::TicketRow;
 use messages::{MemberFact, Name, NodeId, TicketKey};
 use std::collections::BTreeSet;
 
-/// Who is to be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Whom {
     /// All computers of a person, by the name in lower case.

@@ -32,7 +32,6 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// The records of a home, and its database.
 fn records(home: &Home) -> (Records, Database) {
     let signer = Arc::new(load(home).unwrap().unwrap());
     let database = Database::open(home).unwrap();

@@ -26,7 +26,6 @@ const ROUTER: Address = Address::Router;
 struct Bench {
     board: Switchboard,
     now: Now,
-    /// The sender's incarnation.
     sender: Incarnation,
 }
 

@@ -78,7 +78,6 @@ mod tests {
     const HEAD: &str = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when \
                         retrnsmt   uid  timeout inode\n";
 
-    /// Formats a socket table line.
     fn line(ends: [&str; 2], state: &str, uid: u32) -> String {
         let [own, other] = ends;
         format!(

@@ -37,7 +37,6 @@ fn owner_in<T: Row>(rows: &[T], connection: &Connection) -> Option<u32> {
     }
 }
 
-/// A row of the TCP table.
 trait Row: Copy + Default {
     /// The local and remote ports.
     fn ports(&self) -> (u16, u16);

@@ -45,7 +45,6 @@ impl Drop for Fields<'_> {
     }
 }
 
-/// What sort of value a field has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
@@ -222,7 +221,6 @@ pub(super) fn kind(value: &RawValue) -> Kind {
     }
 }
 
-/// Whether an array or object has no elements.
 pub(super) fn is_empty(value: &RawValue) -> bool {
     let text = value.get();
     let inside = text

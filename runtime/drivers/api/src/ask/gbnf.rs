@@ -102,7 +102,6 @@ impl<'a> Rule<'a> {
 
 struct Reader<'a> {
     text: &'a str,
-    /// The part that is not read yet.
     rest: &'a str,
 }
 

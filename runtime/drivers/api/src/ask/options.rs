@@ -297,7 +297,6 @@ impl Variables {
 }
 
 impl Ask {
-    /// Passes these variables to the model's chat template.
     pub(super) fn set_template_variables(&mut self, variables: Variables) -> Result<(), ApiError> {
         if variables.0.is_empty() {
             return Ok(());

@@ -130,7 +130,6 @@ impl Ask {
             .min();
     }
 
-    /// Reads how many tokens the answer may have.
     pub(super) fn parse_max_tokens(
         &mut self,
         fields: &Fields<'_>,

@@ -94,7 +94,6 @@ impl Stage {
         }
     }
 
-    /// The job that reaches the engine next.
     pub(super) async fn next_job(&mut self) -> Job {
         loop {
             let seen = timeout(PATIENCE, self.seen.recv()).await;

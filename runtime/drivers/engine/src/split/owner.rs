@@ -11,7 +11,6 @@ use models::ipc::protocol::ModelSetup;
 use models::plan::Speculation;
 use std::path::PathBuf;
 
-/// A model that can be split.
 pub(crate) struct Splittable {
     /// What the splitter needs to know of it.
     pub(crate) model: Model,

@@ -86,7 +86,6 @@ struct Planned {
     /// What the status says besides about the models of these names.
     advice: BTreeMap<String, String>,
     group: Option<Group>,
-    /// The speaker model of the home.
     speakers: Option<SpeakerModel>,
     engines: Vec<Assignment>,
 }

@@ -14,7 +14,6 @@ const DIGESTED_AT_ONCE: u64 = 256 << 20;
 /// The library enters a file in its inventory right after the read, so two would do.
 const RECENT_MAX: usize = 16;
 
-/// The model files of a home.
 #[derive(Debug)]
 pub(crate) struct Files {
     home: PathBuf,

@@ -59,7 +59,6 @@ fn laptop(gib: u64) -> Capacity {
     computer(gib, Some(gpu))
 }
 
-/// The variants of a repository, and what they have in common.
 fn repository(files: &BTreeMap<String, u64>, header: Header) -> (Vec<Variant>, Common) {
     let file = |(path, bytes): (&String, &u64)| RemoteFile {
         path: path.clone(),

@@ -10,7 +10,6 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The list's name in the folder of downloads.
 const LIST_FILE: &str = "downloads.json";
 /// Eight downloads, each with a long address and a long path.
 const BYTES_MAX: u64 = 64 << 10;

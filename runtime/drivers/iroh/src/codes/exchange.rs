@@ -11,7 +11,6 @@ mod tests;
 pub(crate) const HELLO_BYTES: usize = 33;
 pub(crate) const PROOF_BYTES: usize = 32;
 
-/// Which end this is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     /// It has a ticket.
@@ -30,7 +29,6 @@ pub(crate) struct Exchange {
 /// The proofs by which the ends show that they know the same digits.
 #[derive(Debug)]
 pub(crate) struct Proofs {
-    /// The proof that this end sends.
     pub(crate) own: [u8; PROOF_BYTES],
     expected: blake3::Hash,
 }

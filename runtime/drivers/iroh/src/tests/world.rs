@@ -25,14 +25,12 @@ pub(super) const OTHER: NetworkId = NetworkId([8; 32]);
 /// Longer than anything that a test waits for.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What a probe saw.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Event {
     Message(Message),
     Signal(Address, Signal),
 }
 
-/// One node.
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) system: ActorSystem,
@@ -203,7 +201,6 @@ impl Node {
         });
     }
 
-    /// Opens a stream for a job.
     pub(super) fn open(&self, link: LinkId, peer: NodeId, job: Box<Job>) {
         self.command(Command::Open {
             link,

@@ -61,7 +61,6 @@ pub(super) fn transport(server: &Server) -> Result<StreamableHttpClientTransport
     ))
 }
 
-/// The status of a response that rmcp has not expected.
 pub(super) fn status_of(failure: &Failure) -> Option<u16> {
     let text = failure.to_string();
     text.split_once("HTTP ")?.1.get(..3)?.parse().ok()

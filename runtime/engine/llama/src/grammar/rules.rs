@@ -13,7 +13,6 @@ use llguidance::{ParserFactory, TokenParser};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// The role of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// A whole response. Required properties keep their order, because clients put reasoning before
@@ -76,7 +75,6 @@ pub(super) fn literal(text: &str) -> String {
 }
 
 impl Rules<'_> {
-    /// The grammar for a single value.
     pub(super) fn grammar_of(mut self, schema: &Value) -> TopLevelGrammar {
         match self.way {
             // These errors cite no lines of a generated grammar that the client has never seen.
@@ -103,7 +101,6 @@ impl Rules<'_> {
         })
     }
 
-    /// Builds the grammar with the given start rule.
     pub(super) fn finish(self, start: &str) -> TopLevelGrammar {
         let rules = self.text;
         TopLevelGrammar::from_lark(format!(

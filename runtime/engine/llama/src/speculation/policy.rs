@@ -31,7 +31,6 @@ const CREDIT_MAX: f64 = 2.0;
 /// The assumed remaining length of an answer, when deciding whether a drafter should catch up.
 const LEFT_USUAL: usize = 256;
 
-/// A draft token's source and confidence.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Source {
     /// An n-gram match of this length.
@@ -83,7 +82,6 @@ pub(super) struct Step {
     pub(super) most: usize,
 }
 
-/// Whether to run the drafter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Drafting {
     No,
@@ -140,7 +138,6 @@ impl Odds {
     }
 }
 
-/// The acceptance rates for one kind of text.
 #[derive(Clone, Copy, Debug)]
 struct AcceptanceRates {
     by_match: [Odds; 6],

@@ -12,12 +12,10 @@ use messages::splitter::Pass;
 use messages::wire::stage::Picture;
 use std::ptr;
 
-/// The destination of an image's rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target {
     pub(crate) slot: u16,
     pub(crate) position: u32,
-    /// Bytes per row.
     pub(crate) row_bytes: usize,
     /// Rows per batch.
     pub(crate) batch: usize,

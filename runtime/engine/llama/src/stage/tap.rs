@@ -83,7 +83,6 @@ impl Tap {
         flow.order.len() == flow.count
     }
 
-    /// The output rows of the last batch.
     pub(crate) fn rows(&self) -> Bytes {
         let Flow { order, output, .. } = std::mem::take(&mut *self.flow.locked());
         if order.is_sorted() || output.is_empty() {

@@ -87,7 +87,6 @@ async fn failed_load_does_not_affect_later_requests() {
     assert!(matches!(begun, Event::Began { .. }), "{begun:?}");
 }
 
-/// The names of the loaded models.
 fn loaded(models: &[ModelAdvert]) -> Vec<&str> {
     let loaded = models.iter().filter(|model| model.compute.is_loaded());
     loaded.map(|model| &*model.name).collect()

@@ -29,7 +29,6 @@ async fn answered(world: &mut World, options: Options) -> (Job, Answer) {
     (asked, answer)
 }
 
-/// The default options with one change.
 fn with(change: impl FnOnce(&mut Options)) -> Options {
     let mut options = Options::default();
     change(&mut options);

@@ -18,7 +18,6 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 type Build = fn(&Seed, kernel::Ctx) -> Option<Box<dyn kernel::DynMachine>>;
 
-/// An input received by the probe.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Seen {
     Event(Event),
@@ -117,7 +116,6 @@ impl World {
         self.system.tell(Message::Scheduler(DEVICE, order));
     }
 
-    /// The probe's next event.
     pub(crate) async fn any(&mut self) -> Seen {
         let seen = tokio::time::timeout(PATIENCE, self.seen.recv()).await;
         seen.unwrap().unwrap()
@@ -274,7 +272,6 @@ impl Drop for Home {
     }
 }
 
-/// A job's collected output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) prompt: Digest,
@@ -290,7 +287,6 @@ impl Answer {
     }
 }
 
-/// The job for request number `n`.
 pub(crate) fn job(n: u64, model: ModelId, prompt: Prompt) -> Job {
     let id = JobId {
         origin: NodeId([9; 32]),

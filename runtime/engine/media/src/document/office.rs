@@ -107,7 +107,6 @@ struct Found {
     has_hidden: bool,
 }
 
-/// An element whose text is being collected.
 #[derive(Debug)]
 struct Open {
     section: Section,

@@ -159,7 +159,6 @@ impl OllamaManifest {
     }
 }
 
-/// A message in a Modelfile.
 #[derive(Deserialize)]
 struct ModelfileMessage {
     role: String,

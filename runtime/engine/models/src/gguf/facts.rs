@@ -33,7 +33,6 @@ impl<R: Read> Source<R> {
         }
     }
 
-    /// The number of bytes read.
     pub(super) fn position(&self) -> u64 {
         self.length.min(HEADER_BYTES_MAX) - self.left.limit()
     }
@@ -125,7 +124,6 @@ const STATE_KEY_PREFIXES: [&str; 5] = [
     "attention.sliding_window",
 ];
 
-/// The metadata values retained from a header.
 #[derive(Debug, Default)]
 pub(super) struct Metadata {
     /// Integer values. Arrays are stored as their maximum, and booleans as 0 or 1.
@@ -133,7 +131,6 @@ pub(super) struct Metadata {
     /// Arrays short enough to hold per-layer values.
     per_layer: BTreeMap<String, Vec<u32>>,
     texts: BTreeMap<String, String>,
-    /// Whether the vocabulary contains one of [`INFILL_TOKENS`].
     has_infill_token: bool,
     sampling: Values,
 }
@@ -396,7 +393,6 @@ fn read_value<R: Read>(
     }
 }
 
-/// The minimum encoded size of a value of this type.
 fn bytes_min(kind: u32) -> Result<u64, GgufError> {
     Ok(match kind {
         0 | 1 | BOOL => 1,
@@ -432,7 +428,6 @@ const TEXT_BYTES_MAX: u64 = 1024 * 1024;
 const ELEMENT_BYTES_MAX: u64 = 64 * 1024;
 /// The largest published vocabularies have 300,000 tokens and half a million merges.
 const ELEMENTS_MAX: u64 = 4 * 1024 * 1024;
-/// The format's default.
 const ALIGNMENT_DEFAULT: u64 = 32;
 /// The size of a huge page.
 const ALIGNMENT_MAX: u64 = 2 << 20;

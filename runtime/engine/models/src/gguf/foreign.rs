@@ -75,7 +75,6 @@ const PYTORCH: &str = "is a PyTorch file. Download the model in the GGUF format.
     convert it with llama.cpp's `convert_hf_to_gguf.py`";
 const PACKED: &str = "is an archive. Unpack it first";
 const GGML: &str = "is a GGML file, the format before GGUF. Download the model in the GGUF format";
-/// The magic bytes of known formats.
 const MAGICS: [(&[u8], &str); 10] = [
     (
         b"version https://git-lfs",

@@ -31,7 +31,6 @@ impl Drop for Home {
     }
 }
 
-/// A metadata value.
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     U16(u16),
@@ -113,7 +112,6 @@ impl Forge {
         forge
     }
 
-    /// Sets or replaces a key.
     pub(crate) fn set(&mut self, key: &str, value: Value) {
         self.pairs.retain(|(name, _)| name != key);
         self.pairs.push((key.to_owned(), value));

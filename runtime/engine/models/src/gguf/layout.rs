@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 
-/// A key-value pair.
 #[derive(Clone, Debug)]
 pub(super) struct Pair {
     pub(super) key: String,

@@ -24,7 +24,6 @@ fn read(bytes: &[u8]) -> Result<Header, String> {
 }
 
 type Change = fn(&mut Tensor);
-/// The name of the first tensor.
 const FIRST: &str = "token_embd.weight";
 
 fn changed(change: impl FnOnce(&mut Forge)) -> Forge {

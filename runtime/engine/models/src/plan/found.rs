@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub struct Found {
     pub(super) models: Vec<ModelFile>,
-    /// The models that load only on demand.
     pub(super) on_demand: BTreeSet<ModelId>,
     pub(super) unserved: Vec<Unserved>,
     /// Hashing progress, while some models still have provisional ids.

@@ -2,14 +2,12 @@
 
 use std::cmp::Reverse;
 
-/// A model's placement requirements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Requirements {
     /// The bytes needed for the weights and a short context.
     pub(super) bytes: u64,
     /// The GPUs that the model may use. Empty for the CPU.
     pub(super) gpus: Vec<usize>,
-    /// Whether the model loads only on demand.
     pub(super) is_on_demand: bool,
 }
 

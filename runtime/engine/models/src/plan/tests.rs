@@ -42,14 +42,12 @@ fn found(references: &[String], home: &Path) -> Found {
     found
 }
 
-/// Builds settings that apply to all models.
 fn for_all(change: impl FnOnce(&mut LlamaSettings)) -> LlamaSettings {
     let mut settings = LlamaSettings::default();
     change(&mut settings);
     settings
 }
 
-/// Builds settings that apply only to the built-in model.
 fn for_builtin(change: impl FnOnce(&mut ModelSettings)) -> LlamaSettings {
     let mut own = ModelSettings::default();
     change(&mut own);

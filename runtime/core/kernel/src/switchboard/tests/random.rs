@@ -34,7 +34,6 @@ fn loses_nothing_in_ten_thousand_random_steps() {
     }
 }
 
-/// An in-flight message.
 #[derive(Debug)]
 struct Sent {
     from: Source,
