@@ -72,7 +72,6 @@ pub struct MeshBuilder {
     pub(crate) scheduled: Vec<NodeIndex>,
     /// The scenario's chats and files. Lazy because `Mesh::seed` is const.
     pub(crate) apps: std::sync::LazyLock<crate::apps::Apps>,
-    /// The application actors, by node.
     pub(crate) actors: BTreeMap<NodeIndex, Vec<actor::Registration>>,
     pub(crate) invariants: Vec<crate::mesh::actors::Invariant>,
 }
@@ -81,7 +80,6 @@ pub struct MeshBuilder {
 #[derive(Clone, Debug)]
 pub(crate) struct SplitPlan {
     pub(crate) with: Vec<NodeIndex>,
-    /// Whether the helpers are given by name rather than by id.
     pub(crate) by_name: bool,
     /// The model's layer count.
     pub(crate) layers: u32,

@@ -77,7 +77,6 @@ pub(crate) struct EventContext {
     pub(crate) now: Now,
 }
 
-/// An event observed by the checkers.
 #[derive(Debug)]
 pub(crate) enum Seen<'a> {
     /// An actor's trace entry.
@@ -86,19 +85,16 @@ pub(crate) enum Seen<'a> {
     Takes(Address, &'a Mail),
     /// A driver or leaf performs this effect.
     Does(Address, &'a Effect),
-    /// The node sends this packet.
     Sends(&'a crate::network::Packet),
     /// A leaf becomes reachable or unreachable.
     Leaf(Address, bool),
     /// A client sends a request.
     Asked(&'a request_proxy::Seed),
-    /// A client disconnects.
     HungUp(RequestId),
     /// A client is about to read its buffered response.
     Reads(RequestId),
     /// The test is about to kill this incarnation.
     Planned(Address),
-    /// The node boots.
     Boots,
     /// The node loses power.
     Dies,
@@ -143,7 +139,6 @@ impl Seen<'_> {
 }
 
 pub(crate) trait Checker {
-    /// Observes an event.
     fn see(&mut self, _at: &EventContext, _seen: &Seen<'_>, _found: &mut Findings) {}
     /// Inspects the world after an event on this node.
     fn after(&mut self, _world: &World, _node: NodeIndex, _found: &mut Findings) {}
@@ -184,7 +179,6 @@ impl Findings {
         found.map(|(id, _)| *id)
     }
 
-    /// A node's name for use in messages.
     pub(crate) fn name(&self, id: NodeId) -> String {
         self.index(id)
             .map_or_else(|| id.short(), |index| format!("node {index}"))

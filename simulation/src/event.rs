@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 /// World time in microseconds.
 pub(crate) type Time = u64;
-/// The index of a node in the world.
 pub(crate) type NodeIndex = usize;
-/// An incarnation of an actor or driver of a node.
 pub(crate) type Instance = (Address, Incarnation);
 
 /// The payload of an event on one node.
@@ -23,14 +21,12 @@ pub(crate) enum Occurrence {
     Restarts,
     /// A child finishes starting.
     Start(Arc<Child>, Incarnation),
-    /// A driver event.
     Driven(Driven),
 }
 
 /// A driver event that does not come through its mailbox.
 #[derive(Debug)]
 pub(crate) enum Driven {
-    /// A packet arrives.
     Arrive(Box<Packet>),
     /// A dial's retransmission timer expires.
     DialTimeout(u64),

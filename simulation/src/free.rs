@@ -252,7 +252,6 @@ impl DriverFactory for Sender {
     }
 }
 
-/// A driver that forwards all its work to the world.
 struct ForwardingDriver {
     at: Address,
     incarnation: Incarnation,

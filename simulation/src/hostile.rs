@@ -310,7 +310,6 @@ impl Mesh {
     }
 }
 
-/// Signs a record with `key`.
 pub(crate) fn sealed(key: &SigningKey, record: Record) -> SignedRecord {
     let signature = key.sign(&record.signing_bytes());
     SignedRecord::new(record, Signature::from_bytes(&signature.to_bytes()))

@@ -283,7 +283,6 @@ impl Mesh {
         view.map_or_else(Vec::new, |view| view.facts)
     }
 
-    /// Looks up one of an actor's facts by name.
     fn fact(&self, node: NodeIndex, who: Address, name: &str) -> Option<String> {
         let mut facts = self.facts(node, who).into_iter();
         facts.find_map(|(of, value)| (of == name).then_some(value))

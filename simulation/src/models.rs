@@ -4,7 +4,6 @@
 use kernel::scripted;
 use messages::{Digest, Label, Lineage, ModelAdvert, ModelId};
 
-/// A simulated model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Model {
     /// `scripted`, which clients request by default.
@@ -15,7 +14,6 @@ pub(crate) enum Model {
 }
 
 impl Model {
-    /// Looks up a model by name.
     pub(crate) fn of(name: &str) -> Option<Self> {
         match name {
             "scripted" => Some(Self::First),
@@ -24,7 +22,6 @@ impl Model {
         }
     }
 
-    /// The advert that its engine publishes.
     pub(crate) fn advert(self) -> ModelAdvert {
         match self {
             Self::First => scripted::advert(),

@@ -75,7 +75,6 @@ pub(crate) struct Boot {
 }
 
 impl Boot {
-    /// The current incarnation at an address.
     pub(crate) fn live(&self, who: Address) -> Option<Incarnation> {
         match &self.outlet {
             Some(outlet) => outlet.live(who),
@@ -193,7 +192,6 @@ impl Mailbox {
         self.mail.iter().skip(usize::from(self.begun))
     }
 
-    /// Whether there is something to process.
     pub(crate) fn has_next(&self) -> bool {
         self.woken == Some(0) || !self.mail.is_empty()
     }
@@ -228,7 +226,6 @@ impl Mailbox {
         self.woken.take_if(|before| *before == 0).is_some()
     }
 
-    /// Dequeues the next message or signal.
     pub(crate) fn take(&mut self) -> Option<Mail> {
         let mail = self.mail.pop_front()?;
         self.woken = self.woken.map(|before| before - 1);
@@ -365,5 +362,4 @@ impl Signer for NodeKey {
 
 /// The cache capacity: three entries for each of 100,000 nodes, about 30 MiB.
 const CHECKED_MAX: usize = 300_000;
-/// The secret key of the household network.
 pub(crate) const HOUSEHOLD_SECRET: [u8; 32] = [46; 32];

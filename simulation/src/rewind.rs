@@ -134,7 +134,6 @@ impl std::fmt::Debug for Rewound {
     }
 }
 
-/// The differences between two views of a machine.
 fn changes(before: &View, after: &View) -> Vec<(&'static str, String, String)> {
     let phase = ("phase", before.phase.to_owned(), after.phase.to_owned());
     let facts = after.facts.iter().map(|(name, value)| {

@@ -103,7 +103,6 @@ impl World {
         self.plan.neighbourhood.low() + 1
     }
 
-    /// Creates the executor for a boot's machines.
     pub(crate) fn executor(&self, node: NodeIndex) -> Box<dyn Executor> {
         let apps = self.plan.registry(node);
         #[cfg(feature = "conformance")]
@@ -138,7 +137,6 @@ impl World {
         true
     }
 
-    /// Schedules an event on a node.
     pub(crate) fn schedule(&mut self, at: Time, node: NodeIndex, what: Occurrence) {
         let place = &self.nodes[node];
         let Some(boot) = place.boot.as_ref().map(|boot| boot.number) else {
@@ -177,7 +175,6 @@ impl World {
         self.spare.effects = effects;
     }
 
-    /// Applies one effect on behalf of `from`.
     pub(crate) fn apply_one(&mut self, node: NodeIndex, from: Source, effect: Effect) {
         let mut effects = take(&mut self.spare.effects);
         effects.push(effect);
@@ -189,7 +186,6 @@ impl World {
         self.apply_one(node, Source::World, Effect::Tell(message));
     }
 
-    /// Handles the exit of an incarnation.
     pub(crate) fn exited(&mut self, node: NodeIndex, instance: Instance, exit: Exit) {
         let now = self.now(node);
         let (who, incarnation) = instance;
@@ -222,7 +218,6 @@ impl World {
         self.act(node, actions);
     }
 
-    /// A node's monotonic and wall clock times.
     pub(crate) fn now(&self, node: NodeIndex) -> Now {
         let place = &self.nodes[node];
         let started = place.boot.as_ref().map_or(0, |boot| boot.started);

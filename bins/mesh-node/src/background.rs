@@ -6,7 +6,6 @@ use std::io;
 use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Duration;
 
-/// `CREATE_NO_WINDOW`.
 #[cfg(windows)]
 const NO_WINDOW: u32 = 0x0800_0000;
 /// Between a crash and the next start.

@@ -5,7 +5,6 @@ use platform::windows::session::{self, GRACE};
 use std::io;
 use std::time::Duration;
 
-/// A request to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
     /// There is time for what runs.
@@ -15,7 +14,6 @@ pub(crate) enum Stop {
     Within(Duration),
 }
 
-/// The requests to end.
 #[cfg(unix)]
 #[derive(Debug)]
 pub(crate) struct StopSignals {
@@ -36,7 +34,6 @@ impl StopSignals {
         })
     }
 
-    /// Waits for the next request.
     pub(crate) async fn next(&mut self) -> Stop {
         let Self {
             terminate,
@@ -58,7 +55,6 @@ impl StopSignals {
     }
 }
 
-/// The requests to end.
 #[cfg(windows)]
 #[derive(Debug)]
 pub(crate) struct StopSignals {
@@ -84,7 +80,6 @@ impl StopSignals {
         })
     }
 
-    /// Waits for the next request.
     pub(crate) async fn next(&mut self) -> Stop {
         tokio::select! {
             _ = self.interrupt.recv() => Stop::Planned,

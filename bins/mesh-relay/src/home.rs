@@ -141,7 +141,6 @@ impl Home {
     }
 }
 
-/// The content of a file, if there is one.
 pub(crate) fn content_of(path: &Path) -> Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -149,7 +148,6 @@ pub(crate) fn content_of(path: &Path) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// The certificates in a file.
 pub(crate) fn chain_of(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let certificates = CertificateDer::pem_file_iter(path)
         .and_then(Iterator::collect::<Result<Vec<_>, _>>)

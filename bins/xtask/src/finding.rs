@@ -43,10 +43,8 @@ pub(crate) fn check_said(of: &str, findings: &[Finding], expected: &[&str]) {
     assert!(is_said && is_all, "{of}: {found:#?} is not {expected:#?}");
 }
 
-/// The result of one check.
 #[derive(Debug)]
 pub(crate) struct Report {
-    /// What is wrong.
     pub(crate) findings: Vec<Finding>,
     /// What was looked at, in one line.
     pub(crate) summary: String,

@@ -54,7 +54,6 @@ const CHECKS: [(&str, Check); 5] = [
     ("scenarios", scenarios::run),
 ];
 
-/// The checks that are asked for.
 fn checks_of(args: &[&str]) -> Vec<(&'static str, Check)> {
     let asked = CHECKS.into_iter().filter(|(name, _)| match args {
         ["all"] => true,

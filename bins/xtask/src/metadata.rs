@@ -5,23 +5,18 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use std::path::Path;
 
-/// One package.
 #[derive(Clone, Debug)]
 pub(crate) struct Package {
-    /// Its name.
     pub(crate) name: String,
     /// Its folder from the root, where it lies in this workspace.
     pub(crate) folder: Option<String>,
     /// Whether it comes from a registry or a repository.
     pub(crate) has_source: bool,
-    /// The dependencies in its manifest.
     pub(crate) dependencies: Vec<Dependency>,
 }
 
-/// One dependency of a manifest.
 #[derive(Clone, Debug)]
 pub(crate) struct Dependency {
-    /// The package's name.
     pub(crate) name: String,
     /// Whether only tests, examples and benchmarks see it.
     pub(crate) dev: bool,

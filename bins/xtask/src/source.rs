@@ -43,7 +43,6 @@ const fn is_word(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-/// Splits a source into its lines.
 pub(crate) fn lines(text: &str) -> Vec<Line> {
     let mut lines = vec![Line::default()];
     let mut rest = text;

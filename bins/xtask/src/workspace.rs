@@ -22,7 +22,6 @@ pub(crate) struct File {
 
 #[cfg(test)]
 impl File {
-    /// A file of this text.
     pub(crate) fn of(path: &str, text: &str) -> Self {
         Self {
             path: path.to_owned(),
@@ -85,7 +84,6 @@ impl Workspace {
             .collect()
     }
 
-    /// The text of one file.
     pub(crate) fn read(&self, path: &str) -> Result<String> {
         fs::read_to_string(self.root.join(path)).with_context(|| path.to_owned())
     }

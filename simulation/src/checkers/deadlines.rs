@@ -20,7 +20,6 @@ impl<K: Ord + Copy, const GRACE: Time> Deadlines<K, GRACE> {
         self.0.insert((due, node, what));
     }
 
-    /// Cancels a deadline.
     pub(super) fn remove(&mut self, node: NodeIndex, what: K) {
         self.0.retain(|(_, of, it)| (*of, *it) != (node, what));
     }

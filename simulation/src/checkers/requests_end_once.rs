@@ -169,7 +169,6 @@ const fn is_end(effect: &Effect) -> bool {
     )
 }
 
-/// The request that a gateway message refers to.
 const fn request_of(mail: &Mail) -> Option<RequestId> {
     use messages::ports::gateway::Command;
     match mail {

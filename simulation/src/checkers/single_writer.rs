@@ -107,7 +107,6 @@ impl SingleWriter {
     }
 }
 
-/// Returns the records in a message to a peer.
 fn records_in(input: &peer_session::Input) -> Vec<&SignedRecord> {
     if let peer_session::Input::Introduce(entries) = input {
         return entries.iter().map(|entry| &entry.record).collect();

@@ -42,7 +42,6 @@ pub struct Ask {
     audience: Audience,
 }
 
-/// How long a client waits for the next token.
 const TOKEN_TIMEOUT: Micros = Micros::from_secs(600);
 /// Above this many buffered bytes the request is sent `Full`, as in the real server.
 const HIGH_BYTES: usize = 16 << 10;
@@ -260,7 +259,6 @@ pub(crate) struct Gateway {
 }
 
 impl Answer {
-    /// An empty response for a new request.
     pub(crate) fn asked(now: Time) -> Self {
         Self {
             last: now,
@@ -628,7 +626,6 @@ impl Reader {
 }
 
 impl DriverOut {
-    /// Sends the flow control signal, if any, to the request.
     fn flow(&mut self, request: RequestId, flow: Option<Flow>) {
         if let Some(flow) = flow {
             let input = Input::Client(flow);

@@ -18,7 +18,6 @@ use crate::network::Packet;
 use kernel::{Effect, Exit};
 use messages::{Address, Call, Message, NostrKey};
 
-/// A driver's output for one input.
 #[derive(Debug, Default)]
 pub(crate) struct DriverOut {
     /// Effects in order, each attributed to the driver or one of its leaves.
@@ -39,12 +38,10 @@ pub(crate) struct DriverOut {
 }
 
 impl DriverOut {
-    /// Sends a message on behalf of `from`.
     pub(crate) fn tell(&mut self, from: Address, message: Message) {
         self.effects.push((from, Effect::Tell(message)));
     }
 
-    /// Watches an actor on behalf of `from`.
     pub(crate) fn watch(&mut self, from: Address, who: Address) {
         self.effects.push((from, Effect::Watch(who)));
     }

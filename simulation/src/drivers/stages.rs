@@ -97,7 +97,6 @@ pub(crate) struct Files {
     pub(crate) group: Option<Group>,
     /// Stage file contents, keyed by owner and layer span.
     pub(crate) stages: BTreeMap<(NodeId, Span), Vec<u8>>,
-    /// The most recently written stage.
     newest: Option<(NodeId, Span)>,
 }
 

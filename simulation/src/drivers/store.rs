@@ -166,7 +166,6 @@ pub(crate) struct Disk {
     report: DiskReport,
     /// The lender's files. These and the files below live outside the database.
     pub(crate) lending: super::lending::Files,
-    /// The library's files.
     pub(crate) library: super::model_store::Files,
     /// The downloader's files.
     pub(crate) downloads: super::fetcher::Files,

@@ -40,12 +40,10 @@ pub(crate) struct DriverCtx<'a> {
 }
 
 impl DriverCtx<'_> {
-    /// Sends a message from the transport.
     fn tell(&mut self, message: Message) {
         self.out.tell(Address::Transport, message);
     }
 
-    /// Schedules a transport event after a delay.
     fn later(&mut self, after: Micros, what: Driven) {
         self.out.later.push((after.0, what));
     }
@@ -89,7 +87,6 @@ struct Link {
     dialled: bool,
     /// The dialler's address. `None` for outbound and relayed links.
     source: Option<Ipv4Addr>,
-    /// Whether a session has admitted the peer.
     is_admitted: bool,
     carried: BTreeMap<NetworkId, Carried>,
 }
@@ -455,7 +452,6 @@ impl Transport {
         ctx.tell(Message::Session(network, peer, input));
     }
 
-    /// This node's connections to a peer.
     pub(crate) fn connections_with(&self, peer: NodeId) -> Vec<u64> {
         let with_peer = self.links.values().filter(|link| link.peer == peer);
         with_peer.map(|link| link.connection).collect()

@@ -20,7 +20,6 @@ use tokio::runtime::{Builder, Runtime};
 /// The mailbox weight of every envelope. The world has already enforced the byte limit.
 const ONE: Depth = Depth::of(&Class::Control);
 
-/// The hosts of one node.
 pub(crate) struct Hosts {
     runtime: Runtime,
     root: ActorRef<Supervise>,

@@ -7,7 +7,6 @@ use kernel::{Child, Ctx, Directory, DynMachine, Exit, Incarnation, Now, Outbox, 
 use messages::Address;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The machines of one node.
 #[derive(Default)]
 pub(crate) struct Machines {
     incarnations: Directory<(Incarnation, Box<dyn DynMachine>)>,
@@ -92,7 +91,6 @@ pub(crate) fn caught<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     ran.map_err(|panic| format!("the world panicked: {}", panic_text(&*panic)))
 }
 
-/// Extracts the message from a panic payload.
 pub(crate) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())

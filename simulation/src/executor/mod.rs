@@ -29,9 +29,7 @@ pub(crate) type Outcome = Result<(Vec<Effect>, Option<Deadline>), Exit>;
 
 /// Runs the machines of one node.
 pub(crate) trait Executor {
-    /// Starts an incarnation.
     fn spawn(&mut self, child: &Child, incarnation: Incarnation, ctx: Ctx) -> Result<(), Exit>;
-    /// Runs one step of a live incarnation.
     fn step(&mut self, instance: Instance, now: Now, input: StepInput) -> Outcome;
     /// The actor's console view, if this executor can inspect it.
     fn view(&self, who: Address) -> Option<View>;
@@ -39,7 +37,6 @@ pub(crate) trait Executor {
     fn machine(&self, _who: Address) -> Option<&dyn DynMachine> {
         None
     }
-    /// Stops an incarnation.
     fn halt(&mut self, instance: Instance);
 }
 

@@ -23,7 +23,6 @@ impl Mesh {
         }
     }
 
-    /// The roster seeds for one boot of a node.
     pub(super) fn rosters(&self, (node, boot): (NodeIndex, u64)) -> Vec<Seed> {
         if let Some(seed) = self.household.get(&node) {
             return vec![Seed {

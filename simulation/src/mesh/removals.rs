@@ -8,7 +8,6 @@ use messages::steward::{Change, Input, Renewal};
 use messages::{Label, List, Message, Name};
 
 impl Mesh {
-    /// Requests a new ticket on a node.
     pub(crate) fn ask_for_ticket(&mut self, node: NodeIndex) {
         let query = self.next_query();
         let request = AdminRequest::TicketNew {

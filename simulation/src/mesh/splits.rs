@@ -48,7 +48,6 @@ impl Mesh {
         }
     }
 
-    /// Whether any user has chosen this node as a helper.
     pub(crate) fn is_chosen_helper(&self, node: NodeIndex) -> bool {
         let mut owners = self.world.plan.splits.keys();
         owners.any(|it| self.chosen_helpers(*it).contains(&node))

@@ -11,9 +11,7 @@ use std::collections::BTreeMap;
 /// The bandwidth of an access link in each direction, in bytes per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rates {
-    /// Upstream.
     pub(crate) up: Option<u64>,
-    /// Downstream.
     pub(crate) down: Option<u64>,
 }
 

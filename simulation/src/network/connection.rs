@@ -7,21 +7,16 @@ use std::net::SocketAddrV4;
 
 /// The index of a connection end. The dialler comes first.
 pub(super) type Side = usize;
-/// The end that dialled.
 pub(super) const DIALLER: Side = 0;
-/// The end that accepted.
 pub(super) const ACCEPTOR: Side = 1;
 
 pub(super) const fn other(side: Side) -> Side {
     1 - side
 }
 
-/// The state of the connection at one end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EndState {
-    /// The end has no connection.
     Absent,
-    /// The connection is open at this end.
     Open,
     /// Closed locally. The endpoint answers later packets with a reset.
     Closed(Time),
@@ -164,12 +159,10 @@ impl Connections {
         self.places.iter().flatten()
     }
 
-    /// All connections, mutably.
     pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut Connection> {
         self.places.iter_mut().flatten()
     }
 
-    /// Both ends of every connection.
     pub(super) fn ends(&self) -> impl Iterator<Item = (Side, &Connection)> {
         self.all().flat_map(|of| [(DIALLER, of), (ACCEPTOR, of)])
     }

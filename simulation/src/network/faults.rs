@@ -46,7 +46,6 @@ impl Faults {
         self.clogs.push(BlockedPaths::new(from, to, now, until));
     }
 
-    /// When the last clog ends.
     pub(crate) fn clogged_until(&self) -> Time {
         let ends = self.clogs.iter().map(|clog| clog.until);
         ends.max().unwrap_or_default()

@@ -62,7 +62,6 @@ pub enum PathClass {
     None(Option<Obstacle>),
 }
 
-/// The network configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct NetworkConfig {
     /// The default path model.
@@ -98,7 +97,6 @@ struct Relay {
     leg: PathModel,
     /// Whether the relay is down.
     gone: bool,
-    /// The nodes that it refuses to serve.
     refused: BTreeSet<NodeIndex>,
 }
 
@@ -108,10 +106,8 @@ impl Relay {
     }
 }
 
-/// The state of the simulated network.
 #[derive(Debug)]
 pub(crate) struct Network {
-    /// The id of each node.
     pub(crate) ids: Vec<NodeId>,
     entropy: Entropy,
     paths: Paths,
@@ -209,7 +205,6 @@ impl Network {
         relay.is_some_and(|relay| std::mem::replace(&mut relay.gone, gone) != gone)
     }
 
-    /// Makes the relay, if there is one, refuse a node from now on.
     pub(crate) fn relay_refuses(&mut self, node: NodeIndex) {
         if let Some(relay) = &mut self.relay {
             relay.refused.insert(node);
@@ -266,7 +261,6 @@ impl Network {
         }
     }
 
-    /// Cuts the paths from one set of nodes to another from now on.
     pub(crate) fn cut(&mut self, now: Time, from: &[NodeIndex], to: &[NodeIndex]) {
         let cut = BlockedPaths::new(from, to, now, Time::MAX);
         self.faults.cuts.push(cut);
@@ -294,7 +288,6 @@ impl Network {
         }
     }
 
-    /// Sets whether a node is silent.
     pub(crate) fn silence(&mut self, now: Time, node: NodeIndex, silent: bool) {
         if silent {
             self.faults.silent.entry(node).or_insert(now);
@@ -340,7 +333,6 @@ impl Network {
         connection.is_some_and(|of| of.ends[DIALLER].hold == EndState::Open)
     }
 
-    /// The kind of path between two nodes.
     pub(crate) fn class(&self, one: NodeIndex, two: NodeIndex) -> PathClass {
         let between = |connection: &&connection::Connection| {
             connection.is_open() && [(one, two), (two, one)].contains(&connection.nodes(DIALLER))

@@ -38,18 +38,22 @@ impl OnWire {
     }
 }
 
-/// A packet's payload.
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
     /// Starts a handshake with this node. TLS authenticates both sides.
-    Dial { wanted: NodeId, way: Option<Way> },
+    Dial {
+        wanted: NodeId,
+        way: Option<Way>,
+    },
     /// The handshake reply, which accepts or rejects the connection.
     Answer {
         way: Option<Way>,
         verdict: Result<(), DialError>,
     },
-    /// A control frame of a session.
-    Control { network: NetworkId, frame: OnWire },
+    Control {
+        network: NetworkId,
+        frame: OnWire,
+    },
     /// Opens a job stream with its request. `stream` is the requester's id for it.
     JobOpen {
         network: NetworkId,
@@ -57,13 +61,23 @@ pub(crate) enum Body {
         bytes: Vec<u8>,
     },
     /// A reply on a job stream, sent to the requester.
-    JobReply { stream: StreamId, bytes: Vec<u8> },
+    JobReply {
+        stream: StreamId,
+        bytes: Vec<u8>,
+    },
     /// The requester has read this many bytes, which advances the flow control window.
-    JobRead { stream: StreamId, bytes: usize },
+    JobRead {
+        stream: StreamId,
+        bytes: usize,
+    },
     /// The provider finished or reset the stream.
-    JobEnd { stream: StreamId },
+    JobEnd {
+        stream: StreamId,
+    },
     /// The requester reset the stream.
-    JobCancel { stream: StreamId },
+    JobCancel {
+        stream: StreamId,
+    },
     /// Part of an actor stream. `number` is the id assigned by the side that opened it.
     Actors {
         network: NetworkId,
@@ -72,7 +86,6 @@ pub(crate) enum Body {
     },
     /// A cache query, or its response.
     Cache(Question, Option<Answer>),
-    /// Closes the connection.
     Close,
 }
 

@@ -465,7 +465,6 @@ pub(super) fn some(key: &str, number: u64) -> Result<(), String> {
     at_most(key, number, MANY)
 }
 
-/// Checks a key's value against an upper bound.
 fn at_most(key: &str, number: u64, most: u64) -> Result<(), String> {
     ensure(number <= most, || format!("`{key}` is {most} at most"))
 }

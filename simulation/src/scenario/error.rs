@@ -27,13 +27,11 @@ impl fmt::Display for ScenarioError {
 impl std::error::Error for ScenarioError {}
 
 impl ScenarioError {
-    /// Converts a serde or parser error.
     pub(super) fn of_toml(source: &str, error: &toml::de::Error) -> Self {
         let span = error.span().unwrap_or(0..0);
         Self::at(source, span, plain(error.message().trim()))
     }
 
-    /// An error at this byte range of the source.
     pub(super) fn at(source: &str, span: Range<usize>, problem: String) -> Self {
         let start = span.start.min(source.len());
         let line = source.as_bytes()[..start]

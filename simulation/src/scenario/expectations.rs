@@ -19,7 +19,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An upper bound on admission latency: the longest round trip in any scenario.
 const ADMITTED_WITHIN: Micros = Micros::from_secs(1);
 
-/// The admissions observed between nodes.
 #[derive(Debug, Default)]
 pub(super) struct Admissions {
     /// The last time `.0` was seen admitting `.1`.

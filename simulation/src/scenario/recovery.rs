@@ -49,7 +49,6 @@ const DOWNLOAD_TRIES: usize = 4;
 const RETRY_DELAY: Micros = secs(1);
 /// How long the core's sessions must remain stable.
 const STABLE_PERIOD: Micros = secs(20);
-/// The polling interval for wait conditions.
 const POLL_INTERVAL: Micros = millis(20);
 /// Time for records to converge: nodes sync with each neighbour at least once a minute, and forward
 /// what they learn.
@@ -73,7 +72,6 @@ const TOKENS: u32 = 10;
 pub(crate) struct FaultHistory {
     /// The nodes whose address changed.
     pub(crate) moved: BTreeSet<NodeIndex>,
-    /// The nodes whose tickets were revoked.
     pub(crate) revoked: BTreeSet<NodeIndex>,
     /// Whether an engine has stalled.
     pub(super) engines_stood: bool,
@@ -81,9 +79,7 @@ pub(crate) struct FaultHistory {
     pub(super) has_streams: bool,
     /// Whether an owner paused or set a limit.
     pub(super) has_rules: bool,
-    /// Whether any node was given a model file.
     pub(super) has_model_files: bool,
-    /// Whether a user has started a download.
     pub(super) has_downloads: bool,
 }
 

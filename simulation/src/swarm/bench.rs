@@ -85,7 +85,6 @@ const fn short(name: &'static str, run: fn() -> (Figures, Report)) -> Measuremen
     }
 }
 
-/// The seed used by every benchmark.
 const SEED: u64 = 7;
 /// The number of consecutive seeds, starting at `SEED`, used for a median.
 const SEEDS: u64 = 9;
@@ -98,7 +97,6 @@ const FULL: Neighbourhood = match Neighbourhood::new(200, 800) {
 const POLL_INTERVAL: Micros = millis(10);
 /// Time for the records published at startup to reach every node.
 const SETTLED: Micros = secs(5);
-/// The timeout for every wait.
 const TIMEOUT: Micros = secs(300);
 /// The number of provider kills when killed nodes stay down.
 const KILLS: u64 = 3;

@@ -17,7 +17,6 @@ use messages::{Address, Micros};
 
 /// Maximum stall: longer than the request timeout, shorter than the engine's idle timeout.
 const STALL_MAX: Micros = secs(20);
-/// Maximum prefill delay.
 const PREFILL_MAX: Micros = secs(3);
 /// Maximum disk latency, modelling a disk that has spun down.
 const SLOW_DISK_MAX: Micros = secs(5);

@@ -9,7 +9,6 @@ use crate::scenario::file::fault::{Actor, Fall, Fault};
 use crate::scenario::values::Who;
 use kernel::Entropy;
 
-/// A simulated model file.
 #[derive(Clone, Copy, Default)]
 struct File {
     path: &'static str,

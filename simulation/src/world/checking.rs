@@ -47,7 +47,6 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Records an incarnation's event.
     pub(crate) fn add(
         &mut self,
         node: NodeIndex,

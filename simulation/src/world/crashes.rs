@@ -7,14 +7,12 @@ use crate::event::{Instance, NodeIndex};
 use kernel::{Effect, Exit, Source};
 use messages::Address;
 
-/// The target of a crash trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Victim {
     /// The whole node loses power.
     Node,
     /// The actor executing the step.
     Stepping,
-    /// Another actor or driver on the node.
     Other(Address),
 }
 

@@ -47,7 +47,6 @@ impl World {
         }
     }
 
-    /// Applies one effect through the switchboard.
     pub(super) fn ask_switchboard(&mut self, node: NodeIndex, from: Source, effect: Effect) {
         let mut actions = take(&mut self.spare.actions);
         if let Some(boot) = &mut self.nodes[node].boot {

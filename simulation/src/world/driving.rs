@@ -27,7 +27,6 @@ use std::mem::take;
 const RESEND_US: Time = 100_000;
 
 impl World {
-    /// Passes a message or signal to a driver or a leaf.
     pub(crate) fn drive_mail(&mut self, node: NodeIndex, to: Address, mail: Mail) {
         self.driver_changes(node);
         if let Mail::Message(message) = &mail {
@@ -82,7 +81,6 @@ impl World {
         self.carry_out(node, out);
     }
 
-    /// Dispatches an event to its driver.
     pub(super) fn drive(&mut self, node: NodeIndex, what: Driven) {
         self.driver_changes(node);
         if let Driven::Reads(request) = &what {
@@ -256,7 +254,6 @@ impl World {
         }
     }
 
-    /// Applies a driver's output.
     pub(crate) fn carry_out(&mut self, node: NodeIndex, out: DriverOut) {
         #[cfg(test)]
         let out = self.tampered_out(node, out);
@@ -331,12 +328,10 @@ impl World {
         self.drive_at(at, packet.to, Driven::Arrive(Box::new(packet)));
     }
 
-    /// Schedules a driver event.
     fn drive_at(&mut self, at: Time, node: NodeIndex, what: Driven) {
         self.schedule(at, node, Occurrence::Driven(what));
     }
 
-    /// Schedules the network's pending arrivals and timers.
     pub(crate) fn schedule_network(&mut self) {
         let mut arrivals = take(&mut self.network.arrivals);
         for (at, packet) in arrivals.drain(..) {
@@ -392,7 +387,6 @@ impl World {
     }
 }
 
-/// Returns the driver that handles this event.
 fn driver_of(what: &Driven) -> Address {
     match what {
         Driven::Arrive(_)

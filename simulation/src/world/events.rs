@@ -28,14 +28,12 @@ impl Events {
         self.later.insert(key, event);
     }
 
-    /// Returns the time of the next event.
     pub(crate) fn next_at(&self) -> Option<Time> {
         let due = self.due.front().map(|event| event.at);
         let later = self.later.keys().next().map(|(at, ..)| *at);
         due.into_iter().chain(later).min()
     }
 
-    /// Removes and returns the next event.
     pub(crate) fn pop(&mut self) -> Option<Event> {
         let due = self.due.front().map(|event| (event.at, event.tie));
         let later = self.later.keys().next().map(|(at, tie, _)| (*at, *tie));

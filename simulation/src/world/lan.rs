@@ -12,7 +12,6 @@ const BROADCAST_US: Time = 300;
 const RESUME_US: Time = 3_000_000;
 
 impl World {
-    /// Executes a command for a node's LAN driver.
     pub(super) fn drive_lan(&mut self, node: NodeIndex, command: Command) {
         match command {
             Command::Cards(_) => {

@@ -47,7 +47,6 @@ impl World {
         }
     }
 
-    /// Handles a scheduled wakeup.
     pub(super) fn wake(&mut self, node: NodeIndex, instance: Instance, at: Mono) {
         let now = self.now(node).mono;
         let takes_time = self.takes_time(node);

@@ -189,7 +189,6 @@ fn by_itself() -> Result<Duration> {
     Ok(begin.elapsed())
 }
 
-/// Sends each question back to the asker.
 struct Echo;
 
 enum Ball {

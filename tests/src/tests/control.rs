@@ -27,7 +27,6 @@ fn said(node: &Node, bytes: &[u8]) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// A frame of this body.
 fn frame(body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len()).expect("short");
     [&length.to_le_bytes(), body].concat()

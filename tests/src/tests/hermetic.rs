@@ -54,7 +54,6 @@ fn provider(home: &Folder) -> Node {
     Node::serve_everywhere(home, &model)
 }
 
-/// The addresses in a node's status.
 fn addrs(node: &Node) -> Vec<SocketAddr> {
     let status = node.status();
     let addrs = status["networks"][0]["addrs"].as_array().cloned();

@@ -50,7 +50,6 @@ pub(super) fn power_cut(node: &mut Node) -> impl FnOnce() -> Node + use<> {
     move || Node::serve(&home, &["--listen", address.as_str().expect("an address")])
 }
 
-/// Waits until a node's list of members has a computer in this role.
 pub(super) fn wait_for_role(node: &Node, name: &str, role: &str) {
     until(&format!("{name} is {role}"), || {
         let list = json_of(node, &["members"]);

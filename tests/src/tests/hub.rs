@@ -14,7 +14,6 @@ use std::sync::{Arc, Mutex};
 pub(super) const MODEL: &[u8] = include_bytes!("../../../runtime/engine/models/model/builtin.gguf");
 pub(super) const PONG: &str = "Reply with exactly one word: PONG";
 
-/// What was asked of a hub.
 type Asked = Arc<Mutex<Vec<String>>>;
 
 /// A hub on loopback with one model, as long as the test runs. Returns its address, and what it is

@@ -172,7 +172,6 @@ fn chats_move_with_their_folders_and_an_operator_sees_only_those_begun_there() {
     assert_eq!(listed(&tower).len(), 1);
 }
 
-/// The files in a folder of a node's home.
 fn files(node: &Node, folder: &str) -> Vec<std::path::PathBuf> {
     let all = std::fs::read_dir(node.home.path().join(folder))
         .into_iter()

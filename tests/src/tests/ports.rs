@@ -15,9 +15,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Port {
     Fixed(String),
-    /// Any that is free.
     Free,
-    /// Several that are free.
     SeveralFree,
 }
 

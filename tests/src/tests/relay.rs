@@ -6,7 +6,6 @@ use messages::{RelayAccess, Serves};
 use std::fs;
 use std::time::Duration;
 
-/// Waits until a process has logged this.
 fn wait_for_log(home: &Folder, what: &str) {
     until(what, || home.log().contains(what));
 }

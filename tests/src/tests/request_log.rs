@@ -13,7 +13,6 @@ fn followed(arguments: &[&str]) -> Node {
     Node::start(&home, serve.env("MESH_LOG", "request=debug"))
 }
 
-/// The steps of a request in a node's log.
 fn steps(node: &Node, request: &str) -> Vec<Value> {
     let log = node.home.log();
     assert!(!log.contains("hello"), "it tells what was asked: {log}");

@@ -18,7 +18,6 @@ const HELP: &str = "/clear  Start a new chat\n\
                     /thoughts  Show what it thought last\n/help   Show this list\n\
                     /bye    Quit. An empty line and Ctrl-D quit too";
 
-/// A conversation in the terminal.
 pub(super) struct Chat {
     client: Client,
     /// The node's address, and what the paths of its chat begin with.

@@ -118,7 +118,6 @@ pub(super) fn run(home: &Path) -> Output {
     }
 }
 
-/// The warning that `doctor` gives about waking this computer, if any.
 pub(super) fn wake_warning(home: &Path) -> Option<String> {
     let finding = card::examine(&snapshot_of(home).ok()?.1);
     let next = finding.next.filter(|_| finding.level != Level::Ok)?;

@@ -126,7 +126,6 @@ pub(super) fn running(home: &Path) -> Result<Output> {
     })
 }
 
-/// `mesh-node show`.
 pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
     let client = client(home);
     let local = client.models_with(&client.served());

@@ -47,7 +47,6 @@ impl PageMaintenance {
         }
     }
 
-    /// Waits until the node has to stop.
     pub(crate) async fn stop_needed(&self) {
         // This holds the sender, so the wait cannot fail.
         let _ = self.state.subscribe().wait_for(State::needs_stop).await;

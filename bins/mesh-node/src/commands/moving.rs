@@ -31,7 +31,6 @@ pub(super) fn import_identity(home: &Path, file: &Path, replace: bool) -> Result
     Ok(imported("imported", id_of(&signer), file))
 }
 
-/// Leaves a network that the node has joined.
 pub(super) fn leave(home: &Path, network: NetworkId) -> Result<Output> {
     let home = Home::open(home)?;
     let database = Database::open(&home)?;

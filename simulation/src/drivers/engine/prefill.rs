@@ -17,7 +17,6 @@ const DECODE_DOUBLES_AT: u64 = 1_000;
 /// Prompt cache capacity. No run fills it, so there is no memory pressure.
 const CACHED_MAX: usize = 4_096;
 
-/// A job's prefill progress.
 #[derive(Debug, Default)]
 pub(super) struct Prefill {
     pub(super) key: Digest,

@@ -21,7 +21,6 @@ const LINKS_MAX: usize = 1_024;
 const UNAUTHENTICATED_MAX: usize = 2 * messages::limits::HANDSHAKES_MAX;
 const UNAUTHENTICATED_PER_SOURCE_MAX: usize = 16;
 
-/// A pending dial.
 #[derive(Debug)]
 pub(super) struct Dial {
     peer: NodeId,

@@ -228,7 +228,6 @@ impl Transport {
         self.stream_command(stream, Command::Refuse(why), ctx);
     }
 
-    /// Handles a command for one end of a stream.
     pub(crate) fn stream_command(
         &mut self,
         stream: StreamId,

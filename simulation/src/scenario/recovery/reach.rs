@@ -54,7 +54,6 @@ impl Core {
         inside.cloned().unwrap_or_else(|| vec![node])
     }
 
-    /// The NATs in front of a node.
     fn nats(&self, node: NodeIndex) -> Vec<Nat> {
         let here = self
             .boxes

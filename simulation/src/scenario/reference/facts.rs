@@ -73,7 +73,6 @@ impl Mesh {
         }
     }
 
-    /// The models that a node's devices offer.
     pub(crate) fn offers(&self, node: NodeIndex) -> BTreeSet<String> {
         let place = &self.world.nodes[node];
         let lacks_helper = |model| model == Model::First && place.split.is_some();
@@ -99,7 +98,6 @@ impl Mesh {
             && engines.any(|it| matches!(it, Fact::Engine(all) if all.iter().any(is_failed)))
     }
 
-    /// The usage persisted on a node's disk, by account.
     pub(crate) fn stored_usage(&self, node: NodeIndex) -> BTreeMap<Account, Used> {
         let mut all = BTreeMap::new();
         for row in self.world.nodes[node].disk.lending.usage.values().flatten() {

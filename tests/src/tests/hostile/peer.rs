@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicU8, Ordering};
 /// It is repeated here, so that a change of the label is noticed.
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-mesh-node-network-tag";
 
-/// A peer with a ticket and a key.
 pub(super) struct Peer {
     endpoint: Endpoint,
     secret: SecretKey,
@@ -31,7 +30,6 @@ pub(super) struct Control {
 }
 
 impl Peer {
-    /// A new identity with this ticket.
     pub(super) async fn new(ticket: &str) -> Self {
         static COUNT: AtomicU8 = AtomicU8::new(1);
         let mut seed = [0x5a; 32];

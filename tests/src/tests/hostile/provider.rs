@@ -18,7 +18,6 @@ pub(super) enum Misdeed {
     Malformed,
     /// A reply of an unknown kind, then nothing.
     UnknownKind,
-    /// The stream is reset.
     Reset,
     /// The stream ends without a reply.
     Finish,
