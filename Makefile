@@ -6,16 +6,15 @@ SHELL := bash
 
 # A login shell may not have run since Rust was installed.
 export PATH := $(HOME)/.cargo/bin:$(PATH)
-# llama.cpp and Ollama build for Intel's Macs without Metal too.
+# Like llama.cpp and Ollama, build without Metal on Intel Macs.
 ifeq ($(shell uname -sm),Darwin x86_64)
 export GGML_METAL := OFF
 endif
 
-# Everything, with llama.cpp, which takes a C++ compiler and minutes.
+# The whole workspace. llama.cpp needs a C++ compiler and takes minutes to build.
 ALL := --workspace --features simulation/conformance,system-tests/llama,system-tests/real
-# All that does without it.
+# The workspace without llama.cpp.
 LEAN := --workspace --no-default-features --features simulation/conformance
-# Where the models are that some tests take.
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export MESH_MODELS := $(TARGET)/models
 MEDIA := tools/models/media/fetch.sh "$(MESH_MODELS)/media" && \
@@ -27,8 +26,8 @@ SIMULATOR := --profile sim --package simulation --package mesh-sim \
   --features simulation/conformance
 SIM := cargo run --locked -q --profile sim -p mesh-sim --features simulation/conformance --
 
-# A build that is made once gains nothing from pieces that a second one could reuse. Plain cargo
-# commands stay incremental and keep line tables, and share all dependencies with these targets.
+# One-off builds gain nothing from incremental compilation. Plain cargo commands stay incremental,
+# keep line tables, and share all dependencies with these targets.
 export CARGO_INCREMENTAL ?= 0
 export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= 1
 export CARGO_PROFILE_DEV_DEBUG ?= false
@@ -42,7 +41,7 @@ help:
 
 DEMO := tools/demo/demo.sh "$(TARGET)/debug"
 
-# With the features of the tests, so that `make test` compiles nothing again.
+# Uses the tests' features, so that `make test` compiles nothing again.
 demo: ## Three real nodes, a failover, the console and fifty simulated nodes
 	@.ci/setup build
 	cargo build --locked $(ALL) --bin mesh-node --bin mesh-sim
@@ -71,7 +70,7 @@ reference: bins ## Generate the manual's reference of commands, settings, routes
 manual: ## Build the manual as a searchable book; it needs mdbook 0.5
 	mdbook build docs --dest-dir "$(TARGET)/manual"
 
-real: ## Fetch and make model files as people have them, and run the tests that take them
+real: ## Fetch or generate realistic model files, and run the tests that use them
 	$(MODELS)
 	cargo build --locked $(ALL) --bins && .ci/tests $(ALL) real
 
@@ -97,7 +96,7 @@ bins:
 
 test: setup unit ## Unit tests, system tests and the 50-node tests [linux]
 
-# Everything that tests run. The models that some of them take are fetched meanwhile.
+# Builds the programs and tests while the test models download.
 programs:
 	{ $(if $(findstring real,$(ALL)),$(MODELS),:); } & \
 	  cargo build --locked $(ALL) --exclude simulation --bins --tests && wait $$!
@@ -110,7 +109,7 @@ lint: rust-lint gpu-lint systems docs scripts ## Rust for three systems, its doc
 
 DENY := tools/deny/check.sh "$(TARGET)/deny"
 
-# Somebody without a network has the other lints than the last one.
+# Offline, cargo-deny is skipped and the other lints still run.
 rust-lint:
 	cargo fmt --all --check
 	cargo clippy --locked $(ALL) --all-targets -- -D warnings
@@ -121,7 +120,7 @@ scripts: bins
 	@.ci/setup lint
 	tools/lint/check.sh "$(TARGET)/lint" "$(TARGET)/debug/mesh-node"
 
-# The code that all back ends for GPUs share, and the tests behind features.
+# Lints the code shared by all GPU back ends, and feature-gated tests.
 gpu-lint:
 	cargo clippy --locked $(ALL),llama/gpu,system-tests/gpu,examples/long,fuzz/libfuzzer \
 	  --all-targets -- -D warnings
@@ -130,7 +129,7 @@ gpu-lint:
 systems:
 	tools/systems/check.sh
 
-# It uses what the lints have compiled of other crates.
+# Reuses the dependencies that clippy compiled.
 docs:
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked $(ALL) --no-deps
 
@@ -181,8 +180,8 @@ household: bins ## One household's story in Chromium
 
 MINUTES ?= 1
 
-# Seeds that no earlier tree has had: they follow from what is committed, so an author who
-# is about to land can run them first (`make fresh MINUTES=5`). What fails says how it is run again.
+# The seeds derive from the committed tree, so an author can run them before landing
+# (`make fresh MINUTES=5`). A failure prints the command that reproduces it.
 fresh: ## Random seeds that no earlier commit has run, for MINUTES
 	first=$$((16#$$(git rev-parse 'HEAD^{tree}' | cut -c 1-12))) && \
 		$(SIM) swarm --seeds $$first..$$((first + 1000000)) --minutes $(MINUTES)
@@ -192,13 +191,13 @@ fresh: ## Random seeds that no earlier commit has run, for MINUTES
 check: ## Rust's lints, the project's own checks, and `test` without llama.cpp [linux]
 	$(MAKE) --no-print-directory rust-lint unit ALL="$(LEAN)"
 
-sim: ## More seeds and nodes than `quick`, and the proof that seeds replay
+sim: ## More seeds and nodes than `quick`, and a check that seeds replay
 	$(SIM) swarm --seeds 1000..1420
 	$(SIM) meta --seeds 0..20
 	$(SIM) bench --only spread-500
 
 fuzz: MINUTES = 10
-fuzz: setup ## Each of our parsers under libFuzzer, for MINUTES; PARSERS="wire gguf" for some
+fuzz: setup ## Fuzz each of our parsers for MINUTES; PARSERS="wire gguf" for some
 	RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/tools/fuzz/rustc.sh" \
 	  cargo build --locked $(ALL),fuzz/libfuzzer --bin fuzzer
 	tools/fuzz/fuzz.sh "$(TARGET)/debug/fuzzer" "$(TARGET)/fuzz" $(MINUTES) $(PARSERS)
@@ -249,7 +248,7 @@ XQUAD ?= ../shared/inputs/xquad.en.json
 RETRIEVAL = python3 -B tools/bench/retrieval.py "$(TARGET)/debug/mesh-node" "$(XQUAD)" \
   "$(MESH_MODELS)/smol.gguf"
 
-chat-real: household ## The story of the tools with SmolLM3, and document search [xquad dense]
+chat-real: household ## Test chat tools with SmolLM3, and document search [xquad dense]
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	mkdir -p "$(TARGET)/speed"
 	$(call GET,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
@@ -257,7 +256,7 @@ chat-real: household ## The story of the tools with SmolLM3, and document search
 	$(RETRIEVAL)
 	$(if $(EMBEDDER),$(RETRIEVAL) "$(EMBEDDER)")
 
-natlab: bins ## Which home routers let two nodes meet [root linux]
+natlab: bins ## Test NAT traversal through emulated home routers [root linux]
 	@.ci/setup natlab
 	python3 tools/natlab/natlab.py "$(TARGET)/debug" $(if $(WRITE),--write docs/reference/benchmarks.md)
 	tools/npm/install.sh tools/nostr "$(TARGET)/nostr"
@@ -268,11 +267,11 @@ acme: bins ## A relay that gets its certificate from an ACME server [root debian
 	@.ci/setup acme
 	python3 tools/acme/acme.py "$(TARGET)/debug"
 
-service: bins ## The node as a service of a real systemd [root debian12]
+service: bins ## Test the node as a systemd service [root debian12]
 	@.ci/setup service
 	tools/service/systemd.sh "$(TARGET)/debug/mesh-node"
 
-# Beside each other, tests hide races that only a fast computer loses.
+# Parallel tests slow each other down, which hides races that appear on fast machines.
 alone: programs ## The system tests one at a time, and again on busy cores [root linux nextest]
 	$(ALONE)
 	trap 'kill $$(jobs -p)' EXIT; \
@@ -292,7 +291,7 @@ granite: setup
 	[ -f "$(GRANITE)" ] || { "$(TARGET)/kernels/programs/quantize" \
 	  "$(MESH_MODELS)/long/granite.gguf" "$(GRANITE).part" && mv "$(GRANITE).part" "$(GRANITE)"; }
 
-# Code and prose that the models do not know by heart.
+# Code and prose that the models have not memorised.
 TEXT = <(cat examples/{client,ping,queue,serve}.rs docs/ARCHITECTURE.md \
   docs/internals/protocol.md)
 
@@ -306,42 +305,41 @@ GPU := --package mesh-node --package system-tests \
   --features mesh-node/vulkan,system-tests/gpu
 
 # The first build of the back end takes a quarter of an hour.
-gpu: ## Two GPUs, for which the processor stands in, and the loss of one [root debian12]
+gpu: ## Test two emulated GPUs, and the loss of one [root debian12]
 	tools/gpu/setup.sh "$(TARGET)/package/vulkan"
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	export VULKAN_SDK="$(TARGET)/package/vulkan" && cargo build --locked $(GPU) --bins && \
 	  cargo clippy --locked $(GPU) --all-targets -- -D warnings && .ci/tests $(GPU) gpu::
 
-# The lints do the same, except for the list of known faults, which is at GitHub.
-deny: ## Licences, sources and known faults of all dependencies, by cargo-deny [github]
+# `lint` runs the same checks, except for the advisory database, which needs GitHub.
+deny: ## Check the dependencies' licences, sources and advisories [github]
 	$(DENY)
 
 ##@ Checks of the packages
 
 SYSTEM ?=
 
-# Variants of llama.cpp's code for each kind of processor, and that for GPUs, are slow to build.
-package: ## What people install, for this system, or with SYSTEM=windows for Windows [packaging]
+# llama.cpp's CPU variants and GPU back end are slow to build.
+package: ## Build the package for this system, or for SYSTEM=windows [packaging]
 	$(if $(findstring windows,$(SYSTEM)),tools/windows/setup.sh)
 	tools/package/package.sh "$(TARGET)/package" $(SYSTEM)
 
-# A kind of GPU, such as 86-real, takes some 30 minutes on two cores, and without a choice there are
-# ten.
-cuda: ## The module for NVIDIA's GPUs, a package of its own; GPUS=86-real for one kind [debian12]
+# Each architecture takes about 30 minutes on two cores. The default builds ten.
+cuda: ## Build the CUDA module's package; GPUS=86-real for one architecture [debian12]
 	tools/package/cuda.sh "$(TARGET)/package" "$(GPUS)"
 
 PYTHON ?= python3
 
-try: ## An answer of the package for this system alone, and one over two nodes [packaging]
+try: ## Smoke-test the package on one node and on two [packaging]
 	[ "$$(uname -s)" != Linux ] || $(MEDIA)
 	$(PYTHON) tools/package/try.py "$(TARGET)/package"
 
-debian: ## The Debian package in a clean root [root debian12]
+debian: ## Test the Debian package in a clean root [root debian12]
 	@.ci/setup debian
 	python3 tools/package/debian.py "$(TARGET)/package" "$(TARGET)/debian"
 
 windows: SYSTEM := windows
-windows: package ## The Windows package beside Linux nodes, by Wine [root debian12 rust-windows]
+windows: package ## Test the Windows package in Wine [root debian12 rust-windows]
 	cargo build --locked $(ALL) --bins
 	$(MEDIA)
 	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
@@ -352,18 +350,18 @@ git-install: package granite ## `cargo install --git` and the package use our ke
 
 ##@ Checks of speed and size
 
-bench: ## What the mesh costs, as ratios in one run [linux]
+bench: ## Measure the mesh's overhead [linux]
 	cargo build --locked --release -p mesh-node --no-default-features
 	cargo bench --locked -q -p system-tests --bench mesh
 	cargo build --locked --release --manifest-path tools/bench/actors/Cargo.toml \
 	  --target-dir "$(TARGET)"
 	cargo bench --locked -q -p system-tests --bench mesh -- actors
 
-flood: ## Actors' messages over a path of 30 ms [linux]
+flood: ## Measure actor messaging over a 30 ms path [linux]
 	cargo bench --locked -q -p system-tests --bench mesh --config \
 	  'target."cfg(unix)".runner = ["unshare", "-rn", "$(CURDIR)/tools/bench/flood.py"]'
 
-looking: ## What a console costs a node, in instructions [linux]
+looking: ## Count the instructions that an attached console costs [linux]
 	@.ci/setup looking
 	cargo build --locked --release -p mesh-node --no-default-features
 	python3 tools/bench/looking.py "$(TARGET)/release/mesh-node"
@@ -372,8 +370,8 @@ chats: ## 20,000 chats and one of 5,000 turns on two linked nodes [linux]
 	cargo build --locked --release -p mesh-node
 	unshare --map-root-user --net python3 -u tools/bench/chats.py "$(TARGET)/release/mesh-node"
 
-# BEFORE names the program of the release 859949f6, whose stages take turns.
-split-speed: ## A model that is split over several nodes: speed, memory and pauses [linux]
+# BEFORE names the binary of release 859949f6, which does not pipeline stages.
+split-speed: ## Measure a split model's speed, memory and pauses [linux]
 	cargo build --locked --release -p mesh-node
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	python3 tools/bench/chain.py "$(MESH_MODELS)/smol.gguf" --node "$(TARGET)/release/mesh-node" \
@@ -390,7 +388,7 @@ SERVER = python3 -m venv "$(TARGET)/speed" && "$(TARGET)/speed/bin/python" -m pi
 SPEED = "$(TARGET)/speed/bin/python" tools/bench/speed.py --node "$(TARGET)/release/mesh-node"
 DEPTH = $(subst speed.py,depth.py,$(SPEED))
 
-speed: granite ## Models beside llama.cpp's own server, as ratios in one run [linux dense large]
+speed: granite ## Compare inference speed with llama.cpp's server [linux dense large]
 	cargo build --locked --release -p mesh-node
 	cargo bench --locked -q -p system-tests --bench mesh -- copy send
 	$(SERVER)
@@ -407,7 +405,7 @@ speed: granite ## Models beside llama.cpp's own server, as ratios in one run [li
 
 PARTS ?= moves providers granite hybrid window
 
-long: ## An agent's conversation beside llama.cpp's server, and agents that wait for it [linux]
+long: ## Compare long conversations with llama.cpp's server, and test agents' timeouts [linux]
 	cargo build --locked --release -p mesh-node
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	tools/models/long/fetch.sh "$(MESH_MODELS)/long" granite
