@@ -57,7 +57,7 @@ jobs:
             target/package/mesh-node-cuda-*.tar.gz
             target/package/mesh-node-cuda_*.deb
 
-  # An answer of the package alone, and one over two nodes.
+  # Smoke-test the package on one node and on two.
   try:
     needs: package
     strategy:

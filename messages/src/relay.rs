@@ -203,9 +203,6 @@ impl FromStr for RelayAccess {
 }
 
 /// Canonicalises a relay address, so that members can compare relays by URL.
-///
-/// # Errors
-/// Fails if `address` is not a valid relay address.
 pub fn url_of(address: &str) -> Result<Label<RELAY_URL_BYTES_MAX>, RelayError> {
     let lower = address.to_ascii_lowercase();
     // `stun:8443` means port 8443 on a host named `stun`.

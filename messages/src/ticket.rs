@@ -290,9 +290,6 @@ impl Ticket {
     }
 
     /// Parses a ticket or link, ignoring case and stray characters added by email and chat apps.
-    ///
-    /// # Errors
-    /// A [`TicketError`] whose message tells the user what to do.
     pub fn parse(text: &str) -> Result<Self, TicketError> {
         let text = base32::pasted(text, TICKET_BYTES_MAX * 2).ok_or(TicketError::Damaged)?;
         let text = text.to_ascii_lowercase();

@@ -238,9 +238,6 @@ impl Registers {
 
     /// Merges a record and returns whether it is newer than the stored one. The signature check
     /// `is_signed` runs last because it is the most expensive.
-    ///
-    /// # Errors
-    /// Returns the reason the record is rejected.
     pub(crate) fn merge(
         &mut self,
         now: Wall,

@@ -802,6 +802,7 @@ impl Roster {
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "tests/table.rs lists all")]
     pub(crate) fn on_returned(
         &mut self,
         message: &Message,
@@ -834,42 +835,7 @@ impl Roster {
             }
             Message::Router(_) if why.is_full() => self.offers.tell_again(step.now + TELL_AGAIN),
             // Other losses are repaired by the receiver's `Down` or its next resync.
-            Message::Store(store::Command::Load(_))
-            | Message::Transport(_)
-            | Message::Publisher(..)
-            | Message::Observer(_)
-            | Message::GossipStore(..)
-            | Message::Worker(..)
-            | Message::Signaler(..)
-            | Message::Nostr(..)
-            | Message::Lender(_)
-            | Message::LendingStore(_)
-            | Message::IdleProbe(_)
-            | Message::Access(_)
-            | Message::AccessStore(_)
-            | Message::Library(_)
-            | Message::Downloader(_)
-            | Message::Fetcher(_)
-            | Message::Splitter(_)
-            | Message::SplitStore(_)
-            | Message::StageHost(_)
-            | Message::StageRunner(_)
-            | Message::Steward(_)
-            | Message::Waker(_)
-            | Message::Locator(_)
-            | Message::Lan(_)
-            | Message::Exchange(_)
-            | Message::App(..)
-            | Message::Monitor(_)
-            | Message::ModelStore(_)
-            | Message::Control(_)
-            | Message::Roster(..)
-            | Message::Router(_)
-            | Message::Proxy(..)
-            | Message::Stream(..)
-            | Message::Engine(..)
-            | Message::Scheduler(..)
-            | Message::Gateway(_) => {}
+            _ => {}
         }
     }
 

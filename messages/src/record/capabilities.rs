@@ -263,9 +263,6 @@ impl Capabilities {
 
     /// Decodes a record value. Missing or malformed fields keep their defaults, and unknown fields
     /// are skipped.
-    ///
-    /// # Errors
-    /// Fails if the input is too large or is not a list of fields.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut read = Self::default();
         let mut models = ModelFields::default();

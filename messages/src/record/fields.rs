@@ -58,9 +58,6 @@ macro_rules! fields {
             }
 
             /// Decodes a record value. Malformed fields keep their defaults.
-            ///
-            /// # Errors
-            /// Fails if the input is too large or is not a list of fields.
             pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
                 let mut read = Self::default();
                 for Field { tag, body } in &decode_fields(bytes, $max)? {

@@ -203,9 +203,6 @@ fn view(place: &Place, after: Cursor) -> Result<Response, ConsoleError> {
 }
 
 /// The supervision tree as lines of text: each actor, its state and its restarts.
-///
-/// # Errors
-/// [`ConsoleError`]: the node does not answer.
 pub fn tree(place: &Place) -> Result<Vec<String>, ConsoleError> {
     let mut model = Model::default();
     model.take(Duration::ZERO, Ok(view(place, Cursor::default())?));

@@ -7,9 +7,6 @@ use messages::gossip_store::setting_row;
 
 /// Those that the user has chosen. Without a choice that is each one but a community, which has
 /// members whom the user may not know. A setting that cannot be read counts as off.
-///
-/// # Errors
-/// The database cannot be read.
 pub fn auto_networks(database: &Database, own: NetworkId) -> Result<Vec<NetworkId>, HomeError> {
     let joined = database.memberships()?.into_iter();
     let joined = joined.map(|it| (it.network(), it.name.is_empty()));

@@ -31,9 +31,6 @@ pub enum JoinError {
 }
 
 /// The membership that a ticket gives this node, or the relay of its community.
-///
-/// # Errors
-/// [`JoinError`], each a sentence that says what to do.
 pub fn membership_of(text: &str, me: NodeId, now: Wall) -> Result<Membership, JoinError> {
     if let Some(welcome) = Welcome::parse(text) {
         return welcomed(welcome, me, now);
@@ -145,9 +142,6 @@ pub fn close_community(database: &Database, text: &str) -> Result<(), HomeError>
 }
 
 /// Writes tickets to the home of the node that issued them.
-///
-/// # Errors
-/// The home cannot be read or written.
 pub fn learn_tickets(home: &Path, tickets: &[Ticket]) -> Result<(), HomeError> {
     let home = Home::open(home)?;
     let me = load_or_create(&home)?.node();

@@ -18,9 +18,6 @@ pub struct OwnNetwork {
 
 impl OwnNetwork {
     /// The first network of the node with this key that it has not left.
-    ///
-    /// # Errors
-    /// The database cannot be read.
     pub fn of(node: &NodeSigner, database: &Database) -> Result<Self, HomeError> {
         let (_, key) = own_network(node, |row| Ok(database.row(row)?.is_some()))?;
         let me = node.node();
@@ -44,9 +41,6 @@ impl OwnNetwork {
     }
 
     /// Deletes all that the node knows of it, for good.
-    ///
-    /// # Errors
-    /// The database cannot be written.
     pub fn leave(&self, database: &Database, now: Wall) -> Result<(), HomeError> {
         let when = messages::wire::files::encode(&now);
         database.leave_with(self.id(), &[(left_row(self.id()), when.into())])?;

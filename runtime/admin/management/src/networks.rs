@@ -77,9 +77,6 @@ impl Networks {
     }
 
     /// The seeds of the rosters: the node's own network first.
-    ///
-    /// # Errors
-    /// The database cannot be read.
     pub fn seeds(&self) -> Result<Vec<Seed>, HomeError> {
         let mut own = self.config.own.membership(&self.called.locked().person);
         own.relays = List::truncated(self.relays.locked().clone());

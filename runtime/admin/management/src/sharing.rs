@@ -27,9 +27,6 @@ pub enum SettingError {
 }
 
 /// Whether members of a network may copy models of the node with this database.
-///
-/// # Errors
-/// The setting cannot be read.
 pub fn shares_files(database: &Database, network: NetworkId) -> Result<bool, SettingError> {
     let (key, _) = setting_row(network, &Setting::ShareFiles(true));
     let row = database.row(&key)?;

@@ -5,9 +5,6 @@ use messages::NetworkId;
 use messages::gossip_store::{Setting, setting_row};
 
 /// Those in which the user has turned it on.
-///
-/// # Errors
-/// The database cannot be read.
 pub fn standby_networks(database: &Database, own: NetworkId) -> Result<Vec<NetworkId>, HomeError> {
     let joined = database.memberships()?.into_iter().map(|it| it.network());
     let mut chosen = Vec::new();

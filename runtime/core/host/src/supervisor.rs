@@ -14,9 +14,6 @@ use std::sync::{Arc, Mutex};
 /// Builds actors for supervisors, and receives their lifecycle reports.
 pub trait ActorFactory: Send + Sync {
     /// Builds the host arguments for a child.
-    ///
-    /// # Errors
-    /// Returns the reason for a failed start.
     fn build(&self, child: &Child, incarnation: Incarnation) -> Result<HostArgs, String>;
     /// Called when an incarnation has started.
     fn started(&self, who: Address, incarnation: Incarnation, actor: ActorRef<Envelope>);

@@ -57,9 +57,6 @@ type StartFuture = Pin<Box<dyn Future<Output = Result<ActorSystem, String>> + Se
 
 impl ActorSystem {
     /// Starts the root, then the children in order.
-    ///
-    /// # Errors
-    /// Fails if the root supervisor cannot be spawned.
     pub fn start(config: ActorSystemConfig, children: Vec<Child>) -> StartFuture {
         // A future is compiled in the crate that awaits it, which would pull in all actor code.
         // Boxing keeps that code in this crate, which is built with optimisations.

@@ -23,9 +23,6 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Replaces a file durably via the given temporary file, without following symlinks.
-///
-/// # Errors
-/// As for [`replace`].
 pub fn replace_through(temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
     System.replace_through(temporary, path, bytes)
 }

@@ -8,9 +8,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Opens a file. A newly created file is private to its owner.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     #[cfg(unix)]
     return std::os::unix::fs::OpenOptionsExt::mode(options, 0o600).open(path);
@@ -24,9 +21,6 @@ pub fn open_private(options: &mut OpenOptions, path: &Path) -> io::Result<File> 
 }
 
 /// Creates a folder and any missing parents, accessible only to the owner.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn make_folder(path: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     #[cfg(unix)]
@@ -53,9 +47,6 @@ pub fn make_private(path: &Path) -> io::Result<()> {
 }
 
 /// Copies the owner and permissions of `like` to a new file.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn take_permissions(file: &File, like: &fs::Metadata) -> io::Result<()> {
     #[cfg(unix)]
     {
@@ -67,9 +58,6 @@ pub fn take_permissions(file: &File, like: &fs::Metadata) -> io::Result<()> {
 }
 
 /// Fsyncs a file or directory.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn sync(path: &Path) -> io::Result<()> {
     #[cfg(unix)]
     return File::open(path)?.sync_all();
@@ -101,9 +89,6 @@ pub fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Canonicalises an existing path, avoiding the Windows `\\?\` prefix that many programs reject.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn whole(path: &Path) -> io::Result<PathBuf> {
     dunce::canonicalize(path)
 }
@@ -129,9 +114,6 @@ pub fn read_exact_at(file: &File, bytes: &mut [u8], from: u64) -> io::Result<()>
 }
 
 /// The free space in bytes on the volume containing `folder`.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn free_space(folder: &Path) -> io::Result<u64> {
     #[cfg(unix)]
     {

@@ -47,9 +47,6 @@ const PROFILE: &str = r##"(version 1)
 "##;
 
 /// Irreversibly applies a sandbox profile to this process.
-///
-/// # Errors
-/// Returns the OS error message.
 #[cfg(target_os = "macos")]
 #[expect(unsafe_code, reason = "the C API of macOS")]
 pub fn confine(profile: &str) -> Result<(), String> {

@@ -86,9 +86,6 @@ pub fn verify_record(check: Check<'_>, signed: &SignedRecord) -> bool {
 }
 
 /// Whether a ticket is valid at this wall time. Only its network knows whether it was revoked.
-///
-/// # Errors
-/// [`TicketFault`], with what to do.
 pub fn verify_ticket(check: Check<'_>, ticket: &Ticket, now: Wall) -> Result<(), TicketFault> {
     let grant = &ticket.grant.grant;
     let key = SigningKey::from_bytes(&ticket.secret).verifying_key();

@@ -127,9 +127,6 @@ impl Front {
     }
 
     /// Asks the actor for access.
-    ///
-    /// # Errors
-    /// It does not answer.
     pub async fn ask_access(&self, request: Request) -> Result<Answer, Restarting> {
         let (_, port) = self.table(|_| true).await?;
         let query = self.mint_query();
@@ -139,9 +136,6 @@ impl Front {
     }
 
     /// Who has access, with the file of grants as it is at this moment.
-    ///
-    /// # Errors
-    /// The actor does not answer.
     pub async fn read_access(&self) -> Result<Arc<Table>, Restarting> {
         let (front, (_, port)) = (self.clone(), self.table(|_| true).await?);
         let read = spawn_blocking(move || front.send_grants(&port)).await;

@@ -23,9 +23,6 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     fn connections(&self, peers: &[NodeId]) -> Vec<(NodeId, Links)>;
 
     /// Has the node carry out a request, as for a command, and waits for its answer.
-    ///
-    /// # Errors
-    /// There is no answer.
     fn ask(&self, request: &Request) -> Result<Answer, NoAnswer>;
 
     /// The text of a document, of at most `most` bytes, and what it lacks.
@@ -74,9 +71,6 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
     }
 
     /// Has that actor open or move chats, and waits for the end.
-    ///
-    /// # Errors
-    /// Why one of them has not arrived.
     fn fetch_chats(&self, _request: chats::Request) -> Result<(), chats::Error> {
         Err(chats::Error::NoLinks)
     }

@@ -75,9 +75,6 @@ impl Files {
     }
 
     /// Carries out a request. It waits for the disk, but for no member.
-    ///
-    /// # Errors
-    /// Why it was not carried out.
     pub fn handle(&mut self, request: Request) -> Result<Reply, Error> {
         match request {
             Request::Inspect(path) => return shares::inspect(&path).map(Reply::Source),

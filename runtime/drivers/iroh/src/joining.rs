@@ -31,9 +31,6 @@ const QUESTIONS: Duration = Duration::from_millis(500);
 
 /// Exchanges a code of eight digits for its ticket, with a member that offers it: on the local
 /// network, or at a relay where one is named.
-///
-/// # Errors
-/// A sentence that says what to do.
 pub async fn redeem(code: &str, relay: Option<&str>) -> Result<String, String> {
     let secret = SecretKey::generate();
     let endpoint = momentary(secret.clone(), Arc::new(Pins::Any)).await;
@@ -192,9 +189,6 @@ async fn take(endpoint: &Endpoint, conn: &Connection, code: &str) -> Option<Stri
 
 /// Sends `who` to a relay, as the node with this secret key, and returns the relay's answer: the
 /// text of a [`Welcome`](messages::Welcome), or why there is none.
-///
-/// # Errors
-/// An error message, if no relay answers there.
 pub async fn ask_to_enter(
     relay: &Relay,
     node_secret: [u8; 32],

@@ -515,9 +515,6 @@ pub(crate) async fn question(
 
 /// Connects to a relay for a moment, as the node with this key. Returns the reason if the relay
 /// refuses.
-///
-/// # Errors
-/// Why no relay answers.
 pub(crate) async fn connect(
     endpoint: &Endpoint,
     url: &RelayUrl,

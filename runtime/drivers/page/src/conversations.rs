@@ -135,9 +135,6 @@ impl Conversations {
     }
 
     /// Carries out an operation of the actor `chats`.
-    ///
-    /// # Errors
-    /// Why it has failed.
     pub fn operate(&self, operation: Operation) -> std::result::Result<Done, Fault> {
         self.store.locked().operate(operation)
     }
@@ -165,9 +162,6 @@ impl Conversations {
     }
 
     /// The conversations on this disk, the newest first. An unreadable file is left out.
-    ///
-    /// # Errors
-    /// The folder cannot be read.
     pub fn list(&self, whose: Whose<'_>) -> Result<Vec<Conversation>> {
         let mut all = self.entries(whose)?;
         newest_first(&mut all);

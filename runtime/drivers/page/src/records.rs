@@ -386,9 +386,6 @@ impl Records {
 /// Publishes an edit of the current records of a kind, for a route or a command, which `ask` the
 /// node in their own way. Tries again where the records change meanwhile. The answer is `Done`, or
 /// what the node answers in its place.
-///
-/// # Errors
-/// Those of the edit and of `ask`.
 pub async fn edit_records<E: From<EditError>, A: Future<Output = Result<Answer, E>>>(
     ask: impl Fn(AdminRequest) -> A,
     kind: Kind,

@@ -121,9 +121,6 @@ impl Settings {
     }
 
     /// Opens such a folder.
-    ///
-    /// # Errors
-    /// As for [`Self::folder`], or it cannot be read.
     pub fn workspace(&self, given: &str, home: &Path) -> Result<Workspace, Error> {
         let given = self.path_of(given);
         let folder = files::check(&given, home);
@@ -137,9 +134,6 @@ impl Settings {
     }
 
     /// Checks that each name is that of a built-in tool or of a server.
-    ///
-    /// # Errors
-    /// One is not.
     pub fn check_names(&self, names: &[String]) -> Result<(), Error> {
         let servers = self.servers.keys().map(String::as_str);
         let known = Vec::from_iter(BUILT_IN.into_iter().chain(servers));

@@ -37,9 +37,6 @@ pub struct Connection {
 
 impl Connection {
     /// Starts a server, or connects to it.
-    ///
-    /// # Errors
-    /// It does not start.
     pub async fn open(name: &str, server: &Server, variables: &Variables) -> Result<Self, Error> {
         let node = variables.whole().await;
         let expanded = server
@@ -80,9 +77,6 @@ impl Connection {
     }
 
     /// Its tools at this moment.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn list(&self) -> Result<Vec<Definition>, Error> {
         let listed = self.client.list_all_tools_with_max_pages(PAGES_MAX).await;
         let listed = listed.map_err(|why| {

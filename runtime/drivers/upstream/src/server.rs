@@ -52,9 +52,6 @@ impl fmt::Debug for Upstream {
 impl Upstream {
     /// Reads an address as users write it: with or without `/v1`, and for a server in the same
     /// house also without `http://`.
-    ///
-    /// # Errors
-    /// A sentence that says what to write.
     pub fn new(address: &str, key: Option<&str>) -> Result<Self, String> {
         let url = with_scheme(address.trim());
         let url = url.filter(|url| ["http", "https"].contains(&url.scheme()));

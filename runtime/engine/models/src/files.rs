@@ -161,9 +161,6 @@ impl Surveyed {
     }
 
     /// Hashes the files and returns the resolved model.
-    ///
-    /// # Errors
-    /// Returns a message that names the failing file.
     pub fn digest(self, home: &Path, checked: &Checked) -> Result<ModelFile, String> {
         let mut known = Digests::of(home);
         let mut digests = Vec::new();
@@ -319,9 +316,6 @@ impl ModelFile {
     }
 
     /// Checks, by size and modification time, that the files have not changed since hashing.
-    ///
-    /// # Errors
-    /// Returns a message that names the failing file.
     pub fn unchanged(&self) -> Result<(), String> {
         for (path, stamp) in self.parts.iter().zip(&self.stamps) {
             let now = Stamp::of(path);
@@ -562,9 +556,6 @@ fn digest(mut file: File, length: u64, checked: &Checked) -> io::Result<Digest> 
 }
 
 /// Caches the digest of a newly written file, so that it need not be hashed again.
-///
-/// # Errors
-/// Returns the underlying I/O error.
 pub fn remember_digest(path: &Path, digest: Digest, home: &Path) -> io::Result<()> {
     Digests::of(home).get(path, Stamp::of(path)?, || Ok(digest))?;
     Ok(())

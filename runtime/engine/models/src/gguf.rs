@@ -231,9 +231,6 @@ impl Shape {
 
 /// Reads and validates the header of a single-file model or first part of `length` bytes. Whisper
 /// models have their own format, from which a header is synthesised.
-///
-/// # Errors
-/// Returns a [`GgufError`] describing the problem.
 pub fn read_header(mut file: impl Read, length: u64) -> Result<Header, GgufError> {
     let mut head = Vec::new();
     let mut beginning = file.by_ref().take(length.min(whisper::HEAD_BYTES));
@@ -273,9 +270,6 @@ pub(crate) fn read_projector(file: impl Read, length: u64) -> Option<u32> {
 
 /// Validates the header of any part of a multi-part model, and returns its position and tensor
 /// count. Only the first part has model metadata.
-///
-/// # Errors
-/// Returns a [`GgufError`] describing the problem.
 pub fn read_part(file: impl Read, length: u64) -> Result<(Option<Split>, usize), GgufError> {
     read_later_part(file, length).map(|part| (part.split, part.tensors))
 }

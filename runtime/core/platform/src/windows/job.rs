@@ -17,9 +17,6 @@ use windows_sys::Win32::System::Threading::{GetCurrentProcess, TerminateProcess}
 ///
 /// The process may already be in a job, as scheduled tasks are. Windows nests jobs only if neither
 /// sets UI restrictions.
-///
-/// # Errors
-/// Returns any OS error.
 pub fn confine(memory: Option<u64>) -> io::Result<()> {
     // The job outlives this handle and lasts as long as the process.
     let job = new()?;
@@ -45,9 +42,6 @@ impl Descendants {
     ///
     /// Children inherit the job at creation because this process is in it. If they were assigned
     /// afterwards, a child whose parent died first would stay suspended forever.
-    ///
-    /// # Errors
-    /// Returns any OS error.
     pub fn hold() -> io::Result<Self> {
         let job = new()?;
         limit(&job, &with_flags(JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE))?;

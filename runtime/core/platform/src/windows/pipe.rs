@@ -15,9 +15,6 @@ const IDENTIFICATION: u32 = 0x1_0000;
 
 /// Creates a pipe instance that only this user, SYSTEM and administrators can open. Creating the
 /// first instance fails if the name is taken.
-///
-/// # Errors
-/// Returns any OS error.
 pub fn create(name: &OsStr, is_first: bool) -> io::Result<NamedPipeServer> {
     let rights = Descriptor::own("")?;
     let mut attributes = SECURITY_ATTRIBUTES {

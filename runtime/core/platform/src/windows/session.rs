@@ -19,9 +19,6 @@ static BEGIN: Once = Once::new();
 pub const GRACE: Duration = Duration::from_secs(5);
 
 /// Starts listening for the end of the session.
-///
-/// # Errors
-/// Fails if the thread cannot be spawned.
 pub fn watch() -> io::Result<()> {
     let mut started = Ok(());
     BEGIN.call_once(|| {

@@ -15,9 +15,6 @@ use windows_sys::Win32::System::Threading::{
 pub(super) const PRIVILEGED: [&str; 2] = ["S-1-5-18", "S-1-5-32-544"];
 
 /// The SID of this process's user.
-///
-/// # Errors
-/// Returns any OS error.
 pub fn own() -> io::Result<String> {
     // SAFETY: the call takes no arguments and returns a constant.
     of(unsafe { GetCurrentProcess() })

@@ -10,9 +10,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// The grammar in Lark's syntax; nothing where the text is no grammar of this kind.
-///
-/// # Errors
-/// What is wrong with it, for users.
 pub(super) fn to_lark(text: &str) -> Option<Result<String, String>> {
     // Some editors put a byte order mark before the first line.
     let text = text.trim_start_matches('\u{feff}');

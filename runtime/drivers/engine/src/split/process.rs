@@ -258,9 +258,6 @@ pub(super) async fn speed(
 }
 
 /// The same outside any runtime. It leaves no file behind.
-///
-/// # Errors
-/// Why the process has failed.
 pub fn measure_speed(computer: &Computer, sample: Sample) -> Option<u64> {
     let measure = || {
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -93,9 +93,6 @@ impl Conversations {
 
     /// The conversations with their folders, the newest first. The owner's include those on linked
     /// computers.
-    ///
-    /// # Errors
-    /// The folder cannot be read.
     pub fn overview(&self, whose: Whose<'_>) -> Result<Vec<Entry>> {
         let (mut all, mut after) = (Vec::new(), None);
         // The actor is asked first: a conversation that arrives meanwhile is then listed once.

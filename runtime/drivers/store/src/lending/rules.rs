@@ -8,9 +8,6 @@ use std::path::Path;
 const FILE: &str = platform::home::RULES;
 
 /// The rules of a home; none where it has no file.
-///
-/// # Errors
-/// A sentence with the file's name.
 pub fn read_rules(home: &Path) -> Result<Rules, String> {
     let path = home.join(FILE);
     let read = match std::fs::read_to_string(&path) {

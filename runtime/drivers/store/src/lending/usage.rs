@@ -45,9 +45,6 @@ fn file_of(home: &Path, day: Day) -> PathBuf {
 }
 
 /// The rows of a day; none where nothing was used.
-///
-/// # Errors
-/// A sentence with the file's name.
 pub fn read_usage(home: &Path, day: Day) -> Result<Vec<UsageRow>, String> {
     let path = file_of(home, day);
     let read = match fs::read(&path) {

@@ -40,9 +40,6 @@ impl fmt::Debug for Server {
 
 impl Server {
     /// Checks it without starting it.
-    ///
-    /// # Errors
-    /// What is wrong.
     pub fn check(&self, name: &str) -> Result<(), &'static str> {
         let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
         let is_http = |it: reqwest::Url| ["http", "https"].contains(&it.scheme());

@@ -177,9 +177,6 @@ pub fn environment(allowed: &[(String, String)], cache: Option<&Path>) -> Vec<(S
 }
 
 /// Lists llama.cpp's compute devices, keeping only the first name of each.
-///
-/// # Errors
-/// Returns a message if the query fails.
 pub fn devices(
     command: &[String],
     environment: &[(String, String)],
