@@ -219,29 +219,20 @@ mod tests {
         let client = Client::new("no-such-home".as_ref());
         let allow =
             |allowed| json!({ "task": "allow_managing", "computer": "", "allowed": allowed });
+        let load = json!({ "task": "load", "model": "/a.gguf", "loaded": true });
+        let delete = json!({ "task": "delete_listed", "model": "a" });
         for (right, command, code) in [
             (Manager, json!({ "task": "access" }), "not_allowed"),
-            (
-                Manager,
-                json!({ "task": "load", "model": "/a.gguf", "loaded": true }),
-                "not_allowed",
-            ),
-            (
-                Manager,
-                json!({ "task": "delete_listed", "model": "a" }),
-                "not_deletable",
-            ),
+            (Manager, load, "not_allowed"),
+            (Manager, delete, "not_deletable"),
             (Owner, json!({ "task": "link" }), "not_local"),
             (Owner, allow(true), "not_local"),
             (Owner, allow(false), "member_not_found"),
             (Local, allow(true), "member_not_found"),
         ] {
             let command = serde_json::from_value(command).unwrap();
-            assert_eq!(
-                client.run_as(right, &command).unwrap_err().code(),
-                code,
-                "{command:?}"
-            );
+            let error = client.run_as(right, &command).unwrap_err();
+            assert_eq!(error.code(), code, "{command:?}");
         }
     }
 }

@@ -57,14 +57,8 @@ pub const SETTINGS: &[Setting] = &[
         help: "With `own`, this computer's version of a prompt applies, if it has one.",
         switch: None,
         get: |it| {
-            Ok(Some(
-                if it.stored()?.prompts == PromptPolicy::Own {
-                    "own"
-                } else {
-                    "newest"
-                }
-                .to_owned(),
-            ))
+            let is_own = it.stored()?.prompts == PromptPolicy::Own;
+            Ok(Some(if is_own { "own" } else { "newest" }.to_owned()))
         },
         set: |it, value| match value {
             "newest" => it.store(Stored::Prompts(PromptPolicy::Newest)),
@@ -79,11 +73,8 @@ pub const SETTINGS: &[Setting] = &[
                device. `when-idle` applies to all networks.",
         switch: None,
         get: |it| {
-            let idle = if it.rules()?.when_idle {
-                ", when-idle"
-            } else {
-                ""
-            };
+            let when_idle = it.rules()?.when_idle;
+            let idle = if when_idle { ", when-idle" } else { "" };
             Ok(Some(format!("{}{idle}", it.stored()?.accepting.name())))
         },
         set: set_accepting,
@@ -128,9 +119,8 @@ pub const SETTINGS: &[Setting] = &[
         set: |it, value| {
             let note = "An idle computer in this network now keeps up with your long \
                         conversations, so it can read them too.";
-            Ok(it
-                .store(Stored::Standby(is_on(value)?))?
-                .note(value == "on", note))
+            let applied = it.store(Stored::Standby(is_on(value)?))?;
+            Ok(applied.note(value == "on", note))
         },
     },
     Setting {
@@ -139,10 +129,8 @@ pub const SETTINGS: &[Setting] = &[
         help: "How many requests of members this computer takes at once, in all networks.",
         switch: None,
         get: |it| {
-            Ok(it
-                .rules()?
-                .at_once
-                .map_or_else(|| word(false), |it| Some(it.to_string())))
+            let limit = it.rules()?.at_once;
+            Ok(limit.map_or_else(|| word(false), |it| Some(it.to_string())))
         },
         set: |it, value| it.client.set_at_once(value).map(applied),
     },
@@ -180,10 +168,8 @@ pub const SETTINGS: &[Setting] = &[
              Strangers cannot recognise this computer by it.",
         ]),
         get: |it| {
-            Ok(it
-                .rules()?
-                .local_search
-                .map_or_else(|| Some("only listens".to_owned()), word))
+            let choice = it.rules()?.local_search;
+            Ok(choice.map_or_else(|| Some("only listens".to_owned()), word))
         },
         set: |it, value| it.client.set_local_search(is_on(value)?).map(applied),
     },
@@ -193,11 +179,8 @@ pub const SETTINGS: &[Setting] = &[
         help: "The network's name. Only owners can set it.",
         switch: None,
         get: |it| {
-            Ok(it
-                .client
-                .network(it.id()?)
-                .ok()
-                .map(|it| it.name().to_string()))
+            let network = it.client.network(it.id()?).ok();
+            Ok(network.map(|it| it.name().to_string()))
         },
         set: |it, value| it.client.rename_network(it.id()?, value).map(applied),
     },
@@ -207,11 +190,8 @@ pub const SETTINGS: &[Setting] = &[
         help: "Whether members may invite others. Only owners can set it.",
         switch: None,
         get: |it| {
-            let owned = it
-                .client
-                .network(it.id()?)
-                .ok()
-                .filter(|it| it.me.rank.is_owner());
+            let network = it.client.network(it.id()?).ok();
+            let owned = network.filter(|it| it.me.rank.is_owner());
             Ok(owned.and_then(|it| word(it.fact.members_invite)))
         },
         set: |it, value| it.choose(Choice::MembersInvite(is_on(value)?)),
@@ -289,26 +269,18 @@ impl Client {
         &self,
         network: Option<NetworkId>,
     ) -> Result<Vec<(&'static str, String)>, Error> {
-        let scope = Scope {
-            client: self,
-            network,
-        };
+        let client = self;
+        let scope = Scope { client, network };
         let read = |it: &Setting| Ok((it.get)(&scope)?.map(|value| (it.name, value)));
         SETTINGS
             .iter()
-            .map(read)
-            .filter_map(Result::transpose)
+            .filter_map(|it| read(it).transpose())
             .collect()
     }
 
     pub(crate) fn switches(&self) -> Result<Outcome<Switches>, Error> {
-        let (scope, mut switches) = (
-            Scope {
-                client: self,
-                network: None,
-            },
-            Vec::new(),
-        );
+        let (client, network) = (self, None);
+        let (scope, mut switches) = (Scope { client, network }, Vec::new());
         for Setting {
             name, switch, get, ..
         } in SETTINGS
