@@ -40,6 +40,13 @@ fn a_manager_pauses_but_names_no_path_and_loses_its_right_at_once() {
         page.send("GET", "/api/computers", "").json()["computers"][&anna.id]["hold"] == "paused"
     });
 
+    let run = |task, input| json!({ "run": { "task": task, "input": input } });
+    let reply = manage(&page, &anna, &run("pause", r#"{"paused":true}"#));
+    assert_eq!(reply.json()["paused"], true);
+    for task in ["access", "link", "unknown"] {
+        assert_ne!(manage(&page, &anna, &run(task, "{}")).status, 200, "{task}");
+    }
+
     let file = anna.home.path().join("mine.gguf");
     fs::write(&file, "GGUF").unwrap();
     let paths = [file.to_str().unwrap(), "../mine.gguf", "x=mine.gguf"];
