@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::PathBuf;
 
 const MANUAL: &str = "../docs/guides/embedding.md";
+const CONTRIBUTING: &str = "../CONTRIBUTING.md";
 const README: &str = "../README.md";
 
 #[expect(
@@ -28,6 +29,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .split("```")
         .find_map(|block| block.strip_prefix("rust"));
     programs.push(test.ok_or("the README has no test")?.to_owned());
+    println!("cargo::rerun-if-changed={CONTRIBUTING}");
+    let guide = std::fs::read_to_string(CONTRIBUTING)?;
+    let (_, last) = guide.rsplit_once("```rust").ok_or("no actor")?;
+    programs.extend(last.split("```").next().map(str::to_owned));
     let modules = programs.iter().enumerate();
     let modules = modules.map(|(at, code)| format!("mod program_{at} {{{code}}}\n"));
     let file = PathBuf::from(std::env::var("OUT_DIR")?).join("manual.rs");
