@@ -25,6 +25,7 @@ macro_rules! replies {
         }
 
         impl $name {
+            /// Builds the reply.
             $vis fn new($($argument)*) -> Self {
                 Self { $($field: $value,)* }
             }
