@@ -31,3 +31,24 @@ pub enum Order {
     /// Keep this model in memory for this time after its last request. Zero applies once.
     KeepAlive(ModelId, Micros),
 }
+
+impl Order {
+    /// Adds it to the orders to resend, where it replaces one of its kind for the same model.
+    pub fn join(self, orders: &mut Vec<Self>) {
+        orders.retain(|it| match (*it, self) {
+            (Self::KeepAlive(one, _), Self::KeepAlive(other, _)) => one != other,
+            (one, other) => one != other,
+        });
+        orders.push(self);
+    }
+
+    /// Whether the plan has its model, but not its effect.
+    #[must_use]
+    pub fn is_missing_from(self, plan: &processes::DevicePlan) -> bool {
+        plan.models.iter().any(|it| match self {
+            Self::Replan => false,
+            Self::Load(model) => it.id == model && !it.changes.load,
+            Self::KeepAlive(model, time) => it.id == model && it.changes.keep_alive != Some(time),
+        })
+    }
+}

@@ -79,6 +79,8 @@ pub struct Library {
     token: u64,
     /// No speed measurement starts before this time.
     measure_after: Mono,
+    /// Orders that a scheduler has returned.
+    undelivered: Vec<Order>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,6 +132,7 @@ impl Library {
             waiters: Waiters::default(),
             token: 0,
             measure_after: Mono(0),
+            undelivered: Vec::new(),
         }
     }
 
@@ -331,7 +334,13 @@ impl Machine for Library {
             Signal::Down { who, .. } if self.follows(who) => {}
             Signal::Down { .. } => self.on_store_down(now.mono, out),
             Signal::Returned { message, .. } => {
-                if let Message::ModelStore(command) = *message {
+                if let Message::Scheduler(_, scheduler::Input::Order(order)) = *message
+                    && order != Order::Replan
+                {
+                    order.join(&mut self.undelivered);
+                    // The Down of an absent scheduler schedules the resync.
+                    out.watch(message.to());
+                } else if let Message::ModelStore(command) = *message {
                     match command.operation {
                         Operation::Digest(_) => self.on_store_down(now.mono, out),
                         Operation::Open
@@ -352,6 +361,9 @@ impl Machine for Library {
 
     fn resync(&mut self, _now: Now, _who: Address, out: &mut Outbox) {
         self.order(Order::Replan, out);
+        for order in std::mem::take(&mut self.undelivered) {
+            self.order(order, out);
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {

@@ -426,7 +426,7 @@ fn starts_at_most_one_measurement_a_minute() {
 }
 
 #[test]
-fn orders_reach_the_scheduler_and_a_rejected_one_causes_a_replan() {
+fn orders_reach_the_scheduler_and_a_rejected_one_is_resent() {
     let mut it = Fixture::with(&[("/models/one", 1)]);
     let model = ModelId([1; 32]);
     assert_eq!(it.ask(Request::Load, "one"), DONE);
@@ -445,5 +445,5 @@ fn orders_reach_the_scheduler_and_a_rejected_one_causes_a_replan() {
     let rejected = Message::Scheduler(DeviceId(0), scheduler::Input::Order(order));
     it.returned(rejected, kernel::ReturnReason::Busy);
     it.wait(Micros::from_secs(2));
-    assert_eq!(it.orders, [Order::Replan]);
+    assert_eq!(it.orders, [Order::Replan, order]);
 }

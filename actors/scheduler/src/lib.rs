@@ -62,7 +62,7 @@ use jobs::Jobs;
 use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Signal, View};
 use messages::observer::{self, Fact, FactKey, ModelFact};
 use messages::ports::{engine, processes};
-use messages::scheduler::{Input, Seed};
+use messages::scheduler::{Input, Order, Seed};
 use messages::{
     Address, DeviceId, Label, List, Message, Micros, Mono, Now, Token, Wall, inference_worker,
 };
@@ -86,6 +86,8 @@ pub struct Scheduler {
     unloads: Vec<Option<Wall>>,
     /// Until this time, token events skip the model review.
     reviewed_until: Mono,
+    /// Orders that no plan has shown yet. A new driver gets them again.
+    unconfirmed: Vec<Order>,
 }
 
 /// The connection to the driver. Events with a different token are stale.
@@ -110,6 +112,7 @@ impl Scheduler {
             offer: Offer::default(),
             reported: (Vec::new(), 0),
             unloads: Vec::new(),
+            unconfirmed: Vec::new(),
             reviewed_until: Mono::default(),
         }
     }
@@ -235,10 +238,14 @@ impl Machine for Scheduler {
         let is_quick = is_routine(&input) && now.mono < self.reviewed_until;
         match input {
             Input::Worker(command) => self.on_command(now.mono, command, out),
-            Input::Order(order) => self.order(processes::Command::Plan(order), out),
+            Input::Order(order) => {
+                order.join(&mut self.unconfirmed);
+                self.order(processes::Command::Plan(order), out);
+            }
             Input::Driver(token, _)
                 if ![Link::Attaching(token), Link::Up(token)].contains(&self.driver) => {}
             Input::Driver(token, processes::Event::Plan(plan)) => {
+                self.unconfirmed.retain(|it| it.is_missing_from(&plan));
                 self.models.follow(*plan, self.driver != Link::Up(token));
                 self.driver = Link::Up(token);
             }
@@ -302,6 +309,9 @@ impl Machine for Scheduler {
         let token = Token(self.entropy.number());
         self.driver = Link::Attaching(token);
         self.order(processes::Command::Attach(token), out);
+        for order in &self.unconfirmed {
+            self.order(processes::Command::Plan(*order), out);
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {
