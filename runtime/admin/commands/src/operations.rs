@@ -57,7 +57,7 @@ macro_rules! operations {
         impl Command {
             /// The least right that may run it.
             #[must_use]
-            pub const fn right(&self) -> Right {
+            pub fn right(&self) -> Right {
                 match self {
                     $(Self::$name $(($all))? $({ $($field),* })? => $right,)*
                 }
@@ -179,7 +179,8 @@ operations! { client;
     /// Limit members' concurrent requests to a number, or lift the limit with `off`.
     AtOnce { most: String } -> Done, Owner => client.set_at_once(most);
     /// Change a setting of `network set`. Without a network, it applies to this computer's own.
-    Set { network: Option<String>, setting: String, value: String } -> Applied, Owner => {
+    Set { network: Option<String>, setting: String, value: String } -> Applied,
+        if crate::settings::is_switch(setting) { Owner } else { Local } => {
         let network = network.as_deref().map(|it| client.network_id(it)).transpose()?;
         client.set(network, setting, value)
     };
@@ -221,12 +222,14 @@ mod tests {
             |allowed| json!({ "task": "allow_managing", "computer": "", "allowed": allowed });
         let load = json!({ "task": "load", "model": "/a.gguf", "loaded": true });
         let delete = json!({ "task": "delete_listed", "model": "a" });
+        let set = json!({ "task": "set", "setting": "proxy-keys", "value": "off" });
         for (right, command, code) in [
             (Manager, json!({ "task": "access" }), "not_allowed"),
             (Manager, load, "not_allowed"),
             (Manager, delete, "not_deletable"),
             (Owner, json!({ "task": "link" }), "not_local"),
             (Owner, allow(true), "not_local"),
+            (Owner, set, "not_local"),
             (Owner, allow(false), "member_not_found"),
             (Local, allow(true), "member_not_found"),
         ] {

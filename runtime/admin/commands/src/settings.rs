@@ -3,7 +3,9 @@
 
 use crate::{Client, Done, Error, Outcome, composed};
 use driver_control::{Request, Response};
-use messages::gossip_store::{AdminRequest, PromptPolicy, Setting as Stored, Settings, Trusted};
+use messages::gossip_store::{
+    AdminRequest, PromptPolicy, Setting as Stored, Settings, Shared, Trusted,
+};
 use messages::lending::Rules;
 use messages::roster::{self, Choice};
 use messages::{Accepting, Kind, List, Names, NetworkId, NodeId, RelayAccess};
@@ -219,6 +221,13 @@ pub const SETTINGS: &[Setting] = &[
     },
 ];
 
+/// Whether the page shows it. A phone that may manage can change only those settings.
+pub(crate) fn is_switch(name: &str) -> bool {
+    SETTINGS
+        .iter()
+        .any(|it| it.name == name && it.switch.is_some())
+}
+
 /// A setting that was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Applied {
@@ -307,7 +316,7 @@ struct Scope<'a> {
 
 impl Scope<'_> {
     fn id(&self) -> Result<NetworkId, Error> {
-        self.network.ok_or(Error::NoNetwork)
+        self.network.map_or_else(|| Ok(self.shared()?.network), Ok)
     }
 
     fn rules(&self) -> Result<Rules, Error> {
@@ -319,11 +328,15 @@ impl Scope<'_> {
         self.client.ask(&Request::Records { network, request })
     }
 
-    fn stored(&self) -> Result<Settings, Error> {
+    fn shared(&self) -> Result<Box<Shared>, Error> {
         let Response::Shared(shared) = self.records(AdminRequest::Read(Kind::PROMPT))? else {
             return Err(Error::OtherAnswer);
         };
-        Ok(shared.settings)
+        Ok(shared)
+    }
+
+    fn stored(&self) -> Result<Settings, Error> {
+        Ok(self.shared()?.settings)
     }
 
     fn store(&self, setting: Stored) -> Result<Outcome<Applied>, Error> {
