@@ -4,13 +4,14 @@ use crate::GossipStore;
 use crate::admin::Reply;
 use crate::neighbours::{Due, Frame, Resync};
 use crate::registers::Ground;
+use kernel::Machine;
 use kernel::Outbox;
 use messages::observer::Asker;
 use messages::ports::{control, gateway, store};
 use messages::wire::latest::Gossip;
 use messages::{
-    List, Message, Micros, Mono, NodeId, Now, RecordClass, SignedRecord, Wall, catalog_publisher,
-    peer_session, roster,
+    Address, List, Message, Micros, Mono, NodeId, Now, RecordClass, SignedRecord, Wall,
+    catalog_publisher, peer_session, roster,
 };
 
 impl GossipStore {
@@ -30,9 +31,10 @@ impl GossipStore {
         for page in self.offers.take_changed(now, &mut self.registers) {
             self.tell_roster(roster::Input::Offers(page), out);
         }
-        self.lender.advance(now.mono, &mut self.registers, out);
-        let standby = (self.registers.network(), self.admin.standby);
-        self.router.advance(now.mono, standby, out);
+        self.lender.advance(&mut self.registers, out);
+        if self.standby_told != self.admin.standby {
+            self.follow(now, Address::Router, out);
+        }
         self.serve_neighbours(now.mono, out);
         let (questions, resync) = self.unknown.questions(now.mono);
         self.send(questions, out);
@@ -135,7 +137,7 @@ impl GossipStore {
     pub(crate) fn tell_accepting(&mut self, out: &mut Outbox) {
         let accepting = catalog_publisher::Input::Accepting(self.admin.accepting());
         let message = Message::Publisher(self.registers.network(), accepting);
-        self.watched.forget(message.to());
+
         if self.loading.is_none() {
             out.tell(message);
         }

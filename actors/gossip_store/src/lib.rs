@@ -60,7 +60,7 @@ mod offers;
 mod own;
 mod receive;
 mod registers;
-mod router;
+
 mod shares;
 mod sync;
 #[cfg(test)]
@@ -73,9 +73,7 @@ use admin::{Admin, NO_ROOM, NOT_WRITTEN, Reply, refused};
 use broadcast::Trees;
 use confirmed::{CONFIRMED_MAX, Confirmed};
 use effects::answer;
-use kernel::{
-    Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, Signer, View, Watched,
-};
+use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, Signer, View};
 use lender::LenderFeed;
 use loading::{Loading, Rows};
 use messages::gossip_store::{AdminRequest, Fact, Input, Seed, Setting};
@@ -91,7 +89,7 @@ use offers::Offers;
 use own::Own;
 use receive::{Counts, Dropped};
 use registers::{Ground, Registers};
-use router::RouterFeed;
+
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use sync::Syncs;
@@ -117,10 +115,11 @@ pub struct GossipStore {
     offers: Offers,
     admin: Admin,
     lender: LenderFeed,
-    router: RouterFeed,
+    /// The standby setting that the router was last sent.
+    standby_told: Option<bool>,
     writing: Writing,
     /// Retry state for the database, and for a catalog publisher or observer with a full mailbox.
-    watched: Watched,
+
     /// Whether the observer has subscribed to the sharing settings.
     is_observed: bool,
     /// The next time a record or membership may expire or need renewal.
@@ -150,10 +149,10 @@ impl GossipStore {
             offers: Offers::default(),
             admin: Admin::new(seed.shares),
             lender: LenderFeed::default(),
-            router: RouterFeed::default(),
+            standby_told: None,
             writing: Writing::new(ctx.entropy.number()),
             neighbours: Neighbours::new(ctx.entropy),
-            watched: Watched::default(),
+
             is_observed: false,
             due_at: None,
             digests: None,
@@ -297,12 +296,8 @@ impl GossipStore {
     }
 
     /// Schedules a retry of the in-flight requests that the database lost.
-    fn on_store_down(&mut self, now: Mono, why: &Exit, out: &mut Outbox) {
-        let is_near = self.watched.on_down(now, Address::Store, why);
-        kernel::sometimes!(!is_near, "gossip store: the store is away");
-        if is_near {
-            out.watch(Address::Store);
-        }
+    fn on_store_down(&mut self, now: Mono, why: &Exit) {
+        kernel::sometimes!(!why.is_crash(), "gossip store: the store is away");
         self.own.store_down();
         self.admin.store_down();
         self.writing.store_down(now);
@@ -331,17 +326,12 @@ impl GossipStore {
             }
         } else if let Message::Publisher(_, catalog_publisher::Input::Accepting(_)) = message {
             // An absent publisher requests the setting when it restarts.
-            let is_full = self.watched.on_returned(now, message.to(), why);
             kernel::sometimes!(
-                is_full,
+                why.is_full(),
                 "gossip store: the publisher has no room for the owner's choice"
             );
-        } else if let Message::Lender(_) = message {
-            self.lender.on_returned(now, why);
-        } else if let Message::Router(_) = message {
-            self.router.on_returned(now, why);
-        } else if let Message::Observer(_) = message {
-            self.watched.on_returned(now, Address::Observer, why);
+        } else if message.to() == Address::Lender && why.is_full() {
+            self.lender = LenderFeed::Waiting;
         } else if let Message::Roster(_, roster::Input::Offers(offers)) = message
             && why.is_full()
         {
@@ -432,21 +422,45 @@ impl Machine for GossipStore {
                 out.watch(Address::Store);
                 self.load(now.mono, out);
             }
-            Signal::Down {
-                who: Address::Lender,
-                why,
-                ..
-            } => self.lender.on_down(now.mono, &why),
-            Signal::Down {
-                who: Address::Router,
-                why,
-                ..
-            } => self.router.on_down(now.mono, &why),
-            Signal::Down { why, .. } => self.on_store_down(now.mono, &why, out),
+            Signal::Down { .. } => {}
             Signal::Returned { message, why } => self.on_returned(now.mono, &message, why, out),
         }
         self.settle(now, out);
         Ok(())
+    }
+
+    fn follows(&self, who: Address) -> bool {
+        matches!(who, Address::Store | Address::Lender | Address::Router)
+    }
+
+    fn resends(&self, message: &Message) -> bool {
+        use catalog_publisher::Input::Accepting;
+        matches!(
+            message.to(),
+            Address::Lender | Address::Router | Address::Observer
+        ) || matches!(message, Message::Publisher(_, Accepting(_)))
+    }
+
+    fn lose(&mut self, now: Now, who: Address, why: &Exit, _out: &mut Outbox) {
+        if who == Address::Store {
+            self.on_store_down(now.mono, why);
+        } else if who == Address::Lender {
+            self.lender = LenderFeed::Waiting;
+        }
+    }
+
+    fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
+        if who == Address::Lender {
+            self.lender = LenderFeed::Due;
+        } else if who == Address::Router {
+            self.standby_told = self.admin.standby;
+            if let Some(is_on) = self.standby_told {
+                let input = messages::router::Input::Standby(self.registers.network(), is_on);
+                out.tell(Message::Router(input));
+            }
+        } else if who != Address::Store {
+            self.tell_accepting(out);
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -458,9 +472,6 @@ impl Machine for GossipStore {
         Deadline::earliest([
             Deadline::at(load, "ask the store again"),
             Deadline::at(self.writing.deadline(), "write again"),
-            self.watched.deadline(),
-            self.lender.deadline(),
-            self.router.deadline(),
             Deadline::at(self.sync.answer_until(), "an answer is late"),
             Deadline::at(neighbours, "a neighbour may be told more, or a sync is due"),
             Deadline::at(self.own.deadline(), "publish what changed"),
@@ -473,13 +484,6 @@ impl Machine for GossipStore {
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        for who in self.watched.take_due(now.mono) {
-            if who == Address::Store {
-                out.watch(who);
-            } else {
-                self.tell_accepting(out);
-            }
-        }
         self.writing.on_deadline(now.mono);
         if matches!(&self.loading, Some(loading) if loading.ask_at() <= now.mono) {
             self.load(now.mono, out);

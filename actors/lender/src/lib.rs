@@ -61,7 +61,7 @@ use messages::{Address, Hold, MemberFact, Message, Now, QueryId};
 use networks::Networks;
 use serde::{Deserialize, Serialize};
 use storage::{Lost, Query, Storage};
-use subscribers::Subscribers;
+use subscribers::{DRIVERS, Subscribers};
 
 /// Decides who may use this computer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -215,18 +215,12 @@ impl Lender {
         }
     }
 
-    fn on_down(&mut self, now: Now, who: Address, why: &Exit, out: &mut Outbox) {
+    fn on_down(&mut self, now: Now, who: Address, out: &mut Outbox) {
         let lending = &mut self.lending;
         if let Address::Stream(stream) = who {
             return (self.admissions).close(now.wall, Work::Job(stream), lending, out);
         }
-        if who == Address::Observer {
-            return self.networks.on_observer_down(now.mono, why, out);
-        }
-        if who == Address::Gateway {
-            self.admissions.close_requests(now.wall, lending, out);
-        }
-        self.subscribers.on_down(now.mono, who, why, out);
+
         if who == Address::LendingStore && self.storage.is_busy() {
             self.on_store_lost(now, out);
         }
@@ -324,14 +318,19 @@ impl Machine for Lender {
         match signal {
             Signal::Started(incarnation) => {
                 self.storage.start(incarnation.n);
-                self.subscribers.start(out);
+                DRIVERS
+                    .into_iter()
+                    .for_each(|who| self.follow(now, who, out));
             }
-            Signal::Down { who, why, .. } => self.on_down(now, who, &why, out),
+            Signal::Down { who, .. } => self.on_down(now, who, out),
             Signal::Returned { message, why } => {
-                self.subscribers.on_returned(now.mono, message.to(), why);
-                let returned = (message.to(), why);
-                self.networks
-                    .on_returned(now.mono, returned, &mut self.lending);
+                let who = message.to();
+                if !why.is_full() && !self.follows(who) {
+                    // It attaches again when it restarts, and a gossip store resends its records.
+                    self.subscribers.detach(who);
+                } else if let Address::GossipStore(network) = who {
+                    self.lending.network_wide.touch(network);
+                }
                 if self.storage.is_current(&message) {
                     self.on_store_lost(now, out);
                 }
@@ -341,17 +340,36 @@ impl Machine for Lender {
         Ok(())
     }
 
+    fn follows(&self, who: Address) -> bool {
+        DRIVERS.contains(&who) || matches!(who, Address::Router | Address::Observer)
+    }
+
+    fn resends(&self, message: &Message) -> bool {
+        self.follows(message.to()) || self.subscribers.is_attached(message.to())
+    }
+
+    fn lose(&mut self, now: Now, who: Address, _why: &Exit, out: &mut Outbox) {
+        if who == Address::Gateway {
+            (self.admissions).close_requests(now.wall, &mut self.lending, out);
+        }
+    }
+
+    fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
+        if who == Address::Observer {
+            return networks::subscribe(out);
+        }
+        self.subscribers.tell(who, out);
+    }
+
     fn deadline(&self) -> Option<Deadline> {
         Deadline::earliest([
             self.storage.deadline(),
             self.idle.deadline(),
             self.networks.deadline(),
-            self.subscribers.deadline(),
         ])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
-        self.subscribers.on_deadline(now.mono, out);
         if self.storage.is_late(now.mono) {
             self.on_store_lost(now, out);
         }

@@ -1,6 +1,6 @@
 //! Supports network-wide limits: gets owners from the observer and publishes usage counts.
 
-use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
+use kernel::{Deadline, Outbox};
 use lending::Lending;
 use messages::{Address, Follower, Message, Micros, Mono, gossip_store, observer};
 use serde::{Deserialize, Serialize};
@@ -11,17 +11,16 @@ pub(crate) struct Networks {
     /// The earliest time for the next publication.
     quiet_until: Mono,
     publish_at: Option<Mono>,
-    watched: Watched,
 }
 
 impl Networks {
     /// Runs after every step. Sends nothing unless the node has a cap or network-wide limits.
     pub(crate) fn advance(&mut self, now: Mono, lending: &mut Lending, out: &mut Outbox) {
-        let is_due = !self.watched.take_due(now).is_empty();
         let needs_members = lending.network_wide.has_limits() || lending.rules.at_once.is_some();
-        if is_due || !self.is_following && needs_members {
+        if !self.is_following && needs_members {
             self.is_following = true;
-            follow(out);
+            out.watch(Address::Observer);
+            subscribe(out);
         }
         self.publish_at = (lending.network_wide.is_changed()).then_some(self.quiet_until);
         if self.publish_at.take_if(|at| *at <= now).is_none() {
@@ -34,37 +33,12 @@ impl Networks {
         }
     }
 
-    pub(crate) fn on_observer_down(&mut self, now: Mono, why: &Exit, out: &mut Outbox) {
-        if self.watched.on_down(now, Address::Observer, why) {
-            follow(out);
-        }
-    }
-
-    /// An absent gossip store needs no retry: on restart it resends its records, which republishes
-    /// the counts.
-    pub(crate) fn on_returned(
-        &mut self,
-        now: Mono,
-        (who, why): (Address, ReturnReason),
-        lending: &mut Lending,
-    ) {
-        if who == Address::Observer {
-            self.watched.on_returned(now, who, why);
-        } else if let Address::GossipStore(network) = who
-            && why.is_full()
-        {
-            lending.network_wide.touch(network);
-        }
-    }
-
     pub(crate) fn deadline(&self) -> Option<Deadline> {
-        let publish = Deadline::at(self.publish_at, "publish the counts");
-        Deadline::earliest([publish, self.watched.deadline()])
+        Deadline::at(self.publish_at, "publish the counts")
     }
 }
 
-fn follow(out: &mut Outbox) {
-    out.watch(Address::Observer);
+pub(crate) fn subscribe(out: &mut Outbox) {
     out.tell(Message::Observer(observer::Input::Follow(Follower::Lender)));
 }
 

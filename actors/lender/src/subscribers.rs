@@ -1,13 +1,13 @@
 //! Sends the lending terms to subscribers on each change and after they restart.
 
-use kernel::{Deadline, Exit, Outbox, ReturnReason, Watched};
+use kernel::Outbox;
 use messages::access::{self, NamedKeys};
 use messages::lending::Rules;
 use messages::ports::gateway;
 use messages::ports::lending_store::{self, Terms};
 use messages::ports::transport;
 use messages::{
-    Address, Hold, Message, Mono, catalog_publisher, locator, router, splitter, stage_host, waker,
+    Address, Hold, Message, catalog_publisher, locator, router, splitter, stage_host, waker,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -24,7 +24,6 @@ pub(crate) struct Subscribers {
     /// The publishers, the splitter, the stage host, access, the waker and the locator. Each
     /// attaches when it starts. The router is added when lending is first suspended.
     attached: BTreeSet<Address>,
-    watched: Watched,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,15 +43,10 @@ impl Default for Switches {
     }
 }
 
-const DRIVERS: [Address; 3] = [Address::Gateway, Address::Transport, Address::LendingStore];
+pub(crate) const DRIVERS: [Address; 3] =
+    [Address::Gateway, Address::Transport, Address::LendingStore];
 
 impl Subscribers {
-    pub(crate) fn start(&self, out: &mut Outbox) {
-        for who in DRIVERS {
-            self.resync(who, out);
-        }
-    }
-
     pub(crate) fn attach(&mut self, who: Address, out: &mut Outbox) {
         self.attached.insert(who);
         self.tell(who, out);
@@ -114,7 +108,7 @@ impl Subscribers {
         }
     }
 
-    fn tell(&self, who: Address, out: &mut Outbox) {
+    pub(crate) fn tell(&self, who: Address, out: &mut Outbox) {
         let message = if who == Address::Gateway {
             self.keys
                 .as_ref()
@@ -150,34 +144,11 @@ impl Subscribers {
         }
     }
 
-    fn resync(&self, who: Address, out: &mut Outbox) {
-        if DRIVERS.contains(&who) || who == Address::Router {
-            out.watch(who);
-        }
-        self.tell(who, out);
+    pub(crate) fn is_attached(&self, who: Address) -> bool {
+        self.attached.contains(&who)
     }
 
-    pub(crate) fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
-        if self.watched.on_down(now, who, why) {
-            self.resync(who, out);
-        }
-    }
-
-    pub(crate) fn on_returned(&mut self, now: Mono, who: Address, why: ReturnReason) {
-        if DRIVERS.contains(&who) || who == Address::Router {
-            self.watched.on_returned(now, who, why);
-        } else if self.attached.contains(&who) && !self.watched.on_returned(now, who, why) {
-            self.attached.remove(&who);
-        }
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Deadline> {
-        self.watched.deadline()
-    }
-
-    pub(crate) fn on_deadline(&mut self, now: Mono, out: &mut Outbox) {
-        for who in self.watched.take_due(now) {
-            self.resync(who, out);
-        }
+    pub(crate) fn detach(&mut self, who: Address) {
+        self.attached.remove(&who);
     }
 }

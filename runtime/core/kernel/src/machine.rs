@@ -186,7 +186,9 @@ pub trait Machine: Serialize + DeserializeOwned + Send + 'static {
     /// Watches an actor and resyncs it. Call this once for each followed actor at the start.
     fn follow(&mut self, now: Now, who: Address, out: &mut Outbox) {
         // The watch comes first: a later one would miss a crash that loses these messages.
-        out.watch(who);
+        if self.follows(who) {
+            out.watch(who);
+        }
         self.resync(now, who, out);
     }
 

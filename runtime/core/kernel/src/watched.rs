@@ -135,7 +135,7 @@ mod tests {
     use messages::{Address, Mono};
 
     #[test]
-    fn actor_is_due_once_at_last_scheduled_time() {
+    fn rescheduling_replaces_previous_deadline() {
         let mut watched = Watched::default();
         watched.set(Address::Store, Mono(9));
         watched.set(Address::Store, Mono(5));
