@@ -357,10 +357,11 @@ fn releasing_unloaded_model_has_no_later_effect() {
 #[test]
 fn resends_an_order_to_a_new_driver_until_a_plan_shows_it() {
     let (mut rig, order) = (Rig::ready(&[1], &[]), Order::Load(model(0)));
+    let driver = Address::Engine(DeviceId(0));
     rig.on.tell(Input::Order(order));
     for is_resent in [true, false] {
         rig.orders.clear();
-        let effects = rig.on.down(Address::Engine(DeviceId(0)), Exit::Killed);
+        let effects = rig.on.signal(Signal::down(driver, Exit::Killed));
         rig.take(effects);
         assert_eq!(rig.orders.contains(&Command::Plan(order)), is_resent);
         rig.change(|plan| plan.models[0].changes.load = true);

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn decodes_every_answer_during_prefill() {
+    fn prefill_does_not_stall_decoding_sequences() {
         assert_eq!(parts(&[1, 500, 1], 10, 512), [(0, 1), (2, 1), (1, 10)]);
         assert_eq!(parts(&[1, 1, 1], 10, 512), [(0, 1), (1, 1), (2, 1)]);
     }

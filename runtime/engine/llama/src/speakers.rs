@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn splits_at_sentence_nearest_speaker_change() {
+    fn snaps_speaker_change_to_sentence_boundary() {
         let mut speakers = Speakers::new(turns(&[(10, 190, 4), (200, 380, 2), (390, 900, 4)]), &[]);
         let expected = [
             (10, 190, 0, " Are you sure?".to_owned()),

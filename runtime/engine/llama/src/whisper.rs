@@ -84,7 +84,7 @@ impl Language {
     /// Looks up a language by code or English name.
     pub(super) fn named(name: &str) -> Option<Self> {
         let name = CString::new(name).ok()?;
-        // SAFETY: it reads a C string and a table that is initialised once.
+        // SAFETY: the name is a valid C string, and the language table is initialised once.
         let id = unsafe { whisper_lang_id(name.as_ptr()) };
         u8::try_from(id).ok().map(Self)
     }
