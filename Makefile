@@ -258,7 +258,8 @@ chat-real: household ## Test chat tools with SmolLM3, and document search [xquad
 
 natlab: bins ## Test NAT traversal through emulated home routers [root linux]
 	@.ci/setup natlab
-	python3 tools/natlab/natlab.py "$(TARGET)/debug" $(if $(WRITE),--write docs/reference/benchmarks.md)
+	python3 tools/natlab/natlab.py "$(TARGET)/debug" \
+	  $(if $(WRITE),--write docs/reference/benchmarks.md)
 	tools/npm/install.sh tools/nostr "$(TARGET)/nostr"
 	python3 -B tools/natlab/stun.py "$(TARGET)/debug" "$(TARGET)/nostr" \
 	  $(if $(WRITE),--write docs/reference/benchmarks.md)

@@ -363,17 +363,14 @@ fn clients_cannot_fill_the_owners_queue() {
 }
 
 #[test]
-fn keep_loaded_replies_after_store_confirms() {
+fn keep_loaded_does_not_wait_for_the_store() {
     let mut it = Fixture::with(&[("/models/hub/one", 1), ("/models/hub/two", 2)]);
     let keep = |model| Request::KeepLoaded {
         model,
         time: Micros(0),
     };
-    assert_eq!(it.ask(keep, "one"), [Ok(Reply::Kept)]);
     it.store.hangs = true;
-    it.ask(keep, "one");
-    let message = Message::ModelStore(it.store.held.remove(0));
-    assert_eq!(it.returned(message, ReturnReason::Busy), [Err(Error::Busy)]);
+    assert_eq!(it.ask(keep, "one"), [Ok(Reply::Kept)]);
 }
 
 #[test]
@@ -443,7 +440,7 @@ fn orders_reach_the_scheduler_and_a_rejected_one_is_resent() {
     assert_eq!(order, Order::KeepAlive(model, time));
     it.orders.clear();
     let rejected = Message::Scheduler(DeviceId(0), scheduler::Input::Order(order));
-    it.returned(rejected, kernel::ReturnReason::Busy);
+    it.returned(rejected, ReturnReason::Busy);
     it.wait(Micros::from_secs(2));
     assert_eq!(it.orders, [Order::Replan, order]);
 }

@@ -34,7 +34,9 @@ enum FaultPart {
     // A remark, with a comma.
     /// It waits.
     SlowDisk(#[serde(with = "span")] Micros),
+    /// A cut.
     Cut { between: Vec<usize>, on: bool },
+    /// A fill.
     Fill(Fill),
     #[serde(skip)]
     Hidden,

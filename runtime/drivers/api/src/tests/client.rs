@@ -249,7 +249,7 @@ impl Response {
         let reasons = [
             ("is busy", "busy"),
             ("is loading", "loading"),
-            ("it was given", "repeated"),
+            ("called --home", "not_deletable"),
             ("A name or a code can have", "too_long"),
             ("No computer that has this model is online", "no_provider"),
             ("The last computer", "no_provider"),
