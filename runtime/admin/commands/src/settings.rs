@@ -381,10 +381,8 @@ fn applied(outcome: Outcome<Done>) -> Outcome<Applied> {
 }
 
 fn is_on(value: &str) -> Result<bool, Error> {
-    ["on", "off"]
-        .contains(&value)
-        .then_some(value == "on")
-        .ok_or(INVALID)
+    let is_valid = matches!(value, "on" | "off");
+    is_valid.then_some(value == "on").ok_or(INVALID)
 }
 
 fn word(is_on: bool) -> Option<String> {
@@ -405,14 +403,9 @@ fn set_accepting(scope: &Scope<'_>, value: &str) -> Result<Outcome<Applied>, Err
             set_when_idle(scope, false)?.note(true, "This turns off when-idle in all networks.")
         );
     }
-    let has_more = || {
-        scope
-            .client
-            .snapshot()
-            .is_ok_and(|it| it.snapshot.networks().count() > 1)
-    };
+    let networks = || Some(scope.client.snapshot().ok()?.snapshot.networks().count());
     let note = "This applies to one network. To pause all of them, run `mesh-node pause`.";
-    Ok(stored.note(accepting == Accepting::Busy && has_more(), note))
+    Ok(stored.note(accepting == Accepting::Busy && networks() > Some(1), note))
 }
 
 /// The rule holds for all networks, and does not change what each of them accepts.
@@ -421,12 +414,8 @@ fn set_when_idle(scope: &Scope<'_>, is_on: bool) -> Result<Outcome<Applied>, Err
     let busy = "Members of this network still cannot use it, because the network is set to \
                 `accepting busy`.";
     let outcome = applied(scope.client.set_when_idle(is_on)?).note(is_on, idle);
-    Ok(outcome.note(
-        scope
-            .stored()
-            .is_ok_and(|it| it.accepting == Accepting::Busy),
-        busy,
-    ))
+    let accepting = scope.stored().ok().map(|it| it.accepting);
+    Ok(outcome.note(accepting == Some(Accepting::Busy), busy))
 }
 
 fn set_trusted(scope: &Scope<'_>, value: &str) -> Result<Outcome<Applied>, Error> {
@@ -451,10 +440,8 @@ fn set_trusted(scope: &Scope<'_>, value: &str) -> Result<Outcome<Applied>, Error
         names => names.split(',').map(member).collect::<Result<_, Error>>()?,
     };
     let trusted = Trusted::Only(nodes.clone().try_into().map_err(|why| wrong(&why))?);
-    let (mut outcome, names) = (
-        scope.store(Stored::Trusted(trusted))?,
-        scope.client.snapshot()?.snapshot.names(),
-    );
+    let mut outcome = scope.store(Stored::Trusted(trusted))?;
+    let names = scope.client.snapshot()?.snapshot.names();
     let line = |node: &NodeId| format!("Trusted: {} ({node})", names.node(*node));
     outcome.value.notes.extend(nodes.iter().map(line));
     Ok(outcome)

@@ -156,10 +156,10 @@ fn quant_of(path: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn files(named: &[(&str, u64)]) -> Vec<RemoteFile> {
+    pub(crate) fn files(named: &[(&str, u64)]) -> Vec<RemoteFile> {
         let file = |(path, bytes): &(&str, u64)| RemoteFile {
             path: (*path).to_owned(),
             bytes: *bytes,

@@ -165,15 +165,7 @@ const VECTOR_TASKS: [&str; 2] = ["feature-extraction", "sentence-similarity"];
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn files(named: &[(&str, u64)]) -> Vec<RemoteFile> {
-        let file = |(path, bytes): &(&str, u64)| RemoteFile {
-            path: (*path).to_owned(),
-            bytes: *bytes,
-            sha256: None,
-        };
-        named.iter().map(file).collect()
-    }
+    use crate::listing::tests::files;
 
     #[test]
     fn a_result_has_the_usual_choice_first_and_sizes_with_the_projector() {
