@@ -7,6 +7,7 @@
 #include "ggml-cpp.h"
 
 #include <algorithm>
+#include <array>
 #include <cmath>
 #include <cstdlib>
 #include <cstring>
@@ -288,24 +289,32 @@ void check_attention(int seed, bool has_kernel, Errors & errors) {
     }
 }
 
-ggml_backend_buffer_type_t repacking() {
+// Whether llama.cpp would copy an operation's weights into ggml's interleaved layout.
+bool is_repacked(const ggml_tensor * op, uint32_t kernels) {
     auto * extras = function_of_backend<ggml_backend_buffer_type_t *(ggml_backend_dev_t)>(
         "ggml_backend_dev_get_extra_bufts");
-    auto * types = extras(ggml_backend_dev_by_type(GGML_BACKEND_DEVICE_TYPE_CPU));
+    ggml_backend_dev_t device = ggml_backend_dev_by_type(GGML_BACKEND_DEVICE_TYPE_CPU);
+    auto * types = extras(device);
     while (strcmp(ggml_backend_buft_name(*types), "CPU_REPACK") != 0) {
         types++;
     }
-    return *types;
+    const ggml_backend_buffer_ptr buffer(ggml_backend_buft_alloc_buffer(*types, 0));
+    ggml_tensor probe = *op, weights = *op->src[0];
+    weights.buffer = buffer.get(), probe.src[0] = &weights;
+    mesh_kernel_choice()->allowed = kernels;
+    return ggml_backend_dev_supports_op(device, &probe);
 }
 
 void check_matmul(int seed, bool has_kernel, Errors & errors) {
     Case it("matmul", seed);
-    const ggml_type type =
-        it.pick({ GGML_TYPE_Q4_K, GGML_TYPE_Q4_K, GGML_TYPE_Q5_K, GGML_TYPE_Q6_K, GGML_TYPE_Q8_0 });
-    const bool is_repacked = has_kernel && type == GGML_TYPE_Q4_K && it.one_in(2),
-               is_mixture = it.one_in(3);
-    const int size = 256 * it.between(1, 3),
-              rows = is_repacked ? 8 * it.between(1, 9) : it.between(5, 72);
+    const ggml_type types[] = { GGML_TYPE_Q4_K,  GGML_TYPE_Q5_K,   GGML_TYPE_Q6_K, GGML_TYPE_Q8_0,
+                                GGML_TYPE_Q4_0,  GGML_TYPE_IQ4_XS, GGML_TYPE_MXFP4,
+                                GGML_TYPE_Q5_1 };
+    const ggml_type type = types[seed % std::size(types)];
+    it.name += std::string(", ") + ggml_type_name(type);
+    const bool is_mixture = it.one_in(3);
+    const int size = ggml_blck_size(type) == 256 ? 256 * it.between(1, 3) : 32 * it.between(1, 19),
+              rows = it.one_in(3) ? 8 * it.between(1, 9) : it.between(12, 80);
     const int tokens = it.pick({ 1, 2, 3, 4, 5, 8, 11, 70, 131 }),
               experts = is_mixture ? it.between(2, 5) : 1;
     // A mixture's experts of a token, or else the planes of the input.
@@ -319,12 +328,11 @@ void check_matmul(int seed, bool has_kernel, Errors & errors) {
             weights[at] = at % 32 == 31 ? 0 : at / size % 2 ? 1 : -1;
         }
         for (float & number : source) {
-            number = seed % 2 ? 2 : -2;
+            number = seed / 8 % 2 ? 2 : -2;
         }
     }
     std::fill_n(source.begin(), size > 256 && it.one_in(4) ? 256 : 0, 0.0f);
-    ggml_tensor * w = it.place(it.tensor(type, size, rows, experts),
-                               is_repacked ? repacking() : ggml_backend_cpu_buffer_type());
+    ggml_tensor * w = it.place(it.tensor(type, size, rows, experts));
     // The inputs may be a part of longer rows.
     ggml_tensor * x =
         it.place(it.tensor(GGML_TYPE_F32, size + it.pick({ 0, 0, 24 }), inputs, tokens));
@@ -359,10 +367,98 @@ void check_matmul(int seed, bool has_kernel, Errors & errors) {
                 double(weights[expert * rows * size + i]) * source[input * size + i % size];
         }
     }
-    const uint32_t kernel = has_kernel && type != GGML_TYPE_Q8_0 && rows >= 8 ? mesh::MATMUL : 0;
+    const uint32_t kernel = has_kernel && type != GGML_TYPE_Q5_1 && rows >= 16 ? mesh::MATMUL : 0;
     const Floats result = errors.compare(it, op, exact, kernel, 1e-5, 1.01);
     it.require(!kernel || it.compute(op, ~0u, 1) == result,
                "the number of threads changes the result");
+    if (kernel && type == GGML_TYPE_Q4_K && rows % 8 == 0) {
+        it.require(is_repacked(op, 0) && !is_repacked(op, ~0u), "the wrong weights are repacked");
+    }
+}
+
+// Fills a new tensor with random numbers.
+ggml_tensor * random_tensor(Case & it, Floats & numbers, float size, std::array<int, 4> shape) {
+    ggml_tensor * tensor = it.tensor(GGML_TYPE_F32, shape[0], shape[1], shape[2], shape[3]);
+    numbers = it.numbers(ggml_nelements(tensor), size);
+    Case::fill(it.place(tensor), numbers);
+    return tensor;
+}
+
+void check_delta_net(int seed, bool has_kernel, Errors & errors) {
+    Case it("delta net", seed);
+    const int size = it.pick({ 8, 12, 40, 128 }), key_heads = it.between(1, 2);
+    const int heads = key_heads * it.between(1, 2), sequences = it.between(1, 3);
+    const int tokens = it.pick({ 1, 2, 5, 19 }), snapshots = it.between(1, std::min(tokens, 4));
+    Floats q, k, v, gates, rates, states;
+    ggml_tensor * sources[] = {
+        random_tensor(it, q, 1, { size, key_heads, tokens, sequences }),
+        random_tensor(it, k, 1 / std::sqrt(float(size)), { size, key_heads, tokens, sequences }),
+        random_tensor(it, v, 1, { size, heads, tokens, sequences }),
+        random_tensor(it, gates, 0.2f, { 1, heads, tokens, sequences }),
+        random_tensor(it, rates, 0.3f, { 1, heads, tokens, sequences }),
+        random_tensor(it, states, 1, { size, size, heads, sequences }),
+    };
+    ggml_tensor * op =
+        it.place(ggml_gated_delta_net(it.context.get(), sources[0], sources[1], sources[2],
+                                      sources[3], sources[4], sources[5], snapshots));
+
+    Doubles exact(ggml_nelements(op));
+    const int rows = size * heads * sequences;
+    for (int row = 0; row < rows; row++) {
+        Doubles state(&states[row * size], &states[row * size] + size);
+        for (int token = 0; token < tokens; token++) {
+            const int head = row / size % heads, time = row / size / heads * tokens + token;
+            const int own = time * heads + head, key = (time * key_heads + head % key_heads) * size;
+            double error = v[own * size + row % size];
+            for (int i = 0; i < size; i++) {
+                state[i] *= std::exp(double(gates[own]));
+                error -= state[i] * k[key + i];
+            }
+            for (int i = 0; i < size; i++) {
+                state[i] += error * rates[own] * k[key + i];
+                exact[own * size + row % size] += state[i] * q[key + i] / std::sqrt(size);
+            }
+            if (const int age = tokens - 1 - token; age < snapshots) {
+                std::copy_n(state.begin(), size, &exact[rows * tokens + (age * rows + row) * size]);
+            }
+        }
+    }
+    errors.compare(it, op, exact, has_kernel && size % 8 == 0 ? mesh::ATTENTION : 0, 1e-6, 1);
+}
+
+void check_convolution(int seed, bool has_kernel, Errors & errors) {
+    Case it("convolution", seed);
+    const int channels = 4 * it.between(1, 12), taps = it.pick({ 4, 4, 4, 3, 10 });
+    const int tokens = it.pick({ 1, 2, 8, 21, 70 }), sequences = it.between(1, 3);
+    const int old = taps - 1, length = old + tokens;
+    Floats before, added, weights;
+    ggml_context * context = it.context.get();
+    ggml_tensor * a = random_tensor(it, before, 1, { old, channels, sequences, 1 });
+    ggml_tensor * b = random_tensor(it, added, 1, { channels, tokens, sequences, 1 });
+    ggml_backend_view_init(b = ggml_transpose(context, b));
+    Doubles exact(length * channels * sequences);
+    for (size_t at = 0; at < exact.size(); at++) {
+        const int time = at % length, row = at / length;
+        const int token = row / channels * tokens + time - old;
+        exact[at] =
+            time < old ? before[row * old + time] : added[token * channels + row % channels];
+    }
+    const uint32_t kernel = has_kernel && channels % 8 == 0 ? mesh::ATTENTION : 0;
+    Floats all = errors.compare(it, it.place(ggml_concat(context, a, b, 0)), exact, kernel, 0, 1);
+
+    ggml_tensor * source = it.place(it.tensor(GGML_TYPE_F32, length, channels, sequences));
+    Case::fill(source, all);
+    ggml_tensor * by = random_tensor(it, weights, 1, { taps, channels, 1, 1 });
+    exact.assign(channels * tokens * sequences, 0);
+    for (size_t at = 0; at < exact.size(); at++) {
+        const int channel = at % channels, row = at / channels / tokens * channels + channel;
+        for (int tap = 0; tap < taps; tap++) {
+            exact[at] += double(all[row * length + at / channels % tokens + tap]) *
+                         weights[channel * taps + tap];
+        }
+    }
+    ggml_tensor * op = it.place(ggml_ssm_conv(context, source, by));
+    errors.compare(it, op, exact, taps == 4 ? kernel : 0, 1e-6, 1);
 }
 
 }  // namespace
@@ -370,12 +466,16 @@ void check_matmul(int seed, bool has_kernel, Errors & errors) {
 int main(int count, char ** arguments) {
     GGML_ASSERT(count == 3 && "see the head of check.cpp");
     ggml_log_set([](ggml_log_level, const char *, void *) {}, nullptr);
-    Errors attention, matmul;
+    Errors attention, matmul, recurrent;
+    const bool has_vectors = has_feature("AVX2") || has_feature("NEON");
     const int first = atoi(arguments[1]);
     for (int seed = first; seed < first + atoi(arguments[2]); seed++) {
-        check_attention(seed, has_feature("AVX2") || has_feature("NEON"), attention);
+        check_attention(seed, has_vectors, attention);
+        check_delta_net(seed, has_vectors, recurrent);
+        check_convolution(seed, has_vectors, recurrent);
         check_matmul(seed, has_feature("AVX2"), matmul);
     }
     attention.report("attention");
     matmul.report("matmul");
+    recurrent.report("recurrent layers");
 }

@@ -3,6 +3,7 @@
 #
 # short       60 seeds, with the sanitizers for addresses and undefined behaviour
 # long        the same with 1,000 other seeds
+# variants    on x86: without AVX-512, and both widths with VNNI emulated
 # threads     with the sanitizer for data races
 # arm         NEON, under qemu; needs Debian's g++-aarch64-linux-gnu and qemu-user
 # programs    only builds `measure` and `quantize`, in FOLDER/programs
@@ -38,6 +39,12 @@ for part in "$@"; do
       seeds=(0 60)
       [ "$part" = short ] || seeds=(60 1000)
       "$folder/sanitized/check" "${seeds[@]}"
+      ;;
+    variants)
+      for flags in -mno-avx512f "-mno-avx512f -DMESH_EMULATE_VNNI" -DMESH_EMULATE_VNNI; do
+        build variants check "${quick[@]}" "-DOURS=$flags"
+        "$folder/variants/check" 0 200
+      done
       ;;
     threads)
       # The sanitizer does not see OpenMP's barriers. ggml's own are in its C code.

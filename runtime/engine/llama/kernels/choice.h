@@ -9,6 +9,7 @@
 
 namespace mesh {
 
+// Attention includes the recurrent layers that replace it in some models.
 constexpr uint32_t ATTENTION = 1, MATMUL = 2;
 
 struct Choice {

@@ -1,37 +1,33 @@
-// Matrix products with Q4_K, Q5_K and Q6_K weights, which make up the files that we recommend.
+// Matrix products with quantised weights, which stay as they are in the model's file.
 //
-// ggml unpacks the weights again for each token, or for each four, so that eight tokens cost almost
-// eight times as much as one. Here a panel of weights is unpacked once, into the first-level cache,
-// and all tokens are multiplied with it. The inputs are rounded to eight bits, as ggml's are. The
-// result does not depend on the number of threads.
+// Weights are transposed in registers so that each row has one lane, and no sum crosses lanes. A
+// few tokens are multiplied with them at once. For more, a panel of weights is unpacked into the
+// first-level cache, and all tokens share it. The result depends neither on the number of threads
+// nor on the number of tokens.
 //
 // It needs AVX2. On ARM, ggml has kernels for the processors' own matrix instructions.
 #include "kernels.h"
 
 #if defined(MESH_AVX2)
 
-#include "panels.h"
+#include "inputs.h"
 
 #include <algorithm>
 
 namespace mesh {
 namespace {
 
-// The rows of a panel.
-constexpr int STRIP = 16;
-// The tokens that share an unpacked panel. Their inputs should stay in the second-level cache.
-constexpr int TILE = 64;
-// Each thread takes about so many parts of the work, so that a slower core takes fewer.
-constexpr int CHUNKS = 6;
+using namespace lanes;
 
-// 256 numbers of an input.
-struct Input {
-    int8_t numbers[QK_K];
-    // For weights with minimums, the sum of each 32 numbers. For Q6_K, where the two 16-bit sums of
-    // each group begin.
-    int16_t sums[32];
-    float scale;
-};
+// The rows of a panel.
+constexpr int STRIP = 2 * LANES;
+// The most tokens that are multiplied without a panel. They need registers beside the weights.
+constexpr int FEW = LANES == 16 ? 4 : 1;
+// The tokens that share an unpacked panel. Their inputs should stay in the second-level cache.
+constexpr int TILE = 128;
+// Each thread takes about so many parts of the work, so that a slower core takes fewer.
+constexpr int CHUNKS = 16;
+constexpr int PAGE = 4096;
 
 // One input, and where its result goes.
 struct Token {
@@ -50,60 +46,26 @@ struct Matrix {
 struct Shape {
     const ggml_tensor *weights, *source, *experts;
     int64_t rows, blocks, inputs, tokens;
+    const char * last_byte;
 
     explicit Shape(const ggml_tensor * op) :
         weights(op->src[0]), source(op->src[1]),
         experts(op->op == GGML_OP_MUL_MAT_ID ? op->src[2] : nullptr), rows(weights->ne[1]),
-        blocks(weights->ne[0] / QK_K), inputs(ggml_nrows(source)), tokens(ggml_nrows(op)) {}
+        blocks(weights->ne[0] / ggml_blck_size(weights->type)), inputs(ggml_nrows(source)),
+        tokens(ggml_nrows(op)),
+        last_byte(static_cast<const char *>(weights->data) + ggml_nbytes(weights) - 1) {}
 
     // The list of matrices comes first, and ends with one that has no tokens.
     size_t tokens_offset() const { return (weights->ne[2] + 1) * sizeof(Matrix); }
     size_t inputs_offset() const {
         return round_up(tokens_offset() + tokens * sizeof(Token), CACHE_LINE);
     }
-    size_t bytes() const { return inputs_offset() + inputs * blocks * sizeof(Input); }
 };
 
 const char * row_of(const ggml_tensor * tensor, int64_t row) {
     const int64_t plane = row / tensor->ne[1];
     return static_cast<const char *>(tensor->data) + row % tensor->ne[1] * tensor->nb[1] +
            plane % tensor->ne[2] * tensor->nb[2] + plane / tensor->ne[2] * tensor->nb[3];
-}
-
-void quantise(const float * from, Input & to, bool has_minimums) {
-    __m256 sizes = simd::splat(0);
-    for (int at = 0; at < QK_K; at += 8) {
-        sizes = simd::max(sizes, _mm256_andnot_ps(simd::splat(-0.0f), simd::load(from + at)));
-    }
-    float lanes[8];
-    simd::store(lanes, sizes);
-    const float largest = *std::max_element(lanes, lanes + 8);
-    // The inverse of a smaller number could overflow.
-    const __m256 factor = simd::splat(largest > 1e-30f ? 127 / largest : 0);
-    to.scale = largest / 127;
-    for (int run = 0; run < 8; run++) {
-        Ints x[4];
-        MESH_UNROLL
-        for (int i = 0; i < 4; i++) {
-            x[i] = _mm256_cvtps_epi32(simd::mul(simd::load(from + run * 32 + i * 8), factor));
-        }
-        Ints bytes =
-            _mm256_packs_epi16(_mm256_packs_epi32(x[0], x[1]), _mm256_packs_epi32(x[2], x[3]));
-        bytes = _mm256_permutevar8x32_epi32(bytes, _mm256_setr_epi32(0, 4, 1, 5, 2, 6, 3, 7));
-        _mm256_storeu_si256(reinterpret_cast<Ints *>(to.numbers + run * 32), bytes);
-        Ints sums = _mm256_maddubs_epi16(_mm256_set1_epi8(1), bytes);
-        sums = _mm256_add_epi16(sums, _mm256_shuffle_epi32(sums, 0x4e));
-        sums = _mm256_add_epi16(sums, _mm256_shuffle_epi32(sums, 0xb1));
-        int16_t parts[16];
-        _mm256_storeu_si256(reinterpret_cast<Ints *>(parts), sums);
-        if (has_minimums) {
-            to.sums[run] = parts[0] + parts[1] + parts[8] + parts[9];
-        } else {
-            for (int i = 0; i < 4; i++) {
-                to.sums[run * 4 + i] = -32 * parts[i / 2 * 8 + i % 2];
-            }
-        }
-    }
 }
 
 // Sorts the tokens by their experts.
@@ -142,171 +104,280 @@ void route(const Shape & shape, ggml_tensor * op, Matrix * matrices, Token * tok
                     [](const Matrix & it) { return it.count == 0; }) = {};
 }
 
-MESH_INLINE Ints splat_four_bytes(const void * from) {
-    int32_t four;
-    std::memcpy(&four, from, sizeof four);
-    return _mm256_set1_epi32(four);
+// Prefetches one of `parts` shares of some memory. The next weights are fetched a little at a time:
+// in bursts, the processor would wait for them.
+MESH_INLINE void fetch(const char * memory, int bytes, int part, int parts) {
+    const int share = bytes / parts;
+    MESH_UNROLL
+    for (int at = 0; at < share; at += CACHE_LINE) {
+        simd::prefetch(memory + part * share + at);
+    }
 }
 
-// Adds a panel's products with some tokens to their results, and fetches the memory at `ahead`.
-template <typename Format, int TOKENS>
-void multiply_panel(const Panel & panel, const Input * inputs, const Token * tokens,
-                    __m256 (*results)[2], const char * ahead) {
-    constexpr int GROUPS = QK_K / Format::GROUP, STEPS = Format::GROUP / 4;
-    const Input * input[TOKENS];
-    Ints totals[TOKENS][2];
+// Reads one byte of the page after `memory`. A processor drops prefetches for a page whose
+// "accessed" bit is clear, and systems that track idle memory clear those bits all the time.
+MESH_INLINE void touch_next_page(const char * memory, const char * last) {
+    const char * page = memory + (PAGE - reinterpret_cast<uintptr_t>(memory) % PAGE) + PAGE;
+    simd::prefetch(page + 2 * PAGE);
+    static_cast<void>(*static_cast<const volatile char *>(std::min(page, last)));
+}
+
+// Adds the products of the runs at `index` with some inputs to `totals`. With whole scales, those
+// hold the bits of whole numbers.
+template <typename Format, int TOKENS, int RUNS>
+MESH_INLINE void multiply_runs(const Run * runs, int index, const Input<Format> * const * inputs,
+                               Floats (&totals)[TOKENS][RUNS]) {
+    constexpr int GROUPS = 32 / Format::GROUP, STEPS = Format::GROUP / 4;
     MESH_UNROLL
-    for (int t = 0; t < TOKENS; t++) {
-        input[t] = inputs + tokens[t].input;
-        totals[t][0] = totals[t][1] = _mm256_setzero_si256();
-    }
-    MESH_NO_UNROLL
-    for (int64_t group = 0; group < GROUPS; group++) {
-        if (ahead) {
-            fetch(ahead, 8 * Format::BYTES, group, GROUPS);
-        }
-        // With Q6_K these may wrap around on the way. The final sums fit.
-        Ints sums[TOKENS][2];
+    for (int group = 0; group < GROUPS; group++) {
         MESH_UNROLL
-        for (int step = 0; step < STEPS; step++) {
-            Ints weights[2] = { panel.weights[group * STEPS + step][0],
-                                panel.weights[group * STEPS + step][1] };
+        for (int digit = 0; digit < Input<Format>::DIGITS; digit++) {
+            Ints sums[TOKENS][RUNS];
+            MESH_UNROLL
+            for (int step = 0; step < STEPS; step++) {
+                const int at = group * STEPS + step;
+                MESH_UNROLL
+                for (int t = 0; t < TOKENS; t++) {
+                    const Input<Format> & input = *inputs[t];
+                    const Ints four = splat_four_bytes(input.numbers[digit] + index * 32 + at * 4);
+                    const Ints start =
+                        splat(Format::ZERO ? input.starts[digit][index * GROUPS + group] : 0);
+                    MESH_UNROLL
+                    for (int r = 0; r < RUNS; r++) {
+                        sums[t][r] = dot(step ? sums[t][r] : start, runs[r].weights[at], four);
+                        keep_in_register(sums[t][r]);
+                    }
+                }
+            }
+            MESH_UNROLL
+            for (int at = 0; at < TOKENS * RUNS; at++) {
+                const int t = at / RUNS, r = at % RUNS;
+                const Floats scale =
+                    group && !Format::HAS_MINIMUMS ? runs[r].second : runs[r].scale;
+                Floats & total = totals[t][r];
+                if constexpr (Format::HAS_WHOLE_SCALES) {
+                    const Ints sum = MESH_OP(madd_epi16)(sums[t][r], as_ints(scale));
+                    total = as_floats(MESH_OP(add_epi32)(as_ints(total), sum));
+                } else {
+                    const Ints base = MESH_OP(set1_epi16)(digit ? 16 : 1);
+                    const Ints sum = HAS_VNNI ? sums[t][r] : MESH_OP(madd_epi16)(sums[t][r], base);
+                    total = fma(to_floats(sum), scale, total);
+                }
+            }
+        }
+    }
+}
+
+// Adds a block's total to a result.
+template <typename Format>
+MESH_INLINE Floats add_block(Floats result, Floats total, const Factors & factors,
+                             const Input<Format> & input) {
+    if constexpr (Format::HAS_WHOLE_SCALES) {
+        total = mul(to_floats(as_ints(total)), factors.scale);
+    }
+    if constexpr (Format::HAS_MINIMUMS) {
+        Ints sum = splat(0);
+        MESH_UNROLL
+        for (int i = 0; i < 4; i++) {
+            const Ints two = splat_four_bytes(input.sums + i * 2);
+            sum = MESH_OP(add_epi32)(sum, MESH_OP(madd_epi16)(factors.minimums[i], two));
+        }
+        total = MESH_OP(fnmadd_ps)(to_floats(sum), factors.minimum, total);
+    }
+    return fma(total, splat(input.scale), result);
+}
+
+// Up to `STRIP` rows of one matrix, and the tokens that they are multiplied with.
+template <typename Format> struct Strip {
+    static constexpr int RUNS = Input<Format>::RUNS, HALF_BYTES = LANES * Format::BYTES;
+
+    const Shape & shape;
+    const Matrix & tile;
+    const Input<Format> * inputs;
+    int64_t first;
+    // The strip to prefetch.
+    const char * ahead;
+
+    // The halves of a short strip overlap.
+    int64_t start(int half) const { return std::min(first + half * LANES, shape.rows - LANES); }
+
+    Rows rows(int half, int64_t block) const {
+        const size_t stride = shape.weights->nb[1];
+        return { tile.weights + start(half) * stride + block * Format::BYTES, stride };
+    }
+
+    void store(int64_t token, int half, Floats result) const {
+        float * to = tile.tokens[token].result + start(half);
+        // The rows before `first` belong to another thread.
+        const int64_t skipped = std::max<int64_t>(first - start(half), 0);
+        float all[LANES];
+        MESH_OP(storeu_ps)(skipped ? all : to, result);
+        if (skipped) {
+            std::copy(all + skipped, all + LANES, to + skipped);
+        }
+    }
+
+    // Multiplies each run while it is in registers.
+    template <int TOKENS> struct Multiplier {
+        const Input<Format> * const * inputs;
+        const char * next;
+        Run (&runs)[RUNS];
+        Floats (&totals)[TOKENS][1];
+        Factors & factors;
+        int done = 0;
+
+        MESH_INLINE Run & operator[](int index) { return runs[index]; }
+
+        MESH_INLINE void finish(int index) {
+            fetch(next, HALF_BYTES, done++, RUNS);
+            multiply_runs<Format>(runs + index, index, inputs, totals);
+        }
+    };
+
+    template <int TOKENS> MESH_NO_INLINE void multiply_few() const {
+        const char * next = ahead;
+        for (int half = 0; half < 2 && first + half * LANES < shape.rows; half++) {
+            const Input<Format> * input[TOKENS];
+            Floats results[TOKENS] = {};
             MESH_UNROLL
             for (int t = 0; t < TOKENS; t++) {
-                const Ints four = splat_four_bytes(input[t]->numbers + (group * STEPS + step) * 4);
+                input[t] = inputs + tile.tokens[t].input;
+            }
+            Rows from = rows(half, 0);
+            for (int64_t block = 0; block < shape.blocks; block++) {
+                touch_next_page(next, shape.last_byte);
+                Floats totals[TOKENS][1] = {};
+                Run runs[RUNS];
+                Factors factors;
+                Multiplier<TOKENS> sink{ input, next, runs, totals, factors };
+                Format::unpack(from, sink);
                 MESH_UNROLL
-                for (int h = 0; h < 2; h++) {
-                    Ints sum = _mm256_maddubs_epi16(weights[h], four);
-                    if (step > 0) {
-                        sum = _mm256_add_epi16(sum, sums[t][h]);
-                    } else if (!Format::HAS_MINIMUMS) {
-                        sum = _mm256_add_epi16(sum, splat_four_bytes(input[t]->sums + group * 2));
-                    }
-                    simd::keep_in_register(sum);
-                    sums[t][h] = sum;
+                for (int t = 0; t < TOKENS; t++) {
+                    results[t] = add_block(results[t], totals[t][0], factors, *input[t]);
+                    input[t] += shape.inputs;
                 }
+                from.first += Format::BYTES, next += HALF_BYTES;
+            }
+            MESH_UNROLL
+            for (int t = 0; t < TOKENS; t++) {
+                store(t, half, results[t]);
             }
         }
+    }
+
+    // One block of a strip.
+    struct Panel {
+        Run runs[RUNS][2];
+        Factors factors[2];
+    };
+
+    // Fills half of a panel, and prefetches a quarter of the next one's bytes.
+    struct Filler {
+        Panel & panel;
+        int half;
+        const char * next;
+        Factors & factors = panel.factors[half];
+        int done = 0;
+
+        MESH_INLINE Run & operator[](int index) { return panel.runs[index][half]; }
+        MESH_INLINE void finish(int) { fetch(next, HALF_BYTES / 2, done++, RUNS); }
+    };
+
+    static MESH_INLINE void fill(Panel & panel, int half, Rows rows, const char * next) {
+        Filler sink{ panel, half, next };
+        Format::unpack(rows, sink);
+    }
+
+    // Two copies of a long block's code would not fit the cache of decoded instructions.
+    static MESH_NO_INLINE void fill_once(Panel & panel, int half, Rows rows, const char * next) {
+        fill(panel, half, rows, next);
+    }
+
+    template <int TOKENS>
+    static MESH_INLINE void multiply_panel(const Panel & panel, const Input<Format> * inputs,
+                                           const Token * tokens, Floats (*results)[2],
+                                           const char * next) {
+        const Input<Format> * input[TOKENS];
+        Floats totals[TOKENS][2] = {};
         MESH_UNROLL
         for (int t = 0; t < TOKENS; t++) {
-            MESH_UNROLL
-            for (int h = 0; h < 2; h++) {
-                totals[t][h] = _mm256_add_epi32(
-                    totals[t][h], _mm256_madd_epi16(sums[t][h], panel.scales[group][h]));
-            }
+            input[t] = inputs + tokens[t].input;
         }
-    }
-    MESH_UNROLL
-    for (int t = 0; t < TOKENS; t++) {
-        MESH_UNROLL
-        for (int h = 0; h < 2; h++) {
-            __m256 product = simd::mul(_mm256_cvtepi32_ps(totals[t][h]), panel.scale[h]);
-            if constexpr (Format::HAS_MINIMUMS) {
-                Ints offset = _mm256_setzero_si256();
-                MESH_UNROLL
-                for (int i = 0; i < 4; i++) {
-                    const Ints sums = splat_four_bytes(input[t]->sums + i * 2);
-                    offset =
-                        _mm256_add_epi32(offset, _mm256_madd_epi16(panel.minimums[i][h], sums));
-                }
-                product = _mm256_fnmadd_ps(_mm256_cvtepi32_ps(offset), panel.minimum[h], product);
-            }
-            results[t][h] = simd::fma(product, simd::splat(input[t]->scale), results[t][h]);
-        }
-    }
-}
-
-// Multiplies up to 16 rows, from `first` on, with a tile of tokens, and fetches the strip at
-// `ahead`.
-template <typename Format>
-void multiply_strip(const Shape & shape, const Matrix & tile, const Input * inputs, int64_t first,
-                    const char * ahead) {
-    const size_t stride = shape.weights->nb[1];
-    const int rows = std::min<int64_t>(STRIP, shape.rows - first);
-    // The halves of a short strip overlap.
-    const int64_t starts[2] = { std::min(first, shape.rows - 8), first + rows - 8 };
-    Panel panel;
-    __m256 results[TILE][2];
-    for (int64_t at = 0; at < tile.count; at++) {
-        results[at][0] = results[at][1] = simd::splat(0);
-    }
-    for (int64_t block = 0; block < shape.blocks;
-         block++, inputs += shape.inputs, ahead += STRIP * Format::BYTES) {
         MESH_NO_UNROLL
-        for (int half = 0; half < 2; half++) {
-            Format::unpack({ tile.weights + starts[half] * stride + block * Format::STEP, stride },
-                           panel, half, ahead + half * 4 * Format::BYTES);
+        for (int index = 0; index < RUNS; index++) {
+            if (next) {
+                fetch(next, HALF_BYTES, index, RUNS);
+            }
+            multiply_runs<Format>(panel.runs[index], index, input, totals);
         }
-        for (int64_t at = 0; at < tile.count; at += 4) {
-            static constexpr decltype(&multiply_panel<Format, 1>) KERNELS[] = {
-                multiply_panel<Format, 1>, multiply_panel<Format, 2>, multiply_panel<Format, 3>,
-                multiply_panel<Format, 4>
-            };
-            const char * part = at == 0 ? ahead + 8 * Format::BYTES : nullptr;
-            KERNELS[std::min<int64_t>(tile.count - at, 4) - 1](panel, inputs, tile.tokens + at,
-                                                               results + at, part);
+        MESH_UNROLL
+        for (int at = 0; at < TOKENS * 2; at++) {
+            const int t = at / 2, half = at % 2;
+            results[t][half] =
+                add_block(results[t][half], totals[t][half], panel.factors[half], *input[t]);
         }
     }
-    for (int64_t at = 0; at < tile.count; at++) {
-        float strip[8 + STRIP];
-        for (int half = 0; half < 2; half++) {
-            simd::store(strip + 8 + starts[half] - first, swap_lanes(results[at][half]));
+
+    MESH_NO_INLINE void multiply_many() const {
+        Panel panel;
+        Floats results[TILE][2];
+        const int64_t count = tile.count;
+        const Token * const tokens = tile.tokens;
+        std::fill_n(results[0], count * 2, splat(0.0f));
+        for (int64_t block = 0; block < shape.blocks; block++) {
+            const char * next = ahead + block * 2 * HALF_BYTES;
+            for (int half = 0; half < 2; half++) {
+                const char * part = next + half * HALF_BYTES / 2;
+                RUNS > 1 ? fill_once(panel, half, rows(half, block), part)
+                         : fill(panel, half, rows(half, block), part);
+            }
+            const Input<Format> * own = inputs + block * shape.inputs;
+            int64_t at = 0;
+            for (next += HALF_BYTES; at + 4 <= count; at += 4, next = nullptr) {
+                multiply_panel<4>(panel, own, tokens + at, results + at, next);
+            }
+            if (count - at == 3) {
+                multiply_panel<3>(panel, own, tokens + at, results + at, next);
+            } else if (count - at == 2) {
+                multiply_panel<2>(panel, own, tokens + at, results + at, next);
+            } else if (count - at == 1) {
+                multiply_panel<1>(panel, own, tokens + at, results + at, next);
+            }
         }
-        float * to = tile.tokens[at].result + first;
-        rows == STRIP ? std::copy_n(strip + 8, STRIP, to) : std::copy_n(strip + 8, rows, to);
+        for (int64_t at = 0; at < count * 2; at++) {
+            store(at / 2, at % 2, results[at / 2][at % 2]);
+        }
     }
-}
 
-using Strip = decltype(&multiply_strip<Q6K>);
-
-// Null for weights in another format, such as that of Intel's AMX.
-Strip strip_of(const ggml_tensor * weights) {
-    if (weights->extra) {
-        const bool is_repacked =
-            weights->buffer && weights->buffer->buft == ggml_backend_cpu_repack_buffer_type();
-        return is_repacked && weights->type == GGML_TYPE_Q4_K ? multiply_strip<Interleaved>
-                                                              : nullptr;
+    template <int TOKENS = FEW> void multiply() const {
+        if constexpr (TOKENS == 0) {
+            multiply_many();
+        } else {
+            tile.count == TOKENS ? multiply_few<TOKENS>() : multiply<TOKENS - 1>();
+        }
     }
-    switch (weights->type) {
-    case GGML_TYPE_Q4_K: return multiply_strip<Plain<false>>;
-    case GGML_TYPE_Q5_K: return multiply_strip<Plain<true>>;
-    case GGML_TYPE_Q6_K: return multiply_strip<Q6K>;
-    default: return nullptr;
-    }
-}
+};
 
-}  // namespace
-
-size_t matmul_scratch(const ggml_tensor * op) {
-    const ggml_tensor *weights = op->src[0], *source = op->src[1];
-    const bool is_plain = op->op == GGML_OP_MUL_MAT_ID ||
-                          (weights->ne[2] == 1 && ggml_get_op_params_i32(op, 1) == GGML_HINT_NONE);
-    const bool is_supported = strip_of(weights) && is_plain && weights->ne[3] == 1 &&
-                              weights->ne[1] >= 8 && ggml_is_contiguous(weights) &&
-                              source->type == GGML_TYPE_F32 && source->nb[0] == sizeof(float) &&
-                              ggml_is_contiguous(op);
-    return is_supported ? Shape(op).bytes() : 0;
-}
-
-void matmul(const ggml_compute_params & params, ggml_tensor * op, char * scratch) {
+template <typename Format>
+void multiply(const ggml_compute_params & params, ggml_tensor * op, char * scratch) {
     const Shape shape(op);
     Matrix * matrices = reinterpret_cast<Matrix *>(scratch);
     // By block, and then by input, as a panel reads them.
-    Input * inputs = reinterpret_cast<Input *>(scratch + shape.inputs_offset());
+    auto * inputs = reinterpret_cast<Input<Format> *>(scratch + shape.inputs_offset());
     if (params.ith == 0) {
         route(shape, op, matrices, reinterpret_cast<Token *>(scratch + shape.tokens_offset()));
         ggml_threadpool_chunk_set(params.threadpool, params.nth);
     }
-    const int64_t all = shape.inputs * shape.blocks;
-    for (int64_t at = all * params.ith / params.nth; at < all * (params.ith + 1) / params.nth;
-         at++) {
-        const int64_t input = at / shape.blocks, block = at % shape.blocks;
-        quantise(reinterpret_cast<const float *>(row_of(shape.source, input)) + block * QK_K,
-                 inputs[block * shape.inputs + input], shape.weights->type != GGML_TYPE_Q6_K);
+    const int64_t all = shape.inputs * shape.blocks, last = all * (params.ith + 1) / params.nth;
+    for (int64_t at = all * params.ith / params.nth; at < last;) {
+        const int64_t input = at / shape.blocks;
+        const float * row = reinterpret_cast<const float *>(row_of(shape.source, input));
+        for (int64_t block = at % shape.blocks; block < shape.blocks && at < last; block++, at++) {
+            inputs[block * shape.inputs + input].quantise(row + block * Format::BLOCK);
+        }
     }
     ggml_barrier(params.threadpool);
 
-    const Strip multiply = strip_of(shape.weights);
     const int64_t strips = ceil_div(shape.rows, STRIP);
     int64_t units = 0;
     for (const Matrix * matrix = matrices; matrix->count > 0; matrix++) {
@@ -330,11 +401,52 @@ void matmul(const ggml_compute_params & params, ggml_tensor * op, char * scratch
                 } else if (next == end && end % chunk == 0) {
                     next = ggml_threadpool_chunk_add(params.threadpool, 1) * chunk;
                 }
-                multiply(shape, tile, inputs, unit % strips * STRIP,
-                         weights_of(next < units ? next : unit));
+                const char * ahead = weights_of(next < units ? next : unit);
+                Strip<Format>{ shape, tile, inputs, unit % strips * STRIP, ahead }.multiply();
             }
         }
     }
+}
+
+struct Kernel {
+    decltype(&matmul) run;
+    size_t input_bytes;
+};
+
+template <typename Format> constexpr Kernel KERNEL = { multiply<Format>, sizeof(Input<Format>) };
+
+Kernel kernel_of(ggml_type type) {
+    switch (type) {
+    case GGML_TYPE_Q4_K: return KERNEL<Q45K<false>>;
+    case GGML_TYPE_Q5_K: return KERNEL<Q45K<true>>;
+    case GGML_TYPE_Q6_K: return KERNEL<Q6K>;
+    case GGML_TYPE_Q8_0: return KERNEL<Q8>;
+    case GGML_TYPE_Q4_0: return KERNEL<Q4>;
+    case GGML_TYPE_MXFP4: return KERNEL<MXFP4>;
+    case GGML_TYPE_IQ4_XS: return KERNEL<IQ4XS>;
+    default: return {};
+    }
+}
+
+}  // namespace
+
+size_t matmul_scratch(const ggml_tensor * op) {
+    const ggml_tensor *weights = op->src[0], *source = op->src[1];
+    const Kernel kernel = kernel_of(weights->type);
+    const bool is_plain = op->op == GGML_OP_MUL_MAT_ID ||
+                          (weights->ne[2] == 1 && ggml_get_op_params_i32(op, 1) == GGML_HINT_NONE);
+    // Weights with `extra` are in a layout of ggml's, such as that for AMX.
+    if (!kernel.run || weights->extra || !is_plain || weights->ne[3] != 1 ||
+        weights->ne[1] < 16 || !ggml_is_contiguous(weights) || source->type != GGML_TYPE_F32 ||
+        source->nb[0] != sizeof(float) || !ggml_is_contiguous(op)) {
+        return 0;
+    }
+    const Shape shape(op);
+    return shape.inputs_offset() + shape.inputs * shape.blocks * kernel.input_bytes;
+}
+
+void matmul(const ggml_compute_params & params, ggml_tensor * op, char * scratch) {
+    kernel_of(op->src[0]->type).run(params, op, scratch);
 }
 
 }  // namespace mesh

@@ -2,9 +2,10 @@
 //
 // ggml asks its accelerators about each operation before it plans or computes it. kernels.cmake
 // redirects those two calls here. What no kernel takes goes on to the accelerators, and then to
-// ggml's own code.
+// ggml's own code. A third call lets us keep ggml from repacking the weights that we multiply.
 #include "choice.h"
 #include "kernels.h"
+#include "repack.h"
 #include "traits.h"
 
 extern "C" {
@@ -17,24 +18,57 @@ namespace {
 struct Plan {
     uint32_t kernel;
     size_t scratch;
+    decltype(&mesh::matmul) run;
 };
 
+bool is_allowed(uint32_t kernel, int64_t tokens) {
+    const uint32_t allowed = mesh_kernel_choice()->allowed.load(std::memory_order_relaxed);
+    return (allowed >> (tokens == 1 ? 0 : tokens < 64 ? 2 : 4) & kernel) != 0;
+}
+
 Plan plan(const ggml_tensor * op, int threads) {
-    const auto is_allowed = [](uint32_t kernel, int64_t tokens) {
-        const uint32_t allowed = mesh_kernel_choice()->allowed.load(std::memory_order_relaxed);
-        return (allowed >> (tokens == 1 ? 0 : tokens < 64 ? 2 : 4) & kernel) != 0;
-    };
     if (op->op == GGML_OP_FLASH_ATTN_EXT && is_allowed(mesh::ATTENTION, op->ne[2])) {
-        return { mesh::ATTENTION, mesh::attention_scratch(op, threads) };
+        return { mesh::ATTENTION, mesh::attention_scratch(op, threads), mesh::attention };
     }
     if ((op->op == GGML_OP_MUL_MAT && is_allowed(mesh::MATMUL, ggml_nrows(op))) ||
         (op->op == GGML_OP_MUL_MAT_ID && is_allowed(mesh::MATMUL, op->ne[2]))) {
-        return { mesh::MATMUL, mesh::matmul_scratch(op) };
+        return { mesh::MATMUL, mesh::matmul_scratch(op), mesh::matmul };
+    }
+    const int64_t tokens = mesh::recurrent_tokens(op);
+    if (tokens > 0 && is_allowed(mesh::ATTENTION, tokens)) {
+        return { mesh::ATTENTION, 1, mesh::recurrent };
     }
     return {};
 }
 
+// llama.cpp asks this before it copies a tensor into ggml's interleaved layout. Weights that it
+// declines stay in the mapped file, so they load at once and are resident only once.
+struct Repacking : ggml::cpu::extra_buffer_type {
+    extra_buffer_type * inner;
+
+    explicit Repacking(void * context) : inner(static_cast<extra_buffer_type *>(context)) {}
+
+    bool supports_op(ggml_backend_dev_t device, const ggml_tensor * op) override {
+        return inner->supports_op(device, op) &&
+               !(is_allowed(mesh::MATMUL, 64) && mesh::matmul_scratch(op) > 0);
+    }
+
+    ggml::cpu::tensor_traits * get_tensor_traits(const ggml_tensor * op) override {
+        return inner->get_tensor_traits(op);
+    }
+};
+
 }  // namespace
+
+decltype(ggml_backend_cpu_repack_buffer_type) mesh_repack_buffer_type;
+
+ggml_backend_buffer_type_t mesh_repack_buffer_type() {
+    const ggml_backend_buffer_type_t type = ggml_backend_cpu_repack_buffer_type();
+    // Like ggml's own, it is never freed: threads may still compute while the process exits.
+    static Repacking * const repacking = new Repacking(type->context);
+    type->context = repacking;
+    return type;
+}
 
 extern "C" bool mesh_work_size(int threads, const ggml_tensor * op, size_t * size) {
     const size_t scratch = ggml_is_empty(op) ? 0 : plan(op, threads).scratch;
@@ -46,14 +80,14 @@ extern "C" bool mesh_work_size(int threads, const ggml_tensor * op, size_t * siz
 }
 
 extern "C" bool mesh_compute_forward(ggml_compute_params * params, ggml_tensor * op) {
-    const auto [kernel, bytes] = plan(op, params->nth);
+    const auto [kernel, bytes, run] = plan(op, params->nth);
     if (bytes == 0) {
         return ggml_cpu_extra_compute_forward(params, op);
     }
     GGML_ASSERT(bytes + mesh::CACHE_LINE <= params->wsize);
     char * scratch = static_cast<char *>(params->wdata);
     scratch += (0 - reinterpret_cast<uintptr_t>(scratch)) % mesh::CACHE_LINE;
-    (kernel == mesh::ATTENTION ? mesh::attention : mesh::matmul)(*params, op, scratch);
+    run(*params, op, scratch);
     // A write would take the cache line from the other threads, so there is only the first one.
     std::atomic<uint32_t> & used = mesh_kernel_choice()->used;
     if ((used.load(std::memory_order_relaxed) & kernel) == 0) {

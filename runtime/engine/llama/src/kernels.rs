@@ -101,22 +101,23 @@ fn choose(
 fn time() -> Option<Allowed> {
     let [one, few, many] = BATCHES.map(|(tokens, least)| {
         Some(KernelSet {
-            attention: speedup(Trial::attention(tokens))? > least,
-            matmul: speedup(Trial::matmul(tokens)).is_some_and(|it| it > least),
+            attention: speedup(|_| Trial::attention(tokens))? > least,
+            matmul: speedup(|it| Trial::matmul(tokens, it)).is_some_and(|it| it > least),
         })
     });
     Some([one?, few?, many?])
 }
 
 /// Our kernel's speedup over llama.cpp's, or `None` if we have no kernel for the trial.
-fn speedup(trial: Option<Trial>) -> Option<f64> {
-    let (mut trial, mut theirs, mut ours) = (trial?, f64::MAX, f64::MAX);
+fn speedup(trial_for: impl Fn(bool) -> Option<Trial>) -> Option<f64> {
+    let (mut own, mut other) = (trial_for(true)?, trial_for(false)?);
+    let (mut theirs, mut ours) = (f64::MAX, f64::MAX);
     for _ in 0..ROUNDS {
         allow(all(true));
-        ours = ours.min(trial.seconds()?);
+        ours = ours.min(own.seconds()?);
         (used() != KernelSet::default()).then_some(())?;
         allow(all(false));
-        theirs = theirs.min(trial.seconds()?);
+        theirs = theirs.min(other.seconds()?);
     }
     Some(theirs / ours)
 }
@@ -213,7 +214,7 @@ mod tests {
                 allow(std::array::from_fn(|index| all(index == only)[0]));
                 Trial::attention(tokens).unwrap().seconds().unwrap();
                 assert!(!used().matmul);
-                Trial::matmul(tokens).unwrap().seconds().unwrap();
+                Trial::matmul(tokens, true).unwrap().seconds().unwrap();
                 let expected = KernelSet {
                     attention: at == only,
                     matmul: at == only && cfg!(target_arch = "x86_64"),
