@@ -48,6 +48,7 @@ mod stage;
 mod state_cache;
 mod state_format;
 mod state_layout;
+mod state_rows;
 mod swap;
 mod transcript;
 mod vision;

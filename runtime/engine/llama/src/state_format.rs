@@ -1,18 +1,22 @@
 //! The transfer format of a conversation: a header, its state and its last checkpoints. Engines
-//! with equal digests are compatible.
+//! with equal digests are compatible, and a source converts to a target's cache type.
 
 use super::llama::{Llama, State, wide};
 use super::native;
 use super::state_cache::{Checkpoint, Conversation, Location};
+use super::state_layout::conversion::Conversion;
 use super::state_layout::{Claim, Layout};
+use super::state_rows::recode;
 use super::swap::CHECKPOINTS_SAVED;
 use bytes::Bytes;
-use messages::Digest;
+use messages::{Digest, ModelId};
 use models::ipc::protocol::{Head, ModelSetup, Outline, Setup};
 
 #[derive(Debug)]
 pub(super) struct Format {
     pub(super) digest: Digest,
+    /// The digest's inputs besides the layout. `None` in exact mode, which converts nothing.
+    convertible: Option<(ModelId, String)>,
     whole: Layout,
     /// The layout of a checkpoint.
     partial: Layout,
@@ -41,9 +45,10 @@ impl Format {
             true => format!("{} {settings:?}", native::build(&all.gpus)),
             false => native::version(),
         };
-        let parts = [&setup.id.0[..], engine.as_bytes(), &whole.numbers()];
+
         Some(Self {
-            digest: Digest::of("mesh-node moving state v1", &parts),
+            digest: digest_of(setup.id, &engine, &whole),
+            convertible: (!setup.run.exact).then_some((setup.id, engine)),
             whole,
             partial,
             context: wide(context),
@@ -52,6 +57,36 @@ impl Format {
                 .map(|it| it.size)
                 .or_else(|| (!llama.cuts).then_some(1)),
             vocabulary: llama.model.n_vocab(),
+        })
+    }
+
+    /// The conversion to a target's format, if that differs only in its cache type.
+    pub(super) fn conversion(&self, target: Digest) -> Option<Conversion> {
+        let (model, engine) = self.convertible.as_ref()?;
+        (self.whole).conversion(|layout| digest_of(*model, engine, layout) == target)
+    }
+
+    /// Converts a conversation that is in memory, with the checkpoints that are transferred.
+    pub(super) fn convert(&self, it: Conversation, to: &Conversion) -> Option<Conversation> {
+        let convert = |layout: &Layout, state: &State| {
+            Some(State::of_bytes(layout.convert(
+                state.as_bytes()?,
+                to,
+                recode,
+            )?))
+        };
+        let Location::Memory(state) = &it.location else {
+            return None;
+        };
+        let older = it.checkpoints.len().saturating_sub(CHECKPOINTS_SAVED);
+        let checkpoints = it.checkpoints[older..].iter().map(|it| {
+            let (tokens, state) = (it.tokens, convert(&self.partial, &it.state)?.into());
+            Some(Checkpoint { tokens, state })
+        });
+        Some(Conversation {
+            checkpoints: checkpoints.collect::<Option<_>>()?,
+            location: Location::Memory(convert(&self.whole, state)?),
+            ..it
         })
     }
 
@@ -112,6 +147,11 @@ impl Format {
                 used: 0,
             })
     }
+}
+
+fn digest_of(model: ModelId, engine: &str, layout: &Layout) -> Digest {
+    let parts = [&model.0[..], engine.as_bytes(), &layout.numbers()];
+    Digest::of("mesh-node moving state v1", &parts)
 }
 
 /// The maximum size of a postcard-encoded token.

@@ -4,6 +4,7 @@
 //! NaN in one sequence can leak into others through masked attention. The layout is inferred from
 //! this engine's own one-token state, so this code is architecture-independent.
 
+pub(crate) mod conversion;
 #[cfg(test)]
 mod tests;
 

@@ -40,7 +40,11 @@ impl Sequences {
         jobs: &[&mut Running],
         export: &Export,
     ) -> Option<(Offer, Vec<Bytes>)> {
-        (self.format.as_ref()).filter(|it| it.digest == export.need.format)?;
+        let (format, wanted) = (self.format.as_ref()?, export.need.format);
+        let conversion = match format.digest == wanted {
+            true => None,
+            false => Some(format.conversion(wanted)?),
+        };
         let outlines = self.cache.all.iter().map(|it| {
             let job = jobs
                 .iter()
@@ -56,12 +60,16 @@ impl Sequences {
             Location::Running(slot) | Location::Idle(slot) => llama.save(*slot)?,
             Location::Memory(state) => State::of_bytes(state.as_bytes()?.clone()),
         };
-        let (saved, parts) = self.swap.describe(Conversation {
+        let mut conversation = Conversation {
             outline,
             checkpoints: source.checkpoints.clone(),
             location: Location::Memory(state),
             used: 0,
-        })?;
+        };
+        if let Some(conversion) = &conversion {
+            conversation = format.convert(conversation, conversion)?;
+        }
+        let (saved, parts) = self.swap.describe(conversation)?;
         let (head, tokens) = (saved.head(), narrow(saved.outline.tokens.len()));
         let bytes = saved.bytes + head.len() as u64;
         Some((Offer { tokens, bytes }, [vec![head], parts].concat()))

@@ -13,16 +13,20 @@ use models::ipc::protocol::ModelSetup;
 const PROMPT: usize = 400;
 
 fn setup(home: &Home, kind: &str, exact: bool) -> ModelSetup {
+    with_heads(home, kind, exact, 32)
+}
+
+fn with_heads(home: &Home, kind: &str, exact: bool, head: u32) -> ModelSetup {
     let path = home.0.join(format!("{kind}.gguf"));
     let mut keys = vec![("context_length", 2_048), ("block_count", 8)];
-    if kind == "llama" {
-        // A quantised cache uses blocks of 32 values.
+    if kind == "llama" || head > 32 {
+        // A quantised cache uses blocks of 32 values, and rotates heads from 64 on.
         let sizes = [
             "attention.key_length",
             "attention.value_length",
             "rope.dimension_count",
         ];
-        keys.extend(sizes.map(|it| (it, 32)));
+        keys.extend(sizes.map(|it| (it, head)));
     }
     made_up::generate(kind, &keys, &path);
     made_up::add_vocabulary(&path);
@@ -148,6 +152,41 @@ fn next_turn_imports_conversation_with_checkpoints() {
 }
 
 #[test]
+fn source_converts_to_target_cache_type() {
+    use CacheType::{F16, Q4_0, Q8_0};
+    let home = Home::new("moves-types");
+    for (kind, head) in [
+        ("llama", 32),
+        ("llama", 128),
+        ("qwen35", 64),
+        ("gemma3", 64),
+    ] {
+        let setup = with_heads(&home, kind, false, head);
+        for types in [[F16, Q8_0], [Q8_0, F16], [Q4_0, Q8_0]] {
+            let [from, to] = types.map(|it| {
+                let mut setup = setup.clone();
+                setup.rooms.all[0].cache_type = it;
+                setup
+            });
+            let case = format!("{kind}, heads of {head}, {types:?}");
+            let ((mut source, answer, mut text), mut target) = (source(&from), load(&to, 64));
+            assert_eq!(target.placed().room.cache_type, types[1], "{case}");
+            source.release(&answer);
+            text.truncate(PROMPT + 2);
+            text[PROMPT..].fill(9);
+            let [mut turn, mut own] = [(); 2].map(|()| job_of(&text));
+            (turn.prompt, own.prompt) = (text.len(), text.len());
+            let bytes = copy(&mut source, &[], &export(&target, &turn));
+            assert!(bytes.len() as u64 <= target.wanted(&turn).unwrap().bytes_max);
+            let copied = target.import(&mut [&mut turn], 0, bytes) as usize;
+            assert!((PROMPT - 16..=PROMPT).contains(&copied), "{case}: {copied}");
+            let expected = read(&mut source, &mut own);
+            assert_close(&read(&mut target, &mut turn), &expected, false, &case);
+        }
+    }
+}
+
+#[test]
 fn export_requires_matching_conversation_and_format() {
     let home = Home::new("moves-named");
     let setup = setup(&home, "llama", false);
@@ -158,7 +197,7 @@ fn export_requires_matching_conversation_and_format() {
     wrong[1].request.n += 1;
     wrong[2].need.known = narrow(PROMPT);
     let mut other = [setup.clone(), setup];
-    other[0].rooms.all[0].cache_type = CacheType::Q8_0;
+    other[0].id.0[0] ^= 1;
     other[1].run.exact = true;
     for (export, setup) in wrong[3..].iter_mut().zip(&other) {
         export.need = load(setup, 64).wanted(&job_of(&text)).unwrap().need;
