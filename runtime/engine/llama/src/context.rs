@@ -4,6 +4,7 @@
 
 use super::llama::{BatchToken, Fault, signed, wide};
 use super::pool::Pool;
+use super::read_ahead;
 use llama_cpp_2::LlamaStateSeqFlags;
 use llama_cpp_2::context::params::LlamaContextParams;
 use llama_cpp_2::model::LlamaModel;
@@ -46,6 +47,10 @@ impl Context {
         params.ctx_other = other.map_or(ptr::null_mut(), |it| it.pointer.as_ptr());
         // SAFETY: the model wraps this pointer, and lives as long as the process.
         let make = || unsafe { sys::llama_init_from_model(inner(model), params) };
+        read_ahead::prepare(&[
+            sys::GGML_BACKEND_DEVICE_TYPE_GPU,
+            sys::GGML_BACKEND_DEVICE_TYPE_IGPU,
+        ]);
         let pointer = NonNull::new(super::pages::sparsely(make))?;
         let pool = Pool::new(params.n_threads.max(params.n_threads_batch));
         if let Some(pool) = &pool {
@@ -222,6 +227,10 @@ impl Context {
     }
 
     pub(super) fn state(&self, slot: usize, flags: LlamaStateSeqFlags) -> Option<Vec<u8>> {
+        read_ahead::during(|| self.copy_state(slot, flags)).0
+    }
+
+    pub(super) fn copy_state(&self, slot: usize, flags: LlamaStateSeqFlags) -> Option<Vec<u8>> {
         let mut state = vec![0; self.state_bytes(slot, flags)];
         let (to, room) = (state.as_mut_ptr(), state.len());
         // SAFETY: it writes at most `room` bytes.

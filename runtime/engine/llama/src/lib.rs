@@ -35,6 +35,7 @@ mod pieces;
 mod pool;
 mod preview;
 mod prompt;
+mod read_ahead;
 mod reasoning;
 mod sampling;
 mod sandbox;

@@ -16,23 +16,27 @@ use std::ffi::c_void;
 use std::ptr;
 use std::sync::OnceLock;
 
-type Allocate = unsafe extern "C" fn(*mut BufferType, usize) -> *mut Buffer;
+pub(super) type Read =
+    unsafe extern "C" fn(*mut Buffer, *const sys::ggml_tensor, *mut c_void, usize, usize);
+pub(super) type Allocate = unsafe extern "C" fn(*mut BufferType, usize) -> *mut Buffer;
 
 /// The leading fields of `ggml_backend_buffer_type`.
 #[repr(C)]
-struct BufferType {
+pub(super) struct BufferType {
     get_name: *const c_void,
-    allocate: Allocate,
+    pub(super) allocate: Allocate,
 }
 
 /// The leading fields of `ggml_backend_buffer`.
 #[repr(C)]
-struct Buffer {
+pub(super) struct Buffer {
     free: Option<unsafe extern "C" fn(*mut Self)>,
-    access: [*const c_void; 8],
+    before: [*const c_void; 4],
+    pub(super) read: Option<Read>,
+    after: [*const c_void; 3],
     clear: unsafe extern "C" fn(*mut Self, u8),
     reset: *const c_void,
-    kind: *mut BufferType,
+    pub(super) kind: *mut BufferType,
     /// The allocation. ggml rounds the address up to its alignment.
     memory: *mut u8,
     size: usize,
@@ -71,6 +75,10 @@ pub(super) fn sparsely<T>(make: impl FnOnce() -> T) -> T {
     let made = make();
     IS_MAKING.set(false);
     made
+}
+
+pub(super) fn is_making() -> bool {
+    IS_MAKING.get()
 }
 
 fn layout(size: usize) -> Option<Layout> {

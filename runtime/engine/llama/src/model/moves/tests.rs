@@ -285,3 +285,28 @@ fn import_does_not_wait_for_shared_prefix_prefill() {
     let copied = target.import(&mut [&mut older, &mut job], 1, bytes);
     assert_eq!(copied as usize, PROMPT + 20);
 }
+
+#[test]
+fn interleaved_sequence_is_read_in_few_transfers() {
+    crate::llama::backend().unwrap();
+    // The CPU's buffers stand in for a GPU's.
+    crate::read_ahead::prepare(&[llama_cpp_sys_2::GGML_BACKEND_DEVICE_TYPE_CPU]);
+    let home = Home::new("moves-interleaved");
+    let mut model = load(&setup(&home, "llama", false), 64);
+    let [mut one, mut two] = [1, 2].map(|n| running(n, 1, 0));
+    two.tokens[0] = 11;
+    for _ in 0..1_000 {
+        let jobs = &mut [&mut one, &mut two];
+        model.sequences.assign(&mut model.llama, jobs);
+        assert!(model.compute(jobs, 1, false));
+        for job in jobs {
+            job.tokens.resize(job.read + 1, 12);
+            (job.over, job.drawn) = (None, [].into());
+        }
+    }
+    let whole = llama_cpp_2::LlamaStateSeqFlags::empty();
+    let copy = || model.llama.context.copy_state(one.slot.unwrap(), whole);
+    let (state, (reads, transfers)) = crate::read_ahead::during(copy);
+    assert_eq!((reads, transfers), (16_000, 32));
+    assert!(state.is_some() && state == copy());
+}
