@@ -102,12 +102,15 @@ pub fn matching<'a, T: Named>(
     let in_hub = HubName::parse(text, hub);
     let from_hub =
         |model: &T, is_exact| in_hub.as_ref().is_some_and(|it| is_of(it, model, is_exact));
-    let rules: [&dyn Fn(&T) -> bool; 5] = [
+    // A download of a repository may have taken its files with an MTP head.
+    let with_mtp = in_hub.as_ref().and_then(HubName::with_mtp);
+    let rules: [&dyn Fn(&T) -> bool; 6] = [
         &|model| model.name() == text,
         &|model| is_spelling_of(text, model.name()),
         &|model| has_id(text, model),
         &|model| from_hub(model, true),
         &|model| from_hub(model, false),
+        &|model| with_mtp.as_ref().is_some_and(|it| is_of(it, model, true)),
     ];
     let mut matches = rules.iter().map(|rule| {
         let found = models.clone().filter(|model| rule(model));

@@ -32,6 +32,8 @@ struct Fixture {
     hangs: bool,
     is_offline: bool,
     stalls_once: bool,
+    /// The title of the plan that was begun.
+    begun: String,
 }
 
 fn honest(node: u8, question: FileQuestion) -> FileAnswer {
@@ -85,6 +87,7 @@ impl Fixture {
             hangs: false,
             is_offline: false,
             stalls_once: false,
+            begun: String::new(),
         };
         fixture.start();
         fixture
@@ -102,11 +105,20 @@ impl Fixture {
                 Outcome::Resolved(Resolved::Unlisted(name, "offline".to_owned()))
             }
             Operation::Connect if std::mem::take(&mut self.stalls_once) => return Vec::new(),
+            Operation::Resolve(asked) if asked.ends_with(" served") => {
+                let mut plans = [hub_plan(), hub_plan()];
+                plans[0].title = "mtp".to_owned();
+                plans[usize::from(asked == "mtp served")].files[0].bytes += 1;
+                Outcome::Resolved(Resolved::Either(Box::new(plans), None))
+            }
             Operation::Resolve(asked) if asked.contains('/') => {
                 Outcome::Resolved(Resolved::Hub(Box::new(hub_plan()), None))
             }
             Operation::Resolve(_) => Outcome::Resolved(Resolved::Name),
-            Operation::Begin(_) => return Vec::new(),
+            Operation::Begin(plan) => {
+                self.begun = plan.title;
+                return Vec::new();
+            }
             Operation::Open(_) => Outcome::Opened(self.done),
             Operation::Append(offset, piece) => {
                 assert_eq!(
@@ -491,4 +503,20 @@ fn documented_transitions_match_behaviour() {
             it.bench.actor.view().phase
         },
     );
+}
+
+#[test]
+fn prefers_the_mtp_file_unless_members_serve_the_plain_one() {
+    for (nodes, asked, expected) in [
+        (&[][..], "mtp served", "mtp"),
+        (&[1], "mtp served", "mtp"),
+        (&[1], "plain served", "org/repo"),
+    ] {
+        let mut it = Fixture::new(nodes, |_, _, answer| Some(answer));
+        it.get(asked).unwrap();
+        assert_eq!(
+            (&*it.begun, it.connections),
+            (expected, usize::from(nodes.is_empty()))
+        );
+    }
 }

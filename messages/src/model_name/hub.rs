@@ -26,6 +26,24 @@ pub enum Pick {
 const HOSTS: [&str; 3] = ["huggingface.co/", "hf.co/", "www.huggingface.co/"];
 
 impl HubName {
+    /// The same model in the repository whose files also have its MTP head. Unsloth publishes those
+    /// separately for Qwen 3.5 and 3.6, under the same file names.
+    #[must_use]
+    pub fn with_mtp(&self) -> Option<Self> {
+        let lower = self.repo.to_ascii_lowercase();
+        let stem = lower
+            .strip_suffix("-gguf")
+            .filter(|it| !it.ends_with("-mtp"))?;
+        let families = ["unsloth/qwen3.5-", "unsloth/qwen3.6-"];
+        families
+            .iter()
+            .any(|it| stem.starts_with(it))
+            .then(|| Self {
+                repo: format!("{}-MTP-GGUF", &self.repo[..stem.len()]),
+                pick: self.pick.clone(),
+            })
+    }
+
     /// Parses `hf://ORG/REPO[:QUANT]`, `hf.co/ORG/REPO[:QUANT]`, `ORG/REPO[:QUANT]`, or the browser
     /// URL of a page or file. `endpoint` is the URL of the user's own hub.
     #[must_use]

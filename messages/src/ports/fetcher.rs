@@ -122,6 +122,9 @@ pub enum Resolved {
     Name,
     /// Files on the hub, with an optional note for the user about that hub.
     Hub(Box<DownloadPlan>, Option<String>),
+    /// Like `Hub`, with a better file of the same name first. A member's plain file still wins,
+    /// because only equal files take over each other's answers.
+    Either(Box<[DownloadPlan; 2]>, Option<String>),
     /// The hub did not list this repository, for the given reason.
     Unlisted(HubName, String),
 }

@@ -41,25 +41,57 @@ pub(super) fn hub_with(files: Value) -> (String, Asked) {
 
 /// The model's SHA-256.
 fn digest() -> String {
+    digest_of(MODEL)
+}
+
+/// The listing of a file that `qwen` makes.
+pub(super) fn qwen_file(mtp_layers: u32) -> Value {
+    let mut bytes = qwen(mtp_layers);
+    bytes.resize(4_096 + mtp_layers as usize, 0);
+    json!({ "type": "file", "path": "Qwen3.5-2B-Q4_K_M.gguf", "size": bytes.len(),
+            "lfs": { "oid": digest_of(&bytes) }, "mtp_layers": mtp_layers })
+}
+
+fn digest_of(bytes: &[u8]) -> String {
     let folder = Folder::new();
     let path = folder.path().join("model");
-    fs::write(&path, MODEL).unwrap();
+    fs::write(&path, bytes).unwrap();
     let said = out(Command::new("sha256sum").arg(path));
     said.split(' ').next().unwrap().to_owned()
 }
 
-/// The header of an MTP file for Gemma 4, with one tensor of one number.
+/// The header of an MTP file for Gemma 4.
 fn mtp_head() -> Vec<u8> {
+    header("gemma4-assistant", &[("context_length", 2_048)])
+}
+
+/// The header of a small Qwen 3.5, with so many MTP layers.
+fn qwen(mtp_layers: u32) -> Vec<u8> {
+    let keys = [
+        ("context_length", 2_048),
+        ("block_count", 4 + mtp_layers),
+        ("nextn_predict_layers", mtp_layers),
+        ("embedding_length", 64),
+        ("attention.head_count", 2),
+        ("attention.head_count_kv", 2),
+    ];
+    header("qwen35", &keys)
+}
+
+/// A header with these numbers, and one tensor of one number.
+fn header(architecture: &str, keys: &[(&str, u32)]) -> Vec<u8> {
     let text = |text: &str| [&(text.len() as u64).to_le_bytes(), text.as_bytes()].concat();
     let words = |words: &[u32]| Vec::from_iter(words.iter().flat_map(|it| it.to_le_bytes()));
+    let key = |(name, value): &(&str, u32)| {
+        [text(&format!("{architecture}.{name}")), words(&[4, *value])].concat()
+    };
     let parts = [
         b"GGUF".to_vec(),
-        words(&[3, 1, 0, 2, 0]),
+        words(&[3, 1, 0, 1 + keys.len() as u32, 0]),
         text("general.architecture"),
         words(&[8]),
-        text("gemma4-assistant"),
-        text("gemma4-assistant.context_length"),
-        words(&[4, 2_048]),
+        text(architecture),
+        keys.iter().flat_map(key).collect(),
         text("output_norm.weight"),
         words(&[1, 1, 0, 0, 0, 0]),
     ];
@@ -83,9 +115,18 @@ fn answer(mut stream: TcpStream, files: &Value, log: &Asked) {
     let first = lines.next().unwrap_or_default();
     log.lock().unwrap().push(first.clone());
     lines.take_while(|line| !line.is_empty()).for_each(drop);
+    // A listing can also hold the files of several repositories, by a part of their names.
+    let mut repos = files.as_object().into_iter().flatten();
+    let files = repos
+        .find(|it| first.contains(it.0))
+        .map_or(files, |it| it.1);
     let is_asked = |file: &&Value| first.contains(&format!("/{} ", file["path"].as_str().unwrap()));
     let (body, length) = match files.as_array().unwrap().iter().find(is_asked) {
         Some(file) if file["is_head"] == true => (mtp_head(), file["size"].as_u64()),
+        Some(file) if file["mtp_layers"].is_u64() => (
+            qwen(u32::from(file["mtp_layers"] == 1)),
+            file["size"].as_u64(),
+        ),
         Some(file) if file["is_unknown"] == true => {
             (of_unknown_architecture(), file["size"].as_u64())
         }

@@ -1,6 +1,6 @@
 //! Which file `run` and `pull` take from a hub, and when they ask it at all.
 
-use super::hub::{MODEL, PONG, hub, hub_with, out};
+use super::hub::{MODEL, PONG, hub, hub_with, out, qwen_file};
 use crate::{Folder, Node, command, finish, why_failed};
 use serde_json::{Value, json};
 use std::fs;
@@ -96,4 +96,37 @@ fn a_mistyped_name_reaches_the_hub_only_if_the_user_agrees() {
     assert_eq!(*asked.lock().unwrap(), [""; 0]);
     at_terminal("y");
     assert!(asked.lock().unwrap()[0].contains("search=my-secret"));
+}
+
+#[test]
+fn the_file_with_an_mtp_head_is_preferred_where_it_loses_nothing() {
+    let (repo, plain, with_mtp) = ("unsloth/Qwen3.5-2B-GGUF", qwen_file(0), qwen_file(1));
+    let projector = json!({ "type": "file", "path": "mmproj-F16.gguf", "size": MODEL.len() });
+    for (usual, twin, config, expected) in [
+        (json!([plain]), json!([with_mtp]), "", "2B-MTP-GGUF"),
+        (json!([plain]), json!([]), "", "2B-GGUF"),
+        (json!([plain]), json!([plain]), "", "2B-GGUF"),
+        (json!([plain, projector]), json!([with_mtp]), "", "2B-GGUF"),
+        (
+            json!([plain]),
+            json!([with_mtp]),
+            "llama.speculation = 'off'",
+            "2B-GGUF",
+        ),
+    ] {
+        let (home, (hub, _)) = (
+            Folder::new(),
+            hub_with(json!({ "2B-GGUF": usual, "2B-MTP-GGUF": twin })),
+        );
+        fs::write(home.path().join("config.toml"), config).unwrap();
+        let ask = |arguments: &[&str]| out(command(&home, arguments).env("HF_ENDPOINT", &hub));
+        for _ in 0..2 {
+            ask(&["pull", repo]);
+            assert_eq!(ask(&["list"]).lines().count(), 1);
+        }
+        let file = format!("models/hub/unsloth/Qwen3.5-{expected}/Qwen3.5-2B-Q4_K_M.gguf");
+        assert!(home.path().join(file).exists(), "{usual} {twin} {config}");
+        ask(&["rm", repo]);
+        assert_eq!(ask(&["list"]), "");
+    }
 }

@@ -21,6 +21,8 @@ pub(super) struct Search {
     wanted: Wanted,
     /// The fallback if no member has the model: fetch from the hub, or fail.
     otherwise: Result<DownloadPlan, Failure>,
+    /// A file to download instead, unless members serve another one under its name.
+    better: Option<DownloadPlan>,
     /// Whether to query the observer again at the deadline.
     is_early: bool,
 }
@@ -30,6 +32,7 @@ impl Download {
         let asked = self.entry.asked.clone();
         let is_from_hub =
             (self.entry.file.as_ref()).is_some_and(|it| !it.starts_with(MEMBERS_FOLDER));
+        let mut better = None;
         let (name, of_hub, otherwise) = match resolved {
             Resolved::OnDisk(model) => return self.end(Ok(model), out),
             Resolved::Name => (asked.clone(), None, Err(Failure::Unknown(asked))),
@@ -39,6 +42,13 @@ impl Download {
             }
             // A member may have the model even without internet access.
             Resolved::Unlisted(of_hub, why) => (asked, Some(of_hub), Err(Failure::Hub(why))),
+            Resolved::Either(plans, note) => {
+                let [first, plain] = *plans;
+                let name = plain.files.first().map(|it| model_name(&it.path));
+                self.notes.extend(note);
+                better = Some(first);
+                (name.unwrap_or(asked), None, Ok(plain))
+            }
             Resolved::Hub(plan, note) => {
                 self.notes.extend(note);
                 let mut weights = plan.files.iter().take(plan.weights);
@@ -56,6 +66,7 @@ impl Download {
         let search = Search {
             wanted: Wanted { name, of_hub },
             otherwise,
+            better,
             is_early: false,
         };
         self.search(now, search, out);
@@ -84,7 +95,10 @@ impl Download {
         match providers {
             Providers::NotYet(wait) => (search.is_early, self.until) = (true, now + wait),
             Providers::Nobody => match search.otherwise.clone() {
-                Ok(plan) => self.begin(now, plan, None, out),
+                Ok(plan) => {
+                    let plan = search.better.take().unwrap_or(plan);
+                    self.begin(now, plan, None, out);
+                }
                 Err(failure) => self.fail_or_retry(now, failure, out),
             },
             Providers::Found(served) => {
@@ -109,7 +123,12 @@ impl Download {
         let name = survey.served.name.clone();
         match (search.otherwise.clone(), survey.result()) {
             (Ok(plan), group) => {
-                let group = group.ok().and_then(|group| group.for_plan(&plan));
+                let group = group.ok();
+                let is_served = |it: &DownloadPlan| {
+                    group.clone().and_then(|group| group.for_plan(it)).is_some()
+                };
+                let plan = search.better.clone().filter(is_served).unwrap_or(plan);
+                let group = group.and_then(|group| group.for_plan(&plan));
                 self.begin(now, plan, group, out);
             }
             (Err(_), Ok(group)) => self.begin(now, group.plan(&name), Some(group), out),

@@ -102,6 +102,24 @@ pub(crate) fn choose<'a>(
         .or_else(|| of(Precision::BelowFour).find(fits))
 }
 
+/// Whether a variant with an MTP head can draft here, and loses neither its projector, its place on
+/// the GPU nor a usual context.
+pub(crate) fn gains_from_mtp(
+    [plain, with_mtp]: [(&Variant, &Common); 2],
+    (computer, settings): (&Capacity, &LlamaSettings),
+) -> bool {
+    let usual = plain.1.header.context_length.min(CONTEXT_USUAL);
+    let before = computer.fit_file(plain.1.model(plain.0, 1), settings);
+    let mut model = with_mtp.1.model(with_mtp.0, 1);
+    let is_off = std::mem::replace(&mut model.speculation, Speculation::Always) == Speculation::Off;
+    let after = computer.fit_file(model, settings);
+    with_mtp.1.header.has_mtp_head()
+        && !is_off
+        && (with_mtp.1.projector > 0 || plain.1.projector == 0)
+        && (after.is_on_gpu || !before.is_on_gpu)
+        && after.context >= before.context.min(usual)
+}
+
 pub(crate) fn four_bit_rank(quant: &str) -> usize {
     let rank = FOUR_BITS.iter().position(|known| *known == quant);
     rank.unwrap_or(FOUR_BITS.len())

@@ -1,7 +1,7 @@
 //! What a user's text means: a model on this disk, or files of the hub.
 
 use super::FetcherConfig;
-use crate::choice::{Common, Precision, choose};
+use crate::choice::{Common, Precision, choose, gains_from_mtp};
 use crate::client::{Hub, HubError};
 use crate::listing::{Variant, by_quant, draft, projector, variants};
 use crate::part::bytes_at;
@@ -29,9 +29,15 @@ pub(super) fn resolve(
     if asked.trim().eq_ignore_ascii_case(SPEAKERS) {
         return speakers(config, client);
     }
-    let Some(model) = HubName::parse(asked, config.hub.endpoint()) else {
+    let Some(mut model) = HubName::parse(asked, config.hub.endpoint()) else {
         return on_disk(config, asked);
     };
+    let has_folder = |it: &HubName| downloaded_as(&config.home, &it.repo).is_some();
+    let mut with_mtp = model
+        .with_mtp()
+        .filter(|it| it.pick == Pick::Best && !has_folder(&model));
+    // An earlier download has made that choice already.
+    model = with_mtp.take_if(|it| has_folder(it)).unwrap_or(model);
     let hub = client.insert(Hub::new(config.hub.clone()).map_err(of_hub)?);
     let files = match hub.files(&model.repo) {
         Ok(files) => files,
@@ -43,9 +49,9 @@ pub(super) fn resolve(
         let why = format!("{repo} has no file in the GGUF format, which mesh-node needs{near}");
         return Err(Failure::NoChoice(why));
     }
-    let (folder, sight) = (spelled_before(&config.home, repo), projector(&files));
+
     // A download that was cut goes on, whatever else would fit now.
-    let place = LocalModels::downloads(&config.home).join(&folder);
+    let place = LocalModels::downloads(&config.home).join(spelled_before(&config.home, repo));
     let is_begun = |it: &&Variant| {
         it.files
             .iter()
@@ -61,17 +67,68 @@ pub(super) fn resolve(
             (best, too_coarse(best, &found))
         }
     };
-    let head = draft(&files, chosen).filter(|file| usable_head(hub, repo, file).is_some());
     let plan = DownloadPlan {
-        title: format!("{repo}:{}", chosen.quant),
         warning,
-        repo: Some(model.repo.clone()),
-        folder,
-        files: (chosen.files.iter().chain(sight).chain(head).cloned()).collect(),
-        weights: chosen.files.len(),
+        ..plan_of(config, hub, repo, chosen, &files)
     };
+    let better =
+        with_mtp.and_then(|it| plan_with_mtp(config, hub, (repo, &it.repo), chosen, &files));
     let note = hub.is_token_rejected().then(|| TOKEN_REJECTED.to_owned());
-    Ok(Resolved::Hub(Box::new(plan), note))
+    Ok(match better {
+        Some(better) => {
+            let warning = plan.warning.clone();
+            Resolved::Either(Box::new([DownloadPlan { warning, ..better }, plan]), note)
+        }
+        None => Resolved::Hub(Box::new(plan), note),
+    })
+}
+
+fn plan_of(
+    config: &FetcherConfig,
+    hub: &Hub,
+    repo: &str,
+    chosen: &Variant,
+    files: &[RemoteFile],
+) -> DownloadPlan {
+    let head = draft(files, chosen).filter(|file| usable_head(hub, repo, file).is_some());
+    let all = chosen.files.iter().chain(projector(files)).chain(head);
+    DownloadPlan {
+        title: format!("{repo}:{}", chosen.quant),
+        warning: None,
+        repo: Some(repo.to_owned()),
+        folder: spelled_before(&config.home, repo),
+        files: all.cloned().collect(),
+        weights: chosen.files.len(),
+    }
+}
+
+/// The chosen quantisation with its MTP head, if the hub has that and it suits this computer.
+fn plan_with_mtp(
+    config: &FetcherConfig,
+    hub: &Hub,
+    (repo, other): (&str, &str),
+    chosen: &Variant,
+    files: &[RemoteFile],
+) -> Option<DownloadPlan> {
+    // A split model cannot draft with its head.
+    if read_group(&config.home).is_some_and(|it| it.is_for_repo(repo)) {
+        return None;
+    }
+    let theirs = hub.files(other).ok()?;
+    let twin = variants(&theirs)
+        .into_iter()
+        .find(|it| it.quant == chosen.quant)?;
+    // Members' copies of either are verified by these digests.
+    let mut weights = twin.files.iter().chain(&chosen.files);
+    weights.all(|it| it.sha256.is_some()).then_some(())?;
+    let with_mtp = common(config, hub, other, &twin, &theirs).ok()?;
+    let plain = common(config, hub, repo, chosen, files).ok()?;
+    let computer = Capacity::of_this_machine(&config.engine_command, &config.llama).ok()?;
+    gains_from_mtp(
+        [(chosen, &plain), (&twin, &with_mtp)],
+        (&computer, &config.llama),
+    )
+    .then(|| plan_of(config, hub, other, &twin, &theirs))
 }
 
 fn speakers(config: &FetcherConfig, client: &mut Option<Hub>) -> Result<Resolved, Failure> {
@@ -209,13 +266,16 @@ fn is_whole(home: &Path, model: &LocalModel) -> bool {
 
 /// A repository's name as the folder of an earlier download has it: the hub takes any letters.
 fn spelled_before(home: &Path, repo: &str) -> String {
+    downloaded_as(home, repo).unwrap_or_else(|| repo.to_owned())
+}
+
+fn downloaded_as(home: &Path, repo: &str) -> Option<String> {
     let local = LocalModels::look(home, &crate::Places::default()).models;
     let own = local.into_iter().chain(LocalModels::unfinished(home));
     let mut repos = own
         .filter(|it| it.owner == Owner::MeshNode)
         .filter_map(|it| it.repo);
-    let known = repos.find(|known| known.eq_ignore_ascii_case(repo));
-    known.unwrap_or_else(|| repo.to_owned())
+    repos.find(|known| known.eq_ignore_ascii_case(repo))
 }
 
 /// The variant that the user has named; nothing if the choice is left to the node.
