@@ -298,7 +298,7 @@ TEXT = <(cat examples/{client,ping,queue,serve}.rs docs/ARCHITECTURE.md \
 
 kernels: granite ## Our kernels against f64 and llama.cpp's, also for ARM [debian12]
 	@.ci/setup kernels
-	$(KERNELS) long threads arm
+	$(KERNELS) long variants threads arm
 	$(MEASURE) "$(GRANITE)" $(TEXT) f16 perplexity 2048
 	$(MEASURE) "$(MESH_MODELS)/smol.gguf" $(TEXT) q8_0 perplexity 2048
 
@@ -403,6 +403,18 @@ speed: granite ## Compare inference speed with llama.cpp's server [linux dense l
 	$(call GET,$(DENSE),ggml-org/SmolLM3-3B-GGUF,SmolLM3-Q4_K_M.gguf)
 	$(DEPTH) "$(DENSE)" sweep --contexts 200 4000
 	$(MEASURE) "$(DENSE)" $(TEXT) f16 steps 200
+	$(MAKE) --no-print-directory recommended
+
+SHAPES ?= 2b 4b a3b
+
+# OTHER_SERVER=http://HOST:PORT adds any running server. It must have the one model in SHAPES.
+recommended: setup
+	cargo build --locked --release -p mesh-node
+	$(SERVER)
+	"$(TARGET)/speed/bin/python" -B tools/bench/fullsize.py "$(TARGET)/speed"
+	for shape in $(SHAPES); do \
+	  $(SPEED) "$(TARGET)/speed/qwen-$$shape.gguf" plain --tokens 32; \
+	  $(DEPTH) "$(TARGET)/speed/qwen-$$shape.gguf" sweep --contexts 4000; done
 
 PARTS ?= moves providers granite hybrid window
 

@@ -80,7 +80,7 @@ class Run:
         print(node.run("status").partition("on the processor, ")[2].partition("\n")[0])
         self.base = node.ask(prose(0), 1).prompt
         self.per_word = (node.ask(f"{words(600, 99)} {prose(0)}", 1).prompt - self.base) / 600
-        return [*servers, node]
+        return [*servers, *self.lab.others(), node]
 
     def prompt(self, tokens: int, seed: int = 0) -> str:
         """A longer one begins with a shorter one's words."""

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import serving
 
@@ -61,6 +62,7 @@ class Side:
     # The command line of the node that serves, and its port.
     command: list[str] = field(default_factory=list)
     own_port: int = 0
+    host: str = "127.0.0.1"
 
     def ask(
         self,
@@ -98,7 +100,7 @@ class Side:
         return answer
 
     def post(self, port: int, path: str, body: object) -> http.client.HTTPResponse:
-        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=7200)
+        connection = http.client.HTTPConnection(self.host, port, timeout=7200)
         headers = {"Content-Type": "application/json", "Connection": "close"}
         connection.request("POST", path, json.dumps(body), headers)
         response = connection.getresponse()
@@ -161,6 +163,19 @@ class Lab:
         self.start(name, command)
         until_ready(port, "/health", b"ok")
         return self.warm(Side(name, port, Path(self.model).stem))
+
+    def others(self) -> list[Side]:
+        """The running server that OTHER_SERVER names, with its first model."""
+        if not (given := os.environ.get("OTHER_SERVER")):
+            return []
+        url = urlsplit(given)
+        if url.scheme != "http" or not url.hostname or url.path.strip("/") not in ("", "v1"):
+            sys.exit("OTHER_SERVER must look like http://127.0.0.1:8080")
+        connection = http.client.HTTPConnection(url.hostname, url.port or 80, timeout=60)
+        connection.request("GET", "/v1/models")
+        model = json.load(connection.getresponse())["data"][0]["id"]
+        print(f"({url.netloc}: {model})")
+        return [self.warm(Side(url.netloc, url.port or 80, model, host=url.hostname))]
 
     def node(self, name: str, *flags: str, program: str = "") -> Side:
         """Two nodes: one serves with these flags, and the other one is asked."""

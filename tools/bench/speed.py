@@ -4,6 +4,7 @@
     tools/bench/speed.py MODEL.gguf [--draft SMALL.gguf] [--rounds 5] [PART...]
 
 one       one request for new text
+plain     decode, prefill and four requests without drafts; for the models of fullsize.py
 several   4, 8 and 32 requests at once, without shared beginnings
 edit      a small change to 100 lines of code
 drafts    the draft model: forced beside the server's, and left to the engine beside none
@@ -15,6 +16,7 @@ pause     the longest pause of an answer while another model is loaded and unloa
 All sides get the same requests in turns, and another one begins each round. A ratio is the median
 of the rounds' own ratios, with the lowest and the highest; above 1, the last side is the faster.
 The server is the program that LLAMA_SERVER names, or else that of the Python package xllamacpp.
+OTHER_SERVER adds any running OpenAI-compatible server with the same model, by its URL.
 """
 
 import argparse
@@ -102,10 +104,12 @@ class Run:
     def compare(self, name: str, sides: list[Side], measure: Measure) -> None:
         report(name, sides, in_turns(sides, self.given.rounds, measure))
 
-    def rivals(self, slots: int = 32) -> list[Side]:
-        """The server, any other build of the node, and the node with its defaults."""
-        before = [self.lab.node("before", program=self.given.before)] if self.given.before else []
-        return [self.lab.server("llama-server", slots), *before, self.lab.node("mesh-node")]
+    def rivals(self, slots: int = 32, *flags: str) -> list[Side]:
+        """The servers, any other build of the node, and the node."""
+        sides = [self.lab.server("llama-server", slots), *self.lab.others()]
+        if self.given.before:
+            sides.append(self.lab.node("before", *flags, program=self.given.before))
+        return [*sides, self.lab.node("mesh-node", *flags)]
 
     def rate(self, prompt: Callable[[int], str], **more: Any) -> Measure:
         return lambda side, seed: side.ask(prompt(seed), self.given.tokens, **more).rate()
@@ -113,9 +117,23 @@ class Run:
     def one(self) -> None:
         self.compare("one request, tokens/s", self.rivals(4), self.rate(prose))
 
+    def plain(self) -> None:
+        # Random weights repeat themselves, which drafts would guess.
+        sides = self.rivals(4, "--speculation", "off")
+        self.compare("decode, tokens/s", sides, self.rate(prose))
+
+        def prefill(side: Side, seed: int) -> float:
+            answer = side.ask(words(self.given.words, seed), 1)
+            return answer.prompt / answer.times[0]
+
+        self.compare(f"prefill of {self.given.words} words, tokens/s", sides, prefill)
+        self.parallel(sides, [4])
+
     def several(self) -> None:
-        sides = self.rivals()
-        for count in self.given.parallel:
+        self.parallel(self.rivals(), self.given.parallel)
+
+    def parallel(self, sides: list[Side], counts: list[int]) -> None:
+        for count in counts:
 
             def measure(side: Side, seed: int, count: int = count) -> float:
                 seeds = range((count * 100 + seed) * 100, (count * 100 + seed) * 100 + count)
@@ -224,7 +242,7 @@ def answer_during(side: Side, model: str, text: str, action: Callable[[], None])
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    known = ["one", "several", "edit", "drafts", "step", "prompts", "unload", "pause"]
+    known = ["one", "plain", "several", "edit", "drafts", "step", "prompts", "unload", "pause"]
     parser.add_argument("model")
     parser.add_argument("parts", nargs="+", choices=known, metavar="PART")
     parser.add_argument("--draft", help="a small model of the same family")
@@ -233,6 +251,7 @@ def main() -> None:
     parser.add_argument("--threads", type=int, default=len(os.sched_getaffinity(0)))
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--tokens", type=int, default=96, help="of a single answer")
+    parser.add_argument("--words", type=int, default=500, help="of the prompts of `plain`")
     parser.add_argument("--parallel", type=int, nargs="+", default=[4, 8, 32])
     given = parser.parse_intermixed_args()
     if not given.draft and {"drafts", "pause"} & set(given.parts):
