@@ -1,7 +1,7 @@
 //! Reads a sequence's state from a GPU in a few large transfers.
 //!
-//! llama.cpp makes one transfer for each run of cells and each tensor. Answers that ran side by side
-//! alternate cell by cell, so that would be thousands, while the other answers wait. Like
+//! llama.cpp makes one transfer for each run of cells and each tensor. Answers that ran side by
+//! side alternate cell by cell, so that would be thousands, while the other answers wait. Like
 //! `pages.rs`, this module patches ggml's private buffer structures.
 #![expect(unsafe_code, reason = "it wraps functions of ggml's buffers")]
 

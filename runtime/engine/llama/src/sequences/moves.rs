@@ -56,6 +56,12 @@ impl Sequences {
         });
         let named = outlines.filter(|(outline, _)| outline.is_asked_for(export));
         let (outline, source) = named.max_by_key(|(outline, _)| outline.tokens.len())?;
+        if conversion
+            .as_ref()
+            .is_some_and(|it| !it.is_quick(outline.tokens.len()))
+        {
+            return None;
+        }
         let state = match &source.location {
             Location::Running(slot) | Location::Idle(slot) => llama.save(*slot)?,
             Location::Memory(state) => State::of_bytes(state.as_bytes()?.clone()),

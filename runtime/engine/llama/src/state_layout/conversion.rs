@@ -19,7 +19,10 @@ impl Layout {
     /// Finds the same model's layout with another cache type. Its rotations depend on head sizes
     /// that a state does not show, so `is_wanted` is asked about each possibility.
     pub(crate) fn conversion(&self, is_wanted: impl Fn(&Self) -> bool) -> Option<Conversion> {
-        if self.sections.len() > SECTIONS_MAX {
+        // A cache without values (MLA) declares a rotation that llama.cpp does not apply.
+        let lacks_values =
+            |it: &Section| it.streams.is_some() && it.tensors.len() != 2 * it.header[1] as usize;
+        if self.sections.len() > SECTIONS_MAX || self.sections.iter().any(lacks_values) {
             return None;
         }
         let with_type = |(kind, _)| {
@@ -86,6 +89,18 @@ impl Layout {
     }
 }
 
+impl Conversion {
+    /// Whether a conversation of this length converts quickly enough.
+    pub(crate) fn is_quick(&self, tokens: usize) -> bool {
+        let caches = self.0.iter().filter(|it| it.0.streams.is_some());
+        let rows = caches.flat_map(|it| &it.0.tensors);
+        let blocks: usize = rows
+            .filter_map(|(kind, row)| Some(row / block_bytes(*kind)?))
+            .sum();
+        blocks.saturating_mul(tokens) <= NUMBERS_MAX / BLOCK
+    }
+}
+
 impl Section {
     /// The keys of all layers come first, and then the values.
     fn encoding(&self, tensor: usize) -> Encoding {
@@ -132,3 +147,6 @@ const BLOCK_BYTES: [(u32, usize); 3] = [(1, 64), (8, 34), (2, 18)];
 const ROTATIONS: [u32; 5] = [0, 64, 128, 256, 512];
 /// Full attention, a sliding window and a recurrent state. Each multiplies the search by ten.
 const SECTIONS_MAX: usize = 3;
+/// Other answers wait during a conversion, and the target gives up after ten seconds. This is
+/// 32,000 tokens of Qwen 3.5 4B.
+const NUMBERS_MAX: usize = 1 << 29;

@@ -68,3 +68,19 @@ fn never_panics_on_corrupt_byte() {
         }
     }
 }
+
+#[test]
+fn converts_only_short_caches_that_have_values() {
+    let layout = |tensors: usize| {
+        let mut state = words(&[0xabcd, 0, 1, 1, 0, 1, 0, 0, 1, 0, 0]);
+        state.extend(
+            [words(&[1, 128, 0]), vec![0x11; 128]]
+                .concat()
+                .repeat(tensors),
+        );
+        Layout::learn(&state).unwrap()
+    };
+    assert!(layout(1).conversion(|_| true).is_none());
+    let conversion = layout(2).conversion(|_| true).unwrap();
+    assert!(conversion.is_quick(1 << 22) && !conversion.is_quick(1 << 23));
+}
