@@ -47,10 +47,6 @@ impl Context {
         params.ctx_other = other.map_or(ptr::null_mut(), |it| it.pointer.as_ptr());
         // SAFETY: the model wraps this pointer, and lives as long as the process.
         let make = || unsafe { sys::llama_init_from_model(inner(model), params) };
-        read_ahead::prepare(&[
-            sys::GGML_BACKEND_DEVICE_TYPE_GPU,
-            sys::GGML_BACKEND_DEVICE_TYPE_IGPU,
-        ]);
         let pointer = NonNull::new(super::pages::sparsely(make))?;
         let pool = Pool::new(params.n_threads.max(params.n_threads_batch));
         if let Some(pool) = &pool {

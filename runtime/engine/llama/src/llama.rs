@@ -167,6 +167,9 @@ impl Weights {
         if model.n_vocab() <= 0 {
             return Err("the model has no vocabulary".to_owned());
         }
+        if layers > 0 {
+            super::read_ahead::prepare(&devices(all)?);
+        }
         Ok(Self {
             vision: sight_of(model, setup, all, &context),
             layers: match all.gpus.is_empty() {

@@ -37,16 +37,16 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Applies to the contexts that are created afterwards on devices of these types.
-pub(super) fn prepare(types: &[sys::ggml_backend_dev_type]) {
-    // SAFETY: devices and their buffer types are mutable statics of their back ends.
-    unsafe {
-        for device in (0..sys::ggml_backend_dev_count()).map(|at| sys::ggml_backend_dev_get(at)) {
-            if types.contains(&sys::ggml_backend_dev_type(device)) {
-                let kind = sys::ggml_backend_dev_buffer_type(device).cast::<BufferType>();
-                let replace = || std::mem::replace(&mut (*kind).allocate, allocate);
-                (locked(&ALLOCATORS).entry(kind.addr())).or_insert_with(replace);
-            }
+/// Applies to the contexts that are created afterwards on these devices. Call it after a model has
+/// loaded on them: Vulkan starts a device here otherwise, where nothing catches its exceptions.
+pub(super) fn prepare(devices: &[usize]) {
+    for at in devices {
+        // SAFETY: the index is valid, and buffer types are mutable statics of their back ends.
+        unsafe {
+            let kind = sys::ggml_backend_dev_buffer_type(sys::ggml_backend_dev_get(*at));
+            let kind = kind.cast::<BufferType>();
+            let replace = || std::mem::replace(&mut (*kind).allocate, allocate);
+            (locked(&ALLOCATORS).entry(kind.addr())).or_insert_with(replace);
         }
     }
 }

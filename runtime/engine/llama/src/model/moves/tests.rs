@@ -290,7 +290,7 @@ fn import_does_not_wait_for_shared_prefix_prefill() {
 fn interleaved_sequence_is_read_in_few_transfers() {
     crate::llama::backend().unwrap();
     // The CPU's buffers stand in for a GPU's.
-    crate::read_ahead::prepare(&[llama_cpp_sys_2::GGML_BACKEND_DEVICE_TYPE_CPU]);
+    crate::read_ahead::prepare(&[crate::native::place_of("CPU").unwrap()]);
     let home = Home::new("moves-interleaved");
     let mut model = load(&setup(&home, "llama", false), 64);
     let [mut one, mut two] = [1, 2].map(|n| running(n, 1, 0));
