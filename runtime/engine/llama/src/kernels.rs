@@ -99,13 +99,17 @@ fn choose(
 
 /// Returns `None` if this build or CPU variant has none of our kernels.
 fn time() -> Option<Allowed> {
-    let [one, few, many] = BATCHES.map(|(tokens, least)| {
-        Some(KernelSet {
+    let mut allowed = all(false);
+    for (at, (tokens, least)) in BATCHES.into_iter().enumerate().rev() {
+        // If prefill gets our kernel, no weights are repacked for llama.cpp's.
+        let is_plain = allowed[2].matmul;
+        let matmul = speedup(|is_ours| Trial::matmul(tokens, is_ours || is_plain));
+        allowed[at] = KernelSet {
             attention: speedup(|_| Trial::attention(tokens))? > least,
-            matmul: speedup(|it| Trial::matmul(tokens, it)).is_some_and(|it| it > least),
-        })
-    });
-    Some([one?, few?, many?])
+            matmul: matmul.is_some_and(|it| it > least),
+        };
+    }
+    Some(allowed)
 }
 
 /// Our kernel's speedup over llama.cpp's, or `None` if we have no kernel for the trial.

@@ -34,13 +34,13 @@ impl Trial {
         trial.ending_in(result)
     }
 
-    /// Uses the tensor types of a Q4_K_M file. Only llama.cpp's kernels get them repacked.
-    pub(super) fn matmul(tokens: i64, is_ours: bool) -> Option<Self> {
+    /// Uses the tensor types of a Q4_K_M file. Our kernel needs them plain.
+    pub(super) fn matmul(tokens: i64, is_plain: bool) -> Option<Self> {
         let mut trial = Self::new()?;
         let inputs = trial.input(sys::GGML_TYPE_F32, [2_048, tokens, 1], FILLER)?;
         for (kind, rows) in [(sys::GGML_TYPE_Q4_K, 384), (sys::GGML_TYPE_Q6_K, 128)] {
             let weights = trial.tensor(kind, [2_048, rows, 1]);
-            trial.place(weights, repacking().filter(|_| !is_ours), FILLER)?;
+            trial.place(weights, repacking().filter(|_| !is_plain), FILLER)?;
             // SAFETY: the shapes satisfy the operation's assertions.
             let result = unsafe { sys::ggml_mul_mat(trial.context, weights, inputs) };
             trial = trial.ending_in(result)?;
