@@ -120,8 +120,8 @@ fn the_file_with_an_mtp_head_is_preferred_where_it_loses_nothing() {
         );
         fs::write(home.path().join("config.toml"), config).unwrap();
         let ask = |arguments: &[&str]| out(command(&home, arguments).env("HF_ENDPOINT", &hub));
-        for _ in 0..2 {
-            ask(&["pull", repo]);
+        for named in [repo, repo, &format!("{repo}:Q4_K_M")] {
+            ask(&["pull", named]);
             assert_eq!(ask(&["list"]).lines().count(), 1);
         }
         let file = format!("models/hub/unsloth/Qwen3.5-{expected}/Qwen3.5-2B-Q4_K_M.gguf");

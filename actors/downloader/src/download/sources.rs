@@ -21,8 +21,8 @@ pub(super) struct Search {
     wanted: Wanted,
     /// The fallback if no member has the model: fetch from the hub, or fail.
     otherwise: Result<DownloadPlan, Failure>,
-    /// A file to download instead, unless members serve another one under its name.
-    better: Option<DownloadPlan>,
+    /// Another file of the same name, which is downloaded instead if members serve it.
+    alternative: Option<DownloadPlan>,
     /// Whether to query the observer again at the deadline.
     is_early: bool,
 }
@@ -32,7 +32,7 @@ impl Download {
         let asked = self.entry.asked.clone();
         let is_from_hub =
             (self.entry.file.as_ref()).is_some_and(|it| !it.starts_with(MEMBERS_FOLDER));
-        let mut better = None;
+        let mut alternative = None;
         let (name, of_hub, otherwise) = match resolved {
             Resolved::OnDisk(model) => return self.end(Ok(model), out),
             Resolved::Name => (asked.clone(), None, Err(Failure::Unknown(asked))),
@@ -43,11 +43,11 @@ impl Download {
             // A member may have the model even without internet access.
             Resolved::Unlisted(of_hub, why) => (asked, Some(of_hub), Err(Failure::Hub(why))),
             Resolved::Either(plans, note) => {
-                let [first, plain] = *plans;
-                let name = plain.files.first().map(|it| model_name(&it.path));
+                let [first, second] = *plans;
+                let name = first.files.first().map(|it| model_name(&it.path));
                 self.notes.extend(note);
-                better = Some(first);
-                (name.unwrap_or(asked), None, Ok(plain))
+                alternative = Some(second);
+                (name.unwrap_or(asked), None, Ok(first))
             }
             Resolved::Hub(plan, note) => {
                 self.notes.extend(note);
@@ -66,7 +66,7 @@ impl Download {
         let search = Search {
             wanted: Wanted { name, of_hub },
             otherwise,
-            better,
+            alternative,
             is_early: false,
         };
         self.search(now, search, out);
@@ -95,10 +95,7 @@ impl Download {
         match providers {
             Providers::NotYet(wait) => (search.is_early, self.until) = (true, now + wait),
             Providers::Nobody => match search.otherwise.clone() {
-                Ok(plan) => {
-                    let plan = search.better.take().unwrap_or(plan);
-                    self.begin(now, plan, None, out);
-                }
+                Ok(plan) => self.begin(now, plan, None, out),
                 Err(failure) => self.fail_or_retry(now, failure, out),
             },
             Providers::Found(served) => {
@@ -127,7 +124,7 @@ impl Download {
                 let is_served = |it: &DownloadPlan| {
                     group.clone().and_then(|group| group.for_plan(it)).is_some()
                 };
-                let plan = search.better.clone().filter(is_served).unwrap_or(plan);
+                let plan = search.alternative.clone().filter(is_served).unwrap_or(plan);
                 let group = group.and_then(|group| group.for_plan(&plan));
                 self.begin(now, plan, group, out);
             }

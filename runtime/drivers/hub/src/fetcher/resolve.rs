@@ -29,19 +29,20 @@ pub(super) fn resolve(
     if asked.trim().eq_ignore_ascii_case(SPEAKERS) {
         return speakers(config, client);
     }
-    let Some(mut model) = HubName::parse(asked, config.hub.endpoint()) else {
+    let Some(named) = HubName::parse(asked, config.hub.endpoint()) else {
         return on_disk(config, asked);
     };
-    let has_folder = |it: &HubName| downloaded_as(&config.home, &it.repo).is_some();
-    let mut with_mtp = model
+    let is_new = downloaded_as(&config.home, &named.repo).is_none();
+    let mut with_mtp = named
         .with_mtp()
-        .filter(|it| it.pick == Pick::Best && !has_folder(&model));
+        .filter(|it| is_new && !matches!(it.pick, Pick::File(_)));
     // An earlier download has made that choice already.
-    model = with_mtp.take_if(|it| has_folder(it)).unwrap_or(model);
+    let earlier = with_mtp.take_if(|it| has_begun(&config.home, it));
+    let model = earlier.unwrap_or_else(|| named.clone());
     let hub = client.insert(Hub::new(config.hub.clone()).map_err(of_hub)?);
     let files = match hub.files(&model.repo) {
         Ok(files) => files,
-        Err(error) => return Ok(Resolved::Unlisted(model, error.to_string())),
+        Err(error) => return Ok(Resolved::Unlisted(named, error.to_string())),
     };
     let (found, repo) = (variants(&files), &model.repo);
     if found.is_empty() {
@@ -71,13 +72,16 @@ pub(super) fn resolve(
         warning,
         ..plan_of(config, hub, repo, chosen, &files)
     };
-    let better =
-        with_mtp.and_then(|it| plan_with_mtp(config, hub, (repo, &it.repo), chosen, &files));
+    let twin = with_mtp.and_then(|it| plan_with_mtp(config, hub, (repo, &it.repo), chosen, &files));
     let note = hub.is_token_rejected().then(|| TOKEN_REJECTED.to_owned());
-    Ok(match better {
-        Some(better) => {
+    Ok(match twin {
+        Some((twin, gains)) => {
             let warning = plan.warning.clone();
-            Resolved::Either(Box::new([DownloadPlan { warning, ..better }, plan]), note)
+            let mut plans = [plan, DownloadPlan { warning, ..twin }];
+            if gains && model.pick == Pick::Best {
+                plans.reverse();
+            }
+            Resolved::Either(Box::new(plans), note)
         }
         None => Resolved::Hub(Box::new(plan), note),
     })
@@ -102,14 +106,14 @@ fn plan_of(
     }
 }
 
-/// The chosen quantisation with its MTP head, if the hub has that and it suits this computer.
+/// The chosen quantisation with its MTP head, if the hub has that, and whether it is better here.
 fn plan_with_mtp(
     config: &FetcherConfig,
     hub: &Hub,
     (repo, other): (&str, &str),
     chosen: &Variant,
     files: &[RemoteFile],
-) -> Option<DownloadPlan> {
+) -> Option<(DownloadPlan, bool)> {
     // A split model cannot draft with its head.
     if read_group(&config.home).is_some_and(|it| it.is_for_repo(repo)) {
         return None;
@@ -124,11 +128,9 @@ fn plan_with_mtp(
     let with_mtp = common(config, hub, other, &twin, &theirs).ok()?;
     let plain = common(config, hub, repo, chosen, files).ok()?;
     let computer = Capacity::of_this_machine(&config.engine_command, &config.llama).ok()?;
-    gains_from_mtp(
-        [(chosen, &plain), (&twin, &with_mtp)],
-        (&computer, &config.llama),
-    )
-    .then(|| plan_of(config, hub, other, &twin, &theirs))
+    let both = [(chosen, &plain), (&twin, &with_mtp)];
+    let gains = gains_from_mtp(both, (&computer, &config.llama));
+    Some((plan_of(config, hub, other, &twin, &theirs), gains))
 }
 
 fn speakers(config: &FetcherConfig, client: &mut Option<Hub>) -> Result<Resolved, Failure> {
@@ -270,12 +272,29 @@ fn spelled_before(home: &Path, repo: &str) -> String {
 }
 
 fn downloaded_as(home: &Path, repo: &str) -> Option<String> {
+    downloads(home, repo).find_map(|it| it.repo)
+}
+
+/// Whether a download of this model is finished or begun.
+fn has_begun(home: &Path, model: &HubName) -> bool {
+    let quant = if let Pick::Quant(it) = &model.pick {
+        it.to_ascii_uppercase()
+    } else {
+        String::new()
+    };
+    downloads(home, &model.repo).any(|it| it.name.to_ascii_uppercase().ends_with(&quant))
+}
+
+fn downloads(home: &Path, repo: &str) -> impl Iterator<Item = LocalModel> {
     let local = LocalModels::look(home, &crate::Places::default()).models;
     let own = local.into_iter().chain(LocalModels::unfinished(home));
-    let mut repos = own
-        .filter(|it| it.owner == Owner::MeshNode)
-        .filter_map(|it| it.repo);
-    repos.find(|known| known.eq_ignore_ascii_case(repo))
+    own.filter(move |it| {
+        let is_of = it
+            .repo
+            .as_ref()
+            .is_some_and(|it| it.eq_ignore_ascii_case(repo));
+        is_of && it.owner == Owner::MeshNode
+    })
 }
 
 /// The variant that the user has named; nothing if the choice is left to the node.
