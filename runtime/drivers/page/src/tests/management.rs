@@ -677,7 +677,8 @@ async fn a_task_reaches_the_node_as_a_typed_command_and_its_error_keeps_its_code
         assert_eq!(send(unknown).await.status(), 400);
     }
     stage.front.config().ready.set_stopping();
-    assert_eq!(send(json!({ "task": "access" })).await.status(), 503);
+    let failing = json!({ "task": "delete_listed", "model": "a" });
+    assert_eq!(send(failing).await.status(), 503);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
