@@ -174,14 +174,24 @@ fn source_converts_to_target_cache_type() {
             source.release(&answer);
             text.truncate(PROMPT + 2);
             text[PROMPT..].fill(9);
-            let [mut turn, mut own] = [(); 2].map(|()| job_of(&text));
-            (turn.prompt, own.prompt) = (text.len(), text.len());
+            let mut turn = job_of(&text);
+            turn.prompt = text.len();
             let bytes = copy(&mut source, &[], &export(&target, &turn));
             assert!(bytes.len() as u64 <= target.wanted(&turn).unwrap().bytes_max);
             let copied = target.import(&mut [&mut turn], 0, bytes) as usize;
             assert!((PROMPT - 16..=PROMPT).contains(&copied), "{case}: {copied}");
-            let expected = read(&mut source, &mut own);
-            assert_close(&read(&mut target, &mut turn), &expected, false, &case);
+            // It may lose as much as the two types lose by themselves, with room for chance.
+            let fresh = |setup| read(&mut load(setup, 64), &mut job_of(&text));
+            let exact = fresh(&setup);
+            let error = |logits: Vec<f32>| {
+                let squares = logits.iter().zip(&exact).map(|(a, b)| (a - b).powi(2));
+                squares.sum::<f32>().sqrt()
+            };
+            let (own, usual) = (
+                error(read(&mut target, &mut turn)),
+                error(fresh(&from)) + error(fresh(&to)),
+            );
+            assert!(own <= 2.0 * usual, "{case}: {own}, {usual}");
         }
     }
 }
