@@ -50,7 +50,9 @@ with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile("w+") as lo
         owner = ["-H", f"Authorization: Bearer {log_in()}", "-H", f"Origin: {CONSOLE}"]
         passed = [
             fuzz(folder, API, "-H", f"X-Mesh-Browser: {'b' * 32}"),
-            fuzz(folder, CONSOLE, *owner, "--exclude-path", "/api/settings"),
+            fuzz(folder, CONSOLE, *owner, "--exclude-path-regex", "^/api/(settings|leave)$"),
+            # Alone, it cannot learn a network's id from another reply, and so leaves none.
+            fuzz(folder, CONSOLE, *owner, "--include-path", "/api/leave"),
         ]
         # Most changes of settings restart the node, so only a request that reads them is checked.
         document = json.load(urlopen(f"{CONSOLE}/openapi.json"))

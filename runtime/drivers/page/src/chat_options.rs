@@ -49,11 +49,14 @@ struct ChatOptions {
     mine: Vec<String>,
     /// Ids and names, for the node's own user.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Vec<(String, String)>")]
     computers: Option<Vec<(String, String)>>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     standing: Option<String>,
     /// Only in a browser on this computer.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "OfferedTools")]
     tools: Option<OfferedTools>,
 }
 

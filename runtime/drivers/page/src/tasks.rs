@@ -66,8 +66,10 @@ impl JsonSchema for TaskOutput {
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         let outputs = Command::outputs(generator).into_iter();
-        let outputs =
-            outputs.map(|(name, schema)| json_schema!({ "title": name, "allOf": [schema] }));
+        let outputs = outputs.map(|(name, mut schema)| {
+            // Some generators reject the schema `true` in a list.
+            json_schema!({ "title": name, "allOf": [schema.ensure_object()] })
+        });
         json_schema!({
             "description": "It may also have `warning`, `stored` (false until saved) and `qr`.",
             "anyOf": Vec::from_iter(outputs),

@@ -19,6 +19,7 @@ import { networks, question, session, slow, task } from "./node.js";
 /** @typedef {import("./schema.js").LinkedComputer} Computer */
 /** @typedef {import("./schema.js").Linked} Linked */
 
+/** @type {Record<string, string>} */
 const STATES = {
   online: "Online",
   offline: "Offline",
