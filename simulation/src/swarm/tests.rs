@@ -107,7 +107,7 @@ fn calm_seeds_cover_every_setting() {
     let mut missing = BTreeSet::from_iter(all.into_iter().flat_map(named));
     // Skip read-only requests and commands already covered by the workloads.
     assert!(missing.remove(&("access", "read".to_owned())));
-    for command in ["find", "list", "load", "unload", "offer"] {
+    for command in ["find", "list", "measure", "load", "unload", "offer"] {
         assert!(
             missing.remove(&("library", command.to_owned())),
             "{command}"
