@@ -30,7 +30,8 @@ build() { # build NAME PROGRAM [OPTION...]
 
 # ggml's own code is only compared with, and compiles sooner this way.
 quick=(-DCMAKE_C_FLAGS_RELEASE=-O1 -DCMAKE_CXX_FLAGS_RELEASE=-O1)
-sanitizers="-DOURS=-fsanitize=address,undefined -fno-sanitize-recover=all"
+# With -O3, instrumenting the unrolled matrix kernel takes many minutes.
+sanitizers="-DOURS=-O1 -g1 -fsanitize=address,undefined -fno-sanitize-recover=all"
 for part in "$@"; do
   echo "kernels: $part"
   case $part in
@@ -48,7 +49,7 @@ for part in "$@"; do
       ;;
     threads)
       # The sanitizer does not see OpenMP's barriers. ggml's own are in its C code.
-      build threads check "${quick[@]}" -DGGML_OPENMP=OFF -DOURS=-fsanitize=thread \
+      build threads check "${quick[@]}" -DGGML_OPENMP=OFF "-DOURS=-O1 -g1 -fsanitize=thread" \
         -DCMAKE_C_FLAGS=-fsanitize=thread -DCMAKE_EXE_LINKER_FLAGS=-fsanitize=thread
       TSAN_OPTIONS=halt_on_error=1 "$folder/threads/check" 0 40
       ;;
