@@ -461,6 +461,43 @@ void check_convolution(int seed, bool has_kernel, Errors & errors) {
     errors.compare(it, op, exact, taps == 4 ? kernel : 0, 1e-6, 1);
 }
 
+void check_state_copies(int seed, bool has_kernel, Errors & errors) {
+    Case it("state copies", seed);
+    ggml_context * context = it.context.get();
+    const int size = it.pick({ 3, 3, 512, 16384, 16388, 18432 });
+    const int rows = size == 3 ? 4 * it.between(1, 12) : it.between(1, 3);
+    const int planes = it.between(1, 3), stride = size + it.pick({ 0, 1, 8 });
+    const bool is_state = size >= 16384 && size % 8 == 0;
+    const uint32_t kernel = has_kernel ? mesh::ATTENTION : 0;
+    Floats numbers;
+    ggml_tensor * all = random_tensor(it, numbers, 1, { stride, rows, planes, 1 });
+    const auto view = [&](int count) {
+        ggml_tensor * part = ggml_view_3d(context, all, size, rows, count, all->nb[1], all->nb[2], 0);
+        ggml_backend_view_init(part);
+        return part;
+    };
+    Doubles exact;
+    const auto expect_row = [&](int row) {
+        std::copy_n(&numbers[row * stride], size, std::back_inserter(exact));
+    };
+
+    ggml_tensor * target = it.place(it.tensor(GGML_TYPE_F32, size, rows, planes));
+    ggml_tensor * op = ggml_cpy(context, view(planes), target);
+    ggml_backend_view_init(op);
+    for (int row = 0; row < rows * planes; row++) {
+        expect_row(row);
+    }
+    errors.compare(it, op, exact, is_state || (size == 3 && rows % 8 == 0) ? kernel : 0, 0, 1);
+
+    ggml_tensor * ids = it.place(it.tensor(GGML_TYPE_I32, planes, 1));
+    exact.clear();
+    for (int at = 0; at < planes; at++) {
+        expect_row(static_cast<int32_t *>(ids->data)[at] = it.between(0, rows - 1));
+    }
+    op = it.place(ggml_get_rows(context, view(1), ids));
+    errors.compare(it, op, exact, is_state ? kernel : 0, 0, 1);
+}
+
 }  // namespace
 
 int main(int count, char ** arguments) {
@@ -473,6 +510,7 @@ int main(int count, char ** arguments) {
         check_attention(seed, has_vectors, attention);
         check_delta_net(seed, has_vectors, recurrent);
         check_convolution(seed, has_vectors, recurrent);
+        check_state_copies(seed, has_vectors, recurrent);
         check_matmul(seed, has_feature("AVX2"), matmul);
     }
     attention.report("attention");

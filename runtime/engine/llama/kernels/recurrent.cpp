@@ -2,7 +2,8 @@
 //
 // ggml copies the state and then passes over it four times for each token. Here eight of its rows
 // stay in the first-level cache for all tokens. ggml's concatenation and convolution move one
-// number at a time with a large stride, and the first uses one thread for each sequence.
+// number at a time with a large stride, and the first uses one thread for each sequence. So do the
+// copies of a state out of its cache and back.
 #include "kernels.h"
 
 #if defined(MESH_AVX2) || defined(MESH_NEON)
@@ -11,6 +12,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <cstring>
 
 namespace mesh {
 namespace {
@@ -180,10 +182,60 @@ void convolve(const ggml_compute_params & params, const ggml_tensor * op) {
         });
 }
 
+// A row of this many numbers is a state. Sharing a shorter one among threads gains nothing.
+constexpr int STATE_MIN = 1 << 14;
+
+// Gathers states, or copies them back. Each thread moves the part that it has in `delta_net`, which
+// therefore stays in its core's cache.
+void copy_states(const ggml_compute_params & params, const ggml_tensor * op) {
+    const ggml_tensor *source = op->src[0], *ids = op->src[1];
+    const int64_t size = op->ne[0];
+    const Share share(params, size * op->ne[1]);
+    for (int64_t snapshot = 0; snapshot < op->ne[2]; snapshot++) {
+        for (int64_t next = share.first, count; next < share.end; next += count) {
+            const int64_t row = next / size, column = next % size;
+            const int64_t from =
+                op->op == GGML_OP_GET_ROWS ? *reinterpret_cast<int32_t *>(at(ids, row)) : row;
+            GGML_ASSERT(from >= 0 && from < source->ne[1]);
+            count = std::min(size - column, share.end - next);
+            std::copy_n(at(source, column, from, snapshot), count, at(op, column, row, snapshot));
+        }
+    }
+}
+
+// Saves each channel's last inputs. ggml calls memcpy for every three numbers.
+void copy_windows(const ggml_compute_params & params, const ggml_tensor * op) {
+    const ggml_tensor source = *op->src[0];
+    const Share channels(params, source.ne[1]);
+    for (int64_t sequence = 0; sequence < source.ne[2]; sequence++) {
+        float * to = at(op, 0) + (sequence * source.ne[1] + channels.first) * (TAPS - 1);
+        for (int64_t channel = channels.first; channel < channels.end; channel++, to += TAPS - 1) {
+            std::memcpy(to, at(&source, 0, channel, sequence), (TAPS - 1) * sizeof(float));
+        }
+    }
+}
+
+bool is_state_copy(const ggml_tensor * op) {
+    const ggml_tensor * source = op->src[0];
+    const auto base = [](const ggml_tensor * it) { return it->view_src ? it->view_src : it; };
+    if (source->type != GGML_TYPE_F32 || op->type != GGML_TYPE_F32 || source->ne[3] != 1 ||
+        source->nb[0] != sizeof(float) || op->nb[0] != sizeof(float) || base(source) == base(op)) {
+        return false;
+    }
+    if (source->ne[0] == TAPS - 1) {
+        return op->op == GGML_OP_CPY && source->ne[1] % 8 == 0 && ggml_is_contiguous(op);
+    }
+    return source->ne[0] >= STATE_MIN && source->ne[0] % 8 == 0 &&
+           (op->op == GGML_OP_CPY ? ggml_are_same_shape(source, op) : source->ne[2] == 1);
+}
+
 }  // namespace
 
 int64_t recurrent_tokens(const ggml_tensor * op) {
     const ggml_tensor *first = op->src[0], *second = op->src[1];
+    if (op->op == GGML_OP_GET_ROWS || op->op == GGML_OP_CPY) {
+        return is_state_copy(op);
+    }
     if (op->op == GGML_OP_GATED_DELTA_NET) {
         const ggml_tensor * values = op->src[2];
         // A gate for each number of a head, as in Kimi Linear, stays with ggml.
@@ -209,8 +261,12 @@ void recurrent(const ggml_compute_params & params, ggml_tensor * op, char *) {
         delta_net(params, op);
     } else if (op->op == GGML_OP_SSM_CONV) {
         convolve(params, op);
-    } else {
+    } else if (op->op == GGML_OP_CONCAT) {
         concatenate(params, op);
+    } else if (op->src[0]->ne[0] == TAPS - 1) {
+        copy_windows(params, op);
+    } else {
+        copy_states(params, op);
     }
 }
 
