@@ -57,7 +57,7 @@ use messages::ports::model_store::{Command, Event, Operation, Outcome};
 use messages::scheduler::{self, Order};
 use messages::{Address, DeviceId, Message, Micros, Mono, Now, QueryId, Token};
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use tasks::{Goal, Intent, Task};
 use waiters::Waiters;
 
@@ -79,8 +79,9 @@ pub struct Library {
     token: u64,
     /// No speed measurement starts before this time.
     measure_after: Mono,
-    /// Orders that a scheduler has returned.
-    undelivered: Vec<Order>,
+    /// What each scheduler gets when it is back: the orders that it has returned, and each model's
+    /// keep-alive time.
+    to_resend: BTreeMap<DeviceId, Vec<Order>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,7 +133,7 @@ impl Library {
             waiters: Waiters::default(),
             token: 0,
             measure_after: Mono(0),
-            undelivered: Vec::new(),
+            to_resend: BTreeMap::new(),
         }
     }
 
@@ -147,8 +148,12 @@ impl Library {
         token
     }
 
-    fn order(&self, order: Order, out: &mut Outbox) {
+    fn order(&mut self, order: Order, out: &mut Outbox) {
         for device in &self.devices {
+            if is_lasting(&order) {
+                order.join(self.to_resend.entry(*device).or_default());
+                out.watch(Address::Scheduler(*device));
+            }
             out.tell(Message::Scheduler(*device, scheduler::Input::Order(order)));
         }
     }
@@ -307,6 +312,10 @@ impl Library {
     }
 }
 
+fn is_lasting(order: &Order) -> bool {
+    matches!(order, Order::KeepAlive(_, time) if *time > Micros::ZERO)
+}
+
 impl Machine for Library {
     type Input = Input;
 
@@ -334,10 +343,13 @@ impl Machine for Library {
             Signal::Down { who, .. } if self.follows(who) => {}
             Signal::Down { .. } => self.on_store_down(now.mono, out),
             Signal::Returned { message, .. } => {
-                if let Message::Scheduler(_, scheduler::Input::Order(order)) = *message
+                if let Message::Scheduler(device, scheduler::Input::Order(order)) = *message
                     && order != Order::Replan
+                    && !is_lasting(&order)
                 {
-                    order.join(&mut self.undelivered);
+                    let orders = self.to_resend.entry(device).or_default();
+                    orders.retain(|it| *it != order);
+                    orders.push(order);
                     // The Down of an absent scheduler schedules the resync.
                     out.watch(message.to());
                 } else if let Message::ModelStore(command) = *message {
@@ -359,11 +371,15 @@ impl Machine for Library {
         matches!(who, Address::Scheduler(_))
     }
 
-    fn resync(&mut self, _now: Now, _who: Address, out: &mut Outbox) {
-        self.order(Order::Replan, out);
-        for order in std::mem::take(&mut self.undelivered) {
-            self.order(order, out);
+    fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
+        let Address::Scheduler(device) = who else {
+            return;
+        };
+        let orders = self.to_resend.entry(device).or_default();
+        for order in [&Order::Replan].into_iter().chain(&*orders) {
+            out.tell(Message::Scheduler(device, scheduler::Input::Order(*order)));
         }
+        orders.retain(is_lasting);
     }
 
     fn deadline(&self) -> Option<Deadline> {

@@ -264,7 +264,7 @@ fn does_not_substitute_for_unloaded_quantization() {
 }
 
 #[test]
-fn load_by_name_replaces_dangling_served_line() {
+fn load_by_name_replaces_entry_for_missing_file() {
     let mut store = Fixture::with(&[("/models/own/moved", 1)]).store;
     store.in_force.failed.push(FailedModel {
         line: Some("moved".to_owned()),
@@ -443,4 +443,24 @@ fn orders_reach_the_scheduler_and_a_rejected_one_is_resent() {
     it.returned(rejected, ReturnReason::Busy);
     it.wait(Micros::from_secs(2));
     assert_eq!(it.orders, [Order::Replan, order]);
+}
+
+#[test]
+fn resends_only_the_latest_keep_alive_each_time() {
+    let mut it = Fixture::with(&[("/models/one", 1)]);
+    assert_eq!(it.ask(Request::Load, "one"), DONE);
+    let message = |order| Message::Scheduler(DeviceId(0), scheduler::Input::Order(order));
+    let (id, time) = (ModelId([1; 32]), Micros::from_secs(9));
+    it.returned(
+        message(Order::KeepAlive(id, Micros::ZERO)),
+        ReturnReason::Busy,
+    );
+    let model = "one".to_owned();
+    it.ask_as(Asker::Gateway, Request::KeepLoaded { model, time });
+    for _ in 0..2 {
+        it.orders.clear();
+        it.wait(Micros::from_secs(2));
+        assert_eq!(it.orders, [Order::Replan, Order::KeepAlive(id, time)]);
+        it.returned(message(Order::Replan), ReturnReason::Busy);
+    }
 }
