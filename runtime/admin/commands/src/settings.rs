@@ -441,7 +441,9 @@ fn set_trusted(scope: &Scope<'_>, value: &str) -> Result<Outcome<Applied>, Error
     };
     let trusted = Trusted::Only(nodes.clone().try_into().map_err(|why| wrong(&why))?);
     let mut outcome = scope.store(Stored::Trusted(trusted))?;
-    let names = scope.client.snapshot()?.snapshot.names();
+    // The setting is stored, so missing names are no reason to fail.
+    let names = scope.client.snapshot().map(|it| it.snapshot.names());
+    let names = names.unwrap_or_default();
     let line = |node: &NodeId| format!("Trusted: {} ({node})", names.node(*node));
     outcome.value.notes.extend(nodes.iter().map(line));
     Ok(outcome)
