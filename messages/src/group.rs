@@ -27,10 +27,14 @@ impl Group {
         self.model == name || repo.is_some_and(|repo| self.is_for_repo(repo))
     }
 
-    /// Whether the group was formed for a download from this repository.
+    /// Whether the group was formed for a download from this repository. A download that started
+    /// earlier may have chosen the MTP files.
     #[must_use]
     pub fn is_for_repo(&self, repo: &str) -> bool {
+        let with_mtp =
+            crate::model_name::HubName::parse(&self.model, "").and_then(|it| it.with_mtp());
         self.model.eq_ignore_ascii_case(repo)
+            || with_mtp.is_some_and(|it| it.repo.eq_ignore_ascii_case(repo))
     }
 }
 
@@ -79,4 +83,21 @@ pub struct Loan {
     pub span: Span,
     /// The stage's memory use.
     pub bytes: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn group_covers_the_mtp_files_of_its_repository() {
+        let group = Group {
+            model: "unsloth/Qwen3.5-9B-GGUF".to_owned(),
+            network: NetworkId([0; 32]),
+            nodes: Vec::new(),
+            holds: 0,
+        };
+        assert!(group.is_for_repo("unsloth/Qwen3.5-9B-MTP-GGUF"));
+        assert!(!group.is_for_repo("unsloth/Qwen3.5-4B-MTP-GGUF"));
+    }
 }

@@ -105,6 +105,12 @@ fn the_file_with_an_mtp_head_is_preferred_where_it_loses_nothing() {
     for (usual, twin, config, expected) in [
         (json!([plain]), json!([with_mtp]), "", "2B-MTP-GGUF"),
         (json!([plain]), json!([]), "", "2B-GGUF"),
+        (
+            json!([plain]),
+            json!([with_mtp]),
+            "llama.exact = true",
+            "2B-GGUF",
+        ),
         (json!([plain]), json!([plain]), "", "2B-GGUF"),
         (json!([plain, projector]), json!([with_mtp]), "", "2B-GGUF"),
         (

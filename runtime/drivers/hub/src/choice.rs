@@ -111,7 +111,9 @@ pub(crate) fn gains_from_mtp(
     let usual = plain.1.header.context_length.min(CONTEXT_USUAL);
     let before = computer.fit_file(plain.1.model(plain.0, 1), settings);
     let mut model = with_mtp.1.model(with_mtp.0, 1);
-    let is_off = std::mem::replace(&mut model.speculation, Speculation::Always) == Speculation::Off;
+    let engine = computer.engine_for(model.clone(), settings);
+    let is_off = engine.speculation(&engine.models[0]) == Speculation::Off;
+    model.speculation = Speculation::Always;
     let after = computer.fit_file(model, settings);
     with_mtp.1.header.has_mtp_head()
         && !is_off
