@@ -323,7 +323,7 @@ const OF_PEERS: MailboxLimits = mailbox(4_096, 4_096, 32 << 20);
 const OF_SESSION: MailboxLimits = mailbox(4 * JOBS_PER_PEER_MAX, 1_024, 32 << 20);
 /// Senders report only changes local to this node.
 const OF_NODE: MailboxLimits = mailbox(1_024, 1_024, 32 << 20);
-/// One stream. Holds a second of tokens at any speed, since backpressure starts long before.
+/// The mailbox of a stream. Backpressure starts well before it fills.
 const OF_STREAM: MailboxLimits = mailbox(512, 64, 4 << 20);
 /// The reserve holds the windows of the actor streams of all 1,024 connections.
 const OF_EXCHANGE: MailboxLimits = mailbox(16_384, 16_384, 64 << 20);

@@ -135,7 +135,7 @@ fn heal(mesh: &mut Mesh) {
 }
 
 #[test]
-fn guest_is_served_at_once_but_invites_after_meeting_owner() {
+fn guest_cannot_invite_until_it_connects_to_the_owner() {
     for seed in 0..4 {
         let mut mesh = begun(seed);
         let_in(&mut mesh, ANNA, "ben", BEN);

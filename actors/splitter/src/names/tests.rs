@@ -136,7 +136,7 @@ fn uses_closed_network_only_by_id_or_as_last_resort() {
 }
 
 #[test]
-fn pin_changes_network_only_after_leaving() {
+fn keeps_pinned_network_until_node_leaves_it() {
     let (home, ben) = (Home::default(), [member(3, "ben", "pc")]);
     after_start(&home, "ben", &ben, &[]);
     let (mut names, all) = (home.open(), networks(&[], &ben));

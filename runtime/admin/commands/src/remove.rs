@@ -12,7 +12,7 @@ use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
 use messages::{MemberFact, Name, NodeId, Rank};
 pub use plan::Obstacle;
-use plan::{Plan, Whom};
+use plan::{RemovalPlan, Whom};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +69,7 @@ impl Client {
             };
             let network = self.network(id)?;
             let (me, others) = (&network.me, network.others());
-            let can = |whom: &Whom| Plan::new(me, others, &issued, whom).is_ok();
+            let can = |whom: &Whom| RemovalPlan::new(me, others, &issued, whom).is_ok();
             let computers = others.iter().filter(|it| can(&Whom::Computer(it.node)));
             let invited = issued.iter().filter(|it| !it.revoked);
             let invited = invited.map(|it| Name::new(&it.name).folded());
@@ -94,7 +94,7 @@ impl Client {
         let invited = issued.iter().filter(|it| !it.revoked);
         let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
         let whom = whom(&network, &asked.name, persons.collect())?;
-        let plan = Plan::new(&network.me, network.others(), &issued, &whom);
+        let plan = RemovalPlan::new(&network.me, network.others(), &issued, &whom);
         let name = asked.name.clone();
         let plan = plan.map_err(|why| Error::MayNotRemove { name, why })?;
         check_kept(&network, &plan.guests, asked)?;

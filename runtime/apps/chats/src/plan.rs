@@ -7,7 +7,7 @@ use crate::version::Version;
 use crate::{ChatId, NodeId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Plan {
+pub(crate) enum SyncAction {
     Nothing,
     /// It is the remainder of a chat, and has messages that this clock has deleted since.
     Delete(Clock),
@@ -38,26 +38,26 @@ pub(crate) struct Inputs {
     pub(crate) has_branches_at_place: bool,
 }
 
-pub(crate) fn plan(catalog: &Catalog, id: ChatId, inputs: Inputs) -> Plan {
+pub(crate) fn plan(catalog: &Catalog, id: ChatId, inputs: Inputs) -> SyncAction {
     match (catalog.record(id), catalog.held(id)) {
         (Some(Record::Live(live)), Some(held)) => {
             let deleted = catalog.deleted_before(id);
             match held.first.stamps().any(|it| deleted.covers(it)) {
-                true => Plan::Delete(deleted),
+                true => SyncAction::Delete(deleted),
                 false => of_held(id, live, held, inputs),
             }
         }
         (Some(Record::Live(live)), None)
             if inputs.is_place_unlinked && live.origin == live.head.place.value =>
         {
-            Plan::Forget(live.head.place.value)
+            SyncAction::Forget(live.head.place.value)
         }
-        (Some(Record::Live(live)), None) if live.head.place.value == NOWHERE => Plan::Nothing,
-        (Some(Record::Live(live)), None) if wants(live, inputs) => Plan::Fetch,
+        (Some(Record::Live(live)), None) if live.head.place.value == NOWHERE => SyncAction::Nothing,
+        (Some(Record::Live(live)), None) if wants(live, inputs) => SyncAction::Fetch,
         (Some(Record::Deleted(deleted)), Some(held)) => {
-            Plan::Disk(of_deleted(catalog, id, deleted, held))
+            SyncAction::Disk(of_deleted(catalog, id, deleted, held))
         }
-        (None, _) | (_, None) => Plan::Nothing,
+        (None, _) | (_, None) => SyncAction::Nothing,
     }
 }
 
@@ -66,26 +66,26 @@ fn wants(live: &Live, inputs: Inputs) -> bool {
     inputs.wants_copy || live.head.place.value == inputs.me
 }
 
-fn of_held(id: ChatId, live: &Live, held: &Held, inputs: Inputs) -> Plan {
+fn of_held(id: ChatId, live: &Live, held: &Held, inputs: Inputs) -> SyncAction {
     let head = &live.head;
     let (is_current, is_lost) = (held.is(head), head.place.value == NOWHERE);
     let is_behind = held.version.leads_to(&head.version);
     let is_abandoned = !inputs.is_place_own && inputs.may_claim;
     if is_current && (is_lost || is_abandoned) {
-        Plan::Claim
+        SyncAction::Claim
     } else if is_abandoned && !is_behind && !is_lost {
-        Plan::GiveUpHead
+        SyncAction::GiveUpHead
     } else if held.is_flat && inputs.has_branches_at_place
         || !is_current && (is_lost || inputs.is_place_own || wants(live, inputs))
     {
         // Also before a release: this copy may have something that the newest version lacks.
-        Plan::Fetch
+        SyncAction::Fetch
     } else if held.label != live.label() {
-        Plan::Disk(Operation::Relabel(id, live.label()))
+        SyncAction::Disk(Operation::Relabel(id, live.label()))
     } else if !wants(live, inputs) && inputs.is_place_own {
-        Plan::Release(head.place.value)
+        SyncAction::Release(head.place.value)
     } else {
-        Plan::Nothing
+        SyncAction::Nothing
     }
 }
 

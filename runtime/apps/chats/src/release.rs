@@ -1,7 +1,7 @@
 //! Deletes a spare copy, once the chat's place has read all of it back.
 
 use crate::api::{Ask, Tell};
-use crate::plan::Plan;
+use crate::plan::SyncAction;
 use crate::record::Entry;
 use crate::store::{Done, Operation, Part, Parts, Proof, Store};
 use crate::worker::Task;
@@ -142,7 +142,7 @@ impl Chats {
         // Only what that computer has confirmed counts, not what this one has heard since.
         let heads = entry.record.live().zip(self.catalog.live(id));
         let is_confirmed = heads.is_some_and(|(theirs, known)| theirs.head == known.head);
-        if !is_confirmed || self.plan(ctx, id) != Plan::Release(place) {
+        if !is_confirmed || self.plan(ctx, id) != SyncAction::Release(place) {
             self.finish(id, None, Err(Error::Changed))
         } else if theirs == own {
             self.finish(id, None, Ok(()))?;

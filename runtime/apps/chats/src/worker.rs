@@ -4,7 +4,7 @@ use crate::api::{Ask, Tell};
 use crate::catalog::Catalog;
 use crate::fetch::Fetch;
 use crate::jobs::Purpose;
-use crate::plan::{Inputs, Plan, plan};
+use crate::plan::{Inputs, SyncAction, plan};
 use crate::store::{Done, Fault, IDS_MAX, Operation, Proof, STORE, Store};
 use crate::sync::cursor_key;
 use crate::{Answer, Awaited, CHATS, ChatId, Chats, Ctx, Error, Message, NodeId, PEER_WAIT};
@@ -182,7 +182,7 @@ impl Chats {
         }
     }
 
-    pub(crate) fn plan(&self, ctx: &Ctx, id: ChatId) -> Plan {
+    pub(crate) fn plan(&self, ctx: &Ctx, id: ChatId) -> SyncAction {
         let me = ctx.node();
         let place = self.catalog.live(id).map(|live| live.head.place.value);
         let inputs = Inputs {
@@ -197,34 +197,34 @@ impl Chats {
         plan(&self.catalog, id, inputs)
     }
 
-    fn carry_out(&mut self, ctx: &mut Ctx, id: ChatId, plan: Plan) -> Outcome {
+    fn carry_out(&mut self, ctx: &mut Ctx, id: ChatId, plan: SyncAction) -> Outcome {
         match plan {
-            Plan::Nothing => Ok(()),
-            Plan::Delete(clock) => self.catalog.delete_covered(ctx, id, clock),
-            Plan::Claim => {
+            SyncAction::Nothing => Ok(()),
+            SyncAction::Delete(clock) => self.catalog.delete_covered(ctx, id, clock),
+            SyncAction::Claim => {
                 self.worker.claimed.insert(id);
                 self.catalog.claim(ctx, id).map(drop)
             }
-            Plan::GiveUpHead => {
+            SyncAction::GiveUpHead => {
                 self.worker.claimed.insert(id);
                 self.worker.inspect(id);
                 self.catalog.give_up_head(ctx, id)
             }
-            Plan::Disk(operation) => self.operate(ctx, id, &operation),
-            Plan::Fetch
+            SyncAction::Disk(operation) => self.operate(ctx, id, &operation),
+            SyncAction::Fetch
                 if !self.peers.is_empty()
                     && (self.worker.refusals < PROBES || self.catalog.held(id).is_some()) =>
             {
                 self.fetch(ctx, id, None)
             }
-            Plan::Forget(place) => {
+            SyncAction::Forget(place) => {
                 self.catalog.forget(ctx, id);
                 // If it is linked again, it has to list its chats from the beginning.
                 ctx.delete(&cursor_key(place));
                 Ok(())
             }
-            Plan::Release(place) if self.peers.contains_key(&place) => self.release(ctx, id),
-            Plan::Fetch | Plan::Release(_) => {
+            SyncAction::Release(place) if self.peers.contains_key(&place) => self.release(ctx, id),
+            SyncAction::Fetch | SyncAction::Release(_) => {
                 self.worker.parked.insert(id);
                 Ok(())
             }

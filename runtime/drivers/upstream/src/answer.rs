@@ -13,7 +13,7 @@ use serde_json::Value;
 pub(crate) struct Reader {
     /// The beginning of a line.
     held: Vec<u8>,
-    place: Place,
+    section: Section,
     /// What has come of the open call's arguments.
     arguments: String,
     /// The tokens that the answer may have; nothing where its server decides.
@@ -33,7 +33,7 @@ pub(crate) struct Reader {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Place {
+enum Section {
     #[default]
     Text,
     Thoughts,
@@ -165,7 +165,7 @@ impl Reader {
                 "the upstream server sent a tool call that is too long",
             ));
         }
-        if self.place == Place::Text {
+        if self.section == Section::Text {
             match self.late.take() {
                 Some(late) => add(&format!("{late}{text}")),
                 None if text.is_empty() => {}
@@ -201,12 +201,12 @@ impl Reader {
         let delta = choice.delta;
         let thoughts = delta.reasoning_content.or(delta.reasoning);
         if let Some(thoughts) = thoughts.filter(|thoughts| !thoughts.is_empty()) {
-            self.enter(Place::Thoughts, text);
+            self.enter(Section::Thoughts, text);
             text.push_str(&thoughts);
         }
         let said = delta.content.or(choice.text);
         if let Some(said) = said.filter(|said| !said.is_empty()) {
-            self.enter(Place::Text, text);
+            self.enter(Section::Text, text);
             text.push_str(&said);
         }
         for call in delta.tool_calls.into_iter().flatten() {
@@ -214,13 +214,13 @@ impl Reader {
         }
         if let Some(why) = choice.finish_reason {
             let is_cut = why == "length" || is_full;
-            let is_in_call = matches!(self.place, Place::Call(_));
+            let is_in_call = matches!(self.section, Section::Call(_));
             if is_cut && is_in_call && serde_json::from_str::<Value>(&self.arguments).is_err() {
                 // Without the closing mark the client gets no call.
                 self.end = Some(EndReason::Length);
                 return;
             }
-            self.enter(Place::Text, text);
+            self.enter(Section::Text, text);
             self.end = Some(match &*why {
                 "length" => EndReason::Length,
                 _ => EndReason::Stop,
@@ -232,8 +232,8 @@ impl Reader {
         let name = call.function.name.filter(|name| !name.is_empty());
         if let Some(name) = name {
             // Some servers give all calls of an answer the same index.
-            self.enter(Place::Text, text);
-            self.enter(Place::Call(call.index), text);
+            self.enter(Section::Text, text);
+            self.enter(Section::Call(call.index), text);
             text.push_str(&format!(
                 "{{\"name\": {}, \"arguments\": ",
                 Value::from(name)
@@ -244,34 +244,34 @@ impl Reader {
             Some(Value::String(written)) => written,
             Some(other) => other.to_string(),
         };
-        if self.place == Place::Call(call.index) && !arguments.is_empty() {
+        if self.section == Section::Call(call.index) && !arguments.is_empty() {
             self.arguments.push_str(&arguments);
             text.push_str(&arguments);
         }
     }
 
     /// Writes the marks between thoughts, text and calls.
-    fn enter(&mut self, place: Place, text: &mut String) {
-        if self.place == place {
+    fn enter(&mut self, section: Section, text: &mut String) {
+        if self.section == section {
             return;
         }
-        match self.place {
-            Place::Text => {}
-            Place::Thoughts => text.push_str(&format!("\n{THOUGHTS_CLOSE}\n\n")),
-            Place::Call(_) => {
+        match self.section {
+            Section::Text => {}
+            Section::Thoughts => text.push_str(&format!("\n{THOUGHTS_CLOSE}\n\n")),
+            Section::Call(_) => {
                 let arguments = if self.arguments.is_empty() { "{}" } else { "" };
                 text.push_str(&format!("{arguments}}}\n{CALL_CLOSE}"));
             }
         }
-        match place {
-            Place::Text => {}
-            Place::Thoughts => text.push_str(&format!("{THOUGHTS_OPEN}\n")),
-            Place::Call(_) => {
+        match section {
+            Section::Text => {}
+            Section::Thoughts => text.push_str(&format!("{THOUGHTS_OPEN}\n")),
+            Section::Call(_) => {
                 self.arguments.clear();
                 text.push_str(&format!("\n{CALL_OPEN}\n"));
             }
         }
-        self.place = place;
+        self.section = section;
     }
 }
 

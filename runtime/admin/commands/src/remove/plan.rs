@@ -12,7 +12,7 @@ pub(super) enum Whom {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Plan<'a> {
+pub(super) struct RemovalPlan<'a> {
     pub(super) tickets: BTreeSet<TicketKey>,
     pub(super) removed: Vec<&'a MemberFact>,
     /// Other computers of the same person that joined by these tickets: they stay.
@@ -38,7 +38,7 @@ pub enum Obstacle {
     Itself,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> RemovalPlan<'a> {
     /// `issued` are the tickets of this computer, `me`.
     pub(super) fn new(
         me: &MemberFact,
@@ -174,7 +174,7 @@ mod tests {
         let plan = |me: usize, issued: &[TicketRow], whom| {
             let mut others = all.to_vec();
             let me = others.remove(me);
-            let plan = Plan::new(&me, &others, issued, &whom)?;
+            let plan = RemovalPlan::new(&me, &others, issued, &whom)?;
             let nodes = |of: &[&MemberFact]| Vec::from_iter(of.iter().map(|it| it.node.0[0]));
             let tickets = plan.tickets.iter().map(|key| key.0[0]).collect();
             Ok([
