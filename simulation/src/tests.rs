@@ -13,6 +13,7 @@ mod limits;
 mod neighbourhood;
 mod paths;
 mod pool;
+mod sharing;
 mod swarm;
 
 use crate::{Answer, Ask, ClientId, Mesh, MeshBuilder, State, secs};

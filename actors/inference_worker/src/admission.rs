@@ -60,7 +60,12 @@ impl InferenceWorker {
             return refuse(sink, id.attempt, self.busy(), out);
         }
         if let Err(why) = self.has_room(id, limited) {
-            return self.turn_away(sink, (id, model), why, out);
+            let is_full = matches!(why, RejectReason::QueueFull | RejectReason::OriginHasAll);
+            let may_displace = is_full && !limited && !self.jobs.contains_key(&id);
+            match self.queue.displaced_by(&job).filter(|_| may_displace) {
+                Some(other) => self.refuse_job(other, self.busy(), out),
+                None => return self.turn_away(sink, (id, model), why, out),
+            }
         }
         let load = self.load();
         if load.active >= load.slots {

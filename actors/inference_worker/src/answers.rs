@@ -276,7 +276,10 @@ impl InferenceWorker {
     /// Assigns free slots to queued jobs.
     pub(crate) fn fill_slots(&mut self, now: Now, out: &mut Outbox) {
         while self.load().active < self.seed.slots {
-            let Some(job) = self.queue.pop() else { break };
+            let running = self.jobs.values().filter(|it| !it.waits());
+            let Some(job) = self.queue.pop(running.map(|it| it.party)) else {
+                break;
+            };
             self.expect_answer(now);
             if let Some(entry) = self.jobs.get_mut(&job.id) {
                 entry.stage = Stage::Beginning;

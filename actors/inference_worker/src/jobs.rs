@@ -1,7 +1,8 @@
-//! Per-job state, and the queue of jobs waiting for a slot.
+//! Per-job state.
 
 use crate::InferenceWorker;
 use crate::followers::Migration;
+use crate::queue::{Party, party_of};
 use kernel::Deadline;
 use messages::inference_worker::{READ_EVERY, Sink};
 use messages::limits::TOKENS_MAX;
@@ -11,7 +12,6 @@ use messages::{
     Address, Digest, EndReason, Job, JobId, Message, Micros, ModelId, Mono, NodeId, Output, Scope,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
 
 /// A beacon is sent this long after the last reply. Consumers expect a message every 500 ms.
 pub(crate) const BEACON_AFTER: Micros = Micros::from_millis(400);
@@ -22,6 +22,7 @@ pub(crate) const FULL_MAX: Micros = Micros::from_secs(30);
 pub(crate) struct Entry {
     pub(crate) sink: Sink,
     pub(crate) model: ModelId,
+    pub(crate) party: Party,
     /// The prompt digest reported by an earlier provider.
     pub(crate) expect: Option<Digest>,
     /// The position of the next token, counting resumed tokens.
@@ -77,6 +78,7 @@ impl Entry {
         Self {
             sink,
             model: job.model,
+            party: party_of(job),
             expect: job.expect,
             position: count(job.resume.len()),
             end_at: job.max_tokens.unwrap_or(longest).min(longest),
@@ -118,49 +120,6 @@ impl Entry {
             reason,
             tokens: self.position,
         }))
-    }
-}
-
-/// Jobs waiting for a slot, oldest first. Origins are served round-robin, so a busy origin delays
-/// each of the others by at most one job. The caller bounds the length.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Queue {
-    jobs: VecDeque<Box<Job>>,
-    /// The origin that was served last.
-    last: Option<NodeId>,
-}
-
-impl Queue {
-    pub(crate) fn len(&self) -> usize {
-        self.jobs.len()
-    }
-
-    pub(crate) fn origins(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.jobs.iter().map(|job| job.id.origin)
-    }
-
-    pub(crate) fn push(&mut self, job: Box<Job>) {
-        self.jobs.push_back(job);
-    }
-
-    /// Pops the oldest job of the next origin.
-    pub(crate) fn pop(&mut self) -> Option<Box<Job>> {
-        let after = self.origins().filter(|origin| Some(*origin) > self.last);
-        let next = after.min().or_else(|| self.origins().min())?;
-        self.last = Some(next);
-        let at = self.origins().position(|origin| origin == next)?;
-        self.jobs.remove(at)
-    }
-
-    pub(crate) fn remove(&mut self, id: JobId) {
-        self.jobs.retain(|job| job.id != id);
-    }
-
-    /// All queued jobs, sorted by origin and then by age.
-    pub(crate) fn ids(&self) -> Vec<JobId> {
-        let mut ids: Vec<JobId> = self.jobs.iter().map(|job| job.id).collect();
-        ids.sort_by_key(|id| id.origin);
-        ids
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! # Role
 //! Decides which jobs the device's engine works on. It accepts or refuses each job immediately,
-//! queues jobs fairly by origin, batches the running jobs into steps, and tracks token positions.
+//! queues jobs fairly (`queue.rs`), batches running jobs into steps, and tracks token positions.
 //! Each device has one worker, which never recovers job state from a session or the engine. On a
 //! device with model files, the scheduler stands in for the engine.
 //!
@@ -142,6 +142,7 @@ mod followers;
 mod imports;
 mod jobs;
 mod pace;
+mod queue;
 mod race;
 mod watched;
 
@@ -152,7 +153,7 @@ use admission::count;
 use engine::{Engine, Models, Phase};
 use exports::Exports;
 use imports::{IMPORTS_MAX, Import};
-use jobs::{Entry, Queue, Stage};
+use jobs::{Entry, Stage};
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Reasons, Signal, View, Watched};
 use messages::inference_worker::{Input, Seed, Sink};
 use messages::observer::DeviceFact;
@@ -161,6 +162,7 @@ use messages::wire::cache::Follow;
 use messages::wire::latest::Load;
 use messages::{Address, JobId, Label, Message, NetworkId, Now, scheduler};
 use pace::Measured;
+use queue::Queue;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use watched::Report;

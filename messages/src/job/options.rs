@@ -48,6 +48,8 @@ pub struct Options {
     pub peer_reads_helpers: bool,
     /// Sent only to providers at [`JobLevel::Scopes`].
     pub scope: crate::Scope,
+    /// Identifies the requesting member's person, if named. Set by the provider's transport.
+    pub person: Option<crate::Digest>,
 }
 
 /// The job features that a node supports. Each level includes the previous ones.
@@ -128,6 +130,8 @@ pub(crate) struct OptionFields {
     peer_reads_helpers: bool,
     #[serde(skip)]
     scope: crate::Scope,
+    #[serde(skip)]
+    person: Option<crate::Digest>,
 }
 
 /// The kind of output. It is always encoded as text, so that another provider can resume it.
@@ -180,6 +184,12 @@ pub(crate) fn bounded<'de, D: Deserializer<'de>, const MAX: usize>(
 }
 
 impl Options {
+    /// Records the person in the requesting member's ticket.
+    pub fn set_person(&mut self, name: &crate::Name) {
+        let digest = || crate::Digest::of("mesh-node person", &[name.folded().as_bytes()]);
+        self.person = (!name.is_empty()).then(digest);
+    }
+
     /// Whether all options have their defaults.
     #[must_use]
     pub fn are_none(&self) -> bool {

@@ -189,7 +189,10 @@ impl Ask {
             audience: self.audience.clone(),
             names_early: false,
             auto: None,
-            tenant: Digest::default(),
+            tenant: match self.account == Account::Owner {
+                true => Digest::default(),
+                false => Digest::of("simulated tenant", &[self.account.name().as_bytes()]),
+            },
             silence: self.silence,
         }
     }

@@ -123,6 +123,7 @@ impl Shared {
             self.counts().unread_jobs.add_one();
             return reset(&mut send, reader.recv_mut(), code::BAD);
         };
+        job.options.set_person(&member.person);
         let line = JobLine::of(&job);
         let inbox = Arc::new(ReplyInbox::new(job.id.attempt, member.last_replies));
         let at = Address::Stream(stream);

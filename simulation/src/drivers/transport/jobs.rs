@@ -148,13 +148,15 @@ impl Transport {
             return;
         };
         let peer = entry.peer;
-        let Some(job) = job_of(bytes) else {
+        let Some(mut job) = job_of(bytes) else {
             return;
         };
         let end = End::Serving(Outbox::default());
         let stream = self.begin_stream(connection, Some(number), job.id.attempt, end, ctx);
         let person = self.persons.get(&(network, peer)).cloned();
-        let meter = Meter::new(stream, (network, peer), &person.unwrap_or_default(), &job);
+        let person = person.unwrap_or_default();
+        job.options.set_person(&person);
+        let meter = Meter::new(stream, (network, peer), &person, &job);
         tell_lender(stream, Some(meter.admit(&job)), ctx);
         if let Some(entry) = self.streams.get_mut(&stream) {
             let input = Session::Inbound { stream, link, job };

@@ -144,6 +144,7 @@ pub(super) fn requests() -> [JobRequest; 3] {
             peer_reads_progress: false,
             peer_moves_caches: false,
             peer_reads_helpers: false,
+            person: None,
             scope: crate::Scope::default(),
             transfer: crate::wire::cache::Transfer::default(),
             output: Output::Scores(5),
