@@ -1,5 +1,6 @@
 //! Tracks admitted work and work that is awaiting a verdict.
 
+use crate::claims::Claims;
 use kernel::Outbox;
 use lending::{Account, Denial, Lending, Tab, Used};
 use messages::lender::{Admit, AnswerId, Report, Verdict, Work};
@@ -28,6 +29,7 @@ pub(crate) struct Admissions {
     places: BTreeMap<Work, QueueKey>,
     /// The owner's account in each network. All of the owner's computers are exempt from the cap.
     owner: BTreeMap<NetworkId, Account>,
+    claims: Claims,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -124,16 +126,23 @@ impl Admissions {
         matches!(admit.work, Work::Job(_)) && owner != Some(&admit.account)
     }
 
-    /// Whether members' concurrent jobs have reached the owner's cap.
-    fn is_full(&self, at_once: Option<u32>) -> bool {
+    /// Whether the owner's cap leaves a place for this job. Otherwise its person starts to wait.
+    fn has_place(&mut self, now: Wall, admit: &Admit, most: u32) -> bool {
         let jobs = self.admitted.values().filter(|it| it.is_capped);
-        at_once.is_some_and(|most| jobs.take(most as usize).count() == most as usize)
+        let holders = Vec::from_iter(jobs.map(|it| it.tab.asker()));
+        let has_place = self.claims.leave_room(now, &admit.account, &holders, most);
+        match has_place {
+            true => self.claims.remove(&admit.account),
+            false => self.claims.renew(now, &admit.account),
+        }
+        has_place
     }
 
     /// Sends a verdict and returns true, or returns false if the work has to wait.
     fn judge(&mut self, now: Wall, admit: &Admit, lending: &mut Lending, out: &mut Outbox) -> bool {
         let is_capped = self.is_capped(admit);
-        if is_capped && self.is_full(lending.rules.at_once) {
+        let cap = lending.rules.at_once.filter(|_| is_capped);
+        if cap.is_some_and(|most| !self.has_place(now, admit, most)) {
             kernel::sometimes!(
                 true,
                 "lender: members have as many requests as the owner takes"

@@ -43,6 +43,7 @@
 //! resume from the last published values, or else from the stored usage.
 
 mod admissions;
+mod claims;
 mod idle;
 mod networks;
 mod storage;

@@ -1,5 +1,6 @@
 //! Tests one lender against a fake store.
 
+mod cap;
 mod continuations;
 mod meter;
 
