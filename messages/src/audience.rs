@@ -31,6 +31,8 @@ pub struct Scope {
     pub may_forward: bool,
     /// Whether the job embeds a passage for retrieval, which is accounted separately.
     pub is_passage: bool,
+    /// Whether the job may run only while its device has no other kind of work.
+    pub is_background: bool,
 }
 
 impl Audience {
@@ -145,7 +147,7 @@ impl Audience {
         Scope {
             may_forward: listed.is_some() && self.may_forward(provider),
             computers: listed,
-            is_passage: false,
+            ..Scope::default()
         }
     }
 }

@@ -113,6 +113,8 @@ pub struct Admit {
     pub may_wait: bool,
     /// The answer id of a member's job, which another computer may already have counted.
     pub answer: Option<AnswerId>,
+    /// Whether it is a member's background job.
+    pub is_background: bool,
 }
 
 /// Identifies an answer across all computers that work on it, without revealing its text.

@@ -169,6 +169,17 @@ pub struct Query {
     pub standby_for: Option<Via>,
     /// Which sleeping computers the request may wake.
     pub wake: Wake,
+    /// Set if the request uses only spare capacity. The router does not reply while there is none.
+    pub background: Option<Background>,
+}
+
+/// The state of a background request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Background {
+    /// Tenants share the spare slots equally.
+    pub tenant: crate::Digest,
+    /// Whether a provider still has its job.
+    pub has_provider: bool,
 }
 
 /// Which sleeping computers a request may wake.
@@ -245,6 +256,7 @@ impl Query {
             warm: None,
             standby_for: None,
             wake: Wake::AllBut(List::new()),
+            background: None,
         }
     }
 }

@@ -53,6 +53,11 @@ impl InferenceWorker {
             self.finished += 1;
             return out.tell(entry.end(id, EndReason::Length));
         }
+        if !entry.scope.is_background {
+            self.suspend_background(out);
+        } else if self.has_foreground() {
+            return refuse(sink, id.attempt, self.busy(), out);
+        }
         if entry.follow != Some(Follow::Standby) {
             self.displace_followers(id, out);
         }
@@ -71,6 +76,8 @@ impl InferenceWorker {
         if load.active >= load.slots {
             self.has_no_room(id.origin, model, out);
         }
+        // Peers may last have heard of one foreground job, which is the same number of jobs.
+        self.report.urgent |= entry.scope.is_background && self.jobs.is_empty();
         out.watch(sink.address());
         self.queue.push(job);
         self.jobs.insert(id, entry);

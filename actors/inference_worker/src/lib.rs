@@ -8,7 +8,8 @@
 //!
 //! It also copies KV caches; the tables omit those messages. It exports a cache with the asker's
 //! permit (`exports.rs`), and imports one for a job that names a source (`imports.rs`, `race.rs`).
-//! A follower job only fills the cache (`followers.rs`).
+//! A follower job only fills the cache (`followers.rs`), and a background job yields to all others
+//! (`background.rs`).
 //!
 //! # Inputs
 //! `inference_worker::Input`: jobs from sessions and requests, flow control and cancellation from
@@ -136,6 +137,7 @@
 
 mod admission;
 mod answers;
+mod background;
 mod engine;
 mod exports;
 mod followers;

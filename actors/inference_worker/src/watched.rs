@@ -158,14 +158,15 @@ impl InferenceWorker {
         let (load, finished) = (self.load(), self.finished);
         let urgent = std::mem::take(&mut self.report.urgent);
         let is_measured = self.measured.take_news(now);
-        if urgent || is_measured || self.report.routed != Some(load) {
-            self.report.routed = Some(load);
+        let routed = self.foreground_load();
+        if urgent || is_measured || self.report.routed != Some(routed) {
+            self.report.routed = Some(routed);
             out.tell(Message::Router(router::Input::Local {
                 me: self.seed.me,
                 device: self.seed.device,
                 models: self.served(),
                 paces: self.measured.told(),
-                load,
+                load: routed,
             }));
         }
         if is_measured && !urgent {
@@ -197,7 +198,7 @@ impl InferenceWorker {
             out.tell(Message::Publisher(network, models));
             self.tell_paces(network, out);
         }
-        let load = self.load();
+        let load = self.foreground_load();
         let load = catalog_publisher::Input::Load { device, load };
         out.tell(Message::Publisher(network, load));
     }

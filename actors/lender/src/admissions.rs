@@ -41,6 +41,7 @@ struct Admitted {
     answer: u64,
     /// Whether the work counts towards the cap on members' requests.
     is_capped: bool,
+    is_background: bool,
     /// Set if the work resumes an answer that another computer has already counted.
     continues: Option<(NetworkId, AnswerId)>,
 }
@@ -129,9 +130,12 @@ impl Admissions {
     /// Whether the owner's cap leaves a place for this job. Otherwise its person starts to wait.
     fn has_place(&mut self, now: Wall, admit: &Admit, most: u32) -> bool {
         let jobs = self.admitted.values().filter(|it| it.is_capped);
+        // Other jobs suspend background jobs, so those cannot keep them out.
+        let jobs = jobs.filter(|it| admit.is_background || !it.is_background);
         let holders = Vec::from_iter(jobs.map(|it| it.tab.asker()));
         let has_place = self.claims.leave_room(now, &admit.account, &holders, most);
         match has_place {
+            _ if admit.is_background => {}
             true => self.claims.remove(&admit.account),
             false => self.claims.renew(now, &admit.account),
         }
@@ -175,6 +179,7 @@ impl Admissions {
                     arrival,
                     answer,
                     is_capped,
+                    is_background: admit.is_background,
                     continues,
                 };
                 self.admitted.insert(admit.work, admitted);

@@ -133,6 +133,7 @@ impl Fixture {
                 sound: 0,
             },
             may_wait: matches!(work, Work::Request(_)),
+            is_background: false,
             answer: None,
         };
         verdicts(&self.tell(Input::Admit(Box::new(admit))))
@@ -420,7 +421,9 @@ fn sends_keys_to_access_on_change_and_restart() {
     let added = it.change(Change::Key("editor".into(), Some(Key { digest, limit })));
     for effects in [added, it.tell(Input::AttachAccess)] {
         let keys = told!(effects, Message::Access(messages::access::Input::Keys(it, _)) => it);
-        let expected = BTreeMap::from([("editor".into(), digest)]);
+        let kind = lending::KeyKind::Standard;
+        let expected =
+            BTreeMap::from([("editor".into(), messages::access::NamedKey { digest, kind })]);
         assert_eq!(Vec::from_iter(keys), [expected]);
     }
 }
@@ -509,6 +512,7 @@ fn exempts_owners_other_computers_from_cap() {
                 sound: 0,
             },
             may_wait: false,
+            is_background: false,
             answer: None,
         };
         verdicts(&fixture.tell(Input::Admit(Box::new(admit))))

@@ -62,7 +62,7 @@ impl PeerSession {
             accepting,
             level: self.links.handshake().peer_level(),
             load,
-            in_flight: u32::try_from(self.streams.ours()).unwrap_or(u32::MAX),
+            in_flight: u32::try_from(self.streams.in_foreground()).unwrap_or(u32::MAX),
             rtt: path.rtt,
         };
         if let Some(state) = self.report.for_router(now, state, &self.peer, is_active) {

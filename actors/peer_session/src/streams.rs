@@ -9,7 +9,7 @@ use messages::{
     RequestId, StreamId,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A local request and its attempt number.
 pub(crate) type Attempt = (RequestId, u32);
@@ -18,6 +18,8 @@ pub(crate) type Attempt = (RequestId, u32);
 pub(crate) struct Streams {
     /// Streams that the transport is still opening.
     opening: Awaited<Attempt>,
+    /// The outbound background jobs, opening or open.
+    background: BTreeSet<Attempt>,
     /// Open streams in both directions.
     open: BTreeMap<StreamId, Side>,
     /// The models that this node serves, with their devices.
@@ -83,6 +85,9 @@ impl Streams {
             }
             let attempt = (job.id.request, job.id.attempt);
             self.opening.ask(attempt, now + OPENING_MAX, ());
+            if job.options.scope.is_background {
+                self.background.insert(attempt);
+            }
             Ok(())
         }
     }
@@ -96,6 +101,7 @@ impl Streams {
     pub(crate) fn on_open_failed(&mut self, of: Attempt, is_full: bool) -> NotOpened {
         kernel::sometimes!(true, "session: a stream does not open");
         self.opening.answered(&of);
+        self.background.remove(&of);
         why_not_opened(is_full)
     }
 
@@ -103,6 +109,9 @@ impl Streams {
     pub(crate) fn take_late(&mut self, now: Mono) -> impl Iterator<Item = Attempt> + use<> {
         let late = self.opening.take_late(now);
         kernel::sometimes!(!late.is_empty(), "session: an opening is not answered");
+        for (of, ()) in &late {
+            self.background.remove(of);
+        }
         late.into_iter().map(|(of, ())| of)
     }
 
@@ -144,7 +153,9 @@ impl Streams {
     }
 
     pub(crate) fn on_closed(&mut self, stream: StreamId) {
-        self.open.remove(&stream);
+        if let Some(Side::Ours(of)) = self.open.remove(&stream) {
+            self.background.remove(&of);
+        }
     }
 
     pub(crate) fn on_serves(&mut self, serves: Vec<(ModelId, DeviceId)>, accepting: Accepting) {
@@ -171,6 +182,11 @@ impl Streams {
     /// The number of outbound jobs.
     pub(crate) fn ours(&self) -> usize {
         self.opening.len() + self.running().count()
+    }
+
+    /// The number of outbound jobs that another job would have to wait for.
+    pub(crate) fn in_foreground(&self) -> usize {
+        self.ours().saturating_sub(self.background.len())
     }
 
     /// The number of inbound jobs.

@@ -30,6 +30,7 @@ impl RequestProxy {
     pub(crate) fn query(&self, now: Mono, suspected: Option<Via>) -> Query {
         let resumable = !self.log.is_empty();
         let first = self.first.as_ref();
+        let suspended_at = self.background().and(self.left).map(|it| it.via);
         Query {
             request: self.seed.request,
             attempt: self.attempts + 1,
@@ -54,9 +55,10 @@ impl RequestProxy {
             answer: self.request().max_tokens,
             waits_at: None,
             prefill: None,
-            warm: self.following.via(),
+            warm: self.following.via().or(suspended_at),
             standby_for: None,
             wake: self.may_wake(),
+            background: self.background(),
         }
     }
 
@@ -348,6 +350,9 @@ impl RequestProxy {
         let Some(attempt) = self.phase.attempt() else {
             return;
         };
+        if self.is_suspension(loss) {
+            return self.suspend(now, loss, out);
+        }
         let (via, has_replied) = (attempt.via, attempt.has_replied());
         let (wait, goes_on) = exclusion_after(loss);
         // The same device may have another model for `auto`; this one's context length rules it
@@ -506,6 +511,8 @@ impl RequestProxy {
             .left
             .take()
             .or_else(|| choice.kept.filter(|_| self.log.is_empty()));
+        // A background attempt may be suspended before it has a cache of its own.
+        self.left = self.background().and(kept);
         job.options.transfer.source = kept.and_then(|kept| self.permit(kept, &choice, out));
         let waits = (self.suspicions, self.seed.silence);
         let attempt = Attempt::begin(now, choice, job, waits, out);
@@ -525,6 +532,7 @@ impl RequestProxy {
         let mut options = seed.options.clone();
         options.scope = Scope {
             is_passage: options.scope.is_passage,
+            is_background: self.seed.options.scope.is_background,
             ..self.seed.audience.scope(choice.via.node(), &choice.advert)
         };
         Job {
@@ -552,7 +560,7 @@ impl RequestProxy {
     }
 
     /// Whether only the End is missing. A zero-token answer is complete once it is accepted.
-    const fn is_whole(&self) -> bool {
+    pub(crate) const fn is_whole(&self) -> bool {
         self.first.is_some() && self.log.is_full()
     }
 

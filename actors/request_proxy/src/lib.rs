@@ -110,7 +110,8 @@
 //!   queued yet, so it has no queue position to lose.
 //! - A sleeping computer: 90 s, with status updates to the client, then 10 s for it to start
 //!   serving (`waking.rs`).
-//! - All these limits are suspended while the client applies backpressure.
+//! - All these limits are suspended while the client applies backpressure, and while a
+//!   background request waits for spare capacity (`background.rs`).
 //!
 //! A provider that sends Waits after Accepted is requesting a handover. It keeps the job until
 //! another provider accepts it (`handover.rs`). A suspected provider that has prefilled 1,024
@@ -139,6 +140,7 @@
 //! streams and workers drop its job.
 
 mod attempt;
+mod background;
 mod conversation;
 mod delivery;
 mod failover;
@@ -546,6 +548,11 @@ impl Machine for RequestProxy {
             Phase::Routing(_) if is_due(self.gives_up(), now) => {
                 kernel::sometimes!(true, "request: the search takes too long");
                 self.give_up(GaveUp::NoneLeft, out);
+            }
+            Phase::Routing(question @ QueryState::Asked(_))
+                if asks(question) && self.background().is_some() =>
+            {
+                self.wait_for_capacity(now, out);
             }
             Phase::Routing(question) if asks(question) => {
                 // An unanswered query was lost in a router crash.

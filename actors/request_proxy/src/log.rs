@@ -50,7 +50,8 @@ impl Log {
             return false;
         }
         self.ids.push(id);
-        if !self.providers.contains(&via) {
+        // A background answer may be resumed by any number of providers.
+        if !self.providers.contains(&via) && self.providers.len() < ATTEMPTS_MAX as usize {
             self.providers.push(via);
         }
         // Compare per attempt, not per provider: its engine may have been replaced.

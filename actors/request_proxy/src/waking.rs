@@ -12,9 +12,10 @@ use messages::{List, Micros, Mono, Name};
 impl RequestProxy {
     /// Wakes no computer while a started answer's provider may still recover. Nor does it for an
     /// answer that filled its context, which is already complete and would fail if the wake-up did,
-    /// or for a passage search, which can fall back to keyword ranking.
+    /// or for a passage search, which can fall back to keyword ranking, or for background work.
     pub(crate) fn may_wake(&self) -> Wake {
-        let can_do_without = self.filled || self.seed.options.scope.is_passage;
+        let scope = &self.seed.options.scope;
+        let can_do_without = self.filled || scope.is_passage || scope.is_background;
         match can_do_without || self.first.is_some() && self.phase.attempt().is_some() {
             true => Wake::Nobody,
             false => Wake::AllBut(List::truncated(self.witnesses.workers())),

@@ -61,7 +61,9 @@ pub(crate) fn choose(
         kept: kept_before(table, query),
     };
     let via = chosen.via;
-    table.remember_choice(via, now);
+    if query.background.is_none() {
+        table.remember_choice(via, now);
+    }
     let reader = Affinity {
         via,
         model: choice.advert.model,
@@ -166,6 +168,23 @@ impl Candidate<'_> {
             Via::Local(..) => self.via == at,
             Via::Peer(_, node) => self.remote && self.via.node() == node,
         }
+    }
+
+    /// The candidate as a background request sees it, if it has no other work and a free slot.
+    fn if_spare(self, table: &Table, now: Mono) -> Option<Self> {
+        let jobs = table.background.placed_at(now, self.via)?;
+        let own_jobs = jobs;
+        // Jobs at an upstream server cannot yield, so its load includes them.
+        let reported = if self.advert.compute.resumable {
+            0
+        } else {
+            jobs
+        };
+        (self.jobs <= reported && jobs < self.slots).then_some(Self {
+            jobs,
+            own_jobs,
+            ..self
+        })
     }
 
     /// Whether a job would have to wait for a slot or for the model to load.
@@ -403,6 +422,14 @@ fn best_of<'a>(
             let full = || provider.is_full(now).then_some(WhyNot::Full);
             let Some(why) = bar(query, *via, &provider.report, advert).or_else(full) else {
                 let mut it = candidate(*via, provider, advert, now, query);
+                if query.background.is_some() {
+                    is_full = true;
+                    fit.extend(it.if_spare(table, now));
+                    continue;
+                }
+                // Among equals, prefer a provider that has nothing to suspend.
+                let placed = table.background.placed_at(now, *via);
+                it.own_jobs += u64::from(placed > Some(0));
                 if query.waits_at.is_some_and(|(at, _)| it.is_at(at)) {
                     // Do not count the request's own queued job.
                     it.jobs = it.jobs.saturating_sub(1);

@@ -33,7 +33,8 @@
 //! Exactly one `Proxy::Routed` per query. When the model list changes, `Gateway::Models` and the
 //! Models fact precede that step's replies. Two kinds of query may get no reply: one sent during
 //! prefill is answered only if another provider would finish clearly sooner, and one for a standby
-//! only if an idle computer has the model loaded.
+//! only if an idle computer has the model loaded. A background query is answered once there is a
+//! spare slot (`background.rs`).
 //!
 //! The router is *gathering* for the first 500 ms of an incarnation, while sessions and workers
 //! resend their state, and *routing* after that. In the table, "models" means both model list
@@ -94,6 +95,7 @@
 //! Requests retry lost queries.
 
 mod auto;
+mod background;
 mod choose;
 mod conversations;
 mod gone;
@@ -107,7 +109,7 @@ use choose::{Verdict, choose, meant};
 use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Signal, View};
 use messages::observer::{Fact, FactKey};
 use messages::ports::gateway;
-use messages::router::{Input, NoRoute, Other, Outcome, Query};
+use messages::router::{Input, Loss, NoRoute, Other, Outcome, Query};
 use messages::{
     Address, List, Message, Micros, ModelAdvert, ModelId, Mono, NodeId, Now, limits::LISTED_MAX,
     observer, peer_session, request_proxy, roster, waker,
@@ -136,6 +138,8 @@ pub struct Router {
     told: Option<List<ModelAdvert, LISTED_MAX>>,
     /// The table edition that `told` was built from.
     told_edition: u64,
+    /// When background requests were last offered the spare slots.
+    dispatched_at: Option<Mono>,
 }
 
 impl Router {
@@ -150,6 +154,7 @@ impl Router {
             waiting: VecDeque::new(),
             told: None,
             told_edition: 0,
+            dispatched_at: None,
         }
     }
 
@@ -163,6 +168,9 @@ impl Router {
     }
 
     fn on_route(&mut self, now: Mono, query: Query, out: &mut Outbox) {
+        if let Some(background) = query.background {
+            return self.route_background(now, query, background, out);
+        }
         // A request has one query in flight at a time, so the new one replaces the old.
         if query.standby_for.is_none() {
             self.waiting.retain(|older| older.request != query.request);
@@ -203,23 +211,8 @@ impl Router {
         others: Vec<Other>,
         out: &mut Outbox,
     ) {
-        if let Err(why) = &verdict
-            && let Some(model) = meant(&self.table, query)
-        {
-            let is_served = matches!(why, NoRoute::Busy { .. });
-            let is_allowed = |it: &_| (query.auto.iter()).all(|auto| auto.networks.contains(it));
-            let is_allowed = |it: &_| is_allowed(it) && query.audience.includes_network(*it);
-            for network in self.table.networks().into_iter().filter(is_allowed) {
-                let named = self.named.of(now, network, model);
-                let wanted = roster::Input::Wanted {
-                    model,
-                    is_served,
-                    named,
-                    wish: query.wish.clone(),
-                    audience: query.audience.clone(),
-                };
-                out.tell(Message::Roster(network, wanted));
-            }
+        if let Err(why) = &verdict {
+            self.want_providers(now, query, matches!(why, NoRoute::Busy { .. }), out);
         }
         if let Err(why) = &mut verdict
             && let Some(sleeper) = self.table.sleeper_for(query, why)
@@ -238,6 +231,25 @@ impl Router {
             others: List::truncated(others),
         };
         out.tell(Message::Proxy(query.request, routed));
+    }
+
+    fn want_providers(&self, now: Mono, query: &Query, is_served: bool, out: &mut Outbox) {
+        let Some(model) = meant(&self.table, query) else {
+            return;
+        };
+        let is_allowed = |it: &_| (query.auto.iter()).all(|auto| auto.networks.contains(it));
+        let is_allowed = |it: &_| is_allowed(it) && query.audience.includes_network(*it);
+        for network in self.table.networks().into_iter().filter(is_allowed) {
+            let named = self.named.of(now, network, model);
+            let wanted = roster::Input::Wanted {
+                model,
+                is_served,
+                named,
+                wish: query.wish.clone(),
+                audience: query.audience.clone(),
+            };
+            out.tell(Message::Roster(network, wanted));
+        }
     }
 
     fn on_no_room(&mut self, now: Mono, origin: NodeId, model: ModelId, out: &mut Outbox) {
@@ -278,6 +290,10 @@ impl Router {
     }
 
     fn on_down(&mut self, now: Mono, who: Address, why: &Exit, out: &mut Outbox) {
+        if let Address::Proxy(request) = who {
+            self.table.background.remove(request);
+            return self.dispatch(now, out);
+        }
         kernel::sometimes!(why.is_crash(), "router: a provider's reporter crashes");
         let changed = match why.is_crash() {
             // Its models stay known but unroutable until the next incarnation reports.
@@ -355,8 +371,12 @@ impl Machine for Router {
             Input::Outcome { via, result } => {
                 let has_failed = matches!(result, Outcome::Lost(why) if why.is_failure());
                 self.table.forget_choice(now, via, has_failed);
+                if matches!(result, Outcome::Lost(Loss::Busy(_) | Loss::Unanswered(_))) {
+                    self.table.background.back_off(now, via);
+                }
             }
         }
+        self.dispatch_if_due(now, out);
         Ok(())
     }
 
@@ -416,6 +436,7 @@ impl Machine for Router {
                 ("providers", self.table.providers.len().to_string()),
                 ("models", models.to_string()),
                 ("waiting", self.waiting.len().to_string()),
+                ("background", self.table.background.waiting().to_string()),
             ],
         }
     }

@@ -28,6 +28,7 @@ pub(crate) struct Table {
     /// Networks in which some members are not neighbours.
     parts: BTreeSet<NetworkId>,
     pub(crate) conversations: Conversations,
+    pub(crate) background: crate::background::BackgroundQueue,
     /// The networks in which requests may have a standby.
     pub(crate) standby: BTreeSet<NetworkId>,
     /// Whether the owner needs this computer.

@@ -66,7 +66,7 @@ pub enum JobLevel {
     Controls,
     /// Jobs that follow an answer or copy a KV cache.
     Caches,
-    /// Jobs with a [`Scope`](crate::Scope). No job requires this level.
+    /// Jobs with a [`Scope`](crate::Scope). Only background jobs require this level.
     Scopes,
 }
 
@@ -74,7 +74,9 @@ impl JobLevel {
     /// The lowest level that can serve a job.
     #[must_use]
     pub fn of(prompt: &Prompt, options: &Options) -> Self {
-        if options.transfer.follow.is_some() {
+        if options.scope.is_background {
+            Self::Scopes
+        } else if options.transfer.follow.is_some() {
             Self::Caches
         } else if matches!(prompt, Prompt::Pair { .. } | Prompt::Infill(_))
             || matches!(options.output, Output::Relevance | Output::Words)

@@ -1,4 +1,5 @@
 //! No person, computer or key starves in a device's queue, and a draining node starts no jobs.
+//! Background jobs never run beside others.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
@@ -20,6 +21,8 @@ struct Worker {
     /// Each started job's party, with the parties of the jobs that were running then.
     begun: Vec<(Party, Vec<Party>)>,
     running: BTreeMap<JobId, Party>,
+    /// Whether the last job to start was a background job.
+    is_background: bool,
     /// For each waiting job, the number of jobs started before it arrived.
     arrivals: BTreeMap<JobId, usize>,
 }
@@ -71,9 +74,14 @@ impl Worker {
         let arrival = self.arrivals.remove(&job.id).unwrap_or(self.begun.len());
         let is_starved = (1..=party.len()).any(|depth| self.is_starved(&party[..depth], arrival));
         (self.begun).push((party, self.running.values().copied().collect()));
+        let is_background = job.options.scope.is_background;
+        let is_mixed = !self.running.is_empty() && self.is_background != is_background;
+        self.is_background = is_background;
         self.running.insert(job.id, party);
         if is_starved {
             Err("a person, computer or key gets two slots while another waits for one")
+        } else if is_mixed {
+            Err("a background job runs beside a foreground job")
         } else if self.is_draining {
             Err("it begins a job although it leaves")
         } else {

@@ -31,6 +31,8 @@ struct Model {
     queued: BTreeSet<Work>,
     /// Unfinished jobs admitted for anyone other than the owner.
     capped: BTreeSet<Work>,
+    /// Background jobs, which yield their places to other jobs.
+    background: BTreeSet<Work>,
     /// The store's in-flight write, and its committed state.
     writing: Option<Save>,
     stored_rules: Rules,
@@ -73,6 +75,7 @@ impl Model {
                 self.accounts.clear();
                 self.queued.clear();
                 self.capped.clear();
+                self.background.clear();
                 None
             }
             TraceEvent::Signal(kernel::Signal::Down { who, .. }) => {
@@ -102,6 +105,9 @@ impl Model {
             (self.confirmed, self.unanswered) = (None, self.unanswered + 1);
         } else if let Input::Admit(admit) = input {
             self.accounts.insert(admit.work, admit.account.clone());
+            self.background.remove(&admit.work);
+            self.background
+                .extend(admit.is_background.then_some(admit.work));
         } else if let Input::Close(work) = input {
             self.queued.remove(work);
             self.capped.remove(work);
@@ -129,11 +135,11 @@ impl Model {
             if rules.is_paused {
                 return Some("it admits a job during a pause");
             }
-            if is_capped
-                && rules
-                    .at_once
-                    .is_some_and(|it| self.capped.len() > it as usize)
-            {
+            let held = match self.background.contains(&Work::Job(*stream)) {
+                true => self.capped.len(),
+                false => self.capped.difference(&self.background).count(),
+            };
+            if is_capped && rules.at_once.is_some_and(|it| held > it as usize) {
                 return Some("it admits more jobs at once than its owner takes");
             }
             let most = rules.limit_of(&account).requests_per_day?;

@@ -37,6 +37,7 @@ pub struct Ask {
     pub(crate) account: Account,
     /// Whether the client requests `auto`, which is expected to resolve to `model`.
     pub(crate) is_auto: bool,
+    pub(crate) is_background: bool,
     /// If set, only these nodes may see the request.
     pub(crate) only: Option<BTreeSet<NodeIndex>>,
     audience: Audience,
@@ -72,6 +73,7 @@ impl Ask {
             silence: TOKEN_TIMEOUT,
             account: Account::Owner,
             is_auto: false,
+            is_background: false,
             only: None,
             audience: Audience::default(),
         }
@@ -176,6 +178,10 @@ impl Ask {
             stops: List::truncated(self.stops.iter().map(|stop| Label::truncated(stop))),
             options: Options {
                 top_k: self.top_k,
+                scope: messages::Scope {
+                    is_background: self.is_background,
+                    ..messages::Scope::default()
+                },
                 media: self.media.clone(),
                 controls: Controls {
                     reasoning_budget: self.reasoning_budget,

@@ -472,6 +472,9 @@ pub(crate) struct AskPart {
     pub(crate) top_k: u32,
     /// The maximum number of reasoning tokens. Earlier releases ignore this limit.
     pub(crate) reasoning_budget: Option<u32>,
+    /// Whether the request uses only spare capacity.
+    #[serde(default)]
+    pub(crate) background: bool,
     /// The size in bytes of an image attached to the prompt.
     pub(crate) picture: Option<usize>,
     /// The size in bytes of the prompt, or of a conversation's first turn, at four bytes per token.
@@ -517,6 +520,7 @@ impl AskPart {
             stop: None,
             top_k: 0,
             reasoning_budget: None,
+            background: false,
             picture: None,
             prompt: None,
             model: None,

@@ -352,6 +352,7 @@ impl<'a> Run<'a> {
         let mut ask = Ask::new(seed).top_k(part.top_k);
         ask = ask.reasoning_budget(part.reasoning_budget);
         (ask.account, ask.is_auto) = (part.account(), part.auto);
+        ask.is_background = part.background;
         if let Some(bytes) = part.picture {
             ask = ask.picture(bytes);
         }

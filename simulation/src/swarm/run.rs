@@ -175,6 +175,7 @@ impl Plan {
                     model: is_second.then(|| "second".to_owned()),
                     text: Some(seed),
                     within,
+                    background: seed % 7 == 0 && stage.run.mesh.world.plan.net.releases.is_empty(),
                     only: super::turns::audience(seed, (node, self.nodes)),
                     ..AskPart::new(name.clone(), node)
                 });

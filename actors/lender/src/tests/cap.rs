@@ -10,6 +10,7 @@ fn admission(number: u64, person: &str) -> Admit {
         model: Some(MODEL),
         demand: Demand::default(),
         may_wait: false,
+        is_background: false,
         answer: None,
     }
 }
@@ -22,9 +23,15 @@ fn admits(it: &mut Fixture, admit: Admit) -> bool {
 fn contended() -> Fixture {
     let mut it = Fixture::on(Disk::default());
     it.change(Change::AtOnce(Some(2)));
-    let all = [(1, "ben"), (2, "ben"), (3, "ben"), (4, "carla")];
+    let all = [
+        (1, "ben"),
+        (2, "ben"),
+        (3, "ben"),
+        (4, "carla"),
+        (9, "carla"),
+    ];
     let all = all.map(|(number, person)| admits(&mut it, admission(number, person)));
-    assert_eq!(all, [true, true, false, false]);
+    assert_eq!(all, [true, true, false, false, false]);
     it.tell(Input::Close(job(1)));
     it
 }
@@ -41,4 +48,16 @@ fn releases_the_place_if_that_person_does_not_retry() {
     let mut it = contended();
     it.wait(Micros::from_secs(3));
     assert!(admits(&mut it, admission(5, "ben")));
+}
+
+#[test]
+fn background_jobs_keep_out_only_each_other() {
+    let mut it = Fixture::on(Disk::default());
+    it.change(Change::AtOnce(Some(1)));
+    let background = |number| Admit {
+        is_background: true,
+        ..admission(number, "ben")
+    };
+    let all = [background(1), background(2), admission(3, "carla")];
+    assert_eq!(all.map(|admit| admits(&mut it, admit)), [true, false, true]);
 }

@@ -56,6 +56,7 @@ fn is_admitted(it: &mut Fixture, n: u64) -> bool {
         model: Some(MODEL),
         demand: Demand::default(),
         may_wait: false,
+        is_background: false,
         answer: Some(ANSWER),
     })));
     verdicts(&effects) == [(n, Ok(()))]

@@ -106,6 +106,7 @@ impl Meter {
                 None => Demand::of(&job.prompt, &job.options, job.max_tokens, None),
             },
             may_wait: false,
+            is_background: job.options.scope.is_background,
             answer: (self.phase == Phase::Queued).then_some(self.answer),
         }))
     }

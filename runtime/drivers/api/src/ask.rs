@@ -183,6 +183,7 @@ impl Ask {
             ))
         })?;
         let mut ask = read(shape, &fields)?;
+        ask.options.scope.is_background = is_flex(&fields);
         ask.ignored = fields.finish();
         Ok(ask)
     }
@@ -515,10 +516,20 @@ const KNOWN: &str = known!(
      functions grammar guided_choice guided_grammar guided_json guided_regex ignore_eos \
      json_schema logit_bias logprobs max_completion_tokens max_tokens messages min_p min_tokens \
      modalities model n parallel_tool_calls presence_penalty prompt reasoning reasoning_effort \
-     repeat_penalty repetition_penalty response_format seed stop stream stream_options \
-     structured_outputs suffix temperature thinking tool_choice tools top_k top_logprobs top_p \
-     typical_p"
+     repeat_penalty repetition_penalty response_format seed service_tier stop stream \
+     stream_options structured_outputs suffix temperature thinking tool_choice tools top_k \
+     top_logprobs top_p typical_p"
 );
 const KNOWN_OF_TEXTS: &str = "chat_template_kwargs content dimensions enable_thinking \
     encoding_format input keep_alive messages model prompt reasoning_effort tool_choice tools \
-    truncate";
+    service_tier truncate";
+
+/// Whether the request asks for spare capacity only. Other tiers have no effect.
+fn is_flex(fields: &Fields<'_>) -> bool {
+    let tier = fields.lenient("service_tier", Fields::string);
+    let is_flex = tier.map(|it| it.trim().eq_ignore_ascii_case("flex"));
+    if is_flex == Some(false) {
+        fields.ignore("service_tier");
+    }
+    is_flex == Some(true)
+}

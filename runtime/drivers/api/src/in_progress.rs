@@ -139,7 +139,12 @@ impl Gate {
         let queue = Arc::new(ClientQueue::default());
         {
             let mut calls = self.calls.locked();
-            if calls.len() >= self.front.config().limits.requests {
+            let most = self.front.config().limits.requests;
+            let same_account = calls.values().filter(|it| it.tab.account == *account);
+            // Background requests wait for long, and must leave connections for the others.
+            let has_share = seed.options.scope.is_background
+                && (calls.len() >= most / 4 || same_account.count() >= most / 8);
+            if calls.len() >= most || has_share {
                 let what =
                     "This computer has too many requests in progress. Try again in a moment.";
                 return Err(ApiError::overloaded(what));

@@ -76,6 +76,7 @@ impl Tabs {
             model: None,
             demand,
             may_wait: patience != Patience::None,
+            is_background: false,
             answer: None,
         }));
         let ask = Effect::Tell(Message::Lender(admit));

@@ -84,6 +84,12 @@ impl Pace {
         let tokens = hold.as_micros() as f64 / self.micros_per_token.max(0.01);
         (tokens.round() as usize).clamp(least, usize::from(u16::MAX))
     }
+
+    /// The prefill tokens per batch of background jobs. A new question waits for the batch to end.
+    pub(super) fn background_tokens(self) -> usize {
+        (self.prompt_tokens(true).max(BACKGROUND_MIN))
+            .clamp(self.alone_min, self.prompt_tokens(false))
+    }
 }
 
 /// The initial estimate: a small model on a ten-year-old CPU. The first batch corrects it.
@@ -101,6 +107,8 @@ const PROMPT_MIN: usize = LEARN_FROM;
 /// The minimum when no answer is running. llama.cpp's CPU attention is five times slower below this
 /// size, so deep in a prompt each small batch would shrink the next.
 const ALONE_MIN: usize = 64;
+/// One tile of the CPU's matrix kernel. Smaller batches unpack the weights more often.
+const BACKGROUND_MIN: usize = 128;
 
 #[cfg(test)]
 mod tests {

@@ -56,6 +56,7 @@ pub(super) struct Running {
     pub(super) request: RequestId,
     /// Set if the job only fills the KV cache, stopping before its last token.
     pub(super) follow: Option<Follow>,
+    pub(super) is_background: bool,
     /// Whether the job is waiting for a KV cache from another computer.
     pub(super) is_held_for_copy: bool,
     /// Whether that cache may still arrive, even after prefill has started.
@@ -134,6 +135,7 @@ impl Running {
             tenant: job.tenant,
             request: job.id.request,
             follow: job.options.transfer.follow,
+            is_background: job.options.scope.is_background,
             is_held_for_copy: job.options.transfer.source.is_some(),
             expects_copy: job.options.transfer.source.is_some(),
             is_announced: false,

@@ -241,20 +241,25 @@ impl Model {
         let ready = ready.filter(|(_, job)| job.slot.is_some() && job.picture().is_none());
         match self.exact {
             Some(chunk) => batching::alone(ready, chunk),
-            None => batching::together(ready, self.piece(answers), self.llama.batch_max),
+            None => batching::together(ready, self.piece(jobs, answers), self.llama.batch_max),
         }
     }
 
     /// The number of prompt tokens per batch.
-    fn piece(&self, answers: bool) -> usize {
+    fn piece(&self, jobs: &[&mut Running], answers: bool) -> usize {
         let most = self.llama.partner.as_ref().map(|_| split::PIECE_TOKENS);
-        (self.pace.prompt_tokens(answers)).min(most.unwrap_or(usize::MAX))
+        let tokens = match !answers && jobs.iter().all(|it| it.is_background) {
+            true => self.pace.background_tokens(),
+            false => self.pace.prompt_tokens(answers),
+        };
+        tokens.min(most.unwrap_or(usize::MAX))
     }
 
     /// Sends these parts and the following ones to the helpers early, and removes deferred parts
     /// from `parts`. Returns whether it is too late to add draft tokens.
     fn send_ahead(&mut self, jobs: &[&mut Running], parts: &mut Parts, answers: bool) -> bool {
-        let pieces = (self.exact).map_or_else(|| Pieces::Even(self.piece(answers)), Pieces::Exact);
+        let pieces =
+            (self.exact).map_or_else(|| Pieces::Even(self.piece(jobs, answers)), Pieces::Exact);
         let Some(partner) = &mut self.llama.partner else {
             return false;
         };

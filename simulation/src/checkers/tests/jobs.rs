@@ -55,3 +55,21 @@ fn catches_job_started_on_draining_node() {
         caught_if(planted, &mesh, "jobs", "although it leaves");
     }
 }
+
+#[test]
+fn catches_background_job_that_does_not_yield() {
+    for planted in [false, true] {
+        let mut mesh = met(Mesh::seed(1).nodes(2));
+        intercept(&mut mesh, move |_, _, message| {
+            if let (Message::Engine(_, Command::Begin(job)), true) = (message, planted) {
+                job.options.scope.is_background = job.id.request.n % 2 == 0;
+            }
+            true
+        });
+        for seed in 0..2 {
+            mesh.ask(1, crate::Ask::new(seed).max_tokens(50));
+        }
+        mesh.run_for(secs(5));
+        caught_if(planted, &mesh, "jobs", "beside a foreground job");
+    }
+}

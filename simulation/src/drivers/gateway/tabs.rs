@@ -54,6 +54,7 @@ impl Gateway {
             model: None,
             demand: Demand::of(&seed.prompt, &seed.options, seed.max_tokens, None),
             may_wait: true,
+            is_background: false,
             answer: None,
         };
         let (request, waiting, served) = (seed.request, Some(seed), None);

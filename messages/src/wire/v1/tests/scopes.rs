@@ -14,6 +14,7 @@ fn scoped() -> Box<Job> {
         computers: Some(List::truncated([NODE])),
         may_forward: false,
         is_passage: true,
+        is_background: false,
     };
     job
 }
@@ -23,7 +24,7 @@ fn scope_and_helpers_match_documented_encoding() {
     let request = JobRequest::from(scoped());
     let bytes = request.encode().unwrap();
     assert_eq!(bytes[HEADER_BYTES - 2..HEADER_BYTES], [6, 0]);
-    assert!(bytes.ends_with(&[&[1, 1][..], &NODE.0, &[0, 1]].concat()));
+    assert!(bytes.ends_with(&[&[1, 1][..], &NODE.0, &[0, 1, 0]].concat()));
     assert_eq!(request.into_job(), scoped());
     let (attempt, nodes) = (3, List::truncated([NODE]));
     let bytes = JobReply::Helpers(Helpers { attempt, nodes })

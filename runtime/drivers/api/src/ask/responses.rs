@@ -130,7 +130,7 @@ const ECHOED: &str = "instructions max_output_tokens metadata parallel_tool_call
     temperature text tool_choice tools top_p";
 pub(super) const KNOWN: &str = known!(
     "conversation include input instructions max_output_tokens metadata model parallel_tool_calls \
-     previous_response_id prompt reasoning stream temperature text tool_choice tools top_logprobs \
-     top_p truncation"
+     previous_response_id prompt reasoning service_tier stream temperature text tool_choice tools \
+     top_logprobs top_p truncation"
 );
 const ITEM: &str = "arguments call_id content input name namespace output role summary tools type";

@@ -360,3 +360,12 @@ fn a_template_is_told_how_much_to_think() {
         }
     }
 }
+
+#[test]
+fn only_the_flex_tier_marks_background_work() {
+    for (tier, is_background) in [("flex", true), (" Flex", true), ("priority", false)] {
+        let ask = taken(Shape::Chat, "service_tier", json!(tier));
+        assert_eq!(ask.options.scope.is_background, is_background);
+        assert_eq!(ask.ignored.to_string().is_empty(), is_background);
+    }
+}
