@@ -18,8 +18,15 @@ use std::collections::BTreeMap;
 /// Lifetime of a login link: long enough to copy it from one screen to another.
 pub const LINK_TIME: Micros = Micros::from_secs(300);
 
-/// API key digests, by key name.
-pub type NamedKeys = BTreeMap<Name, Digest>;
+/// An API key that this computer accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedKey {
+    pub digest: Digest,
+    pub kind: crate::lending::KeyKind,
+}
+
+/// API keys, by the name of their account.
+pub type NamedKeys = BTreeMap<Name, NamedKey>;
 /// A membership held by a computer since its grant: the network, person and tickets.
 pub type Membership = (NetworkId, Name, Basis);
 /// The contents of the `admins` file.

@@ -151,7 +151,7 @@ pub struct Report {
     pub is_passage: bool,
 }
 
-/// `Limit` and `Usage` records.
+/// `Limit`, `Usage` and `Key` records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Records {
     pub network: NetworkId,
@@ -177,6 +177,10 @@ pub struct NetworkLimits {
     pub used: BTreeMap<Name, Used>,
     /// When an owner last changed a limit.
     pub chosen: Wall,
+    /// The network's valid keys.
+    pub keys: BTreeMap<Name, crate::SharedKey>,
+    /// How many of its keys have been revoked.
+    pub revoked_keys: usize,
 }
 
 /// The lender's view of a model.

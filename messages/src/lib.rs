@@ -106,8 +106,8 @@ pub use pace::{Pace, Paces};
 pub use record::{
     Abilities, Accepting, BadAccepting, BadPrefix, Capabilities, Condition, Hold, Kind, Lineage,
     ModelAdvert, ModelDetails, Prefix, PromptTools, Record, RecordClass, RecordError, RecordKey,
-    SharedLimit, SharedPrompt, SharedUsage, Signature, SignedRecord, SplitDetails, Stamp, Title,
-    ToolMode, ToolPermission,
+    SharedKey, SharedLimit, SharedPrompt, SharedUsage, Signature, SignedRecord, SplitDetails,
+    Stamp, Title, ToolMode, ToolPermission,
 };
 pub use relay::{
     Pass, Relay, RelayAccess, RelayError, SecondPort, Serves, pin_of, url_of as relay_url,

@@ -19,6 +19,9 @@ pub struct MembersFact {
     /// Owners that have left. Not serialised, because released programs decode this type.
     #[serde(skip)]
     pub departed: Vec<NodeId>,
+    /// Whether this node's membership has provably ended. Not serialised.
+    #[serde(skip)]
+    pub is_out: bool,
     /// The issue time and predecessor of each connected member's ticket. Not serialised.
     #[serde(skip)]
     pub issued: Vec<(NodeId, Wall, Option<Predecessor>)>,

@@ -14,7 +14,7 @@ pub use condition::{Condition, Hold};
 pub(crate) use details::codec::{brief, whole};
 pub use details::{Abilities, ModelDetails, SplitDetails};
 pub use key::{BadPrefix, Prefix, RecordKey};
-pub use limits::{SharedLimit, SharedUsage};
+pub use limits::{SharedKey, SharedLimit, SharedUsage};
 pub use lineage::Lineage;
 pub use shared::{PromptTools, SharedPrompt, ToolMode, ToolPermission};
 
@@ -109,11 +109,13 @@ impl Kind {
     pub const USAGE: Self = Self(9);
     /// A part of a model's [`crate::preset::Preset`].
     pub const PRESET: Self = Self(10);
+    /// A network-wide API key, or its revocation: [`SharedKey`].
+    pub const KEY: Self = Self(11);
 
     /// Whether the lender reads records of this kind.
     #[must_use]
     pub const fn is_for_lender(self) -> bool {
-        matches!(self, Self::LIMIT | Self::USAGE)
+        matches!(self, Self::LIMIT | Self::USAGE | Self::KEY)
     }
 
     /// Whether this kind is part of a provider's offer, whose records are published together.

@@ -551,6 +551,7 @@ pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
         | Kind::MODEL
         | Kind::LIMIT
         | Kind::USAGE
+        | Kind::KEY
         | Kind::PRESET
         | Kind::ADDRESSES => Some(RecordClass::Public),
         Kind::PROMPT | Kind::TOOL_PERMISSION => Some(RecordClass::OptIn),
@@ -558,12 +559,12 @@ pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
     }
 }
 
-/// Whether records of this kind never expire. Prompts, permissions and revocations are ended by a
-/// permanent record instead of a tombstone.
+/// Whether records of this kind never expire. Prompts, permissions, keys and revocations are ended
+/// by a permanent record instead of a tombstone.
 const fn is_lasting(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::PROMPT | Kind::TOOL_PERMISSION | Kind::REVOCATION
+        Kind::PROMPT | Kind::TOOL_PERMISSION | Kind::REVOCATION | Kind::KEY
     )
 }
 
@@ -598,6 +599,8 @@ fn end_of(signed: &SignedRecord, me: NodeId) -> Option<Wall> {
     let record = &signed.record;
     let age = match &record.value {
         None => TOMBSTONE_AGE_MAX,
+        // Released nodes pass on a key only while its lease lasts.
+        Some(_) if record.author == me && record.kind == Kind::KEY => RENEWED_AFTER,
         Some(_) if is_lasting(record.kind) => return None,
         Some(_) if record.author == me && record.kind.is_offer() => OFFER_RENEWED_AFTER,
         Some(_) if record.author == me => RENEWED_AFTER,

@@ -206,7 +206,7 @@ impl Admissions {
             *count = (*count + 1) % PASSAGES_PER_REQUEST;
             it.used.requests = u64::from(*count == 0);
         }
-        if let Some(network) = it.network {
+        if let Some(network) = it.network.or_else(|| lending.network_of(&it.account)) {
             let is_counted = (self.admitted.get(&it.work)).is_some_and(|it| it.continues.is_some());
             let requests = if is_counted { 0 } else { it.used.requests };
             let used = Used {

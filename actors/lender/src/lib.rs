@@ -8,7 +8,7 @@
 //! # Inputs
 //! `lender::Input`: admissions and reports from the gateway and from streams, reports from the
 //! stage host, commands from the control socket, answers from its store and its idle probe. For
-//! network-wide limits, records from the gossip stores and owners from the observer. `Down` of the
+//! shared limits and keys, records from the gossip stores and owners from the observer. `Down` of the
 //! gateway, the transport, the observer, its store, and each stream that has a tab.
 //!
 //! # Output
@@ -58,7 +58,7 @@ use lending::{Account, Ledger, Lending};
 use messages::lender::{Input, Model, Status, Work};
 use messages::ports::lending_store::{Loaded, Saved, StoreError, Terms};
 use messages::ports::{control, idle_probe};
-use messages::{Address, Hold, MemberFact, Message, Now, QueryId};
+use messages::{Address, Hold, MemberFact, Message, Micros, Mono, NetworkView, Now, QueryId};
 use networks::Networks;
 use serde::{Deserialize, Serialize};
 use storage::{Lost, Query, Storage};
@@ -74,7 +74,15 @@ pub struct Lender {
     idle: Idle,
     subscribers: Subscribers,
     networks: Networks,
+    /// Until then a starting entry waits for its network's keys. A list without them would end
+    /// their running answers.
+    keys_due: Option<Mono>,
 }
+
+/// A gossip store sends its records once it has loaded, but nothing if it has none.
+const RECORDS_WAIT: Micros = Micros::from_millis(1_500);
+/// Only a failing roster takes this long to report the members.
+const MEMBERS_WAIT: Micros = Micros::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
@@ -102,12 +110,35 @@ impl Lender {
             idle: Idle::default(),
             subscribers: Subscribers::default(),
             networks: Networks::default(),
+            keys_due: None,
         }
     }
 
     fn on_models(&mut self, models: Vec<Model>) {
         self.lending.contexts = models.iter().map(|it| (it.id, it.context)).collect();
         self.storage.remember(models);
+    }
+
+    fn on_network(&mut self, now: Now, view: &NetworkView, out: &mut Outbox) {
+        let lending = &mut self.lending;
+        let owners = view.members.members.iter().filter(|it| it.rank.is_owner());
+        // A computer that was removed would not hear of revocations.
+        let issuers = owners.clone().filter(|_| !view.members.is_out);
+        lending
+            .network_wide
+            .set_key_issuers(view.id, issuers.map(|it| it.node).collect());
+        // Include departed owners, or another owner's older limit would take effect again.
+        let departed = view.members.departed.iter().copied();
+        let owners = owners.map(|it| it.node).chain(departed).collect();
+        lending.network_wide.set_owners(view.id, owners);
+        let members = view.members.members.iter().map(|it| it.node);
+        lending.network_wide.set_members(view.id, members.collect());
+        let person = |it: &MemberFact| (it.node, Account::Person(it.person.folded()).name());
+        let persons = view.members.members.iter().map(person);
+        lending.network_wide.set_persons(view.id, persons.collect());
+        let me = view.members.members.first();
+        self.admissions.set_owner(view.id, me.map(|it| &it.person));
+        self.review(now, out);
     }
 
     fn on_loaded(&mut self, now: Now, loaded: Loaded, out: &mut Outbox) {
@@ -125,7 +156,9 @@ impl Lender {
                 if self.storage.adopts(loaded.is_unsaved) {
                     self.lending.rules = rules;
                 }
-                self.phase = Phase::Open;
+                if std::mem::replace(&mut self.phase, Phase::Open) != Phase::Open {
+                    self.keys_due = Some(now.mono + RECORDS_WAIT);
+                }
                 self.apply(now, queries, out);
             }
             Err(error) => self.on_unreadable(now, &queries, &error, out),
@@ -148,6 +181,12 @@ impl Lender {
     fn apply(&mut self, now: Now, queries: Vec<Query>, out: &mut Outbox) {
         let changes = queries.iter().flat_map(|query| &query.changes);
         changes.for_each(|change| self.lending.rules.apply(change.clone()));
+        self.lending
+            .network_wide
+            .set_entry(self.lending.rules.entry);
+        // A revocation must not wait.
+        self.keys_due
+            .take_if(|_| queries.iter().any(|it| !it.changes.is_empty()));
         self.idle.enable(now.mono, self.lending.rules.when_idle);
         self.enforce(now, out);
         let ready = self.storage.save(now.mono, queries, &mut self.lending, out);
@@ -207,8 +246,7 @@ impl Lender {
             let can_lend = !self.idle.is_unknown();
             (self.subscribers).set_switches(&self.lending.rules, can_lend, out);
             self.subscribers.set_terms(terms, hold, out);
-            self.subscribers.set_keys(&self.lending.rules, out);
-            self.admissions.review_all(now.wall, &mut self.lending, out);
+            self.review(now, out);
         } else {
             self.subscribers
                 .set_terms(Terms::NOTHING, Hold::NoRules, out);
@@ -235,9 +273,14 @@ impl Lender {
         self.networks.advance(now.mono, &mut self.lending, out);
     }
 
-    /// Re-evaluates pending work after a network-wide limit or count changes.
+    /// Re-evaluates pending work after a rule, a key or a count changes.
     fn review(&mut self, now: Now, out: &mut Outbox) {
         if self.phase == Phase::Open {
+            let lacks_keys = self.lending.network_wide.lacks_keys();
+            self.keys_due.take_if(|at| !lacks_keys || *at <= now.mono);
+            if self.keys_due.is_none() {
+                self.subscribers.set_keys(&self.lending, out);
+            }
             self.admissions.review_all(now.wall, &mut self.lending, out);
         }
     }
@@ -290,25 +333,13 @@ impl Machine for Lender {
             }
             Input::Records(records) => {
                 let today = lending.ledger.turn_to(now.wall);
+                if records.is_all && lending.rules.entry.is_none_or(|it| it == records.network) {
+                    self.keys_due = self.keys_due.and(Some(now.mono + MEMBERS_WAIT));
+                }
                 lending.network_wide.take_records(today, *records);
                 self.review(now, out);
             }
-            Input::Network(view) => {
-                let owners = view.members.members.iter().filter(|it| it.rank.is_owner());
-                // Include departed owners, or another owner's older limit would take effect again.
-                let departed = view.members.departed.iter().copied();
-                let owners = owners.map(|it| it.node).chain(departed).collect();
-                lending.network_wide.set_owners(view.id, owners);
-                let members = view.members.members.iter().map(|it| it.node);
-                lending.network_wide.set_members(view.id, members.collect());
-                let person =
-                    |it: &MemberFact| (it.node, Account::Person(it.person.folded()).name());
-                let persons = view.members.members.iter().map(person);
-                lending.network_wide.set_persons(view.id, persons.collect());
-                let me = view.members.members.first();
-                self.admissions.set_owner(view.id, me.map(|it| &it.person));
-                self.review(now, out);
-            }
+            Input::Network(view) => self.on_network(now, &view, out),
             Input::Flush => self.storage.flush(lending, out),
         }
         self.advance(now, out);
@@ -367,12 +398,16 @@ impl Machine for Lender {
             self.storage.deadline(),
             self.idle.deadline(),
             self.networks.deadline(),
+            Deadline::at(self.keys_due, "the network's keys are late"),
         ])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
         if self.storage.is_late(now.mono) {
             self.on_store_lost(now, out);
+        }
+        if self.keys_due.is_some() {
+            self.review(now, out);
         }
         if self.idle.take_due(now.mono) {
             out.tell(Message::IdleProbe(idle_probe::Command::Measure));

@@ -1,4 +1,4 @@
-//! Supports network-wide limits: gets owners from the observer and publishes usage counts.
+//! Supports network-wide limits and keys: gets owners from the observer and publishes usage counts.
 
 use kernel::{Deadline, Outbox};
 use lending::Lending;
@@ -14,7 +14,8 @@ pub(crate) struct Networks {
 }
 
 impl Networks {
-    /// Runs after every step. Sends nothing unless the node has a cap or network-wide limits.
+    /// Runs after every step. Sends nothing unless the node has a cap, or a network has limits
+    /// or keys.
     pub(crate) fn advance(&mut self, now: Mono, lending: &mut Lending, out: &mut Outbox) {
         let needs_members = lending.network_wide.has_limits() || lending.rules.at_once.is_some();
         if !self.is_following && needs_members {

@@ -96,8 +96,8 @@ impl Subscribers {
         }
     }
 
-    pub(crate) fn set_keys(&mut self, rules: &Rules, out: &mut Outbox) {
-        let keys = (rules.key_digests(), rules.proxy_keys);
+    pub(crate) fn set_keys(&mut self, lending: &lending::Lending, out: &mut Outbox) {
+        let keys = (lending.named_keys(), lending.rules.proxy_keys);
         if self.keys.as_ref() != Some(&keys) {
             if self.keys.replace(keys).is_none() {
                 self.tell(Address::Gateway, out);

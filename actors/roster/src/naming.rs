@@ -22,6 +22,7 @@ pub(crate) struct Naming {
     owners: Vec<NodeId>,
     /// The owners that have left.
     departed: Vec<NodeId>,
+    is_out: bool,
 }
 
 impl Naming {
@@ -40,6 +41,13 @@ impl Naming {
     /// Forces a report after a change outside the member table.
     pub(crate) const fn touch(&mut self) {
         self.edition = None;
+    }
+
+    /// Forces a report when this node's own membership ends or returns.
+    pub(crate) fn set_out(&mut self, is_out: bool) {
+        if std::mem::replace(&mut self.is_out, is_out) != is_out {
+            self.touch();
+        }
     }
 
     /// Whether to report now. Otherwise schedules a report if anything changed.

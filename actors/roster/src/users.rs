@@ -362,6 +362,7 @@ impl Roster {
     /// Sends the names to the observer, if they may have changed.
     pub(crate) fn tell_names(&mut self, step: &mut Step<'_>) {
         let may_tell = self.node.is_named() && !self.durable.is_loading();
+        self.naming.set_out(self.gate.is_out());
         if !may_tell || !self.naming.is_due(step.now, &self.members) {
             return;
         }
@@ -395,6 +396,7 @@ impl Roster {
             relays: self.relays.carriers(),
             members: List::truncated(members),
             departed: self.naming.departed().to_vec(),
+            is_out: self.gate.is_out(),
             issued,
             revoked: revoked.collect(),
             places: Box::new(places.unwrap_or_default()),

@@ -8,7 +8,7 @@ mod sending;
 
 pub(crate) use conversations::{ConversationsCommand, Selection};
 pub(crate) use help::parse;
-pub(crate) use household::{By, Invite, Keys, LimitCommand, Remove};
+pub(crate) use household::{By, Invite, Keys, KindOfKey, LimitCommand, NewKey, Remove};
 pub(crate) use launch::{Agent, Launch};
 pub(crate) use sending::{Send, TransfersCommand};
 

@@ -15,6 +15,7 @@ mod doctor;
 mod fit;
 mod import;
 mod invite;
+mod keys;
 mod launch;
 mod library;
 mod maintenance;
@@ -113,7 +114,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
             ..
         } => together::run(&home?, &model, &with, network.as_deref())?,
         Command::Limit(arguments) => rules::limit(&home?, &arguments)?,
-        Command::Keys(command) => rules::keys(&home?, &command)?,
+        Command::Keys(command) => keys::run(&home?, &command)?,
         Command::Usage { days, by } => usage::show(&home?, days, &by)?,
         Command::Status => status::show(&home?)?,
         Command::Console(arguments) => console::run(&home?, &arguments, cli.json)?,

@@ -1,7 +1,8 @@
 //! The lending rules set by a node's owner.
 
 use super::{Account, Used};
-use crate::{Counted, Digest, Name};
+use crate::access::{NamedKey, NamedKeys};
+use crate::{Counted, Digest, Name, NetworkId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -38,6 +39,38 @@ pub struct Rules {
     /// Whether requests forwarded by a proxy need a key. If unset, they are treated as local, with
     /// a warning.
     pub proxy_keys: Option<bool>,
+    /// The kinds of the keys that are not standard ones.
+    pub key_kinds: BTreeMap<Name, KeyKind>,
+    /// The network whose keys this computer accepts.
+    pub entry: Option<NetworkId>,
+}
+
+/// What a named key is for. Records encode it by index, so append new variants.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyKind {
+    /// Uses models. Each browser has its own chats.
+    #[default]
+    Standard,
+    /// Uses models, and has the same chats in every browser.
+    Personal,
+    /// Uses only spare capacity.
+    Background,
+    /// Only reads metrics.
+    Metrics,
+}
+
+impl KeyKind {
+    /// The name used in commands.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Standard => "standard",
+            Self::Personal => "personal",
+            Self::Background => "background",
+            Self::Metrics => "metrics",
+        }
+    }
 }
 
 /// A named API key.
@@ -99,6 +132,16 @@ impl Rules {
         keys.map(|(name, key)| (name.clone(), key.digest)).collect()
     }
 
+    /// This computer's own keys, with their kinds.
+    #[must_use]
+    pub fn named_keys(&self) -> NamedKeys {
+        let named = |(name, digest)| {
+            let kind = self.key_kinds.get(&name).copied().unwrap_or_default();
+            (name, NamedKey { digest, kind })
+        };
+        self.key_digests().into_iter().map(named).collect()
+    }
+
     /// The changes that turn `before` into these rules.
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> Vec<Change> {
@@ -113,6 +156,8 @@ impl Rules {
             wake,
             local_search,
             proxy_keys,
+            key_kinds,
+            entry,
         } = self;
         let settings = [
             (*is_paused != before.is_paused).then_some(Change::Paused(*is_paused)),
@@ -123,11 +168,13 @@ impl Rules {
             (*wake != before.wake).then_some(Change::Wake(*wake)),
             (*local_search != before.local_search).then_some(Change::LocalSearch(*local_search)),
             (*proxy_keys != before.proxy_keys).then_some(Change::ProxyKeys(*proxy_keys)),
+            (*entry != before.entry).then_some(Change::Entry(*entry)),
         ];
         let persons = differences(persons, &before.persons, Change::Person);
         let keys = differences(keys, &before.keys, Change::Key);
         let all = settings.into_iter().flatten().chain(persons).chain(keys);
-        all.collect()
+        all.chain(differences(key_kinds, &before.key_kinds, Change::KeyKind))
+            .collect()
     }
 
     pub fn apply(&mut self, change: Change) {
@@ -144,6 +191,9 @@ impl Rules {
             Change::Person(name, None) => drop(self.persons.remove(&name)),
             Change::Key(name, Some(key)) => drop(self.keys.insert(name, key)),
             Change::Key(name, None) => drop(self.keys.remove(&name)),
+            Change::KeyKind(name, Some(kind)) => drop(self.key_kinds.insert(name, kind)),
+            Change::KeyKind(name, None) => drop(self.key_kinds.remove(&name)),
+            Change::Entry(network) => self.entry = network,
         }
     }
 }
@@ -163,6 +213,9 @@ pub enum Change {
     Wake(bool),
     LocalSearch(Option<bool>),
     ProxyKeys(Option<bool>),
+    /// Sent with the key, so that a node of an earlier release rejects both.
+    KeyKind(Name, Option<KeyKind>),
+    Entry(Option<NetworkId>),
 }
 
 fn differences<T: Clone + PartialEq>(

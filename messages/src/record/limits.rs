@@ -1,11 +1,12 @@
-//! Record values for network-wide usage limits.
+//! Record values for network-wide limits and keys.
 
 use super::RecordError;
 use super::fields::{Field, decode_fields, encode_fields, field, fields, value};
+use crate::access::NamedKey;
 use crate::lender::AnswerId;
 use crate::lending::{Day, Limit, Used};
 use crate::limits::RECORD_BYTES_MAX;
-use crate::{List, Wall};
+use crate::{Digest, List, Name, Wall};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -53,4 +54,32 @@ fields!(SharedUsage, RECORD_BYTES_MAX, {
     1 => day,
     2 => used,
     3 => unfinished,
+});
+
+/// The value of a `Key` record, whose id is [`Self::id`]. The default value is a revocation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedKey {
+    /// `None` also for a kind of key that this release does not know.
+    pub key: Option<NamedKey>,
+    pub limit: Limit,
+    /// False in a revocation, which is permanent.
+    pub is_valid: bool,
+}
+
+impl SharedKey {
+    /// The longest name that leaves room for the rest of the id.
+    pub const NAME_BYTES_MAX: usize = Name::BYTES_MAX - 7;
+
+    /// The key's name in records, usage and logs. Its suffix distinguishes it from an entry's own
+    /// keys, and from revoked keys of the same name.
+    #[must_use]
+    pub fn id(name: &Name, digest: Digest) -> Name {
+        Name::new(&format!("{name}.{:06x}", digest.short() >> 40))
+    }
+}
+
+fields!(SharedKey, RECORD_BYTES_MAX, {
+    1 => key,
+    2 => limit,
+    3 => is_valid,
 });

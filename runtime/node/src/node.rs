@@ -623,7 +623,7 @@ fn http_config(
         seed: random_bytes().map_err(text)?,
         version: config.version.clone(),
         api_key: api_key.transpose().map_err(text)?,
-        has_named_keys: !rules.keys.is_empty(),
+        has_named_keys: !rules.keys.is_empty() || rules.entry.is_some(),
         names: config.hosts.clone(),
         origins: config.origins.clone(),
         conversations: Some(config.home.join(platform::home::CONVERSATIONS)),

@@ -128,6 +128,7 @@ impl Value {
     fn replaces(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Rule(Change::Key(one, _)), Self::Rule(Change::Key(two, _)))
+            | (Self::Rule(Change::KeyKind(one, _)), Self::Rule(Change::KeyKind(two, _)))
             | (Self::Rule(Change::Person(one, _)), Self::Rule(Change::Person(two, _))) => {
                 one == two
             }

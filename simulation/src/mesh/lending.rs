@@ -52,6 +52,8 @@ impl Mesh {
         let stored = self.rules(node);
         let lifted = Rules {
             keys: stored.keys.clone(),
+            key_kinds: stored.key_kinds.clone(),
+            entry: stored.entry,
             local_search: stored.local_search,
             proxy_keys: stored.proxy_keys,
             ..Rules::default()

@@ -3,7 +3,7 @@
 use super::Mesh;
 use crate::drivers::store::Disk;
 use crate::event::NodeIndex;
-use lending::{Change, Key, Limit, Rules};
+use lending::{Change, Key, KeyKind, Limit, Rules};
 use messages::access::{self, Link, Request};
 use messages::gossip_store::{AdminRequest, PromptPolicy, Setting, Trusted, setting_row};
 use messages::ports::store::Asker;
@@ -11,7 +11,7 @@ use messages::roster::{self, Choice as Shared};
 use messages::router::Auto;
 use messages::{
     Accepting, Digest, Label, List, Message, Micros, Name, NetworkId, QueryId, Relay, Serves,
-    SharedLimit, Wall, library,
+    SharedKey, SharedLimit, Wall, library,
 };
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,20 @@ pub(crate) enum Choice {
     },
     /// Proxied requests require an API key.
     ProxyKeys(bool),
+    /// Makes this key a personal one.
+    PersonalKey(String),
+    /// `network set entry`.
+    Entry(bool),
+    /// Creates or revokes the network-wide key `shared-NUMBER`. Only an owner's record counts.
+    NetworkKey {
+        /// The number in the key's name.
+        number: u64,
+        /// False revokes it for good.
+        on: bool,
+        /// Its requests per day on all entries, or 0 for no limit.
+        #[serde(default)]
+        requests: u64,
+    },
     /// The node's daily request limit for the members' user. 0 removes the limit.
     PersonLimit(u64),
     /// The same limit, but network-wide. Only the owner's setting applies.
@@ -110,6 +124,16 @@ impl Mesh {
                 rule(self, Change::Key(Name::new(name), key));
             }
             Choice::ProxyKeys(on) => rule(self, Change::ProxyKeys(Some(on))),
+            Choice::PersonalKey(ref name) => rule(
+                self,
+                Change::KeyKind(Name::new(name), Some(KeyKind::Personal)),
+            ),
+            Choice::Entry(on) => rule(self, Change::Entry(on.then_some(self.network))),
+            Choice::NetworkKey {
+                number,
+                on,
+                requests,
+            } => self.publish_key(node, number, on.then_some(requests)),
             Choice::PersonLimit(most) => rule(self, Change::Person(person, limit_of(most))),
             Choice::NetworkLimit(most) => {
                 let (chosen, limit) = (Wall(self.time()), limit_of(most));
@@ -127,15 +151,7 @@ impl Mesh {
                 let link = (number > 0).then(|| (self.link(node, number), PORT));
                 self.ask_access(node, Request::Guests(link));
             }
-            Choice::Browser { number, on: true } => {
-                let (link, key) = (digest_of(self.commands), digest_of(number));
-                self.ask_access(node, Request::NewLink(link));
-                let link = Some(link);
-                self.ask_access(node, Request::LogIn { link, key });
-            }
-            Choice::Browser { number, on: false } => {
-                self.ask_access(node, Request::LogOut(digest_of(number).short()));
-            }
+            Choice::Browser { number, on } => self.set_logged_in(node, digest_of(number), on),
             Choice::NewPhone => self.add_phone(node),
             Choice::Manages(id) => self.ask_access(node, Request::Manage(id, HOUR)),
             Choice::RemovePhone(id) => {
@@ -173,6 +189,49 @@ impl Mesh {
         };
         self.ask_access(node, Request::NewCode(link, PORT, Micros::ZERO));
         self.ask_access(node, request);
+    }
+
+    fn set_logged_in(&mut self, node: NodeIndex, key: Digest, is_in: bool) {
+        if !is_in {
+            return self.ask_access(node, Request::LogOut(key.short()));
+        }
+        let link = digest_of(self.commands);
+        self.ask_access(node, Request::NewLink(link));
+        let link = Some(link);
+        self.ask_access(node, Request::LogIn { link, key });
+    }
+
+    fn publish_key(&mut self, node: NodeIndex, number: u64, requests: Option<u64>) {
+        let (digest, kind) = (digest_of(number), KeyKind::Standard);
+        let key = requests.map(|requests| SharedKey {
+            key: Some(access::NamedKey { digest, kind }),
+            limit: limit_of(requests).unwrap_or_default(),
+            is_valid: true,
+        });
+        let id = Name::new(&format!("shared-{number}"));
+        let fact = lending::key_fact(&id, key.unwrap_or_default());
+        self.ask_records(node, AdminRequest::Publish(vec![fact]));
+    }
+
+    /// The keys that a node must accept, given its stored rules and records.
+    pub(crate) fn expected_keys(&self, node: NodeIndex) -> access::NamedKeys {
+        let (mut keys, mut revoked) = (self.rules(node).named_keys(), Vec::new());
+        let is_entry = self.rules(node).entry.is_some() && self.is_member(node);
+        for record in self.records(node).iter().map(|it| &it.record) {
+            let value = record
+                .value
+                .as_ref()
+                .filter(|_| is_entry && record.kind == messages::Kind::KEY);
+            let key = value.and_then(|it| SharedKey::decode(it).ok());
+            let (id, author) = (Name::new(&record.id), self.index(record.author));
+            match key.map(|it| it.key) {
+                Some(Some(key)) if author == Some(self.owner) => drop(keys.insert(id, key)),
+                Some(None) if author == Some(node) => revoked.push(id),
+                Some(_) | None => {}
+            }
+        }
+        keys.retain(|id, _| !revoked.contains(id));
+        keys
     }
 
     fn ask_access(&mut self, node: NodeIndex, request: Request) {

@@ -12,7 +12,7 @@ use kernel::Entropy;
 use messages::Accepting;
 
 /// The number of settings.
-pub(super) const KINDS: u64 = 25;
+pub(super) const KINDS: u64 = 28;
 /// One setting each for the lender, gossip store, access and roster. None disables serving.
 pub(super) const PROBES: [u64; 4] = [11, 17, 19, 23];
 /// API key names.
@@ -105,6 +105,13 @@ fn draw_further(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) -> Ch
         },
         (22, _) => Choice::IdleUnload(one_of(draw, &[0, 1, 10, 60])),
         (23, _) => Choice::NetworkName(format!("home {number}")),
+        (25, 0) => Choice::PersonalKey(one_of(draw, &KEYS).to_owned()),
+        (25 | 26, odds) => Choice::Entry(on || odds > 1),
+        (27, odds) => Choice::NetworkKey {
+            number,
+            on: odds > 0,
+            requests: 0,
+        },
         (_, 0 | 1) => Choice::MembersInvite(on),
         (..) => Choice::Relay(number),
     }
@@ -120,7 +127,7 @@ pub(super) const fn of_theme(theme: Theme) -> &'static [u64] {
         Theme::Addresses => &[4],
         Theme::Models => &[6, 14, 21, 22],
         Theme::Split => &[0, 5, 6],
-        Theme::Apps => &[7, 11, 12, 18, 19, 20],
+        Theme::Apps => &[7, 11, 12, 18, 19, 20, 25, 26, 27, 27],
     }
 }
 

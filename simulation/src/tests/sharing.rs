@@ -112,3 +112,87 @@ fn suspended_answers_outlast_a_long_wait_and_the_loss_of_a_provider() {
     mesh.kill(1);
     check_batch(&mut mesh, &clients);
 }
+
+fn is_served(mesh: &mut Mesh, node: usize) -> bool {
+    let client = ask_as(mesh, node, "shared-1", 1);
+    !finish(mesh, client).text.is_empty()
+}
+
+/// Nodes 2 and 3 are entries, and the owner has made the key `shared-1`.
+fn with_network_key(requests: u64) -> Mesh {
+    let (mut mesh, number, on) = (pool(7), 1, true);
+    mesh.choose(
+        0,
+        &Choice::NetworkKey {
+            number,
+            on,
+            requests,
+        },
+    );
+    for entry in [ENTRY, 3] {
+        mesh.choose(entry, &Choice::Entry(true));
+    }
+    mesh.run_for(secs(2));
+    mesh
+}
+
+#[test]
+fn entries_share_the_limit_of_a_network_key() {
+    let mut mesh = with_network_key(3);
+    let served = [1, ENTRY, 3, ENTRY, 3, ENTRY].map(|node| is_served(&mut mesh, node));
+    assert_eq!(served, [false, true, true, true, false, false]);
+    mesh.assert_clean();
+}
+
+#[test]
+fn entry_that_missed_a_revocation_does_not_revive_the_key() {
+    let mut mesh = with_network_key(0);
+    assert!(is_served(&mut mesh, 3));
+    mesh.kill(3);
+    let (number, on, requests) = (1, false, 0);
+    mesh.choose(
+        0,
+        &Choice::NetworkKey {
+            number,
+            on,
+            requests,
+        },
+    );
+    mesh.run_for(secs(1));
+    assert!(!is_served(&mut mesh, ENTRY));
+    mesh.kill(0);
+    mesh.start(3);
+    mesh.run_for(secs(10));
+    assert!(!is_served(&mut mesh, 3) && !is_served(&mut mesh, ENTRY));
+    mesh.assert_clean();
+}
+
+#[test]
+fn restarted_entry_accepts_the_key_while_its_owner_is_offline() {
+    let mut mesh = with_network_key(0);
+    mesh.kill(0);
+    mesh.kill(3);
+    mesh.start(3);
+    mesh.run_for(secs(10));
+    assert!(is_served(&mut mesh, 3));
+    mesh.assert_clean();
+}
+
+#[test]
+fn batches_of_two_entries_wait_out_each_other_and_a_pause() {
+    let mut mesh = pool(8);
+    let others = Vec::from_iter((0..6).map(|seed| {
+        let mut ask = Ask::new(seed).max_tokens(10 * TOKENS);
+        ask.is_background = true;
+        mesh.ask(3, ask)
+    }));
+    mesh.run_for(secs(1));
+    let clients = batch(&mut mesh, 18, true);
+    for is_paused in [true, false] {
+        mesh.run_for(secs(56));
+        mesh.pause(0, is_paused);
+        mesh.pause(1, is_paused);
+    }
+    check_text(&mesh.answer(others[0]), 0, 10 * TOKENS);
+    check_batch(&mut mesh, &clients);
+}

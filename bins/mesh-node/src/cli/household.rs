@@ -77,13 +77,7 @@ pub(crate) struct LimitCommand {
 pub(crate) enum Keys {
     /// Create an API key and print it.
     #[command(after_help = "Example: mesh-node keys new --name editor --tokens-per-day 50000")]
-    New {
-        /// A name for the key, shown by `usage`.
-        #[arg(long)]
-        name: String,
-        #[command(flatten)]
-        per_day: PerDay,
-    },
+    New(NewKey),
     /// List the API keys and their limits.
     #[command(after_help = "Example: mesh-node keys list")]
     List,
@@ -93,6 +87,36 @@ pub(crate) enum Keys {
         /// The key's name.
         name: String,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NewKey {
+    /// A name for the key, shown by `usage`.
+    #[arg(long)]
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) per_day: PerDay,
+    /// What the key is for.
+    #[arg(long, value_enum, ignore_case = true, default_value = "standard")]
+    pub(crate) kind: KindOfKey,
+    /// Make the key valid on every entry of a network that you own. They share its limit.
+    #[arg(long)]
+    pub(crate) network_wide: bool,
+    /// The network's name or id, if there are several.
+    #[arg(long, value_name = "NAME", requires = "network_wide")]
+    pub(crate) network: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum KindOfKey {
+    /// A program, or several people. Each browser has its own chats.
+    Standard,
+    /// One person, who gets the same chats in every browser.
+    Personal,
+    /// Batch work, which uses only spare capacity.
+    Background,
+    /// Reading /metrics, and nothing else.
+    Metrics,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

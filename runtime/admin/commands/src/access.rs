@@ -8,6 +8,7 @@ use crate::outcome::{Done, Outcome};
 use driver_control::{Request, Response};
 use management::Admins;
 use messages::access::{self, Binding, Clients, Grants, Right, Row, Table};
+use messages::lending::KeyKind;
 use messages::{Names, NodeId};
 use platform::home::{RESTORED, VISITORS};
 use schemars::JsonSchema;
@@ -159,12 +160,16 @@ impl Client {
         let keys = table
             .keys
             .clone()
-            .map_or_else(|| self.rules().map(|it| it.rules.key_digests()), Ok)?;
-        let keys = keys.keys().map(|name| {
+            .map_or_else(|| self.rules().map(|it| it.rules.named_keys()), Ok)?;
+        let keys = keys.iter().map(|(name, key)| {
             row(
                 format!("key:{name}"),
                 &format!("The key {name}"),
-                "models",
+                if key.kind == KeyKind::Metrics {
+                    "metrics"
+                } else {
+                    "models"
+                },
                 "",
             )
         });
@@ -211,10 +216,7 @@ impl Client {
             ));
         };
         let is_unsaved = match (id.split_once(':').unwrap_or((id, "")), node_of(id)) {
-            (("key", name), _) => {
-                self.set_rule(|it| it.keys.retain(|key, _| &**key != name))?
-                    .is_unsaved
-            }
+            (("key", name), _) => return self.revoke_key(name),
             (("link", _), Some(node)) => self.end_link(node)?,
             ((role, _), Some(node)) => {
                 let _edit = lock_home(&self.home)?;

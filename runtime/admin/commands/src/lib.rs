@@ -20,6 +20,7 @@ mod fit;
 mod inputs;
 mod invite;
 mod join;
+mod keys;
 mod library;
 mod linked;
 mod manage;
@@ -50,6 +51,7 @@ pub use invite::{Code, Invitation, check_code, random_digits};
 pub use join::{
     Joined, Meeting, check_ticket, community_of, digits_of, is_local_code, refuse_own, ticket_of,
 };
+pub use keys::{KeyList, KeyRow};
 pub use linked::{LinkCode, Linked, LinkedComputer, Moved, links_row};
 pub use manage::{ManagedModel, Managers};
 pub use messages::command::Manage;

@@ -7,7 +7,7 @@ use crate::network::Network;
 use crate::outcome::{Outcome, as_text};
 use crate::rules::{account_of, limit_after};
 use driver_control::Request;
-use messages::gossip_store::AdminRequest;
+use messages::gossip_store::{AdminRequest, Fact};
 use messages::lender::NetworkLimits;
 use messages::lending::{Account, Limit, PERSONS_MAX, Used};
 use messages::{Name, NetworkId, SharedLimit, Wall};
@@ -65,7 +65,7 @@ impl Client {
         all.into_iter().filter_map(visible).collect()
     }
 
-    fn limits_in(&self, network: NetworkId) -> Result<NetworkLimits, Error> {
+    pub(crate) fn limits_in(&self, network: NetworkId) -> Result<NetworkLimits, Error> {
         let mut all = self.rules()?.networks.into_iter();
         let found = all.find(|(id, _)| *id == network);
         Ok(found.map(|(_, limits)| limits).unwrap_or_default())
@@ -104,20 +104,27 @@ impl Client {
             chosen: now().max(Wall(before.chosen.0.saturating_add(1))),
             limit: (!asked.unset).then_some(limit),
         };
-        self.order(&Request::Records {
-            network: Some(network.id),
-            request: AdminRequest::Publish(vec![lending::limit_fact(person.as_ref(), value)]),
-        })?;
-        let after = self.limits_since(network.id, value.chosen)?;
+        let fact = lending::limit_fact(person.as_ref(), value);
+        let after = self.publish_for_lender(network.id, fact, |it| it.chosen >= value.chosen)?;
         let unused = person.and_then(|it| self.why_unused(&it, &self.rules().ok()?.rules));
         let outcome = Outcome::new(NetworkWideLimits::new(&network, after));
         Ok(outcome.warn(unused).warn(self.outdated_in(network.id)))
     }
 
-    fn limits_since(&self, network: NetworkId, chosen: Wall) -> Result<NetworkLimits, Error> {
+    /// Publishes a record, and waits briefly until the lender has applied it.
+    pub(crate) fn publish_for_lender(
+        &self,
+        network: NetworkId,
+        fact: Fact,
+        is_applied: impl Fn(&NetworkLimits) -> bool,
+    ) -> Result<NetworkLimits, Error> {
+        self.order(&Request::Records {
+            network: Some(network),
+            request: AdminRequest::Publish(vec![fact]),
+        })?;
         for _ in 0..APPLY_POLLS {
             let limits = self.limits_in(network)?;
-            if limits.chosen >= chosen {
+            if is_applied(&limits) {
                 return Ok(limits);
             }
             std::thread::sleep(APPLY_POLL);

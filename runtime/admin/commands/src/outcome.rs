@@ -40,7 +40,8 @@ impl<T: Serialize> Outcome<T> {
         }
     }
 
-    pub(crate) fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
+    /// Changes the value, and keeps the warnings.
+    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
         Outcome {
             value: change(self.value),
             is_unsaved: self.is_unsaved,

@@ -121,6 +121,10 @@ impl Client {
         let mut after = running.map_or_else(|| self.rules_of_file(), Ok)?;
         let before = after.rules.clone();
         change(&mut after.rules)?;
+        let Rules {
+            keys, key_kinds, ..
+        } = &mut after.rules;
+        key_kinds.retain(|name, _| keys.contains_key(name));
         if after.rules == before {
             return Ok(after);
         }

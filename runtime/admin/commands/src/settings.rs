@@ -161,6 +161,15 @@ pub const SETTINGS: &[Setting] = &[
         set: |it, value| it.client.set_proxy_keys(is_on(value)?).map(applied),
     },
     Setting {
+        name: "entry",
+        values: "on|off",
+        help: "Whether this computer accepts the API keys that this network's owners make. It can \
+               be an entry of one network.",
+        switch: None,
+        get: |it| Ok(word(it.rules()?.entry == Some(it.id()?))),
+        set: set_entry,
+    },
+    Setting {
         name: "local-search",
         values: "on|off",
         help: "Whether this computer searches the local network for lost members.",
@@ -416,6 +425,23 @@ fn set_when_idle(scope: &Scope<'_>, is_on: bool) -> Result<Outcome<Applied>, Err
     let outcome = applied(scope.client.set_when_idle(is_on)?).note(is_on, idle);
     let accepting = scope.stored().ok().map(|it| it.accepting);
     Ok(outcome.note(accepting == Some(Accepting::Busy), busy))
+}
+
+fn set_entry(scope: &Scope<'_>, value: &str) -> Result<Outcome<Applied>, Error> {
+    let (is_on, network) = (is_on(value)?, scope.id()?);
+    let other = scope.rules()?.entry.filter(|it| *it != network);
+    let edited = scope.client.set_rule(|rules| {
+        rules.entry = if is_on { Some(network) } else { other };
+        // As with this computer's first own key.
+        rules.proxy_keys = rules.proxy_keys.or_else(|| is_on.then_some(true));
+    })?;
+    let reach = "This network's keys can now use every model that this computer can, also those of \
+                 its other networks.";
+    let replaced = "It no longer accepts the keys of the network that it was an entry of.";
+    let outcome = applied(Outcome::done().unsaved(edited.is_unsaved));
+    Ok(outcome
+        .note(is_on, reach)
+        .note(is_on && other.is_some(), replaced))
 }
 
 fn set_trusted(scope: &Scope<'_>, value: &str) -> Result<Outcome<Applied>, Error> {

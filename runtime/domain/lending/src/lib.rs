@@ -18,11 +18,11 @@ mod tests;
 pub use jobs::JobTab;
 pub use ledger::Ledger;
 pub use messages::lending::{
-    Account, Change, Day, Demand, Denial, Hours, KEYS_MAX, Key, Limit, PERSONS_MAX, Row, Rules,
-    Used,
+    Account, Change, Day, Demand, Denial, Hours, KEYS_MAX, Key, KeyKind, Limit, PERSONS_MAX, Row,
+    Rules, Used,
 };
 pub use meter::{Meter, Metered};
-pub use network_wide::{NetworkWide, limit_fact};
+pub use network_wide::{NetworkWide, key_fact, limit_fact};
 pub use reservations::Reservations;
 
 use messages::{DailyLimit, ModelId, NetworkId, NodeId, Wall};
@@ -90,6 +90,24 @@ impl Lending {
     #[must_use]
     pub fn is_revoked(&self, account: &Account) -> bool {
         matches!(account, Account::Key(name) if !self.rules.keys.contains_key(name))
+            && self.network_of(account).is_none()
+    }
+
+    /// The network whose key this account is.
+    #[must_use]
+    pub fn network_of(&self, account: &Account) -> Option<NetworkId> {
+        let Account::Key(id) = account else {
+            return None;
+        };
+        self.network_wide.network_of_key(id)
+    }
+
+    /// All keys that this computer accepts.
+    #[must_use]
+    pub fn named_keys(&self) -> messages::access::NamedKeys {
+        let shared = self.network_wide.keys();
+        let shared = shared.filter_map(|(id, it)| Some((id, it.key?)));
+        shared.chain(self.rules.named_keys()).collect()
     }
 
     /// Begins a request under all rules, and reserves what it can take.
@@ -107,7 +125,7 @@ impl Lending {
     ) -> Result<Tab, Denial> {
         self.check_access(account)?;
         let mut tab = self.open(now, account).map_err(Denial::Limit)?;
-        tab.network = network;
+        tab.network = network.or_else(|| self.network_of(account));
         let others_waiting = self.ledger.waiting(&tab.account).saturating_sub(1);
         let verdict = self.check_network(now, &tab, others_waiting);
         if let Err(denial) = verdict.and_then(|()| self.check_reserved(&tab, |_, _| true)) {
@@ -161,7 +179,10 @@ impl Lending {
     fn check_access(&self, account: &Account) -> Result<(), Denial> {
         match account {
             Account::Person(_) | Account::Guests if self.is_held() => Err(Denial::Paused),
-            Account::Key(_) if self.is_revoked(account) => Err(Denial::KeyRevoked),
+            Account::Key(_) if self.is_revoked(account) => match self.network_wide.lacks_keys() {
+                true => Err(Denial::Unavailable),
+                false => Err(Denial::KeyRevoked),
+            },
             Account::Person(_)
             | Account::Guests
             | Account::Key(_)

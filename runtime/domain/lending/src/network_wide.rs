@@ -2,8 +2,11 @@
 //! publishes what it has served the people who have one.
 
 mod continuations;
+mod keys;
 #[cfg(test)]
 mod tests;
+
+pub use keys::key_fact;
 
 use crate::{Day, Limit, PERSONS_MAX, Row, Used};
 use continuations::Continuations;
@@ -11,7 +14,7 @@ use messages::gossip_store::Fact;
 use messages::lender::{NetworkLimits, Records};
 use messages::lending::Account;
 use messages::{
-    Kind, Label, Name, NetworkId, NodeId, RecordClass, SharedLimit, SharedUsage, Stamp,
+    Kind, Label, Name, NetworkId, NodeId, RecordClass, SharedKey, SharedLimit, SharedUsage, Stamp,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct NetworkWide {
     networks: BTreeMap<NetworkId, Network>,
+    entry: Option<NetworkId>,
     /// What each computer of a person was served on the day of this incarnation's start, before it.
     stored: Option<(Day, BTreeMap<Asker, Used>)>,
 }
@@ -31,7 +35,10 @@ struct Network {
     /// This node, once the gossip store has sent records.
     me: Option<NodeId>,
     owners: BTreeSet<NodeId>,
-    /// The gossip store bounds these two. The default limit has the empty name.
+    /// `None` until the members are known.
+    key_issuers: Option<BTreeSet<NodeId>>,
+    /// The gossip store bounds these three. The default limit has the empty name.
+    keys: BTreeMap<Name, BTreeMap<NodeId, SharedKey>>,
     limits: BTreeMap<Name, BTreeMap<NodeId, SharedLimit>>,
     usage: BTreeMap<Name, BTreeMap<NodeId, SharedUsage>>,
     /// What this computer has served. It counts everyone, because a limit may be set at noon.
@@ -55,13 +62,19 @@ impl NetworkWide {
         network.turn_to(today);
         let is_first = network.me.replace(records.me).is_none();
         if records.is_all {
-            (network.limits, network.usage) = Default::default();
+            (network.keys, network.limits, network.usage) = Default::default();
         }
         for ((kind, author, id), value) in records.values {
             // No other spelling counts, so that an author has one register for each person.
             let name = Name::new(&id).folded();
             let is_default = kind == Kind::LIMIT && &*id == SharedLimit::DEFAULT_ID;
             if !is_default && (name.is_empty() || *name != *id) {
+                continue;
+            }
+            if kind == Kind::KEY {
+                let key = value.and_then(|it| SharedKey::decode(&it).ok());
+                set(&mut network.keys, name, author, key);
+                network.is_changed = true;
                 continue;
             }
             if kind == Kind::LIMIT {
@@ -134,12 +147,12 @@ impl NetworkWide {
         }
     }
 
-    /// Whether any member has published a limit.
+    /// Whether any member has published a limit or a key.
     #[must_use]
     pub fn has_limits(&self) -> bool {
         self.networks
             .values()
-            .any(|network| !network.limits.is_empty())
+            .any(|network| !network.limits.is_empty() || !network.keys.is_empty())
     }
 
     /// Whether [`Self::take_facts`] may have something to publish.
@@ -163,7 +176,8 @@ impl NetworkWide {
             network.turn_to(today);
             network.is_changed = false;
             let facts = network.repeated_limits(me).chain(network.own_usage(me));
-            Some((*id, facts.collect::<Vec<_>>()))
+            let revocations = network.repeated_revocations(me, self.entry == Some(*id));
+            Some((*id, facts.chain(revocations).collect::<Vec<_>>()))
         });
         facts.filter(|(_, facts)| !facts.is_empty()).collect()
     }
@@ -220,6 +234,7 @@ impl Network {
     fn place_of(&self, person: Name) -> Name {
         let has_place = self.served.len() < PERSONS_MAX
             || self.served.contains_key(&person)
+            || self.key(&person).is_some()
             || self.latest(&person).is_some();
         if has_place {
             return person;
@@ -239,6 +254,9 @@ impl Network {
     }
 
     fn limit_of(&self, person: &Name) -> Limit {
+        if let Some(key) = self.key(person) {
+            return key.limit;
+        }
         let of = |name: &Name| self.latest(name)?.limit;
         let limit = of(person).or_else(|| of(&Name::default()));
         limit.unwrap_or_default()
@@ -291,7 +309,11 @@ impl Network {
     }
 
     fn report(&self, today: Day) -> NetworkLimits {
-        let mut report = NetworkLimits::default();
+        let mut report = NetworkLimits {
+            keys: self.valid_keys().collect(),
+            revoked_keys: self.keys.keys().filter(|it| self.is_revoked(it)).count(),
+            ..NetworkLimits::default()
+        };
         for (name, latest) in (self.limits.keys()).filter_map(|it| Some((it, self.latest(it)?))) {
             report.chosen = report.chosen.max(latest.chosen);
             match latest.limit {

@@ -263,6 +263,8 @@ fn changes_turn_any_rules_into_any_others() {
         wake: true,
         local_search: Some(false),
         proxy_keys: Some(true),
+        key_kinds: [(Name::new("editor"), crate::KeyKind::Personal)].into(),
+        entry: Some(messages::NetworkId([1; 32])),
     };
     let other = Rules {
         persons: [(Name::new("ben"), limit(3))].into(),

@@ -7,6 +7,7 @@ use crate::front::Front;
 use crate::queries::Queries;
 use host::{Driver, Locked, Port};
 use kernel::{Effect, Failure, Signal, StepInput};
+use lending::{Account, KeyKind};
 use messages::access::{Answer, Clients, Grants, Input, Request, Table, Visitors};
 use messages::ports::access_store::Command;
 use messages::{Address, Message, Token};
@@ -106,6 +107,12 @@ impl Front {
     /// The last table, even if the actor is down. It must not admit anybody.
     pub(crate) fn last_table(&self) -> Arc<Table> {
         Arc::clone(&self.access().published.borrow().table)
+    }
+
+    /// Whether this is the account of a key for background work.
+    pub(crate) fn is_background(&self, account: &Account) -> bool {
+        let kind = |name| Some(self.last_table().keys.as_ref()?.get(name)?.kind);
+        matches!(account, Account::Key(name) if kind(name) == Some(KeyKind::Background))
     }
 
     /// The table that is in force, once it has what is needed.

@@ -19,9 +19,9 @@ use axum::http::header::{self, HeaderMap, HeaderValue};
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use lending::Account;
+use lending::{Account, KeyKind};
 use messages::router::{InvalidFilter, NodeFilter};
-use messages::{Audience, RequestId, TraceContext};
+use messages::{Audience, Digest, RequestId, TraceContext};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,13 +54,16 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
     let key = guard::given(request.headers());
     let caller = Caller::identify(&listener, key).await;
     let key = key
-        .filter(|_| matches!(caller, Caller::Key(_) | Caller::Guest))
+        .filter(|_| matches!(caller, Caller::Key(..) | Caller::Guest))
         .map(ApiKey::digest);
-    let name = if let Caller::Key(name) = &caller {
+    let name = if let Caller::Key(name, _) = &caller {
         Some(name.clone())
     } else {
         None
     };
+    if matches!(caller, Caller::Key(_, KeyKind::Personal)) {
+        share_chats(request.headers_mut());
+    }
     request.extensions_mut().insert(caller);
     let Listener { gate, side } = listener;
     let (id, at) = (gate.front.mint(), gate.port.now());
@@ -111,6 +114,16 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
     }
     headers.insert("openai-processing-ms", HeaderValue::from(took.as_millis()));
     response
+}
+
+/// Makes all browsers with this key one browser. Members know the key's usual digest, so its chats
+/// need a different secret.
+fn share_chats(headers: &mut HeaderMap) {
+    let key = guard::given(headers).unwrap_or_default();
+    let secret = Digest::of("mesh-node chats of a key", &[key.as_bytes()]);
+    if let Ok(secret) = HeaderValue::try_from(data_encoding::HEXLOWER.encode(&secret.0)) {
+        headers.insert("x-mesh-browser", secret);
+    }
 }
 
 /// Refuses requests that name another host, and writes errors as the client's protocol has them.

@@ -14,7 +14,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
-use lending::Key;
+use lending::{Key, KeyKind};
 use messages::access::{Input, Table, USE_STEP};
 use messages::{Digest, Message, Name, Wall};
 use std::pin::Pin;
@@ -34,7 +34,7 @@ pub enum Caller {
     /// The API key of the settings.
     ApiKey,
     /// An API key with a name.
-    Key(Name),
+    Key(Name, KeyKind),
     /// A browser of the node's user.
     Browser,
     /// A phone of that user.
@@ -99,8 +99,8 @@ impl Caller {
                 .keys
                 .iter()
                 .flatten()
-                .find(|(_, it)| **it == key)
-                .map(|(name, _)| Self::Key(name.clone())),
+                .find(|(_, it)| it.digest == key)
+                .map(|(name, it)| Self::Key(name.clone(), it.kind)),
             Side::Console => clients.browsers.contains(&key).then_some(Self::Browser),
             Side::Phone => clients.phone(now, key).map(|it| Self::Phone {
                 manages: it.manages(now),

@@ -389,6 +389,7 @@ async fn start(
     let key = format!("{}-{}", config.me.short(), arrival.id);
     let mut ask = ask.clone();
     ask.options.scope.is_passage = matches!(arrival.events, Some(Events::Search(_)));
+    ask.options.scope.is_background |= gate.front.is_background(&arrival.account);
     // The answer keeps the rest for as long as its client reads.
     let prompt = ask.prompts.pop().ok_or_else(ApiError::lost)?;
     if ask.shape == Shape::OllamaText {

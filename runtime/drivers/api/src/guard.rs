@@ -13,7 +13,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, Version};
 use axum::middleware::Next;
 use axum::response::Response;
-use lending::Key;
+use lending::{Key, KeyKind};
 use platform::connection::Connection;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub(crate) fn host(at: &Listener, request: &Request) -> Result<(), ApiError> {
     let authority = uri.authority().map(|it| it.as_str().as_bytes());
     // A page that only claims to be of this node does not know its key.
     let caller = Caller::of(request.extensions());
-    let has_key = matches!(caller, Caller::ApiKey | Caller::Key(_));
+    let has_key = matches!(caller, Caller::ApiKey | Caller::Key(..));
     // On loopback the management port requires no key, and a foreign name may resolve to it.
     let names: &[String] = match at.side {
         Side::Console if bound.ip().is_loopback() => &[],
@@ -93,6 +93,12 @@ pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
     let message = match (side, Caller::of(request.extensions())) {
         (Side::Console, _) if front.address(side).ip().is_loopback() => return Ok(()),
         (_, Caller::Unchecked) => return Err(Restarting.into()),
+        (_, Caller::Key(_, KeyKind::Metrics)) => {
+            return Err(forbidden(
+                "metrics_only",
+                "This key can only read /metrics.",
+            ));
+        }
         (Side::Api, Caller::Unknown) if !is_keyed => return without_key_file(at, request),
         (Side::Phone, Caller::Unknown) => return Err(not_logged_in(side)),
         (Side::Guests, Caller::Unknown) => {
@@ -105,13 +111,24 @@ pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
         (
             _,
             Caller::ApiKey
-            | Caller::Key(_)
+            | Caller::Key(..)
             | Caller::Browser
             | Caller::Phone { .. }
             | Caller::Guest,
         ) => return Ok(()),
     };
     Err(unknown_key(message))
+}
+
+/// Whether the client may read the metrics on the API's port.
+pub(crate) fn metrics(_: &Listener, request: &Request) -> Result<(), ApiError> {
+    let caller = Caller::of(request.extensions());
+    if *caller == Caller::Unchecked {
+        return Err(Restarting.into());
+    }
+    let message = "On this port, /metrics needs a key from `mesh-node keys new --kind metrics`.";
+    let may_read = matches!(caller, Caller::Key(_, KeyKind::Metrics));
+    may_read.then_some(()).ok_or_else(|| unknown_key(message))
 }
 
 /// Without a key file, a client on this computer is the owner's, whatever it sends in place of a

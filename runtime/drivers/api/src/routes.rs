@@ -114,7 +114,13 @@ fn all(
         Side::Api => {
             // Ollama's clients probe the root.
             let root = open.map(|it| it.route("/", get(health::health)));
-            (root.merge(ready), clients.merge(api()).merge(described))
+            let metrics = metrics
+                .restricted("client")
+                .map(|it| guarded(it, guard::metrics));
+            (
+                root.merge(ready).merge(metrics),
+                clients.merge(api()).merge(described),
+            )
         }
         Side::Console => {
             // A phone cannot give itself more time.

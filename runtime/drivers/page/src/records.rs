@@ -157,7 +157,7 @@ pub(crate) async fn prompts_of_all_networks(
     axum::Extension(caller): axum::Extension<Caller>,
 ) -> Result<Response, ApiError> {
     // A named key is for answers: its holder need not be a member.
-    if matches!(caller, Caller::Key(_)) {
+    if matches!(caller, Caller::Key(..)) {
         return Ok(ok(&AllPrompts::new(Vec::new())));
     }
     let mut all = Vec::new();
@@ -339,6 +339,10 @@ impl FromRequestParts<Listener> for Editable {
 
     async fn from_request_parts(parts: &mut Parts, at: &Listener) -> Result<Self, ApiError> {
         guard::change(parts).await?;
+        if at.is_public {
+            let message = "Change prompts and tool permissions on the computer itself.";
+            return Err(ApiError::new(403, "not_local", message));
+        }
         Records::from_request_parts(parts, at).await.map(Self)
     }
 }

@@ -326,7 +326,11 @@ fn drivers(mesh: &Mesh, differences: &mut Differences<'_>) {
     if plan.apps.disks.contains_key(&node) {
         let table = drivers.access.table.clone().unwrap_or_default();
         let stored = &mesh.world.nodes[node].disk.access.visitors;
-        differences.compare("the keys in force", table.keys, Some(rules.key_digests()));
+        differences.compare(
+            "the keys in force",
+            table.keys,
+            Some(mesh.expected_keys(node)),
+        );
         let is_first = |id| !mesh.forgot.contains_key(&id);
         let stays = |at: NodeIndex| mesh.is_member(at) && !mesh.renewed.contains(&at);
         for grant in mesh.world.nodes[node].disk.access.grants.keys() {

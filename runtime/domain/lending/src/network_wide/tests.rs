@@ -119,3 +119,44 @@ fn made_up_names_share_one_count() {
     assert_eq!(allowance(&all, "another"), (Some(9), 5));
     assert_eq!(all.take_facts(TODAY)[0].1.len(), PERSONS_MAX + 1);
 }
+
+fn key(is_valid: bool) -> Fact {
+    key_fact(
+        &"ci".into(),
+        SharedKey {
+            is_valid,
+            ..SharedKey::default()
+        },
+    )
+}
+
+fn entry_of(owners: &[NodeId]) -> NetworkWide {
+    let mut all = owned_by(owners);
+    all.set_key_issuers(NETWORK, owners.iter().copied().collect());
+    all.set_entry(Some(NETWORK));
+    all
+}
+
+#[test]
+fn only_owners_create_and_revoke_keys_and_only_entries_accept_them() {
+    let mut all = entry_of(&[OWNER]);
+    hear(&mut all, [(MEMBER, key(true))]);
+    assert_eq!(all.keys().count(), 0);
+    hear(&mut all, [(OWNER, key(true)), (MEMBER, key(false))]);
+    assert_eq!(all.keys().count(), 1);
+    all.set_entry(None);
+    assert_eq!(all.keys().count(), 0);
+}
+
+#[test]
+fn revocation_outlasts_the_owner_who_made_it() {
+    let mut all = entry_of(&[OWNER, MEMBER]);
+    hear(&mut all, [(MEMBER, key(false)), (OWNER, key(true))]);
+    assert_eq!(all.keys().count(), 0);
+    assert_eq!(all.take_facts(TODAY), [(NETWORK, vec![key(false)])]);
+    hear(
+        &mut all,
+        [(ME, key(false)), (MEMBER, fact(Kind::KEY, "ci", None))],
+    );
+    assert_eq!((all.keys().count(), all.take_facts(TODAY)), (0, Vec::new()));
+}

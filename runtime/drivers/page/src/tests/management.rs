@@ -725,7 +725,11 @@ async fn regenerate(stage: &Stage, one: &str, own: &str, read: &serde_json::Valu
 async fn a_keys_request_ends_when_the_actor_for_access_stays_down() {
     let stage = Stage::new().await;
     while stage.front.read_access().await.unwrap().keys.is_none() {}
-    let keys = [("editor".into(), ApiKey::digest_of("mesh-key-1"))].into();
+    let (digest, kind) = (
+        ApiKey::digest_of("mesh-key-1"),
+        messages::lending::KeyKind::Standard,
+    );
+    let keys = [("editor".into(), messages::access::NamedKey { digest, kind })].into();
     stage
         .system
         .tell(messages::Message::Access(messages::access::Input::Keys(

@@ -1,0 +1,109 @@
+//! `mesh-node keys`.
+
+use super::client;
+use super::rules::in_words;
+use crate::cli::{Keys, KindOfKey, NewKey};
+use crate::print::Output;
+use anyhow::{Context, Result};
+use messages::access::NamedKey;
+use node::ApiKey;
+use node::commands::{KeyRow, name_of};
+use node::lending::{Key, KeyKind, Limit};
+use node::store::random_bytes;
+use serde_json::json;
+use std::path::Path;
+
+pub(super) fn run(home: &Path, command: &Keys) -> Result<Output> {
+    match command {
+        Keys::New(new) => create(home, new),
+        Keys::List => {
+            let outcome = client(home).keys()?;
+            Ok(Output::of(&outcome, outcome.value.keys.iter().map(line)))
+        }
+        Keys::Revoke { name } => {
+            let json = json!({ "revoked": name_of(name)?.folded() });
+            Ok(Output::of(
+                &client(home).revoke_key(name)?.map(|_| json),
+                ["revoked"],
+            ))
+        }
+    }
+}
+
+fn line(key: &KeyRow) -> String {
+    let kind = key.kind.map(|it| it.name().to_owned());
+    let network = key
+        .network
+        .as_ref()
+        .map(|it| format!("on the entries of {it}"));
+    let parts = [
+        (key.kind != Some(KeyKind::Metrics)).then(|| in_words(key.limit)),
+        kind,
+        network,
+    ];
+    format!(
+        "{}: {}",
+        key.name,
+        Vec::from_iter(parts.into_iter().flatten()).join(", ")
+    )
+}
+
+fn create(home: &Path, new: &NewKey) -> Result<Output> {
+    let name = name_of(&new.name)?.folded();
+    let random = random_bytes().context("Could not get random numbers from the system")?;
+    let digits: Vec<String> = random[..20].iter().map(|it| format!("{it:02x}")).collect();
+    let text = format!("{}{}", Key::PREFIX, digits.concat());
+    let key = NamedKey {
+        digest: ApiKey::digest_of(&text),
+        kind: match new.kind {
+            KindOfKey::Standard => KeyKind::Standard,
+            KindOfKey::Personal => KeyKind::Personal,
+            KindOfKey::Background => KeyKind::Background,
+            KindOfKey::Metrics => KeyKind::Metrics,
+        },
+    };
+    let limit = Limit {
+        requests_per_day: new.per_day.requests_per_day,
+        tokens_per_day: new.per_day.tokens_per_day,
+    };
+    let created = |name| {
+        let limit = in_words(limit);
+        format!("Created the key {name} ({limit}). Copy it now: it will not be shown again.")
+    };
+    if new.network_wide {
+        let id = client(home).add_network_key(new.network.as_deref(), &name, key, limit)?;
+        let output = Output::new(json!({ "name": id, "key": text }), [text]).note(created(id));
+        return Ok(
+            output.note("It works on each computer that has run `mesh-node network set entry on`.")
+        );
+    }
+    let proxy_keys = client(home).rules()?.rules.proxy_keys;
+    let added = client(home).add_key(&name, key, limit)?;
+    let added = added.map(|_| json!({ "name": name, "key": text }));
+    let output = Output::of(&added, [text]).note(created(name));
+    Ok(with_proxy_keys(home, proxy_keys, output))
+}
+
+/// Turns `proxy-keys` on, unless the owner has made a choice. It is a change of its own, because a
+/// running node of an earlier release takes the key but not this setting.
+fn with_proxy_keys(home: &Path, chosen: Option<bool>, output: Output) -> Output {
+    let mut output = match chosen.ok_or_else(|| client(home).set_proxy_keys(true)) {
+        Ok(true) => output,
+        Ok(false) => {
+            output.note("Requests through a proxy need no key, because proxy-keys is off.")
+        }
+        Err(Ok(_)) => output.note(
+            "From now on, requests that a proxy forwards need a key. Programs on this computer do \
+             not, and neither does a proxy that adds no header such as X-Forwarded-For. To undo \
+             this, run `mesh-node network set proxy-keys off`.",
+        ),
+        Err(Err(_)) => {
+            return output.warn(
+                "Requests through a proxy still need no key. Restart mesh-node, then run \
+                 `mesh-node network set proxy-keys on`.",
+            );
+        }
+    };
+    output.json["proxy_keys"] = chosen.unwrap_or(true).into();
+    output
+}
