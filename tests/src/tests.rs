@@ -16,6 +16,7 @@ mod console;
 mod control;
 #[cfg(feature = "llama")]
 mod downloads;
+mod draining;
 mod edge;
 #[cfg(feature = "real")]
 mod embedded;

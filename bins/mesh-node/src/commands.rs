@@ -245,8 +245,10 @@ fn node_of(home: &Path, text: &str) -> Result<NodeId> {
 }
 
 fn stop(home: &Path) -> Result<Output> {
+    let flag = crate::flags::read(&crate::flags::of_running(home)).drain;
+    let draining = crate::serve::drain_time(home, flag).as_millis() / STOP_LOOK.as_millis();
     client(home).order(&Request::Stop)?;
-    for _ in 0..STOP_LOOKS {
+    for _ in 0..u128::from(STOP_LOOKS) + draining {
         if Home::open(home).is_ok() {
             return Ok(Output::new(json!({ "stopped": true }), ["stopped"]));
         }

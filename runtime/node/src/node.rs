@@ -51,6 +51,8 @@ pub const UPSTREAM: DeviceId = DeviceId(1_000);
 const UPSTREAM_SLOTS: u32 = 4;
 /// How long a stop lets running answers go on: under the time that `mesh-node stop` waits.
 const DRAIN_WAIT: Duration = Duration::from_secs(10);
+/// A draining node still takes requests for this long, until a balancer's health check has run.
+const DRAIN_NOTICE: Duration = Duration::from_secs(3);
 /// How long a stop lets the tasks of stopped actors end: they are cancelled and have nothing to do.
 const RELEASE_WAIT: Duration = Duration::from_secs(2);
 /// What a withdrawal takes: a write, and its way to the neighbours.
@@ -429,6 +431,25 @@ impl Node {
     /// first and the store last. Another node can start in its home and on its ports at once.
     pub async fn stop(self) {
         self.stop_after(DRAIN_WAIT).await;
+    }
+
+    /// Stops it without cutting its clients off: `/readyz` fails at once, new requests are refused
+    /// a little later, and running ones get the rest of this time.
+    pub async fn drain(self, limit: Duration) {
+        let (ready, start) = (&self.services.ready, tokio::time::Instant::now());
+        ready.set_stopping();
+        tokio::time::sleep(DRAIN_NOTICE.min(limit / 2)).await;
+        let admitted = ready.stop_admitting();
+        // The node stays a full member meanwhile, so its requests can still fail over.
+        let finished = async {
+            while admitted.strong_count() > 0 {
+                tokio::time::sleep(DRAIN_LOOK).await;
+            }
+            self.without(|who| matches!(who, Address::Proxy(_))).await;
+        };
+        let left = || limit.saturating_sub(start.elapsed());
+        let _ = tokio::time::timeout(left(), finished).await;
+        self.stop_after(left()).await;
     }
 
     /// Stops it gracefully, as [`Self::stop`] does, with this time for running answers to end. Then

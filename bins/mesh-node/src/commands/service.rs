@@ -60,6 +60,13 @@ struct Service {
 }
 
 impl Service {
+    /// The seconds after which the system kills a stopping node.
+    #[cfg(unix)]
+    fn stop_timeout(&self) -> u64 {
+        let drain = crate::serve::drain_time(&self.home, None);
+        drain.as_secs().saturating_add(30)
+    }
+
     fn of(home: &Path) -> Result<Self> {
         // Without a separator at its end, which may change the meaning of a quote behind it.
         let home: PathBuf = std::path::absolute(home)?.components().collect();

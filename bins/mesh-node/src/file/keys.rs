@@ -108,6 +108,10 @@ keys! {
         "Host names that clients may use, besides localhost.";
     origins: Vec<String> = Texts, r#"["http://localhost:3000"]"#,
         "Sites whose pages may call the API; `*` for all.";
+    drain: Option<u64> = Kind::Time, r#""2min""#,
+        "On a stop, fail /readyz, refuse new requests after three seconds, and wait up to this \
+         long for running ones [default: wait ten seconds, and refuse nothing].",
+        flag(long, value_name = "TIME", value_parser = units::seconds);
     log: Option<LogForm> = Word(&["pretty", "json"]), r#""pretty""#,
         "The log format [default: pretty]. Logs go to standard error. Set `MESH_LOG` to filter \
          them, for example to `warn,job=info`.", flag(long, value_enum);

@@ -1,12 +1,11 @@
 //! The server's configuration.
 
-use crate::NodeAccess;
-use host::Locked;
+use crate::{NodeAccess, Readiness};
 use messages::{Digest, NodeId};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The command line's name for [`HttpConfig::api`].
@@ -160,67 +159,5 @@ impl ApiKey {
 impl fmt::Debug for ApiKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ApiKey")
-    }
-}
-
-/// Whether the node can serve, as `/readyz` reports it. Shared: the node writes, the server reads.
-#[derive(Clone, Debug)]
-pub struct Readiness {
-    why_not: Arc<Mutex<Option<String>>>,
-    probe: Arc<OnceLock<Probe>>,
-}
-
-const STOPPING: &str = "the node is stopping";
-
-struct Probe(Box<dyn Fn() -> Option<String> + Send + Sync>);
-
-impl fmt::Debug for Probe {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Probe")
-    }
-}
-
-impl Readiness {
-    /// Not ready, for this reason.
-    #[must_use]
-    pub fn not_yet(why: &str) -> Self {
-        Self {
-            why_not: Arc::new(Mutex::new(Some(why.to_owned()))),
-            probe: Arc::default(),
-        }
-    }
-
-    /// From now on the node is ready whenever `probe` has no reason against it. Set it once.
-    pub fn set_probe(&self, probe: impl Fn() -> Option<String> + Send + Sync + 'static) {
-        let _ = self.probe.set(Probe(Box::new(probe)));
-        self.set_ready();
-    }
-
-    /// The node can serve.
-    pub fn set_ready(&self) {
-        *self.why_not.locked() = None;
-    }
-
-    /// The node cannot serve, for this reason.
-    pub fn set_not_ready(&self, why: &str) {
-        *self.why_not.locked() = Some(why.to_owned());
-    }
-
-    /// The node has begun to stop.
-    pub fn set_stopping(&self) {
-        self.set_not_ready(STOPPING);
-    }
-
-    /// Whether it has.
-    #[must_use]
-    pub fn is_stopping(&self) -> bool {
-        self.why_not.locked().as_deref() == Some(STOPPING)
-    }
-
-    /// Why the node cannot serve; nothing where it can.
-    #[must_use]
-    pub fn why_not(&self) -> Option<String> {
-        let why_not = self.why_not.locked().clone();
-        why_not.or_else(|| self.probe.get()?.0())
     }
 }

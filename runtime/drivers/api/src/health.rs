@@ -3,7 +3,9 @@
 use crate::api::{Listener, ok, reply};
 use crate::error::ApiError;
 use crate::in_progress::Gate;
+use crate::models::Models;
 use axum::extract::State;
+use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use messages::Message;
@@ -23,8 +25,11 @@ pub(crate) async fn health() -> Response {
     ok(&json!({ "status": "ok" }))
 }
 
-pub(crate) async fn ready(State(at): State<Listener>) -> Response {
-    match at.gate.front.config().ready.why_not() {
+pub(crate) async fn ready(State(at): State<Listener>, uri: Uri) -> Response {
+    let query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    let (mut wanted, models) = (query.filter(|it| it.0 == "model"), at.gate.front.models());
+    let why_not = at.gate.front.config().ready.why_not();
+    match why_not.or_else(|| wanted.find_map(|(_, model)| why_not_served(&models, &model))) {
         None => {
             let loading = loading(&at.gate).await.into_iter();
             let loading = loading.map(|(model, text)| json!({ "model": model, "text": text }));
@@ -35,6 +40,17 @@ pub(crate) async fn ready(State(at): State<Listener>) -> Response {
             reply(503, body.to_string())
         }
     }
+}
+
+/// A model counts as served if a request would load it, or wake its computer.
+fn why_not_served(models: &Models, model: &str) -> Option<String> {
+    models
+        .find(model)
+        .is_none()
+        .then(|| match models.percent_read(model) {
+            Some(percent) => format!("the model is loading, {percent} %"),
+            None => "no connected computer serves the model".to_owned(),
+        })
 }
 
 /// The models that this node will serve, and how much of each is read.

@@ -80,14 +80,6 @@ fn all(
             health::health,
         )
         .reply::<Object>();
-    let ready = Api::default()
-        .route(
-            "GET /readyz",
-            "Check that the node can serve.",
-            health::ready,
-        )
-        .reply::<Object>()
-        .reply_as::<Object>(503, "application/json");
     let metrics = Api::default()
         .route(
             "GET /metrics",
@@ -118,14 +110,14 @@ fn all(
                 .restricted("client")
                 .map(|it| guarded(it, guard::metrics));
             (
-                root.merge(ready).merge(metrics),
+                root.merge(readiness()).merge(metrics),
                 clients.merge(api()).merge(described),
             )
         }
         Side::Console => {
             // A phone cannot give itself more time.
             let owner = owner.nest("/console", own_chat()).merge(phones::routes());
-            let open = open.merge(login).merge(ready).merge(for_owner(owner));
+            let open = open.merge(login).merge(readiness()).merge(for_owner(owner));
             (open, clients.merge(metrics).merge(described))
         }
         Side::Phone => {
@@ -139,6 +131,18 @@ fn all(
     };
     let closed = closed.restricted("client");
     open.merge(closed.map(|it| guarded(it.fallback(no_route), guard::key)))
+}
+
+fn readiness() -> Api {
+    Api::default()
+        .route(
+            "GET /readyz",
+            "Check that the node can serve, and optionally one model.",
+            health::ready,
+        )
+        .query("model")
+        .reply::<Object>()
+        .reply_as::<Object>(503, "application/json")
 }
 
 /// A JSON object that another API defines, or whose fields are not described.
@@ -219,6 +223,7 @@ fn complete(&(path, shape, summary): &(&str, Shape, &'static str)) -> Api {
     let run = async move |State(at): State<Listener>,
                           Extension(mut arrival): Extension<Arrival>,
                           request: Request| {
+        let _admitted = at.gate.front.config().ready.admit()?;
         let holds = if shape.has_pictures() {
             Holds::Pictures
         } else {
@@ -255,6 +260,7 @@ fn transcribe(translates: bool) -> Api {
     let run = async move |State(at): State<Listener>,
                           Extension(mut arrival): Extension<Arrival>,
                           request: Request| {
+        let _admitted = at.gate.front.config().ready.admit()?;
         let kind = request.headers().get(CONTENT_TYPE);
         let kind = kind
             .and_then(|it| it.to_str().ok())

@@ -130,6 +130,8 @@ struct Input {
     /// Whether its turn's lease holds it. Before that, only its client does.
     is_leased: watch::Sender<bool>,
     _room: MemoryReservation,
+    /// Makes a drain wait for the turn.
+    _admitted: Arc<()>,
 }
 
 /// What was read when the question was stored.

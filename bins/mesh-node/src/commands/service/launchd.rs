@@ -115,12 +115,13 @@ fn agent(service: &Service) -> Result<String> {
   <key>ProcessType</key>
   <string>Interactive</string>
   <key>ExitTimeOut</key>
-  <integer>30</integer>
+  <integer>{}</integer>
 </dict>
 </plist>
 "#,
         service.name,
-        words.concat()
+        words.concat(),
+        service.stop_timeout()
     ))
 }
 

@@ -95,6 +95,7 @@ fn unit(service: &Service) -> Result<String> {
     let condition = text(&service.program)?.replace('%', "%%");
     let program = quoted(text(&service.program)?);
     let home = quoted(text(&service.home)?);
+    let timeout = service.stop_timeout();
     Ok(format!(
         "[Unit]\n\
          Description=mesh-node: pools the models of people who trust each other\n\
@@ -107,7 +108,7 @@ fn unit(service: &Service) -> Result<String> {
          OOMPolicy=continue\n\
          Restart=on-failure\n\
          RestartSec=5\n\
-         TimeoutStopSec=30\n\
+         TimeoutStopSec={timeout}\n\
          \n\
          [Install]\n\
          WantedBy=default.target\n"
@@ -132,6 +133,14 @@ fn quoted(word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stop_timeout_covers_the_drain() {
+        let home = crate::check::tests::Folder::new("drain");
+        std::fs::write(home.0.join("config.toml"), "drain = '2min'").unwrap();
+        let unit = unit(&service(home.0.to_str().unwrap())).unwrap();
+        assert!(unit.contains("TimeoutStopSec=150\n"), "{unit}");
+    }
 
     fn service(home: &str) -> Service {
         Service {

@@ -107,6 +107,7 @@ async fn begin(
     parts: Parts,
     request: extract::Request,
 ) -> Result<Response, ApiError> {
+    let admitted = at.gate.front.config().ready.admit()?;
     let (turns, revoked) = (page.turns(), revocation(&at, &request));
     let (request, room) = parse(&at, request).await?;
     let rounds = request.messages.iter().flat_map(|it| &it.notes.rounds);
@@ -151,6 +152,7 @@ async fn begin(
         revocation: Revocable(Mutex::new(revoked.map(|it| Box::pin(it) as Revocation))),
         is_leased: watch::Sender::new(false),
         _room: room,
+        _admitted: admitted,
     });
     start(turns, question_of(turns, &input)?).await?;
     // The client may leave as soon as it has a reply. If the lease never comes, the turn says so.
