@@ -135,6 +135,8 @@ pub enum Step {
         /// The field names.
         names: Label<REASON_BYTES_MAX>,
     },
+    /// The key's name and the client's own request id. Released consoles cannot decode it.
+    Client(Label<REASON_BYTES_MAX>),
 }
 
 impl Activity {
@@ -194,6 +196,7 @@ impl Step {
             Self::Refused { .. } => "refused",
             Self::Abandoned => "abandoned",
             Self::Ignored { .. } => "ignored",
+            Self::Client(_) => "client",
         }
     }
 
@@ -264,6 +267,7 @@ impl Step {
             | Self::Refused { .. }
             | Self::RoutedWithTime { .. }
             | Self::Ignored { .. }
+            | Self::Client(_)
             | Self::Abandoned => {}
         }
     }
@@ -283,6 +287,7 @@ impl Step {
             | Self::Failed { .. }
             | Self::Refused { .. }
             | Self::Ignored { .. }
+            | Self::Client(_)
             | Self::Abandoned => None,
         }
     }
@@ -315,6 +320,7 @@ impl Step {
             | Self::Computed { .. }
             | Self::Lost { .. }
             | Self::Ignored { .. }
+            | Self::Client(_)
             | Self::FirstText => false,
         }
     }
@@ -325,7 +331,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Received { model } => f.write_str(model),
-            Self::Ignored { names } => f.write_str(names),
+            Self::Ignored { names } | Self::Client(names) => f.write_str(names),
             Self::Routed { why, .. } => write!(f, "{why}"),
             Self::RoutedWithTime { why, time, .. } => {
                 write!(f, "{why}")?;

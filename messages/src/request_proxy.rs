@@ -48,6 +48,8 @@ pub struct Seed {
     pub given: Given,
     /// The names of ignored client fields, for the request's step log.
     pub ignored: Label<REASON_BYTES_MAX>,
+    /// The key's name and the client's own request id, for the step log.
+    pub client: Label<REASON_BYTES_MAX>,
     /// The client's provider filter.
     pub wish: Option<NodeFilter>,
     /// The computers allowed to see the request.

@@ -54,6 +54,7 @@ mod rules;
 #[cfg(all(feature = "llama", target_os = "linux"))]
 mod sandbox;
 #[cfg(feature = "llama")]
+mod scripting;
 mod security;
 mod sending;
 mod setup;

@@ -512,6 +512,9 @@ pub(crate) enum ModelsCommand {
         /// The model's name or file.
         #[arg(value_name = "NAME")]
         model: String,
+        /// Return only when the model is in memory, and fail if it does not load.
+        #[arg(long)]
+        wait: bool,
     },
 }
 

@@ -194,6 +194,7 @@ impl Ask {
             wish: None,
             audience: self.audience.clone(),
             names_early: false,
+            client: Label::default(),
             auto: None,
             tenant: match self.account == Account::Owner {
                 true => Digest::default(),

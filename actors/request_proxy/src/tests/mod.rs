@@ -70,6 +70,7 @@ pub(super) fn seed() -> Seed {
         wish: None,
         audience: messages::Audience::default(),
         names_early: false,
+        client: Label::default(),
         auto: None,
         tenant: Digest([3; 32]),
         silence: Micros::from_secs(300),

@@ -114,7 +114,8 @@ fn list(home: &Path, admins: &Admins) -> Output {
 }
 
 /// The only computer in any network that has this whole name, or whose person has it. A person's
-/// name is signed, but any computer can call itself `laptop`.
+/// name is signed, but any computer can call itself `laptop`. So a computer without a person
+/// counts only if it is an owner, and no other computer has that name.
 fn named(home: &Path, text: &str) -> Option<NodeId> {
     let (snapshot, text) = (
         snapshot_of(home).ok()?.1,
@@ -127,10 +128,11 @@ fn named(home: &Path, text: &str) -> Option<NodeId> {
             format!("{}/{}", it.person, it.computer),
             it.person.to_string(),
         ];
-        !it.person.is_empty() && whole.iter().any(|name| name.to_lowercase() == text)
+        whole.iter().any(|name| name.to_lowercase() == text)
     };
     let members = snapshot.members().flat_map(|(_, fact)| &fact.members);
-    let mut found = BTreeSet::from_iter(members.filter(has_it).map(|it| it.node));
+    let named = members.filter(|it| !it.person.is_empty() || it.rank.is_owner());
+    let mut found = BTreeSet::from_iter(named.filter(has_it).map(|it| it.node));
     found
         .pop_first()
         .filter(|_| !text.is_empty() && found.is_empty())

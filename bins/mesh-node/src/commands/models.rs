@@ -10,7 +10,10 @@ use std::path::Path;
 
 pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output> {
     let (model, is_loaded) = match command {
-        Some(ModelsCommand::Load { model }) => (model, true),
+        Some(ModelsCommand::Load { model, wait: true }) => {
+            return Ok(Output::of(&client(home).load_and_wait(&model)?, ["loaded"]));
+        }
+        Some(ModelsCommand::Load { model, .. }) => (model, true),
         Some(ModelsCommand::Unload { model }) => (model, false),
         Some(ModelsCommand::Find) => return Ok(library::find(home)),
         Some(ModelsCommand::Fit) => return super::fit::show(home),

@@ -23,6 +23,7 @@ mod join;
 mod keys;
 mod library;
 mod linked;
+mod load_wait;
 mod manage;
 mod models;
 mod names;

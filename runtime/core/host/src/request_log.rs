@@ -101,6 +101,9 @@ impl RequestLog {
                     let model = seed.model.clone();
                     let step = Step::Received { model };
                     self.keep(clock, seed.request, step);
+                    if !seed.client.is_empty() {
+                        self.keep(clock, seed.request, Step::Client(seed.client.clone()));
+                    }
                     if !seed.ignored.is_empty() {
                         let names = seed.ignored.clone();
                         self.keep(clock, seed.request, Step::Ignored { names });
@@ -388,15 +391,16 @@ fn write(request: RequestId, step: &Step) {
         Step::Lost { provider, why } => {
             debug!(target: REQUEST, %request, provider = %provider.short(), %why, "lost");
         }
-        Step::FirstText => debug!(target: REQUEST, %request, "first text"),
+        Step::FirstText | Step::Abandoned => debug!(target: REQUEST, %request, "{}", step.name()),
         Step::Finished {
             reason,
             tokens,
             providers,
         } => debug!(target: REQUEST, %request, ?reason, tokens, providers, "finished"),
         Step::Failed { why } => debug!(target: REQUEST, %request, %why, "failed"),
+        // The gateway logs these.
+        Step::Client(_) => {}
         Step::Ignored { names } => debug!(target: REQUEST, %request, names = &**names, "ignored"),
-        Step::Abandoned => debug!(target: REQUEST, %request, "abandoned"),
         // Only the transport sees these, and it logs them itself.
         Step::Refused { .. } => {}
     }

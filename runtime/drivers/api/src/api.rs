@@ -80,8 +80,9 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
     let trace = given.unwrap_or_else(|| gate.front.begin_trace());
     let trace = trace.under(id.span());
     let echo = request_id(request.headers(), id);
-    if request.headers().get(REQUEST_ID) == Some(&echo) {
-        let x_request_id = echo.to_str().ok();
+    let is_clients = request.headers().get(REQUEST_ID) == Some(&echo);
+    let client_id = echo.to_str().ok().filter(|_| is_clients);
+    if let Some(x_request_id) = client_id {
         tracing::debug!(target: STEPS, request = %id, x_request_id, "the client's id");
     }
     let (wish, audience) = match only(request.headers()) {
@@ -93,6 +94,7 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
         at,
         trace,
         parent: given,
+        client_id: client_id.map(str::to_owned),
         wish,
         audience,
         room: MemoryReservation::default(),

@@ -54,6 +54,8 @@ pub struct Arrival {
     /// Its id in the log.
     pub id: RequestId,
     pub(crate) at: Now,
+    /// The client's `x-request-id`.
+    pub(crate) client_id: Option<String>,
     pub(crate) trace: TraceContext,
     /// The client's own span.
     pub(crate) parent: Option<TraceContext>,
@@ -417,6 +419,7 @@ async fn start(
         ignored: Label::truncated(&ask.ignored.to_string()),
         wish,
         audience: arrival.current_audience(),
+        client: arrival.client(),
         names_early: arrival.events.is_some(),
         auto: ask.auto.clone(),
         tenant: arrival.tenant,
@@ -427,7 +430,7 @@ async fn start(
         (_, false) => Patience::Unbounded,
         (_, true) => Patience::None,
     };
-    let mut call = gate.begin(&arrival.account, seed, patience).await?;
+    let mut call = gate.begin(arrival, seed, patience).await?;
     call.room = arrival.room.clone();
     if let Some(Events::Search(to)) = &arrival.events {
         call.witnesses = Some(to.clone());

@@ -2,8 +2,10 @@
 //!
 //! Each client has a queue of events, which is limited in bytes, and always emptied completely.
 
+use crate::access_log::LogLine;
 use crate::budget::Budget;
 use crate::budget::MemoryReservation;
+use crate::completion::Arrival;
 use crate::error::{ApiError, failure_of};
 use crate::front::Front;
 use crate::metrics::Measured;
@@ -14,7 +16,7 @@ use crate::tabs::{Patience, Tab, Tabs};
 use bytes::Bytes;
 use host::{Locked, Port};
 use kernel::{Child, Effect};
-use lending::{Account, Demand, Used};
+use lending::{Demand, Used};
 use messages::lender::{self, Verdict};
 use messages::observer::Snapshot;
 use messages::ports::control::Answer;
@@ -64,6 +66,7 @@ struct Open {
     queue: Arc<ClientQueue>,
     measured: Measured,
     tab: Tab,
+    line: LogLine,
     /// As its provider has counted them.
     prompt_tokens: u32,
     /// The pieces of text that it has received. Each has at least one token.
@@ -126,15 +129,19 @@ impl Gate {
 
     pub(crate) async fn begin(
         self: &Arc<Self>,
-        account: &Account,
+        arrival: &Arrival,
         seed: Seed,
         patience: Patience,
     ) -> Result<Call, ApiError> {
-        let id = seed.request;
+        let (id, account, line) = (seed.request, &arrival.account, LogLine::new(arrival, &seed));
+        let refused = |error: ApiError| {
+            line.write(self.port.now().mono, None, Used::default(), error.code);
+            error
+        };
         let context = self.front.models().find(&seed.model).map(|it| it.context);
         let demand = Demand::of(&seed.prompt, &seed.options, seed.max_tokens, context);
         let tab = self.tabs.open(id, account, demand, patience).await;
-        let mut tab = tab.map_err(ApiError::denied)?;
+        let mut tab = tab.map_err(ApiError::denied).map_err(refused)?;
         tab.is_passage = seed.options.scope.is_passage;
         let queue = Arc::new(ClientQueue::default());
         {
@@ -147,10 +154,11 @@ impl Gate {
             if calls.len() >= most || has_share {
                 let what =
                     "This computer has too many requests in progress. Try again in a moment.";
-                return Err(ApiError::overloaded(what));
+                return Err(refused(ApiError::overloaded(what)));
             }
             let open = Open {
                 tab,
+                line,
                 prompt_tokens: 0,
                 pieces: 0,
                 started: self.port.now().mono,
@@ -448,11 +456,22 @@ impl Gate {
             let by_length = request.queue.taken().div_ceil(BYTES_PER_TOKEN);
             (request.prompt_tokens.into(), by_length.max(request.pieces))
         };
-        request.tab.finish(Used {
+        let used = Used {
             requests: 0,
             prompt_tokens: prompt,
             answer_tokens: answer,
-        });
+        };
+        request.tab.finish(used);
+        let outcome = match last {
+            Some(Event::Failed(why)) => ApiError::of(why, "", "").code,
+            Some(_) => "finished",
+            None => "cancelled",
+        };
+        if !request.tab.is_passage {
+            request
+                .line
+                .write(now.mono, request.accepted, used, outcome);
+        }
     }
 
     /// Delivers the last event of a request that is finished or gone. Does nothing where the

@@ -12,6 +12,7 @@
 //! The crate `driver-page` adds its routes through [`server`].
 
 mod access;
+mod access_log;
 mod actor_chats;
 mod api;
 mod ask;

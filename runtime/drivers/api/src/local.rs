@@ -396,6 +396,7 @@ fn arrival(gate: &Gate, who: &Principal) -> Arrival {
         at: gate.port.now(),
         trace: gate.front.begin_trace().under(id.span()),
         parent: None,
+        client_id: None,
         wish: Ok(None),
         audience: who.audience.clone(),
         tenant: who.tenant,

@@ -461,6 +461,9 @@ impl Handler {
         if !Address::Access.is_among(types) {
             (steps.events).retain(|it| !matches!(it.step, Step::Ignored { .. }));
         }
+        if types <= Address::CHILD_TYPE {
+            (steps.events).retain(|it| !matches!(it.step, Step::Client(_)));
+        }
         if !knows_lan {
             steps
                 .events

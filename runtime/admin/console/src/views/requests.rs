@@ -26,11 +26,16 @@ fn row(request: &Request, model: &Model) -> Row {
         None => String::new(),
     };
     let (first, last) = request.ends();
-    let asked = match (&first.step, request.origin) {
+    let mut asked = match (&first.step, request.origin) {
         (_, Some(origin)) => format!("for {}", model.names.node(origin)),
         (Step::Received { model }, None) => model.to_string(),
         (_, None) => String::new(),
     };
+    for it in &request.steps {
+        if let Step::Client(client) = &it.step {
+            asked = format!("{asked}, {client}");
+        }
+    }
     let mut steps = request.steps.iter();
     let is_moved = steps.any(|it| matches!(it.step, Step::Lost { .. }));
     let (tone, about) = match (&last.step, is_moved) {
