@@ -286,6 +286,8 @@ pub struct Node {
     pub api: String,
     /// Where its management API listens.
     pub console: String,
+    /// The address of its public listener, if it was started with `--public`.
+    pub public: String,
 }
 
 impl AsRef<Path> for Node {
@@ -308,14 +310,18 @@ impl Node {
     /// The same, with a command that serves this home.
     pub fn start(home: &Folder, serve: &mut Command) -> Self {
         let (process, lines) = Process::start(home, serve);
-        let begins = ["node ", "api http://", "management http://", "ready"];
-        let [id, api, console, _] = begins.map(|begin| lines.wait_for(begin));
+        let begins = ["node ", "api http://", "management http://"];
+        let [id, api, console] = begins.map(|begin| lines.wait_for(begin));
+        let has_public = serve.get_args().any(|it| it == "--public");
+        let public = has_public.then(|| lines.wait_for("public http://"));
+        lines.wait_for("ready");
         Self {
             process,
             home: home.clone(),
             id,
             api: api.trim_end_matches("/v1").to_owned(),
             console,
+            public: public.unwrap_or_default(),
         }
     }
 

@@ -20,6 +20,7 @@ mod draining;
 mod edge;
 #[cfg(feature = "real")]
 mod embedded;
+mod entries;
 mod examples;
 #[cfg(feature = "llama")]
 mod friends;
@@ -53,8 +54,8 @@ mod request_log;
 mod rules;
 #[cfg(all(feature = "llama", target_os = "linux"))]
 mod sandbox;
-#[cfg(feature = "llama")]
 mod scripting;
+#[cfg(feature = "llama")]
 mod security;
 mod sending;
 mod setup;

@@ -167,6 +167,25 @@ impl Clients {
             || networks.any(|it| it.contains(client))
     }
 
+    /// Whether this key was made for a local network. It has travelled unencrypted, so the public
+    /// listener must refuse it.
+    #[must_use]
+    pub fn is_local_only(&self, key: Digest) -> bool {
+        let phones = self
+            .visitors
+            .phones
+            .iter()
+            .map(|it| (it.digest, &it.networks));
+        let guests = self
+            .visitors
+            .guests
+            .iter()
+            .map(|it| (it.digest, &it.networks));
+        phones
+            .chain(guests)
+            .any(|(digest, networks)| digest == key && !networks.is_empty())
+    }
+
     /// The phone with this key.
     #[must_use]
     pub fn phone(&self, now: Wall, given: Digest) -> Option<&Phone> {

@@ -74,6 +74,8 @@ pub struct Options {
     pub received: Option<PathBuf>,
     /// The tools that its user can turn on in a chat.
     pub tools: driver_tools::Settings,
+    /// A listener for a reverse proxy, which trusts no address.
+    pub public: Option<driver_api::Public>,
 }
 
 /// What a node is told at its start.

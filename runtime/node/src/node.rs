@@ -281,7 +281,7 @@ impl Node {
             links: PeerLinks::default(),
             engine_command: config.engine_command.clone(),
         };
-        let http = http_config(&config, (me, boot), (&ready, &rules), access)?;
+        let http = http_config((&config, &options), (me, boot), (&ready, &rules), access)?;
         let page = driver_page::WebPage::new(&http, options.tools.clone(), commands.clone());
         let front = purpose.front(http, embedding.as_ref())?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
@@ -385,6 +385,12 @@ impl Node {
     #[must_use]
     pub fn addresses(&self) -> Addresses {
         self.services.front.addresses().unwrap_or(Addresses::NONE)
+    }
+
+    /// Its public listener, with the real port.
+    #[must_use]
+    pub fn public(&self) -> Option<&driver_api::Public> {
+        self.services.front.config().public.as_ref()
     }
 
     /// The names of its own models.
@@ -630,7 +636,7 @@ fn session_boot(boot: u64, now: Wall) -> u64 {
 }
 
 fn http_config(
-    config: &Config,
+    (config, options): (&Config, &Options),
     (me, boot): (NodeId, u64),
     (ready, rules): (&Readiness, &Rules),
     access: LocalAccess,
@@ -639,6 +645,7 @@ fn http_config(
     Ok(HttpConfig {
         api: config.api,
         console: config.console,
+        public: options.public.clone(),
         me,
         boot,
         seed: random_bytes().map_err(text)?,

@@ -224,7 +224,10 @@ impl Duties for NodeServices {
         }
         let key = secret()?;
         let port = wait(self.front.invite(ApiKey::new(&key)?, valid))?;
-        Ok(Response::Guests { port, key })
+        Ok(match self.front.public_url() {
+            Some(url) => Response::Link(format!("{url}/chat#{key}")),
+            None => Response::Guests { port, key },
+        })
     }
 
     fn login_link(&self) -> Result<String, String> {

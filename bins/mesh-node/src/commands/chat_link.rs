@@ -41,9 +41,15 @@ pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<
             "Link for another local network that this computer is on: {link}"
         ));
     }
+    let (who, warning) = match first.starts_with("https:") {
+        true => ("Anyone", ""),
+        false => (
+            "Anyone on the same local network",
+            " Their messages are not encrypted on that network.",
+        ),
+    };
     Ok(output.note(format!(
-        "Anyone on the same local network who has this link can chat with all models here for \
-         {valid}. Their messages are not encrypted on that network. To turn the link off, run \
-         `mesh-node chat-link --end`."
+        "{who} who has this link can chat with all models here for {valid}.{warning} To turn the \
+         link off, run `mesh-node chat-link --end`."
     )))
 }

@@ -81,6 +81,13 @@ keys! {
     console: Option<SocketAddr> = HttpAddress, r#""127.0.0.1:3131""#,
         "The address of the management API [default: 127.0.0.1:3131, or the port in \
          MESH_CONSOLE_PORT].", flag(long, value_name = "ADDR", value_parser = units::http_address);
+    public: Option<SocketAddr> = HttpAddress, r#""127.0.0.1:9338""#,
+        "The address for a reverse proxy or a tunnel. It serves the API and the chat, and always \
+         requires a key [default: 127.0.0.1:9338 if `public_url` is set].",
+        flag(long, value_name = "ADDR", value_parser = units::http_address);
+    public_url: Option<String> = Kind::PublicUrl, r#""https://ai.example.org""#,
+        "The address at which browsers reach that proxy. Links for phones and guests use it.",
+        flag(long, value_name = "URL");
     listen: Vec<SocketAddr> = Addresses, r#"["0.0.0.0:7337", "[::]:7337"]"#,
         "The UDP address that other computers connect to [default: every interface, IPv4 and \
          IPv6].", flag(long, value_name = "ADDR", value_parser = units::address);
@@ -110,7 +117,8 @@ keys! {
         "Sites whose pages may call the API; `*` for all.";
     drain: Option<u64> = Kind::Time, r#""2min""#,
         "On a stop, fail /readyz, refuse new requests after three seconds, and wait up to this \
-         long for running ones [default: wait ten seconds, and refuse nothing].",
+         long for running ones. After a change, run `service install` again [default: wait ten \
+         seconds, and refuse nothing].",
         flag(long, value_name = "TIME", value_parser = units::seconds);
     log: Option<LogForm> = Word(&["pretty", "json"]), r#""pretty""#,
         "The log format [default: pretty]. Logs go to standard error. Set `MESH_LOG` to filter \

@@ -32,6 +32,7 @@ pub(crate) enum Kind {
     HttpAddress,
     Addresses,
     Collector,
+    PublicUrl,
     /// The table `llama`, or that of one model.
     Llama,
     /// A table for each model.
@@ -177,6 +178,10 @@ impl Kind {
             (Self::Limit, Some(text), _) => number(llama::limit(text).ok()),
             (Self::Time, Some(text), _) => number(units::seconds(text).ok()),
             (Self::HttpAddress, Some(text), _) => address(units::http_address(text)),
+            (Self::PublicUrl, Some(text), _) => text
+                .parse::<node::PublicUrl>()
+                .ok()
+                .map(|it| it.to_string().into()),
             (Self::Collector, Some(text), _) => read_collector(text).ok().map(Value::from),
         })
     }
@@ -198,6 +203,7 @@ impl Kind {
             Self::Time => "a time",
             Self::HttpAddress => "an IP address and a port from 0 to 65535",
             Self::Addresses => "a list of IP addresses with ports from 0 to 65535",
+            Self::PublicUrl => "an ASCII address without a user name, ? or #",
             Self::Collector => "the address of a collector",
             Self::Llama => "a table of settings",
             Self::Models => "a table with the settings of each model",

@@ -21,11 +21,15 @@ pub enum ChatLinks {
 impl Client {
     /// Lets guests chat for so many seconds.
     pub fn open_chat_link(&self, valid_secs: u64) -> Result<Outcome<ChatLinks>, Error> {
-        let Response::Guests { port, key } = self.ask(&Request::Guests { valid_secs })? else {
+        let answer = self.ask(&Request::Guests { valid_secs })?;
+        let links = if let Response::Guests { port, key } = answer {
+            let link = |ip| format!("http://{ip}:{port}/chat#{key}");
+            local_addresses().into_iter().map(link).collect()
+        } else if let Response::Link(public) = answer {
+            vec![public]
+        } else {
             return Err(Error::OtherAnswer);
         };
-        let link = |ip| format!("http://{ip}:{port}/chat#{key}");
-        let links: Vec<String> = local_addresses().into_iter().map(link).collect();
         if links.is_empty() {
             let _ = self.end_chat_link();
             return Err(Error::Offline);

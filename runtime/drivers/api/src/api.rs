@@ -19,6 +19,7 @@ use axum::http::header::{self, HeaderMap, HeaderValue};
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
+use host::Locked;
 use lending::{Account, KeyKind};
 use messages::router::{InvalidFilter, NodeFilter};
 use messages::{Audience, Digest, RequestId, TraceContext};
@@ -36,11 +37,17 @@ pub struct Listener {
     pub gate: Arc<Gate>,
     /// Which port it is.
     pub side: Side,
+    /// Whether the request came to the public listener, which passed it to that side.
+    pub is_public: bool,
 }
 
 /// Answers the requests of a listener.
-pub(crate) fn service(gate: Arc<Gate>, side: Side) -> Router {
-    let listener = Listener { gate, side };
+pub(crate) fn service(gate: Arc<Gate>, side: Side, is_public: bool) -> Router {
+    let listener = Listener {
+        gate,
+        side,
+        is_public,
+    };
     // The routes are a service of their own: paths are corrected before one is looked for.
     Router::new()
         .fallback_service(routes::of(&listener))
@@ -65,7 +72,7 @@ async fn identify(State(listener): State<Listener>, mut request: Request, next: 
         share_chats(request.headers_mut());
     }
     request.extensions_mut().insert(caller);
-    let Listener { gate, side } = listener;
+    let Listener { gate, side, .. } = listener;
     let (id, at) = (gate.front.mint(), gate.port.now());
     let given = given_trace(request.headers());
     if let Some(given) = given {
@@ -134,6 +141,7 @@ async fn check(State(at): State<Listener>, mut request: Request, next: Next) -> 
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let id = request.extensions().get::<Arrival>();
     let id = id.map(|arrival| arrival.id);
+    let has_key = guard::given(request.headers()).is_some();
     let mut response = match guard::host(&at, &request) {
         Ok(()) => {
             if let Some(moved) = at.gate.page.redirect(at.side, uri.path()) {
@@ -156,9 +164,16 @@ async fn check(State(at): State<Listener>, mut request: Request, next: Next) -> 
             .as_ref()
             .map(|methods| not_allowed(&method, methods))
     };
-    let Some(error) = error.or_else(other_method) else {
+    let Some(mut error) = error.or_else(other_method) else {
         return response;
     };
+    if at.is_public && (has_key && error.status == 401 || error.code == "used_link") {
+        let now = at.gate.port.now().mono;
+        error = at.gate.failed_logins.locked().add(now).unwrap_or(error);
+    } else if at.is_public && error.code == "login_required" {
+        // The page then opens the chat, which has a login form.
+        error = error.because("public");
+    }
     // The error's message may quote what was asked.
     tracing::debug!(
         target: STEPS,

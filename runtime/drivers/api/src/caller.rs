@@ -66,7 +66,9 @@ impl Caller {
         let (Some(given), front) = (given, &at.gate.front) else {
             return Self::Unknown;
         };
+        // The key file's key may be guessable, and opens everything.
         let is_api_key = matches!(at.side, Side::Api | Side::Console)
+            && !at.is_public
             && front.config().api_key.is_some_and(|it| it.matches(given));
         let table = match at.side {
             Side::Api if given.starts_with(Key::PREFIX) => front.table(|it| it.keys.is_some()),
@@ -78,6 +80,9 @@ impl Caller {
             return Self::Unchecked;
         };
         let (key, now) = (ApiKey::digest_of(given), port.now().wall);
+        if at.is_public && table.clients.is_local_only(key) {
+            return Self::Unknown;
+        }
         if let Some(phone) = table.clients.phone(now, key)
             && now.since(phone.used) >= USE_STEP
         {

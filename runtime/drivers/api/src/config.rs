@@ -20,6 +20,8 @@ pub struct HttpConfig {
     pub api: SocketAddr,
     /// Where the management API listens; port 0 takes any.
     pub console: SocketAddr,
+    /// The listener for a reverse proxy.
+    pub public: Option<crate::Public>,
     /// This node.
     pub me: NodeId,
     /// The node's durable boot counter: the first half of every request's id.

@@ -54,11 +54,14 @@ pub enum Side {
     Phone,
 }
 
+/// The public listener has no side of its own.
+type Listeners = Vec<(Option<Side>, TcpListener)>;
+
 #[derive(Debug)]
 struct Shared {
     config: HttpConfig,
-    /// The API's and the console's; nothing once the node stopped.
-    listeners: Mutex<Option<Vec<(Side, TcpListener)>>>,
+    /// Nothing once the node stopped.
+    listeners: Mutex<Option<Listeners>>,
     addresses: Option<Addresses>,
     requests: AtomicU64,
     queries: AtomicU64,
@@ -115,7 +118,7 @@ impl Front {
 
     /// Binds the listeners that have an address here, whatever the configuration has.
     pub fn bind_only(
-        config: HttpConfig,
+        mut config: HttpConfig,
         api: Option<SocketAddr>,
         console: Option<SocketAddr>,
     ) -> Result<Self, PortError> {
@@ -125,16 +128,22 @@ impl Front {
             (Side::Console, console, CONSOLE_FLAG, &mut addresses.console),
         ] {
             let Some(wanted) = wanted else { continue };
-            let listener = listen(wanted, flag, &config)?;
-            let at = listener.local_addr();
-            *bound = at.map_err(|error| format!("a listener has no address: {error}"))?;
-            listeners.push((side, listener));
+            require_key(wanted, flag, &config)?;
+            let listener;
+            (listener, *bound) = listen(wanted, flag)?;
+            listeners.push((Some(side), listener));
         }
         for (side, at) in [
             (Side::Api, addresses.api),
             (Side::Console, addresses.console),
         ] {
-            listeners.extend(other_loopback(at).map(|other| (side, other)));
+            listeners.extend(other_loopback(at).map(|other| (Some(side), other)));
+        }
+        if let Some(public) = &mut config.public {
+            let listener;
+            (listener, public.address) = listen(public.address, "--public")?;
+            let both = [listener].into_iter().chain(other_loopback(public.address));
+            listeners.extend(both.map(|it| (None, it)));
         }
         let addresses = Some(addresses).filter(|it| *it != Addresses::NONE);
         Ok(Self::with(config, listeners, addresses))
@@ -146,11 +155,7 @@ impl Front {
         Self::with(config, Vec::new(), None)
     }
 
-    fn with(
-        config: HttpConfig,
-        listeners: Vec<(Side, TcpListener)>,
-        addresses: Option<Addresses>,
-    ) -> Self {
+    fn with(config: HttpConfig, listeners: Listeners, addresses: Option<Addresses>) -> Self {
         let traces = Mutex::new(Entropy::from_seed(config.seed));
         Self(Arc::new(Shared {
             access: access::Shared::read(&config),
@@ -215,7 +220,7 @@ impl Front {
     }
 
     /// The listeners for one incarnation of the driver.
-    pub(crate) fn listeners(&self) -> Result<Vec<(Side, TcpListener)>, String> {
+    pub(crate) fn listeners(&self) -> Result<Listeners, String> {
         let listeners = self.0.listeners.locked();
         let listeners = listeners
             .as_ref()
@@ -291,7 +296,7 @@ fn other_loopback(at: SocketAddr) -> Option<TcpListener> {
     Some(listener)
 }
 
-fn listen(at: SocketAddr, flag: &str, config: &HttpConfig) -> Result<TcpListener, String> {
+fn require_key(at: SocketAddr, flag: &str, config: &HttpConfig) -> Result<(), String> {
     let has_named_keys = flag == API_FLAG && config.has_named_keys;
     if !at.ip().is_loopback() && config.api_key.is_none() && !has_named_keys {
         return Err(format!(
@@ -300,11 +305,19 @@ fn listen(at: SocketAddr, flag: &str, config: &HttpConfig) -> Result<TcpListener
             at.port()
         ));
     }
+    Ok(())
+}
+
+fn listen(at: SocketAddr, flag: &str) -> Result<(TcpListener, SocketAddr), String> {
     let listener = TcpListener::bind(at).map_err(|error| explain_bind_error(at, flag, &error))?;
     listener
         .set_nonblocking(true)
         .map_err(|error| format!("cannot listen on {at} without blocking: {error}"))?;
-    Ok(listener)
+    let bound = listener.local_addr();
+    Ok((
+        listener,
+        bound.map_err(|error| format!("a listener has no address: {error}"))?,
+    ))
 }
 
 fn explain_bind_error(at: SocketAddr, flag: &str, error: &io::Error) -> String {

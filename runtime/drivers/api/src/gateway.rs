@@ -172,12 +172,15 @@ const STOP_WAIT: Duration = Duration::from_secs(2);
 /// connections the next ones wait in the socket's queue.
 pub(crate) async fn run(
     gate: Arc<Gate>,
-    side: Side,
+    side: Option<Side>,
     listener: TcpListener,
     mut stopping: watch::Receiver<bool>,
 ) {
     let most = gate.front.config().limits.connections;
-    let service = api::service(Arc::clone(&gate), side);
+    let service = match side {
+        Some(side) => api::service(Arc::clone(&gate), side, false),
+        None => crate::public::service(Arc::clone(&gate)),
+    };
     let mut open = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -188,7 +191,7 @@ pub(crate) async fn run(
         };
         match accepted {
             Ok((_, SocketAddr::V4(client)))
-                if matches!(side, Side::Guests | Side::Phone)
+                if matches!(side, Some(Side::Guests | Side::Phone))
                     && !gate.front.last_table().clients.may_connect(*client.ip()) =>
             {
                 tracing::debug!(%client, "refused a connection from outside the local network");

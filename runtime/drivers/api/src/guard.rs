@@ -40,6 +40,12 @@ pub(crate) fn host(at: &Listener, request: &Request) -> Result<(), ApiError> {
     // A page that only claims to be of this node does not know its key.
     let caller = Caller::of(request.extensions());
     let has_key = matches!(caller, Caller::ApiKey | Caller::Key(..));
+    if at.is_public {
+        // A balancer's health check names the computer, not the site.
+        let is_probe = matches!(uri.path(), "/health" | "/readyz");
+        let is_exempt = has_key || is_probe || *caller == Caller::Unchecked;
+        return public_site(at, (host.to_str().unwrap_or_default(), is_exempt), headers);
+    }
     // On loopback the management port requires no key, and a foreign name may resolve to it.
     let names: &[String] = match at.side {
         Side::Console if bound.ip().is_loopback() => &[],
@@ -52,9 +58,13 @@ pub(crate) fn host(at: &Listener, request: &Request) -> Result<(), ApiError> {
             if *caller == Caller::Unchecked {
                 return Err(Restarting.into());
             }
-            let message = "The Host header names another computer. Use localhost or this \
-                           computer's address. Or add the name to `hosts` in config.toml, and \
-                           restart mesh-node.";
+            let message = if at.side == Side::Console && bound.ip().is_loopback() {
+                "The Host header names another computer, and this port serves only localhost. For \
+                 a proxy, set `public_url` in config.toml, and point it at the `public` address."
+            } else {
+                "The Host header names another computer. Use localhost or this computer's \
+                 address. Or add the name to `hosts` in config.toml, and restart mesh-node."
+            };
             return Err(forbidden("invalid_host", message));
         }
     }
@@ -71,6 +81,38 @@ pub(crate) fn host(at: &Listener, request: &Request) -> Result<(), ApiError> {
         }
     }
     Ok(())
+}
+
+/// Checks the Host and Origin headers against `public_url`.
+fn public_site(
+    at: &Listener,
+    (host, is_exempt): (&str, bool),
+    headers: &HeaderMap,
+) -> Result<(), ApiError> {
+    let (url, names) = (at.gate.front.public_url(), &at.gate.front.config().names);
+    let any_address = SocketAddr::from(([0; 4], 0));
+    let is_among = |names| is_ours(host.as_bytes(), names, any_address);
+    let advice = "Set `public_url` to the address that browsers use, and restart mesh-node.";
+    if !(is_exempt
+        || is_among(names)
+        || url.is_some_and(|it| is_among(std::slice::from_ref(&it.host))))
+    {
+        return Err(forbidden(
+            "invalid_host",
+            &format!("The Host header names another site. {advice}"),
+        ));
+    }
+    let own = url.map_or_else(|| format!("http://{host}"), |it| it.origin.clone());
+    let mut origins = headers.get_all(header::ORIGIN).iter();
+    if is_let_in(at, headers)
+        || origins.all(|it| it.as_bytes().eq_ignore_ascii_case(own.as_bytes()))
+    {
+        return Ok(());
+    }
+    Err(forbidden(
+        "invalid_origin",
+        &format!("The Origin header names another site. {advice}"),
+    ))
 }
 
 /// Whether the headers declare a JSON body, where a method needs one. A page of another site may
@@ -99,6 +141,10 @@ pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
                 "This key can only read /metrics.",
             ));
         }
+        (Side::Api, Caller::Unknown) if at.is_public => match given(request.headers()) {
+            Some(_) => "This key is not valid here. It may be mistyped or revoked.",
+            None => "This address requires a key. Send it as `Authorization: Bearer KEY`.",
+        },
         (Side::Api, Caller::Unknown) if !is_keyed => return without_key_file(at, request),
         (Side::Phone, Caller::Unknown) => return Err(not_logged_in(side)),
         (Side::Guests, Caller::Unknown) => {
@@ -265,7 +311,7 @@ fn is_let_in(at: &Listener, headers: &HeaderMap) -> bool {
 }
 
 /// A site as browsers name it.
-fn without_usual_port(site: &str) -> &str {
+pub(crate) fn without_usual_port(site: &str) -> &str {
     let usual = [("http://", ":80"), ("https://", ":443")];
     let mut usual = usual.iter().filter(|(scheme, _)| site.starts_with(scheme));
     let port = usual.next().map_or("", |(_, port)| port);

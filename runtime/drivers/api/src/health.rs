@@ -30,6 +30,11 @@ pub(crate) async fn ready(State(at): State<Listener>, uri: Uri) -> Response {
     let (mut wanted, models) = (query.filter(|it| it.0 == "model"), at.gate.front.models());
     let why_not = at.gate.front.config().ready.why_not();
     match why_not.or_else(|| wanted.find_map(|(_, model)| why_not_served(&models, &model))) {
+        // Anybody can ask there, and the details name models and actors.
+        None if at.is_public && at.gate.front.last_table().keys.is_some() => {
+            ok(&json!({ "ready": true }))
+        }
+        _ if at.is_public => reply(503, json!({ "ready": false }).to_string()),
         None => {
             let loading = loading(&at.gate).await.into_iter();
             let loading = loading.map(|(model, text)| json!({ "model": model, "text": text }));

@@ -53,6 +53,7 @@ pub struct Gate {
     pub tabs: Arc<Tabs>,
     /// The documents that may be read at once.
     pub documents: Arc<Semaphore>,
+    pub(crate) failed_logins: Mutex<crate::public::FailedLogins>,
 }
 
 /// Each waits on a thread of its own, beside those of the disk. Half of the places of the control
@@ -121,6 +122,7 @@ impl Gate {
             page,
             port,
             calls: Mutex::default(),
+            failed_logins: Mutex::default(),
             queries: Queries::default(),
             snapshots: watch::Sender::new((QueryId(0), Arc::default())),
             management: Arc::new(Semaphore::new(MANAGEMENT_MAX)),

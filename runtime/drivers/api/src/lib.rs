@@ -6,7 +6,7 @@
 //!      └── reply (whole JSON, or an event stream) ◀── queue (bounded) ◀── HttpGateway::step
 //! ```
 //!
-//! [`Front`] owns the two listening sockets and all that outlives a crash of the driver; a new
+//! [`Front`] owns the listening sockets and all that outlives a crash of the driver; a new
 //! incarnation of [`HttpGateway`] accepts from the same sockets. The actor for access
 //! decides who may use each port, and [`AccessStore`] is its driver.
 //! The crate `driver-page` adds its routes through [`server`].
@@ -43,6 +43,7 @@ mod openapi;
 mod parts;
 mod phones;
 mod prepared;
+mod public;
 mod queries;
 mod readiness;
 mod render;
@@ -67,4 +68,5 @@ pub use gateway::HttpGateway;
 pub use local::{ChatStream, Delta, Done};
 pub use messages::access::LocalNetwork;
 pub use node_access::{Links, Maintenance, NoAnswer, NodeAccess, NodeError, links_of};
+pub use public::{InvalidUrl, Public, PublicUrl};
 pub use readiness::Readiness;

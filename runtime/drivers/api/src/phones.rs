@@ -6,6 +6,7 @@ use crate::error::ApiError;
 use crate::front::Side;
 use crate::links::qr_code;
 use crate::openapi::{Acknowledgement, Api};
+use crate::public::PublicUrl;
 use crate::routes::Object;
 use axum::extract::State;
 use axum::response::Response;
@@ -65,7 +66,8 @@ pub(crate) async fn new_code(
     let links = Vec::from_iter(
         networks
             .iter()
-            .map(|it| format!("http://{}:{port}/#{code}", it.address)),
+            .map(|it| format!("http://{}:{port}/#{code}", it.address))
+            .chain(front.public_url().map(|url| format!("{url}/#{code}"))),
     );
     if !front
         .change_visitors(Request::NewCode(link, port, manages))
@@ -81,7 +83,10 @@ pub(crate) async fn new_code(
 
 crate::replies! {
     /// Times are milliseconds since 1970.
-    pub(crate) struct Phones(visitors: &Visitors, now: Wall) {
+    pub(crate) struct Phones(visitors: &Visitors, now: Wall, url: Option<&PublicUrl>) {
+        /// The address of new links, if they work beyond the local network.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        public_url: Option<String> = url.map(PublicUrl::to_string),
         phones: Vec<PhoneRow> = visitors.phones.iter().map(|it| PhoneRow::new(it, now)).collect(),
         /// When the link for guests ends.
         guests_until_ms: Option<u64> = visitors.guests.as_ref().map(|it| it.until.0 / 1_000),
@@ -89,6 +94,8 @@ crate::replies! {
 
     struct PhoneRow(phone: &Phone, now: Wall) {
         id: u64 = phone.id,
+        /// Whether it connects through the public URL.
+        public: bool = phone.networks.is_empty(),
         name: Name = phone.name.clone(),
         used_ms: u64 = phone.used.0 / 1_000,
         manages_until_ms: Option<u64> = phone.manages(now).then_some(phone.manages_until.0 / 1_000),
@@ -100,6 +107,7 @@ pub(crate) async fn list(State(at): State<Listener>) -> Response {
     ok(&Phones::new(
         &table.clients.visitors,
         at.gate.port.now().wall,
+        at.gate.front.public_url(),
     ))
 }
 

@@ -103,7 +103,8 @@ impl Front {
         self.change_visitors(Request::Guests(None)).await
     }
 
-    /// A link for this computer's present networks, and a port for it.
+    /// A link for this computer's present networks, and a port for it. A link for the public URL
+    /// has no networks, and opens no port.
     pub(crate) async fn new_link(
         &self,
         side: Side,
@@ -114,6 +115,21 @@ impl Front {
             self.clone(),
             after(self.table(|_| true).await?.1.now().wall, valid),
         );
+        if self.public_url().is_some() {
+            let (table, networks) = (self.last_table(), Vec::new());
+            let port = match side == Side::Phone {
+                true => table.clients.visitors.phone_port,
+                false => table.clients.visitors.guest_port,
+            };
+            return Ok((
+                Link {
+                    digest,
+                    until,
+                    networks,
+                },
+                port,
+            ));
+        }
         let made = spawn_blocking(move || {
             let networks = front.config().node.local_networks();
             if networks.is_empty() {
@@ -246,7 +262,7 @@ pub(crate) async fn serve(gate: Arc<Gate>, mut stopping: watch::Receiver<bool>) 
                 continue;
             };
             let (end, ends) = watch::channel(false);
-            let server = gateway::run(Arc::clone(&gate), key.0, listener, ends);
+            let server = gateway::run(Arc::clone(&gate), Some(key.0), listener, ends);
             servers.spawn(gate.port.supervise(server));
             running.insert(key, end);
         }

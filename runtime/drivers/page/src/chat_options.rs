@@ -154,6 +154,10 @@ async fn set_standing(
         let message = "This phone can only chat. Change the standing instructions on the computer.";
         return Err(ApiError::new(403, "chat_only", message));
     }
+    if at.is_public {
+        let message = "Change the standing instructions on the computer itself.";
+        return Err(ApiError::new(403, "not_local", message));
+    }
     if !is_owner(&at) {
         return Err(ApiError::new(
             403,

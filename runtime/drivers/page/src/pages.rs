@@ -20,6 +20,7 @@ const BOTH: &[File] = files![
     "page.css",
     "api.js",
     "dom.js",
+    "login.js",
     "attachments.js",
     "chat.js",
     "chat-answer.js",

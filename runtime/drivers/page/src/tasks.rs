@@ -25,6 +25,10 @@ pub(crate) async fn run(
         let why = format!("A name or a code can have at most {COMMAND_BYTES_MAX} bytes.");
         return Err(refused("too_long", &why));
     }
+    if at.is_public && matches!(command, Command::Unlink { .. } | Command::Copies { .. }) {
+        let why = commands::Error::NotLocal;
+        return Err(refused(why.code(), &why.to_string()));
+    }
     let right = if at.side == Side::Phone {
         Right::Owner
     } else {

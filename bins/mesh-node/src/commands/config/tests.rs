@@ -71,7 +71,7 @@ fn what_is_shown_is_a_file_that_says_the_same_and_never_the_key() {
             let left_out = match key {
                 "api_key_file" => !is_set,
                 "scripted_rate" => !text.contains("scripted"),
-                "otlp" | "drain" => !text.contains(key),
+                "otlp" | "drain" | "public" | "public_url" => !text.contains(&format!("{key} =")),
                 "person" => !text.contains("person"),
                 "upstream_key_file" => !text.contains("upstream_key_file"),
                 _ => false,

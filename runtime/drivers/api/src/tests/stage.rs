@@ -237,6 +237,7 @@ pub(super) fn has(whole: &Value, part: &Value) -> bool {
 pub(super) fn config() -> HttpConfig {
     let any = "127.0.0.1:0".parse().expect("an address");
     HttpConfig {
+        public: None,
         has_named_keys: false,
         api: any,
         console: any,

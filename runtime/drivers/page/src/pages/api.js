@@ -1,6 +1,8 @@
 // How a page asks its node. Paths have no slash at their beginning: another server may show the
 // page below a path of its own.
 
+import { askForKey, isUnencrypted, storedKey } from "./login.js";
+
 // Safari has these only since iOS 17.4.
 Map.groupBy ??= (all, keyOf) => {
   const groups = new Map();
@@ -34,7 +36,7 @@ export class Refusal extends Error {
 }
 
 export function silence() {
-  if (localStorage.getItem("phone")) {
+  if (localStorage.getItem("phone") && isUnencrypted()) {
     const why = "Cannot reach the computer. Check that it is on, and that you are on the same Wi-Fi.";
     return new Refusal(`${why} If that does not help, scan a new code.`, "silent");
   }
@@ -46,7 +48,8 @@ export function silence() {
 
 // Asks the node, with the key of a login or the one that its owner has set.
 export async function call(path, { body, more, ...options } = {}) {
-  const key = sessionStorage.getItem("key") ?? localStorage.getItem("login") ?? "";
+  const isPhone = localStorage.getItem("phone") && !location.pathname.endsWith("/chat");
+  const key = (isPhone ? null : storedKey()) ?? localStorage.getItem("login") ?? "";
   const isFile = body instanceof Blob || body instanceof FormData;
   const headers = { "X-Mesh-Browser": browser, ...more };
   if (!isFile) headers["Content-Type"] = "application/json";
@@ -60,12 +63,11 @@ export async function call(path, { body, more, ...options } = {}) {
   if (response.ok) return response;
   const { error } = await response.json().catch(() => ({}));
   if (response.status === 401) localStorage.removeItem("guest");
-  const isKeyed = response.status === 401 && error?.code !== "login_required";
+  const isRefused = response.status === 401 || (error?.code === "too_many_logins" && !isPhone);
+  const isKeyed = isRefused && error?.code !== "login_required";
   if (isKeyed && !sessionStorage.getItem("guest")) {
-    const given = prompt(`${key && "That key is wrong. "}Enter this computer’s API key:`);
-    if (!given) throw new Refusal("Reload this page to enter the API key.", "no_key", 401);
-    sessionStorage.setItem("key", given.trim());
-    return call(path, { body, more, ...options });
+    await askForKey();
+    throw new Refusal("Reload this page to log in.", "no_key", 401);
   }
   const why = error?.message ?? `The computer reported an error (${response.status}).`;
   throw new Refusal(why, error?.code, response.status, error?.reason);

@@ -1,6 +1,7 @@
 // The page that has the chat alone.
 
 import { enter } from "./chat.js";
+import { fillHeader } from "./login.js";
 
 // A link for guests brings its key, which does not stay in the address.
 // A bookmark or a new tab finds it again.
@@ -12,6 +13,6 @@ if (localStorage.getItem("guest")) {
   sessionStorage.setItem("key", localStorage.getItem("guest"));
   sessionStorage.setItem("guest", "yes");
 }
-document.querySelector("header").hidden = !sessionStorage.getItem("guest");
+fillHeader(document.querySelector("header"));
 enter(document.querySelector("main"));
 document.querySelector("textarea").focus();

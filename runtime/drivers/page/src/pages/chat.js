@@ -447,7 +447,7 @@ async function poll() {
   } catch (error) {
     // The page with the header says the same there.
     if (!running && !base) say((pollFault = sentence(error.message)), "fault");
-    if (error.code === "no_key") return;
+    if (error.code === "no_key" || error.code === "invalid_api_key") return;
   }
   setTimeout(poll, POLL_MS);
 }

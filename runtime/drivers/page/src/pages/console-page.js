@@ -3,6 +3,7 @@
 import { Refusal, ask } from "./api.js";
 import { fill, make, note, sentence } from "./dom.js";
 import * as files from "./files.js";
+import { isUnencrypted } from "./login.js";
 import { node, refresh, refreshSession, session } from "./node.js";
 
 // A peer that dies is shown within three seconds, of which the node takes most.
@@ -77,6 +78,7 @@ async function logIn(link) {
   if (phone) localStorage.setItem("phone", "yes");
   localStorage.setItem("login", key);
   sessionStorage.removeItem("key");
+  localStorage.removeItem("key");
 }
 
 // A phone's right to manage comes and goes. That of other browsers does not.
@@ -103,11 +105,12 @@ async function update() {
     await view.load?.(view.rest);
     if (view.show) fill(main, view.show(view.rest));
     const { ready = true, why_not, name } = session.manages ? node.status : {};
-    if (ready) say(session.phone ? "Not encrypted" : name.replace("/", "’s "));
+    if (ready) say(session.phone && isUnencrypted() ? "Not encrypted" : (name ?? "").replace("/", "’s "));
     else if (node.status.actors.some((it) => it.state !== "running")) say("A part of mesh-node is restarting.", "fault");
     else say(`Not ready. ${sentence(why_not)}`, "fault");
     if (!session.manages) wait = SILENT_MS;
   } catch (error) {
+    if (error.reason === "public") return location.replace("chat");
     // A login in another tab loads this page again.
     if (error.code === "login_required") return showLogin(error.message);
     if (error.code !== "chat_only") say(sentence(error.message), "fault");

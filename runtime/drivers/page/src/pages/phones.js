@@ -13,6 +13,7 @@ import {
   shared,
   table,
 } from "./dom.js";
+import { isUnencrypted } from "./login.js";
 import { change, read, session, slow, task } from "./node.js";
 
 /** @typedef {import("./schema.js").PhoneRow} Phone */
@@ -27,8 +28,16 @@ const TIMES = [
 
 const state = slow(1_000, () => read("phones"));
 
-/** @returns {{ phones: Phone[], guests_until_ms: number | null }} */
+/** @returns {{ phones: Phone[], guests_until_ms: number | null, public_url?: string }} */
 const known = () => state.value ?? { phones: [], guests_until_ms: null };
+
+/** @returns {Element} Where a new link works. */
+function reach() {
+  const url = session.phone && !isUnencrypted() ? location.origin : known().public_url;
+  if (!url) return note(UNENCRYPTED);
+  const warning = isUnencrypted(url) ? " The connection is not encrypted." : "";
+  return note(`It works wherever ${url} can be reached.${warning}`);
+}
 
 /** @returns {Promise<unknown>} */
 export const load = async () => session.phone || state.load(null);
@@ -55,7 +64,7 @@ export function add() {
     "Your phone gets your chats, and stays logged in until you remove it or do not use it for 30 days.";
   const fields = [
     note(about, ""),
-    note(UNENCRYPTED),
+    reach(),
     choice("Let it also manage this computer", "minutes", [["", "No, only chat"], ...TIMES]),
   ];
   dialog("Use on your phone", fields, { action: "Show the code", submit });
@@ -104,7 +113,8 @@ export function section() {
   return make("section", { "data-key": "phones" }, [
     make("h2", { text: "Your phones" }),
     table("Your phones", ["Phone", "Access", "Last used", ""], phones.map(row)),
-    note("A phone’s connection is not encrypted."),
+    phones.some((it) => !it.public) &&
+      note("A phone’s connection on the local network is not encrypted."),
   ]);
 }
 
@@ -125,7 +135,7 @@ export function shareChat() {
   const until = known().guests_until_ms;
   const fields = [
     note("Guests can chat in a browser for 12 hours, and do nothing else.", ""),
-    note(UNENCRYPTED),
+    reach(),
     until && note(`The current link works until ${moment(until)}. A new link replaces it.`),
     until && button("End the current link", ending),
   ];

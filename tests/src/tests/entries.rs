@@ -1,0 +1,201 @@
+//! The public listener, and keys for a whole network.
+
+use crate::{
+    CHAT, Folder, Node, Reply, chat, get, out, request_with_all, run, scripted, stream_with, ticket,
+};
+use serde_json::{Value, json};
+
+const PUBLIC: [&str; 4] = [
+    "--public",
+    "127.0.0.1:0",
+    "--public-url",
+    "https://ai.example.org/team",
+];
+const MODELS: (&str, &str) = ("GET", "/v1/models");
+
+fn call(address: &str, route: (&str, &str), key: &str, body: &str) -> Reply {
+    request_with_all(address, route, &[("x-api-key", key)], body)
+}
+
+fn new_key(node: &Node, name: &str, more: &[&str]) -> String {
+    out(node, &[&["keys", "new", "--name", name], more].concat())
+        .trim()
+        .to_owned()
+}
+
+/// A computer whose key file has the key `secret`.
+fn with_key_file(home: &Folder, more: &[&str]) -> Node {
+    let file = home.path().join("api.key");
+    std::fs::write(&file, "secret").unwrap();
+    let flags = [
+        "--engine",
+        "scripted",
+        "--model",
+        "scripted",
+        "--api-key-file",
+        file.to_str().unwrap(),
+    ];
+    Node::serve(home, &[&flags, more].concat())
+}
+
+#[test]
+fn public_listener_serves_only_named_keys_even_on_loopback() {
+    let node = with_key_file(&Folder::new(), &PUBLIC);
+    let (key, reader) = (
+        new_key(&node, "app", &[]),
+        new_key(&node, "graphs", &["--kind", "metrics"]),
+    );
+    let statuses =
+        |route| ["secret", &key, &reader].map(|key| call(&node.public, route, key, "").status);
+    assert_eq!(statuses(MODELS), [401, 200, 403]);
+    assert_eq!(statuses(("GET", "/metrics")), [401, 401, 200]);
+    assert_eq!(statuses(("GET", "/api/status")), [401, 404, 403]);
+    assert_eq!(statuses(("GET", "/console/v1/models")), [401; 3]);
+    assert_eq!(get(&node.public, "/v1/models").status, 401);
+    assert_eq!(
+        get(&node.public, "/readyz").json(),
+        json!({ "ready": true })
+    );
+    for (origin, status) in [
+        ("https://ai.example.org", 200),
+        ("http://ai.example.org", 403),
+        ("http://localhost", 403),
+    ] {
+        let headers = [("x-api-key", &*key), ("Origin", origin)];
+        assert_eq!(
+            request_with_all(&node.public, MODELS, &headers, "").status,
+            status,
+            "{origin}"
+        );
+    }
+    assert!((0..64).any(|_| call(&node.public, MODELS, "wrong", "").status == 429));
+    assert_eq!(statuses(MODELS)[1], 200);
+}
+
+#[test]
+fn phone_on_the_public_listener_never_gets_tools_backups_or_links() {
+    let node = with_key_file(&Folder::new(), &PUBLIC);
+    let log_in = |minutes: Value| {
+        let body = json!({ "minutes": minutes }).to_string();
+        let made = call(&node.console, ("POST", "/api/phone"), "secret", &body).json();
+        let (url, code) = made["links"][0].as_str().unwrap().split_once('#').unwrap();
+        assert_eq!(url, "https://ai.example.org/team/");
+        let login = crate::post(
+            &node.public,
+            "/api/login",
+            &json!({ "link": code }).to_string(),
+        );
+        login.json()["key"].as_str().unwrap().to_owned()
+    };
+    let keys = [log_in(Value::Null), log_in(json!(60))];
+    for (route, body, expected) in [
+        (("GET", "/console/v1/models"), "", [200, 200]),
+        (("GET", "/api/status"), "", [403, 200]),
+        (("POST", "/api/tasks"), r#"{"task":"link"}"#, [403, 409]),
+        (("DELETE", "/api/permissions/shell"), "", [403, 403]),
+        (
+            ("POST", "/api/tasks"),
+            r#"{"task":"copies","on":true}"#,
+            [403, 409],
+        ),
+        (("POST", "/api/backup"), "{}", [404, 404]),
+        (("POST", "/api/restore"), "{}", [404, 404]),
+        (("POST", "/api/settings"), "{}", [404, 404]),
+        (
+            ("POST", "/console/chat/folder"),
+            r#"{"text":"~"}"#,
+            [403, 403],
+        ),
+    ] {
+        let statuses = keys
+            .each_ref()
+            .map(|key| call(&node.public, route, key, body).status);
+        assert_eq!(statuses, expected, "{route:?}");
+    }
+}
+
+#[test]
+fn guest_link_uses_the_public_url_and_opens_only_the_chat() {
+    let node = scripted(&Folder::new(), "0", &PUBLIC);
+    let link = out(&node, &["chat-link"]);
+    let key = link
+        .trim()
+        .strip_prefix("https://ai.example.org/team/chat#")
+        .unwrap();
+    assert_eq!(call(&node.public, MODELS, key, "").status, 200);
+    assert_eq!(
+        call(&node.public, ("GET", "/api/tags"), key, "").status,
+        404
+    );
+}
+
+#[test]
+fn network_key_works_on_each_entry_until_its_revocation_ends_its_streams() {
+    let owner = scripted(&Folder::new(), "20", &PUBLIC);
+    let key = new_key(&owner, "team", &["--network-wide"]);
+    let join = || {
+        let entry = Node::serve(
+            &Folder::new(),
+            &[&PUBLIC[..], &["--join", &ticket(&owner)]].concat(),
+        );
+        entry.wait_for_model("scripted", true);
+        out(&entry, &["network", "set", "entry", "on"]);
+        entry
+    };
+    let status = |node: &Node, key: &str| call(&node.public, MODELS, key, "").status;
+    let entries = [join(), join()];
+    let streams = entries.each_ref().map(|entry| {
+        entry.wait_for("the key", |_| status(entry, &key) == 200);
+        stream_with(
+            &entry.public,
+            CHAT,
+            &[("x-api-key", &key)],
+            &chat(7, 3_000, true),
+        )
+    });
+    assert_eq!(status(&owner, &key), 401, "it is not an entry");
+    assert!(out(&entries[0], &["keys", "list"]).starts_with("team."));
+    assert!(
+        !run(&entries[0], &["keys", "revoke", "team"])
+            .status
+            .success()
+    );
+
+    out(&owner, &["keys", "revoke", "team"]);
+    for mut stream in streams {
+        stream.read_all();
+        assert!(stream.errors[0].contains("revoked"), "{:?}", stream.errors);
+    }
+    let (again, late) = (new_key(&owner, "team", &["--network-wide"]), join());
+    late.wait_for("the new key", |_| status(&late, &again) == 200);
+    let home = late.home.clone();
+    out(&late, &["stop"]);
+    let late = Node::serve(&home, &PUBLIC);
+    assert_eq!([status(&late, &again), status(&late, &key)], [200, 401]);
+
+    // A removed computer would not hear of later revocations.
+    entries[0].wait_for("the new key", |_| status(&entries[0], &again) == 200);
+    out(&owner, &["remove", &entries[0].id]);
+    entries[0].wait_for("a refusal", |_| status(&entries[0], &again) == 401);
+}
+
+#[test]
+fn background_key_yields_the_only_slot_and_finishes_its_answer() {
+    let provider = scripted(&Folder::new(), "20", &["--parallel", "1"]);
+    let entry = Node::serve(&Folder::new(), &["--join", &ticket(&provider)]);
+    entry.wait_for_model("scripted", true);
+    let key = new_key(&entry, "batch", &["--kind", "background"]);
+    let mut batch = stream_with(
+        &entry.api,
+        CHAT,
+        &[("x-api-key", &key)],
+        &chat(7, 200, true),
+    );
+    assert!(batch.read_deltas(3));
+    assert_eq!(entry.answer(8, 4).status, 200);
+    assert!(
+        !entry.home.log().contains("batch"),
+        "it ended before the question"
+    );
+    batch.read_scripted(7, 200);
+}
