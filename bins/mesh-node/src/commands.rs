@@ -35,6 +35,7 @@ mod sending;
 mod service;
 mod session;
 mod status;
+mod tailscale;
 mod ticket;
 mod together;
 mod usage;

@@ -174,19 +174,22 @@ impl node::Maintenance for PageMaintenance {
                 .map_or(Ok(()), |it| service::set_at_login(&self.home, it))
         };
         let edits = page_settings::edits(&change, &self.home).map_err(said)?;
-        if edits.is_empty() {
+        let restarts = change.tailscale || !edits.is_empty();
+        if !restarts {
             set_login().map_err(said)?;
         } else {
             self.begin(State::Restart, || {
                 set_login()?;
+                if change.tailscale {
+                    super::tailscale::enable(&self.home)?;
+                }
                 page_settings::write(&self.home, &edits)
             })?;
         }
         let mut all = page_settings::read(&self.home).map_err(said)?;
-        all.restarts = !edits.is_empty();
+        all.restarts = restarts;
         // The page needs it before the switch is on. A node that restarts may not answer.
-        all.wake_warning = edits
-            .is_empty()
+        all.wake_warning = (!restarts)
             .then(|| doctor::wake_warning(&self.home))
             .flatten();
         Ok(json!(all))

@@ -21,6 +21,7 @@ pub(super) fn read(home: &Path) -> Result<ProgramSettings> {
     Ok(ProgramSettings {
         login: service::starts_at_login(home),
         flags: !flags.is_empty(),
+        tailscale: super::tailscale::find().is_some(),
         gpu_memory: by_flag.gpu_memory.or(llama.gpu_memory),
         main_memory: by_flag.main_memory.or(llama.main_memory),
         memory: by_flag.memory.or(llama.memory),

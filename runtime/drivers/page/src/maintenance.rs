@@ -56,6 +56,8 @@ pub(crate) fn routes() -> Api {
 pub struct SettingsChange {
     /// Whether the node starts at login.
     pub login: Option<bool>,
+    /// Serve phones and guests over HTTPS, with `tailscale serve`.
+    pub tailscale: bool,
     /// Bytes on each GPU.
     pub gpu_memory: Option<u64>,
     /// Bytes of main memory.
@@ -71,6 +73,8 @@ pub struct ProgramSettings {
     pub login: bool,
     /// Whether it was started with flags, which a start at login would lack.
     pub flags: bool,
+    /// Whether Tailscale is installed.
+    pub tailscale: bool,
     /// Bytes on each GPU.
     pub gpu_memory: Option<u64>,
     /// Bytes of main memory.

@@ -14,6 +14,7 @@ import {
   table,
 } from "./dom.js";
 import { isUnencrypted } from "./login.js";
+import { withRestart } from "./maintenance.js";
 import { change, read, session, slow, task } from "./node.js";
 
 /** @typedef {import("./schema.js").PhoneRow} Phone */
@@ -53,7 +54,23 @@ const linkParts = ([first, ...others], qr) => [
 ];
 
 /** @returns {void} */
-export function add() {
+function offerTailscale() {
+  const submit = async () => {
+    await withRestart(() => change("settings", { tailscale: true }));
+    await add();
+  };
+  const about =
+    "Devices in your Tailscale network can then reach this computer’s chat from anywhere, encrypted. They still have to log in. Your phone and your guests will need Tailscale too.";
+  const costs =
+    "mesh-node restarts. This computer’s Tailscale name becomes public, as part of its certificate.";
+  dialog("Use Tailscale?", [note(about, ""), note(costs)], { action: "Use Tailscale", submit });
+}
+
+/** @returns {Promise<void>} */
+export async function add() {
+  state.value = await read("phones");
+  const mayOffer = session.maintains && !known().public_url;
+  const hasTailscale = mayOffer && (await ask("api/settings", { body: {} })).tailscale;
   /** @type {(values: Record<string, string>) => Promise<void>} */
   const submit = async ({ minutes }) => {
     const { links, qr } = await ask("api/phone", { body: { minutes: Number(minutes) || null } });
@@ -66,8 +83,13 @@ export function add() {
     note(about, ""),
     reach(),
     choice("Let it also manage this computer", "minutes", [["", "No, only chat"], ...TIMES]),
+    hasTailscale &&
+      button("Use it anywhere, with Tailscale", () => {
+        box.close();
+        offerTailscale();
+      }),
   ];
-  dialog("Use on your phone", fields, { action: "Show the code", submit });
+  const box = dialog("Use on your phone", fields, { action: "Show the code", submit });
 }
 
 /**
