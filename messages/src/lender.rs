@@ -128,6 +128,8 @@ pub enum Milestone {
     Begun(AnswerId),
     /// This computer generated the final token.
     Finished(AnswerId),
+    /// This computer suspended a background answer, whose prompt has this many tokens.
+    Suspended(AnswerId, u64),
 }
 
 /// A usage report. It includes the account, so it still counts after the lender restarts.

@@ -3,7 +3,7 @@
 use crate::claims::Claims;
 use kernel::Outbox;
 use lending::{Account, Denial, Lending, Tab, Used};
-use messages::lender::{Admit, AnswerId, Report, Verdict, Work};
+use messages::lender::{Admit, AnswerId, Milestone, Report, Verdict, Work};
 use messages::ports::{gateway, stream};
 use messages::{Address, Message, Name, NetworkId, Wall};
 use serde::{Deserialize, Serialize};
@@ -30,6 +30,8 @@ pub(crate) struct Admissions {
     /// The owner's account in each network. All of the owner's computers are exempt from the cap.
     owner: BTreeMap<NetworkId, Account>,
     claims: Claims,
+    /// Suspended answers, oldest first, with the prompt tokens that were counted for each.
+    suspended: Vec<(AnswerId, u64)>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -201,6 +203,7 @@ impl Admissions {
         out: &mut Outbox,
     ) {
         lending.ledger.turn_to(now);
+        self.credit_resumption(&mut it);
         if it.is_passage && it.used.requests > 0 {
             let count = self.passages.entry(it.account.clone()).or_default();
             *count = (*count + 1) % PASSAGES_PER_REQUEST;
@@ -233,6 +236,20 @@ impl Admissions {
             self.forget(it.work, lending);
         }
         self.review(now, &it.account, lending, out);
+    }
+
+    /// An answer that this computer has suspended is not counted again when it resumes.
+    fn credit_resumption(&mut self, report: &mut Report) {
+        if let Some(Milestone::Suspended(answer, prompt)) = report.milestone {
+            self.suspended.push((answer, prompt));
+            self.suspended
+                .drain(..self.suspended.len().saturating_sub(SUSPENDED_MAX));
+        } else if let Some(Milestone::Begun(answer)) = report.milestone
+            && let Some(at) = self.suspended.iter().position(|it| it.0 == answer)
+        {
+            let (used, (_, prompt)) = (&mut report.used, self.suspended.remove(at));
+            (used.requests, used.prompt_tokens) = (0, used.prompt_tokens.saturating_sub(prompt));
+        }
     }
 
     pub(crate) fn close(&mut self, now: Wall, work: Work, lending: &mut Lending, out: &mut Outbox) {
@@ -335,3 +352,5 @@ fn tell(work: Work, verdict: Verdict, out: &mut Outbox) {
 
 /// Twice the gateway's limit on concurrent requests.
 const WAITING_MAX: usize = 8_192;
+/// All background requests of one entry.
+const SUSPENDED_MAX: usize = 1_024;

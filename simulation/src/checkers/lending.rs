@@ -9,7 +9,7 @@ use crate::event::NodeIndex;
 use crate::mesh::settings::PERSON;
 use kernel::{Mail, TraceEvent};
 use lending::{Account, Day, Rules};
-use messages::lender::{Input, Status, Work};
+use messages::lender::{AnswerId, Input, Milestone, Status, Work};
 use messages::ports::lending_store::{Command, Save};
 use messages::ports::{control, stream};
 use messages::{Address, Message, Name};
@@ -33,6 +33,8 @@ struct Model {
     capped: BTreeSet<Work>,
     /// Background jobs, which yield their places to other jobs.
     background: BTreeSet<Work>,
+    /// Answers whose next attempt is not a new request.
+    suspended: Vec<AnswerId>,
     /// The store's in-flight write, and its committed state.
     writing: Option<Save>,
     stored_rules: Rules,
@@ -76,6 +78,7 @@ impl Model {
                 self.queued.clear();
                 self.capped.clear();
                 self.background.clear();
+                self.suspended.clear();
                 None
             }
             TraceEvent::Signal(kernel::Signal::Down { who, .. }) => {
@@ -114,6 +117,14 @@ impl Model {
         } else if let Input::Report(it) = input {
             self.queued.remove(&it.work);
             self.capped.retain(|work| *work != it.work || !it.is_last);
+            if let Some(Milestone::Suspended(answer, _)) = it.milestone {
+                self.suspended.push(answer);
+            } else if let Some(Milestone::Begun(answer)) = it.milestone
+                && let Some(at) = self.suspended.iter().position(|it| *it == answer)
+            {
+                self.suspended.remove(at);
+                return;
+            }
             *self.begun.entry(it.account.clone()).or_default() += it.used.requests;
             self.served += it.used.requests;
         }

@@ -196,3 +196,19 @@ fn batches_of_two_entries_wait_out_each_other_and_a_pause() {
     check_text(&mesh.answer(others[0]), 0, 10 * TOKENS);
     check_batch(&mut mesh, &clients);
 }
+
+#[test]
+fn provider_counts_a_suspended_answer_once() {
+    let mut mesh = pool(9);
+    mesh.kill(1);
+    mesh.run_for(secs(10));
+    let clients = batch(&mut mesh, 1, true);
+    for round in 0..3 {
+        mesh.run_for(secs(2));
+        let question = mesh.ask(3, Ask::new(round).max_tokens(4));
+        finish(&mut mesh, question);
+    }
+    check_batch(&mut mesh, &clients);
+    mesh.run_for(secs(10));
+    assert_eq!(mesh.stored_requests(0), 4);
+}

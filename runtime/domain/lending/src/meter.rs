@@ -21,6 +21,7 @@ pub struct Meter {
     milestone: Option<Milestone>,
     phase: Phase,
     is_passage: bool,
+    is_background: bool,
     /// The pieces of the answer so far. Each has at least one token.
     pieces: u64,
     /// The tokens that were counted so far, reported or not.
@@ -85,6 +86,7 @@ impl Meter {
                 None => Phase::Queued,
             },
             is_passage: job.options.scope.is_passage && job.options.output == Output::Embedding,
+            is_background: job.options.scope.is_background,
             pieces: 0,
             counted: Used::default(),
             unreported: Used::default(),
@@ -146,6 +148,12 @@ impl Meter {
             self.milestone = Some(Milestone::Begun(self.answer));
         } else if let (JobReply::End(_), Phase::Running { .. }) = (reply, self.phase) {
             self.milestone = Some(Milestone::Finished(self.answer));
+        } else if let (JobReply::Refused(refused), true) = (reply, self.is_background) {
+            let is_busy = matches!(refused.why, Refusal::Busy { .. }) && self.counted.requests > 0;
+            self.milestone = is_busy.then_some(Milestone::Suspended(
+                self.answer,
+                self.counted.prompt_tokens,
+            ));
         } else if let JobReply::Tokens(batch) = reply {
             self.pieces += batch.tokens.len() as u64;
             self.count_up_to(0, self.pieces);

@@ -85,7 +85,9 @@ impl NetworkWide {
         let person = network.place_of(person);
         network.is_changed |= network.limit_of(&person) != Limit::default();
         let unfinished = network.continuations.unfinished.entry(person).or_default();
-        let (Milestone::Begun(answer) | Milestone::Finished(answer)) = milestone;
+        let (Milestone::Begun(answer) | Milestone::Finished(answer)) = milestone else {
+            return;
+        };
         unfinished.retain(|it| *it != answer);
         if matches!(milestone, Milestone::Begun(_)) {
             unfinished.push(answer);
