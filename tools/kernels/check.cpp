@@ -289,20 +289,21 @@ void check_attention(int seed, bool has_kernel, Errors & errors) {
     }
 }
 
-// Whether llama.cpp would copy an operation's weights into ggml's interleaved layout.
+// Whether llama.cpp would copy an operation's weights into one of ggml's own layouts.
 bool is_repacked(const ggml_tensor * op, uint32_t kernels) {
     auto * extras = function_of_backend<ggml_backend_buffer_type_t *(ggml_backend_dev_t)>(
         "ggml_backend_dev_get_extra_bufts");
     ggml_backend_dev_t device = ggml_backend_dev_by_type(GGML_BACKEND_DEVICE_TYPE_CPU);
-    auto * types = extras(device);
-    while (strcmp(ggml_backend_buft_name(*types), "CPU_REPACK") != 0) {
-        types++;
-    }
-    const ggml_backend_buffer_ptr buffer(ggml_backend_buft_alloc_buffer(*types, 0));
-    ggml_tensor probe = *op, weights = *op->src[0];
-    weights.buffer = buffer.get(), probe.src[0] = &weights;
     mesh_kernel_choice()->allowed = kernels;
-    return ggml_backend_dev_supports_op(device, &probe);
+    for (auto * type = extras(device); *type; type++) {
+        const ggml_backend_buffer_ptr buffer(ggml_backend_buft_alloc_buffer(*type, 0));
+        ggml_tensor probe = *op, weights = *op->src[0];
+        weights.buffer = buffer.get(), probe.src[0] = &weights;
+        if (ggml_backend_dev_supports_op(device, &probe)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void check_matmul(int seed, bool has_kernel, Errors & errors) {

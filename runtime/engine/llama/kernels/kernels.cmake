@@ -7,6 +7,7 @@ function(mesh_add_kernels)
   # The kernels depend on how these files call accelerators, define the operations, and lay out
   # weights and caches.
   set(pinned
+    ggml-cpu/amx/amx.cpp 0d1641ce16917e3f6260ff74523b158bb823599bbf76cbf9aedcc9d365de84d4
     ggml-cpu/ggml-cpu.c 45b22f8c83b2cbccabfc2f81a38ef8a5810223e1ce366b7c6f77d42faa5cc6f3
     ggml-cpu/ggml-cpu.cpp ccf382d3fbf126b5ddb5850a0a970656fb24e00587da4003419439277c91cd01
     ggml-cpu/ops.cpp 215d16e7ebbb4066920e2d7a5f7ea6c46636d298aedd553e00f0b3ebb0d59305
@@ -25,7 +26,8 @@ function(mesh_add_kernels)
     PROPERTY COMPILE_DEFINITIONS
     ggml_cpu_extra_work_size=mesh_work_size ggml_cpu_extra_compute_forward=mesh_compute_forward)
   set_property(SOURCE "${ggml}/ggml-cpu/ggml-cpu.cpp" DIRECTORY "${ggml}" APPEND
-    PROPERTY COMPILE_DEFINITIONS ggml_backend_cpu_repack_buffer_type=mesh_repack_buffer_type)
+    PROPERTY COMPILE_DEFINITIONS ggml_backend_cpu_repack_buffer_type=mesh_repack_buffer_type
+    ggml_backend_amx_buffer_type=mesh_amx_buffer_type)
   if(BUILD_SHARED_LIBS)
     target_sources(ggml-base PRIVATE "${kernels}/choice.cpp")
   else()
