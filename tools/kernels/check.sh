@@ -3,7 +3,7 @@
 #
 # short       60 seeds, with the sanitizers for addresses and undefined behaviour
 # long        the same with 1,000 other seeds
-# variants    on x86: without AVX-512, and both widths with VNNI emulated
+# variants    on x86: both widths, without VNNI and with it emulated
 # threads     with the sanitizer for data races
 # arm         NEON, under qemu; needs Debian's g++-aarch64-linux-gnu and qemu-user
 # programs    only builds `measure` and `quantize`, in FOLDER/programs
@@ -42,7 +42,8 @@ for part in "$@"; do
       "$folder/sanitized/check" "${seeds[@]}"
       ;;
     variants)
-      for flags in -mno-avx512f "-mno-avx512f -DMESH_EMULATE_VNNI" -DMESH_EMULATE_VNNI; do
+      vnni=-DMESH_EMULATE_VNNI
+      for flags in "-mno-avx512f -mno-avxvnni" -mno-avx512vnni "-mno-avx512f " ; do
         build variants check "${quick[@]}" "-DOURS=$flags"
         "$folder/variants/check" 0 200
       done

@@ -44,7 +44,10 @@ struct Run {
         return (ggml_time_us() - begin) / 1e6;
     }
 
-    void keep(int count) const { llama_memory_seq_rm(llama_get_memory(context), 0, count, -1); }
+    // Returns false if a recurrent state cannot go back.
+    bool keep(int count) const {
+        return llama_memory_seq_rm(llama_get_memory(context), 0, count, -1);
+    }
 
     // Batches of all sizes take turns, as each size has its own code on both sides.
     double perplexity(int count) const {
@@ -67,15 +70,16 @@ struct Run {
     }
 };
 
-// Tokens a second, as medians. Drafts and parallel answers need the logits of each token.
-void steps(const Run (&runs)[2], int depth) {
+// Tokens a second, as medians. Drafts and parallel answers need the logits of each token. Returns
+// the length of the context, which grows in a recurrent model.
+int steps(const Run (&runs)[2], int depth) {
     for (const int size : { 1, 2, 4, 8, 64 }) {
         std::vector<double> seconds[2];
         for (int round = 0; round < (size < 8 ? 9 : 3); round++) {
             for (const int side : { round % 2, 1 - round % 2 }) {
                 seconds[side].push_back(runs[side].read(depth, size, size <= 8));
-                runs[side].keep(depth);
             }
+            depth += runs[0].keep(depth) && runs[1].keep(depth) ? 0 : size;
         }
         double rates[2];
         for (const int side : { 0, 1 }) {
@@ -86,6 +90,7 @@ void steps(const Run (&runs)[2], int depth) {
                depth, size, rates[0], rates[1], rates[1] / rates[0]);
         fflush(stdout);
     }
+    return depth;
 }
 
 // Each side loads the model itself, because the choice decides how its weights are laid out.
@@ -137,6 +142,6 @@ int main(int count, char ** arguments) {
         for (int part; (part = std::min(BATCH, atoi(arguments[at]) - done)) > 0; done += part) {
             runs[0].read(done, part, false), runs[1].read(done, part, false);
         }
-        steps(runs, done);
+        done = steps(runs, done);
     }
 }
