@@ -74,6 +74,7 @@ pub mod splitter;
 pub mod stage_host;
 pub mod steward;
 pub mod tools;
+pub mod unserved;
 pub mod waker;
 pub mod wire;
 

@@ -5,6 +5,7 @@ use crate::models::Models;
 use messages::limits::REASON_BYTES_MAX;
 use messages::observer::{ModelFact, ModelState};
 use messages::ports::engine::Event;
+use messages::unserved::NOT_SERVED;
 use messages::{Compute, Label, List, Micros, ModelAdvert};
 
 impl Models {
@@ -22,7 +23,7 @@ impl Models {
             .iter()
             .map(|(name, why)| (name, why))
             .chain(unfit);
-        all.map(|(name, why)| format!("{name} is not served: {why}"))
+        all.map(|(name, why)| format!("{name}{NOT_SERVED}{why}"))
             .collect()
     }
 
@@ -82,7 +83,7 @@ impl Models {
         let why = model.split.as_ref()?.waits.as_ref()?;
         let mut advert = model.spec.adverts.first()?.clone();
         (advert.compute, advert.details.split.waits) = (Compute::coming(0), Label::truncated(why));
-        Some((format!("{} is not served: {why}", model.spec.name), advert))
+        Some((format!("{}{NOT_SERVED}{why}", model.spec.name), advert))
     }
 
     /// Lists unserved models first, so that users still see them if the list is truncated.

@@ -23,6 +23,7 @@ use crate::candidates::Candidate;
 use kernel::sometimes;
 use loss::{RETRY_AT_ONCE, RETRY_LATER};
 use messages::splitter::{Computed, Helper, Model, Pass, Planned};
+use messages::unserved::{FETCHING, NO_HELPER};
 use messages::wire::stage::{Ask, FromHelper, Offer, Span, Stage, ToHelper};
 use messages::{Audience, Digest, Label, Micros, Mono, NodeId};
 use peer::{Peer, PeerEvent, SILENCE_MAX};
@@ -500,16 +501,13 @@ impl Search {
             let absent = || format!("{} is not connected", self.model.with.join(" or "));
             reasons.push(self.unresolved.clone().unwrap_or_else(absent));
         }
-        format!("waiting for a helper: {}", reasons.join("; "))
+        format!("{NO_HELPER}{}", reasons.join("; "))
     }
 
     fn why_late(&self) -> String {
         let mut helpers = self.helpers().into_iter();
         match helpers.find(|(peer, _)| peer.digest().is_none()) {
-            Some((peer, _)) => format!(
-                "waiting for a helper: {} is still getting its part",
-                peer.who.name
-            ),
+            Some((peer, _)) => format!("{NO_HELPER}{} {FETCHING}", peer.who.name),
             None if self.is_covered() => "its helpers are taking too long".to_owned(),
             None => self.why_alone(),
         }

@@ -6,6 +6,7 @@ use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use lending::Denial;
 use messages::request_proxy::{Failure, NONE_ALLOWED};
+use messages::unserved::{FETCHING, NO_HELPER, NOT_SERVED, OVERLOADED};
 use prompts::EditError;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
@@ -399,10 +400,8 @@ impl IntoResponse for ApiError {
 /// model's name and its state before it.
 fn not_running(model: &str, error: &str) -> String {
     let error = without_places(error);
-    let why = error
-        .split_once(" is not served: ")
-        .map_or(&*error, |(_, why)| why);
-    let Some(helpers) = why.strip_prefix("waiting for a helper: ") else {
+    let why = error.split_once(NOT_SERVED).map_or(&*error, |(_, why)| why);
+    let Some(helpers) = why.strip_prefix(NO_HELPER) else {
         let why = why.trim_end_matches('.');
         return format!("{model} could not run: {why}. Choose another model.");
     };
@@ -411,7 +410,7 @@ fn not_running(model: &str, error: &str) -> String {
         .next()
         .unwrap_or(helpers)
         .trim_end_matches('.');
-    if first.ends_with("is still getting its part") || first.ends_with("was overloaded") {
+    if first.ends_with(FETCHING) || first.ends_with(OVERLOADED) {
         return format!("{model} is not ready: {first}. Try again in a moment.");
     }
     let cause = match first.split_once(": ") {

@@ -24,6 +24,7 @@ use llama_cpp_2::mtmd::{MtmdContext, MtmdInputChunks};
 use llama_cpp_2::token::LlamaToken;
 use llama_cpp_2::token_type::LlamaTokenAttr;
 use llama_cpp_2::vocab::VocabType;
+use messages::unserved::NO_DRIVER;
 use models::config::rooms::Tried;
 use models::config::{Allocation, CHUNK_MAX};
 use models::gguf::{CacheType, window_of};
@@ -637,7 +638,7 @@ fn longest(setup: &ModelSetup, room: Allocation, cells: u32) -> u32 {
 pub(super) fn devices(all: &Setup) -> Result<Vec<usize>, String> {
     // Look up by name: a driver that fails to start shifts the indices of other devices.
     let places = all.gpus.iter().map(|name| {
-        native::place_of(name).ok_or_else(|| format!("the driver of {name} could not start"))
+        native::place_of(name).ok_or_else(|| format!("{NO_DRIVER}{name} could not start"))
     });
     places.collect()
 }

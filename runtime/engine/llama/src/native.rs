@@ -5,6 +5,7 @@
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_2::mtmd::MtmdContext;
 use llama_cpp_sys_2 as sys;
+use messages::unserved::NO_DRIVER;
 use models::gguf::{CacheType, Heads};
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::path::PathBuf;
@@ -153,7 +154,7 @@ pub(super) fn number_among_gpus(name: &str) -> Result<c_int, String> {
     // SAFETY: devices live as long as the process.
     let gpus = devices().filter(|it| kinds.contains(&unsafe { sys::ggml_backend_dev_type(*it) }));
     let found = (0..).zip(gpus).find(|(_, device)| name_of(*device) == name);
-    let (number, _) = found.ok_or_else(|| format!("the driver of {name} could not start"))?;
+    let (number, _) = found.ok_or_else(|| format!("{NO_DRIVER}{name} could not start"))?;
     Ok(number)
 }
 

@@ -1,6 +1,7 @@
 //! Why a process has ended, and what a user can do about a model that does not load.
 
 use messages::ports::processes::Cause;
+use messages::unserved::NO_DRIVER;
 use models::files::{advised, with_advice_for_ollama};
 use models::ipc::process::Ending;
 use models::{LlamaConfig, ModelFile};
@@ -55,7 +56,7 @@ pub(super) fn explain(config: &LlamaConfig, model: &ModelFile, cause: Cause, why
     // Mac, llama.cpp starts Metal even for the processor.
     let has_driver = !config.gpus.is_empty() || cfg!(target_os = "macos");
     let may_be_driver = has_driver && matches!(cause, Cause::Crashed | Cause::Faulty);
-    let is_cuda_lost = why.contains("the driver of CUDA");
+    let is_cuda_lost = why.contains(&format!("{NO_DRIVER}CUDA"));
     let for_ollama = with_advice_for_ollama(&model.path, why);
     match (config.is_confined, cause == Cause::Sandbox) {
         _ if cause == Cause::Unservable => why.to_owned(),
@@ -81,11 +82,7 @@ const SETTING: &str = "set `sandbox = false` in config.toml and restart mesh-nod
 const AFTER_SLEEP: &str = "If this computer has slept, restart it";
 /// The words of the system for a denied call, and ours for a GPU that was listed before the sandbox
 /// and is missing inside it.
-const DENIALS: [&str; 3] = [
-    "Operation not permitted",
-    "Permission denied",
-    "the driver of ",
-];
+const DENIALS: [&str; 3] = ["Operation not permitted", "Permission denied", NO_DRIVER];
 
 #[cfg(test)]
 mod tests {
