@@ -13,13 +13,13 @@
 //! To the driver: the peers to listen for, beacons and probes. To the rosters: members' addresses.
 //! To the transport: the public address. To the observer: the NAT's port mapping behaviour.
 //!
-//! | input                  | search on       | nobody has chosen | search off |
-//! |------------------------|-----------------|-------------------|------------|
-//! | a member is lost       | listen, beacon  | listen            | ·          |
-//! | own addresses change   | beacon          | ·                 | ·          |
-//! | beacon of a lost one   | dial, answer    | dial              | ·          |
-//! | answer of a lost one   | dial            | dial              | ·          |
-//! | all are back           | ·               | stop listening    | ·          |
+//! | input                     | search on      | not set        | search off |
+//! |---------------------------|----------------|----------------|------------|
+//! | a member is lost          | listen, beacon | listen         | ·          |
+//! | own addresses change      | beacon         | ·              | ·          |
+//! | beacon from a lost member | dial, reply    | dial           | ·          |
+//! | reply from a lost member  | dial           | dial           | ·          |
+//! | no member is lost         | ·              | stop listening | ·          |
 //!
 //! # Invariants
 //! No beacon is sent unless the search is on, and no probe unless a network has a STUN server.

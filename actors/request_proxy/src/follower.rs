@@ -53,8 +53,7 @@ struct Round {
     reaches: u32,
     /// Whether the copy failed or covered only part of the prompt, so that prefill is needed.
     is_reading: bool,
-    /// The round ends at the earlier of these: the silence timeout, and the limit after the answer
-    /// ends.
+    /// When the round times out for silence. It may end sooner once the answer is complete.
     silent_at: Mono,
     ends_at: Option<Mono>,
 }

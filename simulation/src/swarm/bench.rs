@@ -235,7 +235,7 @@ fn catch_up(held: u64) -> (Figures, Report) {
         let ids = (at..held).step_by(AUTHORS);
         mesh.publish(*author, About::Session, ids, Some(VALUE));
     }
-    let mut agreed = until_alike(&mut mesh, &authors, held);
+    let mut agreed = run_until_synced(&mut mesh, &authors, held);
     let all = returns(&mut mesh, held);
     // Warm-up: a node learns more about the mesh on its first rejoin than when it joins.
     away(&mut mesh, 0);
@@ -324,7 +324,7 @@ fn published_by_all(mut mesh: Mesh, each: u64) -> (Figures, Report) {
     for node in &all {
         mesh.publish(*node, About::Session, 0..each, Some(VALUE));
     }
-    let agreed = until_alike(&mut mesh, &all, each * share);
+    let agreed = run_until_synced(&mut mesh, &all, each * share);
     let (time, after) = (mesh.time() - begun, mesh.report());
     mesh.run_for(secs(60));
     let later = mesh.report();
@@ -348,7 +348,7 @@ fn published_by_all(mut mesh: Mesh, each: u64) -> (Figures, Report) {
 fn returns(mesh: &mut Mesh, held: u64) -> (u64, u64, bool) {
     let (begun, before) = (mesh.time(), mesh.report().bytes);
     mesh.start(LATE);
-    let agrees = until_alike(mesh, &[0, LATE], held);
+    let agrees = run_until_synced(mesh, &[0, LATE], held);
     let alike = mesh.time() - begun;
     mesh.run_for(Micros(WINDOW.0.saturating_sub(alike)));
     (alike, mesh.report().bytes - before, agrees)
@@ -366,7 +366,7 @@ fn away(mesh: &mut Mesh, changed: u64) {
 }
 
 /// Runs until these nodes have the same `held` records. Returns false on timeout.
-fn until_alike(mesh: &mut Mesh, nodes: &[NodeIndex], held: u64) -> bool {
+fn run_until_synced(mesh: &mut Mesh, nodes: &[NodeIndex], held: u64) -> bool {
     let held = held.to_string();
     let alike = |mesh: &Mesh| {
         let holds = |node: &NodeIndex| {
@@ -521,8 +521,8 @@ mod tests {
     #[test]
     fn convergence_requires_expected_record_count() {
         let mut mesh = Mesh::seed(SEED).nodes(2).build();
-        assert!(!until_alike(&mut mesh, &[0, 1], 1));
+        assert!(!run_until_synced(&mut mesh, &[0, 1], 1));
         mesh.publish(0, About::Session, [1], Some(VALUE));
-        assert!(until_alike(&mut mesh, &[0, 1], 1));
+        assert!(run_until_synced(&mut mesh, &[0, 1], 1));
     }
 }

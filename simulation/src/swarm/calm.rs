@@ -74,7 +74,7 @@ impl Plan {
     }
 
     /// Enables the actors needed by the seed's themes, and occasionally others.
-    pub(super) fn furnish(&self, mesh: &mut MeshPart) {
+    pub(super) fn add_calm_features(&self, mesh: &mut MeshPart) {
         let (draw, themes) = (&mut section(self.seed, "furniture"), self.themes());
         let mut has = |theme, chance| of(draw, chance) || themes.contains(&theme);
         mesh.lan = has(Theme::Waking, 300) | has(Theme::Addresses, 0);

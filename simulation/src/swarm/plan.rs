@@ -206,7 +206,7 @@ impl Plan {
             ..MeshPart::default()
         };
         if self.is_calm() {
-            self.furnish(&mut mesh);
+            self.add_calm_features(&mut mesh);
         }
         mesh.released = self.released(&mesh);
         let guards = format!("nodes recover from what seed {} drew", self.seed);

@@ -49,8 +49,9 @@ const PROFILE: &str = r##"(version 1)
 /// Irreversibly applies a sandbox profile to this process.
 #[cfg(target_os = "macos")]
 #[expect(unsafe_code, reason = "the C API of macOS")]
-pub fn confine(profile: &str) -> Result<(), String> {
+pub fn confine(profile: &str) -> std::io::Result<()> {
     use std::ffi::{CStr, CString, c_char, c_int};
+    use std::io::Error;
     use std::ptr::null_mut;
 
     unsafe extern "C" {
@@ -58,20 +59,20 @@ pub fn confine(profile: &str) -> Result<(), String> {
         fn sandbox_free_error(error: *mut c_char);
     }
 
-    let profile = CString::new(profile).map_err(|error| error.to_string())?;
+    let profile = CString::new(profile)?;
     let mut error = null_mut();
     // SAFETY: the profile is NUL-terminated, and both pointers outlive the call.
     if unsafe { sandbox_init(profile.as_ptr(), 0, &raw mut error) } == 0 {
         return Ok(());
     }
     if error.is_null() {
-        return Err("the system gives no reason".to_owned());
+        return Err(Error::other("the system gives no reason"));
     }
     // SAFETY: the string is NUL-terminated and is freed once, after its last use.
     unsafe {
         let why = CStr::from_ptr(error).to_string_lossy().into_owned();
         sandbox_free_error(error);
-        Err(why)
+        Err(Error::other(why))
     }
 }
 

@@ -95,7 +95,7 @@ impl Tap {
 }
 
 impl Flow {
-    /// Takes a graph's input of `bytes` bytes: the next rows of these parts, or else all rows.
+    /// Takes `bytes` of graph input: the next rows of the given parts, or all rows if `None`.
     fn take(&mut self, bytes: usize, parts: Option<Vec<i32>>) -> Option<Bytes> {
         let each = self.input.len().checked_div(self.count)?;
         let Some(parts) = parts else {
