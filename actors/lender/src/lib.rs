@@ -8,8 +8,8 @@
 //! # Inputs
 //! `lender::Input`: admissions and reports from the gateway and from streams, reports from the
 //! stage host, commands from the control socket, answers from its store and its idle probe. For
-//! shared limits and keys, records from the gossip stores and owners from the observer. `Down` of the
-//! gateway, the transport, the observer, its store, and each stream that has a tab.
+//! shared limits and keys, records from the gossip stores and owners from the observer. `Down` of
+//! the gateway, the transport, the observer, its store, and each stream that has a tab.
 //!
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that a rule change forbids before
@@ -122,7 +122,7 @@ impl Lender {
     fn on_network(&mut self, now: Now, view: &NetworkView, out: &mut Outbox) {
         let lending = &mut self.lending;
         let owners = view.members.members.iter().filter(|it| it.rank.is_owner());
-        // A computer that was removed would not hear of revocations.
+        // A former member would not hear of revocations.
         let issuers = owners.clone().filter(|_| !view.members.is_out);
         lending
             .network_wide

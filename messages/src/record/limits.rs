@@ -56,17 +56,18 @@ fields!(SharedUsage, RECORD_BYTES_MAX, {
     3 => unfinished,
 });
 
-/// The value of a `Key` record, whose id is [`Self::id`]. The default value is a revocation.
+/// The value of a `Key` record, whose id is [`Self::id`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedKey {
     /// `None` also for a kind of key that this release does not know.
     pub key: Option<NamedKey>,
     pub limit: Limit,
-    /// False in a revocation, which is permanent.
-    pub is_valid: bool,
 }
 
 impl SharedKey {
+    /// Precedes a key's id in the id of its revocation. In the key's own register, a renewal by an
+    /// owner who has restored a backup would overwrite it.
+    pub const REVOKED: char = '*';
     /// The longest name that leaves room for the rest of the id.
     pub const NAME_BYTES_MAX: usize = Name::BYTES_MAX - 7;
 
@@ -81,5 +82,4 @@ impl SharedKey {
 fields!(SharedKey, RECORD_BYTES_MAX, {
     1 => key,
     2 => limit,
-    3 => is_valid,
 });

@@ -206,10 +206,9 @@ impl Mesh {
         let key = requests.map(|requests| SharedKey {
             key: Some(access::NamedKey { digest, kind }),
             limit: limit_of(requests).unwrap_or_default(),
-            is_valid: true,
         });
         let id = Name::new(&format!("shared-{number}"));
-        let fact = lending::key_fact(&id, key.unwrap_or_default());
+        let fact = lending::key_fact(&id, key);
         self.ask_records(node, AdminRequest::Publish(vec![fact]));
     }
 
@@ -226,7 +225,7 @@ impl Mesh {
             let (id, author) = (Name::new(&record.id), self.index(record.author));
             match key.map(|it| it.key) {
                 Some(Some(key)) if author == Some(self.owner) => drop(keys.insert(id, key)),
-                Some(None) if author == Some(node) => revoked.push(id),
+                Some(None) if [Some(node), Some(self.owner)].contains(&author) => revoked.push(id),
                 Some(_) | None => {}
             }
         }

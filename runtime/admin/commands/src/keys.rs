@@ -8,8 +8,9 @@ use messages::{Name, SharedKey};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// Revocations are kept for ever, and may take half of the records that an owner can publish.
-const ISSUED_MAX: usize = 2_048;
+/// Revocations are kept for ever. With the deleted keys, they may take half of the records that an
+/// owner can publish.
+const ISSUED_MAX: usize = 1_024;
 
 /// The keys of this computer and of its networks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -105,21 +106,16 @@ impl Client {
             || before.keys.len() + before.revoked_keys >= ISSUED_MAX
         {
             return refuse(format!(
-                "A network can have {KEYS_MAX} keys at once, and {ISSUED_MAX} including revoked ones."
+                "A network can have {KEYS_MAX} keys at once, and {ISSUED_MAX} including revoked \
+                 ones."
             ));
         }
         let id = SharedKey::id(name, key.digest);
-        let fact = key_fact(
-            &id,
-            SharedKey {
-                key: Some(key),
-                limit,
-                is_valid: true,
-            },
-        );
+        let key = Some(key);
+        let fact = key_fact(&id, Some(SharedKey { key, limit }));
         let after = self.publish_for_lender(network.id, fact, |it| it.keys.contains_key(&id))?;
         if !after.keys.contains_key(&id) {
-            self.publish_for_lender(network.id, key_fact(&id, SharedKey::default()), |_| true)?;
+            self.publish_for_lender(network.id, key_fact(&id, None), |_| true)?;
             return refuse(
                 "The key did not take effect. Restart mesh-node, and try again.".to_owned(),
             );
@@ -192,7 +188,7 @@ impl Client {
                 network.name()
             )));
         }
-        let fact = key_fact(id, SharedKey::default());
+        let fact = key_fact(id, None);
         self.publish_for_lender(network.id, fact, |it| !it.keys.contains_key(id))?;
         Ok(Outcome::done())
     }

@@ -193,8 +193,8 @@ impl Lending {
 
     /// The network-wide limit of a request, and what all computers have served its asker today.
     fn allowance(&self, tab: &Tab) -> (Limit, Used) {
-        let (person, today) = (tab.asker.name(), self.ledger.day());
-        let of = |network| self.network_wide.allowance(network, &person, today);
+        let (all, today) = (&self.network_wide, self.ledger.day());
+        let of = |network| all.allowance(network, &all.name_in(network, &tab.asker), today);
         tab.network.map(of).unwrap_or_default()
     }
 
@@ -303,8 +303,8 @@ impl Lending {
     /// Counts what a member's job has used towards the limits of its network.
     pub fn count_in(&mut self, now: Wall, network: NetworkId, account: &Account, used: Used) {
         let today = self.ledger.turn_to(now);
-        self.network_wide
-            .count(network, account.name(), today, used);
+        let name = self.network_wide.name_in(network, account);
+        self.network_wide.count(network, name, today, used);
     }
 
     /// Ends a request. One that no provider took has cost nothing.

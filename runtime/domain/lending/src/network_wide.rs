@@ -37,8 +37,9 @@ struct Network {
     owners: BTreeSet<NodeId>,
     /// `None` until the members are known.
     key_issuers: Option<BTreeSet<NodeId>>,
-    /// The gossip store bounds these three. The default limit has the empty name.
+    /// The gossip store bounds these four. The default limit has the empty name.
     keys: BTreeMap<Name, BTreeMap<NodeId, SharedKey>>,
+    revocations: BTreeMap<Name, BTreeMap<NodeId, ()>>,
     limits: BTreeMap<Name, BTreeMap<NodeId, SharedLimit>>,
     usage: BTreeMap<Name, BTreeMap<NodeId, SharedUsage>>,
     /// What this computer has served. It counts everyone, because a limit may be set at noon.
@@ -62,12 +63,18 @@ impl NetworkWide {
         network.turn_to(today);
         let is_first = network.me.replace(records.me).is_none();
         if records.is_all {
-            (network.keys, network.limits, network.usage) = Default::default();
+            (network.keys, network.revocations) = Default::default();
+            (network.limits, network.usage) = Default::default();
         }
         for ((kind, author, id), value) in records.values {
             // No other spelling counts, so that an author has one register for each person.
             let name = Name::new(&id).folded();
             let is_default = kind == Kind::LIMIT && &*id == SharedLimit::DEFAULT_ID;
+            if kind == Kind::KEY && id.strip_prefix(SharedKey::REVOKED) == Some(&name) {
+                set(&mut network.revocations, name, author, value.map(drop));
+                network.is_changed = true;
+                continue;
+            }
             if !is_default && (name.is_empty() || *name != *id) {
                 continue;
             }
@@ -150,9 +157,7 @@ impl NetworkWide {
     /// Whether any member has published a limit or a key.
     #[must_use]
     pub fn has_limits(&self) -> bool {
-        self.networks
-            .values()
-            .any(|network| !network.limits.is_empty() || !network.keys.is_empty())
+        (self.networks.values()).any(|it| !it.limits.is_empty() || it.has_keys())
     }
 
     /// Whether [`Self::take_facts`] may have something to publish.
@@ -311,7 +316,7 @@ impl Network {
     fn report(&self, today: Day) -> NetworkLimits {
         let mut report = NetworkLimits {
             keys: self.valid_keys().collect(),
-            revoked_keys: self.keys.keys().filter(|it| self.is_revoked(it)).count(),
+            revoked_keys: self.revoked().count(),
             ..NetworkLimits::default()
         };
         for (name, latest) in (self.limits.keys()).filter_map(|it| Some((it, self.latest(it)?))) {

@@ -6,6 +6,7 @@
 use super::{Network, NetworkWide, fact};
 use crate::KEYS_MAX;
 use messages::gossip_store::Fact;
+use messages::lending::Account;
 use messages::{Kind, Name, NetworkId, NodeId, SharedKey};
 use std::collections::BTreeSet;
 
@@ -13,8 +14,7 @@ impl NetworkWide {
     /// Sets the current owners, whose keys count.
     pub fn set_key_issuers(&mut self, network: NetworkId, owners: BTreeSet<NodeId>) {
         let network = self.networks.entry(network).or_default();
-        network.is_changed |=
-            network.key_issuers.as_ref() != Some(&owners) && !network.keys.is_empty();
+        network.is_changed |= network.key_issuers.as_ref() != Some(&owners) && network.has_keys();
         network.key_issuers = Some(owners);
     }
 
@@ -45,13 +45,28 @@ impl NetworkWide {
     pub(crate) fn network_of_key(&self, id: &Name) -> Option<NetworkId> {
         self.entered()?.key(id).and(self.entry)
     }
+
+    /// The name under which a network counts an account. A member who may invite could name a
+    /// person after a key, to get its limit and use it up.
+    pub(crate) fn name_in(&self, network: NetworkId, account: &Account) -> Name {
+        let (name, network) = (account.name(), self.networks.get(&network));
+        let is_key = network.is_some_and(|it| it.key(&name).is_some());
+        match is_key && matches!(account, Account::Person(_)) {
+            true => Name::new(Account::UNNAMED),
+            false => name,
+        }
+    }
 }
 
 impl Network {
+    pub(super) fn has_keys(&self) -> bool {
+        !self.keys.is_empty() || !self.revocations.is_empty()
+    }
+
     pub(super) fn key(&self, id: &Name) -> Option<SharedKey> {
         let (issuers, mut all) = (self.key_issuers.as_ref()?, self.keys.get(id)?.iter());
         let (_, key) = all.find(|(author, _)| issuers.contains(author))?;
-        (key.is_valid && !self.is_revoked(id)).then_some(*key)
+        (!self.is_revoked(id)).then_some(*key)
     }
 
     pub(super) fn valid_keys(&self) -> impl Iterator<Item = (Name, SharedKey)> {
@@ -60,28 +75,38 @@ impl Network {
             .take(KEYS_MAX)
     }
 
-    pub(super) fn is_revoked(&self, id: &Name) -> bool {
+    fn is_revoked(&self, id: &Name) -> bool {
         let counts = |author| self.owners.contains(author) || self.me.as_ref() == Some(author);
-        let mut all = self.keys.get(id).into_iter().flatten();
-        all.any(|(author, key)| !key.is_valid && counts(author))
+        (self.revocations.get(id)).is_some_and(|it| it.keys().any(counts))
     }
 
+    pub(super) fn revoked(&self) -> impl Iterator<Item = &Name> {
+        self.revocations.keys().filter(|id| self.is_revoked(id))
+    }
+
+    /// The revocations that this node has yet to repeat, and the deletions of its revoked keys.
     pub(super) fn repeated_revocations(
         &self,
         me: NodeId,
         is_entry: bool,
     ) -> impl Iterator<Item = Fact> {
         let repeats = is_entry || self.owners.contains(&me);
-        self.keys.iter().filter_map(move |(id, by_author)| {
-            let is_missing = by_author.get(&me).is_none_or(|it| it.is_valid);
-            (repeats && is_missing && self.is_revoked(id))
-                .then(|| key_fact(id, SharedKey::default()))
+        self.revoked().flat_map(move |id| {
+            let is_missing = repeats && !self.revocations[id].contains_key(&me);
+            let is_own = self.keys.get(id).is_some_and(|it| it.contains_key(&me));
+            let deletion = is_own.then(|| fact(Kind::KEY, id, None));
+            (is_missing.then(|| key_fact(id, None)).into_iter()).chain(deletion)
         })
     }
 }
 
-/// The record that creates or revokes a key.
+/// The record that creates a key, or else revokes it.
 #[must_use]
-pub fn key_fact(id: &Name, key: SharedKey) -> Fact {
-    fact(Kind::KEY, id, key.encode().ok())
+pub fn key_fact(id: &Name, key: Option<SharedKey>) -> Fact {
+    let prefix = String::from_iter(key.is_none().then_some(SharedKey::REVOKED));
+    fact(
+        Kind::KEY,
+        &(prefix + id),
+        key.unwrap_or_default().encode().ok(),
+    )
 }

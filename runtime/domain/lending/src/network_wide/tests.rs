@@ -121,13 +121,7 @@ fn made_up_names_share_one_count() {
 }
 
 fn key(is_valid: bool) -> Fact {
-    key_fact(
-        &"ci".into(),
-        SharedKey {
-            is_valid,
-            ..SharedKey::default()
-        },
-    )
+    key_fact(&"ci".into(), is_valid.then(SharedKey::default))
 }
 
 fn entry_of(owners: &[NodeId]) -> NetworkWide {
@@ -156,7 +150,24 @@ fn revocation_outlasts_the_owner_who_made_it() {
     assert_eq!(all.take_facts(TODAY), [(NETWORK, vec![key(false)])]);
     hear(
         &mut all,
-        [(ME, key(false)), (MEMBER, fact(Kind::KEY, "ci", None))],
+        [(ME, key(false)), (MEMBER, fact(Kind::KEY, "*ci", None))],
     );
     assert_eq!((all.keys().count(), all.take_facts(TODAY)), (0, Vec::new()));
+}
+
+#[test]
+fn renewal_by_a_restored_owner_does_not_revive_a_key() {
+    let mut all = entry_of(&[ME]);
+    hear(&mut all, [(ME, key(false)), (ME, key(true))]);
+    assert_eq!(all.keys().count(), 0);
+    let deletion = fact(Kind::KEY, "ci", None);
+    assert_eq!(all.take_facts(TODAY), [(NETWORK, vec![deletion])]);
+}
+
+#[test]
+fn person_named_after_a_key_does_not_share_its_limit() {
+    let mut all = entry_of(&[OWNER]);
+    hear(&mut all, [(OWNER, key(true))]);
+    let names = [Account::Key, Account::Person].map(|it| all.name_in(NETWORK, &it("ci".into())));
+    assert_eq!(names, ["ci", Account::UNNAMED].map(Name::new));
 }
