@@ -68,6 +68,14 @@ fn public_listener_serves_only_named_keys_even_on_loopback() {
             "{origin}"
         );
     }
+    let other_site = [("Host", "other.example")];
+    let refusal = request_with_all(&node.public, ("GET", "/chat"), &other_site, "");
+    assert_eq!(refusal.json()["error"]["code"], "invalid_host");
+    // A browser sends its key to the page too, which must lead it to the chat.
+    for _ in 0..64 {
+        let reply = call(&node.public, ("GET", "/api/session"), &key, "");
+        assert_eq!(reply.json()["error"]["reason"], "public");
+    }
     assert!((0..64).any(|_| call(&node.public, MODELS, "wrong", "").status == 429));
     assert_eq!(statuses(MODELS)[1], 200);
 }
@@ -92,6 +100,7 @@ fn phone_on_the_public_listener_never_gets_tools_backups_or_links() {
         (("GET", "/console/v1/models"), "", [200, 200]),
         (("GET", "/api/status"), "", [403, 200]),
         (("POST", "/api/tasks"), r#"{"task":"link"}"#, [403, 409]),
+        (("GET", "/api/permissions"), "", [403, 403]),
         (("DELETE", "/api/permissions/shell"), "", [403, 403]),
         (
             ("POST", "/api/tasks"),
@@ -112,6 +121,9 @@ fn phone_on_the_public_listener_never_gets_tools_backups_or_links() {
             .map(|key| call(&node.public, route, key, body).status);
         assert_eq!(statuses, expected, "{route:?}");
     }
+    let unlink = r#"{"task":"revoke_access","id":" Link:a"}"#;
+    let reply = call(&node.public, ("POST", "/api/tasks"), &keys[1], unlink);
+    assert_eq!(reply.json()["error"]["reason"], "not_local");
 }
 
 #[test]

@@ -50,4 +50,10 @@ fn load_with_wait_returns_when_the_model_is_in_memory() {
         out(&node, &["models", "unload", "builtin"]);
         node.wait_for_model("builtin", false);
     }
+    out(&node, &["config", "set", "memory", "1MiB"]);
+    out(&node, &["stop"]);
+    let node = Node::serve(&node.home, &[]);
+    let load = crate::run(&node, &["models", "load", "builtin", "--wait"]);
+    assert!(!load.status.success());
+    assert_eq!(crate::get(&node.api, "/readyz?model=builtin").status, 503);
 }

@@ -19,7 +19,6 @@ use axum::http::header::{self, HeaderMap, HeaderValue};
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use host::Locked;
 use lending::{Account, KeyKind};
 use messages::router::{InvalidFilter, NodeFilter};
 use messages::{Audience, Digest, RequestId, TraceContext};
@@ -141,7 +140,7 @@ async fn check(State(at): State<Listener>, mut request: Request, next: Next) -> 
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let id = request.extensions().get::<Arrival>();
     let id = id.map(|arrival| arrival.id);
-    let has_key = guard::given(request.headers()).is_some();
+    let key = guard::given(request.headers()).map(ApiKey::digest_of);
     let mut response = match guard::host(&at, &request) {
         Ok(()) => {
             if let Some(moved) = at.gate.page.redirect(at.side, uri.path()) {
@@ -167,12 +166,8 @@ async fn check(State(at): State<Listener>, mut request: Request, next: Next) -> 
     let Some(mut error) = error.or_else(other_method) else {
         return response;
     };
-    if at.is_public && (has_key && error.status == 401 || error.code == "used_link") {
-        let now = at.gate.port.now().mono;
-        error = at.gate.failed_logins.locked().add(now).unwrap_or(error);
-    } else if at.is_public && error.code == "login_required" {
-        // The page then opens the chat, which has a login form.
-        error = error.because("public");
+    if at.is_public {
+        error = crate::public::refusal(&at.gate, key, error);
     }
     // The error's message may quote what was asked.
     tracing::debug!(

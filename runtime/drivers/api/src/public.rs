@@ -12,7 +12,8 @@ use crate::in_progress::Gate;
 use axum::Router;
 use axum::extract::Request;
 use axum::http::Uri;
-use messages::{Micros, Mono};
+use host::Locked;
+use messages::{Digest, Micros, Mono};
 use platform::connection::Connection;
 use std::fmt;
 use std::net::SocketAddr;
@@ -113,6 +114,21 @@ fn side_of(gate: &Gate, request: &Request) -> Side {
     }
 }
 
+/// The error to send for a request with this key. Wrong keys and links count as failed logins.
+pub(crate) fn refusal(gate: &Gate, key: Option<Digest>, error: ApiError) -> ApiError {
+    let table = gate.front.last_table();
+    let is_named = (table.keys.iter().flatten()).any(|(_, it)| Some(it.digest) == key);
+    if error.code == "login_required" && (key.is_none() || is_named) {
+        // The page then opens the chat, which has a login form.
+        error.because("public")
+    } else if key.is_some() && !is_named && error.status == 401 || error.code == "used_link" {
+        let limit = gate.failed_logins.locked().add(gate.port.now().mono);
+        limit.unwrap_or_else(|| error.because("public"))
+    } else {
+        error
+    }
+}
+
 /// Counts wrong keys and links. Behind a proxy all clients have one address, so they share the
 /// count. Only failures consult it, so it never locks out a valid key.
 #[derive(Debug, Default)]
@@ -123,7 +139,7 @@ pub(crate) struct FailedLogins {
 
 impl FailedLogins {
     /// Counts a failure. Past the limit, returns the error to send instead.
-    pub(crate) fn add(&mut self, now: Mono) -> Option<ApiError> {
+    fn add(&mut self, now: Mono) -> Option<ApiError> {
         if self.count == 0 || now.since(self.since) >= FAILURES_WINDOW {
             (self.since, self.count) = (now, 0);
         }
@@ -137,7 +153,7 @@ impl FailedLogins {
     }
 }
 
-/// More than a team's typing errors. Keys here have at least 128 random bits, so nobody guesses one.
+/// More than a team's typing errors. With at least 128 random bits, no key here can be guessed.
 const FAILURES_MAX: u32 = 30;
 const FAILURES_WINDOW: Micros = Micros::from_secs(60);
 

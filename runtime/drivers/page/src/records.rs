@@ -325,6 +325,9 @@ impl FromRequestParts<Listener> for Records {
     async fn from_request_parts(parts: &mut Parts, at: &Listener) -> Result<Self, ApiError> {
         // A page of another site learns nothing of the networks.
         check_json(&parts.method, &parts.headers)?;
+        if at.is_public && parts.uri.path().starts_with("/api/permissions") {
+            return Err(not_local());
+        }
         let gate = Arc::clone(&at.gate);
         let network = network_of(&gate, parts.uri.query()).await?;
         Ok(Self { gate, network })
@@ -340,11 +343,15 @@ impl FromRequestParts<Listener> for Editable {
     async fn from_request_parts(parts: &mut Parts, at: &Listener) -> Result<Self, ApiError> {
         guard::change(parts).await?;
         if at.is_public {
-            let message = "Change prompts and tool permissions on the computer itself.";
-            return Err(ApiError::new(403, "not_local", message));
+            return Err(not_local());
         }
         Records::from_request_parts(parts, at).await.map(Self)
     }
+}
+
+fn not_local() -> ApiError {
+    let message = "Manage prompts and tool permissions on the computer itself.";
+    ApiError::new(403, "not_local", message)
 }
 
 impl Records {

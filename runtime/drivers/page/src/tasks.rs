@@ -25,7 +25,10 @@ pub(crate) async fn run(
         let why = format!("A name or a code can have at most {COMMAND_BYTES_MAX} bytes.");
         return Err(refused("too_long", &why));
     }
-    if at.is_public && matches!(command, Command::Unlink { .. } | Command::Copies { .. }) {
+    let is_link = |id: &str| id.trim().to_lowercase().starts_with("link:");
+    let changes_links = matches!(command, Command::Unlink { .. } | Command::Copies { .. })
+        || matches!(&command, Command::RevokeAccess { id } if is_link(id));
+    if at.is_public && changes_links {
         let why = commands::Error::NotLocal;
         return Err(refused(why.code(), &why.to_string()));
     }

@@ -110,7 +110,7 @@ async function update() {
     else say(`Not ready. ${sentence(why_not)}`, "fault");
     if (!session.manages) wait = SILENT_MS;
   } catch (error) {
-    if (error.reason === "public") return location.replace("chat");
+    if (error.reason === "public" && !localStorage.getItem("phone")) return location.replace("chat");
     // A login in another tab loads this page again.
     if (error.code === "login_required") return showLogin(error.message);
     if (error.code !== "chat_only") say(sentence(error.message), "fault");

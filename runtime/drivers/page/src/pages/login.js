@@ -29,7 +29,9 @@ async function logIn({ key: typed, stay }) {
   const key = typed.trim();
   if (!/^[!-~]+$/.test(key)) throw new Error("A key has no spaces or accents. Paste it again.");
   const path = location.pathname.endsWith("/chat") ? "v1/models" : "api/status";
-  const response = await fetch(path, { headers: { Authorization: `Bearer ${key}` } });
+  // A balancer sends all requests with this header to the entry that has served the page.
+  const browser = { "X-Mesh-Browser": localStorage.getItem("browser") ?? "" };
+  const response = await fetch(path, { headers: { Authorization: `Bearer ${key}`, ...browser } });
   if (!response.ok) {
     const { error } = await response.json().catch(() => ({}));
     throw new Error(error?.message ?? `The computer reported an error (${response.status}).`);
