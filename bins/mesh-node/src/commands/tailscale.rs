@@ -33,6 +33,8 @@ pub(super) fn find() -> Option<PathBuf> {
 fn run(program: &Path, arguments: &[&str]) -> Result<Value> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null());
+    // Without a terminal, as under launchd, the Mac app's program would open its window.
+    command.env("TAILSCALE_BE_CLI", "1");
     let child = command
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
