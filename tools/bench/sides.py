@@ -70,7 +70,7 @@ class Side:
         tokens: int,
         model: str = "",
         is_enough: Callable[[Answer], bool] = lambda _: False,
-        **more: float,
+        **more: float | str,
     ) -> Answer:
         body = {
             "model": model or self.model,

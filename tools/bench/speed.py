@@ -12,6 +12,7 @@ step      what guesses cost if all are wrong; for the made-up models of shapes.p
 prompts   the first token after short, long, known and shared prompts
 unload    the first token of a long conversation after its model was unloaded
 pause     the longest pause of an answer while another model is loaded and unloaded
+background a question during a background prefill, and a batch alone with and without `flex`
 
 All sides get the same requests in turns, and another one begins each round. A ratio is the median
 of the rounds' own ratios, with the lowest and the highest; above 1, the last side is the faster.
@@ -27,6 +28,7 @@ import tempfile
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -216,10 +218,39 @@ class Run:
             print(f"longest pause of {answering} while {moving} goes and comes, s")
             print(f"  {spread(pauses, 2)}", flush=True)
 
+    def background(self) -> None:
+        node = self.lab.node("usual", "--speculation", "off")
+        sides, seeds = [node, replace(node, name="flex")], itertools.count(1)
+        per_word = node.ask(words(200, 0), 1).prompt / 200
 
-def at_once(side: Side, texts: list[str], tokens: int) -> list[Answer]:
+        def text(tokens: int) -> str:
+            return words(round(tokens / per_word), next(seeds))
+
+        def question(side: Side, turn: int) -> float:
+            with ThreadPoolExecutor(1) as pool:
+                if side is node:
+                    return node.ask(text(200), 1).times[0]
+                batch = pool.submit(node.ask, text(1_200), 1, service_tier="flex")
+                # Each round interrupts another moment of a prefill batch.
+                time.sleep(1 + 0.23 * turn)
+                if batch.done():
+                    raise RuntimeError("the background prefill ended before the question")
+                first = node.ask(text(200), 1).times[0]
+                batch.result()
+                return first
+
+        def throughput(side: Side, _: int) -> float:
+            begin, texts = time.perf_counter(), [text(300) for _ in range(4)]
+            answers = at_once(node, texts, 32, service_tier=side.name)
+            return sum(it.prompt + it.tokens for it in answers) / (time.perf_counter() - begin)
+
+        self.compare("first token after 200 tokens, s", sides[::-1], question)
+        self.compare("a batch alone, tokens/s", sides, throughput)
+
+
+def at_once(side: Side, texts: list[str], tokens: int, **more: Any) -> list[Answer]:
     with ThreadPoolExecutor(len(texts)) as pool:
-        return list(pool.map(lambda text: side.ask(text, tokens), texts))
+        return list(pool.map(lambda text: side.ask(text, tokens, **more), texts))
 
 
 def answer_during(side: Side, model: str, text: str, action: Callable[[], None]) -> Answer:
@@ -243,6 +274,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     known = ["one", "plain", "several", "edit", "drafts", "step", "prompts", "unload", "pause"]
+    known.append("background")
     parser.add_argument("model")
     parser.add_argument("parts", nargs="+", choices=known, metavar="PART")
     parser.add_argument("--draft", help="a small model of the same family")
