@@ -272,6 +272,12 @@ service: bins ## Test the node as a systemd service [root debian12]
 	@.ci/setup service
 	tools/service/systemd.sh "$(TARGET)/debug/mesh-node"
 
+servers: bins ## The guides to proxies and servers, with a rolling restart [root debian12]
+	@.ci/setup browser && .ci/setup service && .ci/setup servers
+	tools/npm/install.sh tools/browser "$(TARGET)/browser"
+	$(call STORY,proxies)
+	python3 -B tools/service/lab.py "$(TARGET)/debug/mesh-node"
+
 # Parallel tests slow each other down, which hides races that appear on fast machines.
 alone: programs ## The system tests one at a time, and again on busy cores [root linux nextest]
 	$(ALONE)
@@ -397,6 +403,7 @@ speed: granite ## Compare inference speed with llama.cpp's server [linux dense l
 	$(call GET,$(LARGE),HuggingFaceTB/SmolLM2-1.7B-Instruct-GGUF,smollm2-1.7b-instruct-q4_k_m.gguf)
 	$(SPEED) "$(LARGE)" --draft "$(MESH_MODELS)/smol.gguf" --parallel 4 8 -- \
 	  one several edit drafts unload pause
+	$(SPEED) "$(GRANITE)" background
 	$(DEPTH) "$(GRANITE)" sweep parallel $(if $(WRITE),--plot docs/context.png)
 	$(DEPTH) "$(MESH_MODELS)/smol.gguf" q8_0 --contexts 4000
 	$(DEPTH) "$(MESH_MODELS)/long/hybrid.gguf" sweep --contexts 200 4000
