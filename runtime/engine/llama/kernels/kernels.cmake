@@ -7,7 +7,6 @@ function(mesh_add_kernels)
   # The kernels depend on how these files call accelerators, define the operations, and lay out
   # weights and caches.
   set(pinned
-    ggml-cpu/amx/amx.cpp 0d1641ce16917e3f6260ff74523b158bb823599bbf76cbf9aedcc9d365de84d4
     ggml-cpu/ggml-cpu.c 45b22f8c83b2cbccabfc2f81a38ef8a5810223e1ce366b7c6f77d42faa5cc6f3
     ggml-cpu/ggml-cpu.cpp ccf382d3fbf126b5ddb5850a0a970656fb24e00587da4003419439277c91cd01
     ggml-cpu/ops.cpp 215d16e7ebbb4066920e2d7a5f7ea6c46636d298aedd553e00f0b3ebb0d59305

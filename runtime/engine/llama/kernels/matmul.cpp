@@ -435,7 +435,7 @@ size_t matmul_scratch(const ggml_tensor * op) {
     const Kernel kernel = kernel_of(weights->type);
     const bool is_plain = op->op == GGML_OP_MUL_MAT_ID ||
                           (weights->ne[2] == 1 && ggml_get_op_params_i32(op, 1) == GGML_HINT_NONE);
-    // Weights with `extra` are in a layout of ggml's, such as that for AMX.
+    // Weights with `extra` are in a layout of ggml's.
     if (!kernel.run || weights->extra || !is_plain || weights->ne[3] != 1 ||
         weights->ne[1] < 16 || !ggml_is_contiguous(weights) || source->type != GGML_TYPE_F32 ||
         source->nb[0] != sizeof(float) || !ggml_is_contiguous(op)) {

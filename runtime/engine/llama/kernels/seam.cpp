@@ -3,7 +3,6 @@
 // ggml asks its accelerators about each operation before it plans or computes it. kernels.cmake
 // redirects those two calls here. What no kernel takes goes on to the accelerators, and then to
 // ggml's own code. Two more calls let us keep ggml from repacking the weights that we multiply.
-#include "amx/amx.h"
 #include "choice.h"
 #include "kernels.h"
 #include "repack.h"
@@ -42,7 +41,7 @@ Plan plan(const ggml_tensor * op, int threads) {
     return {};
 }
 
-// llama.cpp asks this before it copies a tensor into one of ggml's own layouts. Weights that it
+// llama.cpp asks this before it copies a tensor into ggml's interleaved layout. Weights that it
 // declines stay in the mapped file, so they load at once and are resident only once.
 struct Repacking : ggml::cpu::extra_buffer_type {
     extra_buffer_type * inner;
@@ -59,30 +58,21 @@ struct Repacking : ggml::cpu::extra_buffer_type {
     }
 };
 
-template <auto BUFFER_TYPE> ggml_backend_buffer_type_t with_our_veto() {
-    const ggml_backend_buffer_type_t type = BUFFER_TYPE();
-    // There is none if the system denies AMX.
-    if (type) {
-        // Like ggml's own, it is never freed: threads may still compute while the process exits.
-        static Repacking * const repacking = new Repacking(type->context);
-        type->context = repacking;
-    }
-    return type;
-}
-
 }  // namespace
 
 decltype(ggml_backend_cpu_repack_buffer_type) mesh_repack_buffer_type, mesh_amx_buffer_type;
 
-ggml_backend_buffer_type_t mesh_repack_buffer_type() {
-    return with_our_veto<ggml_backend_cpu_repack_buffer_type>();
-}
+// ggml's AMX layout would take most weights first. Its kernels are slower than ours, and crash when
+// GCC 12.2 compiles them (bug 114098).
+ggml_backend_buffer_type_t mesh_amx_buffer_type() { return nullptr; }
 
-#if defined(__AMX_INT8__) && defined(__AVX512VNNI__)
-ggml_backend_buffer_type_t mesh_amx_buffer_type() {
-    return with_our_veto<ggml_backend_amx_buffer_type>();
+ggml_backend_buffer_type_t mesh_repack_buffer_type() {
+    const ggml_backend_buffer_type_t type = ggml_backend_cpu_repack_buffer_type();
+    // Like ggml's own, it is never freed: threads may still compute while the process exits.
+    static Repacking * const repacking = new Repacking(type->context);
+    type->context = repacking;
+    return type;
 }
-#endif
 
 extern "C" bool mesh_work_size(int threads, const ggml_tensor * op, size_t * size) {
     const size_t scratch = ggml_is_empty(op) ? 0 : plan(op, threads).scratch;

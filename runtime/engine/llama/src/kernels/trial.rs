@@ -143,7 +143,7 @@ fn function(name: &CStr) -> Option<(sys::ggml_backend_dev_t, *mut c_void)> {
     }
 }
 
-/// The buffer type in which llama.cpp would repack weights: the first that its loader tries.
+/// The buffer type in which llama.cpp repacks weights into interleaved rows, where that helps.
 fn repacking() -> Option<sys::ggml_backend_buffer_type_t> {
     type List =
         unsafe extern "C" fn(sys::ggml_backend_dev_t) -> *mut sys::ggml_backend_buffer_type_t;
@@ -152,9 +152,7 @@ fn repacking() -> Option<sys::ggml_backend_buffer_type_t> {
     unsafe {
         let list = std::mem::transmute::<*mut c_void, List>(list)(device);
         let mut kinds = (0..).map(|at| *list.add(at)).take_while(|it| !it.is_null());
-        kinds.find(|it| {
-            ["AMX", "CPU_REPACK"].contains(&&*native::string(sys::ggml_backend_buft_name(*it)))
-        })
+        kinds.find(|it| native::string(sys::ggml_backend_buft_name(*it)) == "CPU_REPACK")
     }
 }
 
