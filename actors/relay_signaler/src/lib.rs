@@ -62,7 +62,7 @@
 #[cfg(test)]
 mod tests;
 
-use kernel::{Child, Ctx, Deadline, Failure, Machine, Outbox, Signal, View};
+use kernel::{Child, Ctx, Deadline, Failure, Machine, Outbox, Signal, View, Watched};
 use messages::limits::{ADDRS_MAX, RELAYS_MAX};
 use messages::ports::nostr::{Command, Lent, ServedModels, StatusReport};
 use messages::relay_signaler::{Input, Seed};
@@ -97,6 +97,7 @@ pub struct RelaySignaler {
     called: BTreeMap<NodeId, Called>,
     /// When each member's call was last answered.
     answered: BTreeMap<NodeId, Mono>,
+    watched: Watched,
 }
 
 /// The last call made to a member.
@@ -126,6 +127,7 @@ impl RelaySignaler {
             reports: 0,
             called: BTreeMap::new(),
             answered: BTreeMap::new(),
+            watched: Watched::default(),
         }
     }
 
@@ -143,6 +145,11 @@ impl RelaySignaler {
 
     fn client(&self) -> Address {
         Address::Nostr(self.seed.network)
+    }
+
+    fn start_client(&self, out: &mut Outbox) {
+        out.start(Child::driver(self.client()));
+        out.watch(self.client());
     }
 
     fn tell_client(&self, command: Command, out: &mut Outbox) {
@@ -343,35 +350,37 @@ impl Machine for RelaySignaler {
         match signal {
             Signal::Started(incarnation) => {
                 self.calls = incarnation.n << CALLS_BITS;
-                self.follow(now, self.client(), out);
+                self.start_client(out);
                 self.tell_roster(roster::Input::Signaler, out);
                 let ask = catalog_publisher::Input::Signaler;
                 out.tell(Message::Publisher(self.seed.network, ask));
             }
-            Signal::Down { .. } => self.report_at = None,
+            Signal::Down { who, why, .. } => {
+                self.report_at = None;
+                if !self.watched.on_down(now.mono, who, &why) {
+                    return Ok(());
+                }
+                out.watch(self.client());
+                if !self.relays.is_empty() {
+                    self.tell_client(Command::Relays(self.relays.clone()), out);
+                }
+            }
             // A lost call is retried after the next failed dial.
             Signal::Returned { .. } => {}
         }
         Ok(())
     }
 
-    fn follows(&self, who: Address) -> bool {
-        who == self.client()
-    }
-
-    fn follow(&mut self, _: Now, client: Address, out: &mut Outbox) {
-        out.start(Child::driver(client));
-        out.watch(client);
-        if !self.relays.is_empty() {
-            self.tell_client(Command::Relays(self.relays.clone()), out);
-        }
-    }
-
     fn deadline(&self) -> Option<Deadline> {
-        Deadline::at(self.report_at, "report what this node serves")
+        let report = Deadline::at(self.report_at, "report what this node serves");
+        Deadline::earliest([self.watched.deadline(), report])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
+        if !self.watched.take_due(now.mono).is_empty() {
+            self.start_client(out);
+            self.tell_client(Command::Relays(self.relays.clone()), out);
+        }
         if self.report_at.is_some_and(|at| at <= now.mono) {
             self.report(now.mono, out);
         }
