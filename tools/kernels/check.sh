@@ -43,7 +43,7 @@ for part in "$@"; do
       ;;
     variants)
       vnni=-DMESH_EMULATE_VNNI
-      for flags in "-mno-avx512f -mno-avxvnni" -mno-avx512vnni "-mno-avx512f " ; do
+      for flags in "-mno-avx512f -mno-avxvnni" -mno-avx512vnni "-mno-avx512f $vnni" $vnni; do
         build variants check "${quick[@]}" "-DOURS=$flags"
         "$folder/variants/check" 0 200
       done
