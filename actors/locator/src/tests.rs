@@ -55,7 +55,7 @@ fn words(effects: Vec<Effect>) -> Vec<&'static str> {
         Message::Lan(lan::Command::Listen(_)) => "listen",
         Message::Lan(lan::Command::Beacon {
             is_answer: true, ..
-        }) => "answer",
+        }) => "reply",
         Message::Lan(lan::Command::Beacon { .. }) => "beacon",
         Message::Lan(lan::Command::Probe(_)) => "probe",
         Message::Roster(
@@ -76,9 +76,9 @@ fn documented_table_matches_each_setting() {
     let rows = [
         ("a member is lost", network(places(HOME, false))),
         ("own addresses change", network(places(moved, false))),
-        ("beacon of a lost one", heard(false)),
-        ("answer of a lost one", heard(true)),
-        ("all are back", network(places(moved, true))),
+        ("beacon from a lost member", heard(false)),
+        ("reply from a lost member", heard(true)),
+        ("no member is lost", network(places(moved, true))),
     ];
     let mut benches = [Some(true), None, Some(false)].map(locator);
     for (row, input) in rows {
@@ -121,7 +121,7 @@ fn rate_limits_beacons_and_ignores_loopback() {
     assert_eq!(bench.deadline(), None);
     bench.tell(network(places(HOME, false)));
     let flood = (0..100).flat_map(|_| bench.tell(heard(false)));
-    assert_eq!(words(flood.collect()), ["dial", "answer"]);
+    assert_eq!(words(flood.collect()), ["dial", "reply"]);
     assert_eq!(words(bench.down(Address::Lan, Exit::Killed)), ["listen"]);
 }
 
