@@ -66,7 +66,9 @@ class Host:
             for it in groups
         )
         manager = self.command("exec /lib/systemd/systemd --user")
-        subprocess.Popen(["unshare", "-u", "bash", "-ec", f'{enter}hostname $0; exec "$@"', name, *manager])
+        subprocess.Popen(
+            ["unshare", "-u", "bash", "-ec", f'{enter}hostname $0; exec "$@"', name, *manager]
+        )
         wait_until("systemd", lambda: self.try_run("systemctl --user show-environment") is not None)
 
     def command(self, script: str, model: str = "builtin") -> list[str]:
@@ -125,7 +127,9 @@ def stream(context: ssl.SSLContext) -> str:
     headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
     connection = http.client.HTTPSConnection(SITE, context=context, timeout=60)
     try:
-        connection.request("POST", "/v1/chat/completions", json.dumps(body | {"stream": True}), headers)
+        connection.request(
+            "POST", "/v1/chat/completions", json.dumps(body | {"stream": True}), headers
+        )
         response = connection.getresponse()
         text = response.read().decode()
     except (OSError, http.client.HTTPException) as error:

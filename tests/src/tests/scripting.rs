@@ -50,7 +50,7 @@ fn load_with_wait_returns_when_the_model_is_in_memory() {
         out(&node, &["models", "unload", "builtin"]);
         node.wait_for_model("builtin", false);
     }
-    out(&node, &["config", "set", "memory", "1MiB"]);
+    out(&node, &["config", "set", "llama.memory", "1MiB"]);
     out(&node, &["stop"]);
     let node = Node::serve(&node.home, &[]);
     let load = crate::run(&node, &["models", "load", "builtin", "--wait"]);
