@@ -2,18 +2,23 @@
 
 use super::{check_text, finish, met};
 use crate::mesh::settings::Choice;
-use crate::{Ask, ClientId, Mesh, millis, secs};
+use crate::{Ask, ClientId, Mesh, MeshBuilder, millis, secs};
 use lending::Account;
 
 const ENTRY: usize = 2;
 /// Five seconds of decoding.
 const TOKENS: u32 = 100;
 
-/// Two providers with three slots each, and an entry that has the keys `batch` and `anna`.
-fn pool(seed: u64) -> Mesh {
+/// Two providers with three slots each, and two other nodes.
+fn builder(seed: u64) -> MeshBuilder {
     let mut builder = Mesh::seed(seed).nodes(4).engines(&[0, 1]);
     builder.slots = 3;
-    let mut mesh = met(builder.step(millis(50)).checked());
+    builder.step(millis(50))
+}
+
+/// The entry has the keys `batch` and `anna`.
+fn pool(seed: u64) -> Mesh {
+    let mut mesh = met(builder(seed));
     for name in ["batch", "anna"] {
         let (name, on, requests, tokens) = (name.to_owned(), true, 0, 0);
         mesh.choose(
@@ -120,7 +125,10 @@ fn is_served(mesh: &mut Mesh, node: usize) -> bool {
 
 /// Nodes 2 and 3 are entries, and the owner has made the key `shared-1`.
 fn with_network_key(requests: u64) -> Mesh {
-    let (mut mesh, number, on) = (pool(7), 1, true);
+    let mut builder = builder(7);
+    // Without a steward, simulated nodes list no members, so an entry knows no owner.
+    builder.steward = true;
+    let (mut mesh, number, on) = (met(builder), 1, true);
     mesh.choose(
         0,
         &Choice::NetworkKey {
