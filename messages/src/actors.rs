@@ -179,6 +179,11 @@ actors! {
     Locator, "locator": locator::Input => machine("Locator", Branch::Node, OF_PEERS);
     /// Network interfaces, broadcasts and STUN.
     Lan, "lan": lan::Command => driver("Lan", Branch::Node, OF_NODE);
+    /// Decides which copies of models this node keeps for its networks.
+    Placer, "placer": crate::placer::Input => Profile {
+        restart_costs: "missing copies get a new grace time",
+        ..machine("Placer", Branch::Node, OF_PEERS)
+    };
 }
 
 impl Address {

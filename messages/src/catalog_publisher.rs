@@ -36,6 +36,24 @@ pub struct Machine {
     pub vram_mb: Option<u32>,
 }
 
+impl Machine {
+    /// About the largest model file that fits in memory, or `u64::MAX` if that is unknown.
+    #[must_use]
+    pub fn holds(&self) -> u64 {
+        let bytes = |megabytes: u32| u64::from(megabytes) << 20;
+        let is_shared = self.hardware.iter().any(|line| line.starts_with("macos "));
+        let gpu = self.vram_mb.filter(|_| !is_shared).map_or(0, bytes);
+        self.ram_mb.map_or(u64::MAX, |it| holds(bytes(it), gpu))
+    }
+}
+
+/// The largest model file for this memory, estimated without a header. The system keeps a quarter
+/// of the main memory, up to 4 GiB, and a ninth of the rest stays for the context.
+#[must_use]
+pub fn holds(memory: u64, gpu: u64) -> u64 {
+    (memory - (memory / 4).min(4 << 30) + gpu) / 9 * 8
+}
+
 /// A message to a catalog publisher.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {

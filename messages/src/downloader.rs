@@ -18,7 +18,7 @@ pub const ASKED_BYTES_MAX: usize = 1_024;
 /// A request is answered within this time.
 pub const ANSWER_WAIT: Micros = Micros::from_secs(5);
 /// Downloading from more members in parallel would not be faster.
-const PROVIDERS_MAX: usize = 8;
+pub const PROVIDERS_MAX: usize = 8;
 /// Time for a starting node to connect to its neighbours.
 const CONNECT_GRACE: Micros = Micros::from_secs(5);
 
@@ -33,6 +33,8 @@ pub enum Input {
     Providers(Token, Providers),
     /// From the transport: a member's response.
     Member(Box<Question>, MemberAnswer),
+    /// From the placer: the one copy to fetch for a network. Replaces any earlier order.
+    Place(Option<Box<crate::placer::Order>>),
 }
 
 /// A user request to the downloader. Downloads are keyed by the text that the user entered.
@@ -167,6 +169,9 @@ pub enum Failure {
         /// The size of that model.
         bytes: u64,
     },
+    /// A copy for a network is larger than its order allows.
+    #[error("the model does not fit in the disk budget")]
+    OverBudget,
 }
 
 /// A query for a model served by members.

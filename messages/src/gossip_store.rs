@@ -73,6 +73,8 @@ pub enum Setting {
     /// Whether an idle member may act as standby for this node's long conversations. Off by
     /// default.
     Standby(bool),
+    /// The disk space that placement may use for this network. None by default.
+    DiskBudget(crate::Budget),
 }
 
 /// The other authors whose prompts and permissions this node uses.
@@ -182,7 +184,7 @@ pub enum Input {
     Gone(NodeId),
     /// From an active session: a gossip message from the peer.
     Heard(NodeId, Box<Gossip>),
-    /// From the lender: records that this node publishes.
+    /// From the lender or the placer: records that this node publishes.
     Publish(Vec<Fact>),
     /// From the catalog publisher: this node's complete set of offers. Any others are withdrawn.
     Offer(Vec<Fact>),
@@ -241,6 +243,7 @@ pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<bytes:
         Setting::ShareFiles(_) => "share_files",
         Setting::Auto(_) => "auto",
         Setting::Standby(_) => "standby",
+        Setting::DiskBudget(_) => "disk_budget",
     };
     let key = Key {
         network,

@@ -56,6 +56,8 @@ pub enum Input {
     AttachWaker,
     /// From the locator: subscribes to the `local-search` setting.
     AttachLocator,
+    /// From the placer: subscribes to the lending state and the `wake` setting.
+    AttachPlacer,
 }
 
 impl Input {
@@ -72,6 +74,7 @@ impl Input {
             | Self::AttachAccess
             | Self::AttachWaker
             | Self::AttachLocator
+            | Self::AttachPlacer
             | Self::Admin { .. }
             | Self::Loaded(_)
             | Self::Saved(_)
@@ -153,7 +156,7 @@ pub struct Report {
     pub is_passage: bool,
 }
 
-/// `Limit`, `Usage` and `Key` records.
+/// The records that the lender or the placer reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Records {
     pub network: NetworkId,

@@ -62,6 +62,7 @@ pub mod memory;
 pub mod model_name;
 pub mod observer;
 pub mod peer_session;
+pub mod placer;
 pub mod ports;
 pub mod preset;
 pub mod reasoning;
@@ -105,10 +106,10 @@ pub use neighbourhood::{HIGH_WATERMARK_MAX, Neighbourhood, NeighbourhoodFault};
 pub use network_view::{Follower, NetworkView, Sharing, Standing};
 pub use pace::{Pace, Paces};
 pub use record::{
-    Abilities, Accepting, BadAccepting, BadPrefix, Capabilities, Condition, Hold, Kind, Lineage,
-    ModelAdvert, ModelDetails, Prefix, PromptTools, Record, RecordClass, RecordError, RecordKey,
-    SharedKey, SharedLimit, SharedPrompt, SharedUsage, Signature, SignedRecord, SplitDetails,
-    Stamp, Title, ToolMode, ToolPermission,
+    Abilities, Accepting, BadAccepting, BadPrefix, Budget, Capabilities, Condition, CopyState,
+    Hold, Holding, Holdings, Kind, Lineage, ModelAdvert, ModelDetails, Prefix, PromptTools, Record,
+    RecordClass, RecordError, RecordKey, SharedKey, SharedLimit, SharedPrompt, SharedUsage,
+    Signature, SignedRecord, SplitDetails, Stamp, Target, Title, ToolMode, ToolPermission,
 };
 pub use relay::{
     Pass, Relay, RelayAccess, RelayError, SecondPort, Serves, pin_of, url_of as relay_url,

@@ -32,6 +32,10 @@ pub enum Input {
     Store(Box<Event>),
     /// From the downloader: this model was downloaded to the home directory.
     Downloaded(String),
+    /// From the placer: subscribes to the inventory.
+    AttachPlacer,
+    /// From the placer: it has added or deleted a download.
+    Rescan,
 }
 
 impl Input {
@@ -43,7 +47,11 @@ impl Input {
                 asker: Asker::Gateway,
                 ..
             } => Class::Data(crate::limits::NAME_BYTES_MAX),
-            Self::Request { .. } | Self::Store(_) | Self::Downloaded(_) => Class::Control,
+            Self::Request { .. }
+            | Self::Store(_)
+            | Self::Downloaded(_)
+            | Self::AttachPlacer
+            | Self::Rescan => Class::Control,
         }
     }
 }

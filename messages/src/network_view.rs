@@ -43,6 +43,8 @@ pub struct Sharing {
     pub shares_files: bool,
     /// The `auto-gossip` setting.
     pub gossips: bool,
+    /// The `disk-budget` setting.
+    pub budget: crate::Budget,
 }
 
 impl NetworkView {
@@ -82,6 +84,8 @@ pub enum Follower {
     Waker,
     /// Subscribes to search for lost members.
     Locator,
+    /// Subscribes to learn the owners, the connected members and the disk budget.
+    Placer,
 }
 
 impl Follower {
@@ -95,6 +99,7 @@ impl Follower {
             Self::Lender => Address::Lender,
             Self::Waker => Address::Waker,
             Self::Locator => Address::Locator,
+            Self::Placer => Address::Placer,
             Self::Handle => Address::App(ActorName::HANDLE),
             Self::App(name) => Address::App(name),
         }
@@ -111,6 +116,7 @@ impl Follower {
             Self::Lender => Message::Lender(lender::Input::Network(view)),
             Self::Waker => Message::Waker(waker::Input::Network(view.id, view.into_places())),
             Self::Locator => Message::Locator(locator::Input::Network(view.id, view.into_places())),
+            Self::Placer => Message::Placer(crate::placer::Input::Network(view)),
             Self::Handle => Message::App(ActorName::HANDLE, app::Input::Network(view)),
             Self::App(name) => Message::App(name, app::Input::Network(view)),
         }

@@ -5,6 +5,7 @@ use crate::limits::{
     ADDRS_MAX, ENGINE_MODELS_MAX, LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX,
     RELAY_URL_BYTES_MAX, UNREACHED_MAX,
 };
+use crate::placer::{ModelCopies, PlacementFact};
 use crate::ports::transport::{DialError, PathInfo};
 use crate::wire::latest::Load;
 use crate::{
@@ -66,6 +67,9 @@ pub enum FactKey {
     Sleepers,
     /// This node's NAT mapping, as seen by a STUN server.
     Mapping,
+    Placement(NetworkId),
+    /// The computers that serve each model. The observer derives it for each snapshot.
+    Copies,
 }
 
 /// An actor's status report.
@@ -89,6 +93,9 @@ pub enum Fact {
     Sleepers(Vec<crate::waker::SleeperFact>),
     /// From the locator, if a network has a STUN server.
     Mapping(crate::locator::Mapping),
+    /// From the placer. Released programs cannot decode this variant or the next.
+    Placement(PlacementFact),
+    Copies(Vec<ModelCopies>),
 }
 
 /// The roster's view of a network.
@@ -168,6 +175,8 @@ pub struct ModelUse {
     /// Total file size, or 0 if unknown.
     pub file_bytes: u64,
     pub abilities: Abilities,
+    /// Whether another program serves it.
+    pub is_upstream: bool,
 }
 
 impl From<&ModelAdvert> for ModelUse {
@@ -179,6 +188,7 @@ impl From<&ModelAdvert> for ModelUse {
             memory_bytes: advert.details.memory_bytes,
             file_bytes: advert.details.file_bytes,
             abilities: advert.into(),
+            is_upstream: !advert.compute.resumable,
         }
     }
 }
@@ -383,6 +393,7 @@ impl Snapshot {
 
     /// Removes data that releases without a waker and locator cannot decode, or would misread.
     pub fn drop_lan(&mut self) {
+        self.drop_placement();
         self.facts
             .retain(|(key, _)| !matches!(key, FactKey::Sleepers | FactKey::Mapping));
         for (_, fact) in &mut self.facts {
@@ -391,6 +402,33 @@ impl Snapshot {
                 *models = List::truncated(awake.filter(|it| !it.compute.is_asleep()));
             }
         }
+    }
+
+    /// Removes facts that releases without a placer cannot decode.
+    pub fn drop_placement(&mut self) {
+        (self.facts).retain(|(key, _)| !matches!(key, FactKey::Placement(_) | FactKey::Copies));
+    }
+
+    /// The networks that have a target or a disk budget.
+    pub fn placements(&self) -> impl Iterator<Item = (NetworkId, &PlacementFact)> {
+        self.facts.iter().filter_map(|(key, fact)| {
+            if let (FactKey::Placement(id), Fact::Placement(fact)) = (key, fact) {
+                return Some((*id, fact));
+            }
+            None
+        })
+    }
+
+    /// The computers that serve each model.
+    #[must_use]
+    pub fn copies(&self) -> &[ModelCopies] {
+        let copies = self.facts.iter().find_map(|(_, fact)| {
+            if let Fact::Copies(copies) = fact {
+                return Some(&**copies);
+            }
+            None
+        });
+        copies.unwrap_or_default()
     }
 
     /// Offline members that can be woken.

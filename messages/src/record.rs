@@ -7,6 +7,7 @@ mod fields;
 mod key;
 mod limits;
 mod lineage;
+mod placement;
 mod shared;
 
 pub use capabilities::{Accepting, BadAccepting, Capabilities, ModelAdvert, Title};
@@ -16,6 +17,7 @@ pub use details::{Abilities, ModelDetails, SplitDetails};
 pub use key::{BadPrefix, Prefix, RecordKey};
 pub use limits::{SharedKey, SharedLimit, SharedUsage};
 pub use lineage::Lineage;
+pub use placement::{Budget, CopyState, Holding, Holdings, Target};
 pub use shared::{PromptTools, SharedPrompt, ToolMode, ToolPermission};
 
 use crate::bounded::Label;
@@ -111,6 +113,16 @@ impl Kind {
     pub const PRESET: Self = Self(10);
     /// A network-wide API key, or its revocation: [`SharedKey`].
     pub const KEY: Self = Self(11);
+    /// How many copies of a model the network keeps: [`Target`]. Valid only from an owner.
+    pub const TARGET: Self = Self(12);
+    /// A computer's disk budget and its copies of targets: [`Holdings`].
+    pub const HOLDINGS: Self = Self(13);
+
+    /// Whether the placer reads records of this kind.
+    #[must_use]
+    pub const fn is_for_placer(self) -> bool {
+        matches!(self, Self::TARGET | Self::HOLDINGS | Self::MODEL)
+    }
 
     /// Whether the lender reads records of this kind.
     #[must_use]

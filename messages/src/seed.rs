@@ -53,4 +53,6 @@ pub enum Seed {
     Waker,
     /// Finds lost members, and this node's public address.
     Locator,
+    /// Keeps copies of models for the networks.
+    Placer(crate::placer::Seed),
 }

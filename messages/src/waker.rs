@@ -57,6 +57,9 @@ pub struct SleeperFact {
     pub state: Sleep,
     /// The names of the member's models.
     pub models: Vec<String>,
+    /// The same with their digests. Not serialised, because released programs decode this type.
+    #[serde(skip)]
+    pub files: Vec<crate::observer::ModelUse>,
 }
 
 /// The wake state of an offline member.

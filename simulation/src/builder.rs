@@ -68,6 +68,10 @@ pub struct MeshBuilder {
     pub(crate) steward: bool,
     /// Whether each node has a name, a waker and a locator.
     pub(crate) lan: bool,
+    /// Whether each node has a name and, unless it is a released one, a placer.
+    pub(crate) placer: bool,
+    /// The memory that a node publishes. By default it is unknown.
+    pub(crate) memory_mb: BTreeMap<NodeIndex, u32>,
     /// The providers that have a device for their library's models.
     pub(crate) scheduled: Vec<NodeIndex>,
     /// The scenario's chats and files. Lazy because `Mesh::seed` is const.

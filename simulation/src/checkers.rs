@@ -15,6 +15,7 @@ mod grants;
 mod jobs;
 mod lending;
 mod library;
+mod placement;
 mod processes;
 mod queues;
 mod removals;
@@ -232,6 +233,9 @@ impl Checks {
         }
         if !plan.scheduled.is_empty() {
             checkers.push(("processes", Box::<processes::Processes>::default()));
+        }
+        if plan.placer {
+            checkers.push(("placement", Box::<placement::Placement>::default()));
         }
         if plan.networks.len() <= 1 {
             checkers.push(("agreement", Box::<agreement::Agreement>::default()));

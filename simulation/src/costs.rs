@@ -187,6 +187,7 @@ const fn kind_of(who: Address) -> Kind {
         | Address::StageHost
         | Address::Steward
         | Address::Waker
+        | Address::Placer
         | Address::Locator
         | Address::Lan
         | Address::App(_)

@@ -9,6 +9,7 @@ mod mailboxes;
 mod networks;
 mod nodes;
 mod paths;
+mod placement;
 mod records;
 mod removals;
 pub(crate) mod settings;
@@ -147,6 +148,8 @@ impl Mesh {
             slots: 16,
             steward: false,
             lan: false,
+            placer: false,
+            memory_mb: BTreeMap::new(),
             actors: BTreeMap::new(),
             invariants: Vec::new(),
         }
@@ -365,6 +368,7 @@ impl Mesh {
             workers: workers.collect(),
             machine: Machine {
                 app_version: Label::truncated("simulated"),
+                ram_mb: self.world.plan.memory_mb.get(&node).copied(),
                 ..Machine::default()
             },
             control: false,
@@ -373,6 +377,7 @@ impl Mesh {
             stages: !self.world.plan.splits.is_empty(),
             steward: self.world.plan.steward,
             lan: self.world.plan.lan,
+            placer: self.world.plan.placer && !self.world.plan.net.releases.contains_key(&node),
             access: self.world.plan.apps.disks.contains_key(&node),
             library_hub: (!place.engines.is_empty())
                 .then(|| messages::model_name::DEFAULT_HUB.to_owned()),

@@ -18,6 +18,7 @@ mod lending;
 mod library;
 pub mod meta;
 mod pairs;
+mod placement;
 mod plan;
 mod removals;
 mod run;

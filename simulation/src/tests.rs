@@ -12,6 +12,7 @@ mod household;
 mod limits;
 mod neighbourhood;
 mod paths;
+pub(crate) mod placement;
 mod pool;
 mod sharing;
 mod swarm;

@@ -8,6 +8,7 @@ use crate::list::RESTART_WAIT;
 use crate::members::Survey;
 use kernel::{Outbox, sometimes};
 use messages::downloader::{Downloaded, Failure, MemberAnswer, Question, Status};
+use messages::placer::{self, Order};
 use messages::ports::fetcher::{Command, Operation, Outcome, Unfinished};
 use messages::ports::transport;
 use messages::wire::files::FileQuestion;
@@ -39,6 +40,8 @@ pub(crate) struct Download {
     interruptions: u8,
     /// Backoff before searching again if no source is found.
     retry_after: Option<Micros>,
+    /// Set if it is a copy for a network.
+    order: Option<Order>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,7 +86,20 @@ impl Download {
             notes: Vec::new(),
             interruptions: 0,
             retry_after: None,
+            order: None,
         }
+    }
+
+    pub(crate) fn placed(now: Mono, order: Order) -> Self {
+        let (asked, file) = (order.source.name.clone(), None);
+        Self {
+            order: Some(order),
+            ..Self::new(now, Unfinished { asked, file })
+        }
+    }
+
+    pub(crate) fn is_for(&self, order: &Order) -> bool {
+        self.order.as_ref() == Some(order)
     }
 
     /// Resumes a download after a restart. The network and members may come up after the node.
@@ -178,13 +194,17 @@ impl Download {
         *self = Self {
             interruptions,
             retry_after: self.retry_after,
+            order: self.order.take(),
             ..Self::new(now + RESTART_WAIT, self.entry.clone())
         };
     }
 
     fn end(&mut self, end: Result<Downloaded, Failure>, out: &mut Outbox) {
         self.release(out);
-        if let Ok(model) = &end {
+        if let Some(order) = &self.order {
+            let result = placer::Input::Copied(order.copy(), end.clone().map(drop));
+            out.tell(Message::Placer(result));
+        } else if let Ok(model) = &end {
             let arrived = library::Input::Downloaded(model.name.clone());
             out.tell(Message::Library(arrived));
         }
@@ -234,6 +254,9 @@ impl Download {
                 self.job = tokens.mint();
                 (self.step, self.until) = (Step::Resolving, now + RESOLVE_WAIT);
                 out.watch(Address::Fetcher);
+                if let Some(order) = &self.order {
+                    return self.survey_only(now, order.source.clone(), out);
+                }
                 let (token, asked) = (self.job, self.entry.asked.clone());
                 Job { token, out }.work(Operation::Resolve(asked));
             }

@@ -7,10 +7,11 @@
 //!
 //! # Inputs
 //! `downloader::Input`: requests from the gateway, events from the fetcher, providers from the
-//! observer, and member responses from the transport. `Down` for the fetcher.
+//! observer, member responses from the transport, and the placer's order. `Down` for the fetcher.
 //!
 //! # Output
-//! One reply per request, within five seconds. To the library: each completed model.
+//! One reply per request, within five seconds. To the library: each completed model. To the
+//! placer: the result of its order, which is neither listed nor saved, and never uses the hub.
 //!
 //! | input        | in phase | next phase |
 //! |--------------|----------|------------|
@@ -74,6 +75,8 @@ impl Tokens {
 
 /// Ample, since changes come from a user on the web page.
 const WAITERS_MAX: usize = 64;
+/// The key of the placer's order. Users' names are trimmed, so none equals it.
+const PLACED: &str = " ";
 
 impl Downloader {
     /// Creates a downloader that has not loaded its list yet.
@@ -110,7 +113,7 @@ impl Downloader {
             download.try_again(now);
             return Ok(());
         }
-        if self.downloads.len() >= DOWNLOADS_MAX {
+        if self.of_users().count() >= DOWNLOADS_MAX {
             // Evict resumable downloads last.
             let ended = self.downloads.iter().filter(|(_, it)| !it.is_running());
             let spare = ended.min_by_key(|(_, it)| it.unfinished().is_some());
@@ -137,7 +140,7 @@ impl Downloader {
                     place.or_insert_with(|| Download::resumed(now, unfinished));
                 }
             }
-            Event::Loaded(_) => {}
+            Event::Loaded(_) | Event::Placed(..) => {}
             Event::Saved(token, is_written) => self.list.on_saved(now, token, is_written),
             Event::Worked(job, outcome) => match self.of(job) {
                 Some(download) => download.on_outcome(now, outcome, out),
@@ -154,6 +157,14 @@ impl Downloader {
     fn on_input(&mut self, now: Mono, input: Input, out: &mut Outbox) {
         match input {
             Input::Request(query, request) => self.on_request(now, query, request, out),
+            Input::Place(Some(order)) if self.downloads.values().any(|it| it.is_for(&order)) => {}
+            Input::Place(order) => {
+                if let Some(earlier) = self.downloads.remove(PLACED) {
+                    earlier.release(out);
+                }
+                let download = order.map(|it| (PLACED.to_owned(), Download::placed(now, *it)));
+                self.downloads.extend(download);
+            }
             Input::Fetcher(event) => self.on_event(now, *event, out),
             Input::Providers(job, providers) => {
                 if let Some(download) = self.of(job) {
@@ -181,16 +192,20 @@ impl Downloader {
         }
     }
 
+    fn of_users(&self) -> impl Iterator<Item = &Download> {
+        let all = self.downloads.iter().filter(|(key, _)| *key != PLACED);
+        all.map(|(_, download)| download)
+    }
+
     fn listed(&self) -> Downloads {
         Downloads {
-            all: self.downloads.values().map(Download::status).collect(),
+            all: self.of_users().map(Download::status).collect(),
             is_unsaved: !self.list.holds(&self.unfinished()),
         }
     }
 
     fn unfinished(&self) -> Vec<Unfinished> {
-        let all = self.downloads.values();
-        all.filter_map(Download::unfinished).collect()
+        self.of_users().filter_map(Download::unfinished).collect()
     }
 
     /// Runs after every step: advances downloads, saves the list and replies to waiting requests.
@@ -198,6 +213,7 @@ impl Downloader {
         for download in self.downloads.values_mut() {
             download.advance(now, &mut self.tokens, out);
         }
+        (self.downloads).retain(|key, it| key != PLACED || it.is_running());
         let unfinished = self.unfinished();
         self.list.advance(now, &unfinished, &mut self.tokens, out);
         let answered = if self.list.holds(&unfinished) || self.list.is_failing() {

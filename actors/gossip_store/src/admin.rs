@@ -5,6 +5,7 @@ use crate::registers::{AUTHOR_RECORDS_MAX, Registers, class_of, horizon, is_ahea
 use crate::writing::Write;
 use bytes::Bytes;
 use kernel::Signer;
+use messages::Budget;
 use messages::gossip_store::{
     AdminRequest, Fact, PromptPolicy, Setting, Settings, Shared, Trusted, setting_row,
 };
@@ -44,6 +45,7 @@ pub(crate) type Reply = (QueryId, Asker);
 pub(crate) struct Admin {
     settings: Settings,
     shares_files: bool,
+    budget: Budget,
     /// `None` until the user has set it.
     pub(crate) standby: Option<bool>,
     /// Publish requests that are not yet durable, with the registers and stamps each waits for.
@@ -63,6 +65,7 @@ impl Admin {
                 accepting: Accepting::Available,
             },
             shares_files: true,
+            budget: Budget { bytes: 0, speed: 0 },
             standby: None,
             publishing: Vec::new(),
             waiting: VecDeque::new(),
@@ -84,6 +87,7 @@ impl Admin {
             is_open: self.settings.accepting != Accepting::Busy,
             shares_files: self.shares_files,
             gossips: self.settings.auto_gossip,
+            budget: self.budget,
         }
     }
 
@@ -210,6 +214,7 @@ impl Admin {
                 Setting::Prompts(policy) => self.settings.prompts = policy,
                 Setting::Accepting(accepting) => self.settings.accepting = accepting,
                 Setting::ShareFiles(is_on) => self.shares_files = is_on,
+                Setting::DiskBudget(budget) => self.budget = budget,
                 Setting::Standby(is_on) => self.standby = Some(is_on),
                 // The gateway reads this setting from the database.
                 Setting::Auto(_) => {}

@@ -2,6 +2,7 @@
 
 use crate::GossipStore;
 use crate::admin::Reply;
+use crate::feed::{LENDER, PLACER};
 use crate::neighbours::{Due, Frame, Resync};
 use crate::registers::Ground;
 use kernel::Machine;
@@ -31,7 +32,9 @@ impl GossipStore {
         for page in self.offers.take_changed(now, &mut self.registers) {
             self.tell_roster(roster::Input::Offers(page), out);
         }
-        self.lender.advance(&mut self.registers, out);
+        let (changed, registers) = (self.registers.take_for_readers(), &self.registers);
+        self.lender.advance(&LENDER, &changed, registers, out);
+        self.placer.advance(&PLACER, &changed, registers, out);
         if self.standby_told != self.admin.standby {
             self.follow(now, Address::Router, out);
         }

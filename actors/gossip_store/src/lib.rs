@@ -4,7 +4,7 @@
 //! Keeps one signed register per (kind, author, id) for all data that members share. New local
 //! records are pushed to all neighbours immediately. If a push is lost, an anti-entropy sync
 //! compares digests with a neighbour and fetches the difference. The store does not interpret
-//! records, and authors them only on behalf of users, the catalog publisher and the lender.
+//! records, and authors them only on behalf of users and other actors.
 //!
 //! # Inputs
 //! `gossip_store::Input`: members and revoked tickets from the roster, neighbours and their frames
@@ -16,7 +16,7 @@
 //! neighbour presents for an unknown author, and a neighbour's queries about authors. To the
 //! catalog publisher: whether members may use this node. To the observer, once subscribed: the
 //! same, and whether members may copy files. To the lender: the records that define network-wide
-//! limits. To the router: the `standby` setting, once set.
+//! limits, and to the placer those of targets. To the router: the `standby` setting, once set.
 //!
 //! Sessions control admission: frames from a neighbour without an active session are dropped. The
 //! store is *loading* until it has read its durable rows, and *open* afterwards. While loading, it
@@ -53,7 +53,7 @@ mod admin;
 mod broadcast;
 mod confirmed;
 mod effects;
-mod lender;
+mod feed;
 mod loading;
 mod neighbours;
 mod offers;
@@ -73,8 +73,8 @@ use admin::{Admin, NO_ROOM, NOT_WRITTEN, Reply, refused};
 use broadcast::Trees;
 use confirmed::{CONFIRMED_MAX, Confirmed};
 use effects::answer;
+use feed::Feed;
 use kernel::{Ctx, Deadline, Exit, Failure, Machine, Outbox, ReturnReason, Signal, Signer, View};
-use lender::LenderFeed;
 use loading::{Loading, Rows};
 use messages::gossip_store::{AdminRequest, Fact, Input, Seed, Setting};
 use messages::ports::control::Answer;
@@ -114,7 +114,8 @@ pub struct GossipStore {
     own: Own,
     offers: Offers,
     admin: Admin,
-    lender: LenderFeed,
+    lender: Feed,
+    placer: Feed,
     /// The standby setting that the router was last sent.
     standby_told: Option<bool>,
     writing: Writing,
@@ -148,7 +149,8 @@ impl GossipStore {
             sync: Syncs::default(),
             offers: Offers::default(),
             admin: Admin::new(seed.shares),
-            lender: LenderFeed::default(),
+            lender: Feed::default(),
+            placer: Feed::default(),
             standby_told: None,
             writing: Writing::new(ctx.entropy.number()),
             neighbours: Neighbours::new(ctx.entropy),
@@ -331,7 +333,9 @@ impl GossipStore {
                 "gossip store: the publisher has no room for the owner's choice"
             );
         } else if message.to() == Address::Lender && why.is_full() {
-            self.lender = LenderFeed::Waiting;
+            self.lender = Feed::Waiting;
+        } else if message.to() == Address::Placer && why.is_full() {
+            self.placer = Feed::Waiting;
         } else if let Message::Roster(_, roster::Input::Offers(offers)) = message
             && why.is_full()
         {
@@ -430,14 +434,17 @@ impl Machine for GossipStore {
     }
 
     fn follows(&self, who: Address) -> bool {
-        matches!(who, Address::Store | Address::Lender | Address::Router)
+        matches!(
+            who,
+            Address::Store | Address::Lender | Address::Placer | Address::Router
+        )
     }
 
     fn resends(&self, message: &Message) -> bool {
         use catalog_publisher::Input::Accepting;
         matches!(
             message.to(),
-            Address::Lender | Address::Router | Address::Observer
+            Address::Lender | Address::Placer | Address::Router | Address::Observer
         ) || matches!(message, Message::Publisher(_, Accepting(_)))
     }
 
@@ -445,13 +452,17 @@ impl Machine for GossipStore {
         if who == Address::Store {
             self.on_store_down(now.mono, why);
         } else if who == Address::Lender {
-            self.lender = LenderFeed::Waiting;
+            self.lender = Feed::Waiting;
+        } else if who == Address::Placer {
+            self.placer = Feed::Waiting;
         }
     }
 
     fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
         if who == Address::Lender {
-            self.lender = LenderFeed::Due;
+            self.lender = Feed::Due;
+        } else if who == Address::Placer {
+            self.placer = Feed::Due;
         } else if who == Address::Router {
             self.standby_told = self.admin.standby;
             if let Some(is_on) = self.standby_told {

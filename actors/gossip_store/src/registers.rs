@@ -115,8 +115,8 @@ pub(crate) struct Registers {
     changed: BTreeSet<RecordKey>,
     /// Nodes whose offers changed since the last report to the roster.
     offers: BTreeSet<NodeId>,
-    /// Registers changed since the last report to the lender.
-    for_lender: BTreeSet<lender::Register>,
+    /// Registers changed since the last report to the lender and the placer.
+    for_readers: BTreeSet<lender::Register>,
     /// Rejected versions, so that syncs do not keep refetching them.
     refusals: BTreeSet<(RecordKey, Version)>,
     /// Whether the roster has sent its member list.
@@ -136,7 +136,7 @@ impl Registers {
             sweep_at: Wall(0),
             changed: BTreeSet::new(),
             offers: BTreeSet::new(),
-            for_lender: BTreeSet::new(),
+            for_readers: BTreeSet::new(),
             refusals: BTreeSet::new(),
             knows_members: false,
         }
@@ -373,13 +373,14 @@ impl Registers {
     fn note_change(&mut self, record: &Record) {
         if record.kind.is_offer() && record.author != self.me {
             self.offers.insert(record.author);
-        } else if record.kind.is_for_lender() {
-            (self.for_lender).insert((record.kind, record.author, record.id.clone()));
+        }
+        if record.kind.is_for_lender() || record.kind.is_for_placer() {
+            (self.for_readers).insert((record.kind, record.author, record.id.clone()));
         }
     }
 
-    pub(crate) fn take_for_lender(&mut self) -> BTreeSet<lender::Register> {
-        std::mem::take(&mut self.for_lender)
+    pub(crate) fn take_for_readers(&mut self) -> BTreeSet<lender::Register> {
+        std::mem::take(&mut self.for_readers)
     }
 
     /// Drains the set of nodes whose offers changed.
@@ -552,6 +553,8 @@ pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
         | Kind::LIMIT
         | Kind::USAGE
         | Kind::KEY
+        | Kind::TARGET
+        | Kind::HOLDINGS
         | Kind::PRESET
         | Kind::ADDRESSES => Some(RecordClass::Public),
         Kind::PROMPT | Kind::TOOL_PERMISSION => Some(RecordClass::OptIn),
@@ -559,12 +562,12 @@ pub(crate) const fn class_of(kind: Kind) -> Option<RecordClass> {
     }
 }
 
-/// Whether records of this kind never expire. Prompts, permissions, keys and revocations are ended
-/// by a permanent record instead of a tombstone.
+/// Whether records of this kind never expire. Prompts, permissions, keys, revocations and targets
+/// are ended by a permanent record instead of a tombstone.
 const fn is_lasting(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::PROMPT | Kind::TOOL_PERMISSION | Kind::REVOCATION | Kind::KEY
+        Kind::PROMPT | Kind::TOOL_PERMISSION | Kind::REVOCATION | Kind::KEY | Kind::TARGET
     )
 }
 
@@ -599,8 +602,10 @@ fn end_of(signed: &SignedRecord, me: NodeId) -> Option<Wall> {
     let record = &signed.record;
     let age = match &record.value {
         None => TOMBSTONE_AGE_MAX,
-        // Released nodes pass on a key only while its lease lasts.
-        Some(_) if record.author == me && record.kind == Kind::KEY => RENEWED_AFTER,
+        // Released nodes pass these on only while their lease lasts.
+        Some(_) if record.author == me && matches!(record.kind, Kind::KEY | Kind::TARGET) => {
+            RENEWED_AFTER
+        }
         Some(_) if is_lasting(record.kind) => return None,
         Some(_) if record.author == me && record.kind.is_offer() => OFFER_RENEWED_AFTER,
         Some(_) if record.author == me => RENEWED_AFTER,

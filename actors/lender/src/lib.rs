@@ -308,6 +308,7 @@ impl Machine for Lender {
             Input::Attach(network) => self.subscribers.attach(Address::Publisher(network), out),
             Input::AttachAccess => self.subscribers.attach(Address::Access, out),
             Input::AttachWaker => self.subscribers.attach(Address::Waker, out),
+            Input::AttachPlacer => self.subscribers.attach(Address::Placer, out),
             Input::AttachLocator => self.subscribers.attach(Address::Locator, out),
             Input::AttachSplitter => self.subscribers.attach(Address::Splitter, out),
             Input::AttachStageHost => self.subscribers.attach(Address::StageHost, out),

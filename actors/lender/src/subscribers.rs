@@ -21,7 +21,7 @@ pub(crate) struct Subscribers {
     switches: Switches,
     /// `None` until the rules are loaded. Access keeps its current keys meanwhile.
     keys: Option<(NamedKeys, Option<bool>)>,
-    /// The publishers, the splitter, the stage host, access, the waker and the locator. Each
+    /// The publishers, the splitter, the stage host, access, waker, locator and placer. Each
     /// attaches when it starts. The router is added when lending is first suspended.
     attached: BTreeSet<Address>,
 }
@@ -69,7 +69,7 @@ impl Subscribers {
         let before = std::mem::replace(&mut self.switches, switches);
         let has_news = |who: &&Address| {
             matches!(who, Address::Publisher(_)) && before.at_once != at_once
-                || **who == Address::Waker && before.wake != wake
+                || matches!(who, Address::Waker | Address::Placer) && before.wake != wake
                 || **who == Address::Locator && before.local_search != local_search
         };
         let attached = self.attached.iter();
@@ -124,6 +124,9 @@ impl Subscribers {
                     Message::Publisher(network, held)
                 } else if who == Address::Waker {
                     Message::Waker(waker::Input::Wakeable(self.switches.wake))
+                } else if who == Address::Placer {
+                    let (is_held, sleeps) = (terms.is_held, self.switches.wake);
+                    Message::Placer(messages::placer::Input::Terms { is_held, sleeps })
                 } else if who == Address::Locator {
                     Message::Locator(locator::Input::Search(self.switches.local_search))
                 } else if who == Address::Transport {

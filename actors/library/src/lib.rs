@@ -7,14 +7,14 @@
 //!
 //! # Inputs
 //! `library::Input`: requests from the control socket and the gateway, replies from the store, and
-//! models from the downloader. `Down` of the store.
+//! new files from the downloader and the placer. `Down` of the store.
 //!
 //! # Output
 //! One reply per request, within twelve seconds. To the store: one operation at a time, plus one
 //! concurrent digest, so that hashing a large file delays no other request.
 //!
 //! To each scheduler: an `Order` after each change, before the request is answered. To the control
-//! socket: `Measure`, at most once a minute.
+//! socket: `Measure`, at most once a minute. To the placer: each inventory.
 //!
 //! Requests wait while the library is *opening*. It reopens whenever it is unsure which inventory
 //! version is in effect.
@@ -55,7 +55,7 @@ use messages::observer::Asker;
 use messages::ports::control;
 use messages::ports::model_store::{Command, Event, Operation, Outcome};
 use messages::scheduler::{self, Order};
-use messages::{Address, DeviceId, Message, Micros, Mono, Now, QueryId, Token};
+use messages::{Address, DeviceId, Message, Micros, Mono, Now, QueryId, Token, placer};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use tasks::{Goal, Intent, Task};
@@ -82,6 +82,8 @@ pub struct Library {
     /// What each scheduler gets when it is back: the orders that it has returned, and each model's
     /// keep-alive time.
     to_resend: BTreeMap<DeviceId, Vec<Order>>,
+    /// Whether the placer has subscribed, and lacks the current inventory.
+    is_placer_behind: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,6 +136,7 @@ impl Library {
             token: 0,
             measure_after: Mono(0),
             to_resend: BTreeMap::new(),
+            is_placer_behind: None,
         }
     }
 
@@ -255,6 +258,7 @@ impl Library {
     fn adopt(&mut self, now: Mono, inventory: Inventory, is_saved: bool) {
         sometimes!(!is_saved, "library: the served models are not written");
         self.inventory = inventory;
+        self.is_placer_behind = self.is_placer_behind.and(Some(true));
         self.save_at = (!is_saved).then(|| now + SAVE_WAIT);
     }
 
@@ -300,6 +304,11 @@ impl Library {
             }
             return;
         }
+        if let Some(is_behind @ true) = &mut self.is_placer_behind {
+            *is_behind = false;
+            let inventory = Box::new(self.inventory.clone());
+            out.tell(Message::Placer(placer::Input::Inventory(inventory)));
+        }
         while self.running.is_none()
             && let Some(task) = self.queue.pop_front()
         {
@@ -331,6 +340,12 @@ impl Machine for Library {
             }
             // Safe to drop: the first request for the model triggers the same offer.
             Input::Downloaded(_) => {}
+            Input::AttachPlacer => self.is_placer_behind = Some(true),
+            Input::Rescan => {
+                if self.queue.iter().all(|it| it.goal != Goal::OfferDownloads) {
+                    self.queue.push_back(Task::new(Goal::OfferDownloads, None));
+                }
+            }
             Input::Store(event) => self.on_event(now.mono, *event, out),
         }
         self.advance(now.mono, out);
@@ -371,8 +386,13 @@ impl Machine for Library {
         matches!(who, Address::Scheduler(_))
     }
 
+    fn resends(&self, message: &Message) -> bool {
+        matches!(message.to(), Address::Scheduler(_) | Address::Placer)
+    }
+
     fn resync(&mut self, _now: Now, who: Address, out: &mut Outbox) {
         let Address::Scheduler(device) = who else {
+            self.is_placer_behind = Some(true);
             return;
         };
         let orders = self.to_resend.entry(device).or_default();

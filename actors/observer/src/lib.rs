@@ -58,6 +58,7 @@ use followers::Followers;
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View};
 use messages::downloader;
 use messages::observer::{Asker, ChildState, Fact, FactKey, Input, Snapshot};
+use messages::placer::ModelCopies;
 use messages::ports::{control, gateway, monitor};
 use messages::{Address, Message, Now, QueryId};
 use serde::{Deserialize, Serialize};
@@ -121,12 +122,17 @@ impl Observer {
         let facts = (self.facts.iter()).filter(|(key, _)| has_group || !spare.contains(key));
         let facts = facts.map(|(key, fact)| (*key, fact.clone()));
         let children = self.children.iter();
-        Snapshot {
+        let mut snapshot = Snapshot {
             wall: now.wall,
             uptime: now.mono,
             facts: facts.collect(),
             children: children.map(|(who, state)| (*who, state.clone())).collect(),
+        };
+        let copies = ModelCopies::count(&snapshot);
+        if !copies.is_empty() {
+            snapshot.facts.push((FactKey::Copies, Fact::Copies(copies)));
         }
+        snapshot
     }
 
     fn on_query(&mut self, now: Now, query: QueryId, asker: Asker, out: &mut Outbox) {
@@ -243,6 +249,7 @@ const fn fits(key: FactKey, fact: &Fact) -> bool {
             | (FactKey::Members(_), Fact::Members(_))
             | (FactKey::Sleepers, Fact::Sleepers(_))
             | (FactKey::Mapping, Fact::Mapping(_))
+            | (FactKey::Placement(_), Fact::Placement(_))
     )
 }
 

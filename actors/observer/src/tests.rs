@@ -13,6 +13,7 @@ const NOW: Now = Now {
 const KEY: FactKey = FactKey::Device(DeviceId(1));
 const NETWORK: NetworkId = NetworkId([7; 32]);
 const OPEN: Sharing = Sharing {
+    budget: messages::Budget { bytes: 0, speed: 0 },
     gossips: true,
     is_open: true,
     shares_files: true,

@@ -91,6 +91,7 @@ pub(crate) fn network(id: NetworkId, others: &[MemberFact]) -> NetworkView {
             ..Standing::default()
         },
         sharing: Sharing {
+            budget: messages::Budget::default(),
             gossips: true,
             is_open: true,
             shares_files: true,

@@ -75,6 +75,7 @@ fn view(is_open: bool, has_anna: bool) -> Input {
         },
         standing: Standing::default(),
         sharing: Sharing {
+            budget: messages::Budget::default(),
             gossips: true,
             is_open,
             shares_files: true,

@@ -217,6 +217,7 @@ fn view(own: TicketKey, standing: Standing) -> Input {
         },
         standing,
         sharing: Sharing {
+            budget: messages::Budget::default(),
             gossips: true,
             is_open: true,
             shares_files: true,

@@ -210,6 +210,7 @@ impl Sleepers {
             node: it.node,
             state,
             models: it.wakes_for.iter().map(|it| it.name.to_string()).collect(),
+            files: it.wakes_for.iter().map(Into::into).collect(),
         };
         self.all(own)
             .filter(|(_, it, _)| !it.is_here)

@@ -516,6 +516,28 @@ pub(crate) enum ModelsCommand {
         #[arg(long)]
         wait: bool,
     },
+    /// Keep a model on several computers, and replace lost copies.
+    ///
+    /// Only an owner of the network can do this. Copies go to computers whose users have run
+    /// `mesh-node network set disk-budget SIZE`.
+    #[command(after_help = "Example: mesh-node models keep qwen3-8b --copies 3")]
+    Keep {
+        /// The model's name or digest.
+        #[arg(value_name = "NAME")]
+        model: String,
+        /// How many computers should have it. 0 stops keeping it, and leaves one copy.
+        #[arg(long, value_name = "N", default_value_t = 2)]
+        copies: u8,
+        /// How long a computer may be gone before its copy is replaced [default: 10min]
+        #[arg(long, value_name = "TIME", value_parser = crate::units::seconds)]
+        grace: Option<u64>,
+        /// The same for a computer that is paused or can be woken [default: 24h]
+        #[arg(long, value_name = "TIME", value_parser = crate::units::seconds)]
+        sleep_limit: Option<u64>,
+        /// The network's name or id, if there are several.
+        #[arg(long, value_name = "NAME")]
+        network: Option<String>,
+    },
 }
 
 #[derive(Debug, Subcommand)]

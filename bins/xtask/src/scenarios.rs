@@ -169,7 +169,7 @@ impl<'a> Page<'a> {
             return self.placeholder(value);
         }
         match of {
-            "u16" | "u32" | "u64" | "usize" | "i32" => return Ok("NUMBER".to_owned()),
+            "u8" | "u16" | "u32" | "u64" | "usize" | "i32" => return Ok("NUMBER".to_owned()),
             "String" => return Ok("TEXT".to_owned()),
             "bool" => return Ok("BOOL".to_owned()),
             "IgnoredAny" => return Ok("{ … }".to_owned()),

@@ -44,6 +44,7 @@ impl Uniform for crate::ports::access_store::Command {}
 impl Uniform for control::Command {}
 impl Uniform for engine::Command {}
 impl Uniform for crate::downloader::Input {}
+impl Uniform for crate::placer::Input {}
 impl Uniform for crate::scheduler::Input {}
 impl Uniform for fetcher::Command {}
 impl Uniform for idle_probe::Command {}

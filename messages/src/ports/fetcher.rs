@@ -2,6 +2,7 @@
 
 use crate::downloader::{Downloaded, Failure};
 use crate::model_name::HubName;
+use crate::placer::{Folder, Listing};
 use crate::{Micros, ModelId, Token};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,9 @@ pub enum Command {
     Work(Token, Operation),
     /// End a job and release its file.
     End(Token),
+    /// From the placer: delete these copies, list the rest, and look for the user's own files at
+    /// these paths. Answered by `Placed`.
+    Placed(Token, Vec<Folder>, Vec<String>),
 }
 
 /// A download to resume after a restart.
@@ -46,7 +50,7 @@ pub enum Operation {
     /// Verify the open file's digest and rename it into place. Answered by `Finished` or `Damaged`.
     Finish,
     /// Check the complete files against this model id, and delete them on a mismatch. Answered by
-    /// `Complete` or `Damaged`.
+    /// `Complete` or `Damaged`. A copy in the staging folder moves to its final one.
     Complete(Option<ModelId>),
 }
 
@@ -89,6 +93,8 @@ pub enum Event {
     Saved(Token, bool),
     /// The outcome of one of this job's operations.
     Worked(Token, Outcome),
+    /// For the placer.
+    Placed(Token, Listing),
 }
 
 /// The outcome of an operation.

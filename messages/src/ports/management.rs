@@ -275,6 +275,7 @@ impl Request {
                     Setting::ShareFiles(_) => "share_files".to_owned(),
                     Setting::Auto(_) => "auto".to_owned(),
                     Setting::Standby(_) => "standby".to_owned(),
+                    Setting::DiskBudget(_) => "disk_budget".to_owned(),
                 });
                 let in_words = format!("sets {}", settings.collect::<Vec<_>>().join(", "));
                 (is_operators.then_some(Role::Operator), in_words)

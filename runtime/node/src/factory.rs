@@ -144,6 +144,7 @@ impl DriverFactory for Factory {
             | Address::StageHost
             | Address::Steward
             | Address::Waker
+            | Address::Placer
             | Address::Locator
             | Address::Access
             | Address::Lender

@@ -575,6 +575,7 @@ async fn start_actors(
         steward: true,
         access: true,
         lan: true,
+        placer: true,
         apps: services.app_seeds().to_vec(),
         library_hub: services.models.as_ref().map(|it| it.hub.clone()),
     };

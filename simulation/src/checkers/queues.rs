@@ -190,12 +190,13 @@ const fn tables(who: Address) -> &'static [(&'static str, usize)] {
         | Address::Monitor
         | Address::Lan
         | Address::ModelStore => &[],
-        Address::Downloader => &[("downloads", 16), ("pieces", 8 * 24)],
+        Address::Downloader => &[("downloads", 16), ("pieces", 9 * 24)],
         Address::Splitter => &[("models", 1)],
         Address::Exchange => &[("peers", 1_024), ("monitors", 400_000)],
         Address::App(_) => &[("open", 4_096)],
         Address::Access => &[("waiting", 256), ("browsers", 64), ("phones", 16)],
         Address::Steward => &[("changes", 64)],
+        Address::Placer => &[("targets", 48)],
         Address::Waker => &[("waking", 256)],
         Address::Locator => &[("lost", 64)],
         Address::StageHost => &[("loans", 64)],

@@ -149,6 +149,11 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::Splitter(input) => splitter_hears(who, input),
         Message::StageHost(input) => stage_host_hears(who, input),
         Message::Steward(input) => steward_hears(who, input),
+        Message::Placer(input) => placer_hears(who, input),
+        Message::Fetcher(messages::ports::fetcher::Command::Placed(..))
+        | Message::Library(
+            messages::library::Input::AttachPlacer | messages::library::Input::Rescan,
+        ) => who == Address::Placer,
         Message::Waker(input) => waker_hears(who, input),
         Message::Locator(input) => locator_hears(who, input),
         Message::Lan(lan::Command::Cards(_) | lan::Command::Wake(..)) => who == Address::Waker,
@@ -259,6 +264,18 @@ fn waker_hears(who: Address, input: &messages::waker::Input) -> bool {
     }
 }
 
+fn placer_hears(who: Address, input: &messages::placer::Input) -> bool {
+    use messages::placer::Input;
+    who == match input {
+        Input::Network(_) => Address::Observer,
+        Input::Records(records) => Address::GossipStore(records.network),
+        Input::Terms { .. } => Address::Lender,
+        Input::Inventory(_) => Address::Library,
+        Input::Listing(..) => Address::Fetcher,
+        Input::Copied(..) => Address::Downloader,
+    }
+}
+
 fn locator_hears(who: Address, input: &messages::locator::Input) -> bool {
     use messages::locator::Input;
     who == match input {
@@ -311,6 +328,7 @@ fn downloader_hears(who: Address, input: &messages::downloader::Input) -> bool {
         Input::Fetcher(_) => Address::Fetcher,
         Input::Providers(..) => Address::Observer,
         Input::Member(..) => Address::Transport,
+        Input::Place(_) => Address::Placer,
     }
 }
 
@@ -328,6 +346,7 @@ fn lender_hears(who: Address, input: &lender::Input) -> bool {
         Input::Models(_) => Address::Gateway,
         Input::Attach(network) => Address::Publisher(*network),
         Input::AttachAccess => Address::Access,
+        Input::AttachPlacer => Address::Placer,
         Input::AttachWaker => Address::Waker,
         Input::AttachLocator => Address::Locator,
         Input::AttachSplitter => Address::Splitter,
@@ -526,7 +545,7 @@ fn records_hear(who: Address, network: NetworkId, input: &gossip_store::Input) -
         }
         Input::Admin { .. } => matches!(who, Address::Gateway | Address::Control),
         Input::Observe => who == Address::Observer,
-        Input::Publish(_) => who == Address::Lender,
+        Input::Publish(_) => matches!(who, Address::Lender | Address::Placer),
     }
 }
 
@@ -594,6 +613,8 @@ fn observer_hears(who: Address, input: &Observed) -> bool {
                 FactKey::Device(device) => Address::Worker(*device),
                 FactKey::Models => Address::Router,
                 FactKey::Relay => Address::Transport,
+                FactKey::Placement(_) => Address::Placer,
+                FactKey::Copies => return false,
                 FactKey::Sleepers => Address::Waker,
                 FactKey::Mapping => Address::Locator,
                 FactKey::Engine(device) => Address::Scheduler(*device),

@@ -250,6 +250,7 @@ const fn comes_again(who: Address, exit: &Exit) -> bool {
         | Address::StageRunner
         | Address::Steward
         | Address::Waker
+        | Address::Placer
         | Address::Locator
         | Address::Lan
         | Address::Exchange

@@ -13,6 +13,7 @@ mod lending;
 mod library;
 mod limits;
 mod membership;
+mod placement;
 pub(crate) mod plant;
 mod processes;
 mod reference;

@@ -1,7 +1,7 @@
 //! The simulated download driver, including the hub and members' replies to file requests.
 //!
 //! A piece is represented by five bytes: a weights id and its index. Every provider has the
-//! scripted model's file, and so does the hub.
+//! scripted model's file, and so does the hub. Only members have the [`Numbered`] models.
 
 use super::DriverOut;
 use super::model_store::ModelFile;
@@ -10,13 +10,14 @@ use crate::event::{Driven, Time};
 use bytes::Bytes;
 use messages::downloader::{Downloaded, Failure, Input};
 use messages::model_name::{DEFAULT_HUB, HubName};
+use messages::placer::{self, Folder, Listing, PLACED_FOLDER, STAGING_FOLDER};
 use messages::ports::fetcher::{
     Command, Disconnect, DownloadPlan, Event, Operation, Outcome, RemoteFile, Resolved, Unfinished,
 };
 use messages::wire::files::{
     FileAnswer, FileQuestion, FileRow, PIECE_BYTES, digest_of, model_name,
 };
-use messages::{Address, Label, List, Message, Token};
+use messages::{Address, Label, List, Message, ModelId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -46,6 +47,49 @@ pub(crate) enum HubIs {
     Cutting,
 }
 
+/// One of the models that targets name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Numbered(pub(crate) u64);
+
+impl Numbered {
+    const COUNT: u64 = 16;
+
+    pub(crate) const fn new(number: u64) -> Self {
+        Self(number % Self::COUNT)
+    }
+
+    pub(crate) fn with_id(id: ModelId) -> Option<Self> {
+        (0..Self::COUNT).map(Self).find(|it| it.id() == id)
+    }
+
+    pub(crate) const fn weights(self) -> u64 {
+        1_000 + self.0
+    }
+
+    pub(crate) const fn bytes(self) -> u64 {
+        8 * (self.0 + 1) * PIECE
+    }
+
+    pub(crate) fn id(self) -> ModelId {
+        super::model_store::id_of(self.weights())
+    }
+
+    pub(crate) fn name(self) -> String {
+        format!("model-{}", self.0)
+    }
+
+    pub(crate) fn file(self) -> String {
+        self.name() + ".gguf"
+    }
+
+    pub(crate) fn is_on(self, disk: &Disk) -> bool {
+        disk.library
+            .models
+            .values()
+            .any(|it| it.weights == self.weights())
+    }
+}
+
 /// Downloaded files and other download state that survives a reboot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
@@ -56,6 +100,10 @@ pub(crate) struct Files {
     pub(crate) bytes_from_hub: u64,
     /// Whether this node serves members a file that does not match its model.
     pub(crate) gives_wrong_file: bool,
+    /// Totals of placement: the bytes received, and the copies that it and the user have deleted.
+    pub(crate) bytes_placed: u64,
+    pub(crate) removed: u64,
+    pub(crate) deleted_by_user: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -77,13 +125,28 @@ impl Files {
         count >= if name == "other" { 2 } else { 1 }
     }
 
+    /// The folders of placed copies. Each has one file.
+    pub(crate) fn folders(&self) -> Vec<Folder> {
+        let folder = |(path, file): (&String, &File)| {
+            let (parent, rest) = path.split_once('/')?;
+            [PLACED_FOLDER, STAGING_FOLDER]
+                .contains(&parent)
+                .then_some(Folder {
+                    name: rest.split_once('/')?.0.to_owned(),
+                    bytes: file.done,
+                    is_complete: parent == PLACED_FOLDER,
+                })
+        };
+        self.files.iter().filter_map(folder).collect()
+    }
+
     /// Answers a member's file request.
-    pub(crate) fn answer(&self, question: FileQuestion) -> FileAnswer {
+    pub(crate) fn answer(&self, question: FileQuestion, model: Option<Numbered>) -> FileAnswer {
         let weights = VALID_WEIGHTS + u8::from(self.gives_wrong_file);
         match question {
             FileQuestion::Files(_) => FileAnswer::Files(List::truncated([FileRow {
-                name: Label::truncated(SCRIPTED_FILE),
-                bytes: FILE_BYTES,
+                name: Label::truncated(&model.map_or_else(|| SCRIPTED_FILE.into(), Numbered::file)),
+                bytes: model.map_or(FILE_BYTES, Numbered::bytes),
             }])),
             FileQuestion::Digests(from) => {
                 let pieces = (from.piece..)
@@ -162,6 +225,16 @@ impl Fetcher {
         match command {
             Command::Reset => self.0.clear(),
             Command::End(job) => drop(self.0.remove(&job)),
+            Command::Placed(token, delete, mut missing) => {
+                delete.iter().for_each(|it| delete_placed(disk, it));
+                missing.retain(|path| !disk.library.models.contains_key(path));
+                let folders = disk.downloads.folders();
+                let listing = placer::Input::Listing(token, Listing { folders, missing });
+                out.tell(Address::Fetcher, Message::Placer(listing));
+            }
+            Command::Work(job, Operation::Begin(plan)) => {
+                self.0.entry(job).or_default().plan = Some(*plan)
+            }
             Command::Load => {
                 let is_there = |file: &String| files.files.contains_key(file);
                 let kept = files
@@ -203,11 +276,12 @@ impl Fetcher {
         let (job, files) = (self.0.get_mut(&token)?, &mut disk.downloads.files);
         let path_of =
             |plan: &DownloadPlan, at: usize| format!("{}/{}", plan.folder, plan.files[at].path);
+        let plan = job.plan.as_ref()?;
+        let (length, is_staged) = (
+            plan.files.first()?.bytes,
+            plan.folder.starts_with(STAGING_FOLDER),
+        );
         Some(match operation {
-            Operation::Begin(plan) => {
-                job.plan = Some(*plan);
-                return None;
-            }
             Operation::Open(at) => {
                 let path = path_of(job.plan.as_ref()?, at);
                 let file = files.entry(path.clone()).or_default();
@@ -224,14 +298,15 @@ impl Fetcher {
                 if (offset..offset + PIECE).contains(&file.done) {
                     file.is_wrong |=
                         piece.first() != Some(&VALID_WEIGHTS) || !is_in_place(&piece, offset);
-                    file.done = FILE_BYTES.min(offset + PIECE);
+                    file.done = length.min(offset + PIECE);
+                    disk.downloads.bytes_placed += PIECE * u64::from(is_staged);
                 }
                 Outcome::Written(file.done)
             }
             Operation::Finish => {
                 let path = job.open.take()?;
                 let file = files.get_mut(&path)?;
-                file.is_wrong |= file.done < FILE_BYTES;
+                file.is_wrong |= file.done < length;
                 if file.is_wrong && job.plan.as_ref()?.repo.is_some() {
                     files.remove(&path);
                     return Some(Outcome::Damaged);
@@ -245,16 +320,26 @@ impl Fetcher {
                     files.remove(&path);
                     return Some(Outcome::Damaged);
                 }
-                let model = downloaded(&model_name(&path));
+                let mut model = downloaded(&model_name(&path));
+                let numbered = expected.and_then(Numbered::with_id);
+                if is_staged {
+                    let (placed, file) = (
+                        path.replace(STAGING_FOLDER, PLACED_FOLDER),
+                        files.remove(&path)?,
+                    );
+                    model.path = library_path(&placed);
+                    files.insert(placed, file);
+                }
+                let scripted = 100 + u64::from(model.name == "other");
                 let file = ModelFile {
-                    weights: 100 + u64::from(model.name == "other"),
+                    weights: numbered.map_or(scripted, Numbered::weights),
                     gib: 0,
                     is_digested: true,
                 };
                 disk.library.models.insert(model.path.clone(), file);
                 Outcome::Complete(model)
             }
-            Operation::Resolve(_) | Operation::Connect => return None,
+            Operation::Begin(_) | Operation::Resolve(_) | Operation::Connect => return None,
         })
     }
 
@@ -281,6 +366,27 @@ impl Fetcher {
             Outcome::Written(file.done)
         };
         tell(Event::Worked(token, outcome), out);
+    }
+}
+
+fn library_path(path: &str) -> String {
+    format!("/models/hub/{}", path.trim_end_matches(".gguf"))
+}
+
+fn delete_placed(disk: &mut Disk, folder: &Folder) {
+    let parent = if folder.is_complete {
+        PLACED_FOLDER
+    } else {
+        STAGING_FOLDER
+    };
+    let prefix = format!("{parent}/{}/", folder.name);
+    for (path, _) in disk
+        .downloads
+        .files
+        .extract_if(.., |path, _| path.starts_with(&prefix))
+    {
+        disk.library.models.remove(&library_path(&path));
+        disk.downloads.removed += u64::from(folder.is_complete);
     }
 }
 

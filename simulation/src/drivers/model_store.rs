@@ -50,11 +50,11 @@ impl Files {
             path: path.to_owned(),
             repo,
             bytes: file.gib << 30,
-            id: ModelId(if is_checked {
-                Digest::of("simulated model", &[&file.weights.to_le_bytes()]).0
+            id: if is_checked {
+                id_of(file.weights)
             } else {
-                provisional()
-            }),
+                ModelId(provisional())
+            },
             is_checked,
         })
     }
@@ -79,6 +79,10 @@ impl Files {
         }
         inventory
     }
+}
+
+pub(crate) fn id_of(weights: u64) -> ModelId {
+    ModelId(Digest::of("simulated model", &[&weights.to_le_bytes()]).0)
 }
 
 fn home_file(path: &str) -> HomeFile {

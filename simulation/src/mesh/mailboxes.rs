@@ -6,6 +6,7 @@ use kernel::{Effect, Source};
 use messages::inference_worker::Sink;
 use messages::observer::FactKey;
 use messages::peer_session::LinkLoss;
+use messages::placer;
 use messages::ports::{fetcher, idle_probe, lending_store, model_store};
 use messages::ports::{gateway, store, transport};
 use messages::ports::{split_store, stage_link, stage_runner};
@@ -153,6 +154,9 @@ fn late_update(who: Address) -> Option<Message> {
             Message::StageHost(stage_host::Input::Link(Token(0), stage_link::Event::Sent))
         }
         Address::Steward => Message::Steward(messages::steward::Input::Committed(Token(0))),
+        Address::Placer => {
+            Message::Placer(placer::Input::Listing(Token(0), placer::Listing::default()))
+        }
         Address::Waker => Message::Waker(messages::waker::Input::Network(network, Box::default())),
         Address::Locator => {
             Message::Locator(messages::locator::Input::Network(network, Box::default()))

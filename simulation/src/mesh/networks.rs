@@ -31,8 +31,11 @@ impl Mesh {
             }];
         }
         let (me, plan) = (self.id(node), &self.world.plan);
-        let is_named =
-            !plan.splits.is_empty() || plan.steward || plan.lan || !plan.actors.is_empty();
+        let is_named = !plan.splits.is_empty()
+            || plan.steward
+            || plan.lan
+            || plan.placer
+            || !plan.actors.is_empty();
         let seed = |owner: NodeIndex| {
             // A ticket includes its issuer's address.
             let issuer = self.let_in_by(node).unwrap_or(owner);

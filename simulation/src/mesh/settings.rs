@@ -1,6 +1,7 @@
 //! User settings: changing them on a node, and reading them back from its disk.
 
 use super::Mesh;
+use crate::drivers::fetcher::Numbered;
 use crate::drivers::store::Disk;
 use crate::event::NodeIndex;
 use lending::{Change, Key, KeyKind, Limit, Rules};
@@ -23,7 +24,8 @@ const RESUMING_US: u64 = 6_000_000;
 const FIRST_QUERY: u64 = 1 << 40;
 /// The port for guests and phones.
 const PORT: u16 = 9_338;
-const HOUR: Micros = Micros::from_secs(3_600);
+const SECOND: Micros = Micros::from_secs(1);
+const HOUR: Micros = SECOND.times(3_600);
 
 /// A setting, with its new value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +66,18 @@ pub(crate) enum Choice {
     NetworkLimit(u64),
     /// Members may copy the node's models.
     ShareFiles(bool),
+    /// `network set disk-budget`, in MiB.
+    DiskBudget(u64),
+    /// `models keep`. Only the owner's counts. Requires `placer`.
+    Keep {
+        /// A number below 16. Model N is named `model-N`, and has 8 × (N + 1) MiB.
+        model: u64,
+        copies: u8,
+        /// In seconds.
+        grace: u64,
+    },
+    /// The node's user downloads the model with this number, or deletes it.
+    OwnModel { model: u64, on: bool },
     /// Requests for `auto` may be routed to members.
     Auto(bool),
     /// The node uses the prompts and permissions of all members, or of none.
@@ -114,13 +128,7 @@ impl Mesh {
                 requests,
                 tokens,
             } => {
-                let key = on.then(|| Key {
-                    digest: digest_of(self.commands),
-                    limit: Limit {
-                        requests_per_day: (requests > 0).then_some(requests),
-                        tokens_per_day: (tokens > 0).then_some(tokens),
-                    },
-                });
+                let key = on.then(|| self.new_key(requests, tokens));
                 rule(self, Change::Key(Name::new(name), key));
             }
             Choice::ProxyKeys(on) => rule(self, Change::ProxyKeys(Some(on))),
@@ -141,6 +149,13 @@ impl Mesh {
                 self.ask_records(node, AdminRequest::Publish(vec![fact]));
             }
             Choice::ShareFiles(on) => set(self, Setting::ShareFiles(on)),
+            Choice::DiskBudget(mib) => self.set_disk_budget(node, mib),
+            Choice::Keep {
+                model,
+                copies,
+                grace,
+            } => self.keep(node, Numbered::new(model), copies, SECOND.times(grace)),
+            Choice::OwnModel { model, on } => self.set_own_model(node, Numbered::new(model), on),
             Choice::Auto(on) => set(self, Setting::Auto(on)),
             Choice::TrustsAll(true) => set(self, Setting::Trusted(Trusted::All)),
             Choice::TrustsAll(false) => set(self, Setting::Trusted(Trusted::Only(List::new()))),
@@ -168,6 +183,17 @@ impl Mesh {
             Choice::NetworkName(ref name) => self.retitle(node, Shared::Name(Name::new(name))),
             Choice::MembersInvite(on) => self.retitle(node, Shared::MembersInvite(on)),
             Choice::Relay(number) => self.retitle(node, Shared::Relays(relays_of(number))),
+        }
+    }
+
+    /// A limit of 0 means unlimited.
+    fn new_key(&self, requests: u64, tokens: u64) -> Key {
+        Key {
+            digest: digest_of(self.commands),
+            limit: Limit {
+                requests_per_day: (requests > 0).then_some(requests),
+                tokens_per_day: (tokens > 0).then_some(tokens),
+            },
         }
     }
 

@@ -132,6 +132,9 @@ pub(crate) struct MeshPart {
     /// unloaded after a minute idle.
     #[serde(default)]
     pub(crate) scheduled: Vec<usize>,
+    /// Whether each node has a name and a placer. Only `scheduled` nodes serve their copies.
+    #[serde(default)]
+    pub(crate) placer: bool,
     /// The nodes that run the chat and file transfer actors.
     #[serde(default)]
     pub(crate) apps: Vec<usize>,

@@ -247,7 +247,7 @@ impl Plan {
             .iter()
             .map(|it| (it.node, it.token.0))
             .collect();
-        builder.steward = part.steward;
+        (builder.steward, builder.placer) = (part.steward, part.placer);
         builder.lan = part.lan || part.stun;
         builder.scheduled.clone_from(&part.scheduled);
         builder.add_apps(&part.apps);

@@ -80,6 +80,7 @@ impl Plan {
         mesh.lan = has(Theme::Waking, 300) | has(Theme::Addresses, 0);
         // Nodes need names to list members; either the LAN or the steward provides them.
         mesh.steward = has(Theme::Members, 200) | has(Theme::Split, 0) || !mesh.lan;
+        mesh.placer = of(&mut section(self.seed, "placer"), 300);
         mesh.nostr = has(Theme::Addresses, 100).then_some(Span(millis(30)));
         let apps = if has(Theme::Apps, 150) {
             self.nodes.min(3)

@@ -11,6 +11,7 @@ use crate::scenario::values::{Span, Who};
 use crate::{Clock, Dependence, Nat, millis, secs};
 use kernel::Entropy;
 use messages::Micros;
+use std::collections::BTreeSet;
 
 /// Longer than most runs.
 const LIMIT: Micros = secs(600);
@@ -177,13 +178,17 @@ impl Plan {
         };
         // A node's first NAT is the innermost.
         let boxed = self.boxes.iter().chain(&self.outer);
+        let keepers = super::placement::Placement::new(self).nodes;
+        let mut scheduled = BTreeSet::from_iter(super::library::LibraryFaults::new(self).node);
+        scheduled.extend(&keepers);
         let mut mesh = MeshPart {
             nodes: self.nodes,
             engines: self.engines.clone(),
             second: self.second.clone(),
             split: Vec::from_iter(self.split()),
             steward: self.has_steward(),
-            scheduled: Vec::from_iter(super::library::LibraryFaults::new(self).node),
+            scheduled: Vec::from_iter(scheduled),
+            placer: !keepers.is_empty(),
             apps: super::apps::Users::new(self).nodes,
             turns: Vec::from_iter(super::turns::ChatWorkload::new(self).node),
             absent: self.late.clone(),

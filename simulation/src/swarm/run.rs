@@ -103,6 +103,8 @@ impl Plan {
             users.begin(stage);
             stage.wait(SETTING_UP);
         }
+        let mut placement = super::placement::Placement::new(self);
+        placement.begin(stage);
         let mut chatter = super::turns::ChatWorkload::new(self);
         chatter.begin(stage);
         for _ in 0..self.rounds {
@@ -117,6 +119,7 @@ impl Plan {
             helpers.strike(stage);
             removals.strike(stage);
             collectors.strike(stage);
+            placement.strike(stage);
             users.strike(stage);
             chatter.strike(stage);
             self.mix.strike(stage, &mut faults);

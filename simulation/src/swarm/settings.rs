@@ -12,7 +12,7 @@ use kernel::Entropy;
 use messages::Accepting;
 
 /// The number of settings.
-pub(super) const KINDS: u64 = 28;
+pub(super) const KINDS: u64 = 29;
 /// One setting each for the lender, gossip store, access and roster. None disables serving.
 pub(super) const PROBES: [u64; 4] = [11, 17, 19, 23];
 /// API key names.
@@ -107,6 +107,7 @@ fn draw_further(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) -> Ch
         (23, _) => Choice::NetworkName(format!("home {number}")),
         (25, 0) => Choice::PersonalKey(one_of(draw, &KEYS).to_owned()),
         (25 | 26, odds) => Choice::Entry(on || odds > 1),
+        (28, odds) => Choice::DiskBudget(10 * odds),
         (27, odds) => Choice::NetworkKey {
             number,
             on: odds > 0,

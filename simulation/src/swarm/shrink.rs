@@ -228,6 +228,7 @@ impl Search<'_> {
         self.try_out(|file| file.mesh.one_ticket = false);
         self.try_out(|file| file.mesh.absent.clear());
         self.try_out(|file| file.mesh.scheduled.clear());
+        self.try_out(|file| file.mesh.placer = false);
         self.try_out(|file| file.mesh.apps.clear());
         self.try_out(|file| file.mesh.turns.clear());
         self.try_out(|file| file.mesh.shuffled = false);

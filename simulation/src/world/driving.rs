@@ -6,6 +6,7 @@ use crate::checkers::Seen;
 use crate::drivers::DriverOut;
 use crate::drivers::engine::Engine;
 use crate::drivers::fetcher::Fetcher;
+use crate::drivers::fetcher::Numbered;
 use crate::drivers::gateway::actor_chats;
 use crate::drivers::nostr::key_of;
 use crate::drivers::processes::DEVICE;
@@ -14,12 +15,15 @@ use crate::drivers::stages::StageRunner;
 use crate::drivers::store::{Disk, Store};
 use crate::drivers::transport::DriverCtx;
 use crate::event::{Driven, NodeIndex, Occurrence, Time};
+use crate::mesh::settings::has_setting;
 use crate::network::{Liveness, Packet};
 use crate::node::Drivers;
 use kernel::{Exit, Incarnation, Mail, Source};
+use messages::gossip_store::Setting;
 use messages::ports::stage_link::Link;
 use messages::ports::{engine, processes};
 use messages::wire::files::FileAnswer;
+use messages::wire::files::{FileQuestion, PieceId};
 use messages::{Address, Call, Label, Message, Micros, NostrKey, downloader, network_of};
 use std::mem::take;
 
@@ -189,7 +193,19 @@ impl World {
         let peer = self.nodes.iter().find(|it| it.me == question.peer)?;
         let is_cut = self.network.is_cut(node, peer.index) || self.network.is_cut(peer.index, node);
         let answers = peer.boot.is_some() && peer.frozen.is_none() && !is_cut;
-        answers.then(|| peer.disk.downloads.answer(question.about))
+        let (FileQuestion::Files(id)
+        | FileQuestion::Digests(PieceId { model: id, .. })
+        | FileQuestion::Piece(PieceId { model: id, .. })) = question.about;
+        let (model, disk) = (Numbered::with_id(id), &peer.disk);
+        let shares = |model: Numbered| {
+            let is_off = |network| has_setting(disk, network, &Setting::ShareFiles(false));
+            let networks = peer
+                .boot
+                .iter()
+                .flat_map(|it| it.drivers.transport.that_admit(self.nodes[node].me));
+            model.is_on(disk) && !disk.lending.rules.is_paused && !networks.into_iter().all(is_off)
+        };
+        (answers && model.is_none_or(shares)).then(|| disk.downloads.answer(question.about, model))
     }
 
     /// Resets a driver's state for a new incarnation.
@@ -226,6 +242,7 @@ impl World {
             | Address::Control
             | Address::Steward
             | Address::Waker
+            | Address::Placer
             | Address::Locator
             | Address::Exchange
             | Address::App(_)

@@ -244,7 +244,8 @@ fn a_node_without_a_model_is_ready_on_the_ports_of_the_environment_and_says_how_
     for address in [&api, &console] {
         assert_eq!(get(address, "/readyz").status, 200, "{address}");
     }
-    assert_eq!(json_of(&home, &["models"]), json!({ "models": [] }));
+    let nothing = json!({ "models": [], "availability": [] });
+    assert_eq!(json_of(&home, &["models"]), nothing);
     drop(node);
     // A flag wins; the ports that the system assigned are printed, as JSON on one line.
     let flags = ["--json", "--api", "127.0.0.1:0", "--console", "127.0.0.1:0"];

@@ -11,6 +11,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+/// `make servers` runs this guide's commands, on six hosts.
+const SERVERS: &str = "guides/servers.md";
+
 #[test]
 fn every_request_in_the_manual_is_answered() {
     let node = scripted(&Folder::new(), "0", &[]);
@@ -23,7 +26,8 @@ fn every_request_in_the_manual_is_answered() {
         ("//127.0.0.1:3131", &node.console),
         ("//HOST:PORT", &at_relay),
     ];
-    let requests = manual::commands_of("curl");
+    let mut requests = manual::commands_of("curl");
+    requests.retain(|(page, _)| !page.ends_with(SERVERS));
     assert!(requests.len() > 6, "{requests:?}");
     for (page, words) in requests {
         let is_named = |shown: &str| words.iter().any(|word| word.contains(shown));
@@ -83,7 +87,7 @@ fn every_command_of_a_relay_in_the_manual_runs() {
 
 /// Commands that do not run here, and why. Those with `…` stand for all that begin so. A test of
 /// the command line parses them.
-const LEFT_OUT: [(&str, &str); 42] = [
+const LEFT_OUT: [(&str, &str); 43] = [
     ("conversations copies on", "it needs a second computer"),
     ("conversations link CODE", "it needs a second computer"),
     ("conversations pull …", "it needs a second computer"),
@@ -126,6 +130,7 @@ const LEFT_OUT: [(&str, &str); 42] = [
     ("console --read-only", "it needs a terminal"),
     ("console --node ID", "it needs a terminal"),
     ("devices", "it needs llama.cpp"),
+    ("models keep …", "it needs a model with files"),
     ("models load …", "only llama.cpp loads models"),
     ("models unload …", "only llama.cpp loads models"),
     ("together…", "only llama.cpp splits models"),
@@ -150,6 +155,7 @@ fn every_command_in_the_manual_works() {
     let (node, rest) = (scripted(&Folder::new(), "0", &[]), Folder::new());
     out(&rest, &["init"]);
     let commands = manual::commands_of("mesh-node").into_iter();
+    let commands = commands.filter(|(page, _)| !page.ends_with(SERVERS));
     let commands = commands.map(|(_, words)| words[1..].to_vec());
     let mut commands: Vec<Vec<String>> = commands.chain(changes_of_settings()).collect();
     // An export comes before its import.

@@ -5,7 +5,8 @@ use super::{Download, Job, Step};
 use crate::members::{Group, Survey};
 use kernel::Outbox;
 use kernel::pieces::QUESTION_WAIT;
-use messages::downloader::{Failure, Providers, Wanted};
+use messages::downloader::{Failure, Providers, Served, Wanted};
+use messages::placer::STAGING_FOLDER;
 use messages::ports::fetcher::{DownloadPlan, MEMBERS_FOLDER, Resolved};
 use messages::wire::files::{FileQuestion, model_name};
 use messages::{Message, Micros, Mono, observer};
@@ -72,6 +73,18 @@ impl Download {
         self.search(now, search, out);
     }
 
+    /// Asks exactly these members for their files.
+    pub(super) fn survey_only(&mut self, now: Mono, served: Served, out: &mut Outbox) {
+        let (name, of_hub) = (served.name.clone(), None);
+        self.step = Step::Searching(Search {
+            otherwise: Err(Failure::Unknown(name.clone())),
+            wanted: Wanted { name, of_hub },
+            alternative: None,
+            is_early: false,
+        });
+        self.on_providers(now, Providers::Found(served), out);
+    }
+
     fn search(&mut self, now: Mono, mut search: Search, out: &mut Outbox) {
         let question = observer::Input::Providers(self.job, Box::new(search.wanted.clone()));
         out.tell(Message::Observer(question));
@@ -133,7 +146,14 @@ impl Download {
         }
     }
 
-    fn begin(&mut self, now: Mono, plan: DownloadPlan, group: Option<Group>, out: &mut Outbox) {
+    fn begin(&mut self, now: Mono, mut plan: DownloadPlan, group: Option<Group>, out: &mut Outbox) {
+        if let Some(order) = &self.order {
+            plan.folder = format!("{STAGING_FOLDER}/{}", order.copy().folder());
+            let bytes = (plan.files.iter()).fold(0, |sum, it| it.bytes.saturating_add(sum));
+            if bytes > order.bytes_max {
+                return self.end(Err(Failure::OverBudget), out);
+            }
+        }
         let job = &mut Job {
             token: self.job,
             out,

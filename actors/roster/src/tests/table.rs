@@ -266,6 +266,7 @@ kernel::page_rows!(rows_of_down, DOWN, Address {
     | Address::StageRunner
     | Address::Steward
     | Address::Waker
+    | Address::Placer
     | Address::Locator
     | Address::Lan
     | Address::Exchange
@@ -305,6 +306,7 @@ kernel::page_rows!(rows_of_returned, RETURNED, Message {
     | Message::StageRunner(_)
     | Message::Steward(_)
     | Message::Waker(_)
+    | Message::Placer(_)
     | Message::Locator(_)
     | Message::Lan(_)
     | Message::Exchange(_)

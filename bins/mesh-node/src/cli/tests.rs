@@ -27,7 +27,7 @@ fn the_commands_are_those() {
                     access (list revoke keep) conversations (list \
                     show delete folder link unlink computers copies pull push) send transfers \
                     (accept decline) admin (grant list revoke) doctor \
-                    models (find fit unload load) \
+                    models (find fit unload load keep) \
                     devices bench prompts (add edit remove list show) permissions (show set check) \
                     network (add show set) stop service (install status uninstall) uninstall \
                     config (check show set import-mcp unset) \

@@ -17,6 +17,7 @@ use messages::ports::transport::{DialError, PathKind};
 use messages::waker::Sleep;
 use messages::wire::latest::Deny;
 use messages::{DeviceId, Micros, NetworkId, NodeId};
+use node::commands::{Availability, ModelAvailability};
 use node::store::Home;
 use node::{free_disk, public_relays};
 use serde::Serialize;
@@ -250,7 +251,20 @@ fn examine(why_not: Option<&str>, own: Own, snapshot: &Snapshot) -> Vec<Finding>
     }
     findings.extend(snapshot.mapping().map(|it| lan::of_mapping(it, relay)));
     findings.push(of_models(snapshot));
+    findings.extend(Availability::of(snapshot).models.iter().map(of_copies));
     findings
+}
+
+fn of_copies(it: &ModelAvailability) -> Finding {
+    let evidence = super::models::described(it);
+    match it.is_unmet {
+        true => warning(
+            "copies",
+            evidence,
+            "Raise `disk-budget` on a computer, or keep fewer copies.",
+        ),
+        false => ok("copies", evidence),
+    }
 }
 
 fn of_models(snapshot: &Snapshot) -> Finding {

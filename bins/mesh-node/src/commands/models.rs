@@ -1,10 +1,11 @@
-//! The models that clients may name, and those of this node that its user unloads.
+//! Lists the network's models, loads and unloads this node's, and sets targets.
 
 use super::status::snapshot_of;
 use super::{client, library};
 use crate::cli::ModelsCommand;
 use crate::print::Output;
 use anyhow::Result;
+use node::commands::{Availability, Keep, ModelAvailability};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -15,6 +16,25 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
         }
         Some(ModelsCommand::Load { model, .. }) => (model, true),
         Some(ModelsCommand::Unload { model }) => (model, false),
+        Some(ModelsCommand::Keep {
+            model,
+            copies,
+            grace,
+            sleep_limit,
+            network,
+        }) => {
+            let (grace_secs, sleep_limit_secs) = (grace, sleep_limit);
+            return keep(
+                home,
+                &Keep {
+                    model,
+                    copies,
+                    network,
+                    grace_secs,
+                    sleep_limit_secs,
+                },
+            );
+        }
         Some(ModelsCommand::Find) => return Ok(library::find(home)),
         Some(ModelsCommand::Fit) => return super::fit::show(home),
         None => return list(home),
@@ -28,12 +48,36 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
     Ok(Output::of(&outcome, [line]))
 }
 
+fn keep(home: &Path, asked: &Keep) -> Result<Output> {
+    let outcome = client(home).keep(asked)?;
+    let mut output = Output::of(&outcome, [described(&outcome.value)]);
+    let advice = "The target is saved, and will be met when a computer can take a copy. To let \
+                  one, run `mesh-node network set disk-budget SIZE` there.";
+    (output.notes).extend(outcome.value.is_unmet.then(|| advice.to_owned()));
+    Ok(output)
+}
+
+pub(super) fn described(it: &ModelAvailability) -> String {
+    let progress = it.progress.as_ref().map(|it| format!(" {it}"));
+    format!(
+        "{}: {}.{}",
+        it.name,
+        it.summary,
+        progress.unwrap_or_default()
+    )
+}
+
 fn list(home: &Path) -> Result<Output> {
     let (_, snapshot) = snapshot_of(home)?;
+    let availability = Availability::of(&snapshot).models;
     let rows = snapshot.models().map(|model| {
+        let digest = model.model.to_string();
+        let copies = availability.iter().find(|it| it.digest == digest);
         json!({
             "id": model.name.to_string(),
-            "digest": model.model.to_string(),
+            "digest": digest,
+            "copies": copies.map(|it| it.computers.len()),
+            "survives_loss": copies.map(|it| it.survives_loss),
             "context": model.context,
             "family": &*model.lineage.family,
             "mode": &*model.lineage.mode,
@@ -44,7 +88,11 @@ fn list(home: &Path) -> Result<Output> {
     let rows: Vec<Value> = rows.collect();
     // Scripts compare whole lines.
     let names = snapshot.models().map(|model| model.name.to_string());
-    let mut output = Output::new(json!({ "models": rows }), names);
+    let mut output = Output::new(
+        json!({ "models": rows, "availability": availability }),
+        names,
+    );
+    output.notes.extend(availability.iter().map(described));
     let asleep = snapshot.models().filter(|model| model.compute.is_asleep());
     let note = |name| format!("{name} is on a sleeping computer. A request wakes it.");
     output.notes.extend(asleep.map(|model| note(&model.name)));

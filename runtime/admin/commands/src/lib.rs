@@ -12,6 +12,7 @@
 
 mod access;
 pub mod advice;
+mod availability;
 mod bench;
 mod chat_link;
 mod client;
@@ -42,6 +43,7 @@ mod together;
 mod usage;
 
 pub use access::{AccessList, logout_of};
+pub use availability::{Availability, DiskBudget, Keep, ModelAvailability};
 pub use bench::{Agreement, BenchProgress, BenchReport};
 pub use chat_link::ChatLinks;
 pub use client::{Client, ConfigError, ConfigFile, NodeStatus, lock_home, now};

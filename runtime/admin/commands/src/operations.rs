@@ -6,10 +6,11 @@
 //! [`Right::Manager`], to other computers. A network is given by its id or its name.
 
 use crate::{
-    AccessList, Agreed, Applied, ChatLinks, Client, Column, Deleted, Done, Error, Fits, Invitation,
-    Invite, Joined, LentMemory, Limits, LinkCode, Linked, Loaded, Manage, Managers, NameKey, Named,
-    NetworkWideLimits, Outcome, Paused, Removable, Removal, Remove, SearchResults, SetLimit,
-    SetNetworkLimit, Switches, Tickets, Together, Transfer, Transfers, Usage,
+    AccessList, Agreed, Applied, Availability, ChatLinks, Client, Column, Deleted, Done, Error,
+    Fits, Invitation, Invite, Joined, Keep, LentMemory, Limits, LinkCode, Linked, Loaded, Manage,
+    Managers, ModelAvailability, NameKey, Named, NetworkWideLimits, Outcome, Paused, Removable,
+    Removal, Remove, SearchResults, SetLimit, SetNetworkLimit, Switches, Tickets, Together,
+    Transfer, Transfers, Usage,
 };
 use Right::{Local, Manager, Owner};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -122,6 +123,10 @@ operations! { client;
     Load { model: String, loaded: bool } -> Loaded, Owner => client.load(model, *loaded);
     /// Delete a downloaded model.
     Delete { model: String } -> Deleted, Owner => client.delete(model);
+    /// Read how many computers have each model.
+    Availability -> Availability, Owner => client.availability();
+    /// Set how many copies of a model a network keeps. Only its owners can.
+    Keep(keep: Keep) -> ModelAvailability, Owner => client.keep(keep);
     /// Rename this computer.
     NameComputer { name: String } -> Named, Owner => client.rename(NameKey::Computer, name);
     /// Rename this computer's user.

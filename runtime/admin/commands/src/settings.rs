@@ -103,6 +103,15 @@ pub const SETTINGS: &[Setting] = &[
         set: |it, value| it.store(Stored::ShareFiles(is_on(value)?)),
     },
     Setting {
+        name: "disk-budget",
+        values: "off|SIZE",
+        help: "How much disk space this network may use here for the models that it keeps, such as \
+               50GiB. It begins off.",
+        switch: None,
+        get: |it| it.client.budget_in(it.id()?).map(Some),
+        set: |it, value| it.store(Stored::DiskBudget(it.client.budget_of(value)?)),
+    },
+    Setting {
         name: "auto",
         values: "on|off",
         help: "Whether your requests for the model `auto` may go to this network. It begins off in \

@@ -161,6 +161,7 @@ mod tests {
             },
             standing: Standing::default(),
             sharing: Sharing {
+                budget: messages::Budget::default(),
                 is_open: true,
                 shares_files: true,
                 gossips: true,

@@ -7,6 +7,7 @@
 //! ├─ lender       who may use this computer; its idle probe
 //! ├─ library      which models it serves; their store
 //! ├─ downloader   which models it fetches; its fetcher
+//! ├─ placer       which copies of models it keeps for its networks
 //! ├─ splitter     who helps with its split models; its store
 //! ├─ stage-host   the stages that it computes for members; their runner
 //! ├─ access       who may use and manage this computer, with access-store
@@ -53,6 +54,7 @@ pub fn build(seed: &Seed, ctx: Ctx) -> Option<Box<dyn DynMachine>> {
         Seed::Lender => erased(::lender::Lender::new(ctx)),
         Seed::Waker => erased(::waker::Waker::default()),
         Seed::Locator => erased(::locator::Locator::default()),
+        Seed::Placer(seed) => erased(::placer::Placer::new(*seed, ctx)),
         Seed::Library(seed) => erased(::library::Library::new(seed.clone(), ctx)),
         Seed::Downloader => erased(::downloader::Downloader::new(ctx)),
         Seed::Splitter(seed) => erased(::splitter::Splitter::new(seed.clone(), ctx)),
@@ -88,6 +90,8 @@ pub struct TreeConfig {
     pub access: bool,
     /// Whether to run the waker, the locator and their driver.
     pub lan: bool,
+    /// Whether to run the placer.
+    pub placer: bool,
     /// The application actors, including the handle if there is one.
     pub apps: Vec<app::Seed>,
 }
@@ -122,6 +126,7 @@ impl TreeConfig {
             children.push(Child::driver(Address::Fetcher));
             children.push(Child::new(Address::Downloader, Seed::Downloader));
         }
+        children.extend(self.placer.then(|| self.placer_child()));
         let networks = || self.networks.iter().map(|it| it.network).collect();
         if self.splits {
             let seed = messages::splitter::Seed {
@@ -164,6 +169,15 @@ impl TreeConfig {
         let of = |seed| network_children(seed, &devices, &self.machine, &self.apps);
         children.extend(self.networks.iter().cloned().flat_map(of));
         children
+    }
+
+    fn placer_child(&self) -> Child {
+        let can_keep = self.downloads && self.library_hub.is_some();
+        let holds = can_keep.then(|| self.machine.holds());
+        Child::new(
+            Address::Placer,
+            Seed::Placer(messages::placer::Seed { holds }),
+        )
     }
 }
 

@@ -153,6 +153,7 @@ impl Metrics {
         show_requests(&mut registry, requests, &self.names.locked());
         show_actors(&mut registry, snapshot, work);
         show_peers(&mut registry, snapshot);
+        show_copies(&mut registry, snapshot);
         show_devices(&mut registry, snapshot);
         let mut text = String::new();
         // A string takes all that is written to it.
@@ -297,6 +298,36 @@ fn show_peers(registry: &mut Registry, snapshot: &Snapshot) {
         named.get_or_create(&labels).set(1);
     }
     registry.register("mesh_peer_info", "The name of each connected peer", named);
+}
+
+fn show_copies(registry: &mut Registry, snapshot: &Snapshot) {
+    let (copies, wanted, unmet) = (Gauges::default(), Gauges::default(), Gauges::default());
+    let labels =
+        |name: &str, id: messages::ModelId| [of_model(name), vec![("digest", id.short())]].concat();
+    for it in snapshot.copies() {
+        let count = whole(it.nodes.len() as u64);
+        copies.get_or_create(&labels(&it.name, it.model)).set(count);
+    }
+    let targets = snapshot.placements().flat_map(|(_, it)| &it.targets);
+    for it in targets.filter(|it| it.target.copies > 0) {
+        let labels = labels(&it.target.name, it.model);
+        // A model that no computer serves has 0 copies.
+        copies.get_or_create(&labels).inc_by(0);
+        wanted.get_or_create(&labels).set(it.target.copies.into());
+        unmet.get_or_create(&labels).set(it.unmet.into());
+    }
+    let help = "Computers that serve a model; with two, it survives the loss of one";
+    registry.register("mesh_model_copies", help, copies);
+    registry.register(
+        "mesh_model_copies_target",
+        "Copies that a network keeps",
+        wanted,
+    );
+    registry.register(
+        "mesh_model_copies_unmet",
+        "Copies that no computer can take",
+        unmet,
+    );
 }
 
 fn show_devices(registry: &mut Registry, snapshot: &Snapshot) {

@@ -10,6 +10,7 @@ use axum::http::Uri;
 use axum::response::Response;
 use messages::limits::NAME_BYTES_MAX;
 use messages::model_name::is_spelling_of;
+use messages::wire::files::NOT_IN_FILE_NAMES;
 use messages::{Label, MediaKind, Micros, ModelAdvert, ModelId, Wall};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -204,12 +205,13 @@ impl Models {
     }
 
     /// The only model whose name differs in the case of its letters, or lacks the tag that programs
-    /// for Ollama add, or the end of its file's name.
+    /// for Ollama add, or the end of its file's name. Otherwise a member's copy, which is named
+    /// like its file: `llama3.2-3b` for `llama3.2:3b`.
     fn alike(&self, id: &str) -> Option<&ModelAdvert> {
-        let mut alike = self
-            .adverts
-            .iter()
-            .filter(|it| is_spelling_of(id, &it.name));
+        let of_copy = id.replace(|c| NOT_IN_FILE_NAMES.contains(c), "-");
+        let is_known = |name: &str| self.with_coming().any(|it| is_spelling_of(name, &it.name));
+        let id = if is_known(id) { id } else { &of_copy };
+        let mut alike = self.iter().filter(|it| is_spelling_of(id, &it.name));
         alike.next().filter(|_| alike.next().is_none())
     }
 

@@ -449,6 +449,8 @@ impl Handler {
         let knows_lan = Address::Waker.is_among(types);
         if !knows_lan {
             snapshot.drop_lan();
+        } else if !Address::Placer.is_among(types) {
+            snapshot.drop_placement();
         }
         let Some(after) = after else {
             return Ok(Response::Status(about, snapshot));

@@ -6,6 +6,7 @@
 
 mod job;
 mod list;
+mod placed;
 mod resolve;
 
 use crate::{Places, Settings};
@@ -13,7 +14,7 @@ use host::{Driver, Port};
 use job::Job;
 use kernel::{Failure, StepInput};
 use messages::ports::fetcher::{Command, Event, Operation, Outcome};
-use messages::{Message, Token, downloader};
+use messages::{Message, Token, downloader, placer};
 use models::plan::LlamaSettings;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -113,6 +114,9 @@ impl Fetcher {
     #[must_use]
     pub fn new(config: Arc<FetcherConfig>, port: Port) -> Self {
         Self::reporting_to(config, move |event| match event {
+            Ok(Event::Placed(token, all)) => {
+                port.tell(Message::Placer(placer::Input::Listing(token, all)));
+            }
             Ok(event) => port.tell(Message::Downloader(downloader::Input::Fetcher(Box::new(
                 event,
             )))),
@@ -137,7 +141,7 @@ impl Fetcher {
             Command::Reset => self.jobs.clear(),
             Command::End(job) => drop(self.jobs.remove(&job)),
             Command::Work(job, operation) => self.work(job, operation)?,
-            Command::Load | Command::Save(..) => {
+            Command::Load | Command::Save(..) | Command::Placed(..) => {
                 let home = self.config.home.clone();
                 let lane = match self.list.take() {
                     Some(lane) => lane,
@@ -156,7 +160,9 @@ impl Fetcher {
     fn work(&mut self, token: Token, operation: Operation) -> Result<(), Failure> {
         let lane = match self.jobs.entry(token) {
             Entry::Occupied(lane) => lane.into_mut(),
-            Entry::Vacant(place) if matches!(operation, Operation::Resolve(_)) => {
+            Entry::Vacant(place)
+                if matches!(operation, Operation::Resolve(_) | Operation::Begin(_)) =>
+            {
                 let mut job = Job::new(Arc::clone(&self.config));
                 place.insert(Lane::start(
                     &self.report,

@@ -2,6 +2,7 @@
 
 use crate::part::{is_locked, place_of};
 use messages::model_name::{Named, Quantization, Unresolved, matching, resolve};
+use messages::placer::STAGING_FOLDER;
 use messages::ports::fetcher::MEMBERS_FOLDER;
 use messages::wire::files::{model_name, whisper_name};
 use models::{OllamaManifest, is_companion, is_draft, real_path, repo_of};
@@ -394,7 +395,7 @@ fn files_below_any(folder: &Path, depth: u32) -> Vec<PathBuf> {
         }
         // Links to files are followed, those to folders may lead in a circle.
         if path.is_dir() && !path.is_symlink() {
-            if depth > 1 {
+            if depth > 1 && !path.ends_with(STAGING_FOLDER) {
                 found.extend(files_below_any(&path, depth - 1));
             }
         } else {

@@ -101,7 +101,7 @@ impl Host {
             let event = match command {
                 Command::Load => Event::Loaded(Vec::new()),
                 Command::Save(token, _) => Event::Saved(token, true),
-                Command::Reset | Command::Work(..) | Command::End(_) => {
+                Command::Reset | Command::Work(..) | Command::End(_) | Command::Placed(..) => {
                     return self
                         .fetcher
                         .command(command)

@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::response::Response;
 use driver_api::server::{ApiError, Listener, ok, snapshot};
+use messages::catalog_publisher::holds;
 use messages::observer::{Inventory, ModelUse};
 use messages::{Abilities, Condition, Hold, Label};
 use std::collections::BTreeMap;
@@ -87,12 +88,6 @@ driver_api::replies! {
         bytes: u64 = model.file_bytes,
         abilities: Abilities = model.abilities,
     }
-}
-
-/// An estimate without a model's header. The system keeps a quarter of the main memory, up to 4
-/// GiB, and a ninth of the rest stays for the context.
-fn holds(memory: u64, gpu: u64) -> u64 {
-    (memory - (memory / 4).min(4 << 30) + gpu) / 9 * 8
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ fn start(mesh: &mut Mesh) {
         machine: messages::catalog_publisher::Machine::default(),
         control: false,
         lan: false,
+        placer: false,
         library_hub: None,
         downloads: false,
         splits: false,

@@ -393,6 +393,8 @@ pub(crate) enum Actor {
     StageRunner,
     /// The actor that carries out multi-step membership changes.
     Steward,
+    /// The `Placer`.
+    Placer,
     /// The `Waker`.
     Waker,
     /// The `Locator`.

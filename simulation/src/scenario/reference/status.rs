@@ -211,6 +211,7 @@ fn followers(mesh: &Mesh, shown: &MembersFact, differences: &mut Differences<'_>
         is_open: mesh.accepting(node) != Accepting::Busy,
         shares_files: !mesh.has_set(node, &Setting::ShareFiles(false)),
         gossips: mesh.gossips(node),
+        budget: mesh.disk_budget(node),
     };
     let views = mesh.reasons(node).into_iter().flat_map(|it| &it.views);
     // Other actors only subscribe on demand.

@@ -409,6 +409,7 @@ fn a_sleeping_member_is_not_a_problem_until_it_fails_to_wake() {
             node: PEER,
             state,
             models: vec![],
+            files: vec![],
         };
         advice_for_lost(
             true,

@@ -6,6 +6,7 @@ use crate::client::{Hub, HubError};
 use crate::part::{BUFFER, Part, bytes_at, part_of};
 use crate::{LocalModels, gigabytes};
 use messages::downloader::{Downloaded, Failure};
+use messages::placer::STAGING_FOLDER;
 use messages::ports::fetcher::{Disconnect, DownloadPlan, Operation, Outcome, RemoteFile};
 use messages::wire::files::{PIECE_BYTES, model_name};
 use messages::{Micros, ModelId};
@@ -238,7 +239,7 @@ impl Job {
             fs::metadata(&place).map_err(|error| on_disk(&place, &error))?;
         }
         let (file, place) = self.file(0)?;
-        let path = place.display().to_string();
+        let mut path = place.display().to_string();
         let id = || models::resolve(&path, &self.config.home).map(|model| model.id());
         if let Some((plan, _)) = &self.plan
             && expected.is_some_and(|expected| id() != Ok(expected))
@@ -246,6 +247,12 @@ impl Job {
             let folder = self.folder(plan);
             fs::remove_dir_all(&folder).map_err(|error| on_disk(&folder, &error))?;
             return Ok(Outcome::Damaged);
+        }
+        let staged = self.plan.as_ref().map(|(plan, _)| Path::new(&plan.folder));
+        if let Some(name) = staged.and_then(|it| it.strip_prefix(STAGING_FOLDER).ok()?.to_str()) {
+            let folder = super::placed::publish(&self.config.home, name);
+            let folder = folder.map_err(|error| on_disk(&place, &error))?;
+            path = folder.join(&file.path).display().to_string();
         }
         let name = match &*file.path {
             models::SPEAKERS_FILE => crate::SPEAKERS.to_owned(),

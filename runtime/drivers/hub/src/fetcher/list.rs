@@ -1,8 +1,10 @@
 //! The stored list of a node's downloads: a JSON array in the folder of downloads.
 
+use super::placed;
 use crate::LocalModels;
 use crate::part::part_of;
 use host::Locked;
+use messages::placer::Listing;
 use messages::ports::fetcher::{Command, Event, Unfinished};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
@@ -26,6 +28,16 @@ pub(super) fn run(home: &Path, command: Command, is_ended: &AtomicBool) -> Optio
         Command::Load => Event::Loaded(read(&folder).inspect_err(warn).unwrap_or_default()),
         Command::Save(token, all) => {
             Event::Saved(token, write(&folder, &all).inspect_err(warn).is_ok())
+        }
+        Command::Placed(token, delete, mut missing) => {
+            for folder in delete {
+                if let Err(error) = placed::delete(home, &folder) {
+                    tracing::warn!("the copy {} was not deleted: {error}", folder.name);
+                }
+            }
+            missing.retain(|path| !Path::new(path).is_file());
+            let folders = placed::list(home);
+            Event::Placed(token, Listing { folders, missing })
         }
         Command::Reset | Command::Work(..) | Command::End(_) => return None,
     })

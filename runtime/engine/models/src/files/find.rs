@@ -3,6 +3,7 @@
 
 use super::BUILTIN;
 use messages::limits::NAME_BYTES_MAX;
+use messages::placer::{PLACED_FOLDER, STAGING_FOLDER};
 use messages::ports::fetcher::MEMBERS_FOLDER;
 use messages::ports::model_store::HomeFile;
 use messages::wire::files::whisper_name;
@@ -107,7 +108,7 @@ pub fn home_files(home: &Path) -> Vec<HomeFile> {
 pub fn repo_of(root: &Path, file: &Path) -> Option<String> {
     let mut folders = file.parent()?.strip_prefix(root).ok()?.iter();
     let (org, repo) = (folders.next()?.to_str()?, folders.next()?.to_str()?);
-    (org != MEMBERS_FOLDER).then(|| format!("{org}/{repo}"))
+    (org != MEMBERS_FOLDER && org != PLACED_FOLDER).then(|| format!("{org}/{repo}"))
 }
 
 /// Resolves symlinks in a file's parent directories, so that paths can be compared.
@@ -128,7 +129,11 @@ fn models_below(folder: PathBuf, depth_max: u32) -> Vec<PathBuf> {
             let is_known = name.ends_with(".gguf") || whisper_name(&name).is_some();
             if is_known && !super::is_draft(&path) {
                 found.extend(whole(&path).map(|first| (depth, first)));
-            } else if depth < depth_max && path.is_dir() && !path.is_symlink() {
+            } else if depth < depth_max
+                && path.is_dir()
+                && !path.is_symlink()
+                && name != STAGING_FOLDER
+            {
                 folders.push((path, depth + 1));
             }
         }

@@ -1,0 +1,201 @@
+//! Tests of the removal lease and of the ranking. The simulator tests whole networks.
+
+use crate::Placer;
+use crate::copies::LocalCopy;
+use crate::plan::{Computer, Presence, plan};
+use crate::removal::{LEASE, Planned, Removals};
+use kernel::{Bench, Ctx, Entropy, Machine};
+use messages::downloader::Served;
+use messages::placer::{CopyId, Folder, Input, Listing, Obstacle, Order, Seed};
+use messages::{
+    Budget, CopyState, Holding, Holdings, List, Micros, ModelId, Mono, NetworkId, NodeId, Now,
+    Target, Token, Wall,
+};
+use std::collections::BTreeMap;
+
+const MODEL: ModelId = ModelId([9; 32]);
+const NETWORK: NetworkId = NetworkId([1; 32]);
+
+fn targets(copies: u8) -> [(ModelId, Target); 1] {
+    let bytes = 10;
+    [(
+        MODEL,
+        Target {
+            copies,
+            bytes,
+            ..Target::default()
+        },
+    )]
+}
+
+fn holdings(state: Option<CopyState>) -> Holdings {
+    let holding = |state| Holding {
+        model: MODEL,
+        state,
+        bytes: 10,
+        chosen: Wall(0),
+    };
+    Holdings {
+        budget: Budget {
+            bytes: 10,
+            speed: 100,
+        },
+        holds: 10,
+        copies: List::truncated(state.map(holding)),
+        ..Holdings::default()
+    }
+}
+
+fn computers(all: &[Holdings]) -> Vec<Computer<'_>> {
+    let computer = |(number, holdings): (u8, _)| {
+        let has_it = Holdings::state_of(holdings, MODEL).is_some_and(CopyState::is_on_disk);
+        Computer {
+            node: NodeId([number; 32]),
+            holdings: Some(holdings),
+            is_available: true,
+            is_stalled: false,
+            copies: has_it
+                .then_some((MODEL, Presence::Online))
+                .into_iter()
+                .collect(),
+        }
+    };
+    (0..).zip(all).map(computer).collect()
+}
+
+#[test]
+fn ranks_by_fit_wakefulness_and_speed() {
+    let mut all = vec![holdings(None); 6];
+    (all[0].budget.speed, all[1].budget.speed) = (10, 1_000);
+    (all[2].sleeps, all[2].budget.speed) = (true, 10_000);
+    (all[3].holds, all[4].budget.bytes, all[5].budget.bytes) = (9, 9, 0);
+    let plan = &plan(&targets(5), &computers(&all))[0];
+    assert_eq!(
+        Vec::from_iter(plan.candidates.iter().map(|it| it.0.0[0])),
+        [1, 0, 2]
+    );
+    let obstacles = Vec::from_iter(plan.obstacles.iter().map(|it| it.1));
+    assert_eq!(
+        (plan.unmet(), obstacles),
+        (2, vec![Obstacle::NoMemory, Obstacle::NoRoom])
+    );
+}
+
+/// Node 0, beside node 1.
+struct Pair {
+    all: [Holdings; 2],
+    removals: Removals,
+    copies: BTreeMap<ModelId, LocalCopy>,
+    entropy: Entropy,
+}
+
+impl Pair {
+    fn new(own: CopyState, other: CopyState) -> Self {
+        let all = [own, other].map(|it| holdings(Some(it)));
+        Self {
+            copies: [(MODEL, LocalCopy::restore(&all[0].copies[0]))].into(),
+            all,
+            removals: Removals::default(),
+            entropy: Entropy::from_number(1),
+        }
+    }
+
+    fn advance(&mut self, mono: Micros, wall: Micros) -> Option<ModelId> {
+        let (targets, computers) = (targets(1), computers(&self.all));
+        let planned = Planned {
+            me: NodeId([0; 32]),
+            targets: &targets,
+            plans: &plan(&targets, &computers),
+            computers: &computers,
+        };
+        let now = Now {
+            mono: Mono(mono.0),
+            wall: Wall(wall.0),
+        };
+        (self.removals).advance(now, &planned, &mut self.copies, &mut self.entropy)
+    }
+}
+
+#[test]
+fn promise_counts_only_while_its_round_is_fresh_by_both_clocks() {
+    let soon = Micros::from_secs(1);
+    for (mono, wall, is_removed) in [
+        (soon, soon, true),
+        (LEASE, soon, false),
+        (soon, LEASE, false),
+    ] {
+        let mut pair = Pair::new(CopyState::Leaving, CopyState::Placed);
+        pair.all[1].promises = List::truncated([7]);
+        assert_eq!(
+            [0; 2].map(|_| pair.advance(Micros::ZERO, Micros::ZERO)),
+            [None; 2]
+        );
+        pair.all[1].promises = List::truncated(pair.removals.published().map(|it| it.1));
+        assert_eq!(pair.advance(mono, wall).is_some(), is_removed);
+    }
+}
+
+#[test]
+fn promiser_starts_no_removal_during_its_lease() {
+    let mut pair = Pair::new(CopyState::Placed, CopyState::Leaving);
+    pair.all[1].removal = Some((MODEL, 7));
+    pair.advance(Micros::ZERO, Micros::ZERO);
+    assert_eq!(pair.removals.promises, [7]);
+    // The other's deletion is not in its record yet, and this node's budget is withdrawn.
+    pair.all = Pair::new(CopyState::Leaving, CopyState::Placed).all;
+    pair.copies
+        .get_mut(&MODEL)
+        .unwrap()
+        .enter(Some(CopyState::Leaving));
+    for (time, may_start) in [(LEASE - Micros(1), false), (LEASE, true)] {
+        pair.advance(time, time);
+        assert_eq!(pair.removals.published().is_some(), may_start);
+    }
+}
+
+fn bench() -> Bench<Placer> {
+    let placer = Placer::new(Seed { holds: Some(10) }, Ctx::seeded(1));
+    Bench::new(placer, Wall(0))
+}
+
+#[test]
+fn follows_its_transition_table() {
+    let order = Order {
+        network: NETWORK,
+        source: Served {
+            name: String::new(),
+            model: MODEL,
+            nodes: Vec::new(),
+        },
+        bytes_max: 10,
+    };
+    let inputs = [("order ends", Input::Copied(order.copy(), Ok(())))];
+    let phases = ["idle", "copying"];
+    kernel::check_transitions(include_str!("lib.rs"), &phases, &inputs, |phase, input| {
+        let mut bench = bench();
+        bench.actor.order = (phase == "copying").then(|| order.clone());
+        bench.tell(input.clone());
+        bench.actor.view().phase
+    });
+}
+
+#[test]
+fn deletes_only_the_copies_of_networks_that_it_has_left() {
+    let folder = |network| Folder {
+        name: CopyId {
+            network,
+            model: MODEL,
+        }
+        .folder(),
+        bytes: 10,
+        is_complete: true,
+    };
+    let (kept, left) = (folder(NETWORK), folder(NetworkId([2; 32])));
+    for (joined, deleted) in [(None, vec![]), (Some(vec![NETWORK]), vec![left.clone()])] {
+        let mut bench = bench();
+        (bench.actor.joined, bench.actor.listing) = (joined, Some(Token(1)));
+        let (folders, missing) = (vec![kept.clone(), left.clone()], Vec::new());
+        bench.tell(Input::Listing(Token(1), Listing { folders, missing }));
+        assert_eq!(bench.actor.deleted, deleted);
+    }
+}

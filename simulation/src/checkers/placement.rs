@@ -1,0 +1,115 @@
+//! Placement stays within what users allow, and never takes a copy that is needed.
+//!
+//! An order needs a budget with room for the model, and a node that is not held. When a complete
+//! copy is deleted, as many other disks as its target asks for have the model, and at least one.
+
+use super::{Checker, EventContext, Findings, Seen};
+use crate::drivers::fetcher::Numbered;
+use crate::event::NodeIndex;
+use crate::world::World;
+use kernel::TraceEvent;
+use messages::placer::{CopyId, Input, Order};
+use messages::ports::fetcher::Command;
+use messages::{Address, Kind, Message, ModelId, NetworkId, Target, downloader};
+use std::collections::BTreeMap;
+
+#[derive(Default)]
+pub(super) struct Placement(BTreeMap<NodeIndex, Placer>);
+
+/// What one placer has been told, and what it has done during the current event.
+#[derive(Default)]
+struct Placer {
+    networks: Vec<NetworkId>,
+    budget: u64,
+    is_closed: bool,
+    is_held: bool,
+    targets: BTreeMap<ModelId, u8>,
+    order: Option<Order>,
+    new_order: Option<ModelId>,
+    deleted: Vec<ModelId>,
+}
+
+impl Placer {
+    fn on_input(&mut self, input: &Input, found: &Findings) {
+        if let Input::Network(view) = input {
+            self.networks.clone_from(&view.all);
+            (self.budget, self.is_closed) = (view.sharing.budget.bytes, !view.sharing.is_open);
+        } else if let Input::Terms { is_held, .. } = input {
+            self.is_held = *is_held;
+        } else if let Input::Records(records) = input {
+            for ((kind, author, id), value) in &records.values {
+                if (*kind, found.index(*author)) == (Kind::TARGET, Some(0))
+                    && let (Ok(model), Some(value)) = (id.parse(), value)
+                    && let Ok(target) = Target::decode(value)
+                {
+                    self.targets.insert(model, target.copies);
+                }
+            }
+        }
+    }
+}
+
+impl Checker for Placement {
+    fn see(&mut self, at: &EventContext, seen: &Seen<'_>, found: &mut Findings) {
+        let Seen::Step(Address::Placer, _, event) = seen else {
+            return;
+        };
+        let placer = self.0.entry(at.node).or_default();
+        if let TraceEvent::Message(message) = event
+            && let Message::Placer(input) = &**message
+        {
+            placer.on_input(input, found);
+        }
+        for (_, message) in seen.told() {
+            if let Message::Downloader(downloader::Input::Place(order)) = message {
+                let order = order.as_deref().cloned();
+                if std::mem::replace(&mut placer.order, order) != placer.order {
+                    placer.new_order = placer.order.as_ref().map(|it| it.source.model);
+                }
+            } else if let Message::Fetcher(Command::Placed(_, folders, _)) = message {
+                let complete = folders.iter().filter(|it| it.is_complete);
+                // The copies of a network that the node has left are of no use to it.
+                let models = complete.flat_map(|it| {
+                    let networks = placer.networks.iter();
+                    networks.filter_map(|network| CopyId::model_in(&it.name, *network))
+                });
+                placer.deleted.extend(models);
+            }
+        }
+    }
+
+    fn after(&mut self, world: &World, node: NodeIndex, found: &mut Findings) {
+        let Some(placer) = self.0.get_mut(&node) else {
+            return;
+        };
+        if let Some(model) = placer.new_order.take().and_then(Numbered::with_id) {
+            let folders = world.nodes[node].disk.downloads.folders().into_iter();
+            let others = folders.filter(|it| !it.name.ends_with(&model.id().to_string()));
+            if placer.budget == 0 || placer.is_held || placer.is_closed {
+                found.report(node, "a copy is made without its user's consent");
+            } else if others.map(|it| it.bytes).sum::<u64>() + model.bytes() > placer.budget {
+                found.report(node, "a copy exceeds the disk budget");
+            }
+        }
+        for model in placer.deleted.drain(..).filter_map(Numbered::with_id) {
+            let others = world.nodes.iter().filter(|it| it.index != node);
+            let copies = others.filter(|it| model.is_on(&it.disk)).count() as u64;
+            // A user may delete a copy just after its node has promised to keep it.
+            let excused: u64 = world
+                .nodes
+                .iter()
+                .map(|it| it.disk.downloads.deleted_by_user)
+                .sum();
+            let wanted = placer
+                .targets
+                .get(&model.id())
+                .map_or(u8::MAX, |it| *it.max(&1));
+            if copies + excused < wanted.into() {
+                found.report(
+                    node,
+                    format!("a copy is removed while {copies} of {wanted} remain"),
+                );
+            }
+        }
+    }
+}
