@@ -218,6 +218,7 @@ browser: bins ## The other stories in Chromium and one in Firefox, with nodes th
 	$(call STORY,inside)
 	$(call STORY,media)
 	$(call STORY,together)
+	$(call STORY,copies)
 
 router: bins ## A new router and a sleeping computer, in network namespaces [root linux]
 	@.ci/setup router

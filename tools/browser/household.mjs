@@ -79,7 +79,7 @@ await inBrowser(async (open, faults) => {
   await row(desk, /laptop.*Anna.*Online/).waitFor();
   assert.match(await ask(laptop), /on \w+’s desk/);
   await go(desk, "Models");
-  await row(desk, /Tiny.*Loaded.*Fits on desk and laptop/).waitFor();
+  await row(desk, /Tiny.*Loaded.*Only on desk.*Keep copies/).waitFor();
   await look(desk, "models");
   await row(desk, /Tiny.*Loaded/).getByRole("button", { name: /^Test speed/ }).click();
   await desk.getByText(/^(Fast|Slow).* words a second/).waitFor();

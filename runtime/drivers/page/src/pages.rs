@@ -56,6 +56,7 @@ const VIEWS: &[File] = files![
     "limits.js",
     "lending.js",
     "catalog.js",
+    "copies.js",
     "bench.js",
     "managed.js",
     "invitations.js",

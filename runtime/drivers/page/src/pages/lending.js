@@ -1,6 +1,7 @@
 // The settings of what this computer lends: when, how much memory, and to how many at once.
 
 import { ask } from "./api.js";
+import * as copies from "./copies.js";
 import { button, dialog, field, head, make, note, size, toggle } from "./dom.js";
 import { all, status } from "./inventory.js";
 import { withRestart } from "./maintenance.js";
@@ -21,7 +22,7 @@ const switches = slow(2_000, () => question("switches"));
 
 /** @returns {Promise<unknown>} */
 export const load = () =>
-  Promise.all([switches.load(null), session.maintains && settings.load(status().boot)]);
+  Promise.all([switches.load(null), copies.load(), session.maintains && settings.load(status().boot)]);
 
 /** @returns {Partial<import("./schema.js").Limits>} */
 const ownRules = () => rules.value ?? {};
@@ -124,6 +125,7 @@ export function limits() {
   return [
     row("Requests at once", editCap, [most ? `At most ${most} from members.` : "No limit."]),
     now && row("Memory and context", () => editLimits(now), limitsInWords(now)),
+    ...copies.budgets(),
   ];
 }
 

@@ -2,15 +2,17 @@
 
 import { benchButton } from "./bench.js";
 import * as catalog from "./catalog.js";
+import * as copies from "./copies.js";
 import * as dom from "./dom.js";
 import * as inventory from "./inventory.js";
 import { node, task } from "./node.js";
 import * as together from "./together.js";
 
 const { actions, button, head, make, note, size, table } = dom;
-const { badges, fitsOn, namesOf } = inventory;
+const { badges } = inventory;
 
-export const load = () => Promise.all([catalog.load(), inventory.load(), together.load(true)]);
+export const load = () =>
+  Promise.all([catalog.load(), copies.load(), inventory.load(), together.load(true)]);
 
 const get = (model) => catalog.here().get(model);
 
@@ -71,8 +73,9 @@ function ownRow(name, kept, file) {
     modelName(name, known),
     // The node's own words say with whom a model that is too large would run.
     modelState(state, text || (kept && fitHere(kept))),
-    known?.bytes ? fitsOn(known.bytes) : "",
+    served ? copies.where(name) : "",
     actions(
+      copies.keepButton(name),
       together.offer(name, isTooLarge ? kept.bytes : Infinity),
       !twin && button(action, () => task("load", { model: name, loaded }), { of: name }),
       state === "loaded" && !known?.abilities?.speech && !known?.abilities?.vectors && benchButton(name),
@@ -91,41 +94,31 @@ export function ownModels() {
   const kept = byName((catalog.fit.value?.models ?? []).toReversed(), "name");
   const names = [...new Set([...files.keys(), ...kept.keys()])].toSorted();
   const rows = names.map((name) => ownRow(name, kept.get(name), files.get(name)));
-  for (const it of inventory.withoutFile(names)) rows.push([it.name, modelName(it.name, it), modelState("served"), "", ""]);
-  return rows.length > 0 && table("On this computer", ["Model", "Status", "Memory", ""], rows);
+  for (const it of inventory.withoutFile(names)) rows.push([it.name, modelName(it.name, it), modelState("served"), copies.where(it.name), ""]);
+  return rows.length > 0 && table("On this computer", ["Model", "Status", "Where", ""], rows);
 }
 
 function otherModels() {
   const { [node.status.node]: own, ...others } = inventory.all();
-  const all = Object.entries(others).flatMap(([id, { models }]) =>
-    models.map((it) => ({ id, ...it })),
-  );
+  const byName = Map.groupBy(Object.values(others).flatMap((it) => it.models), (it) => it.name);
+  const asleep = node.status.models.filter((it) => it.asleep).map((it) => it.id);
+  const names = new Set([...byName.keys(), ...asleep, ...copies.kept()]);
+  const { asFile } = copies;
+  const shown = new Set(own?.models.map((it) => asFile(it.name)));
+  for (const name of names) if (shown.size === shown.add(asFile(name)).size) names.delete(name);
   const isShared = (name) => node.status.peers.some(({ models }) => models.includes(name));
-  const rows = [...Map.groupBy(all, ({ name }) => name)].map(([name, copies]) => {
-    const canCopy = isShared(name) && !own?.models.some((it) => it.name === name);
-    const where = make("span", { text: namesOf(copies.map(({ id }) => id)) }, [
-      !isShared(name) && make("small", { text: "Not shared right now" }),
-    ]);
-    const copy = canCopy && button("Copy here", () => get(name), { of: name });
-    const [{ bytes }] = copies;
-    return [name, modelName(name, copies[0]), where, bytes ? fitsOn(bytes) : "", actions(copy)];
+  const rows = [...names].toSorted((a, b) => a.localeCompare(b)).map((name) => {
+    const copy = isShared(name) && copies.canCopy(name) && button("Copy here", () => get(name), { of: name });
+    return [name, modelName(name, byName.get(name)?.[0]), copies.where(name), actions(copies.keepButton(name), copy)];
   });
-  for (const { id: name } of node.status.models.filter((it) => it.asleep)) {
-    const sleepers = node.status.sleepers.filter(({ models }) => models.includes(name));
-    const where = make("span", { text: namesOf(sleepers.map((it) => it.node)) }, [
-      make("small", { text: "Asleep: a request wakes it" }),
-    ]);
-    if (rows.every(([key]) => key !== name)) rows.push([name, modelName(name, {}), where, "", ""]);
-  }
-  rows.sort(([a], [b]) => a.localeCompare(b));
-  return rows.length > 0 && table("On other computers", ["Model", "Where", "Memory", ""], rows);
+  return rows.length > 0 && table("On other computers", ["Model", "Where", ""], rows);
 }
 
 export function show() {
   const section = (title, content, none) =>
     make("section", {}, [make("h2", { text: title }), content || note(none)]);
   const isAlone = inventory.members().every((it) => it.node === node.status.node);
-  const none = "No other computer with a model is online.";
+  const none = "No other computer that is online has a further model.";
   return [
     head("h1", "Models", button("Add a file", addFile), button("Get by name", getByName)),
     catalog.downloadList(catalog.ownDownloads(), catalog.here()),
