@@ -43,6 +43,8 @@ mod mesh;
 mod moving;
 mod nostr;
 mod page;
+#[cfg(feature = "real")]
+mod placement;
 mod ports;
 mod proxies;
 #[cfg(feature = "llama")]

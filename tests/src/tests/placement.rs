@@ -1,0 +1,164 @@
+//! A network keeps copies of a real model, and replaces those that it loses.
+
+use super::real::file;
+use crate::{CHAT, Folder, Node, json_of, out, refused_with, run, stream, ticket, until};
+use serde_json::{Value, json};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, process::Command, thread};
+
+fn provider(model: &Path) -> Node {
+    let model = model.to_str().unwrap();
+    Node::serve(&Folder::new(), &["--threads", "1", "--model", model])
+}
+
+fn member(home: &Folder, owner: &Node) -> Node {
+    let node = Node::serve(home, &["--threads", "1", "--join", &ticket(owner)]);
+    until("it sees the model", || !availability(&node).is_null());
+    out(&node, &["network", "set", "disk-budget", "1GiB"]);
+    node
+}
+
+fn availability(node: &Node) -> Value {
+    json_of(node, &["models"])["availability"][0].clone()
+}
+
+fn wait_for_copies(node: &Node, count: usize, lost: &str) -> Vec<String> {
+    let mut ids: Vec<String> = Vec::new();
+    until("the target is met", || {
+        ids = serde_json::from_value(availability(node)["computers"].take()).unwrap();
+        ids.len() == count && ids.iter().all(|it| it != lost)
+    });
+    ids
+}
+
+fn wait_for_obstacle(node: &Node, words: &str) {
+    until(words, || {
+        availability(node)["progress"].to_string().contains(words)
+    });
+}
+
+fn placed_files(home: &Folder) -> usize {
+    let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
+    let folders = ["_placed", "_staging"].map(|it| home.path().join("models/hub").join(it));
+    let copies = folders.iter().flat_map(|it| entries(it));
+    copies.map(|it| entries(&it.path()).count()).sum()
+}
+
+/// Asks until told to stop, and returns the number of answers.
+fn keep_asking(api: &str, is_done: &AtomicBool) -> usize {
+    let messages = json!([{ "role": "user", "content": "Tell me a long story." }]);
+    let body = json!({ "model": "smol", "messages": messages, "max_tokens": 40, "stream": true });
+    let mut answers = 0;
+    while !is_done.load(Ordering::Relaxed) {
+        let mut answer = stream(api, CHAT, &body.to_string());
+        answer.read_all();
+        assert_eq!((answer.status, &answer.errors[..]), (200, &[][..]));
+        assert!(answer.finish.is_some());
+        answers += 1;
+    }
+    answers
+}
+
+/// Stops the load even if the test fails.
+struct Done<'a>(&'a AtomicBool);
+
+impl Drop for Done<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn three_providers_are_destroyed_in_turn_and_no_answer_fails() {
+    let mut nodes = vec![provider(&file("smol.gguf"))];
+    nodes[0].wait_for_model("smol", true);
+    for _ in 0..5 {
+        nodes.push(member(&Folder::new(), &nodes[0]));
+    }
+    assert_eq!(availability(&nodes[1])["survives_loss"], false);
+    let keep = ["models", "keep", "SMOL", "--copies", "3", "--grace", "2s"];
+    refused_with(&nodes[1], &keep, "Only an owner");
+    out(&nodes[0], &keep);
+    let first = wait_for_copies(&nodes[0], 3, "");
+    let (providers, others): (Vec<_>, Vec<_>) =
+        nodes.into_iter().partition(|it| first.contains(&it.id));
+    assert!(others.iter().all(|it| placed_files(&it.home) == 0));
+    let (entry, is_done) = (&others[0], AtomicBool::new(false));
+    let (api, is_done) = (&entry.api, &is_done);
+    thread::scope(|scope| {
+        let done = Done(is_done);
+        let load = scope.spawn(|| keep_asking(api, is_done));
+        // The owner goes first, so the rest is repaired without it.
+        for mut lost in providers {
+            lost.kill();
+            wait_for_copies(entry, 3, &lost.id);
+        }
+        drop(done);
+        assert!(load.join().unwrap() >= 3);
+    });
+    assert!(others.iter().all(|it| placed_files(&it.home) > 0));
+    assert_eq!(availability(entry)["survives_loss"], true);
+}
+
+#[test]
+fn copy_answers_to_an_ollama_name_and_pull_makes_it_the_users_own() {
+    let named = format!("smol:135m={}", file("smol.gguf").display());
+    let mut owner = provider(Path::new(&named));
+    let other = member(&Folder::new(), &owner);
+    out(&owner, &["models", "keep", "smol:135m", "--copies", "2"]);
+    wait_for_copies(&other, 2, "");
+    owner.kill();
+    other.wait_for_model("smol:135m", false);
+    let messages = json!([{ "role": "user", "content": "Hi" }]);
+    let body = json!({ "model": "smol:135m", "messages": messages, "max_tokens": 1 });
+    assert_eq!(crate::post(&other.api, CHAT, &body.to_string()).status, 200);
+    out(&other, &["pull", "smol-135m"]);
+    assert_eq!(placed_files(&other.home), 0);
+    until("it answers from its new folder", || {
+        crate::post(&other.api, CHAT, &body.to_string()).status == 200
+    });
+}
+
+#[test]
+fn damaged_source_leaves_a_status_and_no_partial_model() {
+    let folder = Folder::new();
+    let path = folder.path().join("smol.gguf");
+    fs::copy(file("smol.gguf"), &path).unwrap();
+    let owner = provider(&path);
+    owner.wait_for_model("smol", true);
+    let other = member(&Folder::new(), &owner);
+    // A failing disk changes neither the size nor the time.
+    let source = fs::File::options().write(true).open(&path).unwrap();
+    let modified = source.metadata().unwrap().modified().unwrap();
+    source.write_all_at(&[0x55; 4_096], 80 << 20).unwrap();
+    source.set_modified(modified).unwrap();
+    out(&owner, &["models", "keep", "smol", "--copies", "2"]);
+    wait_for_obstacle(&owner, "the source is damaged");
+    until("nothing is left", || placed_files(&other.home) == 0);
+    assert_eq!(availability(&other)["computers"], json!([owner.id]));
+}
+
+#[test]
+fn full_disk_leaves_a_status_and_no_partial_model_as_root() {
+    super::in_own_network(|| {
+        super::ip("link set lo up");
+        let (home, mut mount) = (Folder::new(), Command::new("mount"));
+        mount.args(["-t", "tmpfs", "-o", "size=60m,mode=700", "small"]);
+        assert!(mount.arg(home.path()).status().unwrap().success());
+        let owner = provider(&file("smol.gguf"));
+        owner.wait_for_model("smol", true);
+        let other = member(&home, &owner);
+        out(&owner, &["models", "keep", "smol", "--copies", "2"]);
+        wait_for_obstacle(&owner, "its disk may be full");
+        until("nothing is left", || placed_files(&other.home) == 0);
+        let report = String::from_utf8(run(&owner, &["doctor"]).stdout).unwrap();
+        assert!(report.contains("its disk may be full"), "{report}");
+        let metrics = crate::get(&owner.console, "/metrics").text();
+        let unmet = metrics
+            .lines()
+            .find(|it| it.starts_with("mesh_model_copies_unmet"));
+        assert!(unmet.is_some_and(|it| it.ends_with(" 1")), "{metrics}");
+    });
+}
