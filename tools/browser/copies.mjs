@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { TINY, startHub } from "./hub.mjs";
-import { inBrowser, look, run, serve } from "./nodes.mjs";
+import { inBrowser, look, serve } from "./nodes.mjs";
 import { fillIn, go, introduce, invite, join, openComputer, row } from "./steps.mjs";
 
 await startHub({ "some/Tiny-GGUF": { files: { "Tiny-Q8_0.gguf": TINY } } });
@@ -14,7 +14,8 @@ await inBrowser(async (open) => {
   const [anna, ben] = [await open(tower.management), await open(mac.management)];
   await introduce(anna, "Anna", "tower");
   await introduce(ben, "Ben", "mac");
-  run("tower", "pull", "some/Tiny-GGUF");
+  await go(anna, "Models");
+  await fillIn(anna, "Get by name", { Model: "some/Tiny-GGUF" }, "Get");
   await join(ben, await invite(anna, { Name: "Ben" }));
 
   // Only an owner can set a target, and it says why it cannot be met.
@@ -23,7 +24,7 @@ await inBrowser(async (open) => {
   assert.equal(await ben.getByRole("button", { name: /^Keep copies/ }).count(), 0);
   await go(anna, "Models");
   await row(anna, /Tiny.*Only on tower/).waitFor();
-  await fillIn(anna, "Keep copies of Tiny", { Copies: "2" }, "Keep");
+  await fillIn(anna, "Keep copies of Tiny-Q8_0", { Copies: "2" }, "Keep");
   await row(anna, /Tiny.*no further computer has a disk budget/).waitFor();
   await look(anna, "only-one-copy");
 

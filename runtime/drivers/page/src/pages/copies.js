@@ -107,8 +107,10 @@ function budgetRow(network) {
   const value = bytes ? Number((bytes / GB).toFixed(2)) : "";
   const amount = { type: "number", min: 0.01, step: "any", placeholder: "None", value, hint };
   /** @type {(values: Record<string, string>) => Promise<unknown>} */
-  const submit = ({ gb }) =>
-    task("set", { network: network.id, setting: "disk-budget", value: gb ? `${gb}GB` : "off" });
+  const submit = ({ gb }) => {
+    const asked = gb ? String(Math.round(Number(gb) * GB)) : "off";
+    return task("set", { network: network.id, setting: "disk-budget", value: asked });
+  };
   const edit = () => dialog(title, [field("Space, in GB", "gb", amount)], { action: "Save", submit });
   const given = bytes ? `Up to ${size(bytes)} for copies of the network's models.` : "None.";
   return make("section", {}, [

@@ -118,7 +118,7 @@ export function show() {
   const section = (title, content, none) =>
     make("section", {}, [make("h2", { text: title }), content || note(none)]);
   const isAlone = inventory.members().every((it) => it.node === node.status.node);
-  const none = "No other computer that is online has a further model.";
+  const none = "The computers that are online have no other models.";
   return [
     head("h1", "Models", button("Add a file", addFile), button("Get by name", getByName)),
     catalog.downloadList(catalog.ownDownloads(), catalog.here()),
