@@ -9,7 +9,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { folder, inBrowser, look, press, run, scan, serve } from "./nodes.mjs";
-import { ask, buttonOf, expectFailed, go, introduce } from "./steps.mjs";
+import { ask, buttonOf, expectFailed, go } from "./steps.mjs";
 
 const GUIDE = readFileSync(new URL("../../docs/guides/proxies.md", import.meta.url), "utf8");
 const TRUSTING = { ignoreHTTPSErrors: true };
@@ -64,7 +64,8 @@ async function logIn(page, key) {
 
 async function openPhoneDialog(open, node) {
   const desk = await open(node.management);
-  await introduce(desk, "Anna", "desk");
+  await desk.getByLabel("Your name").fill("Anna");
+  await press(desk, "Continue");
   await go(desk, "Computers");
   await press(desk, "Use on your phone");
   return desk;
