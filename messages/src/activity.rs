@@ -4,6 +4,7 @@ use crate::bounded::{Label, List};
 use crate::limits::{LOG_LINE_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::request_proxy::{Failure, GaveUp};
 use crate::router::{Because, Loss, NoRoute, OTHERS_MAX, Other, Why, WhyNot};
+use crate::shared_prefill::NoHelper;
 use crate::{Address, DeviceId, EndReason, Micros, NodeId, Refusal, RequestId, Wall};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -137,6 +138,17 @@ pub enum Step {
     },
     /// The key's name and the client's own request id. Released consoles cannot decode it.
     Client(Label<REASON_BYTES_MAX>),
+    /// A helper prefills some of the layers. Released consoles cannot decode it, or the next one.
+    Helped {
+        helper: NodeId,
+        /// Its share of the layers.
+        percent: u8,
+        /// The estimated prefill time without any helper, and with all of them.
+        alone: Micros,
+        together: Micros,
+    },
+    /// The provider prefills a long prompt alone.
+    NotHelped(NoHelper),
 }
 
 impl Activity {
@@ -197,6 +209,8 @@ impl Step {
             Self::Abandoned => "abandoned",
             Self::Ignored { .. } => "ignored",
             Self::Client(_) => "client",
+            Self::Helped { .. } => "shared prefill",
+            Self::NotHelped(_) => "prefill alone",
         }
     }
 
@@ -268,6 +282,8 @@ impl Step {
             | Self::RoutedWithTime { .. }
             | Self::Ignored { .. }
             | Self::Client(_)
+            | Self::Helped { .. }
+            | Self::NotHelped(_)
             | Self::Abandoned => {}
         }
     }
@@ -279,6 +295,7 @@ impl Step {
             | Self::RoutedWithTime { provider, .. }
             | Self::Sent { provider, .. }
             | Self::Lost { provider, .. } => Some(*provider),
+            Self::Helped { helper, .. } => Some(*helper),
             Self::Computed { origin, .. } => *origin,
             Self::Received { .. }
             | Self::NotRouted { .. }
@@ -288,6 +305,7 @@ impl Step {
             | Self::Refused { .. }
             | Self::Ignored { .. }
             | Self::Client(_)
+            | Self::NotHelped(_)
             | Self::Abandoned => None,
         }
     }
@@ -321,6 +339,8 @@ impl Step {
             | Self::Lost { .. }
             | Self::Ignored { .. }
             | Self::Client(_)
+            | Self::Helped { .. }
+            | Self::NotHelped(_)
             | Self::FirstText => false,
         }
     }
@@ -365,6 +385,19 @@ impl fmt::Display for Step {
             }
             Self::Failed { why } => write!(f, "{why}"),
             Self::Refused { why } => write!(f, "{why}"),
+            Self::Helped {
+                percent,
+                alone,
+                together,
+                ..
+            } => {
+                let [alone, together] = [alone, together].map(|it| it.0.div_ceil(1_000_000));
+                write!(
+                    f,
+                    "{percent} % of the layers; about {together} s instead of {alone} s"
+                )
+            }
+            Self::NotHelped(why) => write!(f, "{why}"),
             Self::Abandoned => f.write_str("the client has disconnected, or needs no more text"),
         }
     }

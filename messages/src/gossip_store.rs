@@ -75,6 +75,8 @@ pub enum Setting {
     Standby(bool),
     /// The disk space that placement may use for this network. None by default.
     DiskBudget(crate::Budget),
+    /// Which members may help to prefill this node's long prompts.
+    SharedPrefill(crate::shared_prefill::SharedPrefill),
 }
 
 /// The other authors whose prompts and permissions this node uses.
@@ -244,6 +246,7 @@ pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<bytes:
         Setting::Auto(_) => "auto",
         Setting::Standby(_) => "standby",
         Setting::DiskBudget(_) => "disk_budget",
+        Setting::SharedPrefill(_) => "shared_prefill",
     };
     let key = Key {
         network,

@@ -72,6 +72,8 @@ pub enum Input {
     Asked(NodeId, cache::Question),
     /// From the transport: a peer's response to this worker's cache request.
     Answered(NodeId, cache::Question, cache::Answer),
+    /// From a local request or the requester's session: a helper prefills a job's first layers.
+    Link(Box<crate::wire::prefill::Link>),
 }
 
 /// The number of tokens between a local request's acknowledgements. The worker sends at most twice
@@ -112,7 +114,7 @@ impl Input {
     pub fn class(&self) -> Class {
         match self {
             Self::Job { job, .. } => Class::Data(crate::peer_session::job_weight(job)),
-            Self::Permit { .. } | Self::Asked(..) => Class::Data(256),
+            Self::Permit { .. } | Self::Asked(..) | Self::Link(_) => Class::Data(256),
             // Response bytes are already bounded by the worker's window.
             Self::Answered(..)
             | Self::Sink { .. }

@@ -71,6 +71,7 @@ pub mod request_proxy;
 pub mod roster;
 pub mod router;
 pub mod scheduler;
+pub mod shared_prefill;
 pub mod splitter;
 pub mod stage_host;
 pub mod steward;

@@ -118,6 +118,8 @@ pub enum Input {
     Permit(Box<crate::wire::cache::Permit>),
     /// From the waker: ask the peer to wake this member.
     Wake(NodeId),
+    /// From a request: a helper prefills the first layers of its job at the peer.
+    Helper(Box<crate::wire::prefill::Link>),
 }
 
 /// The roster's verdict on a credential.
@@ -173,7 +175,7 @@ impl Input {
             Self::Inbound { job, .. } | Self::Open { job, .. } => Class::Data(job_weight(job)),
             Self::Frame { frame, .. } => Class::Frame(frame.weight()),
             Self::Gossip(gossip) => Class::Frame(gossip.weight()),
-            Self::Room(_) | Self::Permit(_) | Self::Wake(_) => Class::Data(256),
+            Self::Room(_) | Self::Permit(_) | Self::Wake(_) | Self::Helper(_) => Class::Data(256),
             Self::Link { .. }
             | Self::LinkDown { .. }
             | Self::BadFrame { .. }

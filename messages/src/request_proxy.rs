@@ -4,6 +4,7 @@ use crate::bounded::{Label, List};
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::preset::{Given, Stops};
 use crate::router::{Choice, NoRoute, NodeFilter, OTHERS_MAX, Other};
+use crate::shared_prefill::{Chain, NoHelper};
 use crate::wire::latest::JobReply;
 use crate::{
     Audience, Class, DailyLimit, Digest, Micros, NodeId, Options, Prompt, Refusal, RequestId,
@@ -17,6 +18,8 @@ pub const NONE_ALLOWED: &str = "The chosen computers cannot run this model by th
 
 /// The first attempt number for follower jobs, chosen not to collide with regular attempts.
 pub const FOLLOWERS_FROM: u32 = 1 << 31;
+/// The first attempt number for the jobs of prefill helpers, which are followers too.
+pub const HELPERS_FROM: u32 = 3 << 30;
 
 /// Startup parameters for a request actor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -54,6 +57,8 @@ pub struct Seed {
     pub wish: Option<NodeFilter>,
     /// The computers allowed to see the request.
     pub audience: Audience,
+    /// The user's linked computers, which may help with a long prompt by default.
+    pub linked: Vec<NodeId>,
     /// Whether to report each provider to the gateway before sending it the job. Otherwise
     /// providers that do not accept are reported later.
     pub names_early: bool,
@@ -102,6 +107,11 @@ pub enum Input {
     Taken,
     /// From the gateway: restrict the request to this audience from now on.
     Narrow(Audience),
+    /// From the router: the helpers for this attempt's prefill, or why there are none.
+    Helpers {
+        attempt: u32,
+        chain: Result<Box<Chain>, NoHelper>,
+    },
 }
 
 /// A backpressure signal from a bounded queue.
@@ -215,6 +225,7 @@ impl Input {
         match self {
             Self::Reply(reply) => Some(reply.attempt()),
             Self::Routed { attempt, .. }
+            | Self::Helpers { attempt, .. }
             | Self::Opened { attempt, .. }
             | Self::NotOpened { attempt, .. }
             | Self::Sending { attempt }
@@ -230,6 +241,7 @@ impl Input {
             Self::Reply(reply) if reply.is_last() => Class::Control,
             Self::Reply(reply) => Class::Data(reply.weight()),
             Self::Routed { .. }
+            | Self::Helpers { .. }
             | Self::Opened { .. }
             | Self::NotOpened { .. }
             | Self::Sending { .. }

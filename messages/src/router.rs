@@ -2,6 +2,7 @@
 
 use crate::bounded::{Label, List};
 use crate::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
+use crate::shared_prefill::{HelperSearch, SharedPrefill};
 use crate::wire::latest::{Load, SpareCapacity};
 use crate::{
     Accepting, Class, Coalesce, Compute, DeviceId, JobLevel, MediaKind, Micros, ModelAdvert,
@@ -68,6 +69,10 @@ pub enum Input {
     Kept(u64, CacheLocation),
     /// From a gossip store: whether this node's requests may have a standby in the network.
     Standby(NetworkId, bool),
+    /// From a gossip store: which of the network's members may help to prefill.
+    SharedPrefill(NetworkId, SharedPrefill),
+    /// From a request: this computer has refused to share a prefill of the model.
+    CannotHelp(Via, ModelId),
     /// From the lender: whether the owner is using this computer, which rules it out as a standby.
     Held(bool),
     /// From the waker: all members that can be woken. Requests are never routed to a sleeping
@@ -171,6 +176,8 @@ pub struct Query {
     pub wake: Wake,
     /// Set if the request uses only spare capacity. The router does not reply while there is none.
     pub background: Option<Background>,
+    /// Set to request prefill helpers instead of a provider.
+    pub helpers: Option<HelperSearch>,
 }
 
 /// The state of a background request.
@@ -257,6 +264,7 @@ impl Query {
             standby_for: None,
             wake: Wake::AllBut(List::new()),
             background: None,
+            helpers: None,
         }
     }
 }
@@ -682,10 +690,12 @@ impl Input {
             | Self::Outcome { .. }
             | Self::NoRoom { .. }
             | Self::Room(..)
+            | Self::CannotHelp(..)
             | Self::Kept(..) => Class::Data(256),
             Self::PeerGone { .. }
             | Self::Offered { .. }
             | Self::Standby(..)
+            | Self::SharedPrefill(..)
             | Self::Held(_)
             | Self::Sleepers(_) => Class::Control,
         }

@@ -14,6 +14,7 @@ mod neighbourhood;
 mod paths;
 pub(crate) mod placement;
 mod pool;
+mod prefill;
 mod sharing;
 mod swarm;
 

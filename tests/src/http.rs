@@ -57,6 +57,8 @@ pub struct Stream {
     pub finish: Option<String>,
     /// Errors that came as events.
     pub errors: Vec<String>,
+    /// The comments so far, without their colons.
+    pub comments: Vec<String>,
     last: Instant,
 }
 
@@ -175,6 +177,7 @@ fn stream_of(mut reader: BufReader<TcpStream>) -> Stream {
         deltas: 0,
         finish: None,
         errors: Vec::new(),
+        comments: Vec::new(),
         last: now(),
     }
 }
@@ -183,6 +186,20 @@ impl Stream {
     /// Reads until this many deltas have arrived in all; tells whether the stream goes on.
     pub fn read_deltas(&mut self, count: usize) -> bool {
         while self.deltas < count {
+            if !self.read_event() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Reads up to the next comment that `is_wanted` accepts. Returns whether there was one.
+    pub fn read_comment(&mut self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        let before = self.comments.len();
+        while !self.comments[before..]
+            .last()
+            .is_some_and(|it| is_wanted(it))
+        {
             if !self.read_event() {
                 return false;
             }
@@ -216,6 +233,8 @@ impl Stream {
         if read.expect("the stream is readable in time") == 0 {
             return false;
         }
+        let comment = line.trim_end().strip_prefix(": ");
+        self.comments.extend(comment.map(str::to_owned));
         let Some(data) = line.trim_end().strip_prefix("data: ") else {
             return true;
         };

@@ -46,6 +46,8 @@ mod page;
 #[cfg(feature = "real")]
 mod placement;
 mod ports;
+#[cfg(feature = "real")]
+mod prefill;
 mod proxies;
 #[cfg(feature = "llama")]
 mod pull;

@@ -40,14 +40,27 @@ pub(crate) const NOT_WRITTEN: &str =
 
 pub(crate) type Reply = (QueryId, Asker);
 
+/// The settings that the router applies. Each is `None` until the user has set it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Routing {
+    pub(crate) standby: Option<bool>,
+    pub(crate) shared_prefill: Option<messages::shared_prefill::SharedPrefill>,
+}
+
+impl Routing {
+    pub(crate) const UNSET: Self = Self {
+        standby: None,
+        shared_prefill: None,
+    };
+}
+
 /// The settings and the requests waiting for a write.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Admin {
     settings: Settings,
     shares_files: bool,
     budget: Budget,
-    /// `None` until the user has set it.
-    pub(crate) standby: Option<bool>,
+    pub(crate) routing: Routing,
     /// Publish requests that are not yet durable, with the registers and stamps each waits for.
     publishing: Vec<(Reply, BTreeMap<RecordKey, Stamp>)>,
     /// Settings waiting for a commit.
@@ -66,7 +79,7 @@ impl Admin {
             },
             shares_files: true,
             budget: Budget { bytes: 0, speed: 0 },
-            standby: None,
+            routing: Routing::UNSET,
             publishing: Vec::new(),
             waiting: VecDeque::new(),
             writing: BTreeMap::new(),
@@ -215,7 +228,8 @@ impl Admin {
                 Setting::Accepting(accepting) => self.settings.accepting = accepting,
                 Setting::ShareFiles(is_on) => self.shares_files = is_on,
                 Setting::DiskBudget(budget) => self.budget = budget,
-                Setting::Standby(is_on) => self.standby = Some(is_on),
+                Setting::Standby(is_on) => self.routing.standby = Some(is_on),
+                Setting::SharedPrefill(who) => self.routing.shared_prefill = Some(who),
                 // The gateway reads this setting from the database.
                 Setting::Auto(_) => {}
             }

@@ -35,7 +35,7 @@ impl GossipStore {
         let (changed, registers) = (self.registers.take_for_readers(), &self.registers);
         self.lender.advance(&LENDER, &changed, registers, out);
         self.placer.advance(&PLACER, &changed, registers, out);
-        if self.standby_told != self.admin.standby {
+        if self.routing_told != self.admin.routing {
             self.follow(now, Address::Router, out);
         }
         self.serve_neighbours(now.mono, out);

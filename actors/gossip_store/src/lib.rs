@@ -16,7 +16,7 @@
 //! neighbour presents for an unknown author, and a neighbour's queries about authors. To the
 //! catalog publisher: whether members may use this node. To the observer, once subscribed: the
 //! same, and whether members may copy files. To the lender: the records that define network-wide
-//! limits, and to the placer those of targets. To the router: the `standby` setting, once set.
+//! limits, and to the placer those of targets. To the router: its two settings, once set.
 //!
 //! Sessions control admission: frames from a neighbour without an active session are dropped. The
 //! store is *loading* until it has read its durable rows, and *open* afterwards. While loading, it
@@ -116,8 +116,8 @@ pub struct GossipStore {
     admin: Admin,
     lender: Feed,
     placer: Feed,
-    /// The standby setting that the router was last sent.
-    standby_told: Option<bool>,
+    /// The settings that the router was last sent.
+    routing_told: admin::Routing,
     writing: Writing,
     /// Retry state for the database, and for a catalog publisher or observer with a full mailbox.
 
@@ -151,7 +151,7 @@ impl GossipStore {
             admin: Admin::new(seed.shares),
             lender: Feed::default(),
             placer: Feed::default(),
-            standby_told: None,
+            routing_told: admin::Routing::UNSET,
             writing: Writing::new(ctx.entropy.number()),
             neighbours: Neighbours::new(ctx.entropy),
 
@@ -464,9 +464,12 @@ impl Machine for GossipStore {
         } else if who == Address::Placer {
             self.placer = Feed::Due;
         } else if who == Address::Router {
-            self.standby_told = self.admin.standby;
-            if let Some(is_on) = self.standby_told {
-                let input = messages::router::Input::Standby(self.registers.network(), is_on);
+            use messages::router::Input::{SharedPrefill, Standby};
+            let (network, routing) = (self.registers.network(), self.admin.routing);
+            self.routing_told = routing;
+            let standby = routing.standby.map(|it| Standby(network, it));
+            let shared = routing.shared_prefill.map(|it| SharedPrefill(network, it));
+            for input in standby.into_iter().chain(shared) {
                 out.tell(Message::Router(input));
             }
         } else if who != Address::Store {

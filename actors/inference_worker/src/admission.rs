@@ -53,6 +53,10 @@ impl InferenceWorker {
             self.finished += 1;
             return out.tell(entry.end(id, EndReason::Length));
         }
+        if entry.assignment.is_some() && !self.jobs.is_empty() {
+            // Helping must not even suspend a background job.
+            return refuse(sink, id.attempt, self.busy(), out);
+        }
         if !entry.scope.is_background {
             self.suspend_background(out);
         } else if self.has_foreground() {
@@ -346,6 +350,7 @@ impl InferenceWorker {
             return;
         };
         self.end_import(id, out);
+        self.end_sharing(id, out);
         self.engine.discard_result(id);
         out.unwatch(entry.sink.address());
         if entry.stage == Stage::Queued {

@@ -160,6 +160,7 @@ impl InferenceWorker {
             return self.refuse_job(id, Refusal::PromptMismatch, out);
         }
         let (model, is_whole) = (entry.model, entry.position >= entry.end_at);
+        let assignment = entry.assignment;
         let Some(compute) = self.engine.advert(model).map(|advert| advert.compute) else {
             return self.refuse_job(id, Refusal::NoModel, out);
         };
@@ -175,6 +176,8 @@ impl InferenceWorker {
         if is_whole {
             // No tokens were requested: the client only wants the prompt's length.
             self.end_job(id, EndReason::Length, out);
+        } else if let Some(assignment) = assignment {
+            self.begin_helping(now.mono, id, assignment, out);
         }
     }
 
@@ -203,6 +206,9 @@ impl InferenceWorker {
         self.engine.advanced(now.mono);
         if let Some(import) = self.imports.get_mut(&id) {
             import.on_progress(now.mono, tokens);
+        }
+        if let Some(sharing) = self.sharing.get_mut(&id) {
+            sharing.on_progress(tokens);
         }
         if let Some(entry) = self.followed(id) {
             entry.progress = Some(tokens);
@@ -233,6 +239,7 @@ impl InferenceWorker {
 
     fn on_token(&mut self, now: Now, id: JobId, piece: TokenPiece, out: &mut Outbox) {
         self.end_import(id, out);
+        self.end_sharing(id, out);
         let Some(entry) = self.jobs.get_mut(&id) else {
             return;
         };

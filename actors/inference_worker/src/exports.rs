@@ -4,14 +4,13 @@
 //! To any other node, the permit appears not to exist.
 
 use crate::InferenceWorker;
+use crate::transfer::Outgoing;
 use kernel::Outbox;
 use messages::ports::{cache, engine, transport};
-use messages::wire::cache::{
-    Answer, Need, Offer, PIECE_BYTES_MAX, Part, Permit, Piece, QUESTIONS_MAX, Question, Span,
-};
+use messages::wire::cache::{Answer, Need, Offer, Part, Permit, Piece, Question, Span};
 use messages::{Address, Message, Micros, Mono, NodeId, Token};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Active permits, by token.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -31,13 +30,7 @@ enum Stage {
     Unused,
     /// The engine is taking the snapshot.
     Preparing(Need),
-    Open {
-        bytes: u64,
-        /// The number of bytes that the target may still request.
-        left: u64,
-        /// Pieces requested from the engine and not received yet.
-        owed: BTreeSet<Span>,
-    },
+    Open(Outgoing),
 }
 
 impl Exports {
@@ -109,11 +102,14 @@ impl InferenceWorker {
         let Question { token, part, .. } = question;
         let export = self.exports.0.get_mut(&token);
         let Some(export) = export.filter(|it| it.permit.target == peer) else {
-            let unknown = transport::Command::GiveCache(peer, question, Answer::Unknown);
-            return out.tell(Message::Transport(unknown));
+            return self.on_target_asked(now, (peer, question), out);
         };
         export.until = now + IDLE_MAX;
-        let command = match (part, &mut export.stage) {
+        let is_admitted = match (part, &mut export.stage) {
+            (Part::Piece(span), Stage::Open(it)) => it.admit(span),
+            _ => false,
+        };
+        let command = match (part, &export.stage) {
             (Part::Offer(_), Stage::Unused) if is_full => {
                 return out.tell(export.answer(part, Answer::Busy));
             }
@@ -126,17 +122,7 @@ impl InferenceWorker {
                     need,
                 })
             }
-            (Part::Piece(span), Stage::Open { bytes, left, owed })
-                if (1..=PIECE_BYTES_MAX).contains(&span.length)
-                    && span.end() <= *bytes
-                    && u64::from(span.length) <= *left
-                    && owed.len() < QUESTIONS_MAX
-                    && !owed.contains(&span) =>
-            {
-                *left -= u64::from(span.length);
-                owed.insert(span);
-                cache::Command::Read(token, span)
-            }
+            (Part::Piece(span), _) if is_admitted => cache::Command::Read(token, span),
             (Part::Offer(_) | Part::Piece(_) | Part::Close, _) => {
                 out.tell(export.answer(part, Answer::Refused));
                 return self.end_export(token, out);
@@ -158,26 +144,20 @@ impl InferenceWorker {
         let Some(Offer { bytes, .. }) = offer else {
             return self.end_export(token, out);
         };
-        let (left, owed) = (bytes, BTreeSet::new());
-        export.stage = Stage::Open { bytes, left, owed };
+        export.stage = Stage::Open(Outgoing::new(bytes));
     }
 
     pub(crate) fn on_piece(&mut self, token: Token, span: Span, piece: Piece, out: &mut Outbox) {
         let Some(export) = self.exports.0.get_mut(&token) else {
+            return self.on_batch_piece(token, span, piece, out);
+        };
+        let Stage::Open(outgoing) = &mut export.stage else {
             return;
         };
-        let Stage::Open { left, owed, .. } = &mut export.stage else {
+        let Some(answer) = outgoing.answer(token, span, piece) else {
             return;
         };
-        if !owed.remove(&span) {
-            return;
-        }
-        let is_lost = piece.0.is_empty();
-        let is_over = is_lost || *left == 0 && owed.is_empty();
-        let answer = match is_lost {
-            true => Answer::Refused,
-            false => Answer::Piece(span.digest(token, &piece.0), piece),
-        };
+        let is_over = answer == Answer::Refused || outgoing.is_over();
         out.tell(export.answer(Part::Piece(span), answer));
         if is_over {
             self.end_export(token, out);

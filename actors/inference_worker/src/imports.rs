@@ -4,14 +4,14 @@
 
 use crate::InferenceWorker;
 use crate::race::{Runner, Window, head_start, is_late, reading_wins};
+use crate::transfer::{Incoming, is_intact};
 use kernel::Outbox;
 use messages::ports::cache::{Command, Event, Wanted};
 use messages::ports::{engine, transport};
-use messages::wire::cache::{Answer, Offer, Part, Question, Source, Span};
+use messages::wire::cache::{Answer, Part, Question, Source, Span};
 use messages::wire::latest::{Copied, JobReply, Keeps};
 use messages::{JobId, Message, Micros, ModelId, Mono, NodeId, Now};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// One job's KV cache copy.
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,31 +40,10 @@ enum Stage {
     /// Request the offer at this time, or as soon after as another copy may run.
     Due(Mono),
     Asked,
-    Copying(Copying),
+    /// Holds the number of tokens in the cache.
+    Copying(Incoming, u32),
     /// The engine is validating the cache.
     Importing,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Copying {
-    offer: Offer,
-    since: Mono,
-    window: Window,
-    /// Bytes requested from the source, and bytes written to the engine.
-    asked: u64,
-    written: u64,
-    /// Pieces not yet written to the engine, with the request time of those still in flight.
-    open: BTreeMap<Span, Option<Mono>>,
-}
-
-impl Copying {
-    fn runner(&self, now: Mono) -> Runner {
-        Runner {
-            took: now.since(self.since),
-            done: self.written,
-            left: self.offer.bytes - self.written,
-        }
-    }
 }
 
 impl Import {
@@ -75,7 +54,7 @@ impl Import {
         };
         let own = match self.stage {
             Stage::Due(at) => Some(at),
-            Stage::Asked | Stage::Copying(_) => Some(self.heard + SILENCE_MAX),
+            Stage::Asked | Stage::Copying(..) => Some(self.heard + SILENCE_MAX),
             Stage::Importing => None,
         };
         held.into_iter().chain(own).min()
@@ -102,12 +81,13 @@ impl Import {
             return false;
         };
         let rest = until.since(now);
-        until <= now || matches!(&self.stage, Stage::Copying(it) if is_late(it.runner(now), rest))
+        until <= now
+            || matches!(&self.stage, Stage::Copying(it, _) if is_late(it.runner(now), rest))
     }
 
     fn is_lost(&self, now: Mono) -> bool {
         let is_silent = now >= self.heard + SILENCE_MAX;
-        let Stage::Copying(it) = &self.stage else {
+        let Stage::Copying(it, offered) = &self.stage else {
             return is_silent && matches!(self.stage, Stage::Asked);
         };
         let Prefill::Since(since, Some((at, tokens))) = self.reading else {
@@ -115,11 +95,7 @@ impl Import {
         };
         let copying = it.runner(now);
         let read = self.wanted.need.known..tokens;
-        is_silent
-            || reading_wins(
-                copying,
-                Runner::reading(at.since(since), read, it.offer.tokens),
-            )
+        is_silent || reading_wins(copying, Runner::reading(at.since(since), read, *offered))
     }
 
     /// Returns the requests to send to the source now.
@@ -131,18 +107,8 @@ impl Import {
                 parts.push(Part::Offer(self.wanted.need));
             }
             Stage::Due(at) if *at <= now => *at = now + RETRY_AFTER,
-            Stage::Copying(it) => {
-                while it.asked < it.offer.bytes
-                    && let bytes = it.open.keys().map(|span| span.length).sum()
-                    && let Some(length) = it.window.next(it.open.len(), bytes)
-                {
-                    let rest = u32::try_from(it.offer.bytes - it.asked).unwrap_or(u32::MAX);
-                    let (offset, length) = (it.asked, length.min(rest));
-                    let span = Span { offset, length };
-                    it.asked = span.end();
-                    it.open.insert(span, Some(now));
-                    parts.push(Part::Piece(span));
-                }
+            Stage::Copying(it, _) => {
+                parts.extend(std::iter::from_fn(|| it.next(now)).map(Part::Piece))
             }
             Stage::Due(_) | Stage::Asked | Stage::Importing => {}
         }
@@ -162,6 +128,9 @@ impl InferenceWorker {
                     self.reply(now, job, JobReply::Keeps(Keeps { attempt, device }), out);
                 }
             }
+            Event::Shares(job, cached) => self.announce_sharing(now, job, cached, out),
+            Event::Terms(job, terms) => self.on_terms(now, job, terms, out),
+            Event::Computed(job, batch) => self.on_computed(now.mono, job, batch),
             Event::Wants(job, wanted) => self.on_wants(now, job, wanted, out),
             Event::Written(job, span) => self.on_written(job, span, out),
             Event::Imported(job, _) if !self.imports.contains_key(&job) => {}
@@ -209,7 +178,7 @@ impl InferenceWorker {
         let Question { token, part, .. } = question;
         let is_asked = |it: &Import| it.source.node == peer && it.source.question(part) == question;
         let Some((&job, import)) = self.imports.iter_mut().find(|(_, it)| is_asked(it)) else {
-            return;
+            return self.on_helper_answer(now.mono, (peer, question, answer), out);
         };
         let (at, model, wanted) = (now.mono, import.model, import.wanted);
         import.heard = at;
@@ -223,14 +192,8 @@ impl InferenceWorker {
                     let wait = head_start(self.measured.prompt_pace(model), gain);
                     *until = (*until).min(import.began + wait);
                 }
-                import.stage = Stage::Copying(Copying {
-                    offer,
-                    since: at,
-                    window: Window::default(),
-                    asked: 0,
-                    written: 0,
-                    open: BTreeMap::new(),
-                });
+                let incoming = Incoming::new(at, offer.bytes, Window::default());
+                import.stage = Stage::Copying(incoming, offer.tokens);
             }
             (Part::Offer(_), Answer::Busy, Stage::Asked) => {
                 import.stage = Stage::Due(at + RETRY_AFTER);
@@ -238,15 +201,13 @@ impl InferenceWorker {
             (Part::Offer(_), Answer::Unknown, Stage::Asked) if at < import.began + PERMIT_WAIT => {
                 import.stage = Stage::Due(at + RETRY_AFTER);
             }
-            (Part::Piece(span), Answer::Piece(digest, piece), Stage::Copying(it))
-                if piece.0.len() <= span.length as usize
-                    && digest == span.digest(token, &piece.0) =>
+            (Part::Piece(span), Answer::Piece(digest, piece), Stage::Copying(it, _))
+                if is_intact(token, span, digest, &piece) =>
             {
-                if let Some(asked) = it.open.get_mut(&span).and_then(Option::take) {
-                    it.window.on_piece(span.length, at.since(asked));
+                if it.on_piece(at, span) {
                     let write = Command::Write {
                         job,
-                        total: it.offer.bytes,
+                        total: it.bytes,
                         span,
                         piece,
                     };
@@ -259,17 +220,14 @@ impl InferenceWorker {
 
     fn on_written(&mut self, job: JobId, span: Span, out: &mut Outbox) {
         let Some(import) = self.imports.get_mut(&job) else {
-            return;
+            return self.on_batch_written(job, span, out);
         };
-        if let Stage::Copying(it) = &mut import.stage
-            && it.open.remove(&span).is_some()
+        if let Stage::Copying(it, _) = &mut import.stage
+            && it.on_written(span)
         {
-            it.written += u64::from(span.length);
-            if it.written == it.offer.bytes {
-                import.stage = Stage::Importing;
-                let command = engine::Command::Cache(import.model, Command::Import(job));
-                self.command(command, out);
-            }
+            import.stage = Stage::Importing;
+            let command = engine::Command::Cache(import.model, Command::Import(job));
+            self.command(command, out);
         }
     }
 
@@ -313,7 +271,7 @@ impl InferenceWorker {
     /// Frees the memory of an unfinished copy, on both computers.
     pub(crate) fn end_import(&mut self, job: JobId, out: &mut Outbox) -> Option<Import> {
         let import = self.imports.remove(&job)?;
-        if matches!(import.stage, Stage::Asked | Stage::Copying(_)) {
+        if matches!(import.stage, Stage::Asked | Stage::Copying(..)) {
             self.ask(import.source, Part::Close, out);
         }
         if !matches!(import.stage, Stage::Importing) {
@@ -325,7 +283,7 @@ impl InferenceWorker {
         Some(import)
     }
 
-    fn ask(&self, source: Source, part: Part, out: &mut Outbox) {
+    pub(crate) fn ask(&self, source: Source, part: Part, out: &mut Outbox) {
         let (device, question) = (self.seed.device, source.question(part));
         let command = transport::Command::AskForCache(device, source.node, question);
         out.tell(Message::Transport(command));

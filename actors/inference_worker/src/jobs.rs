@@ -8,6 +8,7 @@ use messages::inference_worker::{READ_EVERY, Sink};
 use messages::limits::TOKENS_MAX;
 use messages::wire::cache::{Follow, Source};
 use messages::wire::latest::{End, JobReply};
+use messages::wire::prefill::Assignment;
 use messages::{
     Address, Digest, EndReason, Job, JobId, Message, Micros, ModelId, Mono, NodeId, Output, Scope,
 };
@@ -38,6 +39,10 @@ pub(crate) struct Entry {
     pub(crate) reads_usage: bool,
     /// Whether the sink supports the `Progress` and `Preview` replies.
     pub(crate) reads_progress: bool,
+    /// Whether the sink supports the `Shares` reply.
+    pub(crate) reads_shares: bool,
+    /// Set if the job helps another computer's prefill.
+    pub(crate) assignment: Option<Assignment>,
     /// Prefill progress in tokens, to be reported with the next beacon.
     pub(crate) progress: Option<u32>,
     /// The number of tool call bytes sent as previews.
@@ -87,6 +92,8 @@ impl Entry {
             is_text: job.options.output == Output::Text,
             reads_usage: !matches!(sink, Sink::Stream(_)) || job.options.peer_reads_usage,
             reads_progress: !matches!(sink, Sink::Stream(_)) || job.options.peer_reads_progress,
+            reads_shares: !matches!(sink, Sink::Stream(_)) || job.options.peer_shares_prefill,
+            assignment: job.options.assignment,
             progress: None,
             previewed: 0,
             drawn: None,

@@ -9,7 +9,7 @@
 //! It also copies KV caches; the tables omit those messages. It exports a cache with the asker's
 //! permit (`exports.rs`), and imports one for a job that names a source (`imports.rs`, `race.rs`).
 //! A follower job only fills the cache (`followers.rs`), and a background job yields to all others
-//! (`background.rs`).
+//! (`background.rs`). A job may share its prefill with helpers, or be one (`sharing.rs`).
 //!
 //! # Inputs
 //! `inference_worker::Input`: jobs from sessions and requests, flow control and cancellation from
@@ -146,6 +146,8 @@ mod jobs;
 mod pace;
 mod queue;
 mod race;
+mod sharing;
+mod transfer;
 mod watched;
 
 #[cfg(test)]
@@ -166,6 +168,7 @@ use messages::{Address, JobId, Label, Message, NetworkId, Now, scheduler};
 use pace::Measured;
 use queue::Queue;
 use serde::{Deserialize, Serialize};
+use sharing::Sharing;
 use std::collections::{BTreeMap, BTreeSet};
 use watched::Report;
 
@@ -185,8 +188,12 @@ pub struct InferenceWorker {
     exports: Exports,
     /// At most one per active job.
     imports: BTreeMap<JobId, Import>,
+    /// At most one per active job.
+    sharing: BTreeMap<JobId, Sharing>,
     /// The number of KV caches imported from other computers.
     copied: u64,
+    /// The number of batches whose first layers came from a helper.
+    helped: u64,
     /// Counts the jobs rejected on arrival.
     refusals: Reasons,
 }
@@ -212,7 +219,9 @@ impl InferenceWorker {
             finished: 0,
             exports: Exports::default(),
             imports: BTreeMap::new(),
+            sharing: BTreeMap::new(),
             copied: 0,
+            helped: 0,
             refusals: Reasons::default(),
         }
     }
@@ -221,6 +230,7 @@ impl InferenceWorker {
     fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.fill_slots(now, out);
         self.advance_imports(now, out);
+        self.advance_sharing(now.mono, out);
         self.ask_to_move(now, out);
         self.step(now, out);
         self.send_reports(now.mono, out);
@@ -318,6 +328,7 @@ impl Machine for InferenceWorker {
             }
             Input::Asked(peer, question) => self.on_asked(now.mono, (peer, question), out),
             Input::Answered(peer, question, it) => self.on_answered(now, (peer, question, it), out),
+            Input::Link(link) => self.on_link(now.mono, &link, out),
         }
         self.settle(now, out);
         Ok(())
@@ -336,6 +347,7 @@ impl Machine for InferenceWorker {
     fn deadline(&self) -> Option<Deadline> {
         let report = self.report.due(self.load(), self.finished);
         let copy = self.imports.values().filter_map(Import::deadline);
+        let shared = self.sharing.values().filter_map(Sharing::deadline);
         Deadline::earliest([
             Deadline::at(self.silent_at(), "the engine is silent"),
             self.watched.deadline(),
@@ -344,6 +356,7 @@ impl Machine for InferenceWorker {
             self.jobs_deadline(),
             Deadline::at(self.exports.ends(), "a permit ends"),
             Deadline::at(copy.min(), "a copy is due"),
+            Deadline::at(shared.min(), "a shared batch is due"),
         ])
     }
 
@@ -375,9 +388,10 @@ impl Machine for InferenceWorker {
             ("slots", load.slots.to_string()),
             ("finished", self.finished.to_string()),
             ("caches copied", self.copied.to_string()),
+            ("batches from helpers", self.helped.to_string()),
             (
                 "copies",
-                (self.imports.len() + self.exports.snapshots()).to_string(),
+                (self.imports.len() + self.exports.snapshots() + self.sharing.len()).to_string(),
             ),
             ("progress", self.engine.progress.to_string()),
             ("refused", self.refusals.to_string()),
@@ -401,7 +415,7 @@ impl Machine for InferenceWorker {
         let copying = self.imports.values().filter(|it| it.is_running());
         assert!(copying.count() <= IMPORTS_MAX, "too many copies");
         assert!(
-            self.imports.keys().all(|id| self.jobs.contains_key(id)),
+            (self.imports.keys().chain(self.sharing.keys())).all(|id| self.jobs.contains_key(id)),
             "a copy has no job"
         );
         let load = self.load();

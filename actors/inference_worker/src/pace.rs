@@ -20,6 +20,8 @@ struct Model {
     told: Pace,
     /// When the last token was measured.
     last: Mono,
+    /// Whether it has shared a prefill. A helper reports that pace without having decoded.
+    has_shared: bool,
 }
 
 impl Model {
@@ -53,6 +55,16 @@ impl Measured {
         }
     }
 
+    /// Records the time that all layers would have taken for a batch of a shared prefill.
+    pub(crate) fn add_batch(&mut self, now: Mono, model: ModelId, span: Micros, tokens: u32) {
+        self.add_prompt(model, span, tokens);
+        let known = self.models.entry(model).or_default();
+        known.has_shared = true;
+        if known.tokens.count < TOKENS_MIN {
+            known.last = now;
+        }
+    }
+
     /// The model's prefill time per token, in microseconds; zero if unknown.
     pub(crate) fn prompt_pace(&self, model: ModelId) -> u32 {
         self.models.get(&model).map_or(0, |it| it.prompt)
@@ -66,7 +78,7 @@ impl Measured {
         let mut is_news = false;
         for known in self.models.values_mut() {
             let pace = known.pace();
-            if known.tokens.count >= TOKENS_MIN
+            if (known.tokens.count >= TOKENS_MIN || known.has_shared)
                 && (may_change || completes(known.told, pace))
                 && differs(known.told, pace)
             {

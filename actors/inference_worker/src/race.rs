@@ -55,7 +55,7 @@ pub(crate) fn reading_wins(copying: Runner, reading: Runner) -> bool {
 
 /// Limits a copy's bytes in flight. The window shrinks when pieces queue up, so tokens and
 /// heartbeats on the same path are delayed by little more than [`QUEUE_MAX`].
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Window {
     bytes: u32,
     /// The shortest round-trip time of any piece.

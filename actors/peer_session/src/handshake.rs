@@ -239,6 +239,8 @@ impl Handshake {
     pub(crate) fn peer_level(&self) -> JobLevel {
         if !self.peer_has(Hello::OPTIONS) {
             JobLevel::Plain
+        } else if self.peer_has(Hello::PREFILL) {
+            JobLevel::Prefill
         } else if self.peer_has(Hello::SCOPES) {
             JobLevel::Scopes
         } else if self.peer_has(Hello::CACHES) {
@@ -277,6 +279,7 @@ const fn own_hello(boot: u64, answers: bool) -> Hello {
             | Hello::CONTROLS
             | Hello::CACHES
             | Hello::SCOPES
+            | Hello::PREFILL
             | if answers { Hello::ANSWER } else { 0 },
         boot,
     }

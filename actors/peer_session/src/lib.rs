@@ -286,6 +286,14 @@ impl PeerSession {
                 self.tell_roster(roster::Input::Renewed { from, credential }, out);
             }
             ControlFrame::Permit(permit) => self.on_permit(permit, out),
+            // A member may choose helpers only for its own jobs.
+            ControlFrame::Link(link) if link.job.origin == peer => {
+                out.tell(Message::Worker(
+                    link.device,
+                    inference_worker::Input::Link(link),
+                ));
+            }
+            ControlFrame::Link(_) => {}
             ControlFrame::Wake(it) => {
                 out.tell(Message::Waker(messages::waker::Input::Asked(network, it)))
             }
@@ -368,6 +376,7 @@ impl PeerSession {
                     || self.links.handshake().peer_has(Hello::PROGRESS);
                 job.options.peer_moves_caches = gate.level >= JobLevel::Caches;
                 job.options.peer_reads_helpers = gate.level >= JobLevel::Scopes;
+                job.options.peer_shares_prefill = gate.level >= JobLevel::Prefill;
                 job.tenant = self.bind(job.tenant);
                 let (sink, limited) = (Sink::Stream(stream), self.streams.is_limited());
                 let network = Some(self.seed.network);
@@ -532,6 +541,13 @@ impl PeerSession {
             self.send(ControlFrame::Leave(false), out);
         }
     }
+
+    /// Sends a frame only if the peer announces its feature.
+    fn pass_on_if(&mut self, feature: u64, frame: ControlFrame, out: &mut Outbox) {
+        if self.links.handshake().peer_has(feature) {
+            self.pass_on(frame, out);
+        }
+    }
 }
 
 impl Machine for PeerSession {
@@ -589,10 +605,8 @@ impl Machine for PeerSession {
             Input::Serves(serves, accepting) => self.streams.on_serves(serves, accepting),
             Input::Offers(offers) => self.peer.on_offers(offers),
             Input::Room(room) => self.pass_on(ControlFrame::Room(room), out),
-            Input::Permit(permit) if self.links.handshake().peer_has(Hello::CACHES) => {
-                self.pass_on(ControlFrame::Permit(permit), out);
-            }
-            Input::Permit(_) => {}
+            Input::Permit(it) => self.pass_on_if(Hello::CACHES, ControlFrame::Permit(it), out),
+            Input::Helper(it) => self.pass_on_if(Hello::PREFILL, ControlFrame::Link(it), out),
             Input::Wake(sleeper) => self.pass_on(ControlFrame::Wake(sleeper), out),
             Input::Cut(why) => self.refuse(why, out),
             // A link dialled by this side survives an address change (RFC 9000, 9) and brief
@@ -735,9 +749,9 @@ const fn watched(network: NetworkId) -> [Address; WATCHED_MAX] {
 }
 
 /// Whether the session can survive losing this frame. Pings, loads, warnings and renewals are
-/// repeated, digests reveal missing records, and a lost permit only costs a prefill.
+/// repeated, digests reveal missing records, and a lost permit or link only slows a prefill.
 const fn may_be_lost(frame: &ControlFrame) -> bool {
-    use ControlFrame::{Duplicate, Gossip, Load, Permit, Ping, Pong, Renew, Room, Wake};
+    use ControlFrame::{Duplicate, Gossip, Link, Load, Permit, Ping, Pong, Renew, Room, Wake};
     matches!(
         frame,
         Ping(_)
@@ -748,6 +762,7 @@ const fn may_be_lost(frame: &ControlFrame) -> bool {
             | Room(_)
             | Renew(_)
             | Permit(_)
+            | Link(_)
             | Wake(_)
     )
 }

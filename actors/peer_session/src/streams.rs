@@ -18,7 +18,7 @@ pub(crate) type Attempt = (RequestId, u32);
 pub(crate) struct Streams {
     /// Streams that the transport is still opening.
     opening: Awaited<Attempt>,
-    /// The outbound background jobs, opening or open.
+    /// The outbound jobs that yield to any other one, opening or open.
     background: BTreeSet<Attempt>,
     /// Open streams in both directions.
     open: BTreeMap<StreamId, Side>,
@@ -85,7 +85,7 @@ impl Streams {
             }
             let attempt = (job.id.request, job.id.attempt);
             self.opening.ask(attempt, now + OPENING_MAX, ());
-            if job.options.scope.is_background {
+            if job.options.scope.is_background || job.options.assignment.is_some() {
                 self.background.insert(attempt);
             }
             Ok(())

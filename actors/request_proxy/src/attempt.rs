@@ -55,6 +55,8 @@ pub(crate) struct Attempt {
     context: u32,
     /// The device that holds the conversation's KV cache, once the provider has announced it.
     pub(crate) keeps: Option<DeviceId>,
+    /// Set once the provider has announced that helpers could share its prefill.
+    pub(crate) shares: Option<messages::wire::latest::Shares>,
 }
 
 /// The provider's response so far.
@@ -138,6 +140,7 @@ impl Attempt {
             reading: None,
             context: 0,
             keeps: None,
+            shares: None,
         }
     }
 

@@ -59,6 +59,7 @@ impl RequestProxy {
             standby_for: None,
             wake: self.may_wake(),
             background: self.background(),
+            helpers: None,
         }
     }
 
@@ -465,6 +466,7 @@ impl RequestProxy {
         if result == Outcome::Served {
             self.report_kept(out);
         }
+        self.helpers.release(out);
         let routing = Phase::Routing(QueryState::Held);
         if let Phase::Serving(attempt, _) = std::mem::replace(&mut self.phase, routing) {
             attempt.end(result, cancel, out);
@@ -492,6 +494,7 @@ impl RequestProxy {
     }
 
     pub(crate) fn begin(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
+        self.helpers.release(out);
         if let Err(why) = self.resolve(&choice) {
             return self.fail(why, out);
         }

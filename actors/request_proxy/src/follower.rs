@@ -261,6 +261,7 @@ impl RequestProxy {
             Input::Reply(JobReply::Helpers(it)) => name_helpers(self.seed.request, &it.nodes, out),
             Input::Reply(_) | Input::Sending { .. } => round.silent_at = now + SILENCE_MAX,
             Input::Routed { .. }
+            | Input::Helpers { .. }
             | Input::Silent { .. }
             | Input::ClientGone
             | Input::Client(_)

@@ -112,6 +112,7 @@ impl RequestProxy {
             JobReply::Helpers(it) => name_helpers(self.seed.request, &it.nodes, out),
             JobReply::Accepted(_)
             | JobReply::Copied(_)
+            | JobReply::Shares(_)
             | JobReply::Beacon(_)
             | JobReply::Reused(_)
             | JobReply::Usage(_)

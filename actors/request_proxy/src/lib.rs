@@ -124,6 +124,9 @@
 //! its round after the answer ends, which delays the request's stop. `Seen` lists the computers
 //! that received the request but did not answer it (`witnesses.rs`).
 //!
+//! Idle computers may prefill the first layers of a long prompt (`helpers.rs`). Their jobs are not
+//! attempts either. They are named to the client first, and end with the provider's prefill.
+//!
 //! No job or permit is sent outside the request's audience. Narrowing the audience immediately
 //! cancels the jobs it excludes, and the answer resumes elsewhere (`narrowing.rs`).
 //!
@@ -146,6 +149,7 @@ mod delivery;
 mod failover;
 mod follower;
 mod handover;
+mod helpers;
 mod limits;
 mod log;
 mod narrowing;
@@ -165,12 +169,13 @@ use attempt::Attempt;
 use delivery::Delivery;
 use follower::Following;
 use handover::Handover;
+use helpers::Helpers;
 use kernel::{Ctx, Deadline, Entropy, How, Machine, Outbox, Signal, View};
 use limits::Limits;
 use log::Log;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::{gateway, stream};
-use messages::request_proxy::{FOLLOWERS_FROM, Failure, GaveUp, Input, Seed};
+use messages::request_proxy::{FOLLOWERS_FROM, Failure, GaveUp, HELPERS_FROM, Input, Seed};
 use messages::wire::latest::Accepted;
 use messages::{
     Address, EndReason, Label, Message, ModelAdvert, ModelId, Mono, NodeId, Now, Usage, router,
@@ -232,6 +237,7 @@ pub struct RequestProxy {
     handover: Handover,
     stalled: Option<Stalled>,
     following: Following,
+    helpers: Helpers,
     /// The cache of the previous, still healthy provider, for the next one to copy.
     left: Option<CacheLocation>,
     /// Whether a provider may have copied another's cache for this request.
@@ -328,6 +334,7 @@ impl RequestProxy {
             handover: Handover::default(),
             stalled: None,
             following: Following::default(),
+            helpers: Helpers::default(),
             left: None,
             has_moved_cache: false,
             witnesses: Witnesses::default(),
@@ -427,7 +434,10 @@ impl Machine for RequestProxy {
     fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), kernel::Failure> {
         let now = now.mono;
         if let Some(number) = input.attempt().filter(|it| *it >= FOLLOWERS_FROM) {
-            self.on_follower(now, number, input, out);
+            match number {
+                HELPERS_FROM.. => self.on_helper(now, number, &input, out),
+                _ => self.on_follower(now, number, input, out),
+            }
             return Ok(());
         }
         match input {
@@ -469,6 +479,11 @@ impl Machine for RequestProxy {
                     is_reloading && self.attempts > self.search.without_model;
                 self.on_routed(now, attempt, choice, out);
             }
+            Input::Helpers { attempt, chain } if self.is_current(attempt) => match chain {
+                Ok(chain) => self.on_chain(now, &chain, out),
+                Err(_) => self.helpers.release(out),
+            },
+            Input::Helpers { .. } => {}
             Input::NotOpened { why, .. } => self.on_not_opened(now, why, out),
             Input::Reply(reply) => self.on_reply(now, reply, out),
             Input::Sending { .. } => self.on_sending(now),

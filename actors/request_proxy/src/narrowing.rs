@@ -12,6 +12,7 @@ impl RequestProxy {
             return;
         }
         self.following.release(out);
+        self.helpers.release(out);
         self.release_stalled(out);
         if (self.handover.outgoing()).is_some_and(|it| !self.may_keep(it)) {
             self.release_outgoing(Loss::Queued, out);

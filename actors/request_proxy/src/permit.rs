@@ -49,8 +49,20 @@ impl RequestProxy {
         }
     }
 
-    /// Sends a permit to the cache's provider if copying is worthwhile. Returns the job's source.
+    /// Lets a provider that may take over the answer copy its cache.
     pub(crate) fn permit(
+        &mut self,
+        kept: CacheLocation,
+        to: &Choice,
+        out: &mut Outbox,
+    ) -> Option<Source> {
+        let source = self.send_permit(kept, to, out)?;
+        self.has_moved_cache |= kept.request == self.seed.request;
+        Some(source)
+    }
+
+    /// Sends a permit to the cache's provider if copying is worthwhile. Returns the job's source.
+    pub(crate) fn send_permit(
         &mut self,
         kept: CacheLocation,
         to: &Choice,
@@ -59,7 +71,6 @@ impl RequestProxy {
         if !is_worth_copying(&kept, to) || !self.seed.audience.includes_provider(kept.via) {
             return None;
         }
-        self.has_moved_cache |= kept.request == self.seed.request;
         let source = Source {
             node: kept.via.node(),
             device: kept.device,

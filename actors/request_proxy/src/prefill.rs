@@ -4,7 +4,7 @@
 
 use messages::ports::gateway::Interim;
 use messages::router::Prefill;
-use messages::{Micros, Mono, Pace};
+use messages::{Micros, Mono, NodeId, Pace};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -70,6 +70,15 @@ impl Reading {
         Some(now.since(from.at).0 / Prefill::work(from.tokens..to))
     }
 
+    /// The time that the rest would take at the pace so far, once a batch has been timed.
+    pub(crate) fn left(&self, now: Mono) -> Option<Micros> {
+        let [from, _] = self.window?;
+        let pace = self
+            .pace(now)
+            .filter(|_| self.latest.tokens > from.tokens)?;
+        Some(Micros(pace.saturating_mul(Prefill::work(self.unread()))))
+    }
+
     /// Returns the pace when a comparison with other providers is due.
     pub(crate) fn take_review(&mut self, now: Mono) -> Option<u64> {
         let pace = self.pace(now).filter(|_| now >= self.review_at)?;
@@ -78,7 +87,7 @@ impl Reading {
     }
 
     /// Returns a progress update for the client when one is due.
-    pub(crate) fn take_status(&mut self, now: Mono) -> Option<Interim> {
+    pub(crate) fn take_status(&mut self, now: Mono, shared_by: Vec<NodeId>) -> Option<Interim> {
         let [from, _] = self.window.filter(|_| now >= self.show_at)?;
         self.show_at = now + SHOW_EVERY;
         let Sample { at, tokens } = self.latest;
@@ -88,6 +97,7 @@ impl Reading {
         Some(Interim::Reading {
             percent: u8::try_from(tokens * 100 / self.total.max(1)).unwrap_or(100),
             left: left.map(Micros),
+            shared_by,
         })
     }
 }

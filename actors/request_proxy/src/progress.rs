@@ -27,7 +27,10 @@ impl RequestProxy {
             self.quiet = now;
             self.expires = Some(now + self.seed.silence);
         }
-        if let Some(status) = attempt.reading.as_mut().and_then(|it| it.take_status(now)) {
+        let shared_by = self.helpers.shared_by(attempt.via.node());
+        if let Some(status) =
+            (attempt.reading.as_mut()).and_then(|it| it.take_status(now, shared_by))
+        {
             self.deliver_interim(status, out);
         }
     }

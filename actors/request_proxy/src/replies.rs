@@ -18,6 +18,7 @@ impl RequestProxy {
             JobReply::Beacon(beacon) => {
                 self.on_beacon(now, beacon.steps);
                 self.review(now, out);
+                self.review_helpers(now, out);
             }
             JobReply::Progress(progress) => self.on_progress(now, progress.tokens, out),
             JobReply::Preview(preview) => self.on_preview(&preview, out),
@@ -33,6 +34,7 @@ impl RequestProxy {
                 }
             }
             JobReply::Helpers(it) => name_helpers(self.seed.request, &it.nodes, out),
+            JobReply::Shares(shares) => self.on_shares(now, shares, out),
             // Only followers send this.
             JobReply::Copied(_) => {}
         }
@@ -137,6 +139,7 @@ impl RequestProxy {
         attempt.tokens(now);
         *question = None;
         self.release_stalled(out);
+        self.helpers.release(out);
         self.filled = false;
         self.progress(now);
         let over = self.take(next);

@@ -96,6 +96,7 @@ impl RequestProxy {
             | JobReply::Usage(_)
             | JobReply::Keeps(_)
             | JobReply::Copied(_)
+            | JobReply::Shares(_)
             | JobReply::Waits(_) => false,
         };
         let Some(mut stalled) = self.stalled.take_if(|_| is_ahead) else {

@@ -23,18 +23,21 @@
 //! notifies the waker and the request waits (`sleepers.rs`). So does a response that lost its
 //! provider, but it never wakes a computer that already worked on it.
 //!
+//! A request may also ask for idle computers to share a long prefill (`helpers.rs`).
+//!
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from
-//! rosters, `Route`, `Outcome` and `CacheLocation` from requests, `Standby` from gossip stores,
-//! `Held` from the lender, `Sleepers` from the waker. After `Down` of a session or a worker nothing
-//! is routed to its provider until the next incarnation reports.
+//! rosters, `Route`, `Outcome`, `Kept` and `CannotHelp` from requests, `Standby` and
+//! `SharedPrefill` from gossip stores, `Held` from the lender, `Sleepers` from the waker. After
+//! `Down` of a session or a worker nothing is routed to its provider until the next incarnation
+//! reports.
 //!
 //! # Output
 //! Exactly one `Proxy::Routed` per query. When the model list changes, `Gateway::Models` and the
 //! Models fact precede that step's replies. Two kinds of query may get no reply: one sent during
 //! prefill is answered only if another provider would finish clearly sooner, and one for a standby
 //! only if an idle computer has the model loaded. A background query is answered once there is a
-//! spare slot (`background.rs`).
+//! spare slot (`background.rs`), and a search for helpers by `Proxy::Helpers`.
 //!
 //! The router is *gathering* for the first 500 ms of an incarnation, while sessions and workers
 //! resend their state, and *routing* after that. In the table, "models" means both model list
@@ -99,6 +102,7 @@ mod background;
 mod choose;
 mod conversations;
 mod gone;
+mod helpers;
 mod names;
 mod preset;
 mod room;
@@ -109,7 +113,7 @@ use choose::{Verdict, choose, meant};
 use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Signal, View};
 use messages::observer::{Fact, FactKey};
 use messages::ports::gateway;
-use messages::router::{Input, Loss, NoRoute, Other, Outcome, Query};
+use messages::router::{Input, Loss, NoRoute, Other, Outcome, Query, Via};
 use messages::{
     Address, List, Message, Micros, ModelAdvert, ModelId, Mono, NodeId, Now, limits::LISTED_MAX,
     observer, peer_session, request_proxy, roster, waker,
@@ -167,7 +171,27 @@ impl Router {
         self.gathered_at().is_none_or(|at| now < at)
     }
 
+    fn on_outcome(&mut self, now: Mono, via: Via, result: &Outcome) {
+        let has_failed = matches!(result, Outcome::Lost(why) if why.is_failure());
+        self.table.forget_choice(now, via, has_failed);
+        if matches!(result, Outcome::Lost(Loss::Busy(_) | Loss::Unanswered(_))) {
+            self.table.background.back_off(now, via);
+        }
+    }
+
     fn on_route(&mut self, now: Mono, query: Query, out: &mut Outbox) {
+        if let Some(search) = &query.helpers {
+            let chain = match search.working.is_empty() {
+                true => helpers::plan(&self.table, now, &query, search).map(Box::new),
+                false => match helpers::objection(&self.table, search) {
+                    Some(why) => Err(why),
+                    None => return,
+                },
+            };
+            let attempt = query.attempt;
+            let helpers = request_proxy::Input::Helpers { attempt, chain };
+            return out.tell(Message::Proxy(query.request, helpers));
+        }
         if let Some(background) = query.background {
             return self.route_background(now, query, background, out);
         }
@@ -363,18 +387,14 @@ impl Machine for Router {
             Input::Kept(turn, kept) => self.table.conversations.remember(Some(turn), kept.into()),
             Input::Standby(network, true) => drop(self.table.standby.insert(network)),
             Input::Standby(network, false) => drop(self.table.standby.remove(&network)),
+            Input::SharedPrefill(of, who) => drop(self.table.shared_prefill.insert(of, who)),
+            Input::CannotHelp(via, model) => self.table.set_unfit(now, via, model),
             Input::Held(is_held) => self.table.is_held = is_held,
             Input::Sleepers(sleepers) => {
                 self.table.set_sleepers(sleepers);
                 self.on_change(now, out);
             }
-            Input::Outcome { via, result } => {
-                let has_failed = matches!(result, Outcome::Lost(why) if why.is_failure());
-                self.table.forget_choice(now, via, has_failed);
-                if matches!(result, Outcome::Lost(Loss::Busy(_) | Loss::Unanswered(_))) {
-                    self.table.background.back_off(now, via);
-                }
-            }
+            Input::Outcome { via, result } => self.on_outcome(now, via, &result),
         }
         self.dispatch_if_due(now, out);
         Ok(())

@@ -31,6 +31,8 @@ pub(crate) struct Table {
     pub(crate) background: crate::background::BackgroundQueue,
     /// The networks in which requests may have a standby.
     pub(crate) standby: BTreeSet<NetworkId>,
+    /// Who may help with a prefill, in each network where the user has set that.
+    pub(crate) shared_prefill: BTreeMap<NetworkId, messages::shared_prefill::SharedPrefill>,
     /// Whether the owner needs this computer.
     pub(crate) is_held: bool,
     /// Networks that this node has had to leave.
@@ -53,6 +55,8 @@ pub(crate) struct Provider {
     chosen_at: Mono,
     /// When a request last failed there.
     failed_at: Option<Mono>,
+    /// The model whose prefill it last refused to share, and when.
+    pub(crate) unfit: Option<(ModelId, Mono)>,
 }
 
 /// The last report about a provider.
@@ -87,6 +91,10 @@ impl Table {
             true => self.parts.insert(network),
             false => self.parts.remove(&network),
         };
+    }
+
+    pub(crate) fn set_unfit(&mut self, now: Mono, via: Via, model: ModelId) {
+        (self.providers.entry(via)).and_modify(|it| it.unfit = Some((model, now)));
     }
 
     /// Whether there may be providers missing from the table.
@@ -213,7 +221,7 @@ impl Table {
             paces,
             standing: Validity::Current,
             accepting: Accepting::Available,
-            level: JobLevel::Scopes,
+            level: JobLevel::Prefill,
             load,
             in_flight: 0,
             rtt: Micros::ZERO,
@@ -244,6 +252,7 @@ impl Table {
             told_at: now,
             chosen_at: Mono(0),
             failed_at: None,
+            unfit: None,
         });
         if provider.report.standing == Validity::Current && provider.report.models != report.models
         {
@@ -398,6 +407,13 @@ impl Provider {
             answer: pace.answer.clamp(TOKEN_MIN, TOKEN_MAX),
             other: pace.other.min(TOKEN_MAX),
         })
+    }
+
+    /// The prefill time per token in microseconds. A helper has one without having decoded.
+    pub(crate) fn prefill_pace(&self, model: ModelId) -> Option<u64> {
+        let mut paces = self.report.paces.iter();
+        let known = paces.find(|(of, pace)| *of == model && pace.prompt > 0);
+        known.map(|(_, pace)| pace.prompt.min(TOKEN_MAX).into())
     }
 
     /// Concurrent decode slots. Assumes one until the load is reported: the figure is only a hint,

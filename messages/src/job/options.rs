@@ -3,6 +3,7 @@
 use crate::bounded::{List, TooLong};
 use crate::limits::{BIASES_MAX, FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
 use crate::wire::cache::Transfer;
+use crate::wire::prefill::Assignment;
 use crate::{Controls, Media, Prompt, Text, TokenId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -50,6 +51,10 @@ pub struct Options {
     pub scope: crate::Scope,
     /// Identifies the requesting member's person, if named. Set by the provider's transport.
     pub person: Option<crate::Digest>,
+    /// Whether the requesting peer supports `Shares` replies. Set by the provider's session.
+    pub peer_shares_prefill: bool,
+    /// Set if the job only helps another computer's prefill.
+    pub assignment: Option<Assignment>,
 }
 
 /// The job features that a node supports. Each level includes the previous ones.
@@ -68,13 +73,17 @@ pub enum JobLevel {
     Caches,
     /// Jobs with a [`Scope`](crate::Scope). Only background jobs require this level.
     Scopes,
+    /// Jobs that help another computer's prefill.
+    Prefill,
 }
 
 impl JobLevel {
     /// The lowest level that can serve a job.
     #[must_use]
     pub fn of(prompt: &Prompt, options: &Options) -> Self {
-        if options.scope.is_background {
+        if options.assignment.is_some() {
+            Self::Prefill
+        } else if options.scope.is_background {
             Self::Scopes
         } else if options.transfer.follow.is_some() {
             Self::Caches
@@ -134,6 +143,10 @@ pub(crate) struct OptionFields {
     scope: crate::Scope,
     #[serde(skip)]
     person: Option<crate::Digest>,
+    #[serde(skip)]
+    peer_shares_prefill: bool,
+    #[serde(skip)]
+    assignment: Option<Assignment>,
 }
 
 /// The kind of output. It is always encoded as text, so that another provider can resume it.

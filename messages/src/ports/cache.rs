@@ -1,8 +1,8 @@
-//! The engine's side of KV cache transfers. The worker makes the decisions, and the engine holds
-//! the data.
+//! The engine's side of KV cache transfers and shared prefill. The worker makes the decisions, and
+//! the engine holds the data.
 
 use crate::wire::cache::{Need, Offer, Piece, Span};
-use crate::{Digest, JobId, RequestId, Token};
+use crate::{Digest, JobId, Micros, RequestId, Token};
 use serde::{Deserialize, Serialize};
 
 /// A command for one model's KV caches.
@@ -29,6 +29,46 @@ pub enum Command {
     Discard(JobId),
     /// Stop waiting for the job's cache and start prefill.
     Proceed(JobId),
+    /// Prefill the job in batches that start at multiples of this size. Answered by `Terms`.
+    Share(JobId, u32),
+    /// Replace the bounds of a shared prefill.
+    Bound(JobId, Bounds),
+    /// The written pieces are a helper's results for the batch that starts at this position.
+    Feed(JobId, u32),
+}
+
+/// Which batches of a shared prefill may run. Until the first `Bound`, none may.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bounds {
+    /// A batch that starts before this position does not wait for a helper's results.
+    pub alone: u32,
+    /// No batch starts at or after this position.
+    pub limit: u32,
+}
+
+/// The facts of a job's shared prefill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// A digest of the cache format, the prompt and the batch size. A whole chain must agree.
+    pub key: Digest,
+    /// The number of tokens prefilled so far.
+    pub position: u32,
+    /// The end of the last batch. The provider prefills the rest alone.
+    pub end: u32,
+    /// The maximum size of one batch's results.
+    pub bytes_max: u64,
+}
+
+/// A computed batch of a shared prefill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Batch {
+    pub start: u32,
+    pub tokens: u32,
+    /// The estimated time for all layers, and the part of it that the previous node has saved.
+    pub whole: Micros,
+    pub saved: Micros,
+    /// The size of a helper's results, which are a snapshot until they are released.
+    pub bytes: u64,
 }
 
 /// The conversation to export, as identified by a permit.
@@ -58,6 +98,11 @@ pub enum Event {
     Written(JobId, Span),
     /// The number of tokens restored from the copy; 0 if it was corrupt or unusable.
     Imported(JobId, u32),
+    /// Follows `Began` if a helper could share the prefill. Holds the number of cached tokens.
+    Shares(JobId, u32),
+    /// `None` if the job cannot share its prefill. It may also follow later, after invalid results.
+    Terms(JobId, Option<Terms>),
+    Computed(JobId, Batch),
 }
 
 /// A job's requirements for a copied cache.
@@ -78,6 +123,9 @@ impl Event {
             Self::Keeps(job)
             | Self::Wants(job, _)
             | Self::Written(job, _)
+            | Self::Shares(job, _)
+            | Self::Terms(job, _)
+            | Self::Computed(job, _)
             | Self::Imported(job, _) => Some(*job),
             Self::Offered(..) | Self::Piece(..) => None,
         }

@@ -102,6 +102,8 @@ pub enum Interim {
         percent: u8,
         /// The estimated time remaining.
         left: Option<Micros>,
+        /// The provider and its helpers, if they share the prefill.
+        shared_by: Vec<NodeId>,
     },
     /// The next chunk of a tool call's JSON, which later text will contain in full.
     Preview(Text),

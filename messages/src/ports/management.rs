@@ -217,6 +217,8 @@ pub enum Request {
     Holds,
     /// List the networks that have a STUN server.
     StunNetworks,
+    /// List the networks in which the user has chosen this value of a setting.
+    NetworksWith(Setting),
 }
 
 /// The feature advertised by nodes that support [`Request::Manage`].
@@ -276,6 +278,7 @@ impl Request {
                     Setting::Auto(_) => "auto".to_owned(),
                     Setting::Standby(_) => "standby".to_owned(),
                     Setting::DiskBudget(_) => "disk_budget".to_owned(),
+                    Setting::SharedPrefill(_) => "shared_prefill".to_owned(),
                 });
                 let in_words = format!("sets {}", settings.collect::<Vec<_>>().join(", "));
                 (is_operators.then_some(Role::Operator), in_words)
@@ -310,6 +313,7 @@ impl Request {
             | Self::StandbyNetworks
             | Self::Holds
             | Self::StunNetworks
+            | Self::NetworksWith(_)
             | Self::Introduced
             | Self::Actor(..)
             | Self::Roster { .. }

@@ -13,7 +13,7 @@ pub use super::v1::gossip::{
 };
 pub use super::v1::job::{
     ARRIVING, Accepted, Beacon, Copied, End, Helpers, JobReply, JobRequest, Keeps, Limited,
-    Preview, Progress, Refused, Reused, UsageReport, Waits,
+    Preview, Progress, Refused, Reused, Shares, UsageReport, Waits,
 };
 pub use super::v1::preface::{Preface, Purpose, network_tag};
 pub use super::v1::{ALPN, EXPORTER_LABEL, VERSION};

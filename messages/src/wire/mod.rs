@@ -4,5 +4,6 @@
 pub mod cache;
 pub mod files;
 pub mod latest;
+pub mod prefill;
 pub mod stage;
 pub mod v1;

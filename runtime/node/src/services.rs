@@ -278,9 +278,12 @@ impl Duties for NodeServices {
         management::auto_networks(self.database(), own).map_err(|error| error.to_string())
     }
 
-    fn standby_networks(&self) -> Result<Vec<NetworkId>, String> {
+    fn networks_with(
+        &self,
+        chosen: &messages::gossip_store::Setting,
+    ) -> Result<Vec<NetworkId>, String> {
         let own = self.networks.config.own.id();
-        management::standby_networks(self.database(), own).map_err(|error| error.to_string())
+        management::networks_with(self.database(), own, chosen).map_err(|error| error.to_string())
     }
 
     fn shares_files(&self, network: NetworkId) -> Result<bool, String> {

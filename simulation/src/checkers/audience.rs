@@ -166,6 +166,9 @@ impl Audiences {
             request.mark = mark_of(job);
             self.has_marks |= request.mark.is_some();
         }
+        let results = job.options.assignment.zip(request.mark.clone());
+        self.permits
+            .extend(results.map(|(it, mark)| (it.token, mark)));
         request.jobs += 1;
         request.asked.insert(to);
         if !request.narrowed.includes(to) {

@@ -1,11 +1,13 @@
 //! A cache is transferred only under the requester's permit: once, and only from its source to its
 //! target. The cache must belong to the requester's tenant and reach only that tenant's job.
+//!
+//! A prefill helper's results go only to its assignment's target, and only into the same request.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;
 use messages::ports::{cache, engine, transport};
 use messages::wire::cache::{Answer, Permit};
-use messages::{Address, Digest, Job, JobId, Message, RequestId, Token};
+use messages::{Address, Digest, Job, JobId, Message, NodeId, RequestId, Token};
 use messages::{inference_worker, peer_session};
 use std::collections::BTreeMap;
 
@@ -16,6 +18,10 @@ pub(super) struct Caches {
     tenants: BTreeMap<JobId, Digest>,
     /// The permit that each job references.
     named: BTreeMap<JobId, Token>,
+    /// The job and the target of each helper's assignment.
+    assignments: BTreeMap<Token, (JobId, NodeId)>,
+    /// The permits and assignments that each node has used.
+    fetching: BTreeMap<NodeIndex, Vec<Token>>,
     /// Maps each engine-side tenant to the requester and its original tenant.
     owners: BTreeMap<(NodeIndex, Digest), Owner>,
 }
@@ -46,7 +52,14 @@ impl Checker for Caches {
             {
                 let issued = self.permits.get(&asked.token);
                 let is_named = issued.is_some_and(|it| it.permit.target == *to);
+                let is_named =
+                    is_named || (self.assignments.get(&asked.token)).is_some_and(|it| it.1 == *to);
                 (!is_named).then_some("a cache goes to a node that its permit does not name")
+            } else if let Message::Transport(transport::Command::AskForCache(_, _, asked)) = message
+            {
+                let tokens = self.fetching.entry(at.node).or_default();
+                tokens.extend((!tokens.contains(&asked.token)).then_some(asked.token));
+                None
             } else {
                 None
             };
@@ -71,6 +84,11 @@ impl Caches {
         | Message::Worker(_, inference_worker::Input::Job { job, .. }) = message
         {
             self.tenants.insert(job.id, job.tenant);
+            (self.assignments).extend(
+                job.options
+                    .assignment
+                    .map(|it| (it.token, (job.id, it.target))),
+            );
         }
     }
 
@@ -104,6 +122,12 @@ impl Caches {
             let own = (found.index(job.origin), job.request, self.tenants.get(job));
             let is_own = |it: &Issued| own == (Some(it.asker), it.by, Some(&it.permit.tenant));
             (!issued.is_some_and(is_own)).then_some("a cache reaches another tenant's job")
+        } else if let cache::Command::Feed(job, _) = command {
+            let used = self.fetching.get(&node).into_iter().flatten();
+            let mut helpers = used.filter_map(|it| self.assignments.get(it));
+            let is_own =
+                helpers.any(|(of, _)| (of.origin, of.request) == (job.origin, job.request));
+            (!is_own).then_some("a helper's results reach another request")
         } else {
             None
         }

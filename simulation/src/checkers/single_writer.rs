@@ -374,7 +374,7 @@ fn signaler_hears(who: Address, network: NetworkId, input: &relay_signaler::Inpu
 const fn proxy_hears(who: Address, input: &request_proxy::Input) -> bool {
     use request_proxy::Input;
     match input {
-        Input::Routed { .. } => matches!(who, Address::Router),
+        Input::Routed { .. } | Input::Helpers { .. } => matches!(who, Address::Router),
         Input::Opened { .. } | Input::NotOpened { .. } | Input::Silent { .. } => {
             matches!(who, Address::Session(..))
         }
@@ -402,6 +402,10 @@ fn worker_hears(who: Address, device: DeviceId, input: &inference_worker::Input)
             Some((network, peer)) => who == Address::Session(*network, *peer),
             None => matches!(who, Address::Proxy(_)),
         },
+        Input::Link(link) => {
+            matches!(who, Address::Session(_, peer) if peer == link.job.origin)
+                || who == Address::Proxy(link.job.request)
+        }
         Input::Asked(..) | Input::Answered(..) => who == Address::Transport,
         Input::Drain => false,
     }
@@ -579,7 +583,7 @@ fn session_hears(who: Address, network: NetworkId, input: &peer_session::Input) 
         Input::Open { request, .. } => who == Address::Proxy(*request),
         Input::Room(_) => who == Address::Router,
         Input::Wake(_) => who == Address::Waker,
-        Input::Permit(_) => matches!(who, Address::Proxy(_)),
+        Input::Permit(_) | Input::Helper(_) => matches!(who, Address::Proxy(_)),
         Input::Leave => false,
     }
 }
@@ -597,10 +601,14 @@ fn router_hears(who: Address, input: &router::Input) -> bool {
         }
         Input::Room(network, _) => matches!(who, Address::Session(of, _) if of == *network),
         Input::Route(query) => who == Address::Proxy(query.request),
-        Input::Outcome { .. } | Input::Kept(..) => matches!(who, Address::Proxy(_)),
+        Input::Outcome { .. } | Input::Kept(..) | Input::CannotHelp(..) => {
+            matches!(who, Address::Proxy(_))
+        }
         Input::Held(_) => who == Address::Lender,
         Input::Sleepers(_) => who == Address::Waker,
-        Input::Standby(network, _) => who == Address::GossipStore(*network),
+        Input::Standby(network, _) | Input::SharedPrefill(network, _) => {
+            who == Address::GossipStore(*network)
+        }
     }
 }
 

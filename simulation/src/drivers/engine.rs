@@ -4,6 +4,7 @@
 
 pub(crate) mod caches;
 pub(crate) mod prefill;
+mod sharing;
 mod split;
 
 use super::DriverOut;
@@ -155,6 +156,8 @@ enum Work {
     Read(Box<Job>, u64),
     /// A progress report during a long step.
     Beacon,
+    /// A progress report while a shared prefill waits.
+    Held,
     /// The end of a stall.
     Resume,
     /// A heartbeat while a split model waits for its helper.
@@ -173,6 +176,7 @@ struct Progress {
     room: u32,
     prefill: prefill::Prefill,
     moving: caches::TransferState,
+    sharing: sharing::Sharing,
 }
 
 impl Engine {
@@ -313,6 +317,10 @@ impl Engine {
             Work::Split => self.ensure_run(out),
             Work::Read(job, left) => self.read(job, left, out),
             Work::Beacon => self.beacon(out),
+            Work::Held => {
+                self.beacon(out);
+                self.beacon_while_held(out);
+            }
             Work::Resume => {}
         }
     }
@@ -325,6 +333,7 @@ impl Engine {
 
     fn finish_step(&mut self, jobs: Vec<JobId>, out: &mut DriverOut) {
         self.chunks += 1;
+        self.report_batches(out);
         self.report_prefills(out);
         self.announce_caches(out);
         let stepped = jobs.into_iter().map(|job| self.draw(job)).collect();
@@ -381,6 +390,7 @@ impl Engine {
         let progress = Progress {
             prefill: prefill::Prefill::default(),
             moving: caches::TransferState::default(),
+            sharing: sharing::Sharing::of(&job),
             seed: match self.device.other_tokens && !job.resume.is_empty() {
                 true => !seed,
                 false => seed,
@@ -423,6 +433,10 @@ impl Engine {
         self.event(began, out);
         self.begin_prefill(&job, out);
         self.begin_moving(&job, out);
+        if job.options.transfer.source.is_none() {
+            self.announce_sharing(job.id, out);
+        }
+        self.wake(out);
     }
 
     fn event(&self, event: Event, out: &mut DriverOut) {

@@ -10,6 +10,7 @@ use messages::gossip_store::{AdminRequest, PromptPolicy, Setting, Trusted, setti
 use messages::ports::store::Asker;
 use messages::roster::{self, Choice as Shared};
 use messages::router::Auto;
+use messages::shared_prefill::SharedPrefill;
 use messages::{
     Accepting, Digest, Label, List, Message, Micros, Name, NetworkId, QueryId, Relay, Serves,
     SharedKey, SharedLimit, Wall, library,
@@ -80,6 +81,8 @@ pub(crate) enum Choice {
     OwnModel { model: u64, on: bool },
     /// Requests for `auto` may be routed to members.
     Auto(bool),
+    /// Any member may help to prefill the node's long prompts, or else only the node itself.
+    SharedPrefill(bool),
     /// The node uses the prompts and permissions of all members, or of none.
     TrustsAll(bool),
     /// The node prefers its own prompts.
@@ -157,6 +160,8 @@ impl Mesh {
             } => self.keep(node, Numbered::new(model), copies, SECOND.times(grace)),
             Choice::OwnModel { model, on } => self.set_own_model(node, Numbered::new(model), on),
             Choice::Auto(on) => set(self, Setting::Auto(on)),
+            Choice::SharedPrefill(true) => set(self, Setting::SharedPrefill(SharedPrefill::On)),
+            Choice::SharedPrefill(false) => set(self, Setting::SharedPrefill(SharedPrefill::Own)),
             Choice::TrustsAll(true) => set(self, Setting::Trusted(Trusted::All)),
             Choice::TrustsAll(false) => set(self, Setting::Trusted(Trusted::Only(List::new()))),
             Choice::OwnPrompts(true) => set(self, Setting::Prompts(PromptPolicy::Own)),
@@ -309,6 +314,10 @@ impl Mesh {
     /// Whether this setting value is stored on a node's disk.
     pub(crate) fn has_set(&self, node: NodeIndex, setting: &Setting) -> bool {
         has_setting(&self.world.nodes[node].disk, self.network, setting)
+    }
+
+    pub(crate) fn shares_prefill(&self, node: NodeIndex) -> bool {
+        self.has_set(node, &Setting::SharedPrefill(SharedPrefill::On))
     }
 
     /// A node's admission setting, as stored on its disk.

@@ -4,6 +4,7 @@
 use super::plan::{Plan, index, of, one_of};
 use super::stage::{Stage, name};
 use crate::builder::section;
+use crate::mesh::settings::Choice;
 use crate::scenario::file::fault::Fault;
 use crate::scenario::file::{AskPart, PrefillPart};
 use crate::scenario::values::{Span, Who};
@@ -30,6 +31,7 @@ pub(super) struct Conversation {
     token: Micros,
     calm_turns: u32,
     has_standby: bool,
+    shares_prefill: bool,
     turn: u32,
     /// The number of the most recent request.
     last: Option<u64>,
@@ -46,6 +48,7 @@ impl Conversation {
             token: Micros(token_us),
             calm_turns: one_of(&mut draw, &[0, 3, 20]),
             has_standby: of(&mut draw, 400),
+            shares_prefill: of(&mut draw, 500),
             turn: 0,
             last: None,
         })
@@ -58,6 +61,10 @@ impl Conversation {
 
     /// Runs the turns before the first fault.
     pub(super) fn begin(&mut self, stage: &mut Stage<'_>) {
+        if self.shares_prefill {
+            let (node, to) = (Who::Node(self.node), Choice::SharedPrefill(true));
+            stage.act(Fault::Set { node, to });
+        }
         let end = stage.run.mesh.time() + CALM_MAX.0;
         while self.turn < self.calm_turns && stage.run.mesh.time() < end {
             self.ask(stage);
@@ -80,7 +87,12 @@ impl Conversation {
         let longest = if self.has_standby { 60 } else { 6 };
         stage.ask(AskPart {
             tokens: u32::try_from((720_000 / self.tokens).min(longest)).ok(),
-            text: Some(0),
+            // Only a new document has enough uncached tokens to share.
+            text: Some(if self.shares_prefill {
+                u64::from(self.turn / 2)
+            } else {
+                0
+            }),
             prompt: Some(self.tokens * BYTES_PER_TOKEN),
             turn: Some(self.turn),
             ..AskPart::new(name(number), self.node)

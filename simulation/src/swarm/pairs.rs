@@ -14,13 +14,16 @@ pub type Pair = (&'static str, &'static str);
 type IsActive = fn(&Mesh, NodeIndex) -> bool;
 
 /// Each feature, with a check for whether it is active on a node.
-const FEATURES: [(&str, IsActive); 22] = [
+const FEATURES: [(&str, IsActive); 23] = [
     ("an answer", |mesh, at| mesh.jobs(at) > 0),
     ("a long prompt", |mesh, at| {
         mesh.jobs(at) > 0 && mesh.world.plan.prefill.contains_key(&at)
     }),
     ("a standby", |mesh, at| {
         is_asking(mesh, at) && mesh.has_set(at, &Setting::Standby(true))
+    }),
+    ("a shared prefill", |mesh, at| {
+        is_asking(mesh, at) && mesh.shares_prefill(at)
     }),
     ("a pause", |mesh, at| mesh.rules(at).is_paused),
     ("when-idle", |mesh, at| mesh.rules(at).when_idle),

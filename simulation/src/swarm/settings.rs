@@ -80,6 +80,7 @@ pub(super) fn draw(mesh: &Mesh, draw: &mut Entropy, at: NodeIndex, kind: u64) ->
         12 => Choice::ProxyKeys(on),
         13 => Choice::PersonLimit(limit.unwrap_or(0)),
         14 => Choice::ShareFiles(on),
+        15 if is_strict => Choice::SharedPrefill(on),
         15 => Choice::Auto(on),
         16 => Choice::TrustsAll(on),
         17 => Choice::OwnPrompts(on),

@@ -131,6 +131,7 @@ pub(crate) enum Switched {
     Beacon,
     MagicPacket(Mac),
     Standby,
+    PrefillHelper,
     OptInRecord,
 }
 
@@ -187,7 +188,7 @@ impl Reasons {
         } else if let Message::Session(_, _, peer_session::Input::Open { job, .. }) = message
             && job.options.transfer.follow == Some(Follow::Standby)
         {
-            Switched::Standby
+            (job.options.assignment).map_or(Switched::Standby, |_| Switched::PrefillHelper)
         } else if let Message::Session(_, _, peer_session::Input::Gossip(gossip)) = message
             && has_opt_in_record(gossip)
         {

@@ -234,3 +234,93 @@ fn notifies_engine_when_copy_is_skipped() {
     let lines = bench.cache(Cache::Wants(JOB, None));
     check(lines, &["discard", "proceed", "copied s1 0"]);
 }
+
+const TERMS: messages::ports::cache::Terms = messages::ports::cache::Terms {
+    key: NEED.format,
+    position: 0,
+    end: 4_000,
+    bytes_max: 10,
+};
+
+impl Bench {
+    /// A prefill helper whose first batch is ready.
+    fn helping() -> Self {
+        let (mut bench, mut job) = (Self::ready(4, 4, 9), job(JOB));
+        job.options.transfer.follow = Some(Follow::Standby);
+        job.options.assignment = Some(messages::wire::prefill::Assignment {
+            target: node('t'),
+            token: Token(1),
+            batch: 128,
+            depth: 128,
+        });
+        bench.ask(job, stream(1));
+        bench.began(JOB);
+        check(bench.cache(Cache::Terms(JOB, Some(TERMS))), &["bound"]);
+        let batch = messages::ports::cache::Batch {
+            start: 0,
+            tokens: 128,
+            whole: Micros::from_secs(1),
+            saved: Micros::ZERO,
+            bytes: 10,
+        };
+        bench.cache(Cache::Computed(JOB, batch));
+        bench
+    }
+}
+
+#[test]
+fn helper_gives_each_batch_once_and_only_to_its_target() {
+    let (mut bench, whole) = (Bench::helping(), Part::Piece(span(0, 10)));
+    check(bench.asked('x', 1, Part::Offer(NEED)), &["give unknown"]);
+    check(bench.asked('t', 1, Part::Offer(NEED)), &["give offer"]);
+    check(bench.asked('t', 1, whole), &["read"]);
+    check(
+        bench.cache(Cache::Piece(Token(1), span(0, 10), piece())),
+        &["give piece"],
+    );
+    check(
+        bench.asked('t', 1, Part::Offer(NEED)),
+        &["release", "bound"],
+    );
+    assert!(
+        bench
+            .asked('t', 1, whole)
+            .contains(&"give refused".to_owned())
+    );
+    check(bench.asked('t', 1, Part::Offer(NEED)), &["give unknown"]);
+}
+
+#[test]
+fn helper_refuses_target_with_another_prompt_or_format() {
+    let (mut bench, format) = (Bench::helping(), Digest([2; 32]));
+    let did = bench.asked('t', 1, Part::Offer(Need { format, known: 0 }));
+    assert_eq!(did[..2], ["give refused", "unsupported s1"]);
+}
+
+#[test]
+fn provider_drops_helper_that_offers_invalid_batch() {
+    for (tokens, bytes, is_valid) in [
+        (128, 10, true),
+        (128, 11, false),
+        (5, 10, false),
+        (4_096, 10, false),
+    ] {
+        let mut bench = Bench::ready(4, 4, 9);
+        bench.ask(job(JOB), stream(1));
+        bench.began(JOB);
+        let link = messages::wire::prefill::Link {
+            job: JOB,
+            device: DEVICE,
+            source: source('s', 1),
+            batch: 128,
+        };
+        check(bench.tell(Input::Link(Box::new(link))), &["share"]);
+        check(
+            bench.cache(Cache::Terms(JOB, Some(TERMS))),
+            &["ask offer", "bound"],
+        );
+        let did = bench.answered(Part::Offer(NEED), Answer::Offer(Offer { tokens, bytes }));
+        let next = if is_valid { "ask piece" } else { "ask close" };
+        assert!(did.contains(&next.to_owned()), "{did:?}");
+    }
+}

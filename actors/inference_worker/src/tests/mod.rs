@@ -259,6 +259,7 @@ fn reply_line(sink: &str, reply: &JobReply) -> String {
         JobReply::Progress(progress) => format!("progress {sink} {}", progress.tokens),
         JobReply::Preview(preview) => format!("preview {sink} {}", preview.offset),
         JobReply::Helpers(it) => format!("helpers {sink} {}", it.nodes.len()),
+        JobReply::Shares(_) => format!("shares {sink}"),
         JobReply::Keeps(_) => format!("keeps {sink}"),
         JobReply::Copied(copied) => format!("copied {sink} {}", copied.tokens),
         JobReply::Limited(_) => panic!("no worker counts days"),

@@ -79,6 +79,7 @@ fn see(consumer: &mut Consumer, reply: &JobReply) -> bool {
         | JobReply::Keeps(_)
         | JobReply::Helpers(_)
         | JobReply::Copied(_)
+        | JobReply::Shares(_)
         | JobReply::Waits(_) => {}
     }
     consumer.over = reply.is_last();

@@ -37,7 +37,8 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Engine(Event::Network(_)) => ["network"],
     Input::Engine(Event::Waiting(_)) => ["waiting"],
     // `caches.rs` covers these inputs during a copy.
-    Input::Permit { .. } | Input::Asked(..) | Input::Answered(..) => ["stray answer"],
+    Input::Permit { .. } | Input::Asked(..) | Input::Answered(..)
+    | Input::Link(_) => ["stray answer"],
     Input::Engine(Event::Cache(_)) => ["keeps"],
     Input::Engine(Event::Unloading(_)) => ["unloading"],
 });

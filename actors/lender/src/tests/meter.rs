@@ -5,8 +5,11 @@ use kernel::scripted;
 use lending::{Denial, Meter, Used};
 use messages::lender::Input;
 use messages::wire::cache::Follow;
-use messages::wire::latest::{Accepted, JobReply, Progress, Reused, UsageReport};
-use messages::{Compute, Digest, JobId, List, Micros, NodeId, RequestId, StreamId, TokenBatch};
+use messages::wire::latest::{Accepted, End, JobReply, Progress, Reused, UsageReport};
+use messages::wire::prefill::Assignment;
+use messages::{
+    Compute, Digest, EndReason, JobId, List, Micros, NodeId, RequestId, StreamId, Token, TokenBatch,
+};
 
 fn meter() -> Meter {
     let (origin, request) = (NodeId([2; 32]), RequestId { boot: 1, n: 1 });
@@ -139,4 +142,45 @@ fn standby_is_not_charged_and_ends_on_pause() {
     let refusal = meter.refuse_if_held(&ACCEPTED, true);
     assert!(matches!(refusal[..], [JobReply::Refused(_)]));
     assert_eq!(meter.finish(), None);
+}
+
+#[test]
+fn helper_is_charged_only_if_no_provider_counts_the_prompt() {
+    let (origin, request, attempt) = (NodeId([2; 32]), RequestId { boot: 1, n: 1 }, 1);
+    for (target, expected) in [(origin, Some(600)), (NodeId([3; 32]), None)] {
+        let mut job = scripted::job(JobId {
+            origin,
+            request,
+            attempt,
+        });
+        job.options.transfer.follow = Some(Follow::Standby);
+        job.options.assignment = Some(Assignment {
+            target,
+            token: Token(1),
+            batch: 128,
+            depth: 128,
+        });
+        let mut meter = Meter::new(StreamId(1), (super::NETWORK, origin), &"Carla".into(), &job);
+        for reply in [
+            ACCEPTED,
+            JobReply::Progress(Progress {
+                attempt,
+                tokens: 600,
+            }),
+        ] {
+            _ = meter.follow(NOON, &reply, false);
+        }
+        let end = JobReply::End(End {
+            attempt,
+            reason: EndReason::Length,
+            tokens: 0,
+        });
+        let tokens = meter.follow(NOON, &end, false).report.map(|it| {
+            let Input::Report(report) = it else {
+                panic!("{it:?}")
+            };
+            report.used.prompt_tokens
+        });
+        assert_eq!(tokens, expected);
+    }
 }

@@ -95,7 +95,10 @@ impl Seen {
             Message::Stream(_, stream::Command::Refuse(why)) => StreamRefuse(why.clone()),
             Message::Stream(_, stream::Command::Cancel) => StreamCancel,
             Message::Worker(_, inference_worker::Input::Job { .. }) => WorkerJob,
-            Message::Worker(_, inference_worker::Input::Permit { .. }) => WorkerPermit,
+            Message::Worker(
+                _,
+                inference_worker::Input::Permit { .. } | inference_worker::Input::Link(_),
+            ) => WorkerPermit,
             Message::Proxy(_, request_proxy::Input::Opened { .. }) => ProxyOpened,
             Message::Proxy(_, request_proxy::Input::NotOpened { why, .. }) => {
                 ProxyNotOpened(why.clone())
@@ -123,7 +126,7 @@ impl Seen {
             ControlFrame::Room(_) => SendRoom,
             ControlFrame::Wake(_) => SendWake,
             ControlFrame::Renew(_) => SendRenew,
-            ControlFrame::Permit(_) => SendPermit,
+            ControlFrame::Permit(_) | ControlFrame::Link(_) => SendPermit,
         }
     }
 }

@@ -303,3 +303,25 @@ fn binds_permit_to_same_tenant_as_peer_jobs() {
     assert!(of_job.is_some() && of_job == of_permit);
     assert_ne!(of_permit, Some(permit().tenant));
 }
+
+#[test]
+fn peer_names_helpers_only_for_its_own_jobs() {
+    for (origin, is_forwarded) in [(PEER, true), (ME, false)] {
+        let mut bench = Fixture::in_phase(Phase::Active);
+        let (source, request) = (permit().source, permit().request);
+        bench.hear(ControlFrame::Link(Box::new(
+            messages::wire::prefill::Link {
+                job: messages::JobId {
+                    origin,
+                    request,
+                    attempt: 1,
+                },
+                device: source.device,
+                source,
+                batch: 128,
+            },
+        )));
+        let told = kernel::told!(&bench.did, Message::Worker(device, _) => device).count();
+        assert_eq!(told, usize::from(is_forwarded));
+    }
+}

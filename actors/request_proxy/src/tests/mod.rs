@@ -69,6 +69,7 @@ pub(super) fn seed() -> Seed {
         ignored: Label::default(),
         wish: None,
         audience: messages::Audience::default(),
+        linked: Vec::new(),
         names_early: false,
         client: Label::default(),
         auto: None,

@@ -27,6 +27,8 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Reply(JobReply::Progress(_)) => ["Progress"],
     Input::Reply(JobReply::Preview(_)) => ["Preview"],
     Input::Reply(JobReply::Keeps(_) | JobReply::Copied(_) | JobReply::Helpers(_)) => ["Keeps"],
+    // The simulator's tests cover these with helpers.
+    Input::Reply(JobReply::Shares(_)) | Input::Helpers { .. } => ["Keeps"],
     Input::Reply(JobReply::Waits(_)) => ["Waits"],
     Input::Reply(JobReply::Limited(_)) => ["Limited"],
     Input::Reply(JobReply::End(_)) => ["End"],

@@ -204,7 +204,7 @@ fn prefill_eta_excludes_cached_tokens() {
     rig.progress(0);
     rig.reused(10_000);
     works(&mut rig, 8, |second| Some(10_000 + 100 * second));
-    let Some(Interim::Reading { percent, left }) = rig.interims.last() else {
+    let Some(Interim::Reading { percent, left, .. }) = rig.interims.last() else {
         panic!("{:?}", rig.interims)
     };
     assert_eq!((*percent, left.unwrap().0 / 1_000_000), (90, 12));

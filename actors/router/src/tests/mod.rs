@@ -3,6 +3,7 @@
 mod auto;
 mod caches;
 mod choice;
+mod helpers;
 mod sleepers;
 mod table;
 
@@ -242,7 +243,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     ],
     Input::Outcome { .. } => ["Outcome"],
     Input::Kept(..) => ["Kept"],
-    Input::Standby(..) => ["Standby"],
+    Input::Standby(..) | Input::SharedPrefill(..) | Input::CannotHelp(..) => ["Standby"],
     Input::Held(_) => ["Held"],
     Input::Sleepers(_) => ["Sleepers"],
     Input::NoRoom { .. } => ["NoRoom", "NoRoom, own"],

@@ -224,6 +224,9 @@ pub(super) fn of_network(records: &RecordsClient, command: NetworkCommand) -> Re
             {
                 json[name.replace('-', "_")] = (value == "on").into();
             }
+            if let Some((_, value)) = all.iter().find(|it| it.0 == "shared-prefill") {
+                json["shared_prefill"] = value.as_str().into();
+            }
             let rows = [("network", shared.network.to_string())]
                 .into_iter()
                 .chain(all);

@@ -5,6 +5,7 @@ use super::gossip::Gossip;
 use crate::bounded::{Label, List};
 use crate::limits::{CONTROL_FRAME_BYTES_MAX, INTRODUCTIONS_MAX, REASON_BYTES_MAX};
 use crate::wire::cache::Permit;
+use crate::wire::prefill::Link;
 use crate::{Credential, ModelId, NodeId, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -48,6 +49,8 @@ impl Hello {
     pub const CHILDREN: u64 = 256;
     /// The sender enforces a job's [`crate::Scope`] and understands `Helpers` replies.
     pub const SCOPES: u64 = 512;
+    /// The sender accepts helper jobs and `Link` frames, and understands `Shares` replies.
+    pub const PREFILL: u64 = 1_024;
 
     /// The highest version that both sides support, if any.
     #[must_use]
@@ -197,6 +200,8 @@ pub enum ControlFrame {
     /// Asks the receiver to wake this member on its local network, for one of the sender's
     /// requests.
     Wake(NodeId),
+    /// Names the helper that prefills the first layers of one of the sender's jobs.
+    Link(Box<Link>),
 }
 
 impl ControlFrame {
@@ -226,6 +231,7 @@ impl ControlFrame {
             | Self::Room(_)
             | Self::Permit(_)
             | Self::Wake(_)
+            | Self::Link(_)
             | Self::Renew(_) => FRAME_BYTES,
         }
     }
@@ -248,4 +254,5 @@ frames!(ControlFrame, CONTROL_FRAME_BYTES_MAX, {
     14 => Renew(Box<Credential>),
     15 => Permit(Box<Permit>),
     16 => Wake(NodeId),
+    17 => Link(Box<Link>),
 });

@@ -5,7 +5,8 @@ use super::frame::frames;
 use crate::job::{OptionFields, bounded, bounded_prompt};
 use crate::limits::{JOB_FRAME_BYTES_MAX, PREVIEW_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
 use crate::splitter::HELPERS_MAX;
-use crate::wire::cache::Transfer;
+use crate::wire::cache::{Follow, Source, Transfer};
+use crate::wire::prefill::Assignment;
 use crate::{
     Compute, Controls, DailyLimit, DeviceId, Digest, EndReason, Job, JobId, List, Media, ModelId,
     NodeId, Options, Prompt, Refusal, Sampling, Scope, Text, TokenBatch, TokenId, TraceContext,
@@ -30,7 +31,13 @@ pub enum JobRequest {
     OpenWithTransfer(Box<(ControlledJob, Transfer)>),
     /// A job with a scope, for peers that announce [`super::control::Hello::SCOPES`].
     OpenWithScope(Box<(ControlledJob, Transfer, Scope)>),
+    /// A helper's job, for peers that announce [`super::control::Hello::PREFILL`].
+    OpenAsHelper(Box<HelperJob>),
 }
+
+/// A job that prefills the first layers for another node. It is admitted like a standby's.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HelperJob(ControlledJob, Option<Source>, Scope, Assignment);
 
 /// A job with options, optional media and controls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +90,10 @@ impl From<Box<Job>> for JobRequest {
         let files = files.filter(|it| !it.0.files.is_empty());
         let transfer = std::mem::take(&mut options.transfer);
         let scope = std::mem::take(&mut options.scope);
-        if scope != Scope::default() {
+        if let Some(assignment) = options.assignment.take() {
+            let job = ControlledJob(JobWithOptions(plain, options), files, controls);
+            Self::OpenAsHelper(Box::new(HelperJob(job, transfer.source, scope, assignment)))
+        } else if scope != Scope::default() {
             let job = ControlledJob(JobWithOptions(plain, options), files, controls);
             Self::OpenWithScope(Box::new((job, transfer, scope)))
         } else if transfer != Transfer::default() {
@@ -106,6 +116,7 @@ impl JobRequest {
     #[must_use]
     pub fn into_job(self) -> Box<Job> {
         let (mut transfer, mut scope) = (Transfer::default(), Scope::default());
+        let mut assignment = None;
         let ControlledJob(JobWithOptions(PlainJob(job), options), files, controls) = match self {
             Self::Open(plain) => return Box::new(plain.0),
             Self::OpenWith(with) => ControlledJob(*with, None, Controls::default()),
@@ -120,12 +131,19 @@ impl JobRequest {
                 (job, transfer, scope) = *with;
                 job
             }
+            Self::OpenAsHelper(with) => {
+                let HelperJob(job, source, within, part) = *with;
+                let follow = Some(Follow::Standby);
+                (transfer, scope, assignment) = (Transfer { follow, source }, within, Some(part));
+                job
+            }
         };
         let options = Options {
             media: files.map(|it| it.0).unwrap_or_default(),
             controls,
             transfer,
             scope,
+            assignment,
             ..options
         };
         Box::new(Job { options, ..job })
@@ -251,6 +269,16 @@ pub struct Helpers {
     pub nodes: List<NodeId, HELPERS_MAX>,
 }
 
+/// The job's prefill can be shared. From a helper: it is ready to be linked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shares {
+    pub attempt: u32,
+    /// The device that runs the job.
+    pub device: DeviceId,
+    /// The number of prompt tokens that are cached there.
+    pub cached: u32,
+}
+
 /// A frame from the provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobReply {
@@ -284,6 +312,8 @@ pub enum JobReply {
     /// Sent after `Accepted` and on each change, to peers that announce
     /// [`super::control::Hello::SCOPES`].
     Helpers(Helpers),
+    /// Sent once after `Accepted`, to peers that announce [`super::control::Hello::PREFILL`].
+    Shares(Shares),
 }
 
 impl JobReply {
@@ -304,6 +334,7 @@ impl JobReply {
             Self::Keeps(keeps) => keeps.attempt,
             Self::Copied(copied) => copied.attempt,
             Self::Helpers(helpers) => helpers.attempt,
+            Self::Shares(shares) => shares.attempt,
         }
     }
 
@@ -338,6 +369,7 @@ impl JobReply {
             | Self::Progress(_)
             | Self::Keeps(_)
             | Self::Copied(_)
+            | Self::Shares(_)
             | Self::Limited(_) => REPLY_BYTES,
         }
     }
@@ -350,6 +382,7 @@ frames!(JobRequest, JOB_FRAME_BYTES_MAX, {
     4 => OpenWithControls(Box<ControlledJob>),
     5 => OpenWithTransfer(Box<(ControlledJob, Transfer)>),
     6 => OpenWithScope(Box<(ControlledJob, Transfer, Scope)>),
+    7 => OpenAsHelper(Box<HelperJob>),
 });
 
 frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
@@ -367,4 +400,5 @@ frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
     12 => Keeps(Keeps),
     13 => Copied(Copied),
     14 => Helpers(Helpers),
+    15 => Shares(Shares),
 });

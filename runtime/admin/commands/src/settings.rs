@@ -8,6 +8,7 @@ use messages::gossip_store::{
 };
 use messages::lending::Rules;
 use messages::roster::{self, Choice};
+use messages::shared_prefill::SharedPrefill;
 use messages::{Accepting, Kind, List, Names, NetworkId, NodeId, RelayAccess};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -132,6 +133,31 @@ pub const SETTINGS: &[Setting] = &[
                         conversations, so it can read them too.";
             let applied = it.store(Stored::Standby(is_on(value)?))?;
             Ok(applied.note(value == "on", note))
+        },
+    },
+    Setting {
+        name: "shared-prefill",
+        values: "on|own|off",
+        help: "Whether idle members help to read your long prompts, which shows them the prompt. \
+               It begins at `own`: only this computer and your linked ones.",
+        switch: None,
+        get: |it| {
+            let chosen = |who| it.is_among(&Request::NetworksWith(Stored::SharedPrefill(who)));
+            let is_chosen = |who| chosen(who) == word(true);
+            let all = [(SharedPrefill::On, "on"), (SharedPrefill::Off, "off")];
+            let found = all.into_iter().find(|it| is_chosen(it.0));
+            Ok(Some(found.map_or("own", |it| it.1).to_owned()))
+        },
+        set: |it, value| {
+            let who = match value {
+                "own" => SharedPrefill::Own,
+                _ if is_on(value)? => SharedPrefill::On,
+                _ => SharedPrefill::Off,
+            };
+            let note = "Idle computers in this network now help to read your long prompts, so \
+                        they can see them.";
+            let applied = it.store(Stored::SharedPrefill(who))?;
+            Ok(applied.note(who == SharedPrefill::On, note))
         },
     },
     Setting {

@@ -101,6 +101,7 @@ impl Item {
                 | Setting::Prompts(_)
                 | Setting::ShareFiles(_)
                 | Setting::Standby(_)
+                | Setting::SharedPrefill(_)
                 | Setting::DiskBudget(_)
                 | Setting::Auto(_),
             ) => Some("a setting".to_owned()),

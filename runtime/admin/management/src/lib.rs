@@ -3,6 +3,7 @@
 
 mod admins;
 mod auto;
+mod chosen;
 #[cfg(test)]
 mod fixtures;
 mod joining;
@@ -12,10 +13,10 @@ mod networks;
 mod nostr_keys;
 mod peer_links;
 mod sharing;
-mod standby;
 
 pub use admins::{Admins, AdminsError};
 pub use auto::auto_networks;
+pub use chosen::networks_with;
 pub use joining::{
     JoinError, close_community, learn_tickets, membership_of, opened_by, store_membership,
 };
@@ -25,4 +26,3 @@ pub use networks::{Called, Networks, NetworksConfig, NotJoined};
 pub use nostr_keys::{NOSTR_KEY_FILE, NostrKeys, nostr_secret};
 pub use peer_links::PeerLinks;
 pub use sharing::{SettingError, SharedFiles, shares_files};
-pub use standby::standby_networks;

@@ -15,6 +15,7 @@ use messages::ports::gateway::Command;
 use messages::ports::stream::Command as Reply;
 use messages::request_proxy::Failure;
 use messages::router::{self, Other, Outcome};
+use messages::shared_prefill::Chain;
 use messages::wire::latest::JobReply;
 use messages::{
     Address, JobId, Message, Micros, RequestId, Seed, StreamId, inference_worker, peer_session,
@@ -82,6 +83,12 @@ impl RequestLog {
                     self.job_ended(clock, *stream, step);
                 }
             }
+            Effect::Tell(Message::Proxy(request, request_proxy::Input::Helpers { chain, .. })) => {
+                match chain {
+                    Ok(chain) => helped(chain).for_each(|step| self.keep(clock, *request, step)),
+                    Err(why) => self.keep(clock, *request, Step::NotHelped(*why)),
+                }
+            }
             Effect::Tell(message) => {
                 if let Some((request, step)) = step_of(from, message) {
                     self.keep(clock, request, step);
@@ -132,6 +139,10 @@ impl RequestLog {
             && self.inner.locked().last_of(request).is_some_and(
                 |last| matches!(last, Step::NotRouted { why: before, .. } if before == why),
             )
+        {
+            return;
+        }
+        if matches!(step, Step::NotHelped(_)) && self.inner.locked().last_of(request) == Some(&step)
         {
             return;
         }
@@ -289,6 +300,20 @@ fn routed(input: &request_proxy::Input) -> Option<Step> {
     })
 }
 
+/// One step for each helper.
+fn helped(chain: &Chain) -> impl Iterator<Item = Step> {
+    let mut before = 0;
+    chain.helpers.iter().map(move |(choice, depth)| {
+        let share = depth.saturating_sub(std::mem::replace(&mut before, *depth));
+        Step::Helped {
+            helper: choice.via.node(),
+            percent: u8::try_from((u32::from(share) * 100 + 128) / 256).unwrap_or(100),
+            alone: chain.alone,
+            together: chain.together,
+        }
+    })
+}
+
 fn answered(command: &Command) -> Option<(RequestId, Step)> {
     if let Command::Delta {
         request, offset, ..
@@ -364,8 +389,7 @@ fn write(request: RequestId, step: &Step) {
             why,
             others,
         } => {
-            let others = listed(others);
-            debug!(target: REQUEST, %request, attempt, %why, others, "not routed");
+            debug!(target: REQUEST, %request, attempt, %why, others = listed(others), "not routed");
         }
         Step::Sent {
             attempt,
@@ -383,10 +407,7 @@ fn write(request: RequestId, step: &Step) {
         } => {
             let device = Address::Worker(*device);
             let origin = origin.map(|origin| display(origin.short()));
-            debug!(
-                target: REQUEST, %request, attempt, origin, %device, tokens,
-                "{}", step.name()
-            );
+            debug!(target: REQUEST, %request, attempt, origin, %device, tokens, "{}", step.name());
         }
         Step::Lost { provider, why } => {
             debug!(target: REQUEST, %request, provider = %provider.short(), %why, "lost");
@@ -398,6 +419,10 @@ fn write(request: RequestId, step: &Step) {
             providers,
         } => debug!(target: REQUEST, %request, ?reason, tokens, providers, "finished"),
         Step::Failed { why } => debug!(target: REQUEST, %request, %why, "failed"),
+        Step::Helped { helper, .. } => {
+            debug!(target: REQUEST, %request, helper = %helper.short(), %step, "shared prefill");
+        }
+        Step::NotHelped(why) => debug!(target: REQUEST, %request, %why, "{}", step.name()),
         // The gateway logs these.
         Step::Client(_) => {}
         Step::Ignored { names } => debug!(target: REQUEST, %request, names = &**names, "ignored"),

@@ -20,6 +20,8 @@ pub struct Meter {
     /// What the next report says about the answer.
     milestone: Option<Milestone>,
     phase: Phase,
+    /// A helper's job may end at any point of the prompt.
+    is_helper: bool,
     is_passage: bool,
     is_background: bool,
     /// The pieces of the answer so far. Each has at least one token.
@@ -38,7 +40,7 @@ enum Phase {
     Standby {
         is_reserved: bool,
     },
-    /// The job prepares a takeover. It has a slot, so the tokens that it reads are counted.
+    /// The job prepares a takeover, or helps the asker. The tokens that it reads are counted.
     Following {
         prompt: u32,
         cached: u32,
@@ -68,7 +70,10 @@ impl Meter {
         person: &Name,
         job: &Job,
     ) -> Self {
+        // A shared prefill is counted once: by its provider, unless that is the asker itself.
+        let feeds_asker = job.options.assignment.is_some_and(|it| it.target == peer);
         Self {
+            is_helper: job.options.assignment.is_some(),
             work: Work::Job(stream),
             account: Account::Person(person.folded()),
             network,
@@ -77,8 +82,8 @@ impl Meter {
             answer: answer_id(peer, job),
             milestone: None,
             phase: match job.options.transfer.follow {
-                Some(Follow::Standby) => Phase::Standby { is_reserved: true },
-                Some(Follow::Move) => Phase::Following {
+                Some(Follow::Standby) if !feeds_asker => Phase::Standby { is_reserved: true },
+                Some(Follow::Standby | Follow::Move) => Phase::Following {
                     prompt: 0,
                     cached: 0,
                     reached: 0,
@@ -210,7 +215,7 @@ impl Meter {
             *cached = reused.tokens;
         } else if let JobReply::Progress(progress) = reply {
             *reached = progress.tokens;
-        } else if let JobReply::End(end) = reply {
+        } else if let (JobReply::End(end), false) = (reply, self.is_helper) {
             *reached = prompt.saturating_add(end.tokens);
         }
     }

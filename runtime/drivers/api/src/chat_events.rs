@@ -46,7 +46,7 @@ pub(crate) async fn forward(
         if let Event::Started { served_by, model } = event {
             answer.provider = Some((served_by, model));
         } else if let Event::Interim(interim) = event {
-            unsent.extend(progress_of(interim, &mut is_calling));
+            unsent.extend(progress_of(&call.gate, interim, &mut is_calling));
         } else if let Event::Text(text) = event {
             let text = String::from_utf8_lossy(&text);
             reader.feed(&text, &mut |part| unsent.extend(event_of(part)));
@@ -98,11 +98,19 @@ pub(crate) fn computers_in(gate: &Gate, event: &Event) -> Vec<ChatEvent> {
     }
 }
 
-fn progress_of(interim: Interim, is_calling: &mut bool) -> Vec<ChatEvent> {
+fn progress_of(gate: &Gate, interim: Interim, is_calling: &mut bool) -> Vec<ChatEvent> {
     match interim {
-        Interim::Reading { percent, left } => vec![
+        Interim::Reading {
+            percent,
+            left,
+            shared_by,
+        } => vec![
             ChatEvent::Reading(percent),
-            ChatEvent::Status(reading(percent, left)),
+            ChatEvent::Status(reading(
+                percent,
+                left,
+                (&shared_by, &gate.port.directory().names()),
+            )),
         ],
         Interim::Waking { name, left } => vec![
             ChatEvent::Waking(name.to_string()),

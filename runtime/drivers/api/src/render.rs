@@ -284,14 +284,25 @@ impl Answer {
 }
 
 /// The status line of the page and of `mesh-node run` while a prompt is read.
-pub(crate) fn reading(percent: u8, left: Option<Micros>) -> String {
+pub(crate) fn reading(
+    percent: u8,
+    left: Option<Micros>,
+    (on, names): (&[NodeId], &messages::Names),
+) -> String {
+    let on = Vec::from_iter(on.iter().map(|it| names.node(*it)));
+    // Names are `PERSON/COMPUTER`.
+    let on = Vec::from_iter(on.iter().filter_map(|it| it.rsplit('/').next()));
+    let done = match on.split_last() {
+        Some((last, others)) => format!("Reading on {} and {last}, {percent} %", others.join(", ")),
+        None => format!("Reading, {percent} %"),
+    };
     let left = match left.map(|it| it.0.div_ceil(1_000_000)) {
-        None | Some(0) => return format!("Reading, {percent} %"),
+        None | Some(0) => return done,
         Some(secs @ ..=90) => format!("{} s", secs.next_multiple_of(5)),
         Some(secs @ ..=7_200) => format!("{} min", secs.div_ceil(60)),
         Some(secs) => format!("{} h", (secs + 1_800) / 3_600),
     };
-    format!("Reading, {percent} %, about {left} left")
+    format!("{done}, about {left} left")
 }
 
 /// Marks an answer that several providers generated, and that none alone would have given.

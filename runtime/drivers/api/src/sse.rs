@@ -31,6 +31,8 @@ pub(crate) struct Writer {
     about: (String, &'static str),
     /// The provider in the response's head. A late start and further choices may have another.
     named: Option<messages::NodeId>,
+    /// For the computers that share a prefill.
+    names: std::sync::Arc<messages::Names>,
     /// The tokens of an answer that has all of its text.
     pub(crate) usage: Option<Usage>,
 }
@@ -59,6 +61,7 @@ impl Writer {
             ),
             named: answer.provider.as_ref().map(|it| it.0),
             events: answer.events(),
+            names: std::sync::Arc::default(),
             usage: None,
         }
     }
@@ -82,9 +85,11 @@ impl Writer {
                 Event::Helped(all) => all.iter().for_each(|it| events.name("helped", *it, out)),
                 Event::Seen(all) => all.iter().for_each(|it| events.name("seen", *it, out)),
                 Event::Text(text) => events.text(&String::from_utf8_lossy(&text), reader, out),
-                Event::Interim(Interim::Reading { percent, left }) => {
-                    events.status(&reading(percent, left), out)
-                }
+                Event::Interim(Interim::Reading {
+                    percent,
+                    left,
+                    shared_by,
+                }) => events.status(&reading(percent, left, (&shared_by, &self.names)), out),
                 Event::Interim(Interim::Waking { name, left }) => {
                     events.status(&waking(&name, left), out);
                 }
@@ -128,6 +133,7 @@ impl EventStream {
     pub(crate) fn new(call: Call, answer: Answer) -> Self {
         let keep_alive = call.gate.front.config().limits.keep_alive;
         let mut writer = Writer::new(answer);
+        writer.names = call.gate.port.directory().names();
         let mut begin = Vec::new();
         writer.events.begin(&mut begin);
         Self {

@@ -9,7 +9,7 @@ use bytes::Buf;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput};
 use messages::activity::{Activity, Cursor, Step};
-use messages::gossip_store::Input as Records;
+use messages::gossip_store::{Input as Records, Setting};
 use messages::library;
 use messages::observer::Asker;
 use messages::ports::control::{Answer, Command};
@@ -317,11 +317,10 @@ impl Handler {
             }
             Request::Fetch { node, question } => self.fetch(node, question).await,
             Request::SharesFiles { network } => self.shares_files(network),
-            Request::StandbyNetworks => self
-                .config
-                .duties
-                .standby_networks()
+            Request::StandbyNetworks => duties
+                .networks_with(&Setting::Standby(true))
                 .map(Response::Networks),
+            Request::NetworksWith(it) => duties.networks_with(&it).map(Response::Networks),
             Request::AutoNetworks => self.config.duties.auto_networks().map(Response::Networks),
             Request::Conversations(what) => self.blocking(move |it| it.conversations(&what)).await,
             Request::Actor(name, message) => {
@@ -464,7 +463,12 @@ impl Handler {
             (steps.events).retain(|it| !matches!(it.step, Step::Ignored { .. }));
         }
         if types <= Address::CHILD_TYPE {
-            (steps.events).retain(|it| !matches!(it.step, Step::Client(_)));
+            (steps.events).retain(|it| {
+                !matches!(
+                    it.step,
+                    Step::Client(_) | Step::Helped { .. } | Step::NotHelped(_)
+                )
+            });
         }
         if !knows_lan {
             steps

@@ -88,8 +88,11 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn auto_networks(&self) -> Result<Vec<NetworkId>, String> {
         Ok(Vec::new())
     }
-    /// The networks in which this node's requests may have a standby.
-    fn standby_networks(&self) -> Result<Vec<NetworkId>, String> {
+    /// The networks in which the user has chosen this value of a setting.
+    fn networks_with(
+        &self,
+        _chosen: &messages::gossip_store::Setting,
+    ) -> Result<Vec<NetworkId>, String> {
         Ok(Vec::new())
     }
     /// Lists, gives or deletes conversations of the chat page.

@@ -84,6 +84,7 @@ impl JobLine {
             | JobReply::Preview(_)
             | JobReply::Waits(_)
             | JobReply::Keeps(_)
+            | JobReply::Shares(_)
             | JobReply::Helpers(_)
             | JobReply::Limited(_) => {}
         }

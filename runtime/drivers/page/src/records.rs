@@ -12,6 +12,7 @@ use driver_api::server::{
 use messages::gossip_store::{AdminRequest, Fact, PromptPolicy, Setting, Shared, Trusted};
 use messages::observer::Snapshot;
 use messages::ports::management::{Request, Response as Answer};
+use messages::shared_prefill::SharedPrefill;
 use messages::{Accepting, Address, Kind, NetworkId, NodeId, ToolMode, ToolPermission};
 use prompts::{
     Decision, EditError, Effective, PermissionEdit, PromptEdit, PromptRow, decide, edit_permission,
@@ -138,6 +139,7 @@ struct NetworkBody {
     share_files: Option<bool>,
     auto: Option<bool>,
     standby: Option<bool>,
+    shared_prefill: Option<SharedPrefill>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -290,6 +292,14 @@ async fn show_settings(records: Records) -> Result<Response, ApiError> {
             *is_on = Some(chosen.contains(&records.network));
         }
     }
+    for who in [SharedPrefill::On, SharedPrefill::Off] {
+        let asked = Request::NetworksWith(Setting::SharedPrefill(who));
+        if let Answer::Networks(chosen) = crate::management::ask(&records.gate, asked).await?
+            && chosen.contains(&records.network)
+        {
+            settings.shared_prefill = who;
+        }
+    }
     Ok(ok(&settings))
 }
 
@@ -306,6 +316,7 @@ async fn change_settings(
         body.share_files.map(Setting::ShareFiles),
         body.auto.map(Setting::Auto),
         body.standby.map(Setting::Standby),
+        body.shared_prefill.map(Setting::SharedPrefill),
     ];
     let changes = changes.into_iter().flatten().collect();
     done(&records.ask(AdminRequest::Set(changes)).await?)?;
@@ -572,6 +583,7 @@ driver_api::replies! {
         auto: Option<bool> = None,
         #[serde(skip_serializing_if = "Option::is_none")]
         standby: Option<bool> = None,
+        shared_prefill: SharedPrefill = SharedPrefill::Own,
     }
 }
 

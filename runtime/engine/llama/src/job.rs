@@ -4,6 +4,7 @@ use super::budget::Budget;
 use super::calls::Calls;
 use super::grammar::GrammarMatcher;
 use super::llama::narrow;
+use super::model::{Outcome, Shared};
 use super::no_calls::NoCalls;
 use super::reasoning::Reader;
 use super::schema_or_call::SchemaOrCall;
@@ -13,6 +14,7 @@ use super::vision::{Pictures, PromptPicture};
 use crate::sampling::{Biases, Draw};
 use messages::ports::engine::Drawn;
 use messages::wire::cache::{Follow, TOKENS_MIN};
+use messages::wire::prefill::Assignment;
 use messages::{Digest, EndReason, Job, Output, Prompt, RequestId, TokenId, TokenPiece};
 use std::collections::VecDeque;
 
@@ -57,6 +59,12 @@ pub(super) struct Running {
     /// Set if the job only fills the KV cache, stopping before its last token.
     pub(super) follow: Option<Follow>,
     pub(super) is_background: bool,
+    /// Set if the job computes only the first layers, for another computer.
+    pub(super) assignment: Option<Assignment>,
+    /// Set while the prefill is shared.
+    pub(super) shared: Option<Shared>,
+    /// Cleared once reported.
+    pub(super) outcome: Option<Outcome>,
     /// Whether the job is waiting for a KV cache from another computer.
     pub(super) is_held_for_copy: bool,
     /// Whether that cache may still arrive, even after prefill has started.
@@ -136,6 +144,9 @@ impl Running {
             request: job.id.request,
             follow: job.options.transfer.follow,
             is_background: job.options.scope.is_background,
+            assignment: job.options.assignment,
+            shared: None,
+            outcome: None,
             is_held_for_copy: job.options.transfer.source.is_some(),
             expects_copy: job.options.transfer.source.is_some(),
             is_announced: false,
@@ -187,6 +198,15 @@ impl Running {
     /// that preempts this standby.
     pub(super) fn needs_short_steps(&self) -> bool {
         self.is_answering() || self.expects_copy || self.follow == Some(Follow::Standby)
+    }
+
+    /// The number of tokens that another job may reuse. A helper's cache lacks the last layers.
+    pub(super) const fn cached(&self) -> usize {
+        if self.assignment.is_some() {
+            0
+        } else {
+            self.read
+        }
     }
 
     /// Ends a follower that has caught up.

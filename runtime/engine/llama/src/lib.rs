@@ -24,6 +24,7 @@ mod heartbeat;
 mod helper;
 mod job;
 mod kernels;
+mod layers;
 mod llama;
 mod model;
 mod native;

@@ -2,6 +2,7 @@
 
 mod controls;
 mod moves;
+mod sharing;
 
 use super::batching::{self, Pace, Parts};
 use super::budget::Budget;
@@ -28,6 +29,7 @@ use messages::{
 };
 use models::ipc::protocol::{FromChild, ModelSetup, Placed, Purpose, Setup};
 use serde_json::json;
+pub(crate) use sharing::{Outcome, Shared};
 use std::cell::OnceCell;
 use std::sync::Arc;
 
@@ -47,6 +49,7 @@ pub(super) struct Model {
     forms: OnceCell<Result<GrammarFactory, String>>,
     /// Whether the last batch was an image, in which case text goes next.
     has_looked: bool,
+    support: sharing::Support,
 }
 
 impl Model {
@@ -83,6 +86,7 @@ impl Model {
         let speculator = Speculator::new(&mut llama, setup, all);
         let pace = Pace::of(llama.batch_max, llama.placed.layers > 0);
         Ok(Self {
+            support: sharing::Support::of(&llama, all, setup.run.exact),
             tokenizer: Arc::new(tokenizer),
             vocabulary,
             llama,
@@ -144,6 +148,9 @@ impl Model {
             return self.pool(jobs);
         }
         self.sequences.assign(&mut self.llama, jobs);
+        if let Some(has_computed) = self.compute_shared(jobs, turn, answers) {
+            return has_computed;
+        }
         if self.llama.partner.is_some() || jobs.iter().any(|job| job.picture().is_some()) {
             self.sequences.reserve(&mut self.llama, jobs);
         }
@@ -189,7 +196,10 @@ impl Model {
     /// Evaluates the next image of the oldest job that has reached one. Returns whether there was
     /// one.
     fn look(&mut self, jobs: &mut [&mut Running], turn: u64) -> bool {
-        let due = jobs.iter().enumerate();
+        let due = jobs
+            .iter()
+            .enumerate()
+            .filter(|it| it.1.assignment.is_none());
         let due = due.filter_map(|(at, job)| Some((job.order, at, job.slot?, job.picture()?)));
         let next = due.min_by_key(|(order, ..)| *order);
         let (Some((_, at, slot, picture)), Some(vision)) = (next, &self.tokenizer.vision) else {
@@ -239,6 +249,7 @@ impl Model {
     fn plan(&self, jobs: &[&mut Running], answers: bool) -> Parts {
         let ready = jobs.iter().enumerate().map(|(at, job)| (at, &**job));
         let ready = ready.filter(|(_, job)| job.slot.is_some() && job.picture().is_none());
+        let ready = ready.filter(|(_, job)| job.assignment.is_none());
         match self.exact {
             Some(chunk) => batching::alone(ready, chunk),
             None => batching::together(ready, self.piece(jobs, answers), self.llama.batch_max),

@@ -22,12 +22,18 @@ pub(super) struct Snapshots(Arc<Mutex<BTreeMap<Token, Snapshot>>>);
 struct Snapshot {
     parts: Vec<Bytes>,
     used: Instant,
+    /// The helper job that holds it. Such a snapshot ends with its job, and does not expire.
+    job: Option<JobId>,
 }
 
 impl Snapshots {
-    pub(super) fn insert(&self, token: Token, parts: Vec<Bytes>) {
+    pub(super) fn insert(&self, token: Token, parts: Vec<Bytes>, job: Option<JobId>) {
         let used = now();
-        self.0.locked().insert(token, Snapshot { parts, used });
+        self.0.locked().insert(token, Snapshot { parts, used, job });
+    }
+
+    pub(super) fn end(&self, job: JobId) {
+        self.0.locked().retain(|_, it| it.job != Some(job));
     }
 
     fn read(&self, token: Token, span: Span) -> Option<Bytes> {
@@ -63,7 +69,8 @@ impl Pieces {
 
     /// Handles a frame, and returns any input that the engine loop must process.
     pub(super) fn filter(&mut self, frame: ToChild) -> Option<Input> {
-        (self.snapshots.0.locked()).retain(|_, it| it.used.elapsed() < UNUSED_MAX);
+        (self.snapshots.0.locked())
+            .retain(|_, it| it.job.is_some() || it.used.elapsed() < UNUSED_MAX);
         let ToChild::Command(engine::Command::Cache(_, command)) = frame else {
             if let ToChild::Command(engine::Command::End(job)) = &frame {
                 self.arriving.remove(job);
@@ -78,6 +85,12 @@ impl Pieces {
                     job,
                     self.arriving.remove(&job).unwrap_or_default(),
                 ));
+            }
+            Command::Share(job, batch) => return Some(Input::Share(job, batch)),
+            Command::Bound(job, bounds) => return Some(Input::Bound(job, bounds)),
+            Command::Feed(job, start) => {
+                let results = self.arriving.remove(&job).unwrap_or_default();
+                return Some(Input::Feed(job, start, results));
             }
             Command::Release(token) => drop(self.snapshots.0.locked().remove(&token)),
             Command::Discard(job) => {

@@ -94,7 +94,7 @@ impl Sequences {
         for it in &mut self.cache.all {
             let Some(slot) = it.slot() else { continue };
             if let Some(job) = jobs.iter().find(|job| job.slot == Some(slot)) {
-                it.outline.tokens = job.tokens[..job.read].to_vec();
+                it.outline.tokens = job.tokens[..job.cached()].to_vec();
                 // A running job's recurrent state is shared only through its checkpoints.
                 it.outline.floor = llama.floor(slot, job.read) + usize::from(!llama.cuts);
             } else {
@@ -198,7 +198,8 @@ impl Sequences {
         mut source: Conversation,
         usable: usize,
     ) -> Option<usize> {
-        let is_next_turn = source.is_continued_by(usable);
+        // A helper's incomplete cache cannot replace the source.
+        let is_next_turn = job.assignment.is_none() && source.is_continued_by(usable);
         let checkpoint = source.checkpoint_for(usable).map(|it| it.state.clone());
         let checkpoint = checkpoint.as_deref();
         let from = source.slot();
@@ -245,7 +246,7 @@ impl Sequences {
     }
 
     /// Finds an empty sequence other than `except`, evicting an idle one if necessary.
-    fn free_slot(&mut self, llama: &mut Llama, except: Option<usize>) -> Option<usize> {
+    pub(super) fn free_slot(&mut self, llama: &mut Llama, except: Option<usize>) -> Option<usize> {
         let is_free = |slot: &usize| Some(*slot) != except && self.cache.in_slot(*slot).is_none();
         (0..self.slots).find(is_free).or_else(|| {
             let slot = *self.cache.idle().first()?;
@@ -366,7 +367,7 @@ impl Sequences {
         let Some((slot, at)) = job.slot.and_then(|it| Some((it, self.cache.in_slot(it)?))) else {
             return;
         };
-        let is_kept = job.read >= WORTH_SHARING && !matches!(job.over, Some(Drawn::Failed(_)));
+        let is_kept = job.cached() >= WORTH_SHARING && !matches!(job.over, Some(Drawn::Failed(_)));
         // A split model's helpers may be further ahead.
         if llama.keep(
             slot,
@@ -405,8 +406,8 @@ impl Sequences {
 fn outline_of(llama: &Llama, job: &Running, slot: usize) -> Outline {
     Outline {
         tenant: job.tenant,
-        tokens: job.tokens[..job.read].to_vec(),
-        prompt: job.prompt.min(job.read),
+        tokens: job.tokens[..job.cached()].to_vec(),
+        prompt: job.prompt.min(job.cached()),
         floor: llama.floor(slot, job.read),
         singly: job.prompt.saturating_sub(1),
         request: Some(job.request),
@@ -433,7 +434,7 @@ fn read_by_another(jobs: &[&mut Running], at: usize) -> Option<(usize, usize)> {
     let prompt = &me.tokens[..me.prompt.saturating_sub(1)];
     let others = jobs.iter().enumerate().filter(|(_, other)| {
         let older = other.order < me.order && other.tenant == me.tenant;
-        older && other.slot.is_some() && other.pending() > 1
+        older && other.slot.is_some() && other.assignment.is_none() && other.pending() > 1
     });
     let same = others.filter_map(|(at, other)| {
         let same = (me.pictures).whole(common(&other.tokens[..other.prompt], prompt));
@@ -443,7 +444,7 @@ fn read_by_another(jobs: &[&mut Running], at: usize) -> Option<(usize, usize)> {
 }
 
 /// The most tokens that a template uses to open an answer: a role and reasoning tags.
-const BEGIN_OF_ANSWER: usize = 16;
+pub(super) const BEGIN_OF_ANSWER: usize = 16;
 /// A typical maximum for a question that follows a document or an agent's instructions. A
 /// checkpoint before it lets the next conversation reuse them.
 const QUESTION: usize = 512;

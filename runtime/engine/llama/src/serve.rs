@@ -4,7 +4,7 @@ use super::chat::{Chat, ChatQuery};
 use super::heartbeat::Heartbeat;
 use super::job::{Asked, Running};
 use super::llama::narrow;
-use super::model::{Model, NO_SPEECH, digest, failed, unsupported};
+use super::model::{Model, NO_SPEECH, Outcome, digest, failed, unsupported};
 use super::pieces::Snapshots;
 use super::prompt::Tokenizer;
 use super::speech::{Heard, Listener};
@@ -35,6 +35,11 @@ pub(super) enum Input {
     Proceed(JobId),
     /// The job's cache will not arrive.
     Discard(JobId),
+    /// The job's prefill is to be shared, in batches of this size.
+    Share(JobId, u32),
+    Bound(JobId, cache::Bounds),
+    /// A helper's results have arrived for the batch that starts at this position.
+    Feed(JobId, u32, Vec<u8>),
 }
 
 /// A chat queued for rendering. It is skipped if its job has ended.
@@ -106,7 +111,9 @@ impl Engine {
     pub(super) fn run(&mut self, inputs: &Receiver<Input>) {
         loop {
             let is_queued = self.shares && self.turn == Turn::Asked;
-            let next = if is_queued {
+            // The worker limits how long a shared prefill waits for another computer.
+            let is_sharing = self.idle && self.jobs.values().any(|it| it.shared.is_some());
+            let next = if is_queued || is_sharing {
                 (self.heartbeat.waiting(|| inputs.recv())).map_err(|_| TryRecvError::Disconnected)
             } else if self.idle {
                 inputs.recv().map_err(|_| TryRecvError::Disconnected)
@@ -125,17 +132,16 @@ impl Engine {
                 Ok(Input::Heard(job, heard)) => self.on_heard(&job, heard),
                 Ok(Input::Export(export)) => self.offer(&export),
                 Ok(Input::Import(job, bytes)) => self.import(job, bytes),
-                Ok(Input::Discard(job)) => {
-                    self.jobs
-                        .entry(job)
-                        .and_modify(|it| it.expects_copy = false);
-                }
+                Ok(Input::Discard(job)) => self.discard(job),
                 Ok(Input::Proceed(job)) => {
                     self.idle = false;
                     self.jobs
                         .entry(job)
                         .and_modify(|it| it.is_held_for_copy = false);
                 }
+                Ok(Input::Share(job, batch)) => self.share(job, batch),
+                Ok(Input::Bound(job, bounds)) => self.bound(job, bounds),
+                Ok(Input::Feed(job, start, results)) => self.feed(job, start, results),
                 Err(TryRecvError::Disconnected) if self.idle || is_queued => return,
                 Err(TryRecvError::Empty | TryRecvError::Disconnected) => self.take_turn(),
             }
@@ -177,7 +183,7 @@ impl Engine {
             Served::Speech(_) => None,
         };
         let (offer, parts) = snapshot.unzip();
-        (parts.into_iter()).for_each(|parts| self.snapshots.insert(export.token, parts));
+        (parts.into_iter()).for_each(|parts| self.snapshots.insert(export.token, parts, None));
         self.send(Event::Cache(cache::Event::Offered(export.token, offer)));
     }
 
@@ -190,6 +196,45 @@ impl Engine {
         let tokens = self.heartbeat.during(|| model.import(&mut jobs, at, bytes));
         self.idle = false;
         self.send(Event::Cache(cache::Event::Imported(job, tokens)));
+        self.announce_sharing(job);
+    }
+
+    fn discard(&mut self, job: JobId) {
+        if (self.jobs.get_mut(&job)).is_some_and(|it| std::mem::take(&mut it.expects_copy)) {
+            self.announce_sharing(job);
+        }
+    }
+
+    fn announce_sharing(&self, id: JobId) {
+        if let (Some(job), Served::Model(model)) = (self.jobs.get(&id), &self.served)
+            && let Some(cached) = model.shareable(job)
+        {
+            self.send(Event::Cache(cache::Event::Shares(id, cached)));
+        }
+    }
+
+    fn share(&mut self, id: JobId, batch: u32) {
+        let (Some(job), Served::Model(model)) = (self.jobs.get_mut(&id), &mut self.served) else {
+            return self.send(Event::Cache(cache::Event::Terms(id, None)));
+        };
+        let terms = self.heartbeat.during(|| model.share(job, batch));
+        self.idle = false;
+        self.send(Event::Cache(cache::Event::Terms(id, terms)));
+    }
+
+    fn bound(&mut self, id: JobId, bounds: cache::Bounds) {
+        if let Some(shared) = self.jobs.get_mut(&id).and_then(|it| it.shared.as_mut()) {
+            (shared.bounds, self.idle) = (bounds, false);
+        }
+    }
+
+    fn feed(&mut self, id: JobId, start: u32, results: Vec<u8>) {
+        self.idle = false;
+        if let (Some(job), Served::Model(model)) = (self.jobs.get_mut(&id), &self.served)
+            && !model.feed(job, start, results)
+        {
+            self.send(Event::Cache(cache::Event::Terms(id, None)));
+        }
     }
 
     fn on_command(&mut self, command: Command) {
@@ -333,6 +378,7 @@ impl Engine {
         if let Some(wanted) = wants {
             self.send(Event::Cache(cache::Event::Wants(job.id, wanted)));
         }
+        self.announce_sharing(job.id);
         Ok(())
     }
 
@@ -372,7 +418,19 @@ impl Engine {
             let keeps = model.sequences.format.is_some() && running.take_keeps();
             let preview =
                 (running.served == turn).then(|| self.heartbeat.waiting(|| model.preview(running)));
+            let shared = running.outcome.take().map(|outcome| match outcome {
+                Outcome::Computed(batch, results) => {
+                    if let Some(it) = running.assignment.filter(|_| batch.bytes > 0) {
+                        let token = it.token_of(batch.start);
+                        self.snapshots
+                            .insert(token, vec![results.into()], Some(job));
+                    }
+                    cache::Event::Computed(job, batch)
+                }
+                Outcome::Failed => cache::Event::Terms(job, None),
+            });
             let events = [
+                shared.map(Event::Cache),
                 running
                     .reused
                     .take()
@@ -424,6 +482,7 @@ impl Engine {
     fn end(&mut self, id: JobId) {
         self.waiting.remove(&id);
         self.recordings.remove(&id);
+        self.snapshots.end(id);
         let (Some(job), Served::Model(model)) = (self.jobs.remove(&id), &mut self.served) else {
             return;
         };

@@ -206,7 +206,7 @@ fn require(holds: bool) -> Option<()> {
 
 /// Whether rows of this ggml type are free of NaN and infinity, or `None` for an invalid type or
 /// length.
-fn is_finite(kind: u32, rows: &[u8]) -> Option<bool> {
+pub(super) fn is_finite(kind: u32, rows: &[u8]) -> Option<bool> {
     const HALF: u8 = 0x7c;
     match kind {
         0 => all_blocks::<4>(rows, |it| {

@@ -63,11 +63,11 @@ impl TransferState {
 }
 
 impl Engine {
-    fn format(&self) -> Digest {
+    pub(super) fn format(&self) -> Digest {
         Digest::of("simulated format", &[&[self.device.other_cache.into()]])
     }
 
-    fn moves_caches(&self) -> bool {
+    pub(super) fn moves_caches(&self) -> bool {
         self.device.token_us > 0 && self.split.is_none() && !self.device.no_token_ids
     }
 
@@ -119,6 +119,7 @@ impl Engine {
     /// Ends a job and retains its KV cache.
     pub(super) fn end(&mut self, job: JobId) {
         if let Some(it) = self.jobs.remove(&job)
+            && it.sharing.assignment.is_none()
             && let Some(state) = it.moving.state(&it.prefill, it.position)
         {
             self.caches
@@ -132,27 +133,47 @@ impl Engine {
             Command::Export(export) => Event::Offered(export.token, self.snapshot(&export)),
             Command::Read(token, span) => {
                 let state = self.caches.snapshots.get(&token);
+                let batch = self
+                    .jobs
+                    .values()
+                    .find_map(|it| it.sharing.ready.get(&token));
                 let bytes = state.and_then(|it| postcard::to_stdvec(it).ok());
+                let bytes = bytes.or_else(|| postcard::to_stdvec(batch?).ok());
                 Event::Piece(token, span, Piece(bytes.unwrap_or_default().into()))
             }
             Command::Write {
                 job, span, piece, ..
             } => {
-                let job_entry = self.jobs.entry(job);
-                job_entry.and_modify(|it| it.moving.arrived = read_whole(&piece.0));
+                if let Some(it) = self.jobs.get_mut(&job) {
+                    (it.moving.arrived, it.sharing.arrived) = (read_whole(&piece.0), piece.0);
+                }
                 Event::Written(job, span)
             }
-            Command::Import(job) => return self.import(job, out),
+            Command::Import(job) => {
+                self.import(job, out);
+                return self.announce_sharing(job, out);
+            }
             Command::Proceed(job) => return self.proceed(job, out),
-            Command::Release(token) => return self.caches.snapshots.retain(|it, _| *it != token),
-            Command::Discard(_) => return,
+            Command::Release(token) => {
+                self.jobs
+                    .values_mut()
+                    .for_each(|it| _ = it.sharing.ready.remove(&token));
+                return self.caches.snapshots.retain(|it, _| *it != token);
+            }
+            Command::Share(job, batch) => Event::Terms(job, self.share(job, batch)),
+            Command::Bound(job, bounds) => return self.bound(job, bounds, out),
+            Command::Feed(job, start) => return self.feed(job, start, out),
+            Command::Discard(job) => return self.announce_sharing(job, out),
         };
         self.cache_event(event, out);
     }
 
     fn snapshot(&mut self, export: &Export) -> Option<Offer> {
         let named = (export.tenant, export.request);
-        let mut jobs = self.jobs.iter();
+        let mut jobs = self
+            .jobs
+            .iter()
+            .filter(|it| it.1.sharing.assignment.is_none());
         let running = jobs.find(|(id, it)| (it.moving.tenant, id.request) == named);
         let running = running.and_then(|(_, it)| it.moving.state(&it.prefill, it.position));
         let state = running.or_else(|| self.caches.kept.get(&named).copied())?;
@@ -178,11 +199,15 @@ impl Engine {
             it.prefill.total = it.prefill.total.max(usable);
         }
         it.prefill.read = usable.min(it.prefill.total);
-        let tokens = it.prefill.read;
+        let (tokens, is_helper) = (it.prefill.read, it.sharing.assignment.is_some());
         self.cached
             .extend(it.prefill.is_done().then_some(it.prefill.key));
         self.cache_event(Event::Imported(job, tokens), out);
         self.event(engine::Event::Reused { job, tokens }, out);
+        if is_helper {
+            // Like the real engine, it reports its position even if it now has to wait.
+            self.event(engine::Event::Progress { job, tokens }, out);
+        }
         self.proceed(job, out);
     }
 
@@ -200,7 +225,7 @@ impl Engine {
         }
     }
 
-    fn cache_event(&self, event: Event, out: &mut DriverOut) {
+    pub(super) fn cache_event(&self, event: Event, out: &mut DriverOut) {
         self.event(engine::Event::Cache(event), out);
     }
 }

@@ -11,7 +11,7 @@ use messages::ports::engine::Event;
 use messages::{Digest, Hasher, Job, JobId, Pace};
 
 /// The context length at which the prefill cost per token doubles.
-const PREFILL_DOUBLES_AT: u32 = 3_500;
+pub(super) const PREFILL_DOUBLES_AT: u32 = 3_500;
 /// The context length at which the decode cost per token doubles.
 const DECODE_DOUBLES_AT: u64 = 1_000;
 /// Prompt cache capacity. No run fills it, so there is no memory pressure.
@@ -75,6 +75,9 @@ impl Engine {
             self.held_step = Some(jobs);
             return;
         }
+        let Some(jobs) = self.step_shared(jobs, out) else {
+            return;
+        };
         let device = self.device;
         let mut span = device.step_us + device.further_us * (jobs.len() as u64).saturating_sub(1);
         let known = jobs.iter().filter_map(|job| self.jobs.get(job));
@@ -100,9 +103,14 @@ impl Engine {
                 self.cached.insert(it.prefill.key);
             }
         }
+        self.compute(jobs, span, out);
+    }
+
+    /// Schedules the end of a step.
+    pub(super) fn compute(&mut self, jobs: Vec<JobId>, span: u64, out: &mut DriverOut) {
         // The real engine sends beacons during a long computation.
         for at in (CHUNK_US..span).step_by(CHUNK_US as usize) {
-            if device.token_us > 0 {
+            if self.device.token_us > 0 {
                 self.later(at, Work::Beacon, out);
             }
         }

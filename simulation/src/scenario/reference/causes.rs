@@ -135,6 +135,7 @@ pub(super) struct Node {
     pub(super) searches: bool,
     pub(super) gossips: bool,
     pub(super) has_standby: bool,
+    pub(super) shares_prefill: bool,
     /// How many of its sessions have ended.
     pub(super) ends: usize,
     /// The number of linked computers that its chat actor sees online.
@@ -183,6 +184,7 @@ impl Node {
             searches: rules.local_search == Some(true),
             gossips: mesh.gossips(node),
             has_standby: mesh.has_set(node, &Setting::Standby(true)),
+            shares_prefill: mesh.shares_prefill(node),
             linked: mesh.chat_figure(node, "computers online"),
             chats: mesh.chat_figure(node, "records"),
             ends: mesh.reasons(node).map_or(0, |it| it.ends.len()),

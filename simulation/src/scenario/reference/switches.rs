@@ -50,6 +50,7 @@ impl Reference {
                 let is_wanted = match sent {
                     Switched::Beacon => before.searches || has_changed,
                     Switched::Standby => before.has_standby || has_changed,
+                    Switched::PrefillHelper => before.shares_prefill || has_changed,
                     Switched::OptInRecord => before.gossips || has_changed,
                     Switched::MagicPacket(mac) => {
                         let mut cards = were_wakeable.iter().map(|it| mesh.world.card(*it));

@@ -119,6 +119,7 @@ impl Peer {
                 | ControlFrame::Gossip(_)
                 | ControlFrame::Duplicate(())
                 | ControlFrame::Wake(_)
+                | ControlFrame::Link(_)
                 | ControlFrame::Permit(_)
                 | ControlFrame::Room(_) => {}
             }

@@ -84,3 +84,44 @@ fn cache_requests_and_responses_match_golden_bytes() {
         ["0001ac02", &format!("01{nines}0161"), "02", "03", "04"]
     );
 }
+
+#[test]
+fn shared_prefill_frames_match_golden_bytes() {
+    use crate::wire::latest::Shares;
+    use crate::wire::prefill::{Assignment, Link};
+    let (attempt, device, batch) = (1, DeviceId(4), 128);
+    let cached = 300;
+    let shares = JobReply::Shares(Shares {
+        attempt,
+        device,
+        cached,
+    });
+    check(&[shares], &[("shares", "060000000f000104ac02")]);
+    let link = ControlFrame::Link(Box::new(Link {
+        job: crate::JobId {
+            origin: NodeId([3; 32]),
+            request: RequestId { boot: 6, n: 7 },
+            attempt,
+        },
+        device,
+        source: SOURCE,
+        batch,
+    }));
+    let [a, b] = ["03", "01"].map(|it| it.repeat(32));
+    let golden = format!("4b0000001100{a}06070104{b}02ac028001");
+    check(&[link], &[("link", golden.leak())]);
+
+    let mut job = Box::new(samples::job());
+    job.options.transfer.follow = Some(Follow::Standby);
+    job.options.assignment = Some(Assignment {
+        target: NodeId([1; 32]),
+        token: Token(300),
+        batch,
+        depth: 200,
+    });
+    let bytes = JobRequest::from(job.clone()).encode().unwrap();
+    assert!(HEXLOWER.encode(&bytes).ends_with(&format!("{b}ac028001c8")));
+    let (kind, body) = split::<JobRequest>(&bytes).unwrap();
+    let read = JobRequest::decode_body(kind, body).unwrap().unwrap();
+    assert_eq!((kind, read.into_job()), (7, job));
+}

@@ -128,13 +128,13 @@ fn prefaces_match_golden_bytes() {
 #[test]
 fn skips_unknown_kinds_regardless_of_body() {
     for body in [&b""[..], &[0], &[0xff; 100]] {
-        for kind in (17..=u16::MAX).chain([0]) {
+        for kind in (18..=u16::MAX).chain([0]) {
             assert_eq!(ControlFrame::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 7, 8, 99, u16::MAX] {
+        for kind in [0, 8, 9, 99, u16::MAX] {
             assert_eq!(JobRequest::decode_body(kind, body), Ok(None));
         }
-        for kind in [0, 15, 16, 99, u16::MAX] {
+        for kind in [0, 16, 17, 99, u16::MAX] {
             assert_eq!(JobReply::decode_body(kind, body), Ok(None));
         }
     }

@@ -144,6 +144,8 @@ pub(super) fn requests() -> [JobRequest; 3] {
             peer_reads_progress: false,
             peer_moves_caches: false,
             peer_reads_helpers: false,
+            peer_shares_prefill: false,
+            assignment: None,
             person: None,
             scope: crate::Scope::default(),
             transfer: crate::wire::cache::Transfer::default(),

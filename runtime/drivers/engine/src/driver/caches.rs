@@ -48,6 +48,9 @@ impl LlamaEngine {
             | Command::Write { .. }
             | Command::Import(_)
             | Command::Discard(_)
+            | Command::Share(..)
+            | Command::Bound(..)
+            | Command::Feed(..)
             | Command::Proceed(_) => {}
         }
         None

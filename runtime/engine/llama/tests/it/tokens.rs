@@ -3,7 +3,7 @@
 use crate::forge::{CONTEXT, Forge};
 use crate::home::{LONG, config, put, resumed};
 use crate::world::{Home, Seen, World, chat, says};
-use messages::ports::cache::Event::Keeps;
+use messages::ports::cache::Event::{Keeps, Shares};
 use messages::ports::engine::{Command, Drawn, Event};
 use messages::{Digest, EndReason, List, Prompt, Refusal, Role, Sampling, Text, TokenId};
 use models::LlamaConfig;
@@ -432,7 +432,7 @@ async fn interleaves_long_prefill_with_decode() {
             Seen::Event(Event::Progress { job, tokens }) => {
                 world.progress.extend((job == long.id).then_some(tokens))
             }
-            Seen::Event(Event::Cache(Keeps(job))) => assert_eq!(job, long.id),
+            Seen::Event(Event::Cache(Keeps(job) | Shares(job, 0))) => assert_eq!(job, long.id),
             other @ (Seen::Event(_) | Seen::Down(_)) => panic!("{other:?}"),
         }
     }

@@ -2,7 +2,7 @@
 
 use host::{ActorSystem, ActorSystemConfig, Driver, Port};
 use kernel::{Child, Effect, Exit, Signal, StepInput};
-use messages::ports::cache::Event::Keeps;
+use messages::ports::cache::Event::{Keeps, Shares};
 use messages::ports::engine::{Command, Drawn, Event};
 use messages::{
     Address, ChatMessage, DeviceId, Digest, EndReason, Job, JobId, List, Message, ModelAdvert,
@@ -125,7 +125,7 @@ impl World {
     pub(crate) async fn seen(&mut self) -> Seen {
         loop {
             match self.any().await {
-                Seen::Event(Event::Beacon { .. } | Event::Cache(Keeps(_))) => {}
+                Seen::Event(Event::Beacon { .. } | Event::Cache(Keeps(_) | Shares(..))) => {}
                 Seen::Event(Event::Reused { tokens, .. }) => self.reused = tokens,
                 Seen::Event(Event::Progress { tokens, .. }) => self.progress.push(tokens),
                 Seen::Event(Event::Preview { text, .. }) => self.preview.extend(text.0),

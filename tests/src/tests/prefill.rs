@@ -1,0 +1,76 @@
+//! Two real nodes share a long prefill.
+
+use super::household::{home, link};
+use super::linked::link_chats;
+use super::real::file;
+use crate::{CHAT, Folder, Node, Stream, json_of, out, stream_with, until};
+use serde_json::json;
+
+fn serve(home: &Folder) -> Node {
+    let model = file("smol.gguf");
+    // Two nodes that time the kernels could choose differently, and so round differently.
+    let flags = ["--threads", "1", "--kernels", "llama.cpp"];
+    let node = Node::serve(
+        home,
+        &[&["--model", model.to_str().expect("a path")], &flags[..]].concat(),
+    );
+    until("the model is loaded", || {
+        json_of(&node, &["ps"])["models"][0].is_object()
+    });
+    node
+}
+
+/// Asks about a list with about seven tokens per room. Each key has its own cache.
+fn ask(node: &Node, key: &str, rooms: u32) -> Stream {
+    let text = String::from_iter((0..rooms).map(|n| format!("Room {n} is empty. ")));
+    let messages = [json!({ "role": "user", "content": text + "Is room 5 empty?" })];
+    let body = json!({
+        "model": "smol", "messages": messages, "stream": true, "temperature": 0, "max_tokens": 8,
+    });
+    let key = format!("Bearer {}", key.trim());
+    stream_with(
+        &node.api,
+        CHAT,
+        &[("authorization", &key)],
+        &body.to_string(),
+    )
+}
+
+fn shared_percent(comment: &str) -> Option<u8> {
+    let rest = comment.strip_prefix("status Reading on tower and laptop, ")?;
+    rest.split_once(" %")?.0.parse().ok()
+}
+
+#[test]
+fn linked_computer_helps_with_an_addition_and_its_death_leaves_the_text_unchanged() {
+    let tower = serve(&home(Some("anna"), "tower"));
+    out(&tower, &["network", "set", "name", "Home"]);
+    let [one, other] = ["one", "other"].map(|it| out(&tower, &["keys", "new", "--name", it]));
+    let [_, _, alone] = [(&one, 80), (&other, 80), (&one, 270)].map(|(key, rooms)| {
+        let mut answer = ask(&tower, key, rooms);
+        answer.read_all();
+        answer.text
+    });
+    assert!(!alone.is_empty());
+
+    let mut laptop = serve(&home(None, "laptop"));
+    out(&laptop, &["join", &link(&tower, "anna")]);
+    link_chats(&tower, &laptop);
+    tower.wait_for_providers(1);
+    let mut shared = ask(&tower, &other, 270);
+    let is_shared = shared.read_comment(|it| shared_percent(it) >= Some(65));
+    assert!(is_shared, "{:?}", shared.comments);
+    laptop.kill();
+    shared.read_all();
+
+    let seen = shared
+        .header("x-mesh-seen-by")
+        .unwrap_or_default()
+        .to_owned();
+    assert!((seen + &shared.comments.concat()).contains(&laptop.id));
+    assert_eq!((shared.text, shared.errors), (alone, Vec::new()));
+    let status = json_of(&tower, &["console", "--once"]);
+    let mut actors = status["activity"]["actors"].as_array().unwrap().iter();
+    let used = actors.find_map(|it| it["facts"]["batches from helpers"].as_str());
+    assert!(used.is_some_and(|it| it != "0"), "{status}");
+}
