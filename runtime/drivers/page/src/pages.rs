@@ -63,9 +63,9 @@ const VIEWS: &[File] = files![
     "people.js",
     "models.js",
     "settings.js",
-    "standby.js",
     "together.js",
     "usage.js",
+    "helpers.js",
     "inside.js",
     "node.js"
 ];

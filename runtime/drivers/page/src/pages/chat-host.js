@@ -1,11 +1,13 @@
-// What the chat offers on the page of a user who manages the computer: why there is no model, and
-// the download of one that reads pictures or hears speech.
+// What the chat offers on the page of a user who manages the computer: why there is no model,
+// the download of one that reads pictures or hears speech, and help with long messages.
 
 import * as catalog from "./catalog.js";
 import { button, make, size } from "./dom.js";
 import * as inventory from "./inventory.js";
 import { showCode } from "./linked.js";
 import { session } from "./node.js";
+
+export { offerSharedPrefill } from "./helpers.js";
 
 /**
  * @typedef {object} Advice

@@ -18,6 +18,8 @@ import { views } from "./chat-turn.js";
 // The node sends a line at least every 15 s. A phone that has slept may never learn that its
 // connection is gone.
 const SILENCE_MS = 40_000;
+// A wait of this length is worth a question about shared prefill.
+const LONG_WAIT_MS = 20_000;
 
 export class Running {
   leaving = new AbortController();
@@ -29,6 +31,8 @@ export class Running {
   /** @type {string | undefined} The chat's choices when this page asked. */
   choices;
   #isStopped = false;
+  // The time during which one computer has read the prompt alone.
+  #readingMs = 0;
   /** @type {object | undefined} */
   #narrowed;
 
@@ -67,6 +71,11 @@ export class Running {
     if (this.view) await this.#tell("narrow", body).catch(() => this.stop());
   }
 
+  /** @returns {boolean} */
+  hasWaitedLong() {
+    return this.#readingMs >= LONG_WAIT_MS;
+  }
+
   /** @type {(step?: number) => (decision: string) => Promise<unknown>} */
   decider(step) {
     return (decision) => this.#tell("approval", { step, decision });
@@ -88,6 +97,7 @@ export class Running {
       for await (const [view, hasOnlyGrown] of views(await request(this))) {
         const before = this.view;
         const isNowOpen = view.is_open && !before?.is_open;
+        if (before?.status.startsWith("Reading, ") && !hasOnlyGrown) this.#readingMs += Date.now() - heardAt;
         [this.view, heardAt] = [view, Date.now()];
         if (!before && this.#isStopped) await this.stop();
         if (!before && this.#narrowed) await this.narrow({});

@@ -186,6 +186,8 @@ function onEnd(of, turn) {
   follow(showMessages);
   if (turn.error) explain(turn.error);
   else say(outcome === "empty" && answer?.notes.ending === "stopped" ? "Stopped." : "");
+  const offer = (...what) => of === chat && !running && say(...what);
+  if (!turn.error && turn.hasWaitedLong()) void host?.offerSharedPrefill(model.value, offer);
 }
 
 // Says why there is no whole answer, and offers the next step.

@@ -15,13 +15,13 @@ import {
   table,
   toggle,
 } from "./dom.js";
+import * as helpers from "./helpers.js";
 import * as inventory from "./inventory.js";
 import { removeButton } from "./invitations.js";
 import * as lending from "./lending.js";
 import { backupSection } from "./maintenance.js";
 import { confirmDeletion, modelName, modelState, ownModels } from "./models.js";
 import { question, rules, session, slow, task } from "./node.js";
-import * as standby from "./standby.js";
 import * as together from "./together.js";
 
 /** @typedef {import("./inventory.js").Details} Details */
@@ -61,7 +61,7 @@ export function load(id) {
     void managed.load(id).finally(() => (isAsking = false));
   }
   const own = id === status().node && lending.load();
-  return Promise.all([managers.load(null), catalog.load(), standby.load(), own]);
+  return Promise.all([managers.load(null), catalog.load(), helpers.load(), own]);
 }
 
 /** @returns {{ paused?: boolean, when_idle?: boolean }} */
@@ -188,7 +188,7 @@ function ownSections() {
     ]),
     ...lending.limits(),
     lending.availability(),
-    standby.section(),
+    helpers.section(),
     backupSection(),
   ];
 }
