@@ -219,6 +219,7 @@ browser: bins ## The other stories in Chromium and one in Firefox, with nodes th
 	$(call STORY,media)
 	$(call STORY,together)
 	$(call STORY,copies)
+	$(call STORY,prefill)
 
 router: bins ## A new router and a sleeping computer, in network namespaces [root linux]
 	@.ci/setup router
@@ -423,6 +424,17 @@ recommended: setup
 	for shape in $(SHAPES); do \
 	  $(SPEED) "$(TARGET)/speed/qwen-$$shape.gguf" plain --tokens 32; \
 	  $(DEPTH) "$(TARGET)/speed/qwen-$$shape.gguf" sweep --contexts 4000; done
+
+prefill: ## Measure the first token when two computers share a prefill [root linux]
+	cargo build --locked --release -p mesh-node
+	tools/models/long/fetch.sh "$(MESH_MODELS)/long" granite
+	mkdir -p "$(TARGET)/speed"
+	"$(MESH_MODELS)/long/venv/bin/python" -B tools/bench/fullsize.py "$(TARGET)/speed" 2b
+	$(PREFILL) "$(MESH_MODELS)/long/granite.gguf" 12000
+	$(PREFILL) "$(TARGET)/speed/qwen-2b.gguf" 4000
+
+PREFILL = unshare --map-root-user --net python3 -uB tools/bench/prefill.py \
+  "$(TARGET)/release/mesh-node"
 
 PARTS ?= moves providers granite hybrid window
 

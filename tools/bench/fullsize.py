@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Makes files with the shapes of the models that we recommend, and random weights.
 
-    tools/bench/fullsize.py FOLDER
+    tools/bench/fullsize.py FOLDER [SHAPE...]
 
 They cost what the published Q4_K_M files cost for each token, and write nonsense. Use them for
 speed and memory, never for quality or for the share of accepted drafts. `a3b` is Qwen3.6 35B-A3B
@@ -150,11 +150,11 @@ def build(path: Path, models: str, it: Shape) -> None:
 
 
 def main() -> None:
-    if len(sys.argv) != 2:
+    if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(SHAPES):
         sys.exit(__doc__)
-    for name, shape in SHAPES.items():
+    for name in sys.argv[2:] or SHAPES:
         if not (path := Path(sys.argv[1], f"qwen-{name}.gguf")).exists():
-            build(path, make.source(sys.argv[1]), shape)
+            build(path, make.source(sys.argv[1]), SHAPES[name])
 
 
 if __name__ == "__main__":

@@ -99,9 +99,10 @@ class Side:
                     break
         return answer
 
-    def post(self, port: int, path: str, body: object) -> http.client.HTTPResponse:
+    def post(self, port: int, path: str, body: object, key: str = "") -> http.client.HTTPResponse:
         connection = http.client.HTTPConnection(self.host, port, timeout=7200)
         headers = {"Content-Type": "application/json", "Connection": "close"}
+        headers |= {"Authorization": f"Bearer {key}"} if key else {}
         connection.request("POST", path, json.dumps(body), headers)
         response = connection.getresponse()
         if response.status != 200:
