@@ -30,8 +30,8 @@ const ABOUT_STANDBY =
   "An idle computer keeps up with your long conversations, and takes over at once if the " +
   "one that answers fails. It can read them too.";
 const ABOUT_READING =
-  "Idle computers in the network help to read your long messages, so answers start sooner. " +
-  "Those computers can see the conversation.";
+  "Idle computers in the network can help to read your long messages, so answers start sooner. " +
+  "If you allow that, they can see the conversation.";
 
 /** @returns {Element | false} */
 export function section() {
