@@ -343,6 +343,10 @@ try: ## Smoke-test the package on one node and on two [packaging]
 	[ "$$(uname -s)" != Linux ] || $(MEDIA)
 	$(PYTHON) tools/package/try.py "$(TARGET)/package"
 
+installer: bins ## Sign a release, and install it from a local server [root linux]
+	@.ci/setup installer
+	unshare --map-root-user --net python3 -B tools/release/test_release.py "$(TARGET)/debug/mesh-node"
+
 debian: ## Test the Debian package in a clean root [root debian12]
 	@.ci/setup debian
 	python3 tools/package/debian.py "$(TARGET)/package" "$(TARGET)/debian"

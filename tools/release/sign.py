@@ -1,0 +1,89 @@
+"""Adds the installer and the signed manifest to a folder of packages.
+
+    sign.py FOLDER VERSION SECRET_KEY_FILE
+
+RELEASE_URL is the address of the releases, RELEASE_KEY is their public minisign key, and
+RELEASE_NEXT_KEY is the key that may replace it. Run it again when a package is added.
+"""
+
+import hashlib
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from typing import TypedDict
+
+INSTALLER = "install.sh"
+MANIFEST = "manifest.json"
+SIGNATURE = f"{MANIFEST}.minisig"
+# These values go into a shell script, so they have no quotes or spaces.
+URL = r"(https://[\w.-]+|http://127\.0\.0\.1)(:\d+)?(/[\w.~-]+)*"
+KEY = r"RW[A-Za-z0-9+/]{54}"
+VERSION = r"\d+\.\d+\.\d+"
+
+
+class File(TypedDict):
+    size: int
+    sha256: str
+
+
+def variable(name: str, pattern: str, meaning: str) -> str:
+    value = os.environ.get(name, "").strip().removesuffix("/" if pattern == URL else "")
+    if not re.fullmatch(pattern, value, re.ASCII):
+        sys.exit(f"Set {name} to {meaning}. See docs/internals/releasing.md.")
+    return value
+
+
+def describe(file: Path) -> File:
+    with file.open("rb") as opened:
+        digest = hashlib.file_digest(opened, "sha256")
+    return {"size": file.stat().st_size, "sha256": digest.hexdigest()}
+
+
+def packages(folder: Path, version: str) -> dict[str, File]:
+    names = {it.name for it in folder.iterdir()} - {INSTALLER, MANIFEST, SIGNATURE}
+    for name in names:
+        if not re.fullmatch(rf"mesh-[a-z-]+[-_]{re.escape(version)}[-_][\w.-]+", name, re.ASCII):
+            sys.exit(
+                f"{name} is not a package of version {version}. Does the tag match Cargo.toml?"
+            )
+    if not any(it.startswith(f"mesh-node-{version}-") for it in names):
+        sys.exit(f"{folder} has no package of mesh-node itself, so there is nothing to release.")
+    return {name: describe(folder / name) for name in sorted(names)}
+
+
+def installer(url: str, version: str, files: dict[str, File]) -> str:
+    archives = {name: it for name, it in files.items() if name.endswith(".tar.gz")}
+    lines = [f"{name} {it['size']} {it['sha256']}" for name, it in archives.items()]
+    script = Path(__file__).with_name(INSTALLER).read_text()
+    script = script.replace("@VERSION@", version).replace("@URL@", f"{url}/download/v{version}")
+    return script.replace("@PACKAGES@", "\n".join(lines))
+
+
+def sign(folder: Path, version: str, secret: str) -> None:
+    url = variable("RELEASE_URL", URL, "the HTTPS address of the releases")
+    key = variable("RELEASE_KEY", KEY, "the second line of the public key's file")
+    next_key = variable("RELEASE_NEXT_KEY", KEY, "the second line of the next public key's file")
+    if not re.fullmatch(VERSION, version, re.ASCII):
+        sys.exit(f'"{version}" is not a version such as 0.6.0.')
+    files = packages(folder, version)
+    (folder / INSTALLER).write_text(installer(url, version, files))
+    files[INSTALLER] = describe(folder / INSTALLER)
+    manifest = folder / MANIFEST
+    content = {"format": 1, "version": version, "next_key": next_key, "files": files}
+    manifest.write_text(json.dumps(content, indent=2) + "\n")
+    signing = ["minisign", "-S", "-s", secret, "-t", f"mesh-node {version}", "-m", str(manifest)]
+    checking = ["minisign", "-V", "-q", "-P", key, "-m", str(manifest)]
+    if any(subprocess.run(it, check=False).returncode for it in (signing, checking)):
+        (folder / SIGNATURE).unlink(missing_ok=True)
+        sys.exit("The manifest was not signed. The secret key must belong to RELEASE_KEY.")
+
+
+if __name__ == "__main__":
+    match sys.argv[1:]:
+        case [folder, version, secret]:
+            sign(Path(folder), version, secret)
+        case _:
+            sys.exit(__doc__)

@@ -1,0 +1,228 @@
+"""Signs, publishes and installs a release of a real program, from a server on loopback.
+
+unshare --map-root-user --net python3 tools/release/test_release.py PROGRAM
+"""
+
+import functools
+import hashlib
+import http.server
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+import tempfile
+import threading
+import unittest
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+PROGRAM = Path(sys.argv.pop(1)).resolve()
+PLATFORM = f"linux-{os.uname().machine}"
+# Stands in for GitHub's client. It keeps a release's files in the served folder.
+GH = """#!/bin/sh
+echo "$*" >>"$ASSETS.log"
+case "$2 $4" in
+  'view ') [ -d "$ASSETS" ] ;;
+  'view --json') cd "$ASSETS"; for it in $(ls); do
+    echo "$it sha256:$(sha256sum <"$it" | cut -d ' ' -f 1)"; done ;;
+  create*) mkdir -p "$ASSETS" ;;
+  upload*) shift 4; cp "$@" "$ASSETS" ;;
+esac
+"""
+SYSTEMCTL = """#!/bin/sh
+[ "$2" != start ] || setsid -f "$HOME/.local/bin/mesh-node" serve >/dev/null 2>&1
+"""
+
+
+class Handler(http.server.SimpleHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+
+def run(*command, **options):
+    given = {"capture_output": True, "text": True, "timeout": 120} | options
+    return subprocess.run([str(it) for it in command], check=False, **given)
+
+
+class Release(unittest.TestCase):
+    def setUp(self):
+        self.top = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.home, self.tools = self.top / "Jörg's home", self.top / "tools"
+        self.root = self.home / ".local/lib/mesh-node"
+        self.home.mkdir()
+        self.tools.mkdir()
+        self.tool("gh", GH)
+        handler = functools.partial(Handler, directory=self.top)
+        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        self.user = {"HOME": str(self.home), "PATH": f"{self.tools}:/usr/bin:/bin"}
+        self.maintainer = {
+            "PATH": f"{self.tools}:{os.environ['PATH']}",
+            "RELEASE_URL": f"http://127.0.0.1:{server.server_port}/",
+            "RELEASE_KEY": self.key("this"),
+            "RELEASE_NEXT_KEY": self.key("next"),
+            "RELEASE_SECRET_KEY": (self.top / "this.key").read_text(),
+        }
+
+    def tool(self, name, text):
+        (self.tools / name).write_text(text)
+        (self.tools / name).chmod(0o755)
+
+    def key(self, name):
+        public = self.top / f"{name}.pub"
+        run("minisign", "-G", "-W", "-p", public, "-s", self.top / f"{name}.key")
+        return public.read_text().splitlines()[1]
+
+    def package(self, version="0.6.0", platform=PLATFORM, program=None):
+        """Most tests need no node, and use a script as the program."""
+        name = f"mesh-node-{version}-{platform}"
+        self.tool("program", f'#!/bin/sh\n[ "$1" = --version ] && echo {name}\n')
+        (self.top / version).mkdir(exist_ok=True)
+        with tarfile.open(self.top / version / f"{name}.tar.gz", "w:gz", compresslevel=0) as tar:
+            tar.add(program or self.tools / "program", f"{name}/mesh-node")
+        return self.assets(version) / f"{name}.tar.gz"
+
+    def assets(self, version="0.6.0"):
+        return self.top / f"download/v{version}"
+
+    def publish(self, version="0.6.0", tag=None, **variables):
+        given = self.maintainer | {"ASSETS": str(self.assets(version))} | variables
+        return run(HERE / "publish.sh", self.top / version, tag or f"v{version}", env=given)
+
+    def release(self, version="0.6.0", **package):
+        file = self.package(version, **package)
+        self.succeeds(self.publish(version))
+        return file
+
+    def install(self, *arguments, version="0.6.0", within=()):
+        script = (self.assets(version) / "install.sh").read_text()
+        return run(*within, "/bin/sh", "-s", "--", *arguments, input=script, env=self.user)
+
+    def node(self, *arguments):
+        return run(self.home / ".local/bin/mesh-node", *arguments, env=self.user)
+
+    def succeeds(self, done):
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done.stdout
+
+    def fails(self, done, message):
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+        self.assertIn(message, done.stderr)
+
+    def test_manifest_is_signed_and_lists_every_file(self):
+        self.release()
+        file = self.assets() / "manifest.json"
+        verify = ["minisign", "-V", "-H", "-P", self.maintainer["RELEASE_KEY"], "-m", file]
+        self.succeeds(run(*verify))
+        manifest = json.loads(file.read_text())
+        self.assertEqual(manifest["next_key"], self.maintainer["RELEASE_NEXT_KEY"])
+        files = {it.name: it.read_bytes() for it in self.assets().glob("[!m]*")}
+        files |= {it.name: it.read_bytes() for it in self.assets().glob("mesh-*")}
+        expected = {
+            name: {"size": len(data), "sha256": hashlib.sha256(data).hexdigest()}
+            for name, data in files.items()
+        }
+        self.assertEqual((manifest["version"], manifest["files"]), ("0.6.0", expected))
+
+    def test_bad_inputs_publish_nothing(self):
+        self.package()
+        for inputs, message in [
+            ({"RELEASE_KEY": self.maintainer["RELEASE_NEXT_KEY"]}, "must belong to RELEASE_KEY"),
+            ({"RELEASE_NEXT_KEY": ""}, "Set RELEASE_NEXT_KEY"),
+            ({"RELEASE_URL": "http://example.org"}, "Set RELEASE_URL"),
+            ({"RELEASE_URL": "https://example.org/it's"}, "Set RELEASE_URL"),
+            ({"tag": "v0.6.1"}, "Does the tag match"),
+        ]:
+            self.fails(self.publish(**inputs), message)
+        self.assertFalse(self.assets().exists())
+
+    def test_late_platform_is_added_to_the_release(self):
+        first = self.release(platform="macos-aarch64")
+        self.fails(self.install(), "has not been published yet")
+        self.release()
+        self.succeeds(self.install())
+        self.assertEqual(Path(f"{self.assets()}.log").read_text().count(first.name), 1)
+
+    def test_chooses_the_package_of_the_system(self):
+        for platform in ("macos-aarch64", "macos-x86_64", "linux-aarch64"):
+            self.release(platform=platform)
+        for system, machine, is_arm, platform in [
+            ("Darwin", "x86_64", "echo 1", "macos-aarch64"),
+            ("Darwin", "x86_64", "exit 1", "macos-x86_64"),
+            ("Linux", "aarch64", "exit 1", "linux-aarch64"),
+        ]:
+            self.tool("uname", f"#!/bin/sh\n[ $1 = -s ] && echo {system} || echo {machine}\n")
+            self.tool("sysctl", f"#!/bin/sh\n{is_arm}\n")
+            self.succeeds(self.install())
+            self.assertIn(platform, self.node("--version").stdout)
+            shutil.rmtree(self.root)
+        self.tool("uname", "#!/bin/sh\necho FreeBSD\n")
+        self.fails(self.install(), "no package for FreeBSD")
+
+    def test_failed_upgrade_leaves_the_old_version(self):
+        self.release()
+        self.assertIn("not on your PATH", self.succeeds(self.install()))
+        file = self.release("0.6.1")
+        whole = file.read_bytes()
+        for data, message in [
+            (whole[:-1] + bytes([whole[-1] ^ 1]), "differs from the published"),
+            (whole + b"more", "differs from the published"),
+            (whole[:-1], "Could not download"),
+        ]:
+            file.write_bytes(data)
+            self.fails(self.install(version="0.6.1"), message)
+        self.release("0.6.2", program="/bin/false")
+        self.fails(self.install(version="0.6.2"), "does not run on this system")
+        self.assertEqual(sorted(os.listdir(self.root)), ["0.6.0", "current"])
+        self.assertIn("0.6.0", self.node("--version").stdout)
+        file.write_bytes(whole)
+        for _ in range(2):
+            self.succeeds(self.install(version="0.6.1"))
+            self.assertIn("0.6.1", self.node("--version").stdout)
+
+    def test_full_disk_is_named(self):
+        self.release()
+        mount = 'mount -t tmpfs -o size=4k tmpfs "$HOME" && exec "$@"'
+        within = ["unshare", "--mount", "sh", "-c", mount, "sh"]
+        self.fails(self.install(within=within), "Free some disk space")
+
+    def test_truncated_script_does_nothing(self):
+        self.release()
+        script = (self.assets() / "install.sh").read_text().rstrip()
+        for end in range(len(script) - 40, len(script)):
+            run("/bin/sh", input=script[:end], env=self.user)
+        self.assertEqual(os.listdir(self.home), [])
+
+    def test_invitation_leads_to_an_answer_from_a_member(self):
+        self.release(program=PROGRAM)
+        member = [PROGRAM, "--home", self.top / "member"]
+        ports = [f"--{name}=127.0.0.1:0" for name in ("api", "console", "listen")]
+        serve = [*member, "--json", "serve", "--model=builtin", *ports]
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
+        process = self.enterContext(subprocess.Popen(serve, **pipes))
+        self.addCleanup(process.terminate)
+        process.stdout.readline()
+        invitation = json.loads(self.succeeds(run(*member, "--json", "invite", "anna")))["link"]
+
+        self.fails(self.install("1234"), "not a complete invitation")
+        self.addCleanup(self.node, "stop")
+        # No service manager runs here.
+        self.assertIn("will not start again", self.succeeds(self.install(invitation)))
+        answer = self.node("run", "builtin", "Reply with exactly one word: PONG")
+        self.assertIn("PONG", self.succeeds(answer))
+        self.assertIn("mesh-node stop", self.succeeds(self.install()))
+
+        self.tool("systemctl", SYSTEMCTL)
+        self.assertIn("will start automatically", self.succeeds(self.install(invitation)))
+        self.release("0.6.1", program=PROGRAM)
+        self.succeeds(self.install(version="0.6.1"))
+        unit = self.home / ".config/systemd/user/mesh-node.service"
+        self.assertIn("/0.6.1/mesh-node", unit.read_text())
+
+
+if __name__ == "__main__":
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    unittest.main()
