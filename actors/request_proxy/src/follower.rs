@@ -25,7 +25,8 @@ use serde::{Deserialize, Serialize};
 /// A request's follower state. There is at most one follower at a time.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Following {
-    follower: Option<Follower>,
+    /// Boxed, because it is large and few requests have one.
+    follower: Option<Box<Follower>>,
     rounds: u32,
     /// The number of failed migration rounds.
     failures: u32,
@@ -103,7 +104,7 @@ impl Following {
     pub(crate) fn on_attempt(&mut self, via: Via, out: &mut Outbox) {
         let stays =
             |it: &Follower| it.role == Follow::Standby && it.choice.via.node() != via.node();
-        if !self.follower.as_ref().is_some_and(stays) {
+        if !self.follower.as_deref().is_some_and(stays) {
             self.release(out);
         }
     }
@@ -114,13 +115,13 @@ impl Following {
             Some(it) if it.choice.via == choice.via => (it.choice, it.role) = (choice, role),
             Some(_) | None => {
                 self.release(out);
-                self.follower = Some(Follower {
+                self.follower = Some(Box::new(Follower {
                     choice,
                     role,
                     has: None,
                     lag: None,
                     round: None,
-                });
+                }));
             }
         }
     }

@@ -235,7 +235,7 @@ pub struct RequestProxy {
     exceeded: Option<(u32, u32)>,
     limits: Limits,
     handover: Handover,
-    stalled: Option<Stalled>,
+    stalled: Option<Box<Stalled>>,
     following: Following,
     helpers: Helpers,
     /// The cache of the previous, still healthy provider, for the next one to copy.

@@ -32,12 +32,12 @@ impl RequestProxy {
         let may_keep = self.stalled.is_none() && self.suspicions <= RETURNS_MAX;
         match std::mem::replace(&mut self.phase, Phase::Routing(QueryState::Held)) {
             Phase::Serving(attempt, _) if may_keep && attempt.has_read_much() => {
-                self.stalled = Some(Stalled {
+                self.stalled = Some(Box::new(Stalled {
                     attempt,
                     until: now + SILENCE_MAX,
                     first: self.first.clone(),
                     reused: self.reused,
-                });
+                }));
             }
             Phase::Serving(attempt, _) => attempt.end(Outcome::Lost(Loss::Overdue), true, out),
             Phase::Routing(_) | Phase::Done => {}
@@ -60,8 +60,8 @@ impl RequestProxy {
     }
 
     pub(crate) fn release_stalled(&mut self, out: &mut Outbox) {
-        if let Some(Stalled { attempt, .. }) = self.stalled.take() {
-            attempt.end(Outcome::Lost(Loss::Overdue), true, out);
+        if let Some(stalled) = self.stalled.take() {
+            (stalled.attempt).end(Outcome::Lost(Loss::Overdue), true, out);
         }
     }
 

@@ -199,7 +199,8 @@ pub(crate) async fn run(
             Ok((stream, _)) => {
                 let served =
                     connection(Arc::clone(&gate), service.clone(), stream, stopping.clone());
-                open.spawn(gate.port.supervise(served));
+                // Unboxed, the supervising future would reserve its two kilobytes twice.
+                open.spawn(gate.port.supervise(Box::pin(served)));
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
