@@ -49,6 +49,8 @@ pub struct Stream {
     pub thoughts: String,
     /// The text of all deltas so far.
     pub text: String,
+    /// The log probabilities of the tokens so far, if the request asked for them.
+    pub logprobs: Vec<f64>,
     /// The longest wait: from the head to the first delta, between two, to the end.
     pub pause: Duration,
     /// Deltas so far.
@@ -173,6 +175,7 @@ fn stream_of(mut reader: BufReader<TcpStream>) -> Stream {
         headers,
         thoughts: String::new(),
         text: String::new(),
+        logprobs: Vec::new(),
         pause: Duration::ZERO,
         deltas: 0,
         finish: None,
@@ -249,6 +252,11 @@ impl Stream {
         let choice = &event["choices"][0];
         let thoughts = choice["delta"]["reasoning_content"].as_str();
         self.thoughts.push_str(thoughts.unwrap_or_default());
+        let scored = choice["logprobs"]["content"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        (self.logprobs).extend(scored.filter_map(|it| it["logprob"].as_f64()));
         let text = choice["delta"]["content"].as_str();
         let text = text.or_else(|| choice["text"].as_str());
         let text = text.or_else(|| event["delta"].as_str()).unwrap_or_default();

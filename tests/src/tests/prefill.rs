@@ -3,13 +3,13 @@
 use super::household::{home, link};
 use super::linked::link_chats;
 use super::real::file;
-use crate::{CHAT, Folder, Node, Stream, json_of, out, stream_with, until};
+use crate::{CHAT, Folder, Node, Stream, json_of, out, stream, until};
 use serde_json::json;
 
 fn serve(home: &Folder) -> Node {
     let model = file("smol.gguf");
-    // Two nodes that time the kernels could choose differently, and so round differently.
-    let flags = ["--threads", "1", "--kernels", "llama.cpp"];
+    // Batch sizes depend on timing, and llama.cpp's kernels round differently for each.
+    let flags = ["--threads", "1", "--kernels", "mesh-node"];
     let node = Node::serve(
         home,
         &[&["--model", model.to_str().expect("a path")], &flags[..]].concat(),
@@ -20,20 +20,15 @@ fn serve(home: &Folder) -> Node {
     node
 }
 
-/// Asks about a list with about seven tokens per room. Each key has its own cache.
-fn ask(node: &Node, key: &str, rooms: u32) -> Stream {
+/// Asks about a list with about seven tokens per room.
+fn ask(node: &Node, rooms: u32) -> Stream {
     let text = String::from_iter((0..rooms).map(|n| format!("Room {n} is empty. ")));
     let messages = [json!({ "role": "user", "content": text + "Is room 5 empty?" })];
     let body = json!({
         "model": "smol", "messages": messages, "stream": true, "temperature": 0, "max_tokens": 8,
+        "logprobs": true,
     });
-    let key = format!("Bearer {}", key.trim());
-    stream_with(
-        &node.api,
-        CHAT,
-        &[("authorization", &key)],
-        &body.to_string(),
-    )
+    stream(&node.api, CHAT, &body.to_string())
 }
 
 fn shared_percent(comment: &str) -> Option<u8> {
@@ -45,19 +40,20 @@ fn shared_percent(comment: &str) -> Option<u8> {
 fn linked_computer_helps_with_an_addition_and_its_death_leaves_the_text_unchanged() {
     let tower = serve(&home(Some("anna"), "tower"));
     out(&tower, &["network", "set", "name", "Home"]);
-    let [one, other] = ["one", "other"].map(|it| out(&tower, &["keys", "new", "--name", it]));
-    let [_, _, alone] = [(&one, 80), (&other, 80), (&one, 270)].map(|(key, rooms)| {
-        let mut answer = ask(&tower, key, rooms);
-        answer.read_all();
-        answer.text
-    });
-    assert!(!alone.is_empty());
+    // Rounding also depends on what else is in the cache, so the reference is a separate node.
+    let reference = serve(&home(None, "reference"));
+    for mut first in [ask(&tower, 80), ask(&reference, 80)] {
+        first.read_all();
+    }
+    let mut alone = ask(&reference, 270);
 
     let mut laptop = serve(&home(None, "laptop"));
     out(&laptop, &["join", &link(&tower, "anna")]);
     link_chats(&tower, &laptop);
     tower.wait_for_providers(1);
-    let mut shared = ask(&tower, &other, 270);
+    alone.read_all();
+    assert_eq!(alone.logprobs.len(), 8);
+    let mut shared = ask(&tower, 270);
     let is_shared = shared.read_comment(|it| shared_percent(it) >= Some(65));
     assert!(is_shared, "{:?}", shared.comments);
     laptop.kill();
@@ -68,7 +64,10 @@ fn linked_computer_helps_with_an_addition_and_its_death_leaves_the_text_unchange
         .unwrap_or_default()
         .to_owned();
     assert!((seen + &shared.comments.concat()).contains(&laptop.id));
-    assert_eq!((shared.text, shared.errors), (alone, Vec::new()));
+    assert_eq!(
+        (shared.text, shared.logprobs, shared.errors),
+        (alone.text, alone.logprobs, Vec::new())
+    );
     let status = json_of(&tower, &["console", "--once"]);
     let mut actors = status["activity"]["actors"].as_array().unwrap().iter();
     let used = actors.find_map(|it| it["facts"]["batches from helpers"].as_str());
