@@ -281,9 +281,9 @@ impl Duties for NodeServices {
     fn networks_with(
         &self,
         chosen: &messages::gossip_store::Setting,
-    ) -> Result<Vec<NetworkId>, String> {
+    ) -> std::io::Result<Vec<NetworkId>> {
         let own = self.networks.config.own.id();
-        management::networks_with(self.database(), own, chosen).map_err(|error| error.to_string())
+        management::networks_with(self.database(), own, chosen).map_err(std::io::Error::other)
     }
 
     fn shares_files(&self, network: NetworkId) -> Result<bool, String> {

@@ -317,10 +317,8 @@ impl Handler {
             }
             Request::Fetch { node, question } => self.fetch(node, question).await,
             Request::SharesFiles { network } => self.shares_files(network),
-            Request::StandbyNetworks => duties
-                .networks_with(&Setting::Standby(true))
-                .map(Response::Networks),
-            Request::NetworksWith(it) => duties.networks_with(&it).map(Response::Networks),
+            Request::StandbyNetworks => self.networks_with(&Setting::Standby(true)),
+            Request::NetworksWith(it) => self.networks_with(&it),
             Request::AutoNetworks => self.config.duties.auto_networks().map(Response::Networks),
             Request::Conversations(what) => self.blocking(move |it| it.conversations(&what)).await,
             Request::Actor(name, message) => {
@@ -430,6 +428,13 @@ impl Handler {
         let network = network.unwrap_or(self.config.network);
         let shares = self.config.duties.shares_files(network);
         shares.map(Response::SharesFiles)
+    }
+
+    fn networks_with(&self, chosen: &Setting) -> Result<Response, String> {
+        let networks = self.config.duties.networks_with(chosen);
+        networks
+            .map(Response::Networks)
+            .map_err(|it| it.to_string())
     }
 
     pub(crate) async fn status(&self) -> Result<Response, String> {

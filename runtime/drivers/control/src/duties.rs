@@ -92,7 +92,7 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn networks_with(
         &self,
         _chosen: &messages::gossip_store::Setting,
-    ) -> Result<Vec<NetworkId>, String> {
+    ) -> std::io::Result<Vec<NetworkId>> {
         Ok(Vec::new())
     }
     /// Lists, gives or deletes conversations of the chat page.
