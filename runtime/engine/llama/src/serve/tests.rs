@@ -4,10 +4,11 @@ use super::*;
 use crate::forge::Forge;
 use crate::forge::Home;
 use crate::llama::Weights;
-use messages::{Digest, ModelId, Text};
+use messages::wire::cache::Source;
+use messages::{DeviceId, Digest, ModelId, NodeId, Text, Token};
 use models::config::{Allocation, Rooms, Run};
 use models::ipc::pipes::Pipes;
-use models::ipc::protocol::{ModelSetup, Saved, Setup};
+use models::ipc::protocol::{ModelSetup, Saved, Setup, decode, receive};
 use models::plan::Speculation;
 use std::path::Path;
 use std::sync::mpsc::{channel, sync_channel};
@@ -275,5 +276,49 @@ fn recomputes_state_truncated_on_disk() {
             (running.read > 0, running.read >= running.prompt),
             (true, missing == 0)
         );
+    }
+}
+
+/// Whether the engine has offered to share a prefill since the last call.
+fn has_offered_sharing(engine: &Engine, parent: &mut Pipes) -> bool {
+    engine.heartbeat.send(&FromChild::Exported);
+    let mut has_offered = false;
+    loop {
+        let frame = receive(&mut parent.input, usize::MAX).unwrap().unwrap();
+        let frame: FromChild = decode(&frame).unwrap();
+        if matches!(frame, FromChild::Exported) {
+            return has_offered;
+        }
+        has_offered |= matches!(
+            frame,
+            FromChild::Event(Event::Cache(cache::Event::Shares(..)))
+        );
+    }
+}
+
+#[test]
+fn offers_sharing_only_after_an_expected_copy_has_ended() {
+    let home = Home::new("engine-shares");
+    let file = home.0.join("tiny.gguf");
+    std::fs::write(&file, Forge::tiny(3).bytes()).unwrap();
+    let setup = model(&file);
+    let endings: [fn(&mut Engine, JobId); 2] =
+        [Engine::discard, |it, job| it.import(job, Vec::new())];
+    for end_copy in endings {
+        let (mut engine, mut parent) = engine(&setup, 16);
+        let mut job = job(setup.id, 1);
+        job.prompt = Prompt::Raw(Text::from("all work and no play ".repeat(40)));
+        job.options.transfer.source = Some(Source {
+            node: NodeId([1; 32]),
+            device: DeviceId(0),
+            token: Token(1),
+        });
+        engine.begin(Box::new(job.clone())).unwrap();
+        assert!(!has_offered_sharing(&engine, &mut parent));
+        end_copy(&mut engine, job.id);
+        assert!(has_offered_sharing(&engine, &mut parent));
+        // Each fetched batch also starts with a discard.
+        engine.discard(job.id);
+        assert!(!has_offered_sharing(&engine, &mut parent));
     }
 }
