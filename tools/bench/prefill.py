@@ -9,6 +9,7 @@ slow       the same at 2 Mbit/s, which is too slow to help
 short      the prompt has 300 tokens
 early      the helper is killed as soon as it is named
 late       it is killed halfway
+NUMBER     there is no helper, and this is the setting `batch`
 
 Each node has one thread. The cases take turns with one node alone, and must write the same text.
 """
@@ -16,6 +17,7 @@ Each node has one thread. The cases take turns with one node alone, and must wri
 import argparse
 import itertools
 import json
+import os
 import sys
 import tempfile
 import time
@@ -32,8 +34,7 @@ AIMS = {"loopback": 0.6, "wifi": 0.65, "slow": 1.1, "short": 1.1, "early": 1.1, 
 MEGABITS = {"wifi": 160, "slow": 2}
 # A line of the stream at which the helper is killed.
 KILL_AT = {"early": (b": seen by",), "late": tuple(b" 5%d %%" % n for n in range(10))}
-# Each key has its own cache, so all cases can use one prompt.
-KEYS = itertools.count()
+HOMES = itertools.count()
 
 
 @dataclass
@@ -43,20 +44,30 @@ class Result:
     is_shared: bool
 
 
+def is_machine_idle() -> bool:
+    def ticks() -> list[int]:
+        return [int(it) for it in Path("/proc/stat").read_text().split()[1:4]]
+
+    before = sum(ticks())
+    time.sleep(1)
+    return sum(ticks()) - before < os.sysconf("SC_CLK_TCK") // 5
+
+
+@dataclass
 class Pair:
-    """`tower` is asked, and `laptop` starts anew for each request."""
+    """Starts new nodes for each request, because a cache's other contents affect rounding."""
 
-    def __init__(self, lab: Lab, link: Link, there: list[str]) -> None:
-        self.lab, self.link, self.there = lab, link, there
-        self.tower = self.serve("tower", [], NEAR)
-        self.tower.run("network", "set", "shared-prefill", "on")
+    lab: Lab
+    link: Link
+    there: list[str]
 
-    def serve(self, name: str, within: list[str], host: str, *more: str) -> Side:
-        port, command = next(PORTS), [self.lab.program, "--home", str(self.lab.folder / name)]
+    def serve(self, within: list[str], host: str, *more: str) -> Side:
+        name, port = f"node-{next(HOMES)}", next(PORTS)
+        command = [self.lab.program, "--home", str(self.lab.folder / name)]
         side = Side(name, port, Path(self.lab.model).stem, command, port)
         flags = ["--api", f"127.0.0.1:{port}", "--console", "127.0.0.1:0", "--listen", f"{host}:0"]
         flags += ["--model", self.lab.model, "--threads", "1", "--context", "16384"]
-        # Two nodes that time the kernels could choose differently, and so round differently.
+        # Batch sizes depend on timing, and llama.cpp's kernels round differently for each.
         self.lab.start(name, [*within, *command, "serve", *flags, "--kernels", "mesh-node", *more])
 
         def is_ready() -> bool:
@@ -68,44 +79,47 @@ class Pair:
         until(f"{name} has loaded the model", is_ready)
         return side
 
-    def helpers(self) -> int:
-        peers = json.loads(self.tower.run("status", "--json"))["peers"]
-        return sum(bool(it["fresh"] and it["models"]) for it in peers)
-
-    def ask(self, text: str, kill_at: tuple[bytes, ...] = ()) -> Result:
-        body: dict[str, object] = {"model": self.tower.model, "max_tokens": 16, "temperature": 0}
+    def ask(self, asked: Side, text: str, kill_at: tuple[bytes, ...] = ()) -> Result:
+        """Times one request, and then stops all nodes."""
+        body: dict[str, object] = {"model": asked.model, "max_tokens": 16, "temperature": 0}
         body |= {"messages": [{"role": "user", "content": text}], "logit_bias": ENDS}
         body |= {"stream": True, "stream_options": {"include_usage": True}}
-        key = self.tower.run("keys", "new", "--name", f"bench-{next(KEYS)}").strip()
+        # A new node measures its speed in the background.
+        until("the machine is idle", is_machine_idle)
         turn, is_shared, begin = Turn(), False, time.perf_counter()
-        with self.tower.post(self.tower.port, "/v1/chat/completions", body, key) as response:
+        with asked.post(asked.port, "/v1/chat/completions", body) as response:
             for line in response:
                 turn.take(line, time.perf_counter() - begin)
                 is_shared |= line.startswith(b": status Reading on ")
                 if any(it in line for it in kill_at):
                     self.lab.children[-1].kill()
-        if turn.cached:
-            sys.exit(f"{turn.cached} tokens were cached.")
+        self.link.bytes_per_second = 1e9
+        while self.lab.children:
+            child = self.lab.children.pop()
+            child.terminate()
+            child.wait()
         return Result(turn.pieces[0], turn, is_shared)
 
+    def alone(self, text: str, *flags: str) -> Result:
+        return self.ask(self.serve([], NEAR, *flags), text)
+
     def together(self, case: str, text: str) -> Result:
-        self.link.bytes_per_second = 1e9
+        asked = self.serve([], NEAR)
+        asked.run("network", "set", "shared-prefill", "on")
         within, host = (self.there, FAR) if case in MEGABITS else ([], NEAR)
-        ticket = self.tower.run("ticket", "new").strip()
-        self.serve(f"laptop-{next(KEYS)}", within, host, "--join", ticket)
-        until("tower knows its helper", lambda: self.helpers() == 1)
-        # The node measures a new model's speed in the background.
-        time.sleep(5)
+        self.serve(within, host, "--join", asked.run("ticket", "new").strip())
+
+        def has_helper() -> bool:
+            peers = json.loads(asked.run("status", "--json"))["peers"]
+            return any(it["fresh"] and it["models"] for it in peers)
+
+        until("the helper has joined", has_helper)
         self.link.bytes_per_second = MEGABITS.get(case, 1_000) * 125e3
-        result = self.ask(text, KILL_AT.get(case, ()))
-        self.lab.children[-1].terminate()
-        self.lab.children[-1].wait()
-        until("the helper has left", lambda: self.helpers() == 0)
-        return result
+        return self.ask(asked, text, KILL_AT.get(case, ()))
 
 
 def measure(pair: Pair, tokens: int, cases: list[str], rounds: int) -> bool:
-    few, many = (pair.ask(words(count, 0)).turn.prompt for count in (50, 150))
+    few, many = (pair.alone(words(count, 0)).turn.prompt for count in (50, 150))
     ratios: dict[str, list[float]] = {case: [] for case in cases}
     is_same = True
     for seed in range(1, rounds + 1):
@@ -113,8 +127,8 @@ def measure(pair: Pair, tokens: int, cases: list[str], rounds: int) -> bool:
         for case in cases:
             length = 300 if case == "short" else tokens
             text = words(50 + (length - few) * 100 // (many - few), seed)
-            before = alone[text] = alone.get(text) or pair.ask(text)
-            it = pair.together(case, text)
+            before = alone[text] = alone.get(text) or pair.alone(text)
+            it = pair.alone(text, "--batch", case) if case.isdigit() else pair.together(case, text)
             ratios[case].append(it.seconds / before.seconds)
             is_equal = it.turn.texts == before.turn.texts
             is_same &= is_equal
@@ -123,7 +137,7 @@ def measure(pair: Pair, tokens: int, cases: list[str], rounds: int) -> bool:
                 f" {'a' if it.is_shared else 'no'} helper, {'same' if is_equal else 'OTHER'} text)"
             )
     for case, all_rounds in ratios.items():
-        print(f"{case:10}{spread(all_rounds, 2):24}aim {AIMS[case]}")
+        print(f"{case:10}{spread(all_rounds, 2):24}{f'aim {AIMS[case]}' if case in AIMS else ''}")
     return is_same
 
 
@@ -132,7 +146,7 @@ def main() -> None:
     parser.add_argument("program")
     parser.add_argument("model")
     parser.add_argument("tokens", type=int)
-    parser.add_argument("cases", nargs="*", default=list(AIMS))
+    parser.add_argument("cases", nargs="*", default=[*AIMS, "128", "2048"])
     parser.add_argument("--rounds", type=int, default=3)
     given = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder, connected(0.0015) as (link, there):
