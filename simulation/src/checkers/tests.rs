@@ -15,6 +15,7 @@ mod limits;
 mod membership;
 mod placement;
 pub(crate) mod plant;
+mod prefill;
 mod processes;
 mod reference;
 mod removals;

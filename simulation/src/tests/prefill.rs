@@ -1,15 +1,20 @@
 //! Tests of shared prefill: its gain, and its cost when a helper or the path fails.
 
 use super::{check_text, met};
+use crate::checkers::tests::intercept;
 use crate::mesh::settings::Choice;
 use crate::{Ask, ClientId, EngineFault, Latency, Mesh, Micros, PathModel, millis, secs};
 use kernel::scripted::BYTES_PER_TOKEN;
-use messages::{Address, DeviceId};
+use messages::{Address, DeviceId, Message, peer_session};
+use std::cell::Cell;
+use std::rc::Rc;
 
 const ASKER: usize = 0;
 const WORKER: Address = Address::Worker(DeviceId(0));
 /// Granite 3.1 1B on two cores.
 const GRANITE: Micros = millis(7);
+/// The same on one thread: 11,636 tokens then take 438 s, as `make prefill` measured.
+const MEASURED: Micros = Micros(14_140);
 
 /// Builds a requester and one provider for each pace, on paths with this many Mbit/s.
 fn pool(paces: &[Micros], megabits: u64, is_on: bool) -> Mesh {
@@ -67,6 +72,8 @@ fn helpers_shorten_prefill_and_never_slow_it() {
         (2, GRANITE, 12_000, 10_000, 0.55),
         (2, GRANITE, 12_000, 160, 0.55),
         (4, GRANITE, 12_000, 1_000, 0.33),
+        // Granite's cache is half as large again as the simulated one, so this is 160 Mbit/s.
+        (4, MEASURED, 12_000, 106, 0.33),
         (2, millis(1), 12_000, 1_000, 0.6),
         (2, GRANITE, 12_000, 5, 1.05),
         (2, millis(1), 12_000, 20, 1.05),
@@ -241,4 +248,31 @@ fn useless_helper_is_not_recruited_again() {
     assert_eq!(fact(&mesh, 3 - provider, "copies"), 1);
     assert!(mesh.run_until(secs(90), |it| fact(it, 3 - provider, "copies") == 0));
     assert!(!mesh.run_until(secs(30), |it| fact(it, 3 - provider, "copies") > 0));
+}
+
+#[test]
+fn incompatible_helper_is_not_shown_the_next_prompt() {
+    let mut mesh = pool(&[GRANITE; 2], 1_000, true);
+    mesh.world.show(0, &crate::checkers::Seen::Fault);
+    mesh.engine(2, EngineFault::OtherTokens);
+    let jobs = Rc::new(Cell::new(0));
+    let count = Rc::clone(&jobs);
+    intercept(&mut mesh, move |_, _, message| {
+        if let Message::Session(.., peer_session::Input::Open { job, .. }) = message {
+            count.set(count.get() + u32::from(job.options.assignment.is_some()));
+        }
+        true
+    });
+    let helper_jobs = [0, 1].map(|text| {
+        mesh.pause(2, true);
+        mesh.run_for(secs(1));
+        let client = ask(&mut mesh, 6_000, text);
+        provider(&mut mesh, client);
+        mesh.pause(2, false);
+        first_token(&mut mesh, client);
+        // Other failures are forgotten by then.
+        mesh.run_for(secs(600));
+        jobs.take()
+    });
+    assert_eq!(helper_jobs, [1, 0]);
 }
