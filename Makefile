@@ -153,14 +153,14 @@ smoke: bins ## The demo, shells, OpenAI's SDKs, Nostr, short runs of `long` and 
 BASELINES := start-10 start-50 failover late-join degree6-50 degree6-50-bare catch-up-10 \
   catch-up-1000 spread-50 share-1000
 
+# The example takes minutes on one core, so it runs beside the marks and the baselines.
 quick: ## The simulator's tests, all scenario files, 300 random seeds and the short baselines
 	.ci/tests $(SIMULATOR)
-	cargo test --locked $(ALL),examples/long --test examples simulated::
 	run() { $(SIM) run --checked --seed 7 --nodes 5 --kill-at 20; }; \
 		first=$$(run) && second=$$(run) && echo "$$first" && \
 		diff <(echo "$$first") <(echo "$$second")
-	$(SIM) marks
-	$(SIM) bench $(addprefix --only ,$(BASELINES))
+	cargo test --locked $(ALL),examples/long --test examples simulated:: & \
+	  $(SIM) marks && $(SIM) bench $(addprefix --only ,$(BASELINES)) && wait $$!
 
 RELEASED ?= ../shared/released
 
