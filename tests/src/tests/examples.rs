@@ -13,6 +13,8 @@ use std::process::Command;
 
 /// `make servers` runs this guide's commands, on six hosts.
 const SERVERS: &str = "guides/servers.md";
+/// A download, and no request to a node. `make installer` runs that line.
+const INSTALLER: &str = "RELEASES/latest/download/install.sh";
 
 #[test]
 fn every_request_in_the_manual_is_answered() {
@@ -28,6 +30,7 @@ fn every_request_in_the_manual_is_answered() {
     ];
     let mut requests = manual::commands_of("curl");
     requests.retain(|(page, _)| !page.ends_with(SERVERS));
+    requests.retain(|(_, words)| !words.iter().any(|word| word == INSTALLER));
     assert!(requests.len() > 6, "{requests:?}");
     for (page, words) in requests {
         let is_named = |shown: &str| words.iter().any(|word| word.contains(shown));
