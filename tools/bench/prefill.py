@@ -33,7 +33,7 @@ from tunnel import FAR, NEAR, Link, connected
 AIMS = {"loopback": 0.6, "wifi": 0.65, "slow": 1.1, "short": 1.1, "early": 1.1, "late": 1.1}
 MEGABITS = {"wifi": 160, "slow": 2}
 # A line of the stream at which the helper is killed.
-KILL_AT = {"early": (b": seen by",), "late": tuple(b" 5%d %%" % n for n in range(10))}
+KILL_AT = {"early": (b": helped by",), "late": tuple(b" 5%d %%" % n for n in range(10))}
 HOMES = itertools.count()
 
 
@@ -93,6 +93,8 @@ class Pair:
                 is_shared |= line.startswith(b": status Reading on ")
                 if any(it in line for it in kill_at):
                     self.lab.children[-1].kill()
+        if kill_at and self.lab.children[-1].poll() is None:
+            sys.exit("The helper was never killed.")
         self.link.bytes_per_second = 1e9
         while self.lab.children:
             child = self.lab.children.pop()
