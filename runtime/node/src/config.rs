@@ -76,6 +76,8 @@ pub struct Options {
     pub tools: driver_tools::Settings,
     /// A listener for a reverse proxy, which trusts no address.
     pub public: Option<driver_api::Public>,
+    /// Whether it runs without peers, relays and downloads, as it does in the trial of an update.
+    pub is_isolated: bool,
 }
 
 /// What a node is told at its start.

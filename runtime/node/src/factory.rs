@@ -15,7 +15,7 @@ use driver_store::lending::LendingStore;
 use driver_upstream::{Upstream, UpstreamEngine};
 use host::{Driver, DriverFactory, Port};
 use hub::{Fetcher, FetcherConfig};
-use kernel::{Child, Ctx, DynMachine, NewTree};
+use kernel::{Child, Ctx, DynMachine, Failure, NewTree, StepInput};
 use management::{Monitor, MonitorConfig};
 use messages::{ActorName, Address, DeviceId, app};
 use std::collections::BTreeMap;
@@ -41,6 +41,16 @@ pub(crate) struct Factory {
     pub(crate) stages: Arc<Stages>,
     /// Other servers, each in the place of a device.
     pub(crate) upstreams: BTreeMap<DeviceId, Upstream>,
+    pub(crate) is_isolated: bool,
+}
+
+/// Replaces a driver that would reach other computers.
+struct Unplugged;
+
+impl Driver for Unplugged {
+    fn on_input(&mut self, _: StepInput) -> Result<(), Failure> {
+        Ok(())
+    }
 }
 
 impl Factory {
@@ -98,6 +108,11 @@ impl DriverFactory for Factory {
     fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String> {
         let (at, node) = (child.at, &self.node);
         Ok(match at {
+            Address::Transport | Address::Nostr(_) | Address::Lan | Address::Fetcher
+                if self.is_isolated =>
+            {
+                Box::new(Unplugged)
+            }
             Address::Store => Box::new(RedbStore::new(node.database().clone(), port)),
             Address::Transport => Box::new(IrohTransport::new(self.transport.clone(), port)?),
             Address::Gateway => Box::new(HttpGateway::new(

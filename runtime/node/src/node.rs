@@ -360,6 +360,7 @@ impl Node {
             fetcher,
             stages: services.stages(),
             upstreams,
+            is_isolated: options.is_isolated,
         };
         let system = start_actors(factory, workers).await?;
         Ok(Self {
@@ -442,25 +443,32 @@ impl Node {
     /// Stops it without cutting its clients off: `/readyz` fails at once, new requests are refused
     /// a little later, and running ones get the rest of this time.
     pub async fn drain(self, limit: Duration) {
-        let (ready, start) = (&self.services.ready, tokio::time::Instant::now());
-        ready.set_stopping();
-        tokio::time::sleep(DRAIN_NOTICE.min(limit / 2)).await;
-        let admitted = ready.stop_admitting();
-        // The node stays a full member meanwhile, so its requests can still fail over.
-        let finished = async {
-            while admitted.strong_count() > 0 {
-                tokio::time::sleep(DRAIN_LOOK).await;
-            }
-            self.without(|who| matches!(who, Address::Proxy(_))).await;
-        };
-        let left = || limit.saturating_sub(start.elapsed());
-        let _ = tokio::time::timeout(left(), finished).await;
-        self.stop_after(left()).await;
+        let start = tokio::time::Instant::now();
+        let finished = self.finish_own_requests(DRAIN_NOTICE.min(limit / 2));
+        let _ = tokio::time::timeout(limit, finished).await;
+        self.stop_after(limit.saturating_sub(start.elapsed())).await;
     }
 
-    /// Stops it gracefully, as [`Self::stop`] does, with this time for running answers to end. Then
-    /// other nodes go on with them.
-    pub async fn stop_after(self, drain: Duration) {
+    /// Waits for the same requests as [`Self::drain`], but without a limit. The node serves nobody
+    /// afterwards, so stop it then, also if you cancel the wait.
+    pub async fn finish_requests(&self) {
+        self.finish_own_requests(DRAIN_NOTICE).await;
+        self.withdraw().await;
+        self.without(is_request).await;
+    }
+
+    /// The node stays a full member meanwhile, so its requests can still fail over.
+    async fn finish_own_requests(&self, notice: Duration) {
+        self.services.ready.set_stopping();
+        tokio::time::sleep(notice).await;
+        let admitted = self.services.ready.stop_admitting();
+        while admitted.strong_count() > 0 {
+            tokio::time::sleep(DRAIN_LOOK).await;
+        }
+        self.without(|who| matches!(who, Address::Proxy(_))).await;
+    }
+
+    async fn withdraw(&self) {
         // A node that leaves forgets the names of its members, which the usage needs.
         self.system.tell(Message::Lender(lender::Input::Flush));
         self.services.ready.set_stopping();
@@ -469,12 +477,15 @@ impl Node {
         tokio::time::sleep(WITHDRAWAL).await;
         // They could keep asking models for as long as answers are waited for.
         self.stop_apps();
-        let gone = async {
-            // This node's requests may yet look for another provider, and the next provider of a
-            // member's answer needs a session to copy its cache.
-            self.without(|who| matches!(who, Address::Proxy(_) | Address::Stream(_)))
-                .await;
-        };
+    }
+
+    /// Stops it gracefully, as [`Self::stop`] does, with this time for running answers to end. Then
+    /// other nodes go on with them.
+    pub async fn stop_after(self, drain: Duration) {
+        self.withdraw().await;
+        // This node's requests may yet look for another provider, and the next provider of a
+        // member's answer needs a session to copy its cache.
+        let gone = self.without(is_request);
         if tokio::time::timeout(drain, gone).await.is_err() {
             tracing::warn!(
                 "some answers were still running: other computers will continue them if they can"
@@ -541,6 +552,10 @@ impl Node {
     }
 }
 
+const fn is_request(who: &Address) -> bool {
+    matches!(who, Address::Proxy(_) | Address::Stream(_))
+}
+
 /// Refuses a home that may lack its rules or its revocations.
 fn open_home(path: &std::path::Path) -> Result<Home, StartError> {
     let home = Home::open(path)?;
@@ -562,7 +577,10 @@ async fn start_actors(
     factory: Factory,
     workers: Vec<inference_worker::Seed>,
 ) -> Result<ActorSystem, StartError> {
-    let listens = Arc::clone(&factory.monitor.listens);
+    let listens = match factory.is_isolated {
+        true => Arc::new(true.into()),
+        false => Arc::clone(&factory.monitor.listens),
+    };
     let services = Arc::clone(&factory.node);
     let plan = tree::TreeConfig {
         networks: services.networks.seeds()?,
