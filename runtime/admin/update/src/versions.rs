@@ -1,0 +1,147 @@
+//! The folder that `install.sh` creates: one subfolder for each version, and the link `current`.
+
+use crate::package::DESCRIPTION;
+use crate::{Error, Package, Release, TempFolder, Version, trial};
+use flate2::read::GzDecoder;
+use platform::files;
+use std::ffi::OsString;
+use std::fs::{self, File, TryLockError};
+use std::io;
+#[cfg(unix)]
+use std::os::unix::fs::symlink;
+#[cfg(windows)]
+use std::os::windows::fs::symlink_dir as symlink;
+use std::path::{Path, PathBuf};
+
+pub(crate) const CURRENT: &str = "current";
+pub(crate) const PROGRAM: &str = "mesh-node";
+/// Held while a version is staged. Several nodes may share one installation.
+const LOCK: &str = ".lock";
+const STAGING: &str = ".update";
+/// An archive and its contents together take about this many times its size.
+const SPACE_FACTOR: u64 = 4;
+
+/// A version that is unpacked and waits for its activation.
+#[derive(Debug)]
+pub struct Staged {
+    root: PathBuf,
+    package: Package,
+}
+
+impl Staged {
+    /// Opens a version that another process has staged, given its [`Self::program`].
+    ///
+    /// # Errors
+    /// Fails if that program is not part of an installation.
+    pub fn open(program: &Path) -> Result<Self, Error> {
+        let missing = || Error::Trial(format!("its {DESCRIPTION} is missing or wrong"));
+        let package = Package::of(program).map_err(|_| missing())?;
+        let root = package.root().ok_or_else(missing)?.to_owned();
+        Ok(Self { root, package })
+    }
+
+    /// The new version.
+    #[must_use]
+    pub const fn version(&self) -> &Version {
+        self.package.version()
+    }
+
+    /// The new program.
+    #[must_use]
+    pub fn program(&self) -> PathBuf {
+        self.root.join(self.version().to_string()).join(PROGRAM)
+    }
+
+    /// Makes this the current version, if it becomes ready on a snapshot of `home`. The caller must
+    /// hold the home's lock. `serve` are the arguments with which the node starts.
+    ///
+    /// # Errors
+    /// Fails if the snapshot cannot be written, or the trial fails.
+    pub fn activate(&self, home: &Path, serve: &[OsString]) -> Result<(), Error> {
+        trial::run(&self.program(), home, serve)?;
+        // Another node may have installed a later version meanwhile, and migrated its data.
+        let current = fs::read_link(self.root.join(CURRENT)).map_err(Error::io(&self.root))?;
+        if Version::parse(&current.to_string_lossy()).is_ok_and(|it| it >= *self.version()) {
+            return Ok(());
+        }
+        let link = self.root.join(format!(".{CURRENT}-{}", std::process::id()));
+        let _ = fs::remove_file(&link);
+        symlink(self.version().to_string(), &link)
+            .and_then(|()| fs::rename(&link, self.root.join(CURRENT)))
+            .map_err(Error::io(&self.root))?;
+        // The switch has happened. If a power cut undoes it, the old version starts.
+        let _ = files::sync(&self.root);
+        Ok(())
+    }
+}
+
+/// Unpacks these archives of a release, which all contain the same `folder`.
+pub(crate) fn stage(
+    root: &Path,
+    release: &Release,
+    folder: &str,
+    archives: &[String],
+) -> Result<Staged, Error> {
+    let lock = File::create(root.join(LOCK)).map_err(Error::io(root))?;
+    lock.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => Error::Busy,
+        TryLockError::Error(error) => Error::io(root)(error),
+    })?;
+    let staging = TempFolder::new(root.join(STAGING))?;
+    prune(root, &staging.0).map_err(Error::io(root))?;
+    let target = root.join(release.version().to_string());
+    // Another node may have updated the installation already.
+    if !target.exists() {
+        for name in archives {
+            // Filling the disk would hurt the running node.
+            let needed = release.size(name)?.saturating_mul(SPACE_FACTOR);
+            if files::free_space(root).is_ok_and(|free| free < needed) {
+                return Err(Error::DiskFull(target));
+            }
+            let archive = staging.0.join("archive");
+            release.download(name, &archive)?;
+            unpack(&archive, &staging.0).map_err(Error::io(&target))?;
+        }
+        let unpacked = staging.0.join(folder);
+        sync_tree(&unpacked)
+            .and_then(|()| fs::rename(&unpacked, &target))
+            .and_then(|()| files::sync(root))
+            .map_err(Error::io(&target))?;
+    }
+    Staged::open(&target.join(PROGRAM))
+}
+
+fn unpack(archive: &Path, into: &Path) -> io::Result<()> {
+    tar::Archive::new(GzDecoder::new(File::open(archive)?)).unpack(into)
+}
+
+/// After a power cut, `current` must not point at empty files.
+fn sync_tree(path: &Path) -> io::Result<()> {
+    if path.is_symlink() {
+        return Ok(());
+    }
+    if path.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| sync_tree(&entry?.path()))?;
+    }
+    files::sync(path)
+}
+
+/// Deletes the versions that are neither current nor running. Each is moved to `trash` first, so
+/// that a kill leaves no partial version behind.
+pub(crate) fn prune(root: &Path, trash: &Path) -> io::Result<()> {
+    let current = fs::read_link(root.join(CURRENT))?;
+    for entry in fs::read_dir(root)? {
+        let (folder, name) = entry.map(|it| (it.path(), it.file_name()))?;
+        let is_version = name.to_str().is_some_and(|it| Version::parse(it).is_ok());
+        let is_running = || {
+            let description = File::open(folder.join(DESCRIPTION));
+            description.is_ok_and(|it| it.try_lock().is_err())
+        };
+        if is_version && !current.ends_with(&name) && !is_running() {
+            let moved = trash.join(name);
+            fs::rename(&folder, &moved)?;
+            fs::remove_dir_all(moved)?;
+        }
+    }
+    Ok(())
+}
