@@ -14,6 +14,8 @@ permissions:
 
 env:
   NAME: ${{ fromJSON(inputs.package).name }}
+  RELEASE_URL: ${{ vars.RELEASE_URL }}
+  RELEASE_KEY: ${{ vars.RELEASE_KEY }}
   FILES: |
     target/package/mesh-*.tar.gz
     target/package/mesh-*.zip
@@ -91,7 +93,5 @@ jobs:
       - run: tools/release/publish.sh packages "$GITHUB_REF_NAME"
         env:
           GH_TOKEN: ${{ github.token }}
-          RELEASE_URL: ${{ vars.RELEASE_URL }}
-          RELEASE_KEY: ${{ vars.RELEASE_KEY }}
           RELEASE_NEXT_KEY: ${{ vars.RELEASE_NEXT_KEY }}
           RELEASE_SECRET_KEY: ${{ secrets.RELEASE_SECRET_KEY }}

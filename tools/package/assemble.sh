@@ -25,6 +25,14 @@ for library in libgomp1 g++-mingw-w64-x86-64-posix mingw-w64-common; do
     { printf '\n%s\n\n' "$library" && cat "$text"; } >>"$new/LICENCES.txt"
 done
 
+# A package without this file says that it was built from source.
+describe() { # describe FOLDER [OWNER OF THE FILES]
+  [ -z "${RELEASE_URL:-}${RELEASE_KEY:-}" ] ||
+    python3 -B tools/release/inputs.py "$version" "${system/darwin/macos}" "${name##*-}" "${@:2}" \
+      >"$1/release.json"
+}
+describe "$new"
+
 windows() {
   cp "$built"/mesh-node{,-background}.exe "$new"
   # Windows looks for libraries beside the program alone.
@@ -41,7 +49,8 @@ windows() {
 }
 
 unix() {
-  cp "$built/mesh-node" "$new"
+  cp "$built"/mesh-{node,relay} "$new"
+  [ "$system" != linux ] || cp bins/mesh-relay/mesh-relay.service "$new"
   case $system in
     darwin) cp "$llama"/lib/lib{llama,mtmd,ggml}*.dylib "$llama"/backends/*.so "$new/lib" ;;
     linux)
@@ -72,9 +81,12 @@ debian() {
   rm -rf "$root" "$folder"/mesh-node_*.deb
   mkdir -p "$root"/{DEBIAN,usr/{bin,lib/mesh-node}} "$share"/{man/man1,doc/mesh-node} \
     "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}
-  cp -r "$new"/{mesh-node,lib} "$root/usr/lib/mesh-node"
-  ln -s ../lib/mesh-node/mesh-node "$root/usr/bin/mesh-node"
+  cp -r "$new"/{mesh-node,mesh-relay,lib} "$root/usr/lib/mesh-node"
+  describe "$root/usr/lib/mesh-node" apt
+  ln -s ../lib/mesh-node/mesh-{node,relay} "$root/usr/bin"
   cat "$new"/{LICENSE-MIT,LICENSE-APACHE,LICENCES.txt} >"$share/doc/mesh-node/copyright"
+  sed 's,/usr/local/bin/,/usr/bin/,' "$new/mesh-relay.service" |
+    install -D -m 644 /dev/stdin "$root/lib/systemd/system/mesh-relay.service"
   cp -r "$new"/docs/* "$share/doc/mesh-node"
   cp "$new"/man/*.1 "$share/man/man1"
   gzip -9n "$share"/man/man1/*
@@ -83,7 +95,7 @@ debian() {
   cp "$new/completions/mesh-node.fish" "$share/fish/vendor_completions.d"
   # The oldest C library that has all that the program names.
   local libc
-  libc=$(objdump -T "$new/mesh-node" "$new"/lib/* | sed -nE 's/.*GLIBC_([0-9.]+).*/\1/p' |
+  libc=$(objdump -T "$new"/mesh-{node,relay} "$new"/lib/* | sed -nE 's/.*GLIBC_([0-9.]+).*/\1/p' |
     sort -uV | tail -n 1)
   cat >"$root/DEBIAN/control" <<CONTROL
 Package: mesh-node

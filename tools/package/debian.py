@@ -41,6 +41,7 @@ def main():
     server, client = Node(program, "/srv/server"), Node(program, "/srv/client")
     try:
         answers(server, client)
+        subprocess.run(["chroot", root, "mesh-relay", "--version"], check=True)
         for path in ("usr/share/man/man1/mesh-node-serve.1.gz", "usr/share/doc/mesh-node/copyright"):
             assert (root / path).exists(), path
     finally:

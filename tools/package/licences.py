@@ -40,6 +40,8 @@ def main():
     nodes = {node["id"]: node for node in metadata["resolve"]["nodes"]}
     packages = {package["id"]: package for package in metadata["packages"]}
     reached, left = set(), [metadata["resolve"]["root"]]
+    if "windows" not in target:
+        left += [one["id"] for one in packages.values() if one["name"] == "mesh-relay"]
     while left:
         package = left.pop()
         if package in reached:

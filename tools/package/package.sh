@@ -51,4 +51,6 @@ case $system in
     exit 1
     ;;
 esac
+# Built together with the node, it would link llama.cpp's libraries.
+[ "$system" = windows ] || cargo build --locked --profile dist -p mesh-relay
 tools/package/assemble.sh "$system" "$built" "$folder"

@@ -90,6 +90,7 @@ Section Uninstall
   RMDir /r "$INSTDIR\docs"
   Delete "$INSTDIR\LICEN*"
   Delete "$INSTDIR\README.md"
+  Delete "$INSTDIR\release.json"
   Delete "$INSTDIR\uninstall.exe"
   ; Somebody's own files stay.
   RMDir "$INSTDIR"

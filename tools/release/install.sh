@@ -76,8 +76,12 @@ unpack() {
 # Each version has its own folder, because a running node starts its engines from there.
 activate() {
   mkdir -p "$bin"
+  cuda=lib/libggml-cuda.so
+  [ ! -f "$root/current/$cuda" ] || [ -f "$root/$version/$cuda" ] ||
+    echo "This version does not have the CUDA module yet. Unpack it again, as the manual describes."
   ln -sfn "$version" "$root/current"
   ln -sf "$root/current/mesh-node" "$bin/mesh-node"
+  ln -sf "$root/current/mesh-relay" "$bin/mesh-relay"
   echo "Installed mesh-node $version as $bin/mesh-node"
   found=$(command -v mesh-node || true)
   if [ -z "$found" ]; then

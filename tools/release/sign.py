@@ -8,32 +8,23 @@ RELEASE_NEXT_KEY is the key that may replace it. Run it again when a package is 
 
 import hashlib
 import json
-import os
 import re
 import subprocess
 import sys
 from pathlib import Path
 from typing import TypedDict
 
+from inputs import public_key, release_url
+
 INSTALLER = "install.sh"
 MANIFEST = "manifest.json"
 SIGNATURE = f"{MANIFEST}.minisig"
-# These values go into a shell script, so they have no quotes or spaces.
-URL = r"(https://[\w.-]+|http://127\.0\.0\.1)(:\d+)?(/[\w.~-]+)*"
-KEY = r"RW[A-Za-z0-9+/]{54}"
 VERSION = r"\d+\.\d+\.\d+"
 
 
 class File(TypedDict):
     size: int
     sha256: str
-
-
-def variable(name: str, pattern: str, meaning: str) -> str:
-    value = os.environ.get(name, "").strip().removesuffix("/" if pattern == URL else "")
-    if not re.fullmatch(pattern, value, re.ASCII):
-        sys.exit(f"Set {name} to {meaning}. See docs/internals/releasing.md.")
-    return value
 
 
 def describe(file: Path) -> File:
@@ -63,9 +54,7 @@ def installer(url: str, version: str, files: dict[str, File]) -> str:
 
 
 def sign(folder: Path, version: str, secret: str) -> None:
-    url = variable("RELEASE_URL", URL, "the HTTPS address of the releases")
-    key = variable("RELEASE_KEY", KEY, "the second line of the public key's file")
-    next_key = variable("RELEASE_NEXT_KEY", KEY, "the second line of the next public key's file")
+    url, key, next_key = release_url(), public_key("RELEASE_KEY"), public_key("RELEASE_NEXT_KEY")
     if not re.fullmatch(VERSION, version, re.ASCII):
         sys.exit(f'"{version}" is not a version such as 0.6.0.')
     files = packages(folder, version)
