@@ -343,9 +343,24 @@ try: ## Smoke-test the package on one node and on two [packaging]
 	[ "$$(uname -s)" != Linux ] || $(MEDIA)
 	$(PYTHON) tools/package/try.py "$(TARGET)/package"
 
-installer: bins ## Sign a release, and install it from a local server [root linux]
-	@.ci/setup installer
-	unshare --map-root-user --net python3 -B tools/release/test_release.py "$(TARGET)/debug/mesh-node"
+RELEASE = unshare --map-root-user --net --mount python3 -B tools/release/test_$(1).py \
+  "$(TARGET)/debug/mesh-node"
+
+installer: bins ## Sign releases, install one from a local server, and update it [root linux]
+	@.ci/setup installer && .ci/setup browser
+	$(call RELEASE,release)
+	$(call RELEASE,update)
+	tools/npm/install.sh tools/browser "$(TARGET)/browser"
+	$(call STORY,update)
+
+# Debian 12's podman-compose cannot use the host's network.
+container: ## Build the container image from the package, and test it [root debian12]
+	@.ci/setup container
+	tools/container/build.sh "$(TARGET)/package"
+	python3 -m venv "$(TARGET)/container"
+	"$(TARGET)/container/bin/python" -m pip install --quiet podman-compose==1.5.0
+	PATH="$(TARGET)/container/bin:$$PATH" unshare --net --mount \
+	  python3 -B tools/container/test_container.py "$(TARGET)/package"
 
 debian: ## Test the Debian package in a clean root [root debian12]
 	@.ci/setup debian

@@ -1,8 +1,9 @@
 """Signs, publishes and installs a release of a real program, from a server on loopback.
 
-unshare --map-root-user --net python3 tools/release/test_release.py PROGRAM
+unshare --map-root-user --net --mount python3 tools/release/test_release.py PROGRAM
 """
 
+import contextlib
 import functools
 import hashlib
 import http.server
@@ -18,7 +19,8 @@ import unittest
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-PROGRAM = Path(sys.argv.pop(1)).resolve()
+STRIPPED = tempfile.TemporaryDirectory()
+PROGRAM = Path(STRIPPED.name, "mesh-node")
 PLATFORM = f"linux-{os.uname().machine}"
 # Stands in for GitHub's client. It keeps a release's files in the served folder.
 GH = """#!/bin/sh
@@ -37,6 +39,12 @@ SYSTEMCTL = """#!/bin/sh
 
 
 class Handler(http.server.SimpleHTTPRequestHandler):
+    def do_GET(self):
+        self.server.before_get(self.path)
+        # Some tests kill the client.
+        with contextlib.suppress(ConnectionError):
+            super().do_GET()
+
     def log_message(self, *_):
         pass
 
@@ -46,7 +54,7 @@ def run(*command, **options):
     return subprocess.run([str(it) for it in command], check=False, **given)
 
 
-class Release(unittest.TestCase):
+class Fixture(unittest.TestCase):
     def setUp(self):
         self.top = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.home, self.tools = self.top / "Jörg's home", self.top / "tools"
@@ -56,6 +64,7 @@ class Release(unittest.TestCase):
         self.tool("gh", GH)
         handler = functools.partial(Handler, directory=self.top)
         server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler))
+        self.server, server.before_get = server, lambda _: None
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.addCleanup(server.shutdown)
         self.user = {"HOME": str(self.home), "PATH": f"{self.tools}:/usr/bin:/bin"}
@@ -81,8 +90,11 @@ class Release(unittest.TestCase):
         name = f"mesh-node-{version}-{platform}"
         self.tool("program", f'#!/bin/sh\n[ "$1" = --version ] && echo {name}\n')
         (self.top / version).mkdir(exist_ok=True)
+        about = [sys.executable, "-B", HERE / "inputs.py", version, *platform.split("-")]
+        self.tool("about", self.succeeds(run(*about, env=self.maintainer)))
         with tarfile.open(self.top / version / f"{name}.tar.gz", "w:gz", compresslevel=0) as tar:
             tar.add(program or self.tools / "program", f"{name}/mesh-node")
+            tar.add(self.tools / "about", f"{name}/release.json")
         return self.assets(version) / f"{name}.tar.gz"
 
     def assets(self, version="0.6.0"):
@@ -95,11 +107,22 @@ class Release(unittest.TestCase):
     def release(self, version="0.6.0", **package):
         file = self.package(version, **package)
         self.succeeds(self.publish(version))
+        self.mark_latest(version)
         return file
 
-    def install(self, *arguments, version="0.6.0", within=()):
-        script = (self.assets(version) / "install.sh").read_text()
-        return run(*within, "/bin/sh", "-s", "--", *arguments, input=script, env=self.user)
+    def mark_latest(self, version):
+        latest = self.top / "latest/download"
+        latest.parent.mkdir(exist_ok=True)
+        latest.unlink(missing_ok=True)
+        latest.symlink_to(self.assets(version))
+
+    def install(self, *arguments, version="0.6.0", within=(), user=None):
+        """Runs the manual's line."""
+        manual = (HERE / "../../docs/start/install.md").read_text().splitlines()
+        (line,) = (it for it in manual if it.startswith("curl "))
+        url = f"{self.maintainer['RELEASE_URL']}download/v{version}"
+        line = line.replace("RELEASES/latest/download", url).replace("'INVITATION'", '"$@"')
+        return run(*within, "/bin/sh", "-c", line, "sh", *arguments, env=user or self.user)
 
     def node(self, *arguments):
         return run(self.home / ".local/bin/mesh-node", *arguments, env=self.user)
@@ -112,6 +135,8 @@ class Release(unittest.TestCase):
         self.assertNotEqual(done.returncode, 0, done.stdout)
         self.assertIn(message, done.stderr)
 
+
+class Release(Fixture):
     def test_manifest_is_signed_and_lists_every_file(self):
         self.release()
         file = self.assets() / "manifest.json"
@@ -220,9 +245,18 @@ class Release(unittest.TestCase):
         self.release("0.6.1", program=PROGRAM)
         self.succeeds(self.install(version="0.6.1"))
         unit = self.home / ".config/systemd/user/mesh-node.service"
-        self.assertIn("/0.6.1/mesh-node", unit.read_text())
+        self.assertIn("/current/mesh-node", unit.read_text())
+        node = (self.home / ".local/share/mesh-node/lock").read_text().strip()
+        self.assertEqual(Path(f"/proc/{node}/exe").resolve(), self.root / "0.6.1/mesh-node")
+
+
+def main():
+    # Each test packs and hashes the program several times, so its size matters.
+    subprocess.run(["strip", "-o", PROGRAM, sys.argv.pop(1)], check=True)
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    with STRIPPED:
+        unittest.main()
 
 
 if __name__ == "__main__":
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    unittest.main()
+    main()

@@ -58,7 +58,8 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Setup and backups",
-        "serve service config init import backup restore identity state uninstall completions",
+        "serve service update config init import backup restore identity state uninstall \
+         completions",
     ),
     ("Troubleshooting", "doctor console rewind version"),
 ];
@@ -390,6 +391,16 @@ pub(crate) enum Command {
     /// Start mesh-node automatically at login and after a crash.
     #[command(subcommand, after_help = "Example: mesh-node service install")]
     Service(Service),
+    /// Install the latest release.
+    ///
+    /// A running node finishes its answers and restarts. If the new version does not start on this
+    /// computer, the current one stays.
+    #[command(after_help = "Example: mesh-node update")]
+    Update {
+        /// Only say whether there is a newer version.
+        #[arg(long)]
+        check: bool,
+    },
     /// Stop mesh-node and uninstall it.
     ///
     /// Without --yes, this only lists what would be removed.

@@ -38,6 +38,7 @@ mod status;
 mod tailscale;
 mod ticket;
 mod together;
+mod updates;
 mod usage;
 
 use crate::cli::{Cli, Command, Config as ConfigCommand, Identity, NetworkCommand, State};
@@ -147,6 +148,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
         }
         Command::Stop => stop(&home?)?,
         Command::Service(command) => service::run(&home?, &command)?,
+        Command::Update { check } => updates::run(&home?, check, cli.json)?,
         Command::Uninstall(arguments) => service::uninstall(&home?, &arguments)?,
         Command::Config(command) => match command {
             ConfigCommand::Check => config::check(&home?),

@@ -4,6 +4,7 @@ use crate::cli::Serve;
 use crate::file::{API_VARIABLE, CONSOLE_VARIABLE, variable};
 use anyhow::{Context, Result};
 use clap::Parser;
+use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 
@@ -47,6 +48,19 @@ pub(crate) fn read(flags: &[String]) -> Serve {
     read.map_or_else(|_| Serve::default(), |flags| flags.serve)
 }
 
+/// This program's arguments, for starting the node again. Joining again would undo a `leave`.
+pub(crate) fn for_restart(mut arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
+    let mut kept = Vec::new();
+    while let Some(argument) = arguments.next() {
+        match &*argument.to_string_lossy() {
+            "--join" | "--join-file" => drop(arguments.next()),
+            text if text.starts_with("--join") => {}
+            _ => kept.push(argument.clone()),
+        }
+    }
+    kept
+}
+
 /// A relay's address without the secret that proves the right to use it.
 fn without_secret(relay: &str) -> String {
     relay.split('#').next().unwrap_or_default().to_owned()
@@ -59,10 +73,10 @@ fn of_serve(arguments: impl Iterator<Item = String>) -> Vec<String> {
     let mut arguments = arguments.skip(1);
     while let Some(argument) = arguments.next() {
         match &*argument {
-            "--home" | "--join" => drop(arguments.next()),
+            "--home" | "--join" | "--join-file" => drop(arguments.next()),
             "--json" => {}
             "serve" if !is_serve => is_serve = true,
-            text if text.starts_with("--home=") || text.starts_with("--join=") => {}
+            text if text.starts_with("--home=") || text.starts_with("--join") => {}
             "--relay" => {
                 let relay = arguments.next().unwrap_or_default();
                 flags.extend([argument, without_secret(&relay)]);

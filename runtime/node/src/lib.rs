@@ -35,7 +35,9 @@ pub use builder::Builder;
 pub use commands;
 pub use config::{CacheChoice, Kernels, ModelTuning, Speculation, Tuning};
 pub use config::{Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings};
-pub use driver_api::{ApiKey, ChatStream, Delta, Done, InvalidUrl, Maintenance, Public, PublicUrl};
+pub use driver_api::{
+    ApiKey, ChatStream, Delta, Done, Installers, InvalidUrl, Maintenance, Public, PublicUrl,
+};
 pub use driver_control as control;
 pub use driver_engine::remove_stages;
 pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};

@@ -110,6 +110,7 @@ fn phone_on_the_public_listener_never_gets_tools_backups_or_links() {
         (("POST", "/api/backup"), "{}", [404, 404]),
         (("POST", "/api/restore"), "{}", [404, 404]),
         (("POST", "/api/settings"), "{}", [404, 404]),
+        (("POST", "/api/update"), "{}", [404, 404]),
         (
             ("POST", "/console/chat/folder"),
             r#"{"text":"~"}"#,

@@ -90,7 +90,7 @@ fn every_command_of_a_relay_in_the_manual_runs() {
 
 /// Commands that do not run here, and why. Those with `…` stand for all that begin so. A test of
 /// the command line parses them.
-const LEFT_OUT: [(&str, &str); 43] = [
+const LEFT_OUT: [(&str, &str); 44] = [
     ("conversations copies on", "it needs a second computer"),
     ("conversations link CODE", "it needs a second computer"),
     ("conversations pull …", "it needs a second computer"),
@@ -120,6 +120,7 @@ const LEFT_OUT: [(&str, &str); 43] = [
         "service install",
         "it needs the system's manager of services",
     ),
+    ("update…", "it needs a published release"),
     ("uninstall --yes", "other commands need the node"),
     ("uninstall --yes --data", "other commands need the node"),
     ("import …", "it takes the home of another program"),

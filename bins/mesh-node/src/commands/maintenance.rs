@@ -1,6 +1,7 @@
-//! Leaving, backups, restores and settings that the page asks for. `serve` stops the node for those
-//! that need it, and starts it again.
+//! Leaving, backups, restores, updates and settings that the page asks for. `serve` stops the node
+//! for those that need it, and starts it again.
 
+use super::updates::{self, Pending, UpdateRequest};
 use super::{backup, doctor, owners, page_settings, service};
 use crate::cli::Serve;
 use crate::file::{self, File};
@@ -11,17 +12,21 @@ use node::store::backup::Restored;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
+use std::sync::Arc;
 use tokio::sync::watch;
+use update::Package;
 
 #[derive(Debug)]
 pub(crate) struct PageMaintenance {
     home: PathBuf,
     /// The flags with which the node starts again.
     flags: Serve,
+    /// Held so that no update deletes the running version. A build from source has none.
+    package: Option<Package>,
     state: watch::Sender<State>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 enum State {
     /// With the reason why the last step has failed.
     Idle(Option<String>),
@@ -30,11 +35,18 @@ enum State {
     Restore(PathBuf),
     /// The configuration has changed.
     Restart,
+    Update(Arc<Pending>),
 }
 
 impl State {
+    fn after(step: Result<()>) -> Self {
+        let failure = step.err().as_ref().map(print::sentence);
+        failure.iter().for_each(|why| tracing::error!("{why}"));
+        Self::Idle(failure)
+    }
+
     const fn needs_stop(&self) -> bool {
-        matches!(self, Self::Leave(_) | Self::Restore(_) | Self::Restart)
+        !matches!(self, Self::Idle(_) | Self::Preparing)
     }
 }
 
@@ -43,6 +55,7 @@ impl PageMaintenance {
         Self {
             home: home.to_owned(),
             flags: flags.clone(),
+            package: updates::package().ok(),
             state: watch::Sender::new(State::Idle(None)),
         }
     }
@@ -52,11 +65,43 @@ impl PageMaintenance {
         let _ = self.state.subscribe().wait_for(State::needs_stop).await;
     }
 
-    /// Does what was waiting for the node's stop.
-    pub(crate) fn finish(&self) {
+    /// Whether the stop that was just ordered comes from `mesh-node update`. If so, this begins or
+    /// refuses the update.
+    pub(crate) fn take_update_request(&self) -> bool {
+        let Some(request) = UpdateRequest::take(&self.home).map(Arc::new) else {
+            return false;
+        };
+        let staged = request.staged().map_err(|why| print::sentence(&why));
+        let begun = staged.and_then(|staged| {
+            let request = Some(Arc::clone(&request));
+            self.begin(State::Update(Arc::new(Pending { staged, request })), || {
+                Ok(())
+            })
+        });
+        begun.err().iter().for_each(|why| request.fail(why));
+        true
+    }
+
+    /// Drops a pending update, because the user wants the node to stop.
+    pub(crate) fn cancel_update(&self) {
         let state = self.state.borrow().clone();
+        if let State::Update(pending) = state {
+            let why = anyhow!("The update was cancelled, because mesh-node was stopped.");
+            pending.fail(&why);
+            self.report(Err(why));
+        }
+    }
+
+    pub(crate) fn is_updating(&self) -> bool {
+        matches!(*self.state.borrow(), State::Update(_))
+    }
+
+    /// Does what was waiting for the node's stop. After an update it returns the new program.
+    pub(crate) fn finish(&self) -> Option<PathBuf> {
+        let (state, mut program) = (self.state.borrow().clone(), None);
         let done = match state {
-            State::Idle(_) | State::Preparing => return,
+            State::Idle(_) | State::Preparing => return None,
+            State::Update(pending) => pending.apply(&self.home).map(|it| program = Some(it)),
             State::Restart => Ok(()),
             State::Leave(network) => {
                 owners::finish_leaving(&self.home, network).context("Could not leave the network")
@@ -70,13 +115,12 @@ impl PageMaintenance {
             }
         };
         self.report(done);
+        program
     }
 
     /// Ends a step. The page and the log show its failure.
     pub(crate) fn report(&self, done: Result<()>) {
-        let failure = done.err().as_ref().map(print::sentence);
-        failure.iter().for_each(|why| tracing::error!("{why}"));
-        self.state.send_replace(State::Idle(failure));
+        self.state.send_replace(State::after(done));
     }
 
     /// Runs the part of a step that needs the node, unless another step has begun.
@@ -193,6 +237,43 @@ impl node::Maintenance for PageMaintenance {
             .then(|| doctor::wake_warning(&self.home))
             .flatten();
         Ok(json!(all))
+    }
+
+    fn update(&self, install: bool) -> Result<Option<String>, String> {
+        let check = || -> Result<_> {
+            let package = updates::package()?;
+            let release = updates::newer_release(&package)?;
+            release
+                .iter()
+                .try_for_each(|it| package.can_stage(it).map(drop))?;
+            Ok(release.map(|it| (package, it)))
+        };
+        let Some((package, release)) = check().map_err(|why| print::sentence(&why))? else {
+            return Ok(None);
+        };
+        let newer = release.version().to_string();
+        if install {
+            self.begin(State::Preparing, || Ok(()))?;
+            // The download may outlast the request.
+            let state = self.state.clone();
+            std::thread::spawn(move || {
+                state.send_replace(match package.stage(&release) {
+                    Ok(staged) => State::Update(Arc::new(Pending {
+                        staged,
+                        request: None,
+                    })),
+                    Err(why) => State::after(Err(why.into())),
+                })
+            });
+        }
+        Ok(Some(newer))
+    }
+
+    fn installers(&self) -> Option<node::Installers> {
+        self.package.as_ref().map(|it| node::Installers {
+            script: it.script_url(),
+            windows: it.windows_url(it.version()),
+        })
     }
 
     fn failure(&self) -> Option<String> {

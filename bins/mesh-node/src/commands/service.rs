@@ -27,7 +27,7 @@ use systemd as system;
 #[cfg(windows)]
 use task as system;
 
-use super::{client, owners, stop};
+use super::{client, owners, stop, updates};
 use crate::cli::{Service as ServiceCommand, Uninstall};
 use crate::file::{self, File};
 use crate::print::Output;
@@ -78,6 +78,10 @@ impl Service {
             format!("mesh-node-{}", &digest.to_string()[..8])
         };
         let program = std::env::current_exe().context("Could not find the path of this program")?;
+        let package = updates::package().ok();
+        let program = package
+            .and_then(|it| it.current_program())
+            .unwrap_or(program);
         Ok(Self {
             name,
             program,
@@ -247,7 +251,10 @@ pub(super) fn uninstall(home: &Path, arguments: &Uninstall) -> Result<Output> {
     if arguments.data {
         remove_data(home)?;
     }
-    let program = system::how_to_remove(&service.program);
+    let program = match updates::package().ok().as_ref().and_then(|it| it.root()) {
+        Some(root) => format!("delete {}, and its links in ~/.local/bin", root.display()),
+        None => system::how_to_remove(&service.program),
+    };
     let lines = parts.iter().map(|part| format!("removed {part}"));
     let others = (arguments.data && home.exists())
         .then(|| format!("Models and other files were kept in {}", home.display()));

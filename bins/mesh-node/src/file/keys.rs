@@ -45,6 +45,12 @@ macro_rules! keys {
             /// repeated.
             #[arg(long, value_name = "TICKET")]
             pub(crate) join: Vec<String>,
+            /// Join a network with the ticket in this file, such as a container's secret.
+            #[arg(long, value_name = "FILE", value_parser = path())]
+            pub(crate) join_file: Option<PathBuf>,
+            /// Only test whether a node starts on this copy of the home.
+            #[arg(long = update::TRIAL_FLAG, value_name = "FOLDER", hide = true)]
+            pub(crate) trial: Option<PathBuf>,
             /// Write logs to this file instead of standard error. It holds up to 8 MiB, and the
             /// previous 8 MiB are kept in FILE.old.
             #[arg(long, value_name = "FILE", value_parser = path())]

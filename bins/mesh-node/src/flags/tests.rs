@@ -22,3 +22,10 @@ fn settings_are_named_and_neither_tickets_nor_secrets() {
         "--relay r.example.org --relay=r --relay "
     );
 }
+
+#[test]
+fn restart_keeps_every_flag_except_those_that_join() {
+    let given = "--home h serve --join a --model m --join=b --join-file c --join-file=d --mdns";
+    let kept = super::for_restart(given.split(' ').map(Into::into));
+    assert_eq!(kept.join(" ".as_ref()), "--home h serve --model m --mdns");
+}

@@ -124,11 +124,29 @@ pub trait Maintenance: std::fmt::Debug + Send + Sync {
     fn backup(&self, file: &Path) -> Result<Vec<String>, String>;
     /// Restores the backup in a file, and deletes that file.
     fn restore(&self, file: &Path) -> Result<(), String>;
-    /// Why the last leaving or restore has failed after the node had stopped.
+    /// Why the last leaving, restore or update failed after its request was answered.
     fn failure(&self) -> Option<String>;
     /// Changes the settings that `change` names, and returns all of them: `login`, `gpu_memory`,
     /// `main_memory` and `contexts`. All but the first restart the node.
     fn settings(&self, _change: Value) -> Result<Value, String> {
         Err("This program does not offer that on its page.".to_owned())
     }
+    /// Returns the latest version if it is newer than this one. With `install` it also begins the
+    /// update, which ends with a restart or a [`Self::failure`].
+    fn update(&self, _install: bool) -> Result<Option<String>, String> {
+        Err("This program does not offer that on its page.".to_owned())
+    }
+    /// Where other computers get this program, if it is a published release.
+    fn installers(&self) -> Option<Installers> {
+        None
+    }
+}
+
+/// The addresses of a release's installers.
+#[derive(Debug, serde::Serialize, schemars::JsonSchema)]
+pub struct Installers {
+    /// The script for Linux and macOS.
+    pub script: String,
+    /// The setup program for Windows.
+    pub windows: String,
 }

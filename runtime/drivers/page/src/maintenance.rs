@@ -1,15 +1,15 @@
-//! Leaving a network, backups, restores, and the program's settings. A backup holds the node's
-//! keys, so these routes are only for a browser of the node's own user on the same computer.
+//! Leaving a network, backups, restores, updates and the program's settings. A backup holds the
+//! node's keys, so these routes are only for a browser of the node's own user on the same computer.
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use driver_api::Maintenance;
 use driver_api::body;
 use driver_api::guard;
 use driver_api::server::{Acknowledgement, Api, ApiError, Caller, Listener, Sent, Side, done, ok};
+use driver_api::{Installers, Maintenance};
 use hyper::body::Frame;
 use platform::files;
 use schemars::JsonSchema;
@@ -48,6 +48,13 @@ pub(crate) fn routes() -> Api {
         )
         .body::<SettingsChange>()
         .reply::<ProgramSettings>()
+        .route(
+            "POST /api/update",
+            "Check for an update, or install it.",
+            update,
+        )
+        .body::<UpdateRequest>()
+        .reply::<Update>()
 }
 
 /// An absent field stays as it is, and 0 removes a limit. All but `login` restart the node.
@@ -90,13 +97,20 @@ pub struct ProgramSettings {
 }
 
 driver_api::replies! {
-    pub(crate) struct Session(side: Side, caller: &Caller, program: Option<&dyn Maintenance>) {
+    pub(crate) struct Session(
+        side: Side,
+        caller: &Caller,
+        program: Option<&dyn Maintenance>,
+        installers: Option<Installers>
+    ) {
         phone: bool = side == Side::Phone,
         manages: bool = caller.is_owner(),
         /// Whether it may leave networks, back up, restore and change the program's settings.
         maintains: bool = program.is_some(),
-        /// Why the last leaving or restore has failed.
+        /// Why the last leaving, restore or update failed.
         failure: Option<String> = program.and_then(Maintenance::failure),
+        /// Null unless the program is a published release.
+        installers: Option<Installers> = installers,
     }
 }
 
@@ -108,6 +122,7 @@ pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Respons
         at.side,
         Caller::of(&parts.extensions),
         program,
+        maintenance.and_then(|(it, _)| it.installers()),
     ))
 }
 
@@ -173,6 +188,29 @@ async fn settings(
 ) -> Result<Response, ApiError> {
     check(&at, &parts).await?;
     Ok(ok(&run(&at, move |it, _| it.settings(change)).await?))
+}
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+struct UpdateRequest {
+    /// Install the newer version in the background, and restart.
+    install: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Update {
+    /// The latest version, if it is newer than this one.
+    newer: Option<String>,
+}
+
+async fn update(
+    State(at): State<Listener>,
+    parts: Parts,
+    Sent(UpdateRequest { install }): Sent<UpdateRequest>,
+) -> Result<Response, ApiError> {
+    check(&at, &parts).await?;
+    let newer = run(&at, move |it, _| it.update(install)).await?;
+    Ok(ok(&Update { newer }))
 }
 
 /// Deletes a file with secret keys, however its request ends.

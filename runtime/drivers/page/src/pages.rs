@@ -53,6 +53,7 @@ const VIEWS: &[File] = files![
     "linked.js",
     "files.js",
     "maintenance.js",
+    "updates.js",
     "limits.js",
     "lending.js",
     "catalog.js",

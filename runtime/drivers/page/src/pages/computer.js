@@ -23,6 +23,7 @@ import { backupSection } from "./maintenance.js";
 import { confirmDeletion, modelName, modelState, ownModels } from "./models.js";
 import { question, rules, session, slow, task } from "./node.js";
 import * as together from "./together.js";
+import { updateSection } from "./updates.js";
 
 /** @typedef {import("./inventory.js").Details} Details */
 /** @typedef {{ name: string, bytes: number, from: string | null, state: string, text: string }} ManagedModel */
@@ -190,6 +191,7 @@ function ownSections() {
     lending.availability(),
     helpers.section(),
     backupSection(),
+    updateSection(),
   ];
 }
 

@@ -10,6 +10,7 @@ import { leaveButton } from "./maintenance.js";
 import { meIn, networks, node, session, speed, task, titleOf, wasRemovedFrom } from "./node.js";
 import * as phones from "./phones.js";
 import * as together from "./together.js";
+import { olderVersionNote } from "./updates.js";
 
 export const load = (id) =>
   Promise.all([
@@ -32,7 +33,11 @@ function row(network, member) {
   const rate = member.connected && speed(member.node);
   return [
     member.node,
-    make("span", {}, [link, isThis && make("small", { text: "This computer" })]),
+    make("span", {}, [
+      link,
+      isThis && make("small", { text: "This computer" }),
+      olderVersionNote(member.node),
+    ]),
     member.person ?? "",
     inventory.stateBadge(member.node),
     [...new Set(models)].join(", "),

@@ -5,6 +5,7 @@ import * as inventory from "./inventory.js";
 import { limitFields, owns, setLimit } from "./limits.js";
 import * as linked from "./linked.js";
 import { mayInvite, meIn, networks, node, question, slow, task, titleOf } from "./node.js";
+import { installSteps } from "./updates.js";
 
 const SEARCH =
   "From now on this computer looks for members on the local network if it loses them, such as with a new router. You can turn that off in its Settings.";
@@ -59,6 +60,7 @@ function showInvitation({ network, person, code, elsewhere, link, qr, begins_loc
     ]),
     note(`${codes.length ? "Or send" : "Send"} this link. Anyone who has it can join, until you revoke it under People.`),
     shared(link, qr),
+    ...installSteps(link),
     ...own,
     begins_local_search && note(SEARCH),
     state,

@@ -1,0 +1,51 @@
+//! `serve --trial`: tests whether this version starts with the user's settings and data.
+
+use super::{THREADS_WAIT, configure};
+use crate::cli::Serve;
+use crate::file::File;
+use crate::{check, print};
+use anyhow::{Context, Result, bail};
+use node::{LogTail, Node};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// Actors read their state only after they have started, and may fail then.
+const SETTLE: Duration = Duration::from_secs(1);
+
+/// Runs a node on the snapshot until it is ready. No client or peer can reach it, so it
+/// acknowledges nothing that would be lost with the snapshot.
+pub(super) fn run(home: &Path, snapshot: &Path, serve: &Serve) -> Result<ExitCode> {
+    let file = File::read(home)?.0;
+    let (mut config, mut settings, mut options, _) =
+        configure(home, &file, serve, &LogTail::default())?;
+    // The real start must not fail on an address that the trial leaves out.
+    check::check_addresses(&config)?;
+    let public = options.public.as_ref().map(|it| it.address);
+    for address in [config.api, config.console].into_iter().chain(public) {
+        TcpListener::bind(address).with_context(|| format!("Could not listen at {address}"))?;
+    }
+    let unknown = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    (config.api, config.console, config.listen) = (unknown, unknown, vec![unknown]);
+    snapshot.clone_into(&mut config.home);
+    // The snapshot has no models.
+    config.models.clear();
+    options.upstreams.clear();
+    (options.public, options.received, options.config_file) = (None, None, None);
+    (options.is_isolated, settings.otlp) = (true, None);
+    let runtime = tokio::runtime::Runtime::new()?;
+    let why_not = runtime.block_on(async {
+        let node = Node::start_with_options(config, settings, options).await?;
+        tokio::time::sleep(SETTLE).await;
+        let why_not = node.why_not_ready();
+        node.stop_after(Duration::ZERO).await;
+        anyhow::Ok(why_not)
+    });
+    runtime.shutdown_timeout(THREADS_WAIT);
+    if let Some(why) = why_not? {
+        bail!("{why}");
+    }
+    print::line(update::TRIAL_PASSED);
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,333 @@
+"""Updates real nodes from a server on loopback. Both versions are the same program.
+
+unshare --map-root-user --net --mount python3 tools/release/test_update.py PROGRAM
+"""
+
+import fcntl
+import itertools
+import json
+import os
+import shutil
+import subprocess
+import tarfile
+import threading
+import time
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from test_release import PLATFORM, PROGRAM, Fixture, main, run
+
+PORTS = itertools.count(20_000)
+QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+
+
+def until(is_done, step=0.05):
+    end = time.monotonic() + 60
+    while not is_done():
+        assert time.monotonic() < end, "timed out"
+        time.sleep(step)
+
+
+class Computer:
+    """A user with an installation of their own."""
+
+    def __init__(self, test, name):
+        self.test, self.port, home = test, next(PORTS), test.top / name
+        self.user = test.user | {"HOME": str(home)}
+        self.program = home / ".local/bin/mesh-node"
+        self.root, self.data = home / ".local/lib/mesh-node", home / ".local/share/mesh-node"
+        test.succeeds(test.install(user=self.user))
+
+    def run(self, *arguments):
+        return run(self.program, *arguments, env=self.user)
+
+    def out(self, *arguments):
+        return self.test.succeeds(self.run(*arguments))
+
+    def spawn(self, *arguments):
+        process = subprocess.Popen([self.program, *arguments], env=self.user, **QUIET)
+        self.test.enterContext(process)
+        self.test.addCleanup(process.kill)
+        return process
+
+    def status(self):
+        return json.loads(self.run("--json", "status").stdout or "{}")
+
+    def start(self, *more):
+        ports = [f"--api=127.0.0.1:{self.port}", "--console=127.0.0.1:0"]
+        flags = [*ports, f"--listen=127.0.0.1:{self.port}", "--engine=scripted", "--model=scripted"]
+        self.process = self.spawn("serve", *flags, *more)
+        until(lambda: self.status().get("ready"))
+
+    def running(self):
+        return Path(f"/proc/{self.process.pid}/exe").resolve().parent.name
+
+    def current(self):
+        return os.readlink(self.root / "current")
+
+    def ask(self, tokens):
+        """Returns None if the request was not accepted, or else whether its answer is whole."""
+        body = {"model": "scripted", "max_tokens": tokens, "stream": True}
+        body["messages"] = [{"role": "user", "content": "Count"}]
+        body["stream_options"] = {"include_usage": True}
+        url = f"http://127.0.0.1:{self.port}/v1/chat/completions"
+        headers = {"Content-Type": "application/json"}
+        request = urllib.request.Request(url, json.dumps(body).encode(), headers)
+        try:
+            response = urllib.request.urlopen(request, timeout=60)
+        except (urllib.error.URLError, ConnectionError):
+            return None
+        with response:
+            text = response.read().decode()
+        return f'"completion_tokens":{tokens},' in text and text.endswith("data: [DONE]\n\n")
+
+
+class Update(Fixture):
+    def setUp(self):
+        super().setUp()
+        self.release(program=PROGRAM)
+
+    def computer_with_data(self):
+        it = Computer(self, "anna")
+        it.start()
+        it.out("prompts", "add", "--name", "Tutor", "--system", "Explain")
+        self.identity = it.out("identity", "show")
+        return it
+
+    def assert_serves(self, it, version):
+        self.assertEqual((it.current(), it.running()), (version, version))
+        self.assertEqual(it.out("identity", "show"), self.identity)
+        self.assertIn("Tutor", it.out("prompts", "list"))
+        self.assertEqual(it.status()["version"], version)
+        self.assertTrue(it.ask(4))
+
+    def release_script(self, version, body):
+        self.tool("script", f"#!/bin/sh\n{body}\n")
+        return self.release(version, program=self.tools / "script")
+
+    def test_four_nodes_update_under_load_and_break_no_answer(self):
+        nodes = [Computer(self, f"user-{n}") for n in range(4)]
+        nodes[0].start()
+        (self.top / "ticket").write_text(nodes[0].out("ticket", "new"), encoding="utf-16")
+        for it in nodes[1:]:
+            it.start("--join-file", self.top / "ticket")
+        (self.top / "ticket").unlink()
+        self.release("0.6.1", program=PROGRAM)
+        done, answers = threading.Event(), []
+
+        def load(node, tokens):
+            while not done.wait(0.1):
+                answers.append(node.ask(tokens))
+
+        def is_connected(node):
+            return sum(it["fresh"] for it in node.status().get("peers", [])) == len(nodes) - 1
+
+        with ThreadPoolExecutor(8) as pool:
+            # The long answers take 20 s, which is more than a plain stop waits.
+            clients = [pool.submit(load, it, tokens) for it in nodes for tokens in (25, 1_000)]
+            try:
+                for it in nodes:
+                    until(lambda: all(map(is_connected, nodes)))
+                    self.assertIn("Updated mesh-node to 0.6.1", it.out("update"))
+                until(lambda: all(map(is_connected, nodes)))
+            finally:
+                done.set()
+        for it in clients:
+            it.result()
+        self.assertEqual([it.running() for it in nodes], ["0.6.1"] * 4)
+        self.assertNotIn(False, answers)
+        self.assertGreater(answers.count(True), 50)
+        print(f"{answers.count(True)} whole answers, {answers.count(None)} refusals")
+
+    def test_stopped_node_is_updated_and_old_versions_are_deleted(self):
+        it = self.computer_with_data()
+        it.out("stop")
+        self.assertIn("up to date", it.out("update"))
+        for version in ("0.6.9", "0.6.10"):
+            before = it.current()
+            self.release(version, program=PROGRAM)
+            self.assertIn(f"{version} is available", it.out("update", "--check"))
+            self.assertEqual(it.current(), before)
+            it.out("update")
+        self.assertEqual(sorted(os.listdir(it.root)), [".lock", "0.6.10", "0.6.9", "current"])
+        it.start()
+        self.assert_serves(it, "0.6.10")
+
+    def test_bad_releases_are_refused_without_a_restart(self):
+        it = self.computer_with_data()
+        boot = it.status()["boot"]
+        self.release("0.5.9")
+        self.fails(it.run("update"), "older than this one")
+        file = self.release("0.6.1")
+        whole = file.read_bytes()
+        for data in (whole[:-1] + bytes([whole[-1] ^ 1]), whole + b"more", whole[:-1]):
+            file.write_bytes(data)
+            self.fails(it.run("update"), "differs from the published")
+        file.unlink()
+        self.fails(it.run("update"), "404")
+        with (it.root / ".lock").open() as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            self.fails(it.run("update"), "Another update is running")
+        manifest = self.assets("0.6.1") / "manifest.json"
+        manifest.write_text(manifest.read_text().replace("0.6.1", "0.6.2"))
+        self.fails(it.run("update"), "signature is not valid")
+        self.sign_with("stranger", self.key("stranger"))
+        self.release("0.6.3")
+        self.fails(it.run("update"), "signature is not valid")
+        self.assertEqual(sorted(os.listdir(it.root)), [".lock", "0.6.0", "current"])
+        self.assertEqual(it.status()["boot"], boot)
+        self.fails(run(PROGRAM, "update", env=it.user), "built from source")
+
+    def sign_with(self, name, public):
+        secret = (self.top / f"{name}.key").read_text()
+        self.maintainer |= {"RELEASE_KEY": public, "RELEASE_SECRET_KEY": secret}
+
+    def test_next_key_replaces_the_first(self):
+        it, first = Computer(self, "anna"), self.maintainer["RELEASE_KEY"]
+        self.sign_with("next", self.maintainer["RELEASE_NEXT_KEY"])
+        self.maintainer["RELEASE_NEXT_KEY"] = self.key("third")
+        self.release("0.6.1", program=PROGRAM)
+        it.out("update")
+        self.sign_with("this", first)
+        self.release("0.6.2")
+        self.fails(it.run("update"), "signature is not valid")
+
+    def test_waits_for_an_installed_module(self):
+        it, module = Computer(self, "anna"), "lib/libggml-cuda.so"
+        (it.root / "0.6.0/lib").mkdir()
+        (it.root / "0.6.0" / module).touch()
+        self.release("0.6.1", program=PROGRAM)
+        name = f"mesh-node-cuda-0.6.1-{os.uname().machine}.tar.gz"
+        self.fails(it.run("update"), f"{name} has not been published yet")
+        with tarfile.open(self.top / "0.6.1" / name, "w:gz") as tar:
+            tar.add(it.root / "0.6.0" / module, f"mesh-node-0.6.1-{PLATFORM}/{module}")
+        self.succeeds(self.publish("0.6.1"))
+        it.out("update")
+        self.assertTrue((it.root / "0.6.1" / module).exists())
+
+    def test_old_version_returns_if_the_new_one_does_not_start(self):
+        it = self.computer_with_data()
+        spoil = 'for snapshot; do :; done; echo x >"$snapshot/state.redb"'
+        for version, script, message in [
+            ("0.6.1", "kill -SEGV $$", "SIGSEGV"),
+            ("0.6.2", f'{spoil}; exec "{PROGRAM}" "$@"', "cannot be read"),
+        ]:
+            self.release_script(version, script)
+            self.fails(it.run("update"), message)
+            self.assert_serves(it, "0.6.0")
+
+    def test_trial_reaches_no_peer(self):
+        it, peer = self.computer_with_data(), Computer(self, "ben")
+        peer.start("--join", it.out("ticket", "new").strip())
+        until(lambda: it.status()["peers"])
+        it.out("stop")
+        snapshot = self.top / "snapshot"
+        shutil.copytree(it.data, snapshot, ignore=shutil.ignore_patterns("*.sock"))
+
+        def sent():
+            lines = Path("/proc/net/snmp").read_text().splitlines()
+            names, values = (line.split() for line in lines if line.startswith("Udp:"))
+            return values[names.index("OutDatagrams")]
+
+        peer.out("stop")
+        before = sent()
+        self.assertIn("trial passed", it.out("serve", "--trial", snapshot))
+        self.assertEqual(sent(), before)
+
+    def test_kill_at_each_step_leaves_a_node_that_starts(self):
+        it = self.computer_with_data()
+        # A large file keeps the snapshot going for long enough.
+        (it.data / "imported").mkdir()
+        (it.data / "imported/large").write_bytes(bytes(200 << 20))
+        self.release("0.6.1", program=PROGRAM)
+        downloading, trial = threading.Event(), it.data / "exports/trial"
+        self.server.before_get = lambda path: path.endswith(".gz") and downloading.set()
+        for step, has_begun in {
+            "download": downloading.is_set,
+            "unpack": (it.root / f".update/mesh-node-0.6.1-{PLATFORM}").exists,
+            "drain": lambda: "stopping" in it.run("status").stdout,
+            "snapshot": (trial / "home/imported").exists,
+            "trial": (trial / "home/lock").exists,
+            "switch": lambda: it.current() == "0.6.1",
+        }.items():
+            with self.subTest(step):
+                command = it.spawn("update")
+                until(has_begun, step=0.001)
+                for process in (it.process, command):
+                    process.kill()
+                    process.wait()
+                it.start()
+                self.assert_serves(it, "0.6.1" if step == "switch" else "0.6.0")
+
+    def test_stop_during_the_drain_cancels_the_update(self):
+        it = self.computer_with_data()
+        self.release("0.6.1", program=PROGRAM)
+        with ThreadPoolExecutor() as pool:
+            update = pool.submit(it.run, "update")
+            until(lambda: "stopping" in it.run("status").stdout)
+            it.out("stop")
+            self.assertEqual((it.process.wait(30), it.current()), (0, "0.6.0"))
+            it.start()
+            self.fails(update.result(), "cancelled")
+        # The request of a killed command must not turn the next stop into an update.
+        (it.data / "exports").mkdir()
+        (it.data / "exports/update").write_text(json.dumps(str(it.root / "0.6.1/mesh-node")))
+        it.out("stop")
+        self.assertEqual((it.process.wait(30), it.current()), (0, "0.6.0"))
+
+    def test_settings_that_prevent_a_start_prevent_the_update(self):
+        it = self.computer_with_data()
+        self.release("0.6.1", program=PROGRAM)
+        for text, message in [
+            ("models = [", "would not start again"),
+            (f"public = '127.0.0.1:{self.server.server_port}'", "Could not listen"),
+        ]:
+            (it.data / "config.toml").write_text(text)
+            self.fails(it.run("update"), message)
+            (it.data / "config.toml").unlink()
+            self.assert_serves(it, "0.6.0")
+
+    def test_second_node_of_an_installation_follows(self):
+        it = self.computer_with_data()
+        for version in ("0.6.1", "0.6.2"):
+            self.release(version, program=PROGRAM)
+            it.out("--home", self.top / "other", "update")
+        self.assertEqual((it.current(), it.running()), ("0.6.2", "0.6.0"))
+        it.out("update")
+        self.assert_serves(it, "0.6.2")
+
+    def test_stop_signal_during_the_trial_is_obeyed(self):
+        it = self.computer_with_data()
+        self.release("0.6.1", program=PROGRAM)
+        it.spawn("update")
+        until((it.data / "exports/trial/home/lock").exists)
+        it.process.terminate()
+        self.assertEqual(it.process.wait(30), 0)
+
+    def test_full_disk_leaves_the_node_running(self):
+        disk = self.top / "anna"
+        disk.mkdir()
+        size = PROGRAM.stat().st_size
+        self.succeeds(run("mount", "-t", "tmpfs", "-o", f"size={size * 12}", "tmpfs", disk))
+        self.addCleanup(run, "umount", "--lazy", disk)
+        it = self.computer_with_data()
+        self.release("0.6.1", program=PROGRAM)
+        large = it.data / "imported/large"
+        large.parent.mkdir()
+        # The first leaves no room for the download, and the second none for the snapshot.
+        for factor, cause in [(10, "0.6.1"), (6, "trial")]:
+            with large.open("wb") as file:
+                os.posix_fallocate(file.fileno(), 0, size * factor)
+            failed = it.run("update")
+            self.fails(failed, "not enough disk space")
+            self.fails(failed, cause)
+            self.assert_serves(it, "0.6.0")
+        large.unlink()
+        it.out("update")
+        self.assert_serves(it, "0.6.1")
+
+
+if __name__ == "__main__":
+    main()
