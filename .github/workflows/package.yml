@@ -62,8 +62,10 @@ jobs:
       - if: env.NAME == 'linux-x86_64'
         run: |
           sudo apt-get update
-          sudo apt-get install --yes debootstrap debian-archive-keyring
+          sudo apt-get install --yes debootstrap debian-archive-keyring mmdebstrap buildah
           sudo make debian
+          tar -C target/package -xzf target/package/mesh-node-[0-9]*.tar.gz
+          sudo -E tools/container/build.sh target/package
       - uses: actions/upload-artifact@v7
         with:
           name: ready-${{ env.NAME }}
