@@ -29,8 +29,8 @@ fn the_commands_are_those() {
                     (accept decline) admin (grant list revoke) doctor \
                     models (find fit unload load keep) \
                     devices bench prompts (add edit remove list show) permissions (show set check) \
-                    network (add show set) stop service (install status uninstall) update uninstall \
-                    config (check show set import-mcp unset) \
+                    network (add show set) stop service (install status uninstall) update \
+                    uninstall config (check show set import-mcp unset) \
                     identity (show nostr export import) backup \
                     restore state (check export import) completions man-pages \
                     reference version)";
