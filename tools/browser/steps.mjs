@@ -25,7 +25,9 @@ export async function introduce(page, person, computer) {
   await page.getByLabel("Your name").fill(person);
   await page.getByLabel("Name of this computer").fill(computer);
   await press(page, "Continue");
-  await page.getByRole("heading", { name: `Hello, ${person}` }).waitFor();
+  // A computer that has a model or company goes on to the chat, and may skip the greeting.
+  const greeting = page.getByRole("heading", { name: `Hello, ${person}` });
+  await greeting.or(page.getByPlaceholder("Your message")).first().waitFor();
 }
 
 // The link of a new invitation.
