@@ -208,6 +208,14 @@ class Release(Fixture):
             self.succeeds(self.install(version="0.6.1"))
             self.assertIn("0.6.1", self.node("--version").stdout)
 
+    def test_upgrade_warns_that_the_cuda_module_stays_behind(self):
+        self.release()
+        self.assertNotIn("CUDA", self.succeeds(self.install()))
+        (self.root / "0.6.0/lib").mkdir()
+        (self.root / "0.6.0/lib/libggml-cuda.so").touch()
+        self.release("0.6.1")
+        self.assertIn("CUDA", self.succeeds(self.install(version="0.6.1")))
+
     def test_full_disk_is_named(self):
         self.release()
         mount = 'mount -t tmpfs -o size=4k tmpfs "$HOME" && exec "$@"'

@@ -55,9 +55,9 @@ class Computer:
     def status(self):
         return json.loads(self.run("--json", "status").stdout or "{}")
 
-    def start(self, *more):
+    def start(self, *more, models=("--engine=scripted", "--model=scripted")):
         ports = [f"--api=127.0.0.1:{self.port}", "--console=127.0.0.1:0"]
-        flags = [*ports, f"--listen=127.0.0.1:{self.port}", "--engine=scripted", "--model=scripted"]
+        flags = [*ports, f"--listen=127.0.0.1:{self.port}", *models]
         self.process = self.spawn("serve", *flags, *more)
         until(lambda: self.status().get("ready"))
 
@@ -140,6 +140,34 @@ class Update(Fixture):
         self.assertNotIn(False, answers)
         self.assertGreater(answers.count(True), 50)
         print(f"{answers.count(True)} whole answers, {answers.count(None)} refusals")
+
+    def test_only_provider_finishes_the_answer_of_a_member(self):
+        provider, asker = Computer(self, "anna"), Computer(self, "ben")
+        provider.start()
+        asker.start("--join", provider.out("ticket", "new").strip(), models=())
+        until(lambda: asker.ask(1))
+        self.release("0.6.1", program=PROGRAM)
+        with ThreadPoolExecutor() as pool:
+            # It takes 40 s, which is more than the download and a plain stop together.
+            answer = pool.submit(asker.ask, 2_000)
+            until(lambda: "running 1" in provider.out("status"))
+            provider.out("update")
+            self.assertTrue(answer.result())
+        until(lambda: asker.ask(1))
+
+    def test_loaded_model_stays_out_of_the_trial_and_answers_afterwards(self):
+        it = Computer(self, "anna")
+        it.start(models=())
+        it.out("models", "load", "builtin", "--wait")
+        self.assertTrue((it.data / "served").exists())
+        self.release_script("0.6.1", 'for snapshot; do :; done; ls -m "$snapshot" | xargs; false')
+        failed = it.run("update")
+        self.fails(failed, "state.redb")
+        self.assertNotIn("served", failed.stderr)
+        self.release("0.6.2", program=PROGRAM)
+        it.out("update")
+        self.assertEqual(it.running(), "0.6.2")
+        self.assertIn("PONG", it.out("run", "builtin", "Reply with exactly one word: PONG"))
 
     def test_stopped_node_is_updated_and_old_versions_are_deleted(self):
         it = self.computer_with_data()
