@@ -14,6 +14,7 @@ use split::size;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 const OUT_OF_ORDER: &str = "its operations came out of order";
 
@@ -117,7 +118,12 @@ impl Loan {
                 Outcome::Checked(costs)
             }
             Operation::Load { state_cache, bytes } => self.load(state_cache, bytes).await?,
-            Operation::Call(call) => Outcome::Computed(self.compute(call).await?),
+            Operation::Call(call) => {
+                let _running = self.stages.calls.count();
+                let computed = self.compute(call).await?;
+                self.stages.last_call.send_replace(Some(Instant::now()));
+                Outcome::Computed(computed)
+            }
         })
     }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// A loan has a window of pieces waiting, and one other operation.
 const QUEUE_MAX: usize = 2 * WINDOW;
@@ -22,6 +22,9 @@ const QUEUE_MAX: usize = 2 * WINDOW;
 const TASKS_MAX: usize = 128;
 /// A process that has not ended by then never will, and its memory shows as used.
 const RESET_WAIT: Duration = Duration::from_secs(30);
+/// A helper does not learn when an answer ends. A longer gap between calls means that none runs,
+/// unless the other computers take that long for one batch of a prompt.
+const CALL_GAP_MAX: Duration = Duration::from_secs(20);
 
 /// The stages of a node. It outlives the runner, as their processes do for a moment.
 #[derive(Debug)]
@@ -30,6 +33,10 @@ pub struct Stages {
     /// `None` on a node without an engine for model files.
     pub(super) engines: Option<Arc<Engines>>,
     pub(super) processes: Processes,
+    /// The calls that are being computed.
+    pub(super) calls: Processes,
+    /// When the last call ended.
+    pub(super) last_call: watch::Sender<Option<Instant>>,
 }
 
 impl Stages {
@@ -40,6 +47,20 @@ impl Stages {
             home,
             engines: engines.filter(|_| models::HAS_LLAMA),
             processes: Processes::default(),
+            calls: Processes::default(),
+            last_call: watch::Sender::new(None),
+        }
+    }
+
+    /// Waits until no member's answer seems to need these stages.
+    pub async fn until_idle(&self) {
+        loop {
+            self.calls.ended().await;
+            let idle_at = self.last_call.borrow().map(|at| at + CALL_GAP_MAX);
+            match idle_at.filter(|at| *at > Instant::now()) {
+                Some(at) => sleep_until(at).await,
+                None => return,
+            }
         }
     }
 
@@ -50,7 +71,7 @@ impl Stages {
     }
 }
 
-/// Counts processes whose memory is not free yet.
+/// Counts processes whose memory is not free yet, or their running calls.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Processes(watch::Sender<usize>);
 
