@@ -16,7 +16,9 @@ for (const it of [top, `${folder}/home-desk`]) fs.rmSync(it, { recursive: true, 
 fs.mkdirSync(root, { recursive: true });
 
 let latest;
+let requests = 0;
 const server = createServer((request, response) => {
+  requests += 1;
   const file = `${top}/${latest}/${request.url.split("/").at(-1)}`;
   fs.createReadStream(file).pipe(response);
 });
@@ -67,7 +69,16 @@ await inBrowser(async (open, faults) => {
   await look(page, "install-line");
   await press(page, "Close");
 
+  const notice = page.getByRole("complementary", { name: "Update" });
+  await notice.getByText("Keep mesh-node up to date?").waitFor();
+  await look(page, "update-question");
+  assert.equal(requests, 0, "nothing is sent before the answer");
+  await notice.getByRole("button", { name: "Only tell me" }).click();
+  await notice.waitFor({ state: "hidden" });
+  assert.match(run("desk", "config", "show"), /auto_update = "notify"/);
+
   await openComputer(page, "desk");
+  await page.getByRole("button", { name: "Only tell me", pressed: true }).waitFor();
   await press(page, "Check for updates");
   await page.getByText("mesh-node is up to date").waitFor();
   await press(page, "Close");
@@ -75,17 +86,20 @@ await inBrowser(async (open, faults) => {
   await release("0.6.1", "/bin/false");
   await press(page, "Check for updates");
   await press(page, "Update");
-  await page.getByText("does not start on this computer").waitFor();
+  await notice.getByText("does not start on this computer").waitFor();
   await look(page, "update-failed");
-  await press(page, "Cancel");
+  await press(page, "Dismiss");
+  await notice.waitFor({ state: "hidden" });
 
   await release("0.6.2", built);
   await press(page, "Check for updates");
+  await notice.getByText("Version 0.6.2 is available").waitFor();
   await Promise.all([page.waitForEvent("load"), press(page, "Update")]);
   assert.equal(fs.readlinkSync(`${root}/current`), "0.6.2");
   await press(page, "Check for updates");
   await page.getByText("mesh-node is up to date").waitFor();
   await press(page, "Close");
+  assert.ok(await notice.isHidden(), "the question is asked once");
   await go(page, "Computers");
   await row(page, "Older version (0.6.0)").waitFor();
   assert.doesNotMatch(await row(page, "This computer").first().innerText(), /Older/);

@@ -43,9 +43,11 @@ windows() {
   cp "$llama"/backends/*.dll "$new/lib"
   x86_64-w64-mingw32-strip --strip-unneeded "$new"/*.dll "$new"/lib/*.dll
   (cd "$folder" && python3 -m zipfile -c "$name.zip" "$name")
+  # `mesh-node update` unpacks this one.
+  tar -C "$folder" -czf "$new.tar.gz" "$name"
   makensis -V2 "-DFOLDER=$new" "-DVERSION=$version" "-XOutFile \"$new-setup.exe\"" \
     $here/windows.nsi
-  printf '%s\n' "$new.zip" "$new-setup.exe"
+  printf '%s\n' "$new.zip" "$new.tar.gz" "$new-setup.exe"
 }
 
 unix() {

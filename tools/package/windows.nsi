@@ -34,6 +34,8 @@ VIAddVersionKey LegalCopyright "MIT or Apache-2.0"
     IntOp $0 $0 + 1
     IntCmp $0 60 gone again gone
   gone:
+  ; The versions that `mesh-node update` has installed.
+  RMDir /r "$INSTDIR\updates"
 !macroend
 
 Section

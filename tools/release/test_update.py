@@ -23,8 +23,8 @@ PORTS = itertools.count(20_000)
 QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 
 
-def until(is_done, step=0.05):
-    end = time.monotonic() + 60
+def until(is_done, step=0.05, seconds=60):
+    end = time.monotonic() + seconds
     while not is_done():
         assert time.monotonic() < end, "timed out"
         time.sleep(step)
@@ -40,14 +40,17 @@ class Computer:
         self.root, self.data = home / ".local/lib/mesh-node", home / ".local/share/mesh-node"
         test.succeeds(test.install(user=self.user))
 
+    def command(self, arguments):
+        return [self.program, *arguments]
+
     def run(self, *arguments):
-        return run(self.program, *arguments, env=self.user)
+        return run(*self.command(arguments), env=self.user)
 
     def out(self, *arguments):
         return self.test.succeeds(self.run(*arguments))
 
     def spawn(self, *arguments):
-        process = subprocess.Popen([self.program, *arguments], env=self.user, **QUIET)
+        process = subprocess.Popen(self.command(arguments), env=self.user, **QUIET)
         self.test.enterContext(process)
         self.test.addCleanup(process.kill)
         return process
@@ -67,10 +70,17 @@ class Computer:
     def current(self):
         return os.readlink(self.root / "current")
 
-    def ask(self, tokens):
+    def is_ready(self):
+        try:
+            urllib.request.urlopen(f"http://127.0.0.1:{self.port}/readyz", timeout=60).close()
+        except (urllib.error.URLError, ConnectionError):
+            return False
+        return True
+
+    def ask(self, tokens, model="scripted"):
         """Returns None if the request was not accepted, or else whether its answer is whole."""
-        body = {"model": "scripted", "max_tokens": tokens, "stream": True}
-        body["messages"] = [{"role": "user", "content": "Count"}]
+        body = {"model": model, "max_tokens": tokens, "stream": True, "temperature": 0}
+        body["messages"] = [{"role": "user", "content": "Count from 1 to 100"}]
         body["stream_options"] = {"include_usage": True}
         url = f"http://127.0.0.1:{self.port}/v1/chat/completions"
         headers = {"Content-Type": "application/json"}
@@ -107,7 +117,7 @@ class Update(Fixture):
         self.tool("script", f"#!/bin/sh\n{body}\n")
         return self.release(version, program=self.tools / "script")
 
-    def test_four_nodes_update_under_load_and_break_no_answer(self):
+    def test_four_nodes_update_themselves_in_turn_and_break_no_answer(self):
         nodes = [Computer(self, f"user-{n}") for n in range(4)]
         nodes[0].start()
         (self.top / "ticket").write_text(nodes[0].out("ticket", "new"), encoding="utf-16")
@@ -115,7 +125,7 @@ class Update(Fixture):
             it.start("--join-file", self.top / "ticket")
         (self.top / "ticket").unlink()
         self.release("0.6.1", program=PROGRAM)
-        done, answers = threading.Event(), []
+        done, answers, away = threading.Event(), [], set()
 
         def load(node, tokens):
             while not done.wait(0.1):
@@ -124,22 +134,69 @@ class Update(Fixture):
         def is_connected(node):
             return sum(it["fresh"] for it in node.status().get("peers", [])) == len(nodes) - 1
 
+        def have_updated():
+            # One that is away in both passes was away together with the others.
+            away.add(sum(not it.is_ready() for it in [it for it in nodes if not it.is_ready()]))
+            return all(it.current() == "0.6.1" and it.is_ready() for it in nodes)
+
         with ThreadPoolExecutor(8) as pool:
             # The long answers take 20 s, which is more than a plain stop waits.
             clients = [pool.submit(load, it, tokens) for it in nodes for tokens in (25, 1_000)]
             try:
+                until(lambda: all(map(is_connected, nodes)))
                 for it in nodes:
-                    until(lambda: all(map(is_connected, nodes)))
-                    self.assertIn("Updated mesh-node to 0.6.1", it.out("update"))
+                    it.out("config", "set", "auto_update", "install")
+                until(have_updated, step=0.2, seconds=600)
                 until(lambda: all(map(is_connected, nodes)))
             finally:
                 done.set()
         for it in clients:
             it.result()
         self.assertEqual([it.running() for it in nodes], ["0.6.1"] * 4)
+        self.assertEqual(away, {0, 1})
         self.assertNotIn(False, answers)
         self.assertGreater(answers.count(True), 50)
         print(f"{answers.count(True)} whole answers, {answers.count(None)} refusals")
+
+    def test_server_is_contacted_only_after_consent(self):
+        it, paths = Computer(self, "anna"), []
+        self.release("0.6.1", program=PROGRAM)
+        self.server.before_get = paths.append
+        it.start()
+        # The first check would be due after 15 s.
+        time.sleep(20)
+        self.assertEqual((paths, it.status()["update"]["mode"]), ([], None))
+        self.assertNotIn("next start", it.out("config", "set", "auto_update", "notify"))
+        until(lambda: "Version 0.6.1 is available" in it.out("status"))
+        self.assertEqual(it.status()["update"]["phase"], "idle")
+        self.assertEqual([Path(it).stem for it in paths], ["manifest", "manifest.json"])
+
+    def test_node_that_a_command_started_is_not_restarted(self):
+        it = Computer(self, "anna")
+        it.start()
+        (it.data / "run.node").write_text(str(it.status()["boot"]))
+        self.release("0.6.1", program=PROGRAM)
+        it.out("config", "set", "auto_update", "install")
+        until(lambda: "Version 0.6.1 is available" in it.out("status"))
+        self.assertFalse((it.root / "0.6.1").exists())
+
+    def test_helper_waits_for_the_answers_of_a_split_model(self):
+        owner, helper = Computer(self, "anna"), Computer(self, "ben")
+        helper.out("config", "set", "name", "ben")
+        owner.start("--with=ben", models=["--model=builtin"])
+        helper.start("--join", owner.out("ticket", "new").strip(), models=())
+        helper.out("lend-memory", "1GiB")
+        until(lambda: "layers on ben" in owner.out("status"))
+        self.release("0.6.1", program=PROGRAM)
+        update = helper.spawn("update")
+        while helper.is_ready():
+            self.assertTrue(owner.ask(20, "builtin"))
+        # Without these answers, its drain would end after three seconds.
+        end = time.monotonic() + 10
+        while time.monotonic() < end:
+            self.assertTrue(owner.ask(20, "builtin"))
+        self.assertEqual((update.wait(60), helper.running()), (0, "0.6.1"))
+        until(lambda: owner.ask(20, "builtin"))
 
     def test_only_provider_finishes_the_answer_of_a_member(self):
         provider, asker = Computer(self, "anna"), Computer(self, "ben")
@@ -298,12 +355,7 @@ class Update(Fixture):
             it.out("stop")
             self.assertEqual((it.process.wait(30), it.current()), (0, "0.6.0"))
             it.start()
-            self.fails(update.result(), "cancelled")
-        # The request of a killed command must not turn the next stop into an update.
-        (it.data / "exports").mkdir()
-        (it.data / "exports/update").write_text(json.dumps(str(it.root / "0.6.1/mesh-node")))
-        it.out("stop")
-        self.assertEqual((it.process.wait(30), it.current()), (0, "0.6.0"))
+            self.fails(update.result(), "interrupted")
 
     def test_settings_that_prevent_a_start_prevent_the_update(self):
         it = self.computer_with_data()
@@ -316,6 +368,20 @@ class Update(Fixture):
             self.fails(it.run("update"), message)
             (it.data / "config.toml").unlink()
             self.assert_serves(it, "0.6.0")
+
+    def test_failed_automatic_update_is_not_repeated(self):
+        it = self.computer_with_data()
+        self.release("0.6.1", program=PROGRAM)
+        # The trial fails on this port, and so does the old version's first attempt to return.
+        (it.data / "config.toml").write_text(f"public = '127.0.0.1:{self.server.server_port}'")
+        it.out("config", "set", "auto_update", "install")
+        until(lambda: "Could not listen" in it.run("status").stdout, seconds=120)
+        before = it.status()
+        # Another check would be due after 15 s.
+        time.sleep(20)
+        after = it.status()
+        self.assertEqual((after["boot"], after["update"]), (before["boot"], before["update"]))
+        self.assert_serves(it, "0.6.0")
 
     def test_second_node_of_an_installation_follows(self):
         it = self.computer_with_data()

@@ -70,6 +70,8 @@ pub struct Options {
     pub places: hub::Places,
     /// What leaves, backs up and restores for the page. Without it the page does not offer those.
     pub maintenance: Option<Arc<dyn driver_api::Maintenance>>,
+    /// What installs new versions. Without it the node runs no updater.
+    pub installer: Option<Arc<dyn crate::Installer>>,
     /// The folder for files that members send. Without one it is `received` in the home.
     pub received: Option<PathBuf>,
     /// The tools that its user can turn on in a chat.

@@ -15,6 +15,7 @@ mod events;
 mod factory;
 mod handle;
 mod hardware;
+mod installer;
 mod listen;
 mod managed;
 mod models;
@@ -60,6 +61,7 @@ pub use handle::{Error, Handle, Member, Model};
 pub use hardware::{free_disk, host_name};
 pub use host::{LogTail, escape_controls};
 pub use hub::{Places, Settings as HubSettings};
+pub use installer::Installer;
 pub use lending;
 #[cfg(feature = "llama")]
 pub use llama::missing_optimisations;
@@ -75,6 +77,7 @@ pub use node::{Node, StartError};
 pub use prompts as catalog;
 pub use split::size;
 pub use traces::install_tls;
+pub use updater;
 
 /// Whose key it is.
 #[must_use]

@@ -148,6 +148,7 @@ pub struct Node {
     system: ActorSystem,
     services: Arc<NodeServices>,
     commands: Client,
+    stages: Arc<driver_engine::Stages>,
     traces: Option<Traces>,
     _home: Home,
 }
@@ -325,6 +326,8 @@ impl Node {
                 let usual = || home.path().join(platform::home::RECEIVED);
                 let mut actors = built_in::for_user(&page);
                 actors.push(files(options.received.unwrap_or_else(usual)));
+                let updater = |it| crate::installer::registrations(it, commands.clone());
+                actors.extend(options.installer.into_iter().flat_map(updater));
                 Some(Apps::new(actors, own, &networks.seeds()?)?)
             }
             None => None,
@@ -350,6 +353,7 @@ impl Node {
             commands: commands.clone(),
             models,
         });
+        let stages = services.stages();
         let factory = Factory {
             node: Arc::clone(&services),
             transport: lending_by(&services, transport),
@@ -358,7 +362,7 @@ impl Node {
             monitor,
             engine,
             fetcher,
-            stages: services.stages(),
+            stages: Arc::clone(&stages),
             upstreams,
             is_isolated: options.is_isolated,
         };
@@ -368,6 +372,7 @@ impl Node {
             system,
             services,
             commands,
+            stages,
             _home: home,
         })
     }
@@ -449,12 +454,14 @@ impl Node {
         self.stop_after(limit.saturating_sub(start.elapsed())).await;
     }
 
-    /// Waits for the same requests as [`Self::drain`], but without a limit. The node serves nobody
-    /// afterwards, so stop it then, also if you cancel the wait.
+    /// Waits without a limit for the same requests as [`Self::drain`], and for the split models
+    /// that it helps with. The node serves nobody afterwards, so stop it then, also if you cancel
+    /// the wait.
     pub async fn finish_requests(&self) {
         self.finish_own_requests(DRAIN_NOTICE).await;
         self.withdraw().await;
         self.without(is_request).await;
+        self.stages.until_idle().await;
     }
 
     /// The node stays a full member meanwhile, so its requests can still fail over.

@@ -1,20 +1,22 @@
 //! Leaving, backups, restores, updates and settings that the page asks for. `serve` stops the node
 //! for those that need it, and starts it again.
 
-use super::updates::{self, Pending, UpdateRequest};
-use super::{backup, doctor, owners, page_settings, service};
+mod installer;
+
+use super::{backup, config, doctor, owners, page_settings, service, updates};
 use crate::cli::Serve;
 use crate::file::{self, File};
 use crate::{check, print, serve};
 use anyhow::{Context, Result, anyhow, ensure};
 use messages::NetworkId;
 use node::store::backup::Restored;
+use node::updater::installer::Release;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
-use update::Package;
+use update::{Package, Staged};
 
 #[derive(Debug)]
 pub(crate) struct PageMaintenance {
@@ -24,6 +26,10 @@ pub(crate) struct PageMaintenance {
     /// Held so that no update deletes the running version. A build from source has none.
     package: Option<Package>,
     state: watch::Sender<State>,
+    /// Held until its turn comes, so that no other node of this installation deletes it.
+    staged: watch::Sender<Option<Staged>>,
+    /// It outlasts other steps, or a restart that fails again would be tried without end.
+    failed_update: watch::Sender<Option<Release>>,
 }
 
 #[derive(Clone, Debug)]
@@ -35,7 +41,7 @@ enum State {
     Restore(PathBuf),
     /// The configuration has changed.
     Restart,
-    Update(Arc<Pending>),
+    Update(Arc<Staged>),
 }
 
 impl State {
@@ -57,6 +63,8 @@ impl PageMaintenance {
             flags: flags.clone(),
             package: updates::package().ok(),
             state: watch::Sender::new(State::Idle(None)),
+            staged: watch::Sender::new(None),
+            failed_update: watch::Sender::new(None),
         }
     }
 
@@ -65,43 +73,13 @@ impl PageMaintenance {
         let _ = self.state.subscribe().wait_for(State::needs_stop).await;
     }
 
-    /// Whether the stop that was just ordered comes from `mesh-node update`. If so, this begins or
-    /// refuses the update.
-    pub(crate) fn take_update_request(&self) -> bool {
-        let Some(request) = UpdateRequest::take(&self.home).map(Arc::new) else {
-            return false;
-        };
-        let staged = request.staged().map_err(|why| print::sentence(&why));
-        let begun = staged.and_then(|staged| {
-            let request = Some(Arc::clone(&request));
-            self.begin(State::Update(Arc::new(Pending { staged, request })), || {
-                Ok(())
-            })
-        });
-        begun.err().iter().for_each(|why| request.fail(why));
-        true
-    }
-
-    /// Drops a pending update, because the user wants the node to stop.
-    pub(crate) fn cancel_update(&self) {
-        let state = self.state.borrow().clone();
-        if let State::Update(pending) = state {
-            let why = anyhow!("The update was cancelled, because mesh-node was stopped.");
-            pending.fail(&why);
-            self.report(Err(why));
-        }
-    }
-
-    pub(crate) fn is_updating(&self) -> bool {
-        matches!(*self.state.borrow(), State::Update(_))
-    }
-
-    /// Does what was waiting for the node's stop. After an update it returns the new program.
+    /// Does what was waiting for the node's stop. After an update it returns the new program,
+    /// which must then replace this one, or be reported to [`Self::fail_update`].
     pub(crate) fn finish(&self) -> Option<PathBuf> {
-        let (state, mut program) = (self.state.borrow().clone(), None);
+        let state = self.state.borrow().clone();
         let done = match state {
             State::Idle(_) | State::Preparing => return None,
-            State::Update(pending) => pending.apply(&self.home).map(|it| program = Some(it)),
+            State::Update(staged) => return self.activate(&staged),
             State::Restart => Ok(()),
             State::Leave(network) => {
                 owners::finish_leaving(&self.home, network).context("Could not leave the network")
@@ -115,7 +93,7 @@ impl PageMaintenance {
             }
         };
         self.report(done);
-        program
+        None
     }
 
     /// Ends a step. The page and the log show its failure.
@@ -218,6 +196,9 @@ impl node::Maintenance for PageMaintenance {
                 .map_or(Ok(()), |it| service::set_at_login(&self.home, it))
         };
         let edits = page_settings::edits(&change, &self.home).map_err(said)?;
+        if let Some(mode) = change.auto_update {
+            config::edit(&self.home, "auto_update", json!(mode).as_str()).map_err(said)?;
+        }
         let restarts = change.tailscale || !edits.is_empty();
         if !restarts {
             set_login().map_err(said)?;
@@ -237,36 +218,6 @@ impl node::Maintenance for PageMaintenance {
             .then(|| doctor::wake_warning(&self.home))
             .flatten();
         Ok(json!(all))
-    }
-
-    fn update(&self, install: bool) -> Result<Option<String>, String> {
-        let check = || -> Result<_> {
-            let package = updates::package()?;
-            let release = updates::newer_release(&package)?;
-            release
-                .iter()
-                .try_for_each(|it| package.can_stage(it).map(drop))?;
-            Ok(release.map(|it| (package, it)))
-        };
-        let Some((package, release)) = check().map_err(|why| print::sentence(&why))? else {
-            return Ok(None);
-        };
-        let newer = release.version().to_string();
-        if install {
-            self.begin(State::Preparing, || Ok(()))?;
-            // The download may outlast the request.
-            let state = self.state.clone();
-            std::thread::spawn(move || {
-                state.send_replace(match package.stage(&release) {
-                    Ok(staged) => State::Update(Arc::new(Pending {
-                        staged,
-                        request: None,
-                    })),
-                    Err(why) => State::after(Err(why.into())),
-                })
-            });
-        }
-        Ok(Some(newer))
     }
 
     fn installers(&self) -> Option<node::Installers> {

@@ -251,9 +251,11 @@ pub(super) fn uninstall(home: &Path, arguments: &Uninstall) -> Result<Output> {
     if arguments.data {
         remove_data(home)?;
     }
-    let program = match updates::package().ok().as_ref().and_then(|it| it.root()) {
-        Some(root) => format!("delete {}, and its links in ~/.local/bin", root.display()),
-        None => system::how_to_remove(&service.program),
+    let program = match updates::package().ok().and_then(|it| it.root()) {
+        Some(root) if cfg!(unix) => {
+            format!("delete {}, and its links in ~/.local/bin", root.display())
+        }
+        Some(_) | None => system::how_to_remove(&service.program),
     };
     let lines = parts.iter().map(|part| format!("removed {part}"));
     let others = (arguments.data && home.exists())

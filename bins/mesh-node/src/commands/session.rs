@@ -52,6 +52,12 @@ impl<'a> Session<'a> {
     }
 }
 
+/// Whether a command has started the running node, and will stop it.
+pub(super) fn is_temporary(home: &Path) -> bool {
+    let started = fs::read_to_string(home.join(platform::home::RUN_NODE));
+    started.is_ok_and(|it| snapshot_of(home).is_ok_and(|(about, _)| about.boot.to_string() == it))
+}
+
 pub(super) const KEEPS_RUNNING: &str = "mesh-node keeps running until you log out or run \
     `mesh-node stop`. To start it at every login, run `mesh-node service install`.";
 
@@ -118,9 +124,9 @@ impl Drop for Session<'_> {
         if started.is_empty() || self.lock.try_lock().is_err() {
             return;
         }
+        let is_ours = is_temporary(self.home);
         let _ = fs::remove_file(self.started());
-        let boot = snapshot_of(self.home).map(|(about, _)| about.boot.to_string());
-        if boot.is_ok_and(|boot| boot == started) {
+        if is_ours {
             print::note(
                 "mesh-node stops when this command ends. To keep it running, run `mesh-node \
                  service install`.",

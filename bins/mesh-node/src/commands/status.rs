@@ -23,6 +23,10 @@ pub(super) fn show(home: &Path) -> Result<Output> {
         format!("version    {} (boot {})", about.version, about.boot),
         format!("ready      {ready}"),
     ];
+    if let Ok(update) = Client::new(home).ask_updater(node::updater::Request::Status) {
+        lines.extend(super::updates::summary(&update).map(|it| format!("update     {it}")));
+        value["update"] = json!(update);
+    }
     if sandbox::is_off(home) {
         value["sandbox"] = json!(false);
         lines.push(format!("warning    {}", sandbox::WARNING));

@@ -1,31 +1,25 @@
 //! `mesh-node update`.
 //!
-//! The command stages the new version. A running node then activates it itself, and replaces its
-//! own process, so that it keeps its flags, its terminal and its place in the service manager.
-//!
-//! To ask for that, the command writes the new program's path to [`request_path`], holds a shared
-//! lock on that file, and orders a stop. The node locks the file too, and deletes it. It releases
-//! its lock when it is done, after appending the reason for a refusal or a failure.
+//! A running node updates itself, and this command only follows it. The node replaces its own
+//! process, so it keeps its flags, its terminal and its place in the service manager.
 
 use super::client;
 use crate::file::own_program;
 use crate::print::{self, Output};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use node::control::{About, Request, Response};
 use node::store::Home;
+use node::updater::{self, Phase, Status};
 use serde_json::json;
-use std::fs::{self, File, OpenOptions};
-use std::io::{BufReader, Write};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
-use update::{Package, Release, Staged, Version};
+use update::{Package, Release, Version};
 
-/// Earlier versions would take the request for a plain stop.
-const FIRST_UPDATING: Version = Version::new(0, 6, 0);
 const POLL: Duration = Duration::from_millis(100);
-/// A minute, for the node to take the request or to answer after its restart.
-const POLLS_MAX: u32 = 600;
+/// A minute, for the node's stop and its next start. While it answers, its own limits apply.
+const SILENT_POLLS_MAX: u32 = 600;
+/// A trial may take five minutes more.
+const TRIAL_POLLS_MAX: u32 = 3_000;
 
 /// The package of this program.
 pub(super) fn package() -> Result<Package> {
@@ -39,31 +33,28 @@ pub(super) fn newer_release(package: &Package) -> Result<Option<Release>> {
 
 pub(super) fn run(home: &Path, only_checks: bool, as_json: bool) -> Result<Output> {
     let package = package()?;
-    let installed = package.version();
-    let say = |text: &str| (!as_json).then(|| print::note(text));
-    let staged = match newer_release(&package)? {
-        Some(release) if only_checks => {
-            let newer = release.version();
-            let advice = package.can_stage(&release).err().map(|it| it.to_string());
-            let advice = advice
-                .as_deref()
-                .unwrap_or("To install it, run `mesh-node update`.");
-            let json = json!({ "version": installed, "newer": newer });
-            return Ok(Output::new(
-                json,
-                [&format!("Version {newer} is available."), advice],
-            ));
+    let (installed, release) = (package.version(), newer_release(&package)?);
+    let say = |text: &str| {
+        if !as_json {
+            print::note(text);
         }
-        Some(release) => {
-            package.can_stage(&release)?;
-            say(&format!("Downloading version {}…", release.version()));
-            package.stage(&release)?
+    };
+    if let Some(release) = &release {
+        if only_checks {
+            return Ok(available(&package, release));
         }
-        // Another node may have updated the installation that this one shares.
-        None if !only_checks && package.root().is_some() && runs_before(home, installed)? => {
-            Staged::open(own_program()?)?
+        package.can_stage(release)?;
+        say(&format!("Downloading version {}…", release.version()));
+    }
+    // Another node may have updated the installation that this one shares.
+    let latest = release.as_ref().map_or(installed, Release::version);
+    let is_behind = |it: &About| Version::parse(&it.version).is_ok_and(|it| it < *latest);
+    let updated = match (running(home)?, &release) {
+        (Some(about), _) if !only_checks && package.root().is_some() && is_behind(&about) => {
+            update_running(home, &about, say)?
         }
-        None => {
+        (_, Some(release)) => update_stopped(home, &package, release)?,
+        (_, None) => {
             let json = json!({ "version": installed, "newer": null });
             return Ok(Output::new(
                 json,
@@ -71,47 +62,66 @@ pub(super) fn run(home: &Path, only_checks: bool, as_json: bool) -> Result<Outpu
             ));
         }
     };
-    if running(home)?.is_some() {
-        say("Waiting for running answers, then restarting…");
-        restart_node(home, &staged)?;
-    } else {
-        let _lock = Home::open(home)?;
-        // Its flags are unknown, and another node may have the default ports.
-        let serve = [
-            "serve",
-            "--api=127.0.0.1:0",
-            "--console=127.0.0.1:0",
-            "--home",
-        ];
-        let serve = serve.into_iter().map(Into::into).chain([home.into()]);
-        staged.activate(home, &Vec::from_iter(serve))?;
-    }
-    let json = json!({ "version": staged.version(), "newer": null });
+    let json = json!({ "version": updated, "newer": null });
     Ok(Output::new(
         json,
-        [format!("Updated mesh-node to {}.", staged.version())],
+        [format!("Updated mesh-node to {updated}.")],
     ))
 }
 
-fn restart_node(home: &Path, staged: &Staged) -> Result<()> {
-    ensure!(
-        !runs_before(home, &FIRST_UPDATING)?,
-        "The running version cannot update itself. Run `mesh-node stop`, then try again."
-    );
-    let failure = ask_node(home, staged)?;
-    let is_back = poll(|| running(home).is_ok_and(|it| it.is_some()));
-    ensure!(failure.is_empty(), "{failure}");
-    ensure!(
-        is_back && !runs_before(home, staged.version())?,
-        "mesh-node has not come back with the new version. Check its log, and start it again."
-    );
-    Ok(())
+fn available(package: &Package, release: &Release) -> Output {
+    let newer = release.version();
+    let advice = package.can_stage(release).err().map(|it| it.to_string());
+    let advice = advice.unwrap_or_else(|| "To install it, run `mesh-node update`.".to_owned());
+    let json = json!({ "version": package.version(), "newer": newer });
+    Output::new(json, [format!("Version {newer} is available."), advice])
 }
 
-/// Whether the home's node runs an earlier version than this.
-fn runs_before(home: &Path, version: &Version) -> Result<bool> {
-    let running = running(home)?.and_then(|it| Version::parse(&it.version).ok());
-    Ok(running.is_some_and(|it| it < *version))
+fn update_stopped(home: &Path, package: &Package, release: &Release) -> Result<String> {
+    let staged = package.stage(release)?;
+    let _lock = Home::open(home)?;
+    // Its flags are unknown, and another node may have the default ports.
+    let serve = [
+        "serve",
+        "--api=127.0.0.1:0",
+        "--console=127.0.0.1:0",
+        "--home",
+    ];
+    let serve = serve.into_iter().map(Into::into).chain([home.into()]);
+    staged.activate(home, &Vec::from_iter(serve))?;
+    Ok(staged.version().to_string())
+}
+
+/// Returns the version with which the node has come back.
+fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<String> {
+    let ask = |request| client(home).ask_updater(request);
+    ask(updater::Request::Install).context(
+        "The running node did not begin the update. Run `mesh-node stop`, then try again",
+    )?;
+    let (mut silent_polls, mut is_restarting) = (0, false);
+    let mut has_seen_trial = false;
+    while silent_polls < SILENT_POLLS_MAX + u32::from(has_seen_trial) * TRIAL_POLLS_MAX {
+        std::thread::sleep(POLL);
+        // In this order, an idle new version is never taken for the old one.
+        let (status, about) = (ask(updater::Request::Status), running(home));
+        let Ok(Some(about)) = about else {
+            silent_polls += 1;
+            has_seen_trial |= update::trial_folder(home).exists();
+            continue;
+        };
+        if about.version != before.version {
+            return Ok(about.version);
+        }
+        match status.map(|it| (it.phase, it.failure)) {
+            Ok((Phase::Idle, Some(failure))) => bail!("{failure}"),
+            Ok((Phase::Idle, None)) => bail!("The update was interrupted. Try again."),
+            Ok((Phase::Restarting, _)) if !std::mem::replace(&mut is_restarting, true) => {
+                say("Waiting for running answers, then restarting…");
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    bail!("mesh-node has stopped without finishing the update. Start it, then try again.")
 }
 
 fn running(home: &Path) -> Result<Option<About>> {
@@ -122,90 +132,21 @@ fn running(home: &Path) -> Result<Option<About>> {
     }
 }
 
-fn poll(is_done: impl Fn() -> bool) -> bool {
-    (0..POLLS_MAX).any(|_| {
-        std::thread::sleep(POLL);
-        is_done()
-    })
-}
-
-/// The node empties this folder at each start, so a request never outlives it.
-fn request_path(home: &Path) -> PathBuf {
-    home.join(platform::home::EXPORTS).join("update")
-}
-
-/// Has the running node activate a version. Returns its reason for a failure, or an empty string.
-fn ask_node(home: &Path, staged: &Staged) -> Result<String> {
-    let path = request_path(home);
-    let request = serde_json::to_string(&staged.program())?;
-    let file = platform::files::make_folder(&home.join(platform::home::EXPORTS))
-        .and_then(|()| fs::write(&path, &request))
-        .and_then(|()| File::open(&path))
-        .with_context(|| format!("Could not write {}", path.display()))?;
-    file.lock_shared()?;
-    client(home).order(&Request::Stop)?;
-    ensure!(
-        poll(|| !path.exists()),
-        "mesh-node did not begin the update. Try again."
-    );
-    // The node's drain and trial have their own time limits.
-    file.unlock().and_then(|()| file.lock())?;
-    let answer = std::io::read_to_string(file)?;
-    Ok(answer.strip_prefix(&request).unwrap_or_default().to_owned())
-}
-
-/// The node's end of a request. The command waits until it is dropped.
-#[derive(Debug)]
-pub(super) struct UpdateRequest(File);
-
-impl UpdateRequest {
-    /// Takes the request, unless there is none or its command has been killed.
-    pub(super) fn take(home: &Path) -> Option<Self> {
-        let path = request_path(home);
-        let file = OpenOptions::new()
-            .read(true)
-            .append(true)
-            .open(&path)
-            .ok()?;
-        let is_awaited = file.try_lock().is_err() && file.try_lock_shared().is_ok();
-        let _ = fs::remove_file(path);
-        is_awaited.then_some(Self(file))
-    }
-
-    pub(super) fn staged(&self) -> Result<Staged> {
-        let program: PathBuf = serde_json::from_reader(BufReader::new(&self.0))?;
-        Ok(Staged::open(&program)?)
-    }
-
-    pub(super) fn fail(&self, why: &str) {
-        // On a full disk, the log still has the reason.
-        let _ = (&self.0).write_all(why.as_bytes());
-    }
-}
-
-/// An update that waits for the node to stop.
-#[derive(Debug)]
-pub(super) struct Pending {
-    pub(super) staged: Staged,
-    /// `None` if the page asked.
-    pub(super) request: Option<Arc<UpdateRequest>>,
-}
-
-impl Pending {
-    /// Activates the new version once the node has stopped, and returns its program.
-    pub(super) fn apply(&self, home: &Path) -> Result<PathBuf> {
-        let activate = || -> Result<PathBuf> {
-            let _lock = Home::open(home)?;
-            let arguments = crate::flags::for_restart(std::env::args_os().skip(1));
-            self.staged.activate(home, &arguments)?;
-            Ok(self.staged.program())
-        };
-        activate().inspect_err(|why| self.fail(why))
-    }
-
-    pub(super) fn fail(&self, why: &anyhow::Error) {
-        self.request
-            .iter()
-            .for_each(|it| it.fail(&print::sentence(why)));
-    }
+/// What `mesh-node status` says about updates, if anything.
+pub(super) fn summary(status: &Status) -> Option<String> {
+    let Some(version) = &status.newer else {
+        return status.failure.clone();
+    };
+    let state = match (status.phase, &status.failure) {
+        (_, Some(failure)) => &format!("is available. {failure}"),
+        (Phase::Downloading, _) => "is being downloaded.",
+        (Phase::Waiting, _) => {
+            "will be installed when the other computers with the same models are ready."
+        }
+        (Phase::Restarting, _) => "will start when the running answers have finished.",
+        (Phase::Starting | Phase::Idle | Phase::Checking, _) => {
+            "is available. To install it, run `mesh-node update`."
+        }
+    };
+    Some(format!("Version {version} {state}"))
 }

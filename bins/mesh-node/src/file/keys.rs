@@ -126,6 +126,10 @@ keys! {
          long for running ones. After a change, run `service install` again [default: wait ten \
          seconds, and refuse nothing].",
         flag(long, value_name = "TIME", value_parser = units::seconds);
+    auto_update: Option<node::updater::Mode> = Word(&["off", "notify", "install"]), r#""notify""#,
+        "Check for a new version daily (`notify`), and also install it (`install`). Computers that \
+         share a model take turns. `config set` changes it at once [default: off, and the page \
+         asks].";
     log: Option<LogForm> = Word(&["pretty", "json"]), r#""pretty""#,
         "The log format [default: pretty]. Logs go to standard error. Set `MESH_LOG` to filter \
          them, for example to `warn,job=info`.", flag(long, value_enum);

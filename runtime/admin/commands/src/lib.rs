@@ -40,6 +40,7 @@ mod settings;
 mod speed;
 mod tickets;
 mod together;
+mod updates;
 mod usage;
 
 pub use access::{AccessList, logout_of};

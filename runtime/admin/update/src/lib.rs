@@ -3,10 +3,10 @@
 //! 1. [`Package::newer_release`] verifies the latest manifest.
 //! 2. [`Package::stage`] verifies and unpacks the archives beside the running version.
 //! 3. The caller stops the node.
-//! 4. [`Staged::activate`] runs the new program on a snapshot of the home, and then points the link
+//! 4. [`Staged::activate`] runs the new program on a snapshot of the home, and then points
 //!    `current` at it.
 //!
-//! Replacing that link is the only step that affects the next start, and it is atomic. An update
+//! Replacing `current` is the only step that affects the next start, and it is atomic. An update
 //! can therefore be killed at any point, and needs no recovery.
 
 mod package;
@@ -20,7 +20,7 @@ mod tests;
 pub use package::Package;
 pub use releases::Release;
 pub use semver::Version;
-pub use trial::{TRIAL_FLAG, TRIAL_PASSED};
+pub use trial::{TRIAL_FLAG, TRIAL_PASSED, trial_folder};
 pub use versions::Staged;
 
 use std::io::{self, ErrorKind};

@@ -1,7 +1,7 @@
 //! The package that a program belongs to, as described by the `release.json` beside it.
 
 use crate::releases::{self, Release};
-use crate::versions::{self, CURRENT, PROGRAM, Staged};
+use crate::versions::{self, CURRENT, Staged};
 use crate::{Error, Version};
 use serde::Deserialize;
 use std::fs::File;
@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 
 /// `tools/release/inputs.py` writes this file.
 pub(crate) const DESCRIPTION: &str = "release.json";
+/// The subfolder of a Windows package that holds later versions.
+const UPDATES: &str = "updates";
 /// The optional modules, each with a file that shows that it is installed.
 const MODULES: [(&str, &str); 1] = [("cuda", "lib/libggml-cuda.so")];
 
@@ -67,18 +69,50 @@ impl Package {
         &self.about.version
     }
 
-    /// The folder with all versions, if `install.sh` installed this one.
+    pub(crate) fn is_for_windows(&self) -> bool {
+        self.about.system == "windows"
+    }
+
+    /// The program of a version in this folder of versions.
+    pub(crate) fn program_in(&self, root: &Path, version: &str) -> PathBuf {
+        let suffix = if self.is_for_windows() { ".exe" } else { "" };
+        root.join(version).join(format!("mesh-node{suffix}"))
+    }
+
+    /// The folder with the versions, unless something else owns this package's files.
     #[must_use]
-    pub fn root(&self) -> Option<&Path> {
+    pub fn root(&self) -> Option<PathBuf> {
         let is_named = self.folder.ends_with(self.version().to_string());
-        let root = self.folder.parent().filter(|_| is_named)?;
-        root.join(CURRENT).is_symlink().then_some(root)
+        let parent = self.folder.parent().filter(|_| is_named);
+        if self.is_for_windows() {
+            let root = parent.filter(|it| it.ends_with(UPDATES));
+            return Some(root.map_or_else(|| self.folder.join(UPDATES), Path::to_owned));
+        }
+        let root = parent.filter(|it| it.join(CURRENT).is_symlink());
+        root.map(Path::to_owned)
     }
 
     /// A path of the program that stays valid after updates.
     #[must_use]
     pub fn current_program(&self) -> Option<PathBuf> {
-        Some(self.root()?.join(CURRENT).join(PROGRAM))
+        let root = self.root()?;
+        Some(match self.is_for_windows() {
+            true => root.with_file_name("mesh-node.exe"),
+            false => self.program_in(&root, CURRENT),
+        })
+    }
+
+    /// The program that this one must run in its place. Windows allows users no symbolic links, so
+    /// the program that was installed first stays the entry point.
+    ///
+    /// # Errors
+    /// Fails if that is unknown. This version must not run then, because the data may be newer.
+    pub fn successor(&self) -> std::io::Result<Option<PathBuf>> {
+        let Some(root) = self.root().filter(|it| it.starts_with(&self.folder)) else {
+            return Ok(None);
+        };
+        let current = versions::current(&root)?.filter(|it| it > self.version());
+        Ok(current.map(|it| self.program_in(&root, &it.to_string())))
     }
 
     /// The address of the latest `install.sh`.
@@ -113,7 +147,7 @@ impl Package {
     ///
     /// # Errors
     /// Fails if something else owns the files, or the release lacks an installed module.
-    pub fn can_stage(&self, release: &Release) -> Result<&Path, Error> {
+    pub fn can_stage(&self, release: &Release) -> Result<PathBuf, Error> {
         let root = self.root().ok_or_else(|| Error::NotOurs {
             advice: self.advice(release.version()),
         })?;
@@ -131,7 +165,8 @@ impl Package {
         let root = self.can_stage(release)?;
         let version = release.version();
         let folder = self.name(version);
-        versions::stage(root, release, &folder, &self.archives(version))
+        let _lock = versions::stage(&root, release, &folder, &self.archives(version))?;
+        Staged::open(&self.program_in(&root, &version.to_string()))
     }
 
     fn name(&self, version: &Version) -> String {
@@ -147,7 +182,7 @@ impl Package {
         all.map(|name| format!("{name}.tar.gz")).collect()
     }
 
-    /// How to update a package that `install.sh` did not install.
+    /// How to update a package that has no [`Self::root`].
     pub(crate) fn advice(&self, version: &Version) -> String {
         let url = |name: &String| releases::url_of(&self.about.url, version, name);
         let architecture = &self.about.architecture;
@@ -173,9 +208,6 @@ impl Package {
                      {name} | docker load && docker compose up -d`",
                     url(&name)
                 )
-            }
-            None if self.about.system == "windows" => {
-                format!("Download and run {}", self.windows_url(version))
             }
             None => format!(
                 "Use the installer, which sets up a copy that can. Run: `curl -fsSL {} | sh`",

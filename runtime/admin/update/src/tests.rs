@@ -121,6 +121,44 @@ mod installed {
     }
 
     #[test]
+    fn first_windows_program_runs_the_current_version() {
+        let (top, home) = (folder("windows"), folder("windows-home"));
+        let install = |root: &Path, version| {
+            let program = install(root, version, "").with_extension("exe");
+            let about = program.with_file_name("release.json");
+            let text = fs::read_to_string(&about).unwrap();
+            fs::write(about, text.replace("linux", "windows")).unwrap();
+            fs::copy("/bin/sh", &program).unwrap();
+            program
+        };
+        let first = install(&top.0, "0.6.0");
+        let (package, root) = (
+            Package::of(&first).unwrap(),
+            first.with_file_name("updates"),
+        );
+        let second = install(&root, "0.6.1");
+        assert_eq!(package.successor().unwrap(), None);
+        let pass = ["-c".into(), format!("echo {TRIAL_PASSED}").into()];
+        Staged::open(&second)
+            .unwrap()
+            .activate(&home.0, &pass)
+            .unwrap();
+        assert_eq!(fs::read_to_string(root.join("current")).unwrap(), "0.6.1");
+        let later = Package::of(&second).unwrap();
+        assert_eq!(later.successor().unwrap(), None);
+        assert_eq!(later.current_program(), Some(first));
+
+        // Neither a missing program nor a damaged file lets the first version open newer data.
+        fs::remove_file(&second).unwrap();
+        assert_eq!(package.successor().unwrap(), Some(second));
+        fs::write(root.join("current"), "../..").unwrap();
+        assert!(package.successor().is_err());
+        // The user has unpacked a later version over the first.
+        fs::write(root.join("current"), "0.5.9\r\n").unwrap();
+        assert_eq!(package.successor().unwrap(), None);
+    }
+
+    #[test]
     fn only_a_passed_trial_switches_and_none_changes_the_home() {
         let (root, home) = (folder("trial"), folder("home"));
         let (current, config) = (root.0.join("current"), home.0.join("linked.toml"));

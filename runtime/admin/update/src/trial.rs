@@ -6,7 +6,7 @@ use platform::home::{ENTRIES, EXPORTS, Kind, SERVED};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -23,9 +23,14 @@ const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 /// Deeper than any folder that a node creates. It stops links that form a loop.
 const DEPTH_MAX: u32 = 8;
 
+/// The folder that exists during a trial. A node deletes it at each start, in case of a kill.
+#[must_use]
+pub fn trial_folder(home: &Path) -> PathBuf {
+    home.join(EXPORTS).join("trial")
+}
+
 pub(crate) fn run(program: &Path, home: &Path, serve: &[OsString]) -> Result<(), Error> {
-    // A node empties this folder at each start, which cleans up after a kill.
-    let folder = TempFolder::new(home.join(EXPORTS).join("trial"))?;
+    let folder = TempFolder::new(trial_folder(home))?;
     let (snapshot, log) = (folder.0.join("home"), folder.0.join("output"));
     copy_state(home, &snapshot).map_err(Error::io(&snapshot))?;
     let mut command = Command::new(program);

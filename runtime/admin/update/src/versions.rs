@@ -1,4 +1,5 @@
-//! The folder that `install.sh` creates: one subfolder for each version, and the link `current`.
+//! An installation's folder of versions: one subfolder for each, and `current`, which names one.
+//! That is a symbolic link, or a text file on Windows.
 
 use crate::package::DESCRIPTION;
 use crate::{Error, Package, Release, TempFolder, Version, trial};
@@ -7,14 +8,9 @@ use platform::files;
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io;
-#[cfg(unix)]
-use std::os::unix::fs::symlink;
-#[cfg(windows)]
-use std::os::windows::fs::symlink_dir as symlink;
 use std::path::{Path, PathBuf};
 
 pub(crate) const CURRENT: &str = "current";
-pub(crate) const PROGRAM: &str = "mesh-node";
 /// Held while a version is staged. Several nodes may share one installation.
 const LOCK: &str = ".lock";
 const STAGING: &str = ".update";
@@ -29,14 +25,11 @@ pub struct Staged {
 }
 
 impl Staged {
-    /// Opens a version that another process has staged, given its [`Self::program`].
-    ///
-    /// # Errors
-    /// Fails if that program is not part of an installation.
-    pub fn open(program: &Path) -> Result<Self, Error> {
+    /// Opens a version, given its [`Self::program`].
+    pub(crate) fn open(program: &Path) -> Result<Self, Error> {
         let missing = || Error::Trial(format!("its {DESCRIPTION} is missing or wrong"));
         let package = Package::of(program).map_err(|_| missing())?;
-        let root = package.root().ok_or_else(missing)?.to_owned();
+        let root = package.root().ok_or_else(missing)?;
         Ok(Self { root, package })
     }
 
@@ -49,7 +42,7 @@ impl Staged {
     /// The new program.
     #[must_use]
     pub fn program(&self) -> PathBuf {
-        self.root.join(self.version().to_string()).join(PROGRAM)
+        (self.package).program_in(&self.root, &self.version().to_string())
     }
 
     /// Makes this the current version, if it becomes ready on a snapshot of `home`. The caller must
@@ -60,28 +53,53 @@ impl Staged {
     pub fn activate(&self, home: &Path, serve: &[OsString]) -> Result<(), Error> {
         trial::run(&self.program(), home, serve)?;
         // Another node may have installed a later version meanwhile, and migrated its data.
-        let current = fs::read_link(self.root.join(CURRENT)).map_err(Error::io(&self.root))?;
-        if Version::parse(&current.to_string_lossy()).is_ok_and(|it| it >= *self.version()) {
+        let current = current(&self.root).map_err(Error::io(&self.root))?;
+        if current.as_ref() >= Some(self.version()) {
             return Ok(());
         }
         let link = self.root.join(format!(".{CURRENT}-{}", std::process::id()));
         let _ = fs::remove_file(&link);
-        symlink(self.version().to_string(), &link)
+        self.write_link(&link)
             .and_then(|()| fs::rename(&link, self.root.join(CURRENT)))
             .map_err(Error::io(&self.root))?;
         // The switch has happened. If a power cut undoes it, the old version starts.
         let _ = files::sync(&self.root);
         Ok(())
     }
+
+    fn write_link(&self, link: &Path) -> io::Result<()> {
+        let version = self.version().to_string();
+        #[cfg(unix)]
+        if !self.package.is_for_windows() {
+            return std::os::unix::fs::symlink(version, link);
+        }
+        fs::write(link, version).and_then(|()| files::sync(link))
+    }
 }
 
-/// Unpacks these archives of a release, which all contain the same `folder`.
+/// The version that starts next. On Windows there is none before the first update.
+pub(crate) fn current(root: &Path) -> io::Result<Option<Version>> {
+    let path = root.join(CURRENT);
+    let target = match (path.is_symlink(), path.exists()) {
+        (true, _) => fs::read_link(path)?,
+        (false, true) => String::from_utf8_lossy(&fs::read(path)?).trim().into(),
+        (false, false) => return Ok(None),
+    };
+    let version = Version::parse(&target.file_name().unwrap_or_default().to_string_lossy());
+    version
+        .map(Some)
+        .map_err(|_| io::Error::other("`current` does not name a version"))
+}
+
+/// Unpacks these archives of a release, which all contain the same `folder`. No other process
+/// deletes that version while the returned lock is held.
 pub(crate) fn stage(
     root: &Path,
     release: &Release,
     folder: &str,
     archives: &[String],
-) -> Result<Staged, Error> {
+) -> Result<File, Error> {
+    fs::create_dir_all(root).map_err(Error::io(root))?;
     let lock = File::create(root.join(LOCK)).map_err(Error::io(root))?;
     lock.try_lock().map_err(|error| match error {
         TryLockError::WouldBlock => Error::Busy,
@@ -108,7 +126,7 @@ pub(crate) fn stage(
             .and_then(|()| files::sync(root))
             .map_err(Error::io(&target))?;
     }
-    Staged::open(&target.join(PROGRAM))
+    Ok(lock)
 }
 
 fn unpack(archive: &Path, into: &Path) -> io::Result<()> {
@@ -129,15 +147,15 @@ fn sync_tree(path: &Path) -> io::Result<()> {
 /// Deletes the versions that are neither current nor running. Each is moved to `trash` first, so
 /// that a kill leaves no partial version behind.
 pub(crate) fn prune(root: &Path, trash: &Path) -> io::Result<()> {
-    let current = fs::read_link(root.join(CURRENT))?;
+    let current = current(root)?;
     for entry in fs::read_dir(root)? {
         let (folder, name) = entry.map(|it| (it.path(), it.file_name()))?;
-        let is_version = name.to_str().is_some_and(|it| Version::parse(it).is_ok());
+        let version = name.to_str().and_then(|it| Version::parse(it).ok());
         let is_running = || {
             let description = File::open(folder.join(DESCRIPTION));
             description.is_ok_and(|it| it.try_lock().is_err())
         };
-        if is_version && !current.ends_with(&name) && !is_running() {
+        if version.is_some() && version != current && !is_running() {
             let moved = trash.join(name);
             fs::rename(&folder, &moved)?;
             fs::remove_dir_all(moved)?;

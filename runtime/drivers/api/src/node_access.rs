@@ -124,16 +124,11 @@ pub trait Maintenance: std::fmt::Debug + Send + Sync {
     fn backup(&self, file: &Path) -> Result<Vec<String>, String>;
     /// Restores the backup in a file, and deletes that file.
     fn restore(&self, file: &Path) -> Result<(), String>;
-    /// Why the last leaving, restore or update failed after its request was answered.
+    /// Why the last leaving or restore failed after its request was answered.
     fn failure(&self) -> Option<String>;
-    /// Changes the settings that `change` names, and returns all of them: `login`, `gpu_memory`,
-    /// `main_memory` and `contexts`. All but the first restart the node.
+    /// Changes the settings that `change` names, and returns all of them: `login`,
+    /// `auto_update`, `gpu_memory`, `main_memory` and `contexts`. The last three restart the node.
     fn settings(&self, _change: Value) -> Result<Value, String> {
-        Err("This program does not offer that on its page.".to_owned())
-    }
-    /// Returns the latest version if it is newer than this one. With `install` it also begins the
-    /// update, which ends with a restart or a [`Self::failure`].
-    fn update(&self, _install: bool) -> Result<Option<String>, String> {
         Err("This program does not offer that on its page.".to_owned())
     }
     /// Where other computers get this program, if it is a published release.

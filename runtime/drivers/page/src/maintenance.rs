@@ -1,6 +1,8 @@
 //! Leaving a network, backups, restores, updates and the program's settings. A backup holds the
 //! node's keys, so these routes are only for a browser of the node's own user on the same computer.
 
+use crate::WebPage;
+use axum::Extension;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::header;
@@ -50,19 +52,21 @@ pub(crate) fn routes() -> Api {
         .reply::<ProgramSettings>()
         .route(
             "POST /api/update",
-            "Check for an update, or install it.",
+            "Read the state of updates, check for one, or install it.",
             update,
         )
         .body::<UpdateRequest>()
-        .reply::<Update>()
+        .reply::<updater::Status>()
 }
 
-/// An absent field stays as it is, and 0 removes a limit. All but `login` restart the node.
+/// An absent field stays as it is, and 0 removes a limit. All but the first two restart the node.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SettingsChange {
     /// Whether the node starts at login.
     pub login: Option<bool>,
+    /// Whether it checks for new versions, and installs them.
+    pub auto_update: Option<updater::Mode>,
     /// Serve phones and guests over HTTPS, with `tailscale serve`.
     pub tailscale: bool,
     /// Bytes on each GPU.
@@ -107,7 +111,7 @@ driver_api::replies! {
         manages: bool = caller.is_owner(),
         /// Whether it may leave networks, back up, restore and change the program's settings.
         maintains: bool = program.is_some(),
-        /// Why the last leaving, restore or update failed.
+        /// Why the last leaving or restore failed.
         failure: Option<String> = program.and_then(Maintenance::failure),
         /// Null unless the program is a published release.
         installers: Option<Installers> = installers,
@@ -193,24 +197,26 @@ async fn settings(
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 struct UpdateRequest {
-    /// Install the newer version in the background, and restart.
-    install: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Update {
-    /// The latest version, if it is newer than this one.
-    newer: Option<String>,
+    /// The step to begin. The reply does not wait for it.
+    action: Option<updater::Request>,
 }
 
 async fn update(
     State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
     parts: Parts,
-    Sent(UpdateRequest { install }): Sent<UpdateRequest>,
+    Sent(UpdateRequest { action }): Sent<UpdateRequest>,
 ) -> Result<Response, ApiError> {
     check(&at, &parts).await?;
-    let newer = run(&at, move |it, _| it.update(install)).await?;
-    Ok(ok(&Update { newer }))
+    let request = action.unwrap_or(updater::Request::Status);
+    let status = run(&at, move |program, _| {
+        program
+            .installers()
+            .ok_or("This copy of mesh-node was built from source.")?;
+        let status = page.commands.ask_updater(request);
+        status.map_err(|why| why.to_string())
+    });
+    Ok(ok(&status.await?))
 }
 
 /// Deletes a file with secret keys, however its request ends.

@@ -103,6 +103,9 @@ async function update() {
     nav.hidden = !session.manages;
     await enter();
     await view.load?.(view.rest);
+    if (session.maintains && session.installers) {
+      await (await import("./updates.js")).showNotice(document.querySelector("#update"));
+    }
     if (view.show) fill(main, view.show(view.rest));
     const { ready = true, why_not, name } = session.manages ? node.status : {};
     if (ready) say(session.phone && isUnencrypted() ? "Not encrypted" : (name ?? "").replace("/", "’s "));

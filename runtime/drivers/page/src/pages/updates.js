@@ -1,60 +1,114 @@
 // Updating this computer, and installing mesh-node on another one.
 
 import { ask } from "./api.js";
-import { actions, button, copyButton, dialog, make, note } from "./dom.js";
+import { actions, button, copyButton, dialog, fill, make, note } from "./dom.js";
 import { all } from "./inventory.js";
-import { node, refreshSession, session } from "./node.js";
+import { change, node, session, slow } from "./node.js";
 
 /** @typedef {import("./schema.js").Session} Session */
+/** @typedef {import("./schema.js").UpdateStatus} UpdateStatus */
 
-// The CUDA module is a download of up to 1 GB, and running answers get ten minutes to finish.
-const UPDATE_WAIT_MS = 3_600_000;
-const POLL_MS = 500;
+// A check is up to four requests of 30 s each.
+const CHECK_WAIT_MS = 180_000;
+const POLL_MS = 200;
+const DISMISSED = "dismissed-version";
+const MODES = [
+  ["install", "Install automatically"],
+  ["notify", "Only tell me"],
+  ["off", "Don’t check"],
+];
+/** @type {Record<string, string>} */
+const PROGRESS = {
+  downloading: "is being downloaded.",
+  waiting: "will be installed when the other computers with the same models are ready.",
+  restarting: "will start when the running answers have finished.",
+};
 
 const installers = () => /** @type {Partial<Session>} */ (session).installers;
-const boot = () => /** @type {{ boot: number } | null} */ (node.status)?.boot;
-
-/** @returns {Promise<void>} */
-async function install() {
-  const [before, end] = [boot(), performance.now() + UPDATE_WAIT_MS];
-  const { newer } = await ask("api/update", { body: { install: true } });
-  while (newer && performance.now() < end) {
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-    const hasRestarted = boot() !== before;
-    // The node does not answer while it restarts.
-    const answered = await refreshSession().catch(() => null);
-    if (answered && session.failure) throw new Error(session.failure);
-    if (answered && hasRestarted) return location.reload();
-  }
-  if (newer) throw new Error("The update has not finished. Check that mesh-node is running.");
-}
+const updater = slow(1_000, () => ask("api/update", { body: {} }));
+const state = () => /** @type {UpdateStatus | null} */ (updater.value);
+const running = () => /** @type {{ version: string } | null} */ (node.status)?.version;
+/** @type {string | undefined} The version that served this page's scripts. */
+let loadedWith;
 
 /** @returns {Promise<void>} */
 async function check() {
-  /** @type {import("./schema.js").Update} */
-  const { newer } = await ask("api/update", { body: {} });
-  if (!newer) return void dialog("No update", [note("mesh-node is up to date.", "")]);
-  const about = "mesh-node downloads it, lets running answers finish, and restarts.";
-  const progress = make("p", { role: "status", class: "quiet" });
-  const submit = () => {
-    progress.textContent = "Updating. This can take a few minutes.";
-    return install().finally(() => (progress.textContent = ""));
-  };
-  dialog(`Version ${newer} is available`, [note(about, ""), progress], {
-    action: "Update",
-    submit,
-  });
+  const end = performance.now() + CHECK_WAIT_MS;
+  /** @type {UpdateStatus} */
+  let status = await change("update", { action: "check" });
+  while (status.phase === "checking" && performance.now() < end) {
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    status = await change("update", {});
+  }
+  sessionStorage.removeItem(DISMISSED);
+  if (status.failure) throw new Error(status.failure);
+  if (status.newer || status.phase !== "idle") return;
+  dialog("No update", [note("mesh-node is up to date.", "")]);
+}
+
+/** @returns {Element[]} */
+const modeButtons = () =>
+  MODES.map(([mode, text]) =>
+    button(text, () => change("settings", { auto_update: mode }), {
+      class: state()?.mode === mode && "main",
+      "aria-pressed": String(state()?.mode === mode),
+    }),
+  );
+
+/**
+ * @param {UpdateStatus} status
+ * @returns {(Element | false)[]}
+ */
+function notice({ mode, phase, newer, failure }) {
+  const install = () => change("update", { action: "install" });
+  if (newer && phase in PROGRESS) {
+    const text = note(`Version ${newer} ${PROGRESS[phase]}`, "");
+    return [text, phase === "waiting" && button("Update now", install)];
+  }
+  if (phase !== "idle") return [];
+  if (newer && sessionStorage.getItem(DISMISSED) !== newer) {
+    return [
+      note(`Version ${newer} is available. ${failure ?? ""}`, ""),
+      actions(
+        button(failure ? "Try again" : "Update", install, { class: !failure && "main" }),
+        button("Dismiss", () => sessionStorage.setItem(DISMISSED, newer)),
+      ),
+    ];
+  }
+  if (mode || location.hash === "#/welcome") return [];
+  const question = "Keep mesh-node up to date? This checks the release server once a day.";
+  return [note(question, ""), actions(...modeButtons())];
+}
+
+/**
+ * Shows the first question, a newer version or its progress above every view.
+ * @param {HTMLElement} bar
+ * @returns {Promise<void>}
+ */
+export async function showNotice(bar) {
+  loadedWith ??= running();
+  // A reload would discard a message that is being written.
+  const isWriting = [...document.querySelectorAll("textarea")].some((it) => it.value);
+  if (loadedWith !== running() && !isWriting) return location.reload();
+  await updater.load(null);
+  const status = state();
+  fill(bar, status ? notice(status) : []);
+  bar.hidden = !bar.firstChild;
 }
 
 /** @returns {Element | false} */
-export const updateSection = () =>
-  session.maintains &&
-  make("section", {}, [
-    make("h2", { text: "Updates" }),
-    installers()
-      ? actions(button("Check for updates", check))
-      : note("This copy was built from source. To update it, build it again.", ""),
-  ]);
+export function updateSection() {
+  const failure = state()?.failure;
+  const controls = () => [
+    note("An update restarts mesh-node once its running answers have finished.", ""),
+    make("div", { class: "actions", role: "group", "aria-label": "Updates" }, modeButtons()),
+    failure && note(failure, "fault"),
+    actions(button("Check for updates", check)),
+  ];
+  const fromSource = "This copy was built from source. To update it, build it again.";
+  const content = installers() ? controls() : [note(fromSource, "")];
+  return session.maintains && make("section", {}, [make("h2", { text: "Updates" }), ...content]);
+}
 
 /**
  * Marks a computer if another one runs a later version.

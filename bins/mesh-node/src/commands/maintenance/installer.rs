@@ -1,0 +1,99 @@
+//! The program's part of an update. The node's updater decides when each step runs.
+
+use super::{PageMaintenance, State, updates};
+use crate::commands::session;
+use crate::file::File;
+use crate::{flags, print};
+use anyhow::{Context, Result};
+use node::store::Home;
+use node::updater::Mode;
+use node::updater::installer::{self, Command, Failure, Release, Report};
+use std::path::PathBuf;
+use std::sync::Arc;
+use update::Staged;
+
+impl PageMaintenance {
+    pub(crate) const fn is_released(&self) -> bool {
+        self.package.is_some()
+    }
+
+    pub(crate) fn is_updating(&self) -> bool {
+        matches!(*self.state.borrow(), State::Update(_))
+    }
+
+    /// Ends the pending update, if there is one.
+    pub(crate) fn fail_update(&self, why: &anyhow::Error) {
+        let state = self.state.borrow().clone();
+        if let State::Update(staged) = state {
+            let (version, why) = (staged.version().to_string(), print::sentence(why));
+            tracing::error!("{why}");
+            let obstacle = Some(why);
+            self.failed_update
+                .send_replace(Some(Release { version, obstacle }));
+            self.report(Ok(()));
+        }
+    }
+
+    /// Activates the new version once the node has stopped, and returns its program.
+    pub(super) fn activate(&self, staged: &Staged) -> Option<PathBuf> {
+        let activate = || -> Result<PathBuf> {
+            let _lock = Home::open(&self.home)?;
+            staged.activate(&self.home, &flags::for_restart(std::env::args_os().skip(1)))?;
+            Ok(staged.program())
+        };
+        activate().inspect_err(|why| self.fail_update(why)).ok()
+    }
+
+    fn inspect(&self) -> installer::State {
+        // A file that cannot be read permits nothing.
+        let mode = File::read(&self.home).map_or(Some(Mode::Off), |(it, _)| it.auto_update);
+        // A restart would interrupt the command's chat, and the command would no longer stop it.
+        let mode = match mode {
+            Some(Mode::Install) if session::is_temporary(&self.home) => Some(Mode::Notify),
+            mode => mode,
+        };
+        installer::State {
+            mode,
+            failed: self.failed_update.borrow().clone(),
+            is_restarting: self.state.borrow().needs_stop(),
+            ..installer::State::default()
+        }
+    }
+
+    fn carry_out(&self, command: &Command) -> Result<Report> {
+        let package = self.package.as_ref().ok_or(update::Error::FromSource)?;
+        match command {
+            Command::Inspect => Ok(Report::State(self.inspect())),
+            Command::Check | Command::Download => {
+                let Some(release) = updates::newer_release(package)? else {
+                    return Ok(Report::Newer(None));
+                };
+                let version = release.version().to_string();
+                match *command == Command::Download {
+                    true => drop(self.staged.send_replace(Some(package.stage(&release)?))),
+                    false => tracing::info!(target: "node", "version {version} is available"),
+                }
+                let obstacle = package.can_stage(&release).err().map(|it| it.to_string());
+                Ok(Report::Newer(Some(Release { version, obstacle })))
+            }
+            Command::Restart(version) => {
+                let staged = self.staged.send_replace(None);
+                let update =
+                    State::Update(Arc::new(staged.context("Nothing has been downloaded")?));
+                self.begin(update, || Ok(())).map_err(anyhow::Error::msg)?;
+                tracing::info!(target: "node", "restarting with version {version}");
+                Ok(Report::Restarting)
+            }
+        }
+    }
+}
+
+impl node::Installer for PageMaintenance {
+    fn run(&self, command: Command) -> Result<Report, Failure> {
+        self.carry_out(&command).map_err(|why| {
+            let why = print::sentence(&why);
+            tracing::warn!("update: {why}");
+            Failure(why)
+        })
+    }
+}

@@ -1,0 +1,22 @@
+//! The simulator tests the actor's behaviour.
+
+use crate::{Answer, Message, Updater, Verdict};
+use actor::runtime::encode;
+use actor::{Actor, Data};
+
+fn hex(value: &impl Data) -> String {
+    let bytes = encode(Updater::VERSION, value).unwrap().0;
+    String::from_iter(bytes.iter().map(|it| format!("{it:02x}")))
+}
+
+/// Later versions must read these bytes.
+#[test]
+fn messages_between_members_keep_their_encoding() {
+    let all = [
+        hex(&Message::Turn([7].into())),
+        hex(&Answer::Turn(Verdict::Wait)),
+        hex(&Answer::Turn(Verdict::Proceed)),
+        hex(&Answer::Turn(Verdict::Unrelated)),
+    ];
+    assert_eq!(all, ["GOLDEN"; 4]);
+}
