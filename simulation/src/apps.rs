@@ -3,9 +3,11 @@
 pub(crate) mod chat_disk;
 mod ledger;
 pub(crate) mod turns;
+pub(crate) mod updates;
 mod user;
 
 use self::turns::{TurnAction, TurnFixture};
+use self::updates::{UpdateAction, Updates};
 use crate::event::NodeIndex;
 use crate::mesh::actors::Invariant;
 use crate::{MemoryFiles, Mesh, MeshBuilder};
@@ -49,6 +51,8 @@ pub(crate) enum Action {
     Accept,
     /// Acts on chat turns. The node must have `turns` enabled.
     Turn(TurnAction),
+    /// Acts on updates. The node must be in `updaters`.
+    Update(UpdateAction),
 }
 
 impl Action {
@@ -70,6 +74,7 @@ pub(crate) struct Apps {
     pub(crate) disks: BTreeMap<NodeIndex, Disk>,
     pub(crate) files: MemoryFiles,
     pub(crate) desks: BTreeMap<NodeIndex, TurnFixture>,
+    pub(crate) updates: Updates,
     ledger: Ledger,
     /// For each received file, the number of node restores since it arrived.
     restored: BTreeMap<(NodeIndex, String), usize>,
@@ -245,6 +250,7 @@ impl Mesh {
             Action::Pull(chat) => vec![Command::Chats(Request::Pull(vec![ChatId(chat)]))],
             Action::Copies(are_on) => vec![Command::Chats(Request::Copies(are_on))],
             Action::Turn(action) => return self.act_on_turns(node, &action),
+            Action::Update(action) => return self.act_on_updates(node, action),
             Action::Folder(change) => return apps.change_folder(node, change),
             Action::Delete(chat) => vec![Command::Delete(ChatId(chat))],
             Action::Send { to, name } => {

@@ -29,6 +29,7 @@ mod stage;
 #[cfg(test)]
 mod tests;
 mod turns;
+mod updates;
 
 pub use faults::{FAULTS, FaultKind, Mix};
 pub use pairs::{Pair, all_pairs};

@@ -4,6 +4,7 @@
 use super::Mesh;
 use super::settings::Cause;
 use crate::apps::chat_disk::FolderChange;
+use crate::apps::updates::TRIAL;
 use crate::checkers::Seen;
 use crate::drivers::engine::{Engine, EngineFault};
 use crate::drivers::processes::{DEVICE, Process};
@@ -34,6 +35,8 @@ pub(crate) struct Leaving {
     confirmed: Time,
     /// Whether its peers have been notified.
     left: bool,
+    /// Whether it has stopped for an update, and boots at the next check.
+    is_in_trial: bool,
 }
 
 impl Mesh {
@@ -80,6 +83,7 @@ impl Mesh {
         });
         self.world.network.silence(self.world.time, node, false);
         self.world.show(node, &Seen::Boots);
+        self.world.plan.apps.updates.on_boot(node);
         self.issue_ticket(node);
         let children = self.plan(node, number).children();
         let effects = children
@@ -354,6 +358,7 @@ impl Mesh {
     /// Processes the next event or drain check. Returns false if none is due by `until`.
     pub(crate) fn advance(&mut self, until: Time) -> bool {
         let has_advanced = self.next_event(until);
+        self.run_installers();
         self.check_invariants();
         has_advanced
     }
@@ -393,6 +398,7 @@ impl Mesh {
             look: now,
             confirmed: now,
             left: false,
+            is_in_trial: false,
         });
     }
 
@@ -408,7 +414,11 @@ impl Mesh {
     /// moved. Releases without cache transfer notify them while jobs are still running.
     fn rests(&mut self, mut leaving: Leaving) {
         let (time, node) = (self.world.time, leaving.node);
-        if !self.is_up(node) || self.boot_of(node) != leaving.boot {
+        let is_same_boot = self.boot_of(node) == leaving.boot;
+        if is_same_boot && leaving.is_in_trial {
+            return self.finish_update(node);
+        }
+        if !self.is_up(node) || !is_same_boot {
             return;
         }
         // A frozen node continues draining when it resumes.
@@ -421,6 +431,10 @@ impl Mesh {
             let works = |who: &Address| asks(who) || is_stream(who);
             let needs_peers = |who: &Address| if is_released { asks(who) } else { works(who) };
             if leaving.left && (late || !self.addresses(node).iter().any(works)) {
+                if self.world.plan.apps.updates.is_restarting(node) {
+                    (leaving.is_in_trial, leaving.look) = (true, time + TRIAL.0);
+                    self.leaving.push(leaving);
+                }
                 return self.close(node);
             }
             if !is_released && self.addresses(node).iter().any(is_stream) {

@@ -74,6 +74,7 @@ impl File {
             &mesh.scheduled,
             &mesh.apps,
             &mesh.turns,
+            &mesh.updaters,
             &mesh.first_release,
         ];
         let groups = groups.into_iter().chain(networks);
@@ -408,6 +409,8 @@ impl File {
             | Expectation::FromHub(NumberAt { node, .. })
             | Expectation::Lent(NumberAt { node, .. })
             | Expectation::Stages(NumberAt { node, .. })
+            | Expectation::Installed(NumberAt { node, .. })
+            | Expectation::ReleaseRequests(NumberAt { node, .. })
             | Expectation::Queued(NumberAt { node, .. })
             | Expectation::Dials(NumberAt { node, .. })
             | Expectation::Records(NumberAt { node, .. })

@@ -106,6 +106,12 @@ impl Run<'_> {
             Expectation::Stages(at) => {
                 self.number("stages", at, |node| self.mesh.stages(node) as u64)
             }
+            Expectation::Installed(at) => self.number("as its version", at, |node| {
+                self.mesh.world.plan.apps.updates.version(node)
+            }),
+            Expectation::ReleaseRequests(at) => self.number("release requests", at, |node| {
+                self.mesh.world.plan.apps.updates.requests(node)
+            }),
             Expectation::Alive { node, actor } => self.alive(node, actor),
             Expectation::Agree(nodes) => self.agree(nodes),
             Expectation::Records(at) => {

@@ -141,6 +141,9 @@ pub(crate) struct MeshPart {
     /// The nodes that run the actors for chat turns and their tools.
     #[serde(default)]
     pub(crate) turns: Vec<usize>,
+    /// The nodes that run the updater.
+    #[serde(default)]
+    pub(crate) updaters: Vec<usize>,
     /// The nodes that stay down until a fault starts them.
     #[serde(default)]
     pub(crate) absent: Vec<usize>,

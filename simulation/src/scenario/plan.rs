@@ -252,6 +252,7 @@ impl Plan {
         builder.scheduled.clone_from(&part.scheduled);
         builder.add_apps(&part.apps);
         builder.add_turns(&part.turns);
+        builder.add_updaters(&part.updaters);
         builder.shuffled = part.shuffled;
         builder.one_ticket = part.one_ticket;
         builder.step = part.step.map_or(builder.step, |span| span.0);

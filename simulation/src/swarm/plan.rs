@@ -214,6 +214,10 @@ impl Plan {
             self.add_calm_features(&mut mesh);
         }
         mesh.released = self.released(&mesh);
+        // A member without an updater would delay each update beyond the end of the run.
+        if mesh.released.is_empty() {
+            mesh.updaters = super::updates::Releases::nodes(self);
+        }
         let guards = format!("nodes recover from what seed {} drew", self.seed);
         let mut file = File::new(guards, self.seed, mesh);
         file.limit = Span(LIMIT);

@@ -107,6 +107,7 @@ impl Plan {
         placement.begin(stage);
         let mut chatter = super::turns::ChatWorkload::new(self);
         chatter.begin(stage);
+        let mut releases = super::updates::Releases::begin(stage);
         for _ in 0..self.rounds {
             if let Some(conversation) = &mut conversation {
                 conversation.ask(stage);
@@ -122,6 +123,7 @@ impl Plan {
             placement.strike(stage);
             users.strike(stage);
             chatter.strike(stage);
+            releases.strike(stage);
             self.mix.strike(stage, &mut faults);
             // Always advance the clock, so that a replay orders the next requests after these
             // faults.
@@ -129,6 +131,7 @@ impl Plan {
             watch(&mut stage.run.mesh);
         }
         chatter.end(stage);
+        releases.end(stage);
         stage.recover();
     }
 

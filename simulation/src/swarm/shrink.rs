@@ -231,6 +231,7 @@ impl Search<'_> {
         self.try_out(|file| file.mesh.placer = false);
         self.try_out(|file| file.mesh.apps.clear());
         self.try_out(|file| file.mesh.turns.clear());
+        self.try_out(|file| file.mesh.updaters.clear());
         self.try_out(|file| file.mesh.shuffled = false);
     }
 
@@ -282,6 +283,7 @@ fn without_last(file: &mut File) {
         &mut mesh.scheduled,
         &mut mesh.apps,
         &mut mesh.turns,
+        &mut mesh.updaters,
         &mut mesh.first_release,
     ];
     let groups = groups.into_iter().chain(boxed).chain(&mut mesh.networks);

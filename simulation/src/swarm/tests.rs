@@ -51,11 +51,11 @@ fn seeds_can_crash_every_kind_of_actor() {
     missing.extend((paths.skip(1)).filter_map(|it| Some(it.split_once('"')?.0.to_owned())));
     // This crate has no actor.
     assert!(missing.remove("chat_store"));
-    // Calm seeds have no chat turns, because the reference model does not track their requests.
-    let with_turns = (0..120)
-        .map(Plan::draw)
-        .find(|it| !it.file().mesh.turns.is_empty());
-    for plan in calm_plans().chain(with_turns) {
+    // Calm seeds have no chat turns or updates, because the reference model does not track them.
+    let plans = || (0..120).map(Plan::draw);
+    let with_turns = plans().find(|it| !it.file().mesh.turns.is_empty());
+    let with_updaters = plans().find(|it| !it.file().mesh.updaters.is_empty());
+    for plan in calm_plans().chain(with_turns).chain(with_updaters) {
         with_run(&plan, |run| {
             for node in 0..plan.nodes {
                 let all = run.mesh.addresses(node).into_iter();

@@ -109,6 +109,10 @@ pub(crate) enum Expectation {
     Lent(NumberAt),
     /// The number of stages on a node's disk, including partial ones.
     Stages(NumberAt),
+    /// The version that is installed on a node: 0, or the number of the release.
+    Installed(NumberAt),
+    /// The number of requests that a node has sent to the release server.
+    ReleaseRequests(NumberAt),
     /// An actor is alive.
     Alive { node: Who, actor: Actor },
     /// These nodes hold the same records.

@@ -198,7 +198,7 @@ pub(crate) enum Fault {
         model: Option<String>,
         is: Health,
     },
-    /// The user of a node with `apps` performs a chat or file action.
+    /// The user of a node acts on chats, files or updates. The first two need `apps`.
     User { node: Who, does: Action },
     /// The user of a running node with an engine downloads a model from the web UI. The hub has
     /// `org/scripted` (one file) and `org/other` (two), at 30.5 MiB per file. Providers share

@@ -1,0 +1,182 @@
+//! Tests that take hours of virtual time, and tests of the checks themselves. The scenario files
+//! that begin with 117 have the rest.
+
+use super::UpdateAction::{self, Automatic, Install, Notify, Publish, PublishBroken, Withdraw};
+use crate::tests::met;
+use crate::{Mesh, secs};
+use actor::{Actor, Context, Name, Outcome, Registration, Sender};
+use serde::{Deserialize, Serialize};
+use updater::{Answer, Message, Mode, Phase, Request, Status, UPDATER, Verdict};
+
+const MINUTE: u64 = 60;
+const HOUR: u64 = 3_600;
+
+fn providers(nodes: usize, actions: &[UpdateAction]) -> Mesh {
+    let all = Vec::from_iter(0..nodes);
+    let mut builder = Mesh::seed(1).nodes(nodes).engines(&all);
+    builder.add_updaters(&all);
+    let mut mesh = met(builder);
+    for action in actions {
+        assert!(mesh.act_on_updates(0, *action));
+    }
+    mesh
+}
+
+fn status(mesh: &Mesh) -> Status {
+    mesh.actor(0, UPDATER).unwrap().status().clone()
+}
+
+/// Node 0's version, boots and requests to the server after this many more seconds.
+fn after(mesh: &mut Mesh, seconds: u64) -> [u64; 3] {
+    mesh.run_for(secs(seconds));
+    assert_eq!(mesh.violations(), []);
+    let updates = &mesh.world.plan.apps.updates;
+    [updates.version(0), mesh.boot_of(0), updates.requests(0)]
+}
+
+#[test]
+fn notify_checks_daily_and_installs_nothing() {
+    let mut mesh = providers(1, &[Notify]);
+    assert_eq!(after(&mut mesh, HOUR), [0, 1, 1]);
+    mesh.act_on_updates(0, Publish);
+    assert_eq!(after(&mut mesh, 24 * HOUR), [0, 1, 2]);
+    assert_eq!(status(&mesh).newer.as_deref(), Some("1"));
+}
+
+#[test]
+fn sleep_counts_towards_the_next_check() {
+    let mut mesh = providers(1, &[Notify]);
+    assert_eq!(after(&mut mesh, MINUTE), [0, 1, 1]);
+    mesh.suspend(0);
+    mesh.run_for(secs(24 * HOUR));
+    mesh.thaw(0);
+    assert_eq!(after(&mut mesh, HOUR), [0, 1, 2]);
+}
+
+#[test]
+fn version_that_cannot_serve_a_shared_model_does_not_spread() {
+    let mut mesh = providers(2, &[Publish, Automatic]);
+    mesh.updates().computer(1).state.failed_models.insert(0);
+    assert_eq!(after(&mut mesh, HOUR)[..2], [0, 1]);
+    mesh.updates().computer(1).state.failed_models = [1].into();
+    assert_eq!(after(&mut mesh, 2 * MINUTE)[..2], [1, 2]);
+}
+
+#[test]
+fn loading_member_counts_for_twenty_minutes_whatever_its_models() {
+    let mut builder = Mesh::seed(1).nodes(2).engines(&[0]);
+    builder.second = vec![1];
+    builder.add_updaters(&[0, 1]);
+    let mut mesh = met(builder);
+    mesh.updates().computer(1).ready_at = u64::MAX;
+    mesh.act_on_updates(0, Publish);
+    mesh.act_on_updates(0, Automatic);
+    assert_eq!(after(&mut mesh, 19 * MINUTE)[..2], [0, 1]);
+    assert_eq!(after(&mut mesh, 3 * MINUTE)[..2], [1, 2]);
+}
+
+#[test]
+fn failed_checks_back_off() {
+    let mut mesh = providers(1, &[Withdraw, Automatic]);
+    // After 0, 0.5, 1.5 and 3.5 hours.
+    assert_eq!(after(&mut mesh, 4 * HOUR), [0, 1, 4]);
+    assert!(status(&mesh).failure.is_some());
+    mesh.act_on_updates(0, Publish);
+    assert_eq!(after(&mut mesh, 4 * HOUR)[..2], [1, 2]);
+    assert_eq!(status(&mesh).failure, None);
+}
+
+#[test]
+fn broken_version_costs_one_restart_a_day() {
+    let mut mesh = providers(1, &[PublishBroken, Automatic]);
+    assert_eq!(after(&mut mesh, MINUTE), [0, 2, 2]);
+    mesh.crash_actor(0, UPDATER);
+    assert_eq!(after(&mut mesh, 23 * HOUR), [0, 2, 2]);
+    assert_eq!(status(&mesh).failure.as_deref(), Some("the trial failed"));
+    mesh.act_on_updates(0, Publish);
+    assert_eq!(after(&mut mesh, 2 * HOUR)[..2], [2, 3]);
+}
+
+/// A member that always answers `Wait`, and that passes its user's messages on to node 0.
+#[derive(Serialize, Deserialize)]
+struct Stubborn;
+
+impl Actor for Stubborn {
+    type Message = Message;
+    type Reply = Answer;
+    type Tag = ();
+
+    fn handle(&mut self, ctx: &mut Context<Self>, from: Sender<Answer>, it: Message) -> Outcome {
+        if from.node() == ctx.node() {
+            let others = ctx.group(UPDATER).into_iter();
+            let other = Vec::from_iter(others.filter(|it| it.node() != ctx.node()))[0];
+            ctx.tell(other, &it)?;
+        }
+        Ok(ctx.reply(&from, &Answer::Turn(Verdict::Wait))?)
+    }
+}
+
+const STUBBORN: Name<Stubborn> = Name::new("updater");
+
+fn beside_stubborn_member() -> Mesh {
+    let member = Registration::new(STUBBORN, || Stubborn).shared();
+    let mut builder = Mesh::seed(1).nodes(2).engines(&[0]).actor([1], member);
+    builder.add_updaters(&[0]);
+    let mut mesh = met(builder);
+    mesh.act_on_updates(0, Publish);
+    mesh
+}
+
+#[test]
+fn member_delays_an_update_for_twelve_hours_at_most() {
+    let mut mesh = beside_stubborn_member();
+    mesh.act_on_updates(0, Automatic);
+    assert_eq!(after(&mut mesh, 12 * HOUR - MINUTE), [0, 1, 2]);
+    assert_eq!(after(&mut mesh, 3 * MINUTE)[..2], [1, 2]);
+}
+
+#[test]
+fn only_the_user_can_order_an_update_and_needs_no_turn() {
+    let mut mesh = beside_stubborn_member();
+    mesh.tell_actor(1, STUBBORN, &Message::User(Request::Install))
+        .unwrap();
+    assert_eq!(after(&mut mesh, MINUTE), [0, 1, 0]);
+    mesh.act_on_updates(0, Automatic);
+    after(&mut mesh, MINUTE);
+    assert_eq!(status(&mesh).phase, Phase::Waiting);
+    mesh.act_on_updates(0, Install);
+    assert_eq!(after(&mut mesh, 5)[..2], [1, 2]);
+}
+
+fn assert_detects(mesh: &mut Mesh, sentence: &str, bug: impl Fn(&mut super::Shared)) {
+    mesh.run_until(secs(2 * MINUTE), |mesh| {
+        bug(&mut mesh.updates());
+        false
+    });
+    let found = format!("{:?}", mesh.violations());
+    assert!(found.contains(sentence), "{found}");
+}
+
+#[test]
+fn detects_request_without_consent() {
+    assert_detects(&mut providers(1, &[]), "server without consent", |it| {
+        it.computer(0).state.mode = Some(Mode::Notify);
+    });
+}
+
+#[test]
+fn detects_restart_without_consent() {
+    let mut mesh = providers(1, &[Publish, Notify]);
+    assert_detects(&mut mesh, "update without consent", |it| {
+        it.computer(0).state.mode = Some(Mode::Install);
+    });
+}
+
+#[test]
+fn detects_restart_while_the_previous_computer_loads() {
+    let mut mesh = providers(2, &[Publish, Automatic]);
+    mesh.act_on_updates(1, Automatic);
+    assert_detects(&mut mesh, "serves again", |it| {
+        (it.computers.values_mut()).for_each(|it| it.state.is_loading = false);
+    });
+}
