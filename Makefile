@@ -372,6 +372,9 @@ windows: package ## Test the Windows package in Wine [root debian12 rust-windows
 	$(MEDIA)
 	python3 tools/package/windows.py "$(TARGET)/package" "$(TARGET)/debian" \
 	  "$(TARGET)/debug/mesh-node"
+	@.ci/setup installer
+	unshare --map-root-user --net --mount python3 -B tools/release/test_windows.py \
+	  "$(TARGET)"/package/mesh-node-*-windows-x86_64/
 
 git-install: package granite ## `cargo install --git` and the package use our kernels [packaging]
 	python3 -B tools/package/git_install.py "$(TARGET)" "$(GRANITE)"
