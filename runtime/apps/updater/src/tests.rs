@@ -18,5 +18,11 @@ fn messages_between_members_keep_their_encoding() {
         hex(&Answer::Turn(Verdict::Proceed)),
         hex(&Answer::Turn(Verdict::Unrelated)),
     ];
-    assert_eq!(all, ["GOLDEN"; 4]);
+    let golden = [
+        "6c169e40da0a34a7000107",
+        "e3ab924760480fe30000",
+        "d265dc4323057cb40001",
+        "a0d75f1d52136af10002",
+    ];
+    assert_eq!(all, golden);
 }
