@@ -2,8 +2,7 @@
 
 use super::error::ScenarioError;
 use super::file::expectation::{
-    AtMost, CountOf, EndedWith, Expectation, FailedWith, FigureAt, NumberAt, RecordIs, Refusals,
-    Serves, Told,
+    AtMost, CountOf, EndedWith, Expectation, FailedWith, FigureAt, NumberAt, Refusals, Serves, Told,
 };
 use super::file::fault::{Actor, Bytes, Fall, Fault, Fill, Publish, Streams};
 use super::file::{AskPart, ExpectPart, File, Trigger, When};
@@ -430,9 +429,7 @@ impl File {
             Expectation::Alive { node, actor } | Expectation::Parked { node, actor } => {
                 self.who(node).and_then(|()| self.actor(actor))
             }
-            Expectation::Record(RecordIs { node, of, .. }) => {
-                self.who(node).and_then(|()| self.node(*of))
-            }
+            Expectation::Record(it) => self.who(&it.node).and_then(|()| self.node(it.of)),
         }
     }
 }

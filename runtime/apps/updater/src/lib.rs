@@ -10,7 +10,7 @@
 //! | Downloading | Restarting  | it was ordered                                           |
 //! | Downloading | Waiting     | it was not                                               |
 //! | Waiting     | Restarting  | it is this computer's turn, or the user orders it        |
-//! | any         | Idle        | a step fails, or `install` is no longer set              |
+//! | any         | Idle        | a step fails, or `install` is turned off                 |
 //!
 //! # Invariants
 //! The release server is contacted only on the user's order or setting. Unless the user orders it,

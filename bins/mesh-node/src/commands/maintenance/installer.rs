@@ -47,7 +47,7 @@ impl PageMaintenance {
     fn inspect(&self) -> installer::State {
         // A file that cannot be read permits nothing.
         let mode = File::read(&self.home).map_or(Some(Mode::Off), |(it, _)| it.auto_update);
-        // A restart would interrupt the command's chat, and the command would no longer stop it.
+        // A restart would interrupt the command's chat, and leave a node that nothing stops.
         let mode = match mode {
             Some(Mode::Install) if session::is_temporary(&self.home) => Some(Mode::Notify),
             mode => mode,
