@@ -78,6 +78,10 @@ class Windows(Fixture):
     def setUp(self):
         super().setUp()
         self.addCleanup(self.kill_node)
+        # Wine can deadlock if two threads of a program wait for the desktop to start. A window
+        # keeps it running.
+        window = self.enterContext(subprocess.Popen(["wine", "notepad"], **QUIET))
+        self.addCleanup(window.kill)
         self.it = WindowsComputer(self)
         self.it.start()
         self.it.out("prompts", "add", "--name", "Tutor", "--system", "Explain")
@@ -135,7 +139,7 @@ class Windows(Fixture):
             until(lambda before=before: not before.keys() & processes("serve").keys())
         until(it.is_ready)
         self.assert_serves("0.6.1")
-        self.succeeds(run("wine", "wineboot", "--end-session"))
+        subprocess.run(["wine", "wineboot", "--end-session"], check=True, timeout=120, **QUIET)
         self.assertEqual(service.wait(30), 0)
 
     def test_old_version_returns_if_the_new_one_crashes(self):
