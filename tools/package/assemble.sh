@@ -106,7 +106,7 @@ Architecture: $architecture
 Maintainer: the authors of mesh-node <mesh-node@localhost>
 Installed-Size: $(du -sk "$root" | cut -f 1)
 Depends: libc6 (>= $libc), libstdc++6 (>= 12)
-Recommends: libvulkan1
+Recommends: ca-certificates, libvulkan1
 Section: net
 Priority: optional
 Description: pools the models of people who trust each other

@@ -1,6 +1,9 @@
 //! A node that serves the models of another program.
 
-use crate::{CHAT, Folder, Node, chat, json_of, post, refused_with, stream, ticket, until};
+use crate::{
+    CHAT, Folder, Node, chat, command, finish, json_of, post, refused_with, serving, stream,
+    ticket, until, why_failed,
+};
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -62,6 +65,26 @@ fn answer(mut connection: TcpStream) -> Option<()> {
     connection
         .write_all(format!("{head}{body}").as_bytes())
         .ok()
+}
+
+#[test]
+fn plain_http_needs_no_ca_certificates() {
+    let ((address, _), home, empty) = (program(), Folder::new(), Folder::new());
+    let key = home.path().join("key");
+    fs::write(&key, "of-the-program\n").unwrap();
+    let no_certificates = [
+        ("SSL_CERT_FILE", "/dev/null"),
+        ("SSL_CERT_DIR", empty.path().to_str().unwrap()),
+    ];
+    let mut serve = serving(&home, &["--upstream", &address, "--upstream-key-file"]);
+    let node = Node::start(&home, serve.arg(key).envs(no_certificates));
+    node.wait_for_model("other", true);
+    let done = finish(command(&node, &["run", "other", "Hello"]).envs(no_certificates));
+    let answer = String::from_utf8_lossy(&done.stdout);
+    assert_eq!(answer.trim(), "Good morning", "{done:?}");
+    let mut secure = serving(&empty, &["--upstream", "https://127.0.0.1:1"]);
+    let why = why_failed(&finish(secure.envs(no_certificates)));
+    assert!(why.contains("No CA certificates"), "{why}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 mod screen;
 
 use super::console::login_link;
-use super::run::api_of;
+use super::run::{api_of, local_client};
 use crate::cli::ChatOptions;
 use crate::print;
 use anyhow::{Context, Result, bail, ensure};
@@ -35,11 +35,10 @@ pub(super) struct Chat {
 impl Chat {
     pub(super) fn new(home: &Path, model: String, options: ChatOptions) -> Result<Self> {
         let (origin, key) = api_of(home)?;
-        node::install_tls();
         let folder = options.folder.map(std::path::absolute).transpose()?;
         let mut chat = Self {
             // An answer may take as long as it moves, and the first word of a long one takes time.
-            client: Client::builder().timeout(None).no_proxy().build()?,
+            client: local_client().timeout(None).build()?,
             origin,
             base: "chat",
             key,

@@ -4,7 +4,7 @@ mod agents;
 mod no_proxy;
 
 use super::client;
-use super::run::api_of;
+use super::run::{api_of, local_client};
 use super::session::{KEEPS_RUNNING, start_for_good};
 use super::status::snapshot_of;
 use crate::cli::{Agent, Launch};
@@ -93,8 +93,7 @@ fn find(agent: Agent) -> Result<PathBuf> {
 
 /// The answer of `GET /v1/models/{model}`.
 fn about_model(home: &Path, (url, key): (&str, &str), model: &str) -> Result<Value> {
-    node::install_tls();
-    let client = reqwest::blocking::Client::builder().no_proxy().build()?;
+    let client = local_client().build()?;
     let mut url = reqwest::Url::parse(url)?;
     if let Ok(mut path) = url.path_segments_mut() {
         path.extend(["v1", "models", model]);

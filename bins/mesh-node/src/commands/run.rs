@@ -15,6 +15,7 @@ use messages::model_name::{is_spelling_of, with_id};
 use messages::observer::ModelState;
 use messages::router::Auto;
 use node::control::Request;
+use reqwest::blocking::ClientBuilder;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 use std::process::ExitCode;
@@ -179,6 +180,12 @@ pub(super) fn api_of(home: &Path) -> Result<(String, Option<String>)> {
     let config = file::config(home, &file, &crate::flags::read(&flags))
         .or_else(|_| file::config(home, &file, &crate::cli::Serve::default()))?;
     Ok((format!("http://{}", reachable(&about.api)), config.api_key))
+}
+
+/// A client of this computer's node. It needs no certificates, which a minimal system may lack.
+pub(super) fn local_client() -> ClientBuilder {
+    node::install_tls();
+    ClientBuilder::new().no_proxy().tls_certs_only([])
 }
 
 /// Where this computer reaches an API that listens everywhere.

@@ -6,6 +6,7 @@ use messages::{Label, Refusal};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
 use reqwest::{Client, Response, StatusCode, Url, redirect};
 use serde_json::{Value, json};
+use std::error::Error;
 use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -84,9 +85,15 @@ impl Upstream {
         // key.
         let is_far = url.scheme() == "https" && url.domain().is_some_and(|it| it.contains('.'));
         let client = if is_far { client } else { client.no_proxy() };
+        // Loading the system's certificates fails where there are none.
+        let client = match url.scheme() {
+            "http" => client.tls_certs_only([]),
+            _ => client,
+        };
+        let client = client.build();
         Ok(Self {
             address: text.to_owned(),
-            client: client.build().map_err(|error| error.to_string())?,
+            client: client.map_err(|it| it.source().unwrap_or(&it).to_string())?,
             has_key,
             is_own: url.host_str().is_some_and(is_this_computer),
         })

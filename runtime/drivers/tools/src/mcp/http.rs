@@ -46,7 +46,13 @@ pub(super) fn transport(server: &Server) -> Result<StreamableHttpClientTransport
         }
     };
     let client = reqwest::Client::builder().redirect(Policy::custom(redirect));
-    let client = client.no_proxy().build().map_err(|it| it.to_string())?;
+    // Loading the system's certificates fails where there are none.
+    let client = match server.url.as_str().starts_with("http:") {
+        true => client.tls_certs_only([]),
+        false => client,
+    };
+    let client = client.no_proxy().build();
+    let client = client.map_err(|it| it.source().unwrap_or(&it).to_string())?;
     let mut config = StreamableHttpClientTransportConfig::with_uri(server.url.as_str())
         // That would send a call again.
         .reinit_on_expired_session(false);
