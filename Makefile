@@ -362,9 +362,13 @@ container: ## Build the container image from the package, and test it [root debi
 	PATH="$(TARGET)/container/bin:$$PATH" unshare --net --mount \
 	  python3 -B tools/container/test_container.py "$(TARGET)/package"
 
-debian: ## Test the Debian package in a clean root [root debian12]
-	@.ci/setup debian
+debian: ## Test the Debian package and install.sh, each in a clean root [root debian12]
+	@.ci/setup debian && .ci/setup installer
 	python3 tools/package/debian.py "$(TARGET)/package" "$(TARGET)/debian"
+	[ -x "$(TARGET)/clean/usr/bin/curl" ] || \
+	  debootstrap --variant=minbase --include=curl bookworm "$(TARGET)/clean"
+	unshare --net --mount python3 -B tools/release/test_clean_root.py \
+	  "$(TARGET)/package" "$(TARGET)/clean"
 
 windows: SYSTEM := windows
 windows: package ## Test the Windows package in Wine [root debian12 rust-windows]
