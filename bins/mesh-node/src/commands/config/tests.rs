@@ -27,7 +27,7 @@ fn what_is_shown_is_a_file_that_says_the_same_and_never_the_key() {
     fs::write(home.0.join("api.key"), "a-secret\n").unwrap();
     for text in [
         "",
-        "engine = 'scripted'",
+        "engine = 'scripted'\nauto_update = 'notify'",
         "models = ['builtin', './a \"b\".gguf', 'c\\d']\nlog = 'json'\napi_key_file = 'api.key'\n\
          api = '0.0.0.0:1'\nconsole = '[::1]:2'\nlisten = ['127.0.0.1:3', '[::1]:4']\n\
          neighbours_sought = 3\nneighbours_kept = 20\nengine = 'scripted'\nscripted_rate = 7",
@@ -71,7 +71,9 @@ fn what_is_shown_is_a_file_that_says_the_same_and_never_the_key() {
             let left_out = match key {
                 "api_key_file" => !is_set,
                 "scripted_rate" => !text.contains("scripted"),
-                "otlp" | "drain" | "public" | "public_url" => !text.contains(&format!("{key} =")),
+                "otlp" | "drain" | "auto_update" | "public" | "public_url" => {
+                    !text.contains(&format!("{key} ="))
+                }
                 "person" => !text.contains("person"),
                 "upstream_key_file" => !text.contains("upstream_key_file"),
                 _ => false,
