@@ -203,3 +203,15 @@ fn numbers_left_of_headings_skip_empty_column() {
     let text = read(&[typed(&lines, 1)]);
     assert!(text.contains("| Rent | 1.00 |  | 2.00 |"), "{text}");
 }
+
+#[test]
+fn column_that_is_empty_on_the_first_page_keeps_its_heading() {
+    let first = [
+        "Text    Debit         Credit",
+        "Salary                       9.00",
+    ];
+    let second = ["Rent           1.00", "Shop           2.00          3.00"];
+    let text = read(&[typed(&first, 1), typed(&second, 1)]);
+    assert_eq!(text.matches("| Text | Debit | Credit |").count(), 2);
+    assert!(text.contains("| Shop | 2.00 | 3.00 |"), "{text}");
+}

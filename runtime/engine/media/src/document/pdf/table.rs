@@ -17,6 +17,8 @@ pub(super) const ROW_LINES_MAX: usize = 12;
 pub(super) struct Headings {
     columns: Vec<Extent>,
     cells: Vec<String>,
+    /// For each column, whether it has had no value yet.
+    are_empty: Vec<bool>,
     /// The heading line itself, if the page ended before the first data row.
     alone: Option<Line>,
 }
@@ -59,13 +61,15 @@ pub(super) fn read(
     {
         return read(&[&[alone], lines].concat(), rules, earlier);
     }
-    let continued = earlier.as_ref().filter(|it| count > 0 && it.fit(lines));
+    let above = earlier.as_ref().filter(|_| count > 0);
+    let widened = above.map(|it| it.widened(lines));
+    let (continued, widened) = above.zip(widened.filter(|it| fit(it, lines))).unzip();
     // A page may end after the headings, or contain only the last row.
     let is_last_row = continued.is_some() && lines.iter().any(|it| it.spans.len() > 2);
     if count < 2 && !is_last_row && !lines[0].is_ruled() {
         return None;
     }
-    let columns = continued.map_or_else(|| columns(lines), |it| it.columns.clone());
+    let columns = widened.unwrap_or_else(|| columns(lines));
     let mut table = cells(lines, &columns, rules);
     // Matching columns under different headings belong to a new table.
     let has_values = table[0][1..]
@@ -74,6 +78,10 @@ pub(super) fn read(
     if let Some(it) = continued.filter(|it| has_values && it.cells != table[0]) {
         table.insert(0, it.cells.clone());
     }
+    let is_empty = |at: usize| {
+        continued.is_none_or(|it| it.are_empty[at]) && table[1..].iter().all(|it| it[at].is_empty())
+    };
+    let are_empty = (0..columns.len()).map(is_empty).collect();
     *earlier = None;
     let cells = table[0].clone();
     table.insert(1, vec!["---".to_owned(); columns.len()]);
@@ -89,6 +97,7 @@ pub(super) fn read(
         are_headings.then_some(Headings {
             columns,
             cells,
+            are_empty,
             alone,
         }),
     ))
@@ -160,27 +169,43 @@ impl Headings {
         Some(Self {
             columns: Vec::new(),
             cells: Vec::new(),
+            are_empty: Vec::new(),
             alone: Some(line),
         })
     }
 
-    /// Whether every cell in these lines maps to its own column.
-    fn fit(&self, lines: &[Line]) -> bool {
-        lines.iter().all(|line| {
-            let parts = line
-                .spans
-                .iter()
-                .flat_map(|it| by_column(it, line, &self.columns));
-            let cells = if line.is_ruled() {
-                line.cells()
-            } else {
-                parts.map(|it| extent_of(&it)).collect()
-            };
-            let places = cells.into_iter().map(|it| under(it, &self.columns));
-            let places = Vec::from_iter(places);
-            places.iter().all(|it| it.len() == 1) && places.windows(2).all(|it| it[0] != it[1])
-        })
+    /// A column without values is only as wide as its heading, so its first values may lie beside
+    /// it. A value between two such columns widens neither.
+    fn widened(&self, lines: &[Line]) -> Vec<Extent> {
+        let mut columns = self.columns.clone();
+        let borderless = lines.iter().filter(|it| !it.is_ruled());
+        for cell in borderless.flat_map(|it| &it.spans).map(extent_of) {
+            let gap = under(cell, &columns);
+            let beside = gap.start.saturating_sub(1)..columns.len().min(gap.start + 1);
+            let mut empty = beside.filter(|it| gap.is_empty() && self.are_empty[*it]);
+            if let (Some(at), None) = (empty.next(), empty.next()) {
+                columns[at] = (columns[at].0.min(cell.0), columns[at].1.max(cell.1));
+            }
+        }
+        columns
     }
+}
+
+/// Whether every cell in these lines maps to its own column.
+fn fit(columns: &[Extent], lines: &[Line]) -> bool {
+    lines.iter().all(|line| {
+        let parts = line
+            .spans
+            .iter()
+            .flat_map(|it| by_column(it, line, columns));
+        let cells = if line.is_ruled() {
+            line.cells()
+        } else {
+            parts.map(|it| extent_of(&it)).collect()
+        };
+        let places = Vec::from_iter(cells.into_iter().map(|it| under(it, columns)));
+        places.iter().all(|it| it.len() == 1) && places.windows(2).all(|it| it[0] != it[1])
+    })
 }
 
 fn of_lines<'a>(entries: &'a [Entry], lines: &Range<usize>) -> &'a [Entry] {
