@@ -212,6 +212,26 @@ class Update(Fixture):
             self.assertTrue(answer.result())
         until(lambda: asker.ask(1))
 
+    def test_member_that_is_removed_during_the_update_stays_removed(self):
+        owner, member = Computer(self, "anna"), Computer(self, "ben")
+        owner.start()
+        member.out("config", "set", "name", "ben")
+        member.start("--join", owner.out("ticket", "new").strip(), models=())
+        until(lambda: member.ask(1))
+        self.release("0.6.1", program=PROGRAM)
+        with ThreadPoolExecutor() as pool:
+            # This answer keeps the drain going.
+            answer = pool.submit(owner.ask, 1_500)
+            update = pool.submit(owner.out, "update")
+            until(lambda: "stopping" in owner.run("status").stdout)
+            owner.out("remove", "ben")
+            self.assertEqual(owner.running(), "0.6.0")
+            self.assertTrue(answer.result())
+            update.result()
+        self.assertEqual(owner.running(), "0.6.1")
+        self.assertNotIn("ben", owner.out("members"))
+        self.assertIsNone(member.ask(1))
+
     def test_loaded_model_stays_out_of_the_trial_and_answers_afterwards(self):
         it = Computer(self, "anna")
         it.start(models=())
