@@ -31,6 +31,8 @@ pub(super) struct Stage<'a> {
     file: &'a mut File,
     /// The most recent point between two events at which faults are injected.
     between: Option<InjectionPoint>,
+    /// The time of the most recent fault.
+    last_fault: Option<u64>,
     /// Faults that had an effect on some node.
     pub(super) struck: BTreeSet<FaultKind>,
     pub(super) pairs: BTreeSet<Pair>,
@@ -52,6 +54,7 @@ impl<'a> Stage<'a> {
             tails: section(plan.seed, "tails"),
             file,
             between: None,
+            last_fault: None,
             struck: BTreeSet::new(),
             pairs: BTreeSet::new(),
         }
@@ -87,6 +90,7 @@ impl<'a> Stage<'a> {
     /// Applies a fault. Returns whether it changed anything.
     pub(super) fn act(&mut self, what: Fault) -> bool {
         let now = self.run.mesh.time();
+        self.last_fault = Some(now);
         let between = self.between.take().filter(|between| between.time == now);
         let (is_between, waiting) = (between.is_some(), between.and_then(|it| it.after));
         self.between = is_between.then_some(InjectionPoint {
@@ -109,8 +113,17 @@ impl<'a> Stage<'a> {
         has_struck
     }
 
+    /// At equal times, a scenario replays requests and expectations before faults. One that follows
+    /// a fault therefore needs a later time.
+    fn pass_last_fault(&mut self) {
+        if self.last_fault == Some(self.run.mesh.time()) {
+            self.wait(Micros(1));
+        }
+    }
+
     /// Sends and records a request.
     pub(super) fn ask(&mut self, mut part: AskPart) {
+        self.pass_last_fault();
         part.at = Some(Span(Micros(self.run.mesh.time())));
         self.file.ask.push(Spanned::new(0..0, part.clone()));
         self.run.ask(&part, (0, 0), 0);
@@ -150,6 +163,7 @@ impl<'a> Stage<'a> {
     }
 
     fn expect(&mut self, that: Expectation) {
+        self.pass_last_fault();
         let part = ExpectPart {
             at: Some(Span(Micros(self.run.mesh.time()))),
             after: None,

@@ -154,3 +154,13 @@ fn calm_seeds_replay_and_check_most_requests() {
     }
     assert!(covered * 4 > asked * 3, "{covered} of {asked}");
 }
+
+#[test]
+fn rough_seeds_with_application_workloads_replay() {
+    let plans = || (0..120).map(Plan::draw).filter(|it| it.nodes <= 5);
+    let with_turns = plans().filter(|it| !it.file().mesh.turns.is_empty());
+    let with_updaters = plans().filter(|it| !it.file().mesh.updaters.is_empty());
+    for plan in with_turns.take(2).chain(with_updaters.take(2)) {
+        assert_eq!(meta::rerun(plan.seed), Ok(()), "seed {}", plan.seed);
+    }
+}
