@@ -234,15 +234,22 @@ fn a_node_without_a_model_turns_documents_into_text() {
     );
 }
 
-/// The fuzzer found this: the library aborts its process, which no guard against panics can catch.
+/// A failed allocation aborts the reader's process, which no guard against panics can catch.
 #[test]
-fn a_word_file_that_asks_for_gigabytes_is_refused() {
+fn a_document_that_asks_for_gigabytes_is_refused() {
     let node = Node::serve(&Folder::new(), &[]);
-    let mut file = sample("more/margins.doc");
-    let header = file.windows(2).position(|it| it == b"\xec\xa5").unwrap();
-    // Other bytes are now taken for the number of its lists.
-    file[header + 0x2ea..][..4].copy_from_slice(&56_u32.to_le_bytes());
-    let reply = upload(&node.api, "/chat/documents", &file);
+    // Each of the five filters repeats the first two bytes 64 times, which makes 2 GiB.
+    let file = b"%PDF-1.5
+1 0 obj << /Type /Catalog /Pages 2 0 R >> endobj
+2 0 obj << /Type /Pages /Count 1 /Kids [3 0 R] >> endobj
+3 0 obj << /Type /Page /Parent 2 0 R /MediaBox [0 0 595 842] /Contents 4 0 R >> endobj
+4 0 obj << /Length 11 /Filter [/RL /RL /RL /RL /RL] >>
+stream
+\x81\x81\x06\x04\x02\x00\x80\x80\x80\x80\x80
+endstream
+endobj
+trailer << /Root 1 0 R >>";
+    let reply = upload(&node.api, "/chat/documents", file);
     assert_eq!(reply.status, 400);
     assert!(reply.text().contains("memory"), "{}", reply.text());
     let whole = sample("more/margins.doc");

@@ -11,6 +11,9 @@ use memchr::memmem::find_iter;
 use std::io::{self, Cursor, Read, Write};
 
 pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
+    if format == Format::Doc && has_impossible_list_count(bytes) == Some(true) {
+        return Err(DAMAGED.to_owned());
+    }
     let bytes = &match format == Format::Rtf {
         true => rtf_with_margins(&rtf_with_scripts(bytes)),
         false => bytes.to_vec(),
@@ -52,6 +55,25 @@ pub(super) fn read(bytes: &[u8], format: Format) -> Result<Document, String> {
     document.leave_out(pictures, "picture");
     document.leave_out(assets.len() - pictures, "embedded object");
     Ok(document)
+}
+
+/// anydoc reserves memory for as many lists as a Word file claims to have, up to 64 GiB.
+fn has_impossible_list_count(bytes: &[u8]) -> Option<bool> {
+    let number = |bytes: &[u8], at: usize| {
+        usize::try_from(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?)).ok()
+    };
+    let word = stream(bytes, WORD)?;
+    let flags = *word.get(FLAGS_AT)?;
+    if flags & ENCRYPTED != 0 || number(&word, LISTS_LENGTH_AT)? == 0 {
+        return None;
+    }
+    let used = usize::from(flags & SECOND_TABLE != 0);
+    let table = stream(bytes, TABLES[used]).or_else(|| stream(bytes, TABLES[1 - used]))?;
+    let (at, length) = (
+        number(&word, OVERRIDES_AT)?,
+        number(&word, OVERRIDES_AT + 4)?,
+    );
+    Some(number(table.get(at..)?.get(..length)?, 0)? > bytes.len())
 }
 
 /// Turns header, footer and comment groups into paragraphs.
@@ -240,6 +262,14 @@ fn records(mut workbook: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
 type WordHeader = [u8; LENGTHS_AT + 8 * 4];
 
 const WORD: &str = "WordDocument";
+const TABLES: [&str; 2] = ["0Table", "1Table"];
+/// The byte of `FibBase` with `fEncrypted` and `fWhichTblStm`.
+const FLAGS_AT: usize = 0x0b;
+const ENCRYPTED: u8 = 1;
+const SECOND_TABLE: u8 = 2;
+/// `lcbPlfLst` and `fcPlfLfo` in `FibRgFcLcb97`.
+const LISTS_LENGTH_AT: usize = 0x2e6;
+const OVERRIDES_AT: usize = 0x2ea;
 /// `FibRgLw97.ccpText`.
 const LENGTHS_AT: usize = 0x4c;
 /// `sprmCIss` with its two values, and `sprmCFStrike`.

@@ -251,3 +251,13 @@ fn ignores_placeholder_zero_of_uncomputed_formula() {
     );
     assert!(computed.text.contains("| 0 |"), "{computed:?}");
 }
+
+#[test]
+fn refuses_a_word_file_that_claims_billions_of_lists() {
+    let mut file = sample("more/margins.doc");
+    let header = memchr::memmem::find(&file, b"\xec\xa5").unwrap();
+    // Points `fcPlfLfo` at other bytes, which are then read as the count.
+    file[header + 0x2ea..][..4].copy_from_slice(&56_u32.to_le_bytes());
+    let error = read_document(&file, 1 << 20).unwrap_err().to_string();
+    assert!(error.contains("damaged"), "{error}");
+}
