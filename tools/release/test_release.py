@@ -85,7 +85,7 @@ class Fixture(unittest.TestCase):
         run("minisign", "-G", "-W", "-p", public, "-s", self.top / f"{name}.key")
         return public.read_text().splitlines()[1]
 
-    def package(self, version="0.6.0", platform=PLATFORM, program=None):
+    def package(self, version="0.6.0", platform=PLATFORM, program=None, lib=None):
         """Most tests need no node, and use a script as the program."""
         name = f"mesh-node-{version}-{platform}"
         self.tool("program", f'#!/bin/sh\n[ "$1" = --version ] && echo {name}\n')
@@ -95,6 +95,8 @@ class Fixture(unittest.TestCase):
         with tarfile.open(self.top / version / f"{name}.tar.gz", "w:gz", compresslevel=0) as tar:
             tar.add(program or self.tools / "program", f"{name}/mesh-node")
             tar.add(self.tools / "about", f"{name}/release.json")
+            if lib:
+                tar.add(lib, f"{name}/lib")
         return self.assets(version) / f"{name}.tar.gz"
 
     def assets(self, version="0.6.0"):
