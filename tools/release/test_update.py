@@ -77,6 +77,24 @@ class Computer:
             return False
         return True
 
+    def page(self):
+        """Logs in as a browser does. Returns a function that posts bytes, and returns the reply."""
+        address, link = json.loads(self.out("--json", "open"))["link"].split("/#")
+        headers = {"Origin": address, "Content-Type": "application/json"}
+
+        def post(path, body):
+            request = urllib.request.Request(address + path, body, headers)
+            try:
+                reply = urllib.request.urlopen(request, timeout=60)
+            except urllib.error.HTTPError as error:
+                reply = error
+            with reply:
+                return reply.status, json.load(reply)
+
+        _, login = post("/api/login", json.dumps({"link": link}).encode())
+        headers["Authorization"] = f"Bearer {login['key']}"
+        return post
+
     def ask(self, tokens, model="scripted"):
         """Returns None if the request was not accepted, or else whether its answer is whole."""
         body = {"model": model, "max_tokens": tokens, "stream": True, "temperature": 0}
@@ -231,6 +249,53 @@ class Update(Fixture):
         self.assertEqual(owner.running(), "0.6.1")
         self.assertNotIn("ben", owner.out("members"))
         self.assertIsNone(member.ask(1))
+
+    def backup_of_another_computer(self):
+        other, file = Computer(self, "ben"), self.top / "ben.backup"
+        other.start()
+        other.out("backup", file)
+        other.out("stop")
+        return file, other.out("identity", "show")
+
+    def test_restore_is_refused_during_an_update(self):
+        it, (file, _) = self.computer_with_data(), self.backup_of_another_computer()
+        post = it.page()
+        self.release("0.6.1", program=PROGRAM)
+        with ThreadPoolExecutor() as pool:
+            answer, update = pool.submit(it.ask, 1_500), pool.submit(it.out, "update")
+            until(lambda: "stopping" in it.run("status").stdout)
+            status, reply = post("/api/restore", file.read_bytes())
+            self.assertEqual(status, 409, reply)
+            self.assertIn("about to restart", reply["error"]["message"])
+            self.assertTrue(answer.result())
+            update.result()
+        self.assert_serves(it, "0.6.1")
+
+    def test_restore_during_the_download_cancels_the_update(self):
+        it, (file, identity) = self.computer_with_data(), self.backup_of_another_computer()
+        self.release("0.6.1", program=PROGRAM)
+        downloading, may_go_on = threading.Event(), threading.Event()
+        self.addCleanup(may_go_on.set)
+
+        def hold_archive(path):
+            if path.endswith(".gz"):
+                downloading.set()
+                may_go_on.wait()
+
+        self.server.before_get = hold_archive
+        with ThreadPoolExecutor() as pool:
+            update = pool.submit(it.run, "update")
+            until(downloading.is_set)
+            self.assertEqual(it.page()("/api/restore", file.read_bytes())[0], 200)
+            self.fails(update.result(), "interrupted")
+        until(lambda: it.run("identity", "show").stdout == identity and it.is_ready())
+        may_go_on.set()
+        # The download holds this lock until it is unpacked.
+        with open(it.root / ".lock") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        self.assertEqual((it.current(), it.running()), ("0.6.0", "0.6.0"))
+        it.out("update")
+        self.assertEqual((it.running(), it.out("identity", "show")), ("0.6.1", identity))
 
     def test_loaded_model_stays_out_of_the_trial_and_answers_afterwards(self):
         it = Computer(self, "anna")
