@@ -249,7 +249,20 @@ stream
 endstream
 endobj
 trailer << /Root 1 0 R >>";
-    let reply = upload(&node.api, "/chat/documents", file);
+    let reply = std::thread::scope(|scope| {
+        let api = &node.api;
+        let uploading = scope.spawn(move || upload(api, "/chat/documents", file));
+        // On a busy machine the time limit may end the reader first, with the same message.
+        #[cfg(target_os = "linux")]
+        crate::until("the reader is limited to 2 GiB", || {
+            super::builtin::children(&node).iter().any(|pid| {
+                let limits = fs::read_to_string(format!("/proc/{pid}/limits")).unwrap_or_default();
+                (limits.lines())
+                    .any(|it| it.starts_with("Max data size") && it.contains(" 2147483648 "))
+            })
+        });
+        uploading.join().unwrap()
+    });
     assert_eq!(reply.status, 400);
     assert!(reply.text().contains("memory"), "{}", reply.text());
     let whole = sample("more/margins.doc");
