@@ -252,12 +252,34 @@ fn ignores_placeholder_zero_of_uncomputed_formula() {
     assert!(computed.text.contains("| 0 |"), "{computed:?}");
 }
 
+/// Reads a Word file that claims billions of lists, after one more change to its header.
+fn read_with_false_list_count(change: fn(&mut [u8])) -> Result<Document, String> {
+    let mut file = sample("more/margins.doc");
+    let start = memchr::memmem::find(&file, b"\xec\xa5").unwrap();
+    let header = &mut file[start..];
+    // Points `fcPlfLfo` at other bytes, which are then read as the count.
+    header[0x2ea..][..4].copy_from_slice(&56_u32.to_le_bytes());
+    change(header);
+    read_document(&file, 1 << 20).map_err(String::from)
+}
+
 #[test]
 fn refuses_a_word_file_that_claims_billions_of_lists() {
-    let mut file = sample("more/margins.doc");
-    let header = memchr::memmem::find(&file, b"\xec\xa5").unwrap();
-    // Points `fcPlfLfo` at other bytes, which are then read as the count.
-    file[header + 0x2ea..][..4].copy_from_slice(&56_u32.to_le_bytes());
-    let error = read_document(&file, 1 << 20).unwrap_err().to_string();
-    assert!(error.contains("damaged"), "{error}");
+    // With the other `fWhichTblStm`, the library falls back to the table that exists.
+    for change in [|_: &mut [u8]| (), |header: &mut [u8]| header[0x0b] ^= 2] {
+        let error = read_with_false_list_count(change).unwrap_err();
+        assert!(error.contains("damaged"), "{error}");
+    }
+}
+
+#[test]
+fn ignores_the_list_count_of_an_encrypted_word_file() {
+    let error = read_with_false_list_count(|header| header[0x0b] |= 1).unwrap_err();
+    assert!(error.contains("password"), "{error}");
+}
+
+#[test]
+fn ignores_the_list_count_of_a_word_file_without_lists() {
+    let document = read_with_false_list_count(|header| header[0x2e6..][..4].fill(0)).unwrap();
+    assert_eq!(document.text, read(&sample("more/margins.doc")).text);
 }
