@@ -3,6 +3,7 @@
 looking.py PROGRAM, a release build of mesh-node
 """
 
+import contextlib
 import json
 import pathlib
 import re
@@ -10,29 +11,39 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.error
 import urllib.request
 
 REQUESTS = 100
 FRAMES = 50
 TOKENS = 64
+# Ample for a start under callgrind on a busy machine.
+READY_SECS = 120
 
 
 def serve(program: str, home: pathlib.Path) -> tuple[subprocess.Popen[str], dict[str, str]]:
-    """Starts a node under callgrind. Gives it, and what it prints until it is ready."""
+    """Starts a node under callgrind. Returns it and its addresses."""
     tool = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={home}/count"]
-    node = [program, "--home", f"{home}/home", "serve", "--engine", "scripted"]
+    node = [program, "--home", f"{home}/home", "--json", "serve", "--engine", "scripted"]
     model = ["--model", "scripted", "--scripted-rate", "1000000"]
     ports = ["--api", "127.0.0.1:0", "--console", "127.0.0.1:0", "--listen", "127.0.0.1:0"]
     command = tool + node + model + ports
     child = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     assert child.stdout
-    said: dict[str, str] = {}
-    for line in child.stdout:
-        what, _, value = line.strip().partition(" ")
-        said[what] = value
-        if what == "ready":
-            return child, said
-    raise SystemExit("the node does not start")
+    line = child.stdout.readline()
+    if not line:
+        raise SystemExit("the node does not start")
+    return child, json.loads(line)
+
+
+def wait_until_ready(said: dict[str, str]) -> None:
+    """Callgrind slows the node so much that it may print its addresses before it is ready."""
+    for _ in range(READY_SECS):
+        with contextlib.suppress(urllib.error.HTTPError):
+            urllib.request.urlopen(said["api"].removesuffix("/v1") + "/readyz").close()
+            return
+        time.sleep(1)
+    raise SystemExit("the node does not become ready")
 
 
 def ask(said: dict[str, str]) -> None:
@@ -103,6 +114,7 @@ def main() -> None:
         home = pathlib.Path(folder)
         node, said = serve(sys.argv[1], home)
         try:
+            wait_until_ready(said)
             known = log_in(sys.argv[1], home, said)
             after = look(said, known, 0)
             for _ in range(REQUESTS // 5):
