@@ -128,9 +128,9 @@ struct Errors {
     int cases = 0;
 
     // Errors below `floor` are the rounding of f32, and either side may have the smaller one.
-    // Rounded inputs differ by chance too, which `slack` allows for.
+    // `margin` is how much llama.cpp's own rounding can lower its error by chance.
     Floats compare(Case & it, ggml_tensor * op, const Doubles & exact, uint32_t kernel,
-                   double floor, double slack) {
+                   double floor, double margin = 0) {
         const Floats own = it.compute(op, ~0u, it.threads);
         it.require(mesh_kernel_choice()->used == kernel,
                    kernel ? "the kernel was not used" : "the kernel was used");
@@ -140,8 +140,8 @@ struct Errors {
         if (kernel) {
             const double error = error_of(own, exact), limit = error_of(other, exact);
             char text[99];
-            snprintf(text, sizeof text, "the error is %.2g, and llama.cpp's %.2g", error, limit);
-            it.require(error <= std::max(limit * slack, floor), text);
+            snprintf(text, sizeof text, "the error is %.4g, and llama.cpp's %.4g", error, limit);
+            it.require(error <= std::max(limit + margin, floor), text);
             ours += error, theirs += limit, cases++;
         }
         return own;
@@ -276,7 +276,7 @@ void check_attention(int seed, bool has_kernel, Errors & errors) {
                         [&](double & sum) { sum /= total ? total : 1; });
     }
     const uint32_t kernel = has_kernel && !has_alibi ? mesh::ATTENTION : 0;
-    const Floats result = errors.compare(it, op, exact, kernel, 1e-5, 1);
+    const Floats result = errors.compare(it, op, exact, kernel, 1e-5);
     if (kernel) {
         it.require(error_of(result, exact) < 1e-5, "it is less precise than f32");
         for (ggml_tensor * cache : { k, v }) {
@@ -304,6 +304,17 @@ bool is_repacked(const ggml_tensor * op, uint32_t kernels) {
         }
     }
     return false;
+}
+
+// The inputs of a matrix product, after each block has been rounded to eight bits.
+Floats in_eight_bits(Floats numbers, int block) {
+    for (auto first = numbers.begin(); first != numbers.end(); first += block) {
+        const auto [low, high] = std::minmax_element(first, first + block);
+        const float largest = std::max(-*low, *high), scale = largest / 127;
+        const float factor = largest ? 127 / largest : 0;
+        std::for_each_n(first, block, [&](float & it) { it = std::rint(it * factor) * scale; });
+    }
+    return numbers;
 }
 
 void check_matmul(int seed, bool has_kernel, Errors & errors) {
@@ -359,17 +370,25 @@ void check_matmul(int seed, bool has_kernel, Errors & errors) {
         op = it.place(ggml_mul_mat(context, w, x));
     }
 
-    Doubles exact(ggml_nelements(op));
-    for (int at = 0; at < used * tokens; at++) {
-        const int expert = is_mixture ? ids[at / used * experts + at % used] : 0;
-        const int input = at / used * inputs + at % used % inputs;
-        for (int i = 0; i < rows * size; i++) {
-            exact[at * rows + i / size] +=
-                double(weights[expert * rows * size + i]) * source[input * size + i % size];
+    const auto product_with = [&](const Floats & numbers) {
+        Doubles sums(ggml_nelements(op));
+        for (int at = 0; at < used * tokens; at++) {
+            const int expert = is_mixture ? ids[at / used * experts + at % used] : 0;
+            const int input = at / used * inputs + at % used % inputs;
+            for (int i = 0; i < rows * size; i++) {
+                sums[at * rows + i / size] +=
+                    double(weights[expert * rows * size + i]) * numbers[input * size + i % size];
+            }
         }
-    }
+        return sums;
+    };
+    const Doubles exact = product_with(source);
     const uint32_t kernel = has_kernel && type != GGML_TYPE_Q5_1 && rows >= 16 ? mesh::MATMUL : 0;
-    const Floats result = errors.compare(it, op, exact, kernel, 1e-5, 1.01);
+    // In blocks of 32, llama.cpp also rounds the inputs' scale to f16, which has 11 bits.
+    const int block = ggml_blck_size(type);
+    const Floats result = errors.compare(it, op, exact, kernel, 1e-5, block == 32 ? 0x1p-11 : 1e-6);
+    it.require(!kernel || error_of(result, product_with(in_eight_bits(source, block))) < 1e-6,
+               "it loses more than rounding the inputs does");
     it.require(!kernel || it.compute(op, ~0u, 1) == result,
                "the number of threads changes the result");
     if (kernel && type == GGML_TYPE_Q4_K && rows % 8 == 0) {
@@ -424,7 +443,7 @@ void check_delta_net(int seed, bool has_kernel, Errors & errors) {
             }
         }
     }
-    errors.compare(it, op, exact, has_kernel && size % 8 == 0 ? mesh::ATTENTION : 0, 1e-6, 1);
+    errors.compare(it, op, exact, has_kernel && size % 8 == 0 ? mesh::ATTENTION : 0, 1e-6);
 }
 
 void check_convolution(int seed, bool has_kernel, Errors & errors) {
@@ -445,7 +464,7 @@ void check_convolution(int seed, bool has_kernel, Errors & errors) {
             time < old ? before[row * old + time] : added[token * channels + row % channels];
     }
     const uint32_t kernel = has_kernel && channels % 8 == 0 ? mesh::ATTENTION : 0;
-    Floats all = errors.compare(it, it.place(ggml_concat(context, a, b, 0)), exact, kernel, 0, 1);
+    Floats all = errors.compare(it, it.place(ggml_concat(context, a, b, 0)), exact, kernel, 0);
 
     ggml_tensor * source = it.place(it.tensor(GGML_TYPE_F32, length, channels, sequences));
     Case::fill(source, all);
@@ -459,7 +478,7 @@ void check_convolution(int seed, bool has_kernel, Errors & errors) {
         }
     }
     ggml_tensor * op = it.place(ggml_ssm_conv(context, source, by));
-    errors.compare(it, op, exact, taps == 4 ? kernel : 0, 1e-6, 1);
+    errors.compare(it, op, exact, taps == 4 ? kernel : 0, 1e-6);
 }
 
 void check_state_copies(int seed, bool has_kernel, Errors & errors) {
@@ -488,7 +507,7 @@ void check_state_copies(int seed, bool has_kernel, Errors & errors) {
     for (int row = 0; row < rows * planes; row++) {
         expect_row(row);
     }
-    errors.compare(it, op, exact, is_state || (size == 3 && rows % 8 == 0) ? kernel : 0, 0, 1);
+    errors.compare(it, op, exact, is_state || (size == 3 && rows % 8 == 0) ? kernel : 0, 0);
 
     ggml_tensor * ids = it.place(it.tensor(GGML_TYPE_I32, planes, 1));
     exact.clear();
@@ -496,7 +515,7 @@ void check_state_copies(int seed, bool has_kernel, Errors & errors) {
         expect_row(static_cast<int32_t *>(ids->data)[at] = it.between(0, rows - 1));
     }
     op = it.place(ggml_get_rows(context, view(1), ids));
-    errors.compare(it, op, exact, is_state ? kernel : 0, 0, 1);
+    errors.compare(it, op, exact, is_state ? kernel : 0, 0);
 }
 
 }  // namespace
