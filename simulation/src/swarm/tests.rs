@@ -160,7 +160,9 @@ fn rough_seeds_with_application_workloads_replay() {
     let plans = || (0..120).map(Plan::draw).filter(|it| it.nodes <= 5);
     let with_turns = plans().filter(|it| !it.file().mesh.turns.is_empty());
     let with_updaters = plans().filter(|it| !it.file().mesh.updaters.is_empty());
-    for plan in with_turns.take(2).chain(with_updaters.take(2)) {
+    let chosen: Vec<_> = with_turns.take(2).chain(with_updaters.take(2)).collect();
+    assert_eq!(chosen.len(), 4, "too few seeds have these workloads");
+    for plan in chosen {
         assert_eq!(meta::rerun(plan.seed), Ok(()), "seed {}", plan.seed);
     }
 }
