@@ -11,6 +11,7 @@
 #include <cmath>
 #include <cstdlib>
 #include <cstring>
+#include <functional>
 #include <random>
 #include <string>
 #include <vector>
@@ -128,20 +129,24 @@ struct Errors {
     int cases = 0;
 
     // Errors below `floor` are the rounding of f32, and either side may have the smaller one.
-    // `margin` is how much llama.cpp's own rounding can lower its error by chance.
+    // Rounded inputs differ by chance too, which `slack` allows for. `shift` is subtracted from
+    // llama.cpp's result first.
     Floats compare(Case & it, ggml_tensor * op, const Doubles & exact, uint32_t kernel,
-                   double floor, double margin = 0) {
+                   double floor, double slack = 1, const Doubles & shift = {}) {
         const Floats own = it.compute(op, ~0u, it.threads);
         it.require(mesh_kernel_choice()->used == kernel,
                    kernel ? "the kernel was not used" : "the kernel was used");
-        const Floats other = it.compute(op, 0, kernel ? 2 : it.threads);
+        Floats other = it.compute(op, 0, kernel ? 2 : it.threads);
         it.require(mesh_kernel_choice()->used == 0, "a kernel was used although none is allowed");
         it.require(kernel || own == other, "llama.cpp's result has changed");
         if (kernel) {
+            for (size_t at = 0; at < shift.size(); at++) {
+                other[at] -= shift[at];
+            }
             const double error = error_of(own, exact), limit = error_of(other, exact);
             char text[99];
             snprintf(text, sizeof text, "the error is %.4g, and llama.cpp's %.4g", error, limit);
-            it.require(error <= std::max(limit + margin, floor), text);
+            it.require(error <= std::max(limit * slack, floor), text);
             ours += error, theirs += limit, cases++;
         }
         return own;
@@ -307,11 +312,12 @@ bool is_repacked(const ggml_tensor * op, uint32_t kernels) {
 }
 
 // The inputs of a matrix product, after each block has been rounded to eight bits.
-Floats in_eight_bits(Floats numbers, int block) {
+Floats in_eight_bits(Floats numbers, int block, bool has_f16_scale) {
     for (auto first = numbers.begin(); first != numbers.end(); first += block) {
         const auto [low, high] = std::minmax_element(first, first + block);
-        const float largest = std::max(-*low, *high), scale = largest / 127;
-        const float factor = largest ? 127 / largest : 0;
+        const float largest = std::max(-*low, *high), factor = largest ? 127 / largest : 0;
+        const float scale =
+            has_f16_scale ? ggml_fp16_to_fp32(ggml_fp32_to_fp16(largest / 127)) : largest / 127;
         std::for_each_n(first, block, [&](float & it) { it = std::rint(it * factor) * scale; });
     }
     return numbers;
@@ -384,11 +390,15 @@ void check_matmul(int seed, bool has_kernel, Errors & errors) {
     };
     const Doubles exact = product_with(source);
     const uint32_t kernel = has_kernel && type != GGML_TYPE_Q5_1 && rows >= 16 ? mesh::MATMUL : 0;
-    // In blocks of 32, llama.cpp also rounds the inputs' scale to f16, which has 11 bits.
+    // In blocks of 32, llama.cpp also rounds the inputs' scale to f16. That can lower its error by
+    // chance, so the comparison leaves it out.
     const int block = ggml_blck_size(type);
-    const Floats result = errors.compare(it, op, exact, kernel, 1e-5, block == 32 ? 0x1p-11 : 1e-6);
-    it.require(!kernel || error_of(result, product_with(in_eight_bits(source, block))) < 1e-6,
-               "it loses more than rounding the inputs does");
+    const Doubles rounded = product_with(in_eight_bits(source, block, false));
+    Doubles shift = product_with(in_eight_bits(source, block, block == 32));
+    std::transform(shift.begin(), shift.end(), rounded.begin(), shift.begin(), std::minus());
+    const Floats result = errors.compare(it, op, exact, kernel, 1e-5, 1.01, shift);
+    it.require(!kernel || error_of(result, rounded) < 1e-6,
+               "it is less precise than its eight-bit inputs allow");
     it.require(!kernel || it.compute(op, ~0u, 1) == result,
                "the number of threads changes the result");
     if (kernel && type == GGML_TYPE_Q4_K && rows % 8 == 0) {
