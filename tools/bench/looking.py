@@ -3,7 +3,6 @@
 looking.py PROGRAM, a release build of mesh-node
 """
 
-import contextlib
 import json
 import pathlib
 import re
@@ -14,11 +13,11 @@ import time
 import urllib.error
 import urllib.request
 
+from moves import until
+
 REQUESTS = 100
 FRAMES = 50
 TOKENS = 64
-# Ample for a start under callgrind on a busy machine.
-READY_SECS = 120
 
 
 def serve(program: str, home: pathlib.Path) -> tuple[subprocess.Popen[str], dict[str, str]]:
@@ -36,14 +35,13 @@ def serve(program: str, home: pathlib.Path) -> tuple[subprocess.Popen[str], dict
     return child, json.loads(line)
 
 
-def wait_until_ready(said: dict[str, str]) -> None:
+def is_ready(said: dict[str, str]) -> bool:
     """Callgrind slows the node so much that it may print its addresses before it is ready."""
-    for _ in range(READY_SECS):
-        with contextlib.suppress(urllib.error.HTTPError):
-            urllib.request.urlopen(said["api"].removesuffix("/v1") + "/readyz").close()
-            return
-        time.sleep(1)
-    raise SystemExit("the node does not become ready")
+    try:
+        urllib.request.urlopen(said["api"].removesuffix("/v1") + "/readyz").close()
+    except urllib.error.HTTPError:
+        return False
+    return True
 
 
 def ask(said: dict[str, str]) -> None:
@@ -114,7 +112,7 @@ def main() -> None:
         home = pathlib.Path(folder)
         node, said = serve(sys.argv[1], home)
         try:
-            wait_until_ready(said)
+            until("the node is ready", lambda: is_ready(said))
             known = log_in(sys.argv[1], home, said)
             after = look(said, known, 0)
             for _ in range(REQUESTS // 5):
