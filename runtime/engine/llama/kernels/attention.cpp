@@ -293,6 +293,15 @@ MESH_INLINE Cells cells_of(const ggml_tensor * cache, const Tile & tile, int64_t
              is_dense ? bytes : stride };
 }
 
+Visible visible_cells(const uint16_t * mask, int cells) {
+    Visible visible = {};
+    for (int cell = 0; cell < cells; cell++) {
+        visible.cells[visible.count] = cell;
+        visible.count += !mask || mask[cell] != HIDDEN;
+    }
+    return visible;
+}
+
 // Attends to every `parts`-th block of a tile.
 void attend(const Shape & shape, const Tile & tile, const State & state, int part, int parts) {
     const Format key_format = format_of(shape.k->type), value_format = format_of(shape.v->type);
@@ -307,14 +316,31 @@ void attend(const Shape & shape, const Tile & tile, const State & state, int par
     for (; block->count > 0; std::swap(block, next)) {
         scanner.next(*next);
         const Rows rows = { block->rows, block->count };
-        const bool is_direct =
-            rows.count <= DIRECT_MAX && !block->is_masked && (size | shape.value_size) % BLOCK == 0;
+        const bool is_direct = rows.count <= DIRECT_MAX && (size | shape.value_size) % BLOCK == 0;
+        Visible visible[DIRECT_MAX];
+        for (int i = 0; is_direct && block->is_masked && i < rows.count; i++) {
+            visible[i] = visible_cells(block->masks[i], block->cells);
+        }
         for (int head = 0; head < tile.heads; head++) {
             const int first = head * tile.tokens * shape.group;
             float *queries = state.queries + first * size, *weights = state.weights + first * BLOCK;
             float * outputs = state.outputs + first * width;
             const Cells keys = cells_of(shape.k, tile, stream, head, *block, *next);
             const Cells values = cells_of(shape.v, tile, stream, head, *block, *next);
+            if (is_direct && block->is_masked) {
+                for (int i = 0; i < rows.count; i++) {
+                    const int row = block->rows[i];
+                    key_format.score_visible(keys, visible[i], queries + row * size,
+                                             weights + row * BLOCK);
+                }
+                weigh(shape, state, *block, first);
+                for (int i = 0; i < rows.count; i++) {
+                    const int row = block->rows[i];
+                    value_format.mix_visible(values, visible[i], weights + row * BLOCK,
+                                             outputs + row * width);
+                }
+                continue;
+            }
             if (is_direct) {
                 key_format.score(keys, rows, queries, weights);
                 weigh(shape, state, *block, first);

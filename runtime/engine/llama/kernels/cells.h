@@ -144,6 +144,59 @@ void mix(const Cells values, Rows rows, const float * weights, float * outputs) 
     }
 }
 
+// Few rows with a mask: each row reads only the cells that it sees. A short answer fills the gaps
+// between other conversations, so it may own just one or two cells of a block.
+
+// The indexes of the cells that one row sees.
+struct Visible {
+    int count;
+    uint8_t cells[BLOCK];
+};
+
+// Leaves the scores of the hidden cells as they are.
+template <ggml_type TYPE>
+void score_visible(const Cells keys, const Visible & visible, const float * query, float * scores) {
+    for (int first = 0; first < visible.count; first += 8) {
+        const int count = std::min(8, visible.count - first);
+        Vec sums[8] = {};
+        for (int i = 0; i < count; i++) {
+            const char * run = keys.first + visible.cells[first + i] * keys.stride;
+            Vec parts[4] = {};
+            for (int64_t at = 0; at < keys.size; at += 32, run += RUN_BYTES<TYPE>) {
+                MESH_UNROLL
+                for (int part = 0; part < 4; part++) {
+                    parts[part] =
+                        fma(widen<TYPE>(run, part), load(query + at + part * 8), parts[part]);
+                }
+            }
+            sums[i] = add(add(parts[0], parts[1]), add(parts[2], parts[3]));
+        }
+        float eight[8];
+        store(eight, sum_each(sums));
+        for (int i = 0; i < count; i++) scores[visible.cells[first + i]] = eight[i];
+    }
+}
+
+template <ggml_type TYPE>
+void mix_visible(const Cells values, const Visible & visible, const float * weights,
+                 float * output) {
+    for (int panel = 0; panel < values.size / 32; panel++, output += 32) {
+        Vec sums[4] = {};
+        for (int i = 0; i < visible.count; i++) {
+            const int cell = visible.cells[i];
+            const char * run = values.first + cell * values.stride + panel * RUN_BYTES<TYPE>;
+            MESH_UNROLL
+            for (int part = 0; part < 4; part++) {
+                sums[part] = fma(splat(weights[cell]), widen<TYPE>(run, part), sums[part]);
+            }
+        }
+        MESH_UNROLL
+        for (int part = 0; part < 4; part++) {
+            store(output + part * 8, add(sums[part], load(output + part * 8)));
+        }
+    }
+}
+
 // Many rows: the cells are converted to panels of floats first.
 
 // Writes one panel, with a column for each cell.
@@ -287,12 +340,15 @@ void multiply_visible(const Product & p, Rows all) {
 struct Format {
     void (*score)(Cells, Rows, const float *, float *);
     void (*mix)(Cells, Rows, const float *, float *);
+    void (*score_visible)(Cells, const Visible &, const float *, float *);
+    void (*mix_visible)(Cells, const Visible &, const float *, float *);
     void (*widen_keys)(Cells, float *);
     void (*widen_values)(Cells, float *);
 };
 
 template <ggml_type TYPE>
-constexpr Format FORMAT = { score<TYPE>, mix<TYPE>, widen_keys<TYPE>, widen_values<TYPE> };
+constexpr Format FORMAT = { score<TYPE>,       mix<TYPE>,        score_visible<TYPE>,
+                            mix_visible<TYPE>, widen_keys<TYPE>, widen_values<TYPE> };
 
 // All null for any other type.
 Format format_of(ggml_type type) {
