@@ -364,6 +364,7 @@ container: ## Build the container image from the package, and test it [root debi
 
 debian: ## Test the Debian package and install.sh, each in a clean root [root debian12]
 	@.ci/setup debian && .ci/setup installer
+	tools/models/fetch.sh "$(MESH_MODELS)"
 	python3 tools/package/debian.py "$(TARGET)/package" "$(TARGET)/debian"
 	[ -x "$(TARGET)/clean/usr/bin/curl" ] || \
 	  debootstrap --variant=minbase --include=curl bookworm "$(TARGET)/clean"

@@ -2,25 +2,32 @@
 
 unshare --net --mount python3 tools/release/test_clean_root.py PACKAGES ROOT
 
-ROOT is a minimal Debian with curl. An overlay keeps it unchanged.
+ROOT is a minimal Debian with curl. An overlay keeps it unchanged. MESH_MODELS names the folder of
+the tests' models.
 """
 
 import json
+import os
 import shutil
 import subprocess
 import sys
+import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from test_release import PLATFORM, Fixture, run
-from test_update import until
+from test_update import Computer, until
 
 PACKAGES, ROOT = (Path(sys.argv.pop(1)).resolve() for _ in range(2))
 (ARCHIVE,) = PACKAGES.glob(f"mesh-node-[0-9]*-{PLATFORM}.tar.gz")
 UNPACKED = PACKAGES / ARCHIVE.name.removesuffix(".tar.gz")
+CONTENTS = {"program": UNPACKED / "mesh-node", "lib": UNPACKED / "lib"}
 USER = {"HOME": "/anna", "PATH": "/anna/.local/bin:/usr/bin:/bin"}
 CERTIFICATES = Path("etc/ssl/certs/ca-certificates.crt")
+# The tokens that end an answer of SmolLM2.
+NO_END = {"0": -100, "2": -100}
 QUESTION = ["run", "builtin", "Reply with exactly one word: PONG"]
 
 
@@ -69,8 +76,7 @@ class CleanRoot(Fixture):
         until(lambda: json.loads(run(*member, "usage", "--by=model").stdout)["usage"])
 
     def test_updated_package_uses_its_own_libraries(self):
-        contents = {"program": UNPACKED / "mesh-node", "lib": UNPACKED / "lib"}
-        self.release(**contents)
+        self.release(**CONTENTS)
         within = self.clean_system()
         self.succeeds(self.install(within=within, user=USER))
 
@@ -80,7 +86,7 @@ class CleanRoot(Fixture):
         node("config", "set", "models", "builtin")
         node("open")
         self.assertIn("PONG", node(*QUESTION))
-        self.release("0.6.1", **contents)
+        self.release("0.6.1", **CONTENTS)
         # Real releases come over HTTPS, so the updater always loads the system's certificates.
         (self.top / "root" / CERTIFICATES).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(Path("/") / CERTIFICATES, self.top / "root" / CERTIFICATES)
@@ -89,6 +95,66 @@ class CleanRoot(Fixture):
         self.assertEqual(json.loads(node("--json", "status"))["version"], "0.6.1")
         node("models", "unload", "builtin")
         self.assertIn("PONG", node(*QUESTION))
+
+
+class RealModel(Fixture):
+    """Two computers serve SmolLM2, and a third only asks."""
+
+    def setUp(self):
+        super().setUp()
+        self.release(**CONTENTS)
+        self.anna, self.ben, self.carl = (Computer(self, it) for it in ("anna", "ben", "carl"))
+        model = [f"--model={os.environ['MESH_MODELS']}/smol.gguf", "--threads=1"]
+        self.anna.start(models=model)
+        join = ["--join", self.anna.out("ticket", "new").strip()]
+        self.ben.start(*join, models=model)
+        self.carl.start(*join, models=())
+        until(lambda: self.providers() == 2)
+        self.release("0.6.1", **CONTENTS)
+
+    def providers(self):
+        return sum(it["fresh"] and bool(it["models"]) for it in self.carl.status()["peers"])
+
+    def test_member_gets_every_answer_while_both_providers_update(self):
+        providers, done, answers = (self.anna, self.ben), threading.Event(), []
+
+        def load(tokens):
+            while not done.is_set():
+                answers.append(self.carl.ask(tokens, "smol", logit_bias=NO_END))
+
+        with ThreadPoolExecutor() as pool:
+            clients = [pool.submit(load, tokens) for tokens in (10, 10, 500, 500)]
+            try:
+                for it in providers:
+                    it.out("config", "set", "auto_update", "install")
+                until(lambda: all(it.running() == "0.6.1" for it in providers), seconds=600)
+                until(lambda: self.providers() == 2)
+            finally:
+                done.set()
+        for it in clients:
+            it.result()
+        self.assertEqual(set(answers), {True})
+        print(f"{len(answers)} whole answers")
+
+    def test_paused_provider_stays_paused(self):
+        self.anna.out("pause")
+        self.anna.out("update")
+        self.ben.out("stop")
+        until(lambda: [it["fresh"] for it in self.carl.status()["peers"]] == [True])
+        self.assertEqual(self.anna.running(), "0.6.1")
+        self.assertIn("paused", self.anna.out("status"))
+        self.assertIsNone(self.carl.ask(10, "smol", logit_bias=NO_END))
+        self.anna.out("resume")
+        until(lambda: self.carl.ask(10, "smol", logit_bias=NO_END))
+
+    def test_daily_limit_counts_requests_from_before_the_update(self):
+        self.ben.out("stop")
+        self.anna.out("limit", "--requests-per-day=2")
+        self.assertTrue(self.carl.ask(10, "smol", logit_bias=NO_END))
+        self.anna.out("update")
+        until(lambda: self.carl.ask(10, "smol", logit_bias=NO_END))
+        self.assertIsNone(self.carl.ask(10, "smol", logit_bias=NO_END))
+        self.assertTrue(self.anna.ask(10, "smol", logit_bias=NO_END))
 
 
 if __name__ == "__main__":

@@ -95,14 +95,14 @@ class Computer:
         headers["Authorization"] = f"Bearer {login['key']}"
         return post
 
-    def ask(self, tokens, model="scripted"):
+    def ask(self, tokens, model="scripted", **more):
         """Returns None if the request was not accepted, or else whether its answer is whole."""
         body = {"model": model, "max_tokens": tokens, "stream": True, "temperature": 0}
         body["messages"] = [{"role": "user", "content": "Count from 1 to 100"}]
         body["stream_options"] = {"include_usage": True}
         url = f"http://127.0.0.1:{self.port}/v1/chat/completions"
         headers = {"Content-Type": "application/json"}
-        request = urllib.request.Request(url, json.dumps(body).encode(), headers)
+        request = urllib.request.Request(url, json.dumps(body | more).encode(), headers)
         try:
             response = urllib.request.urlopen(request, timeout=60)
         except (urllib.error.URLError, ConnectionError):
