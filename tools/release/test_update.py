@@ -271,8 +271,8 @@ class Update(Fixture):
             update.result()
         self.assert_serves(it, "0.6.1")
 
-    def test_restore_during_the_download_cancels_the_update(self):
-        it, (file, identity) = self.computer_with_data(), self.backup_of_another_computer()
+    def release_with_held_download(self):
+        """Returns two events: the server has been asked for the archive, and it may send it."""
         self.release("0.6.1", program=PROGRAM)
         downloading, may_go_on = threading.Event(), threading.Event()
         self.addCleanup(may_go_on.set)
@@ -283,6 +283,30 @@ class Update(Fixture):
                 may_go_on.wait()
 
         self.server.before_get = hold_archive
+        return downloading, may_go_on
+
+    def assert_download_is_cancelled(self, it):
+        # A download holds this lock until it is unpacked.
+        with open(it.root / ".lock") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        self.assertFalse((it.root / "0.6.1").exists())
+
+    def test_turning_updates_off_cancels_the_download(self):
+        it = self.computer_with_data()
+        downloading, may_go_on = self.release_with_held_download()
+        it.out("config", "set", "auto_update", "install")
+        until(downloading.is_set)
+        it.out("config", "set", "auto_update", "off")
+        until(lambda: it.status()["update"]["mode"] == "off")
+        may_go_on.set()
+        self.assert_download_is_cancelled(it)
+        until(lambda: "To install it, run" in it.out("status"))
+        it.out("update")
+        self.assert_serves(it, "0.6.1")
+
+    def test_restore_during_the_download_cancels_the_update(self):
+        it, (file, identity) = self.computer_with_data(), self.backup_of_another_computer()
+        downloading, may_go_on = self.release_with_held_download()
         with ThreadPoolExecutor() as pool:
             update = pool.submit(it.run, "update")
             until(downloading.is_set)
@@ -290,9 +314,7 @@ class Update(Fixture):
             self.fails(update.result(), "interrupted")
         until(lambda: it.run("identity", "show").stdout == identity and it.is_ready())
         may_go_on.set()
-        # The download holds this lock until it is unpacked.
-        with open(it.root / ".lock") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        self.assert_download_is_cancelled(it)
         self.assertEqual((it.current(), it.running()), ("0.6.0", "0.6.0"))
         it.out("update")
         self.assertEqual((it.running(), it.out("identity", "show")), ("0.6.1", identity))

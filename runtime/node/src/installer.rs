@@ -25,7 +25,7 @@ pub(crate) fn registrations(installer: Arc<dyn Installer>, node: Client) -> [Reg
         Report::State(state) => with_models(state, &node)
             .map(Report::State)
             .map_err(failure),
-        report @ (Report::Newer(_) | Report::Restarting) => Ok(report),
+        report @ (Report::Newer(_) | Report::Restarting | Report::Cancelled) => Ok(report),
     });
     let driver = Registration::async_driver(INSTALLER, move || {
         let run = Arc::clone(&run);

@@ -71,6 +71,7 @@ struct Computer {
     state: State,
     /// The requests that it has sent to the server.
     requests: u64,
+    cancellations: u64,
     /// The setting at its boot, and what its user has chosen since.
     chosen: Vec<UpdateAction>,
     ready_at: Time,
@@ -124,15 +125,26 @@ impl Updates {
                 task.sleep(Duration::from_millis(1)).await;
                 Ok(Report::State(self.lock().computer(node).state.clone()))
             }
-            Command::Check | Command::Download => {
+            Command::Check => {
                 let newer = self.lock().fetch(node);
-                let millis = if command == Command::Check {
-                    100
-                } else {
-                    2_000
-                };
-                task.sleep(Duration::from_millis(millis)).await;
+                task.sleep(Duration::from_millis(100)).await;
                 newer.map(Report::Newer)
+            }
+            Command::Download => {
+                let cancellations = || self.lock().computer(node).cancellations;
+                let before = cancellations();
+                let newer = self.lock().fetch(node);
+                for _chunk in 0..4 {
+                    task.sleep(Duration::from_millis(500)).await;
+                    if cancellations() != before {
+                        return Ok(Report::Cancelled);
+                    }
+                }
+                newer.map(Report::Newer)
+            }
+            Command::Cancel => {
+                self.lock().computer(node).cancellations += 1;
+                Ok(Report::Cancelled)
             }
             Command::Restart(version) => {
                 let mut shared = self.lock();

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use tokio::sync::watch;
 use update::{Package, Staged};
 
@@ -28,6 +29,8 @@ pub(crate) struct PageMaintenance {
     state: watch::Sender<State>,
     /// Held until its turn comes, so that no other node of this installation deletes it.
     staged: watch::Sender<Option<Staged>>,
+    /// A download ends when this count changes.
+    cancellations: AtomicUsize,
     /// It outlasts other steps, or a restart that fails again would be tried without end.
     failed_update: watch::Sender<Option<Release>>,
 }
@@ -64,6 +67,7 @@ impl PageMaintenance {
             package: updates::package().ok(),
             state: watch::Sender::new(State::Idle(None)),
             staged: watch::Sender::new(None),
+            cancellations: AtomicUsize::new(0),
             failed_update: watch::Sender::new(None),
         }
     }

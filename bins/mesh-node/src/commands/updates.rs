@@ -78,7 +78,7 @@ fn available(package: &Package, release: &Release) -> Output {
 }
 
 fn update_stopped(home: &Path, package: &Package, release: &Release) -> Result<String> {
-    let staged = package.stage(release)?;
+    let staged = package.stage(release, &|| false)?;
     let _lock = Home::open(home)?;
     // Its flags are unknown, and another node may have the default ports.
     let serve = [

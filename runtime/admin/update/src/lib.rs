@@ -72,6 +72,9 @@ pub enum Error {
     /// Another process is staging a version in the same installation.
     #[error("Another update is running. Wait until it has finished.")]
     Busy,
+    /// The caller no longer wanted the download.
+    #[error("The download was cancelled.")]
+    Cancelled,
     /// The new program failed its trial, for this reason.
     #[error("The new version does not start on this computer, so the current one stays: {0}")]
     Trial(String),

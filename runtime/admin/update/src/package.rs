@@ -158,14 +158,19 @@ impl Package {
     }
 
     /// Downloads, verifies and unpacks a release, with each module that is installed now.
+    /// `is_cancelled` is called after each chunk of a download.
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn stage(&self, release: &Release) -> Result<Staged, Error> {
+    pub fn stage(
+        &self,
+        release: &Release,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<Staged, Error> {
         let root = self.can_stage(release)?;
         let version = release.version();
-        let folder = self.name(version);
-        let _lock = versions::stage(&root, release, &folder, &self.archives(version))?;
+        let (folder, archives) = (self.name(version), self.archives(version));
+        let _lock = versions::stage(&root, release, &folder, &archives, is_cancelled)?;
         Staged::open(&self.program_in(&root, &version.to_string()))
     }
 

@@ -120,13 +120,21 @@ impl Release {
     }
 
     /// Saves one of the release's files, and fails unless it matches the manifest.
-    pub(crate) fn download(&self, name: &str, path: &Path) -> Result<(), Error> {
+    pub(crate) fn download(
+        &self,
+        name: &str,
+        path: &Path,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<(), Error> {
         let (entry, url) = (self.entry(name)?, url_of(&self.url, self.version(), name));
         // One extra byte reveals a longer file, and an endless one cannot fill the disk.
         let mut body = get(&self.client, &url)?.take(entry.size.saturating_add(1));
         let mut file = std::fs::File::create(path).map_err(Error::io(path))?;
         let (mut hash, mut buffer) = (Sha256::new(), vec![0; 64 << 10]);
         while let count @ 1.. = body.read(&mut buffer).map_err(|why| failed(&url, &why))? {
+            if is_cancelled() {
+                return Err(Error::Cancelled);
+            }
             hash.update(&buffer[..count]);
             file.write_all(&buffer[..count]).map_err(Error::io(path))?;
         }

@@ -98,6 +98,7 @@ pub(crate) fn stage(
     release: &Release,
     folder: &str,
     archives: &[String],
+    is_cancelled: &dyn Fn() -> bool,
 ) -> Result<File, Error> {
     fs::create_dir_all(root).map_err(Error::io(root))?;
     let lock = File::create(root.join(LOCK)).map_err(Error::io(root))?;
@@ -117,7 +118,7 @@ pub(crate) fn stage(
                 return Err(Error::DiskFull(target));
             }
             let archive = staging.0.join("archive");
-            release.download(name, &archive)?;
+            release.download(name, &archive, is_cancelled)?;
             unpack(&archive, &staging.0).map_err(Error::io(&target))?;
         }
         let unpacked = staging.0.join(folder);

@@ -21,6 +21,8 @@ pub enum Command {
     Download,
     /// Drains the node, and restarts it with this unpacked version. Reports [`Report::Restarting`].
     Restart(String),
+    /// Ends the running download, if there is one. Both commands report [`Report::Cancelled`].
+    Cancel,
 }
 
 /// The result of a command.
@@ -32,6 +34,8 @@ pub enum Report {
     Newer(Option<Release>),
     /// The drain has begun. A new incarnation of the updater learns the outcome.
     Restarting,
+    /// The download has ended early, and left nothing behind.
+    Cancelled,
 }
 
 /// What the updater needs to know about its node.

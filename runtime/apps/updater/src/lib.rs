@@ -19,8 +19,9 @@
 //! No member can hold it back for longer than [`WAIT_MAX`].
 //!
 //! # After restart
-//! It saves nothing. It begins with a check, and assumes that any absent member may be updating. A
-//! version that failed its trial is tried again after a day, or by the next process.
+//! It saves nothing. It cancels any earlier download, begins with a check, and assumes that any
+//! absent member may be updating. A version that failed its trial is tried again after a day, or by
+//! the next process.
 
 mod api;
 pub mod installer;
@@ -142,14 +143,21 @@ impl Updater {
         Ok(ctx.ask(INSTALLER.at(ctx.node()), command, wait, Tag::Step)?)
     }
 
+    fn is_wanted(&self) -> bool {
+        self.is_ordered || self.status.mode == Some(Mode::Install)
+    }
+
     fn on_step(&mut self, ctx: &mut Ctx, report: Result<Report, String>) -> Outcome {
+        let is_wanted = self.is_wanted();
         let release = match report {
             Ok(Report::Newer(release)) => release,
+            // The user has changed their mind again.
+            Ok(Report::Cancelled) if is_wanted => return self.check(ctx),
+            Ok(Report::Cancelled) => return self.rest(ctx, CHECK_EVERY),
             Ok(Report::Restarting | Report::State(_)) => return Ok(()),
             Err(why) => return self.fail(ctx, why),
         };
         self.status.newer = release.as_ref().map(|it| it.version.clone());
-        let is_wanted = self.is_ordered || self.status.mode == Some(Mode::Install);
         match release.map(|Release { obstacle, .. }| obstacle) {
             Some(Some(obstacle)) => self.fail(ctx, obstacle),
             Some(None) if is_wanted && self.status.phase == Phase::Checking => {
@@ -198,12 +206,14 @@ impl Updater {
         let is_on = matches!(state.mode, Some(Mode::Notify | Mode::Install));
         let is_due = self.due <= now || self.due_unix <= ctx.unix_time();
         match phase {
+            Phase::Downloading if !self.is_wanted() => cancel_download(ctx),
             Phase::Checking | Phase::Downloading | Phase::Restarting => Ok(()),
             _ if state.is_restarting => {
                 self.status.phase = Phase::Restarting;
                 Ok(())
             }
             Phase::Starting => {
+                cancel_download(ctx)?;
                 let Some(Release { version, obstacle }) = state.failed else {
                     return self.rest(ctx, SETTLE);
                 };
@@ -276,6 +286,10 @@ impl Updater {
 fn inspect(ctx: &mut Ctx) -> Outcome {
     let driver = INSTALLER.at(ctx.node());
     Ok(ctx.ask(driver, &Command::Inspect, REPLY_WAIT, Tag::State)?)
+}
+
+fn cancel_download(ctx: &mut Ctx) -> Outcome {
+    Ok(ctx.tell(INSTALLER.at(ctx.node()), &Command::Cancel)?)
 }
 
 /// The other computers whose updaters are reachable.

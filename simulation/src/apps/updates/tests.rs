@@ -1,9 +1,11 @@
 //! Tests that take hours of virtual time, and tests of the checks themselves. The scenario files
 //! that begin with 117 have the rest.
 
-use super::UpdateAction::{self, Automatic, Install, Notify, Publish, PublishBroken, Withdraw};
+use super::UpdateAction::{
+    self, Automatic, Install, Notify, Off, Publish, PublishBroken, Withdraw,
+};
 use crate::tests::met;
-use crate::{Mesh, secs};
+use crate::{Mesh, millis, secs};
 use actor::{Actor, Context, Name, Outcome, Registration, Sender};
 use serde::{Deserialize, Serialize};
 use updater::{Answer, Message, Mode, Phase, Request, Status, UPDATER, Verdict};
@@ -41,6 +43,46 @@ fn notify_checks_daily_and_installs_nothing() {
     mesh.act_on_updates(0, Publish);
     assert_eq!(after(&mut mesh, 24 * HOUR), [0, 1, 2]);
     assert_eq!(status(&mesh).newer.as_deref(), Some("1"));
+}
+
+/// A node whose download has just begun, and takes two seconds.
+fn downloading(cause: UpdateAction) -> Mesh {
+    let mut mesh = providers(1, &[Publish]);
+    after(&mut mesh, MINUTE);
+    mesh.act_on_updates(0, cause);
+    mesh.run_for(millis(200));
+    assert_eq!(status(&mesh).phase, Phase::Downloading);
+    mesh
+}
+
+#[test]
+fn turning_install_off_cancels_the_download() {
+    for setting in [Off, Notify] {
+        let mut mesh = downloading(Automatic);
+        mesh.act_on_updates(0, setting);
+        after(&mut mesh, 1);
+        let Status { phase, failure, .. } = status(&mesh);
+        assert_eq!((phase, failure), (Phase::Idle, None));
+        assert_eq!(after(&mut mesh, HOUR), [0, 1, 2]);
+    }
+}
+
+#[test]
+fn cancelled_download_begins_again_if_it_is_wanted_again() {
+    for action in [Automatic, Install] {
+        let mut mesh = downloading(Automatic);
+        mesh.act_on_updates(0, Off);
+        mesh.run_for(millis(100));
+        mesh.act_on_updates(0, action);
+        assert_eq!(after(&mut mesh, 10), [1, 2, 4]);
+    }
+}
+
+#[test]
+fn ordered_download_ignores_the_setting() {
+    let mut mesh = downloading(Install);
+    mesh.act_on_updates(0, Off);
+    assert_eq!(after(&mut mesh, MINUTE), [1, 2, 2]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use node::updater::Mode;
 use node::updater::installer::{self, Command, Failure, Release, Report};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use update::Staged;
 
 impl PageMaintenance {
@@ -65,12 +66,17 @@ impl PageMaintenance {
         match command {
             Command::Inspect => Ok(Report::State(self.inspect())),
             Command::Check | Command::Download => {
+                let before = self.cancellations.load(Relaxed);
+                let is_cancelled = || self.cancellations.load(Relaxed) != before;
                 let Some(release) = updates::newer_release(package)? else {
                     return Ok(Report::Newer(None));
                 };
                 let version = release.version().to_string();
                 match *command == Command::Download {
-                    true => drop(self.staged.send_replace(Some(package.stage(&release)?))),
+                    true => match package.stage(&release, &is_cancelled) {
+                        Err(update::Error::Cancelled) => return Ok(Report::Cancelled),
+                        staged => drop(self.staged.send_replace(Some(staged?))),
+                    },
                     false => tracing::info!(target: "node", "version {version} is available"),
                 }
                 let obstacle = package.can_stage(&release).err().map(|it| it.to_string());
@@ -83,6 +89,10 @@ impl PageMaintenance {
                 self.begin(update, || Ok(())).map_err(anyhow::Error::msg)?;
                 tracing::info!(target: "node", "restarting with version {version}");
                 Ok(Report::Restarting)
+            }
+            Command::Cancel => {
+                self.cancellations.fetch_add(1, Relaxed);
+                Ok(Report::Cancelled)
             }
         }
     }
