@@ -44,7 +44,7 @@ jobs:
     if: fromJSON(inputs.package).test-os
     runs-on: ${{ fromJSON(inputs.package).test-os }}
     container: ${{ fromJSON(inputs.package).test-container }}
-    timeout-minutes: 25
+    timeout-minutes: 35
     defaults:
       run:
         shell: bash

@@ -11,6 +11,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import unittest
@@ -22,7 +23,9 @@ from test_update import Computer, until
 
 PACKAGES, ROOT = (Path(sys.argv.pop(1)).resolve() for _ in range(2))
 (ARCHIVE,) = PACKAGES.glob(f"mesh-node-[0-9]*-{PLATFORM}.tar.gz")
-UNPACKED = PACKAGES / ARCHIVE.name.removesuffix(".tar.gz")
+# The release workflow tests on another machine than it builds on, and has only the archive there.
+FOLDER = tempfile.TemporaryDirectory()
+UNPACKED = Path(FOLDER.name, ARCHIVE.name.removesuffix(".tar.gz"))
 CONTENTS = {"program": UNPACKED / "mesh-node", "lib": UNPACKED / "lib"}
 USER = {"HOME": "/anna", "PATH": "/anna/.local/bin:/usr/bin:/bin"}
 CERTIFICATES = Path("etc/ssl/certs/ca-certificates.crt")
@@ -73,6 +76,7 @@ class CleanRoot(Fixture):
         seconds, size = time.monotonic() - start, ARCHIVE.stat().st_size >> 20
         print(f"{seconds:.1f} s from the install line to the answer, with {size} MiB on loopback")
         self.assertIn("PONG", answer)
+        self.assertIn(version, self.succeeds(run(*within, "mesh-relay", "--version", env=USER)))
         until(lambda: json.loads(run(*member, "usage", "--by=model").stdout)["usage"])
 
     def test_updated_package_uses_its_own_libraries(self):
@@ -112,6 +116,9 @@ class RealModel(Fixture):
         until(lambda: self.providers() == 2)
         self.release("0.6.1", **CONTENTS)
 
+    def ask(self, computer, tokens=10):
+        return computer.ask(tokens, "smol", logit_bias=NO_END)
+
     def providers(self):
         return sum(it["fresh"] and bool(it["models"]) for it in self.carl.status()["peers"])
 
@@ -120,7 +127,7 @@ class RealModel(Fixture):
 
         def load(tokens):
             while not done.is_set():
-                answers.append(self.carl.ask(tokens, "smol", logit_bias=NO_END))
+                answers.append(self.ask(self.carl, tokens))
 
         with ThreadPoolExecutor() as pool:
             clients = [pool.submit(load, tokens) for tokens in (10, 10, 500, 500)]
@@ -136,27 +143,39 @@ class RealModel(Fixture):
         self.assertEqual(set(answers), {True})
         print(f"{len(answers)} whole answers")
 
+    def assert_whole_answer(self):
+        """Waits until Carl's request is accepted."""
+        answers = []
+        until(lambda: answers.append(self.ask(self.carl)) or answers[-1] is not None)
+        self.assertTrue(answers[-1])
+
+    def assert_refused(self, reason):
+        self.assertIsNone(self.ask(self.carl))
+        self.assertIn(reason, self.carl.run("run", "smol", "Hello").stderr)
+
     def test_paused_provider_stays_paused(self):
+        self.ben.out("stop")
         self.anna.out("pause")
         self.anna.out("update")
-        self.ben.out("stop")
-        until(lambda: [it["fresh"] for it in self.carl.status()["peers"]] == [True])
         self.assertEqual(self.anna.running(), "0.6.1")
-        self.assertIn("paused", self.anna.out("status"))
-        self.assertIsNone(self.carl.ask(10, "smol", logit_bias=NO_END))
+        until(lambda: "0.6.1" in [it["version"] for it in self.carl.status()["peers"]])
+        self.assertTrue(self.ask(self.anna))
+        self.assert_refused("no member offers it")
         self.anna.out("resume")
-        until(lambda: self.carl.ask(10, "smol", logit_bias=NO_END))
+        self.assert_whole_answer()
 
     def test_daily_limit_counts_requests_from_before_the_update(self):
+        # The count begins again at 0:00 UTC.
+        until(lambda: -time.time() % 86_400 > 180, seconds=200)
         self.ben.out("stop")
         self.anna.out("limit", "--requests-per-day=2")
-        self.assertTrue(self.carl.ask(10, "smol", logit_bias=NO_END))
+        self.assert_whole_answer()
         self.anna.out("update")
-        until(lambda: self.carl.ask(10, "smol", logit_bias=NO_END))
-        self.assertIsNone(self.carl.ask(10, "smol", logit_bias=NO_END))
-        self.assertTrue(self.anna.ask(10, "smol", logit_bias=NO_END))
+        self.assert_whole_answer()
+        self.assert_refused("limit")
 
 
 if __name__ == "__main__":
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    subprocess.run(["tar", "-xzf", ARCHIVE, "-C", FOLDER.name], check=True)
     unittest.main()

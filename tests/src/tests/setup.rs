@@ -10,7 +10,7 @@ use std::process::Command;
 fn first_line(target: &str, programs: &[(&str, &str)]) -> String {
     let home = Folder::new();
     // The system's folders may have a Rust of their own.
-    for name in ["bash", "sh", "make", "sed", "dirname", "uname"] {
+    for name in ["bash", "sh", "make", "sed", "dirname", "uname", "id"] {
         let mut places = ["/usr/bin", "/bin"]
             .map(|it| Path::new(it).join(name))
             .into_iter();
@@ -53,4 +53,11 @@ fn the_first_line_says_how_to_get_rust() {
     ];
     let line = first_line("test", &offline);
     assert!(line.contains("`rustup toolchain install 1."), "{line}");
+}
+
+/// The release workflow runs it with sudo, which hides the user's Rust.
+#[test]
+fn testing_a_finished_package_needs_no_rust() {
+    let line = first_line("debian", &[]);
+    assert!(line.starts_with("Install g++"), "{line}");
 }
