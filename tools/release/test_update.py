@@ -313,6 +313,7 @@ class Update(Fixture):
             self.assertEqual(it.page()("/api/restore", file.read_bytes())[0], 200)
             self.fails(update.result(), "interrupted")
         until(lambda: it.run("identity", "show").stdout == identity and it.is_ready())
+        until(lambda: it.status()["update"]["phase"] == "idle")
         may_go_on.set()
         self.assert_download_is_cancelled(it)
         self.assertEqual((it.current(), it.running()), ("0.6.0", "0.6.0"))

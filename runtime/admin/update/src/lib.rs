@@ -72,7 +72,7 @@ pub enum Error {
     /// Another process is staging a version in the same installation.
     #[error("Another update is running. Wait until it has finished.")]
     Busy,
-    /// The caller no longer wanted the download.
+    /// The caller has cancelled the download.
     #[error("The download was cancelled.")]
     Cancelled,
     /// The new program failed its trial, for this reason.

@@ -10,7 +10,7 @@
 //! | Downloading | Restarting  | it was ordered                                           |
 //! | Downloading | Waiting     | it was not                                               |
 //! | Waiting     | Restarting  | it is this computer's turn, or the user orders it        |
-//! | any         | Idle        | a step fails, or `install` is turned off                 |
+//! | any         | Idle        | a step fails, or `install` is off and nobody ordered it  |
 //!
 //! # Invariants
 //! The release server is contacted only on the user's order or setting. Unless the user orders it,
@@ -179,6 +179,8 @@ impl Updater {
     }
 
     fn fail(&mut self, ctx: &mut Ctx, why: String) -> Outcome {
+        // A download outlives a wait that has timed out, and would block the next one.
+        cancel_download(ctx)?;
         self.status.failure = Some(why);
         self.backoff = (self.backoff * 2).clamp(RETRY, CHECK_EVERY);
         self.rest(ctx, self.backoff)
@@ -213,7 +215,6 @@ impl Updater {
                 Ok(())
             }
             Phase::Starting => {
-                cancel_download(ctx)?;
                 let Some(Release { version, obstacle }) = state.failed else {
                     return self.rest(ctx, SETTLE);
                 };
@@ -315,6 +316,7 @@ impl Actor for Updater {
     fn start(&mut self, ctx: &mut Ctx) -> Outcome {
         (self.started, self.peers) = (ctx.uptime(), Peers::new(ctx.uptime()));
         ctx.watch_group(UPDATER)?;
+        cancel_download(ctx)?;
         inspect(ctx)
     }
 

@@ -86,6 +86,17 @@ fn ordered_download_ignores_the_setting() {
 }
 
 #[test]
+fn start_and_failure_cancel_any_stray_download() {
+    let cancellations = |mesh: &Mesh| mesh.updates().computer(0).cancellations;
+    let mut mesh = downloading(Install);
+    assert_eq!(cancellations(&mesh), 1);
+    mesh.act_on_updates(0, Withdraw);
+    after(&mut mesh, MINUTE);
+    assert!(status(&mesh).failure.is_some());
+    assert_eq!(cancellations(&mesh), 2);
+}
+
+#[test]
 fn sleep_counts_towards_the_next_check() {
     let mut mesh = providers(1, &[Notify]);
     assert_eq!(after(&mut mesh, MINUTE), [0, 1, 1]);
