@@ -294,6 +294,37 @@ void check_attention(int seed, bool has_kernel, Errors & errors) {
     }
 }
 
+// A shared prefill divides a prompt into other batches, and must still write the same text.
+void check_batches(int seed) {
+    Case it("batches", seed);
+    constexpr int SIZE = 64, CELLS = 64;
+    const int heads = it.between(1, 5);
+    const auto filled = [&](ggml_type type, int a, int b, Floats numbers) {
+        ggml_tensor * tensor = it.place(it.tensor(type, a, b));
+        numbers.resize(a * b);
+        Case::fill(tensor, numbers);
+        return tensor;
+    };
+    ggml_tensor * k = filled(GGML_TYPE_F16, SIZE, CELLS, it.numbers(SIZE * CELLS, 1));
+    ggml_tensor * v = filled(GGML_TYPE_F16, SIZE, CELLS, it.numbers(SIZE * CELLS, 1));
+    const Floats queries = it.numbers(SIZE * heads * CELLS, 4);
+    Floats mask(CELLS * CELLS);
+    for (size_t at = 0; at < mask.size(); at++) {
+        mask[at] = at % CELLS <= at / CELLS ? 0 : -INFINITY;
+    }
+    const auto attend = [&](int tokens) {
+        ggml_context * context = it.context.get();
+        ggml_tensor * q = it.place(it.tensor(GGML_TYPE_F32, SIZE, heads, tokens));
+        ggml_backend_tensor_set(q, queries.data(), 0, ggml_nbytes(q));
+        ggml_backend_view_init(q = ggml_permute(context, q, 0, 2, 1, 3));
+        ggml_tensor * m = filled(GGML_TYPE_F16, CELLS, tokens, mask);
+        return it.compute(it.place(ggml_flash_attn_ext(context, q, k, v, m, 0.125f, 0, 0)), ~0u, 1);
+    };
+    const Floats whole = attend(48), part = attend(it.between(30, 38));
+    it.require(std::equal(part.begin(), part.end(), whole.begin()),
+               "the size of a prompt's batch changes the result");
+}
+
 // Whether llama.cpp would copy an operation's weights into one of ggml's own layouts.
 bool is_repacked(const ggml_tensor * op, uint32_t kernels) {
     auto * extras = function_of_backend<ggml_backend_buffer_type_t *(ggml_backend_dev_t)>(
@@ -538,6 +569,9 @@ int main(int count, char ** arguments) {
     const int first = atoi(arguments[1]);
     for (int seed = first; seed < first + atoi(arguments[2]); seed++) {
         check_attention(seed, has_vectors, attention);
+        if (has_vectors) {
+            check_batches(seed);
+        }
         check_delta_net(seed, has_vectors, recurrent);
         check_convolution(seed, has_vectors, recurrent);
         check_state_copies(seed, has_vectors, recurrent);

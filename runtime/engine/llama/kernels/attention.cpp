@@ -316,7 +316,10 @@ void attend(const Shape & shape, const Tile & tile, const State & state, int par
     for (; block->count > 0; std::swap(block, next)) {
         scanner.next(*next);
         const Rows rows = { block->rows, block->count };
-        const bool is_direct = rows.count <= DIRECT_MAX && (size | shape.value_size) % BLOCK == 0;
+        // A batch of a prompt may end just inside a block. Its few rows there must round as they
+        // would in a longer batch, so a masked block follows the size of the whole tile.
+        const int count = block->is_masked ? tile.tokens * shape.group : rows.count;
+        const bool is_direct = count <= DIRECT_MAX && (size | shape.value_size) % BLOCK == 0;
         Visible visible[DIRECT_MAX];
         for (int i = 0; is_direct && block->is_masked && i < rows.count; i++) {
             visible[i] = visible_cells(block->masks[i], block->cells);
