@@ -116,8 +116,9 @@ class RealModel(Fixture):
         until(lambda: self.providers() == 2)
         self.release("0.6.1", **CONTENTS)
 
-    def ask(self, computer, tokens=10):
-        return computer.ask(tokens, "smol", logit_bias=NO_END)
+    def ask(self, computer, tokens=10, sentences=1):
+        messages = [{"role": "user", "content": "The quick brown fox jumps. " * sentences}]
+        return computer.ask(tokens, "smol", messages=messages, logit_bias=NO_END)
 
     def providers(self):
         return sum(it["fresh"] and bool(it["models"]) for it in self.carl.status()["peers"])
@@ -125,12 +126,14 @@ class RealModel(Fixture):
     def test_member_gets_every_answer_while_both_providers_update(self):
         providers, done, answers = (self.anna, self.ben), threading.Event(), []
 
-        def load(tokens):
+        def load(tokens, sentences):
             while not done.is_set():
-                answers.append(self.ask(self.carl, tokens))
+                answers.append(self.ask(self.carl, tokens, sentences))
 
         with ThreadPoolExecutor() as pool:
-            clients = [pool.submit(load, tokens) for tokens in (10, 10, 500, 500)]
+            # The last prompt has about 3,000 tokens.
+            sizes = [(10, 1), (10, 1), (500, 1), (500, 500)]
+            clients = [pool.submit(load, *it) for it in sizes]
             try:
                 for it in providers:
                     it.out("config", "set", "auto_update", "install")
