@@ -10,7 +10,7 @@
 //! | Downloading | Restarting  | it was ordered                                           |
 //! | Downloading | Waiting     | it was not                                               |
 //! | Waiting     | Restarting  | it is this computer's turn, or the user orders it        |
-//! | any         | Idle        | a step fails, or `install` is off and nobody ordered it  |
+//! | any         | Idle        | a step fails, or an automatic update is turned off       |
 //!
 //! # Invariants
 //! The release server is contacted only on the user's order or setting. Unless the user orders it,
@@ -179,7 +179,7 @@ impl Updater {
     }
 
     fn fail(&mut self, ctx: &mut Ctx, why: String) -> Outcome {
-        // A download outlives a wait that has timed out, and would block the next one.
+        // After a timeout the download is still running, and would block the next one.
         cancel_download(ctx)?;
         self.status.failure = Some(why);
         self.backoff = (self.backoff * 2).clamp(RETRY, CHECK_EVERY);
