@@ -22,7 +22,7 @@ use messages::{Address, Message, NodeId, QueryId, RecordClass, Refusal, RequestI
 use messages::{
     NetworkView, access, gossip_store, lender, peer_session, splitter, stage_host, steward,
 };
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Roughly the number of actors involved in one command.
 const RECENT_MAX: usize = 5;
@@ -120,6 +120,8 @@ pub(crate) struct Reasons {
     pub(crate) taken: BTreeMap<Address, u64>,
     /// The kinds of optional traffic that the node has sent.
     pub(crate) sent: Vec<Switched>,
+    /// The requests that have waited for a computer to wake.
+    pub(crate) waking: BTreeSet<RequestId>,
     /// Responses to commands, captured when sent because simulated nodes have no control socket.
     #[cfg(test)]
     pub(crate) printed: Vec<control::Answer>,
@@ -317,6 +319,10 @@ impl World {
             && !matches!(**answer, control::Answer::Snapshot(_))
         {
             reasons.answers.push((**answer).clone());
+        } else if let Message::Gateway(gateway::Command::Interim(request, interim)) = message
+            && matches!(interim, gateway::Interim::Waking { .. })
+        {
+            reasons.waking.insert(*request);
         } else if let Message::Stream(_, Command::Refuse(why)) = message {
             reasons.refusals.push(why.clone());
         } else if let Message::Stream(_, Command::Reply(JobReply::Refused(refused))) = message {

@@ -369,7 +369,9 @@ fn has_neighbour(mesh: &Mesh, since: &SinceBaseline, asker: NodeIndex, sleeper: 
     let is_cut = |node| mesh.is_cut(node, sleeper);
     let near = mesh.peers(asker).into_iter().chain([asker]);
     let mut near = near.filter(|it| *it != sleeper && lan(*it) == lan(sleeper));
-    let is_well = |it: NodeIndex| !is_cut(it) && !since.askers.contains_key(&it);
+    let is_well = |it: NodeIndex| {
+        !is_cut(it) && !since.askers.contains_key(&it) && !mesh.has_spent_wakes(it, sleeper)
+    };
     !is_cut(asker) && (lan(asker) == lan(sleeper) || near.clone().count() > 0 && near.all(is_well))
 }
 
@@ -385,6 +387,7 @@ impl Reference {
             let is_sleeping = mesh.is_asleep(*provider) && !self.since.struck.contains(provider);
             is_sleeping
                 && !is_forgotten
+                && !mesh.has_spent_wakes(*asker, *provider)
                 && !mesh.is_cut(*asker, *provider)
                 && !self.since.paths.contains(&(*asker, *provider))
                 && mesh.is_member(*asker)

@@ -6,11 +6,14 @@ use crate::mesh::settings::Cause;
 use crate::models::Model;
 use lending::{Account, Used};
 use messages::observer::{Asker, Fact, Input, ModelFact, ModelState, Snapshot};
+use messages::waker::Sleep;
 use messages::{Accepting, Address, Hold, Message, QueryId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The idle time after which a computer with `when-idle` starts lending.
 const IDLE_AFTER_US: u64 = 300_000_000;
+/// How often a member may wake one computer in an hour.
+const WAKES_MAX: usize = 30;
 
 impl Mesh {
     pub(crate) fn runs(&self, node: NodeIndex) -> bool {
@@ -19,6 +22,15 @@ impl Mesh {
 
     pub(crate) fn is_asleep(&self, node: NodeIndex) -> bool {
         self.world.nodes[node].clock.asleep_since().is_some()
+    }
+
+    /// Whether a node says that it has reached the wake limit, and enough requests explain that.
+    /// A request wakes a computer once, and may come from another node.
+    pub(super) fn has_spent_wakes(&self, node: NodeIndex, sleeper: NodeIndex) -> bool {
+        let all = (0..self.world.nodes.len()).filter_map(|it| self.reasons(it));
+        let mut shown = self.status(node).into_iter().flat_map(Snapshot::sleepers);
+        all.map(|it| it.waking.len()).sum::<usize>() >= WAKES_MAX
+            && shown.any(|it| it.node == self.id(sleeper) && it.state == Sleep::WokenTooOften)
     }
 
     pub(crate) fn is_member(&self, node: NodeIndex) -> bool {
