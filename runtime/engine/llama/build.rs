@@ -11,7 +11,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=src/chat");
     println!("cargo::rerun-if-changed=src/speculation/nextn.cpp");
-    println!("cargo::rerun-if-changed=src/layers/callback.cpp");
+    println!("cargo::rerun-if-changed=src/graph/callback.cpp");
     #[cfg(feature = "llama")]
     kernels::compile()?;
     #[cfg(feature = "llama")]
@@ -135,7 +135,7 @@ mod chat {
             .warnings(false)
             .includes(folders.map(|folder| llama.join(folder)))
             .files(["chat", "tools"].map(|name| format!("src/chat/{name}.cpp")))
-            .files(["src/speculation/nextn.cpp", "src/layers/callback.cpp"])
+            .files(["src/speculation/nextn.cpp", "src/graph/callback.cpp"])
             .compile("mesh_chat");
         Ok(())
     }

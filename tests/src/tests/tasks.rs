@@ -43,7 +43,7 @@ const DOCUMENTS: [&str; 2] = [
 ];
 
 #[test]
-fn documents_are_ranked_as_by_llama_cpp_and_counted() {
+fn documents_get_the_publishers_scores_and_are_counted() {
     let client = Node::serve(&Folder::new(), &[]);
     let server = provider(&client, "tasks/reranker.gguf");
     client.wait_for_model("reranker", true);
@@ -52,8 +52,8 @@ fn documents_are_ranked_as_by_llama_cpp_and_counted() {
         "/v1/rerank",
         &json!({ "query": QUERY, "documents": DOCUMENTS }),
     );
-    // What llama.cpp's server b9222 gives for this file.
-    for (at, (index, score)) in [(1, -3.068), (0, -6.863)].into_iter().enumerate() {
+    // From the model's card.
+    for (at, (index, score)) in [(1, 8.607), (0, -4.320)].into_iter().enumerate() {
         let result = &ranked["results"][at];
         let distance = result["relevance_score"].as_f64().expect("a score") - score;
         assert!(

@@ -1,8 +1,12 @@
 //! Compute devices and their backend features. ggml reports most features only in its log.
 
+mod check;
+
 use super::native;
+pub(super) use check::find_mismatch;
+use findshlibs::{SharedLibrary, TargetSharedLibrary};
 use llama_cpp_2::LlamaBackendDeviceType;
-use messages::Label;
+use messages::{Digest, Label};
 use models::ipc::bench::FEATURES_MAX;
 use models::ipc::process::{Device, DeviceKind};
 use platform::Locked;
@@ -55,7 +59,9 @@ pub(super) fn list() -> Vec<(Device, bool)> {
         .map(|it| lacks_code(&it.name, &features, &build));
     let repeated = repeated(&Vec::from_iter(native::slots().into_iter().zip(is_late)));
     let wide = |bytes: usize| u64::try_from(bytes).unwrap_or(u64::MAX);
+    let software = software();
     let devices = found.into_iter().map(|device| Device {
+        software,
         name: Label::truncated(&device.name),
         description: Label::truncated(device.description.trim()),
         kind: match device.device_type {
@@ -69,6 +75,34 @@ pub(super) fn list() -> Vec<(Device, bool)> {
         free: wide(device.memory_free),
     });
     devices.zip(repeated).collect()
+}
+
+/// Identifies this program and the libraries that it has loaded, among them the GPUs' drivers.
+/// ggml does not report a driver's version.
+fn software() -> u64 {
+    let mut all = Vec::new();
+    TargetSharedLibrary::each(|library| {
+        // Not every library has a build id.
+        let file = std::fs::metadata(library.name()).ok();
+        let stamp = file.map(|it| (it.len(), it.modified().ok()));
+        all.push(
+            library
+                .id()
+                .map_or_else(|| format!("{stamp:?}"), |id| id.to_string()),
+        );
+    });
+    all.sort();
+    Digest::of(
+        "mesh-node software",
+        &[VERSION.as_bytes(), all.concat().as_bytes()],
+    )
+    .short()
+}
+
+/// Describes everything that decides how a process computes on these GPUs, or on the processor.
+pub(super) fn build_with_driver(gpus: &[String]) -> String {
+    let driver = (!gpus.is_empty()).then(|| (software(), features()));
+    format!("{VERSION} {} {driver:?}", native::build(gpus))
 }
 
 /// Whether a GPU is newer than the architectures that the CUDA backend was built for. Its driver
@@ -104,6 +138,7 @@ fn repeated(devices: &[(Option<String>, bool)]) -> Vec<bool> {
     ranked().map(is_repeated).collect()
 }
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CAPABILITY: &str = ", compute capability ";
 
 #[cfg(test)]

@@ -7,36 +7,28 @@
 
 mod layout;
 
+use crate::graph::{self, Node, Watcher, name};
 use crate::llama::{BatchToken, Fault, Llama, wide};
 use layout::{F32, Write};
 use llama_cpp_sys_2 as sys;
+use messages::Digest;
 use std::collections::BTreeSet;
-use std::ffi::{CStr, c_void};
 use std::ops::Range;
-use std::ptr;
 
-pub(super) use layout::Layout;
-
-unsafe extern "C" {
-    fn mesh_set_callback(
-        context: *mut sys::llama_context,
-        callback: sys::ggml_backend_sched_eval_callback,
-        data: *mut c_void,
-    );
-}
-
-type Node = *mut sys::ggml_tensor;
+pub(super) use layout::{Head, Layout};
 
 /// The layers to compute for a batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Layers<'a> {
     /// The number of layers to skip, and their results, which [`Layout::check`] has accepted.
     pub(super) after: Option<(u32, &'a [u8])>,
-    /// The number of layers after which a helper stops.
-    pub(super) until: Option<u32>,
+    /// The results to return.
+    pub(super) wanted: Option<Head>,
+    /// Whether to stop once those are complete, as a helper does.
+    pub(super) stops: bool,
 }
 
-/// Evaluates one sequence's batch. Returns a helper's results. After a failure the caller must
+/// Evaluates one sequence's batch. Returns the wanted results. After a failure the caller must
 /// truncate the sequence.
 pub(super) fn decode(
     llama: &mut Llama,
@@ -49,7 +41,9 @@ pub(super) fn decode(
 
 /// Evaluates all layers, and returns what they write.
 pub(super) fn learn(llama: &mut Llama, batch: &[BatchToken]) -> Result<Layout, Fault> {
-    Ok(run(llama, batch, Layers::default(), None)?.seen)
+    let mut layout = run(llama, batch, Layers::default(), None)?.seen;
+    layout.writes.sort();
+    Ok(layout)
 }
 
 fn run<'a>(
@@ -61,29 +55,26 @@ fn run<'a>(
     let (from, input) = layers.after.unwrap_or_default();
     let mut tap = Tap {
         from,
-        until: layers.until,
-        input: input.get(size_of::<u32>()..).unwrap_or_default(),
+        until: layers.wanted.map_or(0, |it| it.layers),
+        stops: layers.stops,
+        input,
         expected,
         tokens: batch.len(),
         slots: wide(llama.params.n_seq_max()),
         ..Tap::default()
     };
-    if let Some((until, layout)) = layers.until.zip(expected) {
-        tap.output.reserve_exact(layout.bytes(until, batch.len()));
-        tap.output.extend(until.to_le_bytes());
+    if let Some((head, layout)) = layers.wanted.zip(expected) {
+        tap.output = vec![0; layout.bytes(head.layers, batch.len())];
+        head.write(&mut tap.output);
     }
-    let context = llama.context.pointer().as_ptr();
-    // SAFETY: the callback runs on this thread and is removed before the tap moves. llama.cpp keeps
-    // the graph's nodes for the next batch.
-    let decoded = unsafe {
-        mesh_set_callback(context, Some(on_node), (&raw mut tap).cast());
-        let decoded = llama.decode(batch);
-        mesh_set_callback(context, None, ptr::null_mut());
-        tap.restore_flags();
-        decoded
-    };
+    let decoded = graph::decode(llama, batch, &mut tap);
+    // SAFETY: llama.cpp keeps the graph's nodes for the next batch.
+    unsafe { tap.restore_flags() };
     decoded?;
-    let is_complete = tap.input.is_empty() && tap.is_over == tap.until.is_some();
+    let last = tap.from.max(tap.until);
+    let count = |it: &Layout| it.writes.iter().filter(|it| it.layer < last).count();
+    let is_complete =
+        tap.seen.layers >= last && expected.is_none_or(|it| count(it) == count(&tap.seen));
     match is_complete && !tap.is_broken {
         true => Ok(tap),
         false => Err(Fault::Failed(
@@ -94,9 +85,10 @@ fn run<'a>(
 
 #[derive(Debug, Default)]
 struct Tap<'a> {
+    /// The number of layers in the input, and in the output.
     from: u32,
-    until: Option<u32>,
-    /// The rest of the earlier layers' results.
+    until: u32,
+    stops: bool,
     input: &'a [u8],
     output: Vec<u8>,
     expected: Option<&'a Layout>,
@@ -115,39 +107,59 @@ struct Tap<'a> {
     is_broken: bool,
 }
 
+/// A transfer comes with its offset in the results.
 #[derive(Clone, Copy, Debug)]
 enum Action {
-    Write(Write),
+    Write(Write, usize),
     /// Transfer the output of this many layers.
-    Output(u32),
+    Output(u32, usize),
     Stop,
 }
 
-unsafe extern "C" fn on_node(node: Node, asks: bool, tap: *mut c_void) -> bool {
-    // SAFETY: `run` passed this pointer, and ggml passes a node of the running graph.
-    unsafe {
-        let tap = &mut *tap.cast::<Tap<'_>>();
-        if asks {
-            tap.next = tap.before(node);
-            tap.next.is_some()
-        } else {
-            tap.after(node)
+impl Watcher for Tap<'_> {
+    unsafe fn before(&mut self, node: Node) -> bool {
+        // SAFETY: the node belongs to the running graph.
+        self.next = unsafe { self.action(node) };
+        self.next.is_some()
+    }
+
+    unsafe fn after(&mut self, node: Node) -> bool {
+        // SAFETY: the graph has run up to this node, and no later one has reused its memory.
+        unsafe {
+            self.restore_flags();
+            match self.next.take().filter(|_| !self.is_broken) {
+                Some(Action::Write(write, mut at)) => {
+                    let ways = (write.layer < self.from, write.layer < self.until);
+                    let places = self.places(node, write);
+                    self.is_broken |= places.is_empty();
+                    for place in places {
+                        at += self.transfer((*node).view_src, place, at, ways);
+                    }
+                }
+                Some(Action::Output(layers, at)) => {
+                    let ways = (layers == self.from, layers == self.until);
+                    self.transfer(node, 0..sys::ggml_nbytes(node), at, ways);
+                }
+                Some(Action::Stop) | None => return false,
+            }
         }
+        true
     }
 }
 
 /// Every `node` must belong to the running graph.
 impl Tap<'_> {
     /// Decides whether a node is computed, and whether the graph must pause after it.
-    unsafe fn before(&mut self, node: Node) -> Option<Action> {
+    unsafe fn action(&mut self, node: Node) -> Option<Action> {
         // SAFETY: the node and its sources are alive.
         unsafe {
             let (layer, sources) = (self.seen.layers, (*node).src);
             let sources = || sources.iter().filter(|it| !it.is_null());
             let is_undefined = sources().any(|it| self.skipped.contains(&it.addr()));
             let (write, is_replayed) = (self.write_of(node), layer < self.from);
-            let known = (self.expected).map(|it| it.writes.get(self.seen.writes.len()).copied());
-            let is_unexpected = write.is_some() && known.is_some_and(|it| it != write);
+            let offset = (write.zip(self.expected))
+                .map(|(write, layout)| layout.offset(write, &self.seen.writes, self.tokens));
+            let is_unexpected = offset == Some(None);
             self.is_broken |= !self.is_over && (is_unexpected || is_undefined && !is_replayed);
             if self.is_over || self.is_broken {
                 self.clear_flag(node);
@@ -169,9 +181,7 @@ impl Tap<'_> {
                 return self.on_output(node);
             }
             self.seen.writes.extend(write);
-            write
-                .filter(|_| is_replayed || self.until.is_some())
-                .map(Action::Write)
+            (layer < self.from.max(self.until)).then_some(Action::Write(write?, offset??))
         }
     }
 
@@ -186,15 +196,11 @@ impl Tap<'_> {
         }
         self.seen.layers += 1;
         let layers = self.seen.layers;
-        self.is_over = self.until == Some(layers);
-        if layers != self.from && !self.is_over {
-            return None;
-        }
-        let is_expected = self
-            .expected
-            .is_some_and(|it| it.hidden * self.tokens == bytes);
-        self.is_broken |= !(is_plain && is_expected);
-        Some(Action::Output(layers))
+        self.is_over = self.stops && layers == self.until;
+        let layout = (self.expected).filter(|_| layers == self.from || layers == self.until)?;
+        self.is_broken |= !is_plain || layout.hidden * self.tokens != bytes;
+        let at = layout.bytes(layers, self.tokens).saturating_sub(bytes);
+        Some(Action::Output(layers, at))
     }
 
     /// Describes a node that writes this batch's tokens or state to the cache.
@@ -211,35 +217,12 @@ impl Tap<'_> {
                 && !(is_state && (*node).view_offs >= self.slots * row);
             is_write.then(|| Write {
                 layer: self.seen.layers,
+                tensor: Digest::of("mesh-node tensor", &[name(cache).as_bytes()]).short(),
                 kind: kind(cache),
                 row,
                 is_state,
             })
         }
-    }
-
-    /// Returns whether the graph should continue.
-    unsafe fn after(&mut self, node: Node) -> bool {
-        // SAFETY: the graph has run up to this node, and no later one has reused its memory.
-        unsafe {
-            self.restore_flags();
-            match self.next.take().filter(|_| !self.is_broken) {
-                Some(Action::Write(write)) => {
-                    let (is_in, is_out) = (write.layer < self.from, self.until.is_some());
-                    let places = self.places(node, write);
-                    self.is_broken |= places.is_empty();
-                    for place in places {
-                        self.transfer((*node).view_src, place, is_in, is_out);
-                    }
-                }
-                Some(Action::Output(layers)) => {
-                    let place = 0..sys::ggml_nbytes(node);
-                    self.transfer(node, place, layers == self.from, self.is_over);
-                }
-                Some(Action::Stop) | None => return false,
-            }
-        }
-        true
     }
 
     /// The byte ranges of the cache that a write covers. Empty if it has an unknown form.
@@ -266,26 +249,34 @@ impl Tap<'_> {
         }
     }
 
-    /// Fills a part of a tensor from the input, appends it to the output, or both.
-    unsafe fn transfer(&mut self, tensor: Node, place: Range<usize>, is_in: bool, is_out: bool) {
+    /// Fills a part of a tensor from the input, copies it to the output, or both. Returns its size.
+    unsafe fn transfer(
+        &mut self,
+        tensor: Node,
+        place: Range<usize>,
+        at: usize,
+        (is_in, is_out): (bool, bool),
+    ) -> usize {
         let (start, length) = (place.start, place.len());
+        let input = self.input.get(at..at + length).filter(|_| is_in);
+        let output = self.output.get_mut(at..at + length).filter(|_| is_out);
         // SAFETY: the range is within the tensor, and each buffer has its length.
         unsafe {
-            if place.end > sys::ggml_nbytes(tensor) || is_in && self.input.len() < length {
-                self.is_broken = true;
-            } else if is_in {
-                let bytes;
-                (bytes, self.input) = self.input.split_at(length);
-                sys::ggml_backend_tensor_set(tensor, bytes.as_ptr().cast(), start, length);
-                self.output
-                    .extend_from_slice(if is_out { bytes } else { &[] });
-            } else {
-                let before = self.output.len();
-                self.output.resize(before + length, 0);
-                let to = self.output[before..].as_mut_ptr();
-                sys::ggml_backend_tensor_get(tensor, to.cast(), start, length);
+            self.is_broken |= place.end > sys::ggml_nbytes(tensor)
+                || (input.is_some(), output.is_some()) != (is_in, is_out);
+            match (input, output) {
+                _ if self.is_broken => {}
+                (Some(input), output) => {
+                    sys::ggml_backend_tensor_set(tensor, input.as_ptr().cast(), start, length);
+                    output.into_iter().for_each(|it| it.copy_from_slice(input));
+                }
+                (None, Some(to)) => {
+                    sys::ggml_backend_tensor_get(tensor, to.as_mut_ptr().cast(), start, length);
+                }
+                (None, None) => {}
             }
         }
+        length
     }
 
     unsafe fn clear_flag(&mut self, node: Node) {
@@ -303,14 +294,6 @@ impl Tap<'_> {
             unsafe { (*node).flags |= COMPUTE };
         }
     }
-}
-
-/// # Safety
-/// The tensor must outlive the name.
-unsafe fn name<'a>(tensor: Node) -> &'a str {
-    // SAFETY: ggml terminates every name.
-    let name = unsafe { CStr::from_ptr(sys::ggml_get_name(tensor)) };
-    name.to_str().unwrap_or_default()
 }
 
 /// # Safety

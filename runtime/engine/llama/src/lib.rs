@@ -11,6 +11,7 @@ mod bench;
 mod budget;
 mod calls;
 mod chat;
+mod comparison;
 mod context;
 mod document;
 mod fit;
@@ -20,6 +21,7 @@ mod fit;
 mod forge;
 mod gpus;
 mod grammar;
+mod graph;
 mod heartbeat;
 mod helper;
 mod job;
@@ -52,6 +54,7 @@ mod state_format;
 mod state_layout;
 mod state_rows;
 mod swap;
+mod token_types;
 mod transcript;
 mod vision;
 mod whisper;
@@ -95,6 +98,7 @@ pub fn engine_main() -> ExitCode {
 }
 
 fn run() -> Result<(), String> {
+    sandbox::close_inherited();
     let pipes = Pipes::own().map_err(|error| error.to_string())?;
     native::print_to_log();
     let last = std::env::args().next_back().unwrap_or_default();
@@ -112,6 +116,14 @@ fn run() -> Result<(), String> {
             let heartbeat = enter(&both.0, &pipes)?;
             thread("commands", move || read_commands(&pipes, |_| false))?;
             bench::run((&both.0, &both.1), task, &heartbeat)?;
+            sandbox::end()
+        }
+        Some(ToChild::Check(setup)) => {
+            let heartbeat = enter(&setup, &pipes)?;
+            let mismatch = gpus::find_mismatch(setup.gpus.first().ok_or("no GPU is named")?)?;
+            heartbeat.send(&FromChild::Checked(
+                mismatch.as_deref().map(messages::Label::truncated),
+            ));
             sandbox::end()
         }
         Some(ToChild::Confine) => {

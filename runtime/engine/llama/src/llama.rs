@@ -24,7 +24,6 @@ use llama_cpp_2::mtmd::{MtmdContext, MtmdInputChunks};
 use llama_cpp_2::token::LlamaToken;
 use llama_cpp_2::token_type::LlamaTokenAttr;
 use llama_cpp_2::vocab::VocabType;
-use messages::unserved::NO_DRIVER;
 use models::config::rooms::Tried;
 use models::config::{Allocation, CHUNK_MAX};
 use models::gguf::{CacheType, window_of};
@@ -333,8 +332,12 @@ impl Llama {
     }
 
     /// The model's pooled output for a whole text.
-    fn pool(&mut self, tokens: &[i32]) -> Result<Vec<f32>, String> {
-        let read = self.decode(&alone(tokens, true));
+    fn pool(
+        &mut self,
+        tokens: &[i32],
+        decode: fn(&mut Self, &[BatchToken]) -> Result<(), Fault>,
+    ) -> Result<Vec<f32>, String> {
+        let read = decode(self, &alone(tokens, true));
         let vector = read.map(|()| self.context.pooled().to_vec());
         self.keep(0, 0);
         let vector = vector.map_err(|fault| fault.to_string())?;
@@ -345,13 +348,16 @@ impl Llama {
 
     /// A reranker's score for the tokens of a query and a document.
     pub(super) fn score(&mut self, tokens: &[i32]) -> Result<f32, String> {
-        let score = self.pool(tokens)?.first().copied();
+        let score = self
+            .pool(tokens, super::token_types::decode)?
+            .first()
+            .copied();
         (score.filter(|it| it.is_finite())).ok_or_else(|| "the model returned no score".to_owned())
     }
 
     /// The normalised embedding of a text.
     pub(super) fn embed(&mut self, tokens: &[i32]) -> Result<Vec<f32>, String> {
-        let mut vector = self.pool(tokens)?;
+        let mut vector = self.pool(tokens, Self::decode)?;
         let length = vector.iter().map(|part| part * part).sum::<f32>().sqrt();
         if length > 0.0 {
             vector.iter_mut().for_each(|part| *part /= length);
@@ -637,9 +643,10 @@ fn longest(setup: &ModelSetup, room: Allocation, cells: u32) -> u32 {
 /// The indices of the engine's GPUs in llama.cpp's device list.
 pub(super) fn devices(all: &Setup) -> Result<Vec<usize>, String> {
     // Look up by name: a driver that fails to start shifts the indices of other devices.
-    let places = all.gpus.iter().map(|name| {
-        native::place_of(name).ok_or_else(|| format!("{NO_DRIVER}{name} could not start"))
-    });
+    let places = all
+        .gpus
+        .iter()
+        .map(|name| native::place_of(name).ok_or_else(|| native::no_driver(name)));
     places.collect()
 }
 

@@ -50,6 +50,7 @@ pub(super) struct Model {
     /// Whether the last batch was an image, in which case text goes next.
     has_looked: bool,
     support: sharing::Support,
+    origins: sharing::Origins,
 }
 
 impl Model {
@@ -87,6 +88,7 @@ impl Model {
         let pace = Pace::of(llama.batch_max, llama.placed.layers > 0);
         Ok(Self {
             support: sharing::Support::of(&llama, all, setup.run.exact),
+            origins: sharing::Origins::new(&super::gpus::build_with_driver(&all.gpus)),
             tokenizer: Arc::new(tokenizer),
             vocabulary,
             llama,
@@ -102,6 +104,10 @@ impl Model {
 
     pub(super) const fn placed(&self) -> Placed {
         self.llama.placed
+    }
+
+    pub(super) const fn is_split(&self) -> bool {
+        self.llama.partner.is_some()
     }
 
     /// The numbers of drafted and accepted tokens.

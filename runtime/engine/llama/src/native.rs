@@ -156,8 +156,12 @@ pub(super) fn number_among_gpus(name: &str) -> Result<c_int, String> {
     // SAFETY: devices live as long as the process.
     let gpus = devices().filter(|it| kinds.contains(&unsafe { sys::ggml_backend_dev_type(*it) }));
     let found = (0..).zip(gpus).find(|(_, device)| name_of(*device) == name);
-    let (number, _) = found.ok_or_else(|| format!("{NO_DRIVER}{name} could not start"))?;
+    let (number, _) = found.ok_or_else(|| no_driver(name))?;
     Ok(number)
+}
+
+pub(super) fn no_driver(gpu: &str) -> String {
+    format!("{NO_DRIVER}{gpu} could not start")
 }
 
 /// Loads a projector onto this GPU or into main memory. The bindings always pick the first GPU,

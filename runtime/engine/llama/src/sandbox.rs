@@ -14,6 +14,17 @@ use std::time::Duration;
 #[cfg(target_os = "linux")]
 mod linux;
 
+/// Closes every descriptor but the standard streams. The sandbox does not restrict open ones, and a
+/// node passes on those that its own parent left open. Call it before opening any.
+pub(super) fn close_inherited() {
+    #[cfg(unix)]
+    #[expect(unsafe_code, reason = "it closes descriptors that nothing here owns")]
+    // SAFETY: this process has neither opened a file nor started a thread yet.
+    unsafe {
+        close_fds::close_open_fds(3, &[]);
+    }
+}
+
 /// Requests a kill signal when the parent's thread exits. If it has already exited, the next read
 /// finds the pipe closed; other systems rely on that alone.
 pub(super) fn follow_parent() -> Result<(), String> {

@@ -246,7 +246,12 @@ impl Engine {
                 }
             }
             Command::Step(jobs) => self.steps.push_back(jobs),
-            Command::End(job) => self.end(job),
+            Command::End(job) => {
+                self.end(job);
+                if matches!(&self.served, Served::Model(model) if model.is_split()) {
+                    self.heartbeat.send(&FromChild::Ended);
+                }
+            }
             // The parent handles these commands, except the last, which `Pieces` handles.
             Command::Attach | Command::Split(..) | Command::Processes(_) | Command::Cache(..) => {}
         }

@@ -33,6 +33,26 @@ pub(super) fn recode([from, to]: [Encoding; 2], source: &[u8], target: &mut [u8]
     }
 }
 
+/// The numbers in rows of 32-bit floats, or of a cache's type.
+pub(super) fn floats(kind: u32, rows: &[u8]) -> Vec<f32> {
+    let Some(block) = block_bytes(kind) else {
+        return Vec::from_iter(rows.as_chunks().0.iter().map(|it| f32::from_le_bytes(*it)));
+    };
+    let aligned = Vec::from_iter(rows.as_chunks().0.iter().map(|it| u16::from_ne_bytes(*it)));
+    let mut numbers = vec![0.0; rows.len() / block * BLOCK];
+    // SAFETY: `block_bytes` knows only valid types, and both buffers hold this many whole blocks.
+    unsafe {
+        if let Some(decode) = (*sys::ggml_get_type_traits(kind as sys::ggml_type)).to_float {
+            decode(
+                aligned.as_ptr().cast(),
+                numbers.as_mut_ptr(),
+                numbers.len() as i64,
+            );
+        }
+    }
+    numbers
+}
+
 /// Applies the orthonormal Hadamard transform to each `size` numbers. It is its own inverse.
 fn hadamard(numbers: &mut [f32], size: usize) {
     let Some(steps) = size.checked_ilog2() else {

@@ -1,6 +1,9 @@
 //! The model's side of a shared prefill. The worker decides when a batch stops waiting for a
 //! helper's results.
+//!
+//! The provider computes the first batch of an unfamiliar build or back end itself, and compares.
 
+mod origins;
 mod self_test;
 #[cfg(test)]
 mod tests;
@@ -8,7 +11,7 @@ mod tests;
 use super::{Model, digest, places};
 use crate::heartbeat::now;
 use crate::job::Running;
-use crate::layers::{self, Layers, Layout};
+use crate::layers::{self, Head, Layers, Layout};
 use crate::llama::{Fault, Llama, narrow, wide};
 use crate::sandbox::log;
 use crate::sequences::BEGIN_OF_ANSWER;
@@ -17,6 +20,8 @@ use messages::wire::prefill::TOKENS_MIN;
 use messages::{Digest, Micros};
 use models::ipc::protocol::Setup;
 use std::collections::BTreeMap;
+
+pub(super) use origins::Origins;
 
 /// Whether this model can share a prefill on this device.
 #[derive(Debug)]
@@ -33,8 +38,8 @@ pub(crate) struct Shared {
     batch: usize,
     end: usize,
     pub(crate) bounds: Bounds,
-    /// Validated results of the previous node, with their number of layers, by the batch's start.
-    fed: BTreeMap<usize, (u32, Vec<u8>)>,
+    /// Validated results of the previous node, by the batch's start.
+    fed: BTreeMap<usize, (Head, Vec<u8>)>,
 }
 
 /// The outcome of a job's last shared batch.
@@ -92,9 +97,10 @@ impl Model {
             bounds: Bounds::default(),
             fed: BTreeMap::new(),
         });
-        let parts = [&format.0[..], &prompt.0, &batch.to_le_bytes()];
+        let layout = postcard::to_extend(layout, Vec::new()).ok()?;
+        let parts = [&format.0[..], &prompt.0, &batch.to_le_bytes(), &layout];
         Some(Terms {
-            key: Digest::of("mesh-node shared prefill v1", &parts),
+            key: Digest::of("mesh-node shared prefill v2", &parts),
             position: narrow(job.read),
             end: narrow(end),
             bytes_max: bytes_max as u64,
@@ -112,14 +118,14 @@ impl Model {
             job.assignment.map(|it| until(layout, it.depth)),
         );
         let tokens = shared.end.saturating_sub(start).min(shared.batch);
-        let layers = layout.check(&results, tokens);
-        let Some(layers) = layers.filter(|it| until.is_none_or(|until| *it <= until)) else {
+        let head = layout.check(&results, tokens);
+        let Some(head) = head.filter(|it| until.is_none_or(|until| it.layers <= until)) else {
             log("a helper's results are invalid; reading the prompt without it");
             job.shared = None;
             return false;
         };
         shared.fed.retain(|at, _| *at >= job.read);
-        shared.fed.insert(start, (layers, results));
+        shared.fed.insert(start, (head, results));
         true
     }
 
@@ -153,15 +159,22 @@ impl Model {
             *at -= *at % size;
         }
         let tokens = (start + 1).next_multiple_of(size).min(end) - start;
-        let after = input.as_ref().map(|(layers, it)| (*layers, &it[..]));
+        let after = input.as_ref().map(|(head, it)| (*head, &it[..]));
         let outcome = self.run_shared(jobs, (tokens, turn), after);
         let job = &mut *jobs[0];
         job.outcome = Some(match outcome {
+            Ok(None) => {
+                log(
+                    "a helper's results differ from this computer's; reading the prompt without it",
+                );
+                job.shared = None;
+                Outcome::Failed
+            }
             // Only whole batches are of use to the next node.
-            Ok((batch, _)) if !is_aligned => {
+            Ok(Some((batch, _))) if !is_aligned => {
                 Outcome::Computed(Batch { bytes: 0, ..batch }, Vec::new())
             }
-            Ok((batch, results)) => Outcome::Computed(batch, results),
+            Ok(Some((batch, results))) => Outcome::Computed(batch, results),
             Err(fault) => {
                 if let Fault::Failed(why) = fault {
                     log(&format!("shared prefill is off for this model: {why}"));
@@ -176,27 +189,47 @@ impl Model {
         Some(true)
     }
 
+    /// Returns `None` if the input proved wrong. The batch is then computed without it.
     fn run_shared(
         &mut self,
         jobs: &mut [&mut Running],
         (tokens, turn): (usize, u64),
-        after: Option<(u32, &[u8])>,
-    ) -> Result<(Batch, Vec<u8>), Fault> {
+        input: Option<(Head, &[u8])>,
+    ) -> Result<Option<(Batch, Vec<u8>)>, Fault> {
         let Support::Passed(layout) = &self.support else {
             return Err(Fault::Failed("an earlier batch has failed".to_owned()));
         };
         self.sequences.reserve(&mut self.llama, jobs);
         let (start, parts) = (jobs[0].read, vec![(0, tokens)]);
         let until = jobs[0].assignment.map(|it| until(layout, it.depth));
+        let origin = self.origins.after(input.map(|it| it.0));
+        let unverified = input.filter(|it| until.is_none() && !self.origins.trusts(it.0));
+        let after = input.filter(|_| unverified.is_none());
+        let layers = Layers {
+            after: after.map(|(head, results)| (head.layers, results)),
+            wanted: (until.map(|layers| Head { layers, origin })).or_else(|| Some(unverified?.0)),
+            stops: until.is_some(),
+        };
         let (batch, begin) = (places(jobs, &parts, &[]), now());
-        let results = layers::decode(&mut self.llama, &batch, Layers { after, until }, layout)?;
-        let (all, skipped) = (layout.layers, after.map_or(0, |it| it.0));
+        let mut results = layers::decode(&mut self.llama, &batch, layers, layout)?;
+        let (all, skipped) = (layout.layers, after.map_or(0, |it| it.0.layers));
         let each = begin.elapsed() / (until.unwrap_or(all) - skipped).max(1);
         let time = |layers: u32| Micros(u64::try_from((each * layers).as_micros()).unwrap_or(0));
+        let verdict = unverified.map(|(head, theirs)| {
+            let own = std::mem::take(&mut results);
+            layout
+                .agree([&own, theirs], head.layers, tokens)
+                .then_some(head)
+        });
         match until {
             // A helper's hidden states are incomplete, so no drafter may see them.
             Some(_) => (jobs[0].read, jobs[0].served) = (start + tokens, turn),
             None => self.took(jobs, &parts, &[], turn),
+        }
+        match verdict {
+            Some(Some(head)) => self.origins.verify(head),
+            Some(None) => return Ok(None),
+            None => {}
         }
         let batch = Batch {
             start: narrow(start),
@@ -205,7 +238,7 @@ impl Model {
             saved: time(skipped),
             bytes: results.len() as u64,
         };
-        Ok((batch, results))
+        Ok(Some((batch, results)))
     }
 }
 

@@ -317,20 +317,48 @@ fn dies_with_parent_thread_despite_open_pipe() {
         let _ = released.recv();
     });
     let (mut child, pipe) = started.recv().unwrap();
-    // By the time the process waits for its first frame, it has set its parent-death signal.
-    let waits = || {
-        let call = fs::read_to_string(format!("/proc/{}/syscall", child.id())).unwrap_or_default();
-        // A read on descriptor 3, its duplicate of stdin.
-        call.starts_with("0 0x3 ")
-    };
-    while !waits() {
-        std::thread::yield_now();
-    }
+    // By then it has set its parent-death signal.
+    wait_for_first_read(&child);
     drop(release);
     parent.join().unwrap();
     let status = ended(&mut child);
     assert_eq!(status.signal(), Some(9));
     drop(pipe);
+}
+
+#[test]
+fn closes_inherited_descriptors() {
+    let script = r#"exec 3</dev/zero 9</dev/zero && exec "$0""#;
+    let mut child = std::process::Command::new("sh")
+        .args(["-c", script, env!("CARGO_BIN_EXE_llama-engine")])
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
+    wait_for_first_read(&child);
+    for descriptor in fs::read_dir(format!("/proc/{}/fd", child.id())).unwrap() {
+        let file = fs::read_link(descriptor.unwrap().path()).unwrap();
+        assert_ne!(file.to_str(), Some("/dev/zero"));
+    }
+    drop(child.stdin.take());
+    assert!(ended(&mut child).success());
+}
+
+/// Waits until the engine reads from its duplicate of stdin.
+fn wait_for_first_read(child: &std::process::Child) {
+    let file =
+        |descriptor: u32| fs::read_link(format!("/proc/{}/fd/{descriptor}", child.id())).ok();
+    let reads = || {
+        let call = fs::read_to_string(format!("/proc/{}/syscall", child.id())).ok()?;
+        let descriptor = call.strip_prefix("0 0x")?.split(' ').next()?;
+        Some(file(u32::from_str_radix(descriptor, 16).ok()?)? == file(0)?)
+    };
+    for _ in 0..5_000 {
+        if reads() == Some(true) {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    panic!("it does not wait for a frame");
 }
 
 /// Spawns the engine as a child of this test, and returns the write end of its stdin.

@@ -71,15 +71,17 @@ async fn failed_load_does_not_affect_later_requests() {
     engine.unload_idle_after(Some(Micros(0)));
     world.order(Order::Replan);
     until_loaded(&mut world, &[]).await;
-    let (content, modified) = (fs::read(&file).unwrap(), fs::metadata(&file).unwrap());
-    fs::write(&file, "no model").unwrap();
+    // As if its disk were unplugged.
+    let (folder, away) = (
+        file.parent().unwrap(),
+        file.parent().unwrap().with_extension("away"),
+    );
+    fs::rename(folder, &away).unwrap();
     let job = world.job(says("hello"));
     let refused = world.begin(&job).await;
     assert!(matches!(refused, Event::Rejected { .. }), "{refused:?}");
     assert!(!world.attach().await.compute.is_loaded());
-    fs::write(&file, content).unwrap();
-    let written = fs::File::options().write(true).open(&file).unwrap();
-    written.set_modified(modified.modified().unwrap()).unwrap();
+    fs::rename(&away, folder).unwrap();
     let job = world.job(says("hello"));
     world.tell(Command::Begin(Box::new(job)));
     assert!(offered(&mut world).await[0].compute.is_loaded());

@@ -2,7 +2,7 @@
 //! GPU's fused operations could break that silently.
 
 use super::Support;
-use crate::layers::{self, Layers, Layout};
+use crate::layers::{self, Head, Layers, Layout};
 use crate::llama::{BatchToken, Fault, Llama};
 use crate::sandbox::log;
 
@@ -50,21 +50,28 @@ fn compare(llama: &mut Llama, slot: usize) -> Result<Layout, Fault> {
     }
 
     llama.keep(slot, 0);
-    let (after, until) = (None, Some(half));
-    let results = batches.map(|it| layers::decode(llama, it, Layers { after, until }, &layout));
+    let first_half = Layers {
+        after: None,
+        wanted: Some(Head {
+            layers: half,
+            origin: 0,
+        }),
+        stops: true,
+    };
+    let results = batches.map(|it| layers::decode(llama, it, first_half, &layout));
     // Overwrite the cells, so that a missing write cannot find the right values in place.
     llama.keep(slot, 0);
     llama.decode(&other[..2 * size])?;
     llama.keep(slot, 0);
 
     for (batch, results) in batches.into_iter().zip(results) {
-        let (results, until) = (results?, None);
-        let checked = layout.check(&results, size);
-        let after = Some((
-            checked.ok_or_else(|| failed("its results are invalid"))?,
-            &results[..],
-        ));
-        layers::decode(llama, batch, Layers { after, until }, &layout)?;
+        let results = results?;
+        (layout.check(&results, size)).ok_or_else(|| failed("its results are invalid"))?;
+        let rest = Layers {
+            after: Some((half, &results)),
+            ..Layers::default()
+        };
+        layers::decode(llama, batch, rest, &layout)?;
     }
     llama.decode(last)?;
     let tolerance = expected.iter().fold(0.0, |most, it| it.abs().max(most)) * TOLERANCE;

@@ -1,5 +1,7 @@
 //! Shares a prefill between real contexts, and compares it with one that runs alone.
 
+mod reordering;
+
 use super::*;
 use crate::forge::{Home, Random};
 use crate::job::tests::running;
@@ -41,7 +43,11 @@ struct Stage(Model, Running);
 impl Stage {
     /// A helper if it has a depth, and otherwise the provider.
     fn new(setup: &ModelSetup, depth: Option<u8>) -> Self {
-        let mut it = Self(load(setup, 64), job());
+        Self::of(load(setup, 64), depth)
+    }
+
+    fn of(model: Model, depth: Option<u8>) -> Self {
+        let mut it = Self(model, job());
         let (target, token) = (NodeId([1; 32]), Token(1));
         it.1.assignment = depth.map(|depth| Assignment {
             target,
@@ -134,6 +140,55 @@ fn shared_prefill_is_bit_identical() {
 }
 
 #[test]
+fn helper_may_write_its_cache_in_another_order() {
+    let home = Home::new("shared-order");
+    for kind in ["llama", "qwen35"] {
+        let setup = setup(&home, kind);
+        let alone = chain(&setup, &[], |_| true).finish();
+        let helper = load(&setup, 64);
+        reordering::write_values_first(&helper.llama);
+        let (mut helper, mut provider) = (Stage::of(helper, Some(128)), Stage::new(&setup, None));
+        assert!(reordering::take_swaps() > 0, "{kind}");
+        for _ in 0..(PROMPT - BEGIN_OF_ANSWER).div_ceil(wide(BATCH)) {
+            assert!(provider.batch(Some(helper.batch(None).0)).1);
+        }
+        assert!(provider.finish() == alone, "{kind}");
+    }
+}
+
+#[test]
+fn unfamiliar_helper_is_used_only_if_its_first_batch_agrees() {
+    let home = Home::new("shared-verified");
+    for kind in ["llama", "qwen35"] {
+        let setup = setup(&home, kind);
+        // The unfamiliar one is first in a chain, whose last helper is like the provider.
+        let start = |is_right: bool| {
+            let mut all = [Some(64), Some(128), None].map(|depth| Stage::new(&setup, depth));
+            all[0].0.origins = Origins::new("another back end");
+            all[0].1.tokens.rotate_left(usize::from(!is_right));
+            all
+        };
+        let [mut first, mut second, mut provider] = start(true);
+        for is_used in [false, true, true] {
+            let results = second.batch(Some(first.batch(None).0)).0;
+            assert_eq!(provider.batch(Some(results)).1, is_used, "{kind}");
+        }
+
+        let [mut first, mut second, mut provider] = start(false);
+        let results = second.batch(Some(first.batch(None).0)).0;
+        assert!(provider.0.feed(&mut provider.1, 0, results) && provider.compute());
+        assert!(
+            matches!(provider.1.outcome, Some(Outcome::Failed)),
+            "{kind}"
+        );
+        let mut alone = Stage::new(&setup, None);
+        alone.batch(None);
+        alone.1.shared = None;
+        assert!(provider.finish() == alone.finish(), "{kind}");
+    }
+}
+
+#[test]
 fn provider_waits_only_within_its_bounds() {
     let home = Home::new("shared-bounds");
     let mut provider = Stage::new(&setup(&home, "llama"), None);
@@ -216,7 +271,7 @@ fn invalid_results_cost_no_earlier_batch() {
         let (whole, mut random) = (helper.batch(None).0, Random(5));
         for round in 0..200 {
             let (mut results, last) = (whole.clone(), whole.len() - 4);
-            let at = 4 + random.below(last / 4 - 1) * 4;
+            let at = Head::BYTES + random.below((last - Head::BYTES) / 4) * 4;
             match round % 5 {
                 0 => results[at..at + 4].fill(0xff),
                 1 => results.truncate(at),
