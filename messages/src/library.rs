@@ -36,6 +36,9 @@ pub enum Input {
     AttachPlacer,
     /// From the placer: it has added or deleted a download.
     Rescan,
+    /// From the model store: the files of this reference have changed. Repeated until they are
+    /// read.
+    Changed(String),
 }
 
 impl Input {
@@ -46,7 +49,8 @@ impl Input {
             Self::Request {
                 asker: Asker::Gateway,
                 ..
-            } => Class::Data(crate::limits::NAME_BYTES_MAX),
+            }
+            | Self::Changed(_) => Class::Data(crate::limits::NAME_BYTES_MAX),
             Self::Request { .. }
             | Self::Store(_)
             | Self::Downloaded(_)

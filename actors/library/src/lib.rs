@@ -6,8 +6,8 @@
 //! passes each version to the engines.
 //!
 //! # Inputs
-//! `library::Input`: requests from the control socket and the gateway, replies from the store, and
-//! new files from the downloader and the placer. `Down` of the store.
+//! `library::Input`: requests from the control socket and the gateway, replies and changed files
+//! from the store, and new files from the downloader and the placer. `Down` of the store.
 //!
 //! # Output
 //! One reply per request, within twelve seconds. To the store: one operation at a time, plus one
@@ -340,6 +340,12 @@ impl Machine for Library {
             }
             // Safe to drop: the first request for the model triggers the same offer.
             Input::Downloaded(_) => {}
+            Input::Changed(reference) => {
+                let task = Task::read(reference, Intent::Refresh, None);
+                if self.queue.len() < TASKS_MAX && !self.queue.contains(&task) {
+                    self.queue.push_back(task);
+                }
+            }
             Input::AttachPlacer => self.is_placer_behind = Some(true),
             Input::Rescan => {
                 if self.queue.iter().all(|it| it.goal != Goal::OfferDownloads) {

@@ -57,6 +57,8 @@ pub(crate) enum Intent {
     Offer,
     /// Replace the file's provisional id.
     Check,
+    /// Follow a file that has changed.
+    Refresh,
 }
 
 impl Task {
@@ -211,7 +213,14 @@ impl Library {
                 changes::offer(&mut next, file)?;
                 purpose = Purpose::Offer(file.id);
             }
-            (Intent::Offer, Err(_)) => {}
+            (Intent::Refresh, Ok(file)) => {
+                let entries = next.entries.iter_mut();
+                let known = entries.filter(|it| it.file.reference == reference);
+                known.for_each(|it| it.file = file.clone());
+                // The engines need the new stamps even if the contents are the same.
+                return Ok(Step::Apply(next, purpose));
+            }
+            (Intent::Offer | Intent::Refresh, Err(_)) => {}
             (Intent::Check, _) => changes::check(&mut next, reference, file),
         }
         Ok(self.apply_if_changed(next, purpose))

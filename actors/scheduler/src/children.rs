@@ -184,6 +184,9 @@ impl Scheduler {
         let Some(model) = self.models.get_mut(id) else {
             return;
         };
+        if model.leave_gpu(now, exit) {
+            return self.jobs.close(id, &exit.why);
+        }
         let is_lost = match exit.cause {
             Cause::Killed | Cause::Crashed | Cause::Faulty => {
                 model.child().is_some() && !model.is_reading()

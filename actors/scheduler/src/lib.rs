@@ -39,6 +39,7 @@
 //! # Failure
 //! When a process dies, only its jobs fail, and the next request reloads its model. If it was the
 //! only process, the driver restarts instead and reloads the models with the supervisor's backoff.
+//! A model whose GPU has failed is reloaded on the processor, and stays there until it is unloaded.
 //! The scheduler itself fails if the driver's mailbox is full.
 //!
 //! # After restart

@@ -1,7 +1,7 @@
 //! The lifecycle of one model.
 
 use messages::observer::ModelState;
-use messages::ports::processes::{Cause, Exit, Loaded, ModelSpec, Policy};
+use messages::ports::processes::{Cause, Exit, GpuFault, Loaded, ModelSpec, Policy};
 use messages::{Micros, ModelId, Mono, Wall};
 use serde::{Deserialize, Serialize};
 
@@ -76,10 +76,18 @@ pub(crate) struct History {
     is_suspect: bool,
     pub(crate) draft_failed: bool,
     pub(crate) projector_failed: bool,
+    /// Why it runs on the processor, and not on the device's GPUs.
+    pub(crate) gpu_fault: Option<GpuFault>,
+    /// When a GPU last failed with it.
+    gpu_failed_at: Option<Mono>,
 }
 
 impl Model {
     pub(crate) fn new(spec: ModelSpec) -> Self {
+        let history = History {
+            gpu_fault: spec.gpu_fault.clone(),
+            ..History::default()
+        };
         let mut model = Self {
             spec,
             state: State::Queued,
@@ -88,7 +96,7 @@ impl Model {
             wished: None,
             is_released: false,
             split: None,
-            history: History::default(),
+            history,
         };
         model.reset();
         model
@@ -165,6 +173,9 @@ impl Model {
         let is_changed = is_new || is_unloaded != (self.spec.policy == Policy::Unloaded);
         let is_wanted = changes.load && !is_unloaded;
         let is_missing = spec.file_error.is_some() && self.child().is_none();
+        if is_unloaded {
+            self.history.gpu_fault = None;
+        }
         self.spec = spec;
         self.history.projector_failed &= !changes.projector;
         self.history.draft_failed &= !is_changed && !is_wanted;
@@ -229,15 +240,42 @@ impl Model {
         }
     }
 
+    /// Moves the model to the processor if its GPU is to blame for an exit. Returns whether it did.
+    pub(crate) fn leave_gpu(&mut self, now: Mono, exit: &Exit) -> bool {
+        // What crashes the processor too is the fault of the model or of a request.
+        if exit.cause == Cause::Crashed && self.history.gpu_fault.take().is_some() {
+            return false;
+        }
+        let Some(fault) = exit.gpu_fault.as_ref().filter(|_| self.child().is_some()) else {
+            return false;
+        };
+        let is_loaded = self.loaded().is_some();
+        // The drafter is cheaper to give up than the GPU.
+        if !is_loaded && exit.had_draft && !self.history.draft_failed {
+            return false;
+        }
+        let last = self.history.gpu_failed_at.replace(now);
+        let is_repeated = last.is_some_and(|at| now.since(at) < GPU_PROBATION);
+        // A GPU that was reset works again for a new process.
+        let leaves = fault.is_lasting || !is_loaded || is_repeated;
+        if leaves {
+            self.history.gpu_fault = Some(fault.clone());
+            self.stop(true);
+            self.state = self.settled().clone();
+        }
+        leaves
+    }
+
     /// Handles the exit of its process, which frees its memory.
     pub(crate) fn on_exited(&mut self, now: Mono, exit: &Exit) {
         match exit.cause {
             _ if self.is_stopping() => {}
+            Cause::Unservable if self.child().is_some_and(|it| it.is_outdated) => self.stop(true),
+            Cause::Unservable => self.leave_out(ModelState::Failed, &exit.advice),
             Cause::HelpersLost => self.enter(State::Queued),
             Cause::NoPlan => self.enter(State::Retrying(now + REPLAN_DELAY)),
             // Reload on the next request, which may not crash the new process.
             _ if self.loaded().is_some() => self.stop(false),
-            Cause::Unservable => self.leave_out(ModelState::Failed, &exit.advice),
             // A new process would fail the same way.
             Cause::Sandbox if !self.is_reading() => {
                 self.leave_out(ModelState::Failed, &exit.advice)
@@ -293,6 +331,8 @@ impl Model {
 
 /// Retry delay after the splitter fails to find a plan.
 const REPLAN_DELAY: Micros = Micros::from_secs(10);
+/// A second passing fault within this time moves a model to the processor.
+const GPU_PROBATION: Micros = Micros::from_secs(600);
 const UNLOADED: &str = "it was unloaded on request";
 /// Loading such a model would make the computer thrash.
 const TOO_LARGE: &str =

@@ -253,6 +253,7 @@ impl Models {
             together,
             taken,
             may_draft,
+            gpu_fault: model.history.gpu_fault.clone(),
             checks_files,
         }))
     }

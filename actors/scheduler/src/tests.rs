@@ -37,6 +37,7 @@ fn plan(weights: &[u64]) -> DevicePlan {
         policy: Policy::Eager,
         is_on_demand: false,
         file_error: None,
+        gpu_fault: None,
         keep_loaded: None,
         changes: Changes::default(),
     };
@@ -63,6 +64,7 @@ struct Rig {
     cache: u64,
     sees: bool,
     has_draft: bool,
+    gpu_fault: Option<processes::GpuFault>,
 }
 
 impl Rig {
@@ -82,6 +84,7 @@ impl Rig {
             cache: 0,
             sees: false,
             has_draft: false,
+            gpu_fault: None,
         };
         let effects = rig.on.signal(Signal::Started(Incarnation::default()));
         rig.take(effects);
@@ -163,6 +166,7 @@ impl Rig {
                 why,
                 advice,
                 had_draft,
+                gpu_fault: self.gpu_fault.clone(),
             })),
         );
     }

@@ -2,8 +2,9 @@
 //! engine driver starts, feeds and stops the processes.
 
 use super::engine;
+use crate::limits::REASON_BYTES_MAX;
 use crate::memory::{Budget, Footprint};
-use crate::{Compute, Job, JobId, Micros, ModelAdvert, ModelId, NetworkId, NodeId, Token};
+use crate::{Compute, Job, JobId, Label, Micros, ModelAdvert, ModelId, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
 
 /// A command from the scheduler.
@@ -39,8 +40,19 @@ pub struct Start {
     pub taken: Vec<u64>,
     /// Whether the process may load a draft model or an MTP head.
     pub may_draft: bool,
+    /// Set if the model has failed on the GPUs, and runs on the processor. The driver stores a
+    /// lasting fault, and otherwise forgets the stored one.
+    pub gpu_fault: Option<GpuFault>,
     /// Whether a missing or changed file makes the model [`Cause::Unservable`].
     pub checks_files: bool,
+}
+
+/// A failure of a process that its GPUs may have caused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GpuFault {
+    pub why: Label<REASON_BYTES_MAX>,
+    /// False if sleep or a lack of memory would explain it.
+    pub is_lasting: bool,
 }
 
 /// Input for a process.
@@ -109,6 +121,8 @@ pub struct ModelSpec {
     pub is_on_demand: bool,
     /// Any problem with the files, which are checked when the model is added, changed or requested.
     pub file_error: Option<String>,
+    /// The stored fault of the device's GPUs with this model.
+    pub gpu_fault: Option<GpuFault>,
     /// The idle timeout after the last request, or `None` to stay loaded.
     pub keep_loaded: Option<Micros>,
     /// Changes since the last plan.
@@ -202,6 +216,7 @@ pub struct Exit {
     pub advice: String,
     /// Whether the process had a draft model or an MTP head.
     pub had_draft: bool,
+    pub gpu_fault: Option<GpuFault>,
 }
 
 /// Why a process exited.

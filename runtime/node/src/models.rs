@@ -26,6 +26,10 @@ impl Models {
     ) -> Result<Self, String> {
         let command = &config.engine_command;
         let machine = Capacity::of_this_machine(command, settings)?.within(options.tuning.limits);
+        let machine = machine.checked((command, settings), home, !options.is_unconfined);
+        if let Some(why) = machine.failed_gpu() {
+            tracing::warn!("{why}");
+        }
         let most = |gpu| machine.limit_on(std::slice::from_ref(gpu), settings);
         let vram = machine.gpus().map(|gpu| gpu.total.min(most(gpu))).sum();
         let served = served::read(home).unwrap_or_else(|error| {

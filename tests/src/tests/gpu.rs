@@ -6,6 +6,8 @@ use super::split::says;
 use crate::{CHAT, Folder, Node, command, out, serving, signal, stream};
 use std::fs;
 
+mod mixed;
+
 /// It compiles its programs at the first start, on the processor that stands in for it.
 fn wait_until_ready(node: &Node, devices: usize) {
     for _ in 0..100 {
@@ -103,4 +105,28 @@ fn a_model_that_is_larger_than_the_gpu_gets_the_context_that_was_planned() {
     let node = Node::start(&home, serve.env("GGML_VK_VISIBLE_DEVICES", "0"));
     wait_until_ready(&node, 1);
     says(&node, "layers on Vulkan0, for lack of memory, context 8192");
+}
+
+#[test]
+fn a_model_whose_gpu_crashes_runs_on_the_processor_until_it_is_loaded_anew() {
+    let home = Folder::new();
+    let start = || {
+        let mut serve = serving(&home, &["--model", "builtin"]);
+        let node = Node::start(&home, serve.env("GGML_VK_VISIBLE_DEVICES", "0"));
+        wait_until_ready(&node, 1);
+        node
+    };
+    let mut node = start();
+    let mut answer = stream(&node.api, CHAT, &chat(COUNT, true));
+    assert!(answer.read_deltas(3));
+    signal(children(&node)[0], "ABRT");
+    answer.read_all();
+    assert_eq!((&answer.text, &answer.errors), (&counted(), &Vec::new()));
+    says(&node, "signal 6");
+    node.kill();
+    let node = start();
+    says(&node, "signal 6");
+    out(&node, &["models", "unload", "builtin"]);
+    out(&node, &["models", "load", "builtin"]);
+    says(&node, "builtin: on Vulkan0");
 }

@@ -309,3 +309,41 @@ fn the_first_request_waits_for_the_load_and_counts_once() {
         assert_eq!(super::household::requests(&node, "person", "you"), 1);
     }
 }
+
+#[test]
+fn an_overwritten_file_never_answers_under_its_old_digest() {
+    let (home, files) = (Folder::new(), Folder::new());
+    let path = put(&files, "own.gguf", 1);
+    let node = serve(&home, &["--model", &path]);
+    let digest = || crate::get(&node.api, "/v1/models/own").json()["mesh"]["digest"].take();
+    until("it answers", || ask(&node, "own").status == 200);
+    for byte in [1, 2] {
+        let old = digest();
+        // As `cp -p` does with a file of the same size and time.
+        let mut file = fs::File::options().write(true).open(&path).unwrap();
+        let modified = file.metadata().unwrap().modified().unwrap();
+        std::io::Write::write_all(&mut file, &[MODEL, &[byte]].concat()).unwrap();
+        file.set_modified(modified).unwrap();
+        until("the new file answers", || ask(&node, "own").status == 200);
+        assert!(digest().is_string() && digest() != old);
+    }
+}
+
+#[test]
+fn the_hubs_cache_gives_the_revision_that_main_names() {
+    let (home, cache) = (Folder::new(), Folder::new());
+    let repo = "models--anna--Tiny-GGUF";
+    let main = put(&cache, &format!("{repo}/snapshots/bb/Tiny-Q8_0.gguf"), 0);
+    put(&cache, &format!("{repo}/snapshots/aa/Tiny-Q8_0.gguf"), 0);
+    let other = put(&cache, &format!("{repo}/snapshots/aa/Tiny-Q4_0.gguf"), 0);
+    fs::create_dir(cache.path().join(repo).join("refs")).unwrap();
+    fs::write(cache.path().join(repo).join("refs/main"), "bb").unwrap();
+    for (name, path) in [("Tiny-Q8_0", main), ("Tiny-Q4_0", other)] {
+        let mut show = crate::command(&home, &["show", name]);
+        let shown = crate::finish(show.env("HF_HUB_CACHE", cache.path()));
+        assert!(
+            String::from_utf8_lossy(&shown.stdout).contains(&path),
+            "{shown:?}"
+        );
+    }
+}

@@ -126,14 +126,20 @@ fn damaged_source_leaves_a_status_and_no_partial_model() {
     let folder = Folder::new();
     let path = folder.path().join("smol.gguf");
     fs::copy(file("smol.gguf"), &path).unwrap();
-    let owner = provider(&path);
+    // A failing disk changes neither the size nor the times, so the old digest is still known.
+    let home = Folder::new();
+    let digest = node::resolve(path.to_str().unwrap(), folder.path())
+        .unwrap()
+        .digest;
+    let source = fs::File::options().write(true).open(&path).unwrap();
+    source.write_all_at(&[0x55; 4_096], 80 << 20).unwrap();
+    node::remember_digest(&path, digest, home.path()).unwrap();
+    let owner = Node::serve(
+        &home,
+        &["--model", path.to_str().unwrap(), "--threads", "1"],
+    );
     owner.wait_for_model("smol", true);
     let other = member(&Folder::new(), &owner);
-    // A failing disk changes neither the size nor the time.
-    let source = fs::File::options().write(true).open(&path).unwrap();
-    let modified = source.metadata().unwrap().modified().unwrap();
-    source.write_all_at(&[0x55; 4_096], 80 << 20).unwrap();
-    source.set_modified(modified).unwrap();
     out(&owner, &["models", "keep", "smol", "--copies", "2"]);
     wait_for_obstacle(&owner, "the source is damaged");
     until("nothing is left", || placed_files(&other.home) == 0);

@@ -137,3 +137,69 @@ fn reports_driver_start_failure_to_users_and_worker() {
     assert_eq!(rig.events.pop(), Some(Event::Failed { why }));
     assert_eq!(rig.on.actor.reported.0[0].state, ModelState::Failed);
 }
+
+fn gpu_fault(is_lasting: bool) -> Option<processes::GpuFault> {
+    let why = Label::truncated("signal 11");
+    Some(processes::GpuFault { why, is_lasting })
+}
+
+fn is_start_on_processor(order: &Command) -> bool {
+    matches!(order, Command::Start(start) if start.gpu_fault.is_some())
+}
+
+#[test]
+fn model_leaves_gpu_that_crashes_until_it_is_unloaded() {
+    for is_loaded in [true, false] {
+        let mut rig = Rig::new(&[4], &[]);
+        if is_loaded {
+            rig.run();
+        }
+        rig.gpu_fault = gpu_fault(true);
+        rig.exit(0, Cause::Crashed);
+        assert!(rig.has_ordered(is_start_on_processor));
+        assert_eq!(rig.run(), [0]);
+        rig.change(|plan| plan.models[0].policy = Policy::Unloaded);
+        rig.run();
+        rig.change(|plan| plan.models[0].policy = Policy::Eager);
+        assert!(!rig.has_ordered(is_start_on_processor));
+        assert_eq!(rig.run(), [0]);
+    }
+}
+
+#[test]
+fn gpu_that_was_reset_gets_a_second_chance() {
+    let mut rig = Rig::ready(&[4, 4], &[]);
+    rig.gpu_fault = gpu_fault(false);
+    for has_left in [false, true] {
+        rig.exit(0, Cause::Crashed);
+        rig.begin(0);
+        assert_eq!(rig.has_ordered(is_start_on_processor), has_left);
+        rig.run();
+    }
+}
+
+#[test]
+fn stored_gpu_fault_applies_from_the_first_start() {
+    let mut rig = Rig::ready(&[4], &[]);
+    let mut second = plan(&[4, 4]).models.remove(1);
+    second.gpu_fault = gpu_fault(true);
+    rig.change(|plan| plan.models.push(second));
+    rig.begin(1);
+    while let Some(order) = rig.orders.first().filter(|it| !is_start_on_processor(it)) {
+        if let Command::Stop(id) = *order {
+            rig.exit(id.0[0], Cause::Stopped);
+        } else {
+            rig.orders.remove(0);
+        }
+    }
+    assert!(rig.has_ordered(is_start_on_processor));
+}
+
+#[test]
+fn loaded_model_whose_file_has_changed_is_not_offered() {
+    let mut rig = Rig::ready(&[4], &[]);
+    rig.exit(0, Cause::Unservable);
+    assert!(!rig.model(0).is_offered());
+    rig.change(|plan| plan.models[0].changes.files = true);
+    assert_eq!(rig.run(), [0]);
+}

@@ -23,6 +23,7 @@ pub(super) fn planning_client(home: &Path) -> Result<Client> {
         tuning: config.llama.tuning(&config.llama),
         is_unconfined: config.is_unconfined(),
     };
+    let capacity = capacity.checked((&engine.command, &settings), home, !engine.is_unconfined);
     let capacity = capacity.within(engine.tuning.limits);
     let computer = Computer { capacity, settings };
     Ok(client(home).with_computer(computer).with_engine(engine))

@@ -156,6 +156,7 @@ mod tests {
             description: Label::default(),
             kind,
             total: gb * 1_000_000_000,
+            software: 0,
             free: 0,
         }
     }

@@ -3,9 +3,9 @@
 
 use crate::DiskCache;
 use host::Locked;
-use messages::ports::processes::{Changes, DevicePlan, ModelSpec, Policy};
+use messages::ports::processes::{Changes, DevicePlan, GpuFault, ModelSpec, Policy};
 use messages::scheduler::Order;
-use messages::{Compute, Micros, ModelId};
+use messages::{Compute, Label, Micros, ModelId};
 use models::{Checked, LlamaConfig, ModelFile};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -88,6 +88,11 @@ impl Assignment {
                 if is_first || spec.changes.files || spec.changes.load {
                     spec.file_error = file.unchanged().err();
                 }
+                let stored = config.gpu_record(spec.id).and_then(|it| it.failure());
+                if let Some(why) = stored {
+                    let (why, is_lasting) = (Label::truncated(&why), true);
+                    spec.gpu_fault = Some(GpuFault { why, is_lasting });
+                }
             }
             is_first = false;
             send(plan);
@@ -154,6 +159,7 @@ impl State {
             context_alone: config.with_only(&[id]).context(0),
             is_on_demand: config.on_demand.contains(&id),
             file_error: None,
+            gpu_fault: None,
             policy: match config.on_demand.contains(&id) {
                 _ if config.unloaded.contains(&id) => Policy::Unloaded,
                 true if config.is_too_large(model) => Policy::TooLarge,

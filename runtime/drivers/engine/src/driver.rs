@@ -4,6 +4,7 @@
 //! |--------------------|-------------------------------------------------|
 //! | `launch`           | what a process is started with                  |
 //! | `session`          | one process, and the frames to and from it      |
+//! | `file_guard`       | a file that is overwritten under a process      |
 //! | `split`, `partner` | a process that helpers compute some layers for  |
 //! | `report`, `failure` | the words for a loaded model, and for a failure |
 //! | `caches`           | conversations that other computers copy from the disk |
@@ -12,6 +13,7 @@
 pub mod bench;
 mod caches;
 mod failure;
+mod file_guard;
 mod launch;
 mod partner;
 mod report;
@@ -119,7 +121,10 @@ impl LlamaEngine {
                 .iter()
                 .for_each(|it| it.resume.notify_one()),
             Command::Stop(model) => drop(self.children.remove(&model)),
-            Command::Kill(model, why) => self.kill(model, why.into()),
+            Command::Kill(model, why) => self.kill(
+                model,
+                Failed::new(messages::ports::processes::Cause::Faulty, why),
+            ),
             Command::Restart(why) => return Err(Failure(why)),
             Command::Jobs(count) => self.assignment.set_jobs(count),
             // If the queue is full, the plans of the waiting orders show the latest assignment.

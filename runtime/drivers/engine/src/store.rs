@@ -17,14 +17,17 @@ use messages::ports::model_store::{Command, Event, Operation, Outcome, Purpose, 
 use messages::{Message, Token, library};
 use models::files::home_files;
 use models::plan::{Capacity, Helpers, LlamaSettings, Tuning};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use std::{fmt, io};
 use tokio::task::{JoinSet, spawn_blocking};
 
 /// The library runs two operations at a time. Any others hang, and it has given them up.
 const OPERATIONS_MAX: usize = 16;
+const WATCH_EVERY: Duration = Duration::from_secs(3);
 
 /// Writes the file `served`.
 pub trait SaveLines: fmt::Debug + Send + Sync {
@@ -62,6 +65,7 @@ pub struct EnginesConfig {
 pub struct ModelStore {
     engines: Arc<Engines>,
     port: Port,
+    _watcher: JoinSet<()>,
     operations: JoinSet<()>,
     digest: Cancel,
 }
@@ -80,9 +84,12 @@ impl ModelStore {
     /// A driver for these engines.
     #[must_use]
     pub fn new(engines: Arc<Engines>, port: Port) -> Self {
+        let mut watcher = JoinSet::new();
+        watcher.spawn(report_changes(Arc::clone(&engines), port.clone()));
         Self {
             engines,
             port,
+            _watcher: watcher,
             operations: JoinSet::new(),
             digest: Cancel::default(),
         }
@@ -150,6 +157,22 @@ impl Driver for ModelStore {
                 })
             }
         }
+    }
+}
+
+/// Reports each changed file, once nothing is writing to it any more.
+async fn report_changes(engines: Arc<Engines>, port: Port) {
+    let mut before = BTreeMap::new();
+    loop {
+        tokio::time::sleep(WATCH_EVERY).await;
+        let engines = Arc::clone(&engines);
+        let now = spawn_blocking(move || engines.overwritten())
+            .await
+            .unwrap_or_default();
+        for (reference, _) in now.iter().filter(|it| before.get(it.0) == Some(it.1)) {
+            port.tell(Message::Library(library::Input::Changed(reference.clone())));
+        }
+        before = now;
     }
 }
 

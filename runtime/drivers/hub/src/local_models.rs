@@ -6,6 +6,7 @@ use messages::placer::STAGING_FOLDER;
 use messages::ports::fetcher::MEMBERS_FOLDER;
 use messages::wire::files::{model_name, whisper_name};
 use models::{OllamaManifest, is_companion, is_draft, real_path, repo_of};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -343,17 +344,33 @@ fn of_llama_cpp(root: &Path) -> Vec<LocalModel> {
 fn of_hub_cache(root: &Path) -> Vec<LocalModel> {
     let folders = names_in(root).into_iter().filter_map(|folder| {
         let name = folder.file_name()?.to_str()?.strip_prefix("models--")?;
-        Some((name.replacen("--", "/", 1), folder.join("snapshots")))
+        Some((name.replacen("--", "/", 1), folder))
     });
     let models = folders.flat_map(|(repo, folder)| {
-        let files = files_below(&folder, DEPTH).into_iter();
-        files.filter_map(move |path| {
+        current_files(&folder).into_iter().filter_map(move |path| {
             let repo = Some(repo.clone());
             let model = plain(path, Owner::Hub)?;
             Some(LocalModel { repo, ..model })
         })
     });
     models.collect()
+}
+
+/// Each file of a cached repository, in the revision of `refs/main` or else the newest. A revision
+/// holds only the files that were fetched at it.
+fn current_files(repo: &Path) -> Vec<PathBuf> {
+    let main = fs::read_to_string(repo.join("refs/main")).unwrap_or_default();
+    let mut revisions = names_in(&repo.join("snapshots"));
+    revisions.sort_by_cached_key(|it| {
+        let modified = fs::metadata(it).and_then(|it| it.modified()).ok();
+        Reverse((it.file_name() == Some(main.trim().as_ref()), modified))
+    });
+    let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
+    for revision in &revisions {
+        let is_new = |it: &PathBuf| seen.insert(it.strip_prefix(revision).ok().map(Path::to_owned));
+        all.extend(files_below(revision, DEPTH - 1).into_iter().filter(is_new));
+    }
+    all
 }
 
 /// Ollama has a manifest for each name, and files that are named by their digests.

@@ -2,6 +2,7 @@
 
 use crate::files::{Checked, ModelFile};
 use crate::gguf::{Cache, Sequences};
+use crate::gpu_health::{GpuRecord, GpuUse};
 use crate::ipc::process::Device;
 use crate::kernels::KernelConfig;
 use crate::plan::Speculation;
@@ -51,6 +52,8 @@ pub struct LlamaConfig {
     pub engine_command: Vec<String>,
     /// The GPUs to use. If empty, the engine runs on the CPU.
     pub gpus: Vec<Device>,
+    /// Says which GPU is not used because it has failed, and why.
+    pub failed_gpu: Option<String>,
     /// The directory where the GPU driver caches compiled kernels.
     pub cache: Option<PathBuf>,
     /// The maximum batch size in tokens, unless the model overrides it.
@@ -144,6 +147,7 @@ impl LlamaConfig {
             unserved: Vec::new(),
             engine_command,
             gpus: Vec::new(),
+            failed_gpu: None,
             cache: None,
             chunk: CHUNK_MAX,
             all: Run {
@@ -177,6 +181,18 @@ impl LlamaConfig {
     /// The model with this id.
     pub fn model(&self, id: ModelId) -> Option<&ModelFile> {
         self.models.iter().find(|model| model.id() == id)
+    }
+
+    /// The record of how the GPUs run this model. `None` on the processor.
+    #[must_use]
+    pub fn gpu_record(&self, model: ModelId) -> Option<GpuRecord> {
+        let usage = GpuUse {
+            gpus: &self.gpus,
+            environment: &self.environment,
+            is_confined: self.is_confined,
+            cache: self.cache.as_deref()?,
+        };
+        Some(usage.record(&model.to_string()))
     }
 
     /// Resolves a model's run settings.

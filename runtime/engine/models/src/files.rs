@@ -19,7 +19,6 @@ use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::SystemTime;
 
 mod companions;
 mod digests;
@@ -28,6 +27,7 @@ mod find;
 mod ollama;
 pub(crate) mod projector;
 mod speakers;
+mod stamp;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +39,7 @@ pub use ollama::with_advice_for_ollama;
 pub use ollama::{Modelfile, OllamaManifest};
 pub use speakers::SpeakerModel;
 pub use speakers::{SPEAKERS_FILE, SPEAKERS_FOLDER, speaker_model};
+pub use stamp::Stamp;
 
 /// The reference for the model embedded in the binary.
 pub const BUILTIN: &str = "builtin";
@@ -60,7 +61,7 @@ pub struct ModelFile {
     pub digest: Digest,
     /// The model's metadata.
     pub header: Header,
-    /// Each file's size and modification time when it was hashed.
+    /// Each file's stamp when it was hashed.
     stamps: Vec<Stamp>,
     /// The vision projector.
     pub projector: Option<Projector>,
@@ -74,22 +75,6 @@ pub struct ModelFile {
     pub speculation: Speculation,
     /// The batch size in tokens, if set by the user.
     pub batch: Option<u32>,
-}
-
-/// A file's size and modification time, for change detection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stamp {
-    length: u64,
-    modified: Option<SystemTime>,
-}
-
-impl Stamp {
-    fn of(path: &Path) -> io::Result<Self> {
-        fs::metadata(path).map(|facts| Self {
-            length: facts.len(),
-            modified: facts.modified().ok(),
-        })
-    }
 }
 
 /// Locates, validates and hashes a model. `reference` is `builtin`, anything that [`locate`]
@@ -264,10 +249,7 @@ impl ModelFile {
             parts: Vec::new(),
             digest: Digest([0; 32]),
             header,
-            stamps: vec![Stamp {
-                length,
-                modified: None,
-            }],
+            stamps: vec![Stamp::planned(length)],
             projector: None,
             draft: None,
             speakers: None,
@@ -280,10 +262,9 @@ impl ModelFile {
     /// Sets a placeholder projector of this length, or none if `length` is 0.
     #[must_use]
     pub fn with_planned_projector(self, length: u64) -> Self {
-        let modified = None;
         let projector = (length > 0).then(|| Projector {
             path: PathBuf::new(),
-            stamp: Stamp { length, modified },
+            stamp: Stamp::planned(length),
             digest: self.digest,
         });
         Self { projector, ..self }
@@ -315,16 +296,35 @@ impl ModelFile {
         self.projector().map_or(0, |(_, length)| length)
     }
 
-    /// Checks, by size and modification time, that the files have not changed since hashing.
+    /// Checks that the files are there, and have not changed since hashing.
     pub fn unchanged(&self) -> Result<(), String> {
         for (path, stamp) in self.parts.iter().zip(&self.stamps) {
             let now = Stamp::of(path);
             let path = path.display();
             if now.map_err(|error| format!("{path} is missing: {error}"))? != *stamp {
-                return Err(format!("{path} has changed. Restart mesh-node to serve it"));
+                return Err(format!("{path} has changed"));
             }
         }
         Ok(())
+    }
+
+    /// The files that exist but differ from what was hashed, with their old and new stamps.
+    pub fn changes(&self) -> impl Iterator<Item = (&PathBuf, [Stamp; 2])> {
+        let projector = self.projector.iter().map(|it| (&it.path, &it.stamp));
+        let all = self.parts.iter().zip(&self.stamps).chain(projector);
+        let all = all.filter_map(|(path, old)| Some((path, [*old, Stamp::of(path).ok()?])));
+        all.filter(|(_, [old, new])| old != new)
+    }
+
+    /// Checks that a running process still has the weights that were hashed. It keeps those of a
+    /// file that was deleted, moved or replaced by another one, but not of one that was written to.
+    pub fn not_overwritten(&self) -> Result<(), String> {
+        let written = self
+            .changes()
+            .find(|(_, [old, new])| old.is_overwritten_as(new));
+        written.map_or(Ok(()), |(path, _)| {
+            Err(format!("{} has changed", path.display()))
+        })
     }
 
     /// Reads the layer layout, if the model can be split.
@@ -336,9 +336,11 @@ impl ModelFile {
         gguf::Layout::read(&mut of_each(&self.parts, |path| File::open(path))?)
     }
 
-    /// Whether both models have the same files, sizes and modification times, ignoring names.
+    /// Whether both models have the same files and stamps, ignoring names. A projector may be new.
     pub fn has_files_of(&self, other: &Self) -> bool {
-        self.parts == other.parts && self.stamps == other.stamps && self.speakers == other.speakers
+        (&self.parts, &self.stamps, &self.speakers)
+            == (&other.parts, &other.stamps, &other.speakers)
+            && (self.projector.is_none() || self.projector == other.projector)
     }
 
     /// Whether this is an embedding model.
@@ -388,7 +390,7 @@ impl ModelFile {
             ..of_name.unwrap_or_default()
         };
         let modified = self.stamps.iter().filter_map(|it| it.modified).max();
-        let modified = modified.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
+        let modified = modified.and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
         ModelDetails {
             file_bytes: self.bytes(),
             modified_secs: modified.unwrap_or_default().as_secs(),

@@ -252,6 +252,13 @@ pub fn read_header(mut file: impl Read, length: u64) -> Result<Header, GgufError
     if names_none && header.embeds() == Ok(true) && tensors.iter().any(is_classifier) {
         header.pooling_type = POOLING_RANK;
     }
+    // llama.cpp's converter drops the pooler, and llama.cpp then scores without it.
+    let [pooler, output] = CLASSIFIERS.map(place);
+    if header.reranks() && header.architecture == "bert" && output.is_some() && pooler.is_none() {
+        let why = "this reranker was converted without its pooling layer, so its scores would \
+                   be wrong. Choose another one, such as bge-reranker-v2-m3";
+        return Err(GgufError::Unsupported(why.to_owned()));
+    }
     Ok(header)
 }
 

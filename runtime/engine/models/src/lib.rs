@@ -12,6 +12,7 @@
 pub mod config;
 pub mod files;
 pub mod gguf;
+pub mod gpu_health;
 pub mod ipc;
 pub mod kernels;
 pub mod plan;

@@ -2,6 +2,7 @@
 
 use crate::config::ModelSettings;
 use crate::gguf::Sequences;
+use crate::gpu_health::GpuUse;
 use crate::{
     COMPUTING, CONTEXT_MAX, CONTEXT_MIN, Device, LlamaConfig, ModelFile, Run, SLOTS_MAX, Split,
     THREADS_MAX, gpu_room, means,
@@ -11,6 +12,7 @@ use messages::DeviceId;
 use messages::limits::MODELS_MAX;
 use place::{Placement, Requirements, place};
 use platform::hardware;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::thread::available_parallelism;
 use sysinfo::{MemoryRefreshKind, RefreshKind, System};
@@ -46,6 +48,8 @@ pub struct Capacity {
     pub(crate) gpus: Vec<Device>,
     /// The indices of the GPUs used by models that do not name their own.
     pub(crate) chosen: Vec<usize>,
+    /// The indices of the GPUs that have failed their check. No model uses them.
+    pub(crate) failed: Vec<usize>,
     pub(crate) unused_gpu: Option<String>,
     pub(crate) limits: MemoryLimits,
 }
@@ -119,6 +123,7 @@ impl Capacity {
             memory,
             chosen: choose(&gpus, gpus.len(), &[]).unwrap_or_default(),
             gpus,
+            failed: Vec::new(),
             unused_gpu: None,
             limits: MemoryLimits::default(),
         }
@@ -146,9 +151,46 @@ impl Capacity {
             memory,
             gpus,
             chosen,
+            failed: Vec::new(),
             unused_gpu,
             limits: MemoryLimits::default(),
         })
+    }
+
+    /// Leaves out the GPUs that crash, or that disagree with the processor. The first check of a
+    /// driver takes a few seconds.
+    #[must_use]
+    pub fn checked(
+        mut self,
+        (command, settings): (&[String], &LlamaSettings),
+        home: &Path,
+        is_confined: bool,
+    ) -> Self {
+        let named = settings.models.values().flat_map(|it| &it.devices);
+        let named = named.filter_map(|name| find(&self.gpus, name).ok());
+        for at in BTreeSet::from_iter(named.chain(self.chosen.clone())) {
+            let usage = GpuUse {
+                gpus: &self.gpus[at..=at],
+                environment: &settings.environment,
+                is_confined,
+                cache: &home.join(platform::home::CACHE),
+            };
+            if let Err(why) = usage.check(command) {
+                let name = &self.gpus[at].name;
+                self.unused_gpu = Some(format!(
+                    "The GPU {name} is not used: {why}. Update its driver, and restart mesh-node."
+                ));
+                self.failed.push(at);
+            }
+        }
+        self.chosen.retain(|at| !self.failed.contains(at));
+        self
+    }
+
+    /// Why a GPU has failed its check, if one has.
+    #[must_use]
+    pub fn failed_gpu(&self) -> Option<&str> {
+        self.unused_gpu().filter(|_| !self.failed.is_empty())
     }
 
     /// A user-facing explanation if this computer has a GPU that is not used.
@@ -370,7 +412,10 @@ fn gpus_of(
     Ok(match (layers, named.is_empty()) {
         (Some(0), _) => Vec::new(),
         (_, true) => machine.chosen.clone(),
-        (_, false) => named,
+        (_, false) => named
+            .into_iter()
+            .filter(|at| !machine.failed.contains(at))
+            .collect(),
     })
 }
 
@@ -438,6 +483,7 @@ fn fit(
         keeps_context: settings.context.is_some(),
     };
     config.environment.clone_from(&settings.environment);
+    config.failed_gpu = machine.failed_gpu().map(str::to_owned);
     config.own.clone_from(&settings.models);
     for own in config.own.values_mut() {
         // In exact mode, requests are time-sliced rather than batched.

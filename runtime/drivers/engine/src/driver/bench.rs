@@ -56,6 +56,7 @@ fn measure(
         together: vec![model],
         taken: Vec::new(),
         may_draft: false,
+        gpu_fault: None,
         checks_files: true,
     };
     let launch = Launch::new(config, &start, 0).map_err(|failed| failed.why)?;

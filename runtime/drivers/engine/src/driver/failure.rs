@@ -1,8 +1,10 @@
 //! Why a process has ended, and what a user can do about a model that does not load.
 
-use messages::ports::processes::Cause;
+use messages::Label;
+use messages::ports::processes::{Cause, GpuFault};
 use messages::unserved::NO_DRIVER;
 use models::files::{advised, with_advice_for_ollama};
+use models::gpu_health::fault_of;
 use models::ipc::process::Ending;
 use models::{LlamaConfig, ModelFile};
 use std::fmt::Display;
@@ -11,13 +13,22 @@ use std::fmt::Display;
 pub(super) struct Failed {
     pub(super) cause: Cause,
     pub(super) why: String,
+    /// Set if a GPU could cause such an end.
+    pub(super) gpu_fault: Option<GpuFault>,
 }
 
 impl Failed {
     pub(super) fn new(cause: Cause, why: impl Display) -> Self {
+        let why = why.to_string();
+        // A process may hang on a GPU, and a driver may not start after sleep.
+        let may_be_gpu = cause == Cause::Faulty || why.contains(NO_DRIVER);
         Self {
             cause,
-            why: why.to_string(),
+            gpu_fault: may_be_gpu.then(|| GpuFault {
+                why: Label::truncated(&why),
+                is_lasting: false,
+            }),
+            why,
         }
     }
 
@@ -34,41 +45,34 @@ impl Failed {
                 Cause::Crashed
             }
         };
-        let colon = if last_line.is_empty() { "" } else { ": " };
-        Self::new(
+        Self {
             cause,
-            format!("the engine's process {ending}{colon}{last_line}"),
-        )
+            why: ending.describe(last_line),
+            gpu_fault: fault_of(ending, last_line),
+        }
     }
 }
 
 /// Any other error on the way to or from a process.
 impl<T: Display> From<T> for Failed {
     fn from(why: T) -> Self {
-        Self::new(Cause::Faulty, why)
+        let mut failed = Self::new(Cause::Faulty, why);
+        failed.gpu_fault.take_if(|it| !it.why.contains(NO_DRIVER));
+        failed
     }
 }
 
 /// The reason why a model does not load, with the next step if there is one.
 pub(super) fn explain(config: &LlamaConfig, model: &ModelFile, cause: Cause, why: &str) -> String {
     let is_denied = DENIALS.iter().any(|denial| why.contains(denial));
-    // A GPU's driver seldom says what it was denied, and nothing is tried outside the sandbox. On a
-    // Mac, llama.cpp starts Metal even for the processor.
-    let has_driver = !config.gpus.is_empty() || cfg!(target_os = "macos");
-    let may_be_driver = has_driver && matches!(cause, Cause::Crashed | Cause::Faulty);
-    let is_cuda_lost = why.contains(&format!("{NO_DRIVER}CUDA"));
+    // On a Mac, llama.cpp starts Metal even for the processor, and Metal seldom says what it was
+    // denied.
+    let may_be_driver =
+        cfg!(target_os = "macos") && matches!(cause, Cause::Crashed | Cause::Faulty);
     let for_ollama = with_advice_for_ollama(&model.path, why);
     match (config.is_confined, cause == Cause::Sandbox) {
         _ if cause == Cause::Unservable => why.to_owned(),
         (true, true) => advised(why, &format!("To run without the sandbox, {SETTING}")),
-        (true, false) if is_cuda_lost => advised(
-            why,
-            &format!(
-                "{AFTER_SLEEP}. Otherwise the sandbox may be the cause: if you trust this \
-                 file, {SETTING}"
-            ),
-        ),
-        (false, _) if is_cuda_lost => advised(why, AFTER_SLEEP),
         (true, false) if is_denied || may_be_driver && for_ollama == why => {
             let advice = format!("The sandbox may be the cause: if you trust this file, {SETTING}");
             advised(why, &advice)
@@ -78,56 +82,25 @@ pub(super) fn explain(config: &LlamaConfig, model: &ModelFile, cause: Cause, why
 }
 
 const SETTING: &str = "set `sandbox = false` in config.toml and restart mesh-node";
-/// NVIDIA's driver for Linux can lose CUDA in a suspend, and only root can reload it.
-const AFTER_SLEEP: &str = "If this computer has slept, restart it";
-/// The words of the system for a denied call, and ours for a GPU that was listed before the sandbox
-/// and is missing inside it.
-const DENIALS: [&str; 3] = ["Operation not permitted", "Permission denied", NO_DRIVER];
+/// The words of the system for a denied call.
+const DENIALS: [&str; 2] = ["Operation not permitted", "Permission denied"];
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::assignment::tests::config;
     use messages::limits::REASON_BYTES_MAX;
-    use models::{Device, DeviceKind};
-
-    fn config(gpus: usize) -> LlamaConfig {
-        let (name, description) = Default::default();
-        let gpu = Device {
-            name,
-            description,
-            kind: DeviceKind::Gpu,
-            total: 1 << 30,
-            free: 1 << 30,
-        };
-        LlamaConfig {
-            gpus: vec![gpu; gpus],
-            ..crate::assignment::tests::config()
-        }
-    }
 
     #[test]
     fn the_sandbox_is_named_where_it_is_or_may_be_the_cause() {
         let stopped = Failed::ended(Ending::BlockedCall, &"é".repeat(300));
-        for (gpus, cause, why, expected) in [
-            (0, stopped.cause, &*stopped.why, Some("To run without")),
-            (0, Cause::Refused, "open: Permission denied", Some("may be")),
-            (
-                1,
-                Cause::Refused,
-                "the driver of MTL0 could not start",
-                Some("may be"),
-            ),
-            (
-                1,
-                Cause::Crashed,
-                "it was ended by signal 6",
-                Some("may be"),
-            ),
-            (1, Cause::Killed, "it was ended by signal 9", None),
-            (0, Cause::Refused, "a tensor is missing", None),
-            (1, Cause::Refused, "the GPU's memory is full", None),
+        for (cause, why, expected) in [
+            (stopped.cause, &*stopped.why, Some("To run without")),
+            (Cause::Refused, "open: Permission denied", Some("may be")),
+            (Cause::Killed, "it was ended by signal 9", None),
+            (Cause::Refused, "a tensor is missing", None),
         ] {
-            let mut config = config(gpus);
+            let mut config = config();
             let said = explain(&config, &config.models[0], cause, why);
             match expected {
                 Some(words) => assert!(said.contains(words) && said.ends_with(SETTING), "{said}"),
@@ -140,19 +113,8 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_cuda_driver_is_blamed_on_sleep_before_the_sandbox() {
-        let (mut config, why) = (config(1), "the driver of CUDA0 could not start");
-        for is_confined in [true, false] {
-            config.is_confined = is_confined;
-            let said = explain(&config, &config.models[0], Cause::Refused, why);
-            assert!(said.starts_with(&format!("{why}. {AFTER_SLEEP}")), "{said}");
-            assert_eq!(said.contains("sandbox"), is_confined, "{said}");
-        }
-    }
-
-    #[test]
     fn a_file_of_ollama_that_crashes_the_engine_leads_to_upstream() {
-        let mut config = config(1);
+        let mut config = config();
         config.models[0].path = "blobs/sha256-ab".into();
         let said = explain(&config, &config.models[0], Cause::Crashed, "signal 6");
         assert!(

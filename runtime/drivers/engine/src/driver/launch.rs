@@ -1,7 +1,7 @@
 //! What a model's process is started with.
 
 use super::failure::Failed;
-use messages::ports::processes::{Cause, Start};
+use messages::ports::processes::{Cause, GpuFault, Start};
 use models::ipc::protocol::{DraftKind, DraftSetup, ModelSetup, Setup};
 use models::{LlamaConfig, ModelFile};
 use std::path::Path;
@@ -21,7 +21,12 @@ impl Launch {
         start: &Start,
         disk_cache: u64,
     ) -> Result<Self, Failed> {
-        let (id, taken, config) = (start.model, &start.taken, config.with_only(&start.together));
+        let id = start.model;
+        let (taken, config) = match &start.gpu_fault {
+            None => (&start.taken[..], config.with_only(&start.together)),
+            // The device's other models use none of the main memory.
+            Some(fault) => (&[][..], on_processor(config, fault).with_only(&[id])),
+        };
         let at = config.models.iter().position(|model| model.id() == id);
         let at = at.ok_or_else(|| Failed::new(Cause::Refused, "its file is missing"))?;
         if start.checks_files {
@@ -83,5 +88,19 @@ impl Launch {
             file,
             config,
         })
+    }
+}
+
+fn on_processor(config: &LlamaConfig, fault: &GpuFault) -> LlamaConfig {
+    let advice = match fault.is_lasting {
+        true => "Update the graphics driver, or unload the model and load it to try again",
+        false => "Restart the computer to try again",
+    };
+    let why = fault.why.trim_end_matches('.');
+    LlamaConfig {
+        gpus: Vec::new(),
+        cache: None,
+        failed_gpu: Some(format!("The GPU failed with this model: {why}. {advice}.")),
+        ..config.clone()
     }
 }

@@ -8,7 +8,7 @@ use kernel::Effect;
 use messages::ports::processes::Report;
 use messages::splitter::{Input, Model, PASSES_MAX, Pass, Run, Update};
 use messages::wire::stage::TOKENS_MAX;
-use messages::{Address, Message, Token};
+use messages::{Address, Audience, Message, Token};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
@@ -106,6 +106,13 @@ impl<'a> Partner<'a> {
         Ok(())
     }
 
+    pub(super) fn narrow(&mut self, audience: Audience) {
+        let passes = self.passes.iter_mut();
+        if passes.fold(false, |is_less, it| it.audience.narrow(&audience) | is_less) {
+            self.tell(Input::Narrow(self.run, audience));
+        }
+    }
+
     pub(super) fn on_rows(&mut self, rows: &[u8]) -> Result<(), &'static str> {
         if self.rows.len() + rows.len() > TOKENS_MAX * 4 * self.model.costs.width as usize {
             return Err(UNASKED);
@@ -121,10 +128,11 @@ impl Drop for Partner<'_> {
     }
 }
 
-/// Whether the engine would wait for good if this message did not arrive.
+/// Whether the engine would wait for good, or a job would leave its audience, if this message did
+/// not arrive.
 pub(super) const fn is_vital(message: &Message) -> bool {
     matches!(
         message,
-        Message::Splitter(Input::Begin(..) | Input::Pass(..))
+        Message::Splitter(Input::Begin(..) | Input::Pass(..) | Input::Narrow(..))
     )
 }

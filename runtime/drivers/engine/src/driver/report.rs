@@ -30,7 +30,9 @@ impl Placement {
         let compute = self.compute(launch, helpers.map(|it| it.1));
         let helpers = helpers.map_or(&[][..], |it| &it.0);
         let (all, on_gpus) = config.bytes_of(model, placed, placed.room.cells);
-        let (is_whole, place) = place(config, model, placed, helpers);
+        let (is_whole, mut place) = place(config, model, placed, helpers);
+        let failed_gpu = config.failed_gpu.as_ref();
+        place.extend(failed_gpu.map(|why| format!(". {}", why.trim_end_matches('.'))));
         Loaded {
             bytes: match config.uses_main_memory() {
                 true => all.saturating_add(launch.model.state_cache),
@@ -43,7 +45,7 @@ impl Placement {
             shown_bytes: config.bytes_of(model, placed, placed.room.context),
             helpers: helpers.iter().map(|it| it.node).collect(),
             place,
-            is_restricted: !is_whole,
+            is_restricted: !is_whole || failed_gpu.is_some(),
         }
     }
 

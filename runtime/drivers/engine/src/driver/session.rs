@@ -2,6 +2,7 @@
 
 use super::Link;
 use super::failure::{Failed, explain};
+use super::file_guard::FileGuard;
 use super::launch::Launch;
 use super::partner::News;
 use super::report::Placement;
@@ -77,6 +78,8 @@ pub(super) enum ForHelpers {
     /// The process is about to get this.
     Command(Command),
     Event(engine::Event),
+    /// The process has ended a job.
+    Ended,
     Rows(Bytes),
     Pass(Pass),
 }
@@ -115,9 +118,18 @@ impl Session {
     /// Runs a process, and reports its exit once its memory is free.
     pub(super) async fn run(self, start: Start, inbox: Inbox, splitter: mpsc::Receiver<News>) {
         let config = self.assignment.config();
+        if let Some(record) = config.gpu_record(self.model) {
+            let fault = start.gpu_fault.as_ref().filter(|it| it.is_lasting);
+            record.set_failure(fault.map(|it| it.why.to_string()));
+        }
         let launch = Launch::new(&config, &start, self.assignment.disk_cache.bytes_max());
+        let had_gpus = launch.as_ref().is_ok_and(|it| !it.setup.gpus.is_empty());
+        let guard = launch
+            .as_ref()
+            .ok()
+            .map(|it| FileGuard::new(it.file.clone()));
         let had_draft = launch.as_ref().is_ok_and(|it| it.model.draft.is_some());
-        let Err(failed) = match (launch, &config.split) {
+        let Err(mut failed) = match (launch, &config.split) {
             (Err(failed), _) => Err(failed),
             (Ok(launch), Some(split)) => self.serve_split(split, launch, inbox, splitter).await,
             (Ok(launch), None) => {
@@ -125,7 +137,18 @@ impl Session {
                 self.serve(&launch, inbox.commands, None, ends).await
             }
         };
-        let (file, Failed { cause, why }) = (config.model(self.model), failed);
+        // A file that shrinks under a process crashes it.
+        if let Some(mut guard) = guard.filter(|_| failed.cause != Cause::Stopped) {
+            failed = guard.check().await.err().unwrap_or(failed);
+        }
+        let (
+            file,
+            Failed {
+                cause,
+                why,
+                gpu_fault,
+            },
+        ) = (config.model(self.model), failed);
         let (engine, model) = (self.link.port.address(), file.map(|it| &it.name));
         if !matches!(cause, Cause::Stopped | Cause::HelpersLost | Cause::NoPlan) {
             match self.placement.get() {
@@ -139,6 +162,7 @@ impl Session {
             why,
             advice,
             had_draft,
+            gpu_fault: gpu_fault.filter(|_| had_gpus),
         })));
     }
 
@@ -211,8 +235,9 @@ impl Session {
     ) -> Result<(), Failed> {
         let (mut export, mut has_last_export) = (None, false);
         let call = async |call| Ok::<_, Failed>(helpers.as_ref().ok_or(UNASKED)?.send(call).await?);
-        let mut count = 0;
+        let (mut count, mut guard) = (0, FileGuard::new(launch.file.clone()));
         while let Some(frame) = read_frame(&mut socket).await.map_err(String::from)? {
+            guard.check().await?;
             count = (count + 1) % WINDOW;
             if count == 0 && !self.is_exporting.load(Ordering::Relaxed) {
                 self.report(Report::Paused);
@@ -247,6 +272,7 @@ impl Session {
                         None => self.report_loaded(launch, None),
                     }
                 }
+                FromChild::Ended => call(ForHelpers::Ended).await?,
                 FromChild::Pass(pass) => call(ForHelpers::Pass(pass)).await?,
                 FromChild::Rows(rows) => call(ForHelpers::Rows(rows)).await?,
                 FromChild::Fetch(state) => fetches.try_send(state).map_err(|_| UNASKED)?,
@@ -263,6 +289,7 @@ impl Session {
                 }
                 FromChild::Exported if is_exporting => return Err(Failed::stopped()),
                 FromChild::Devices(_)
+                | FromChild::Checked(_)
                 | FromChild::Bench(_)
                 | FromChild::Confined { .. }
                 | FromChild::Reply(_)
@@ -277,7 +304,7 @@ impl Session {
 
     fn on_loaded(&self, launch: &Launch, placed: Placed, build: &str) -> Result<(), Failed> {
         // Another file may have taken its place while it rested.
-        launch.file.unchanged()?;
+        (launch.file.unchanged()).map_err(|why| Failed::new(Cause::Unservable, why))?;
         launch.config.kernels.remember(placed.timing);
         let (incarnation, now) = (self.link.port.incarnation(), self.link.port.now());
         let (build, identity) = (

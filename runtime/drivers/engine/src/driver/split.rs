@@ -112,7 +112,13 @@ impl Relay<'_> {
         match call {
             ForHelpers::Loaded => self.session.report_loaded(launch, self.helpers.as_ref()),
             ForHelpers::Rows(rows) => self.partner.on_rows(&rows)?,
-            ForHelpers::Command(command) => self.audiences.on_command(&command),
+            ForHelpers::Command(command) => {
+                let helpers = self.helpers.iter().flat_map(|it| &it.0).map(|it| it.node);
+                if let Some(audience) = self.audiences.on_command(&command, helpers) {
+                    self.partner.narrow(audience);
+                }
+            }
+            ForHelpers::Ended => self.audiences.on_ended(),
             ForHelpers::Event(event) => self.audiences.on_event(&event),
             ForHelpers::Pass(pass) => {
                 let audience = self.audiences.common();

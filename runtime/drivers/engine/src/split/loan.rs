@@ -27,6 +27,8 @@ pub(super) struct Loan {
     stage: Option<Stage>,
     incoming: Option<Incoming>,
     source: Option<Source>,
+    /// This computer's own copy of the model, if the stage is read from that.
+    own: Option<Arc<ModelFile>>,
     table: Option<Table>,
     /// Bytes of the row of one token.
     row_bytes: usize,
@@ -56,6 +58,7 @@ impl Loan {
             stage: None,
             incoming: None,
             source: None,
+            own: None,
             table: None,
             row_bytes: 0,
             process: None,
@@ -96,7 +99,7 @@ impl Loan {
             Operation::Find(stage) => {
                 let (stages, asker) = (Arc::clone(&self.stages), self.asker()?.clone());
                 self.stage = Some(stage);
-                self.source = blocking(move || find(&stages, &asker, stage)).await?;
+                (self.source, self.own) = blocking(move || find(&stages, &asker, stage)).await?;
                 Outcome::Found(self.source.is_some())
             }
             Operation::Open => {
@@ -121,6 +124,9 @@ impl Loan {
             Operation::Call(call) => {
                 let _running = self.stages.calls.count();
                 let computed = self.compute(call).await?;
+                if let Some(own) = self.own.clone() {
+                    blocking(move || own.not_overwritten()).await?;
+                }
                 self.stages.last_call.send_replace(Some(Instant::now()));
                 Outcome::Computed(computed)
             }
@@ -157,7 +163,7 @@ impl Loan {
                     || !in_home(&asked.name, &home).is_empty(),
                 fetched: files::span_of(&home, &files::fetched_from(owner, asked.model)),
             };
-            (engines.computer_now(""), holdings)
+            (engines.computer_now("", Some(asked.model)), holdings)
         })
         .await;
         self.computer = computer?;
@@ -173,6 +179,9 @@ impl Loan {
         let (source, stage) = (source.ok_or(OUT_OF_ORDER)?, self.stage()?);
         let loading = StageProcess::load(&self.computer, source, stage, state_cache, self.count());
         let (process, digest) = loading.await?;
+        if let Some(own) = self.own.clone() {
+            blocking(move || own.unchanged()).await?;
+        }
         self.process = Some(process);
         // The model's name comes from a member. The log has names in place of ids.
         let Asker { owner, ask } = self.asker()?;
@@ -205,19 +214,22 @@ impl Loan {
 }
 
 /// The stage from an earlier fetch, or from this node's own files of the model.
-fn find(stages: &Stages, asker: &Asker, stage: Stage) -> Result<Option<Source>, String> {
+fn find(
+    stages: &Stages,
+    asker: &Asker,
+    stage: Stage,
+) -> Result<(Option<Source>, Option<Arc<ModelFile>>), String> {
     let name = asker.file_name(stage);
     let path = files::path(&stages.home, &name);
     if files::has(&path, stage.bytes) {
-        return Ok(Some(Source::of_file(path, stage.bytes)));
+        return Ok((Some(Source::of_file(path, stage.bytes)), None));
     }
     let Some(model) = own_model(stages, &asker.ask) else {
-        return Ok(None);
+        return Ok((None, None));
     };
-    let (view, files) = (model.layout()?.stage(stage.span)?, model.parts);
-    Source { view, files }
-        .readable(&stages.home, &name)
-        .map(Some)
+    let (view, files) = (model.layout()?.stage(stage.span)?, model.parts.clone());
+    let source = Source { view, files }.readable(&stages.home, &name)?;
+    Ok((Some(source), Some(Arc::new(model))))
 }
 
 /// A served model with the id that is asked for, or one in the home that has the name too.

@@ -9,6 +9,7 @@ use messages::wire::stage::{Call, Reply, Sample, Span, Stage, Token};
 use messages::{Digest, List, ModelId};
 use models::config::{Allocation, Rooms, Run};
 use models::gguf::{self, Table};
+use models::gpu_health::{GpuRecord, fault_of};
 use models::ipc::process;
 use models::ipc::protocol::{FromChild, ModelSetup, Setup, StageSetup, ToChild, encode, pieces};
 use models::plan::Speculation;
@@ -113,7 +114,7 @@ impl StageProcess {
         let environment = process::environment(&computer.environment, cache.as_deref());
         let command = computer.command.clone();
         let starting = child::start("stage".to_owned(), command, environment, guard)?;
-        let mut process = Self::attach(starting).await?;
+        let mut process = Self::attach(starting, computer.gpu_record.clone()).await?;
         process
             .send(&ToChild::Load(Box::new((setup, model))))
             .await?;
@@ -129,7 +130,7 @@ impl StageProcess {
         }
     }
 
-    async fn attach(starting: Starting) -> Result<Self, String> {
+    async fn attach(starting: Starting, gpu_record: Option<GpuRecord>) -> Result<Self, String> {
         let text = |error: std::io::Error| error.to_string();
         let Starting {
             keeper,
@@ -151,6 +152,10 @@ impl StageProcess {
             };
             tokio::join!(forward, log.follow());
             let how = ended.await.unwrap_or_default();
+            let fault = fault_of(how, &log.last).filter(|it| it.is_lasting);
+            if let Some((record, fault)) = gpu_record.zip(fault) {
+                record.set_failure(Some(fault.why.to_string()));
+            }
             let _ = sender
                 .send(Err(format!("its engine {how}: {}", log.last)))
                 .await;

@@ -165,7 +165,7 @@ impl Shared {
     }
 
     async fn measure(self: Arc<Self>, model: String, of: Option<Sample>) -> Result<Offer, String> {
-        let computer = blocking(move || self.engines.computer_now(&model)).await?;
+        let computer = blocking(move || self.engines.computer_now(&model, None)).await?;
         let mut offer = computer.offer();
         if let Some(sample) = of {
             offer.speed = speed(&computer, sample, ()).await?;
@@ -196,6 +196,8 @@ impl Shared {
             reader.take(CHUNK_BYTES as u64).read_to_end(&mut chunk)
         });
         read.map_err(|error| error.to_string())?;
+        // The file may have changed during the read, and the helper keeps what it gets.
+        self.stage(model, span)?;
         Ok(chunk.into())
     }
 

@@ -11,7 +11,7 @@ use messages::library::{Entry, Inventory};
 use messages::ports::model_store::{Outcome, Purpose, Rejection};
 use messages::scheduler::{Input, Order};
 use messages::{DeviceId, Message, Micros, ModelId};
-use models::files::SpeakerModel;
+use models::files::{SpeakerModel, Stamp};
 use models::kernels::KernelConfig;
 use models::plan::{Capacity, Found, LlamaSettings, PlanError, Tuner, engines, helpers_of};
 use models::{Checked, LlamaConfig, ModelFile, read_group};
@@ -219,6 +219,13 @@ impl Engines {
         };
         files.retain(|(_, model)| model.unchanged().is_err());
         files.into_iter().map(|(reference, _)| reference).collect()
+    }
+
+    /// The new stamps of each entry whose files exist, but have changed. A disk may hang.
+    pub(super) fn overwritten(&self) -> BTreeMap<String, Vec<Stamp>> {
+        let files = self.planned.locked().files.clone().into_iter();
+        let all = files.map(|(it, file)| (it, Vec::from_iter(file.changes().map(|it| it.1[1]))));
+        all.filter(|(_, stamps)| !stamps.is_empty()).collect()
     }
 
     /// Restarts the engines for speech if the speaker model has come, changed or gone.

@@ -33,6 +33,7 @@ fn computer(gib: u64, gpu: Option<(&str, DeviceKind, u64)>) -> Capacity {
         description: Label::truncated(description),
         kind,
         total: free,
+        software: 0,
         free,
     });
     let used = (gib * GIB / 4).min(4 * GIB);

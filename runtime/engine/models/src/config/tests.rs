@@ -24,6 +24,7 @@ pub(crate) fn config(names: &[&str], gpus: &[u64]) -> LlamaConfig {
         description: Label::default(),
         kind: DeviceKind::Gpu,
         total: *free,
+        software: 0,
         free: *free,
     });
     config.gpus = gpus.collect();

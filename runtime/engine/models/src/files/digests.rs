@@ -1,6 +1,6 @@
 //! Caches file digests, so that a model is not rehashed at every start.
 //!
-//! `cache/digests` in the home has one line per file: digest, length, modification time and path.
+//! `cache/digests` in the home has one line per file: digest, length, two times and path.
 //! It is safe to delete.
 
 use super::Stamp;
@@ -30,7 +30,7 @@ struct Row {
 
 impl Row {
     fn parse(line: &str) -> Option<Self> {
-        let mut words = line.splitn(4, ' ');
+        let mut words = line.splitn(5, ' ');
         let mut next = || words.next();
         let digest = HEXLOWER.decode(next()?.as_bytes()).ok()?;
         let length = next()?.parse().ok()?;
@@ -38,7 +38,12 @@ impl Row {
         let modified = Some(SystemTime::UNIX_EPOCH + Duration::from_nanos(nanos));
         Some(Self {
             digest: Digest(digest.try_into().ok()?),
-            stamp: Stamp { length, modified },
+            stamp: Stamp {
+                length,
+                modified,
+                changed: next()?.parse().ok()?,
+                ..Stamp::default()
+            },
             path: next()?.into(),
         })
     }
@@ -48,8 +53,8 @@ impl Row {
         let since = self.stamp.modified?.duration_since(SystemTime::UNIX_EPOCH);
         let nanos = u64::try_from(since.ok()?.as_nanos()).ok()?;
         let path = self.path.to_str().filter(|path| !path.contains('\n'))?;
-        let (digest, length) = (self.digest, self.stamp.length);
-        Some(format!("{digest} {length} {nanos} {path}\n"))
+        let (digest, length, changed) = (self.digest, self.stamp.length, self.stamp.changed);
+        Some(format!("{digest} {length} {nanos} {changed} {path}\n"))
     }
 }
 

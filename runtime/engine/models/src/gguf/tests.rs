@@ -411,12 +411,20 @@ fn encoder_with_classifier_defaults_to_reranking() {
             pooling.inspect(|kind| forge.set("bert.pooling_type", Value::U32(*kind)));
             if has_classifier {
                 forge.tensors[0].name = "cls.output.weight".into();
+                forge.tensors[1].name = "cls.weight".into();
             }
         });
         read(&forge.bytes()).unwrap().reranks()
     };
     assert!(reranks(None, true) && reranks(Some(4), false));
     assert!(!reranks(None, false) && !reranks(Some(1), true));
+    let without_pooler = changed(|forge| {
+        forge.set("general.architecture", Value::Text("bert".into()));
+        forge.set("bert.context_length", Value::U32(512));
+        forge.tensors[0].name = "cls.output.weight".into();
+    });
+    let why = read(&without_pooler.bytes()).unwrap_err().to_string();
+    assert!(why.contains("pooling layer"), "{why}");
 }
 
 #[test]

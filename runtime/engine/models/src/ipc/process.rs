@@ -28,6 +28,8 @@ pub struct Device {
     pub total: u64,
     /// Free memory in bytes.
     pub free: u64,
+    /// A digest of this program and of the drivers that it has loaded.
+    pub software: u64,
 }
 
 impl Device {
@@ -196,7 +198,7 @@ pub(crate) fn named_devices(
     command: &[String],
     environment: &[(String, String)],
 ) -> Result<Vec<(Device, bool)>, String> {
-    let list = |wait| ask_within(command, environment, &[ToChild::List], wait);
+    let list = |wait| Ok(ask_within(command, environment, &[ToChild::List], wait)?);
     // Downloads and split models also query devices, and should not each wait minutes on a hung
     // driver.
     static HAS_FAILED: AtomicBool = AtomicBool::new(false);
@@ -295,16 +297,45 @@ fn ask(
     environment: &[(String, String)],
     question: &[ToChild],
 ) -> Result<FromChild, String> {
-    ask_within(command, environment, question, ANSWER_WAIT)
+    Ok(ask_within(command, environment, question, ANSWER_WAIT)?)
 }
 
-fn ask_within(
+/// Why a process did not reply.
+#[derive(Debug)]
+pub(crate) struct NoReply {
+    why: String,
+    pub(crate) ending: Ending,
+    pub(crate) last_line: String,
+}
+
+const TOO_LONG: &str = "it took too long";
+
+impl NoReply {
+    pub(crate) fn is_late(&self) -> bool {
+        self.why == TOO_LONG
+    }
+}
+
+impl From<NoReply> for String {
+    fn from(it: NoReply) -> Self {
+        if it.ending == Ending::Unknown {
+            return it.why;
+        }
+        format!("{}; it {}: {}", it.why, it.ending, it.last_line)
+    }
+}
+
+pub(crate) fn ask_within(
     command: &[String],
     environment: &[(String, String)],
     question: &[ToChild],
     wait: Duration,
-) -> Result<FromChild, String> {
-    let (mut child, lines) = spawn(command, environment)?;
+) -> Result<FromChild, NoReply> {
+    let (mut child, lines) = spawn(command, environment).map_err(|error| NoReply {
+        why: error.to_string(),
+        ending: Ending::Unknown,
+        last_line: String::new(),
+    })?;
     let (sender, answer) = mpsc::channel();
     let answer = std::thread::scope(|scope| {
         scope.spawn(|| sender.send(exchange(&lines.pipes, question)).is_ok());
@@ -321,11 +352,15 @@ fn ask_within(
         answer.unwrap_or_else(|_| {
             // Killing the child unblocks the I/O thread.
             let _ = child.kill();
-            Err("it took too long".to_owned())
+            Err(TOO_LONG.to_owned())
         })
     });
-    let ended = leave(&mut child);
-    answer.map_err(|why| format!("{why}; it {ended}: {}", last_line(lines.log)))
+    let ending = leave(&mut child);
+    answer.map_err(|why| NoReply {
+        why,
+        ending,
+        last_line: last_line(lines.log),
+    })
 }
 
 /// Reads a process's log to EOF and returns the last line.
@@ -347,8 +382,14 @@ fn exchange(mut pipes: &Pipes, question: &[ToChild]) -> Result<FromChild, String
         let written = pipes.write_all(&encode(frame)?);
         written.map_err(|error| error.to_string())?;
     }
-    let body = receive(pipes, FRAME_BYTES_MAX)?.ok_or("failed to fill whole buffer")?;
-    Ok(decode(&body)?)
+    loop {
+        let body = receive(pipes, FRAME_BYTES_MAX)?.ok_or("it did not reply")?;
+        let frame = decode(&body)?;
+        // A process that starts a GPU has a heartbeat.
+        if !matches!(frame, FromChild::Event(_) | FromChild::Loading { .. }) {
+            return Ok(frame);
+        }
+    }
 }
 
 /// Kills the child if it is still running, and reaps it.
@@ -386,6 +427,25 @@ pub enum Ending {
 }
 
 impl Ending {
+    /// Describes the end of an engine's process, after this last line of its log.
+    #[must_use]
+    pub fn describe(self, last_line: &str) -> String {
+        let colon = if last_line.is_empty() { "" } else { ": " };
+        format!("the engine's process {self}{colon}{last_line}")
+    }
+
+    /// Whether the process has crashed, rather than exited or been ended by somebody.
+    #[must_use]
+    pub const fn is_crash(self) -> bool {
+        match self {
+            // SIGHUP, SIGINT and SIGTERM.
+            Self::Signal(signal) => !matches!(signal, 1 | 2 | 15),
+            // Windows gives `abort` the code 3.
+            Self::BlockedCall | Self::Exception(_) | Self::Code(3) => true,
+            Self::NoSandbox | Self::Killed | Self::Code(_) | Self::Unknown => false,
+        }
+    }
+
     fn of(status: ExitStatus) -> Self {
         #[cfg(unix)]
         if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {

@@ -55,6 +55,8 @@ pub enum ToChild {
     Export,
     /// Benchmarks this model and exits. Sent instead of Load.
     Bench(Box<(Setup, ModelSetup)>, bench::Task),
+    /// Compares the setup's GPU with the processor and exits. Sent instead of Load.
+    Check(Box<Setup>),
 }
 
 /// The metadata for matching a cached conversation against a prompt.
@@ -307,6 +309,10 @@ pub enum FromChild {
     Guessed { all: u64, right: u64 },
     /// Part of the reply to Bench.
     Bench(bench::Event),
+    /// The reply to Check: an operation that the GPU computes wrongly, if there is one.
+    Checked(Option<Label<REASON_BYTES_MAX>>),
+    /// The owner's process has processed an End, so no later pass contains that job.
+    Ended,
 }
 
 /// Encodes a length-prefixed frame.

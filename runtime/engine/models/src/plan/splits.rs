@@ -16,6 +16,8 @@ pub struct Computer {
     pub room: u64,
     /// The GPUs.
     pub gpus: Vec<Device>,
+    /// Where a crash on them is recorded.
+    pub gpu_record: Option<crate::gpu_health::GpuRecord>,
     /// The number of compute threads.
     pub threads: u32,
     /// The engine process's program and leading arguments.

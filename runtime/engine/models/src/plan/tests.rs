@@ -13,6 +13,7 @@ pub(super) fn gpu(n: usize, kind: DeviceKind, free: u64) -> Device {
         description: Label::truncated("a GPU"),
         kind,
         total: free,
+        software: 0,
         free,
     }
 }
@@ -23,6 +24,7 @@ fn machine(gpus: Vec<Device>) -> Capacity {
         memory: 8 << 30,
         chosen: choose(&gpus, gpus.len(), &[]).unwrap(),
         gpus,
+        failed: Vec::new(),
         unused_gpu: None,
         limits: MemoryLimits::default(),
     }

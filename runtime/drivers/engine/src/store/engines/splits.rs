@@ -3,7 +3,9 @@
 use super::{Engines, Planned};
 use host::Locked;
 use messages::DeviceId;
+use messages::ModelId;
 use messages::group::Group;
+use models::gpu_health::{GpuRecord, GpuUse};
 use models::plan::{Capacity, Found, computer, least, split_engine};
 use models::{Computer, LlamaConfig, ModelFile, Split};
 
@@ -82,11 +84,34 @@ impl Engines {
         computer("", &self.command, machine, &self.home).map_or(0, |it| it.room)
     }
 
-    /// This computer as it is now, for a stage of the model of this name.
-    pub(crate) fn computer_now(&self, model: &str) -> Result<Computer, String> {
-        let machine = Capacity::of_this_machine(&self.command, &self.settings)?;
+    /// This computer as it is now, for a stage of the model of this name. A helper names the model
+    /// by its id, and offers the processor if a stage of that model has crashed on the GPUs.
+    pub(crate) fn computer_now(
+        &self,
+        model: &str,
+        id: Option<ModelId>,
+    ) -> Result<Computer, String> {
+        let (command, home) = (&self.command, &self.home);
+        let machine = Capacity::of_this_machine(command, &self.settings)?;
+        // A member's stage always runs in the sandbox.
+        let is_confined = self.is_confined || id.is_some();
+        let machine = machine.checked((command, &self.settings), home, is_confined);
         let machine = machine.within(self.machine.limits());
-        let mut now = computer(model, &self.command, (&self.settings, &machine), &self.home)?;
+        let mut now = computer(model, command, (&self.settings, &machine), home)?;
+        let usage = GpuUse {
+            gpus: &now.gpus,
+            environment: &now.environment,
+            is_confined,
+            cache: &home.join(platform::home::CACHE),
+        };
+        let id = id.filter(|_| !now.gpus.is_empty());
+        now.gpu_record = id.map(|id| usage.record(&format!("stage of {id}")));
+        if let Some(why) = now.gpu_record.as_ref().and_then(GpuRecord::failure) {
+            tracing::warn!("this computer helps on its processor, because its GPU failed: {why}");
+            let mut settings = self.settings.clone();
+            settings.gpu_layers = Some(0);
+            now = computer(model, command, (&settings, &machine), home)?;
+        }
         now.kernels = self.kernels.clone();
         // Whole models may load at the same time, so the free memory does not show them.
         let whole = self.whole();
