@@ -104,9 +104,11 @@ pub enum Request {
     NewLink(Digest),
     /// Log a browser in with this key.
     LogIn {
-        /// The login link that was opened. Not required for the node's own user.
-        link: Option<Digest>,
+        /// The login link that was opened.
+        link: Digest,
         key: Digest,
+        /// Whether the login outlasts a restart of the node.
+        stays: bool,
     },
     /// Log out the browser whose key has this [`Digest::short`].
     LogOut(u64),

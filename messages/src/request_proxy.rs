@@ -57,8 +57,6 @@ pub struct Seed {
     pub wish: Option<NodeFilter>,
     /// The computers allowed to see the request.
     pub audience: Audience,
-    /// The user's linked computers, which may help with a long prompt by default.
-    pub linked: Vec<NodeId>,
     /// Whether to report each provider to the gateway before sending it the job. Otherwise
     /// providers that do not accept are reported later.
     pub names_early: bool,
@@ -184,6 +182,9 @@ pub enum Failure {
     /// The named computer has the model but did not wake in time.
     #[error("the computer that has the model did not wake")]
     NotWoken(crate::Name),
+    /// The gateway has found that the finished answer breaks this rule.
+    #[error("the answer does not match its schema")]
+    BreaksSchema(Label<NAME_BYTES_MAX>),
 }
 
 /// Why a stream to a provider could not be opened.

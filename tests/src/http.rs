@@ -76,12 +76,17 @@ pub fn post(address: &str, path: &str, body: &str) -> Reply {
 
 /// Any method with a JSON body.
 pub fn request(address: &str, method: &str, path: &str, body: &str) -> Reply {
-    try_request(address, method, path, body).expect("a whole answer in time")
+    try_request(address, (method, path), &[], body).expect("a whole answer in time")
 }
 
 /// The same; an error where the node is gone before the whole answer came.
-pub fn try_request(address: &str, method: &str, path: &str, body: &str) -> io::Result<Reply> {
-    send(address, (method, path), &[], body).and_then(whole)
+pub fn try_request(
+    address: &str,
+    route: (&str, &str),
+    headers: &[(&str, &str)],
+    body: &str,
+) -> io::Result<Reply> {
+    send(address, route, headers, body).and_then(whole)
 }
 
 /// Any method with a header and a JSON body.

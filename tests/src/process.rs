@@ -288,6 +288,7 @@ pub struct Node {
     pub console: String,
     /// The address of its public listener, if it was started with `--public`.
     pub public: String,
+    login: std::sync::OnceLock<String>,
 }
 
 impl AsRef<Path> for Node {
@@ -322,6 +323,7 @@ impl Node {
             api: api.trim_end_matches("/v1").to_owned(),
             console,
             public: public.unwrap_or_default(),
+            login: std::sync::OnceLock::new(),
         }
     }
 
@@ -364,6 +366,20 @@ impl Node {
     /// The same answer as a stream.
     pub fn stream(&self, seed: u64, tokens: u32) -> Stream {
         stream(&self.api, CHAT, &chat(seed, tokens, true))
+    }
+
+    /// Logs in as a browser does, and returns its key.
+    pub fn log_in(&self) -> String {
+        let opened = crate::json_of(&self.home, &["console", "--open"]);
+        let link = opened["link"].as_str().and_then(|it| it.split_once('#'));
+        let body = serde_json::json!({ "link": link.expect("a link").1, "stay": true });
+        let login = crate::post(&self.console, "/api/login", &body.to_string()).json();
+        login["key"].as_str().expect("a key").to_owned()
+    }
+
+    /// The key of one browser, which logs in at its first use.
+    pub fn login(&self) -> &str {
+        self.login.get_or_init(|| self.log_in())
     }
 
     /// Its status, from the management API.

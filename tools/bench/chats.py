@@ -32,7 +32,8 @@ class Node:
         )
         assert self.process.stdout
         self.process.stdout.readline()
-        self.key = self.ask("POST", "/api/login", {})["key"]
+        link = self.run("console", "--open")["link"].split("#")[1]
+        self.key = self.ask("POST", "/api/login", {"link": link})["key"]
 
     def close(self) -> None:
         self.process.kill()

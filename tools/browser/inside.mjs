@@ -13,9 +13,7 @@ await inBrowser(async (open, faults) => {
   const [a, , c] = nodes;
   // One of the two others shows whom it is connected to.
   run("b", "admin", "grant", c.node);
-  // Who comes through a proxy is not known as the node's own user.
-  const extraHTTPHeaders = { "X-Forwarded-For": "192.0.2.1" };
-  const page = await open(c.management, { extraHTTPHeaders });
+  const page = await open(c.management, { isNew: true });
   await page.getByText("mesh-node open").waitFor();
   assert.equal(await page.getByRole("navigation").count(), 0);
   assert.ok(!(await page.content()).includes(c.node.slice(0, 10)));

@@ -16,6 +16,8 @@ const home = (name) => ["--home", `${folder}/home-${name}`];
 export const engine = ["--engine", "scripted", "--model", "scripted", "--scripted-rate", "200"];
 
 const children = [];
+// The name of the node at each page's address.
+const owners = new Map();
 process.on("exit", () => children.forEach((child) => child.kill("SIGKILL")));
 
 // The folder of a node's user, where Ollama and LM Studio keep their models.
@@ -44,7 +46,7 @@ export async function start(name, page, more) {
   for await (const line of createInterface({ input: child.stdout })) {
     const [what, value] = line.split(" ");
     node[what] = value;
-    if (what === "ready") return node;
+    if (what === "ready") return owners.set(node.management, name) && node;
   }
   throw new Error(`${name} does not start`);
 }
@@ -54,6 +56,15 @@ export function run(name, ...words) {
   const done = spawnSync(program, [...home(name), ...words], { encoding: "utf8" });
   assert.equal(done.status, 0, done.stderr);
   return done.stdout;
+}
+
+// Logs a browser in as `mesh-node open` does, whichever view its story begins with.
+async function logIn(page, origin) {
+  const link = JSON.parse(run(owners.get(origin), "console", "--open", "--json")).link.split("#")[1];
+  const sent = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ link, stay: true }) };
+  const { key } = await (await fetch(`${origin}/api/login`, sent)).json();
+  const store = ([at, key]) => location.origin === at && !localStorage.getItem("login") && localStorage.setItem("login", key);
+  await page.addInitScript(store, [origin, key]);
 }
 
 // Three nodes, of which the first two serve a model.
@@ -92,7 +103,7 @@ export async function inBrowser(test, launch = launchChromium) {
   const browser = await launch();
   const [faults, pages] = [[], []];
   const open = async (address, options = {}) => {
-    const { beside, ...own } = options;
+    const { beside, isNew, ...own } = options;
     const viewport = { width: 1100, height: 720 };
     // A page `beside` another one is a second tab of its browser.
     const context = beside?.context() ?? (await browser.newContext({ viewport, ...own }));
@@ -108,6 +119,8 @@ export async function inBrowser(test, launch = launchChromium) {
     await page.exposeFunction("reportJargon", (text) => faults.push(`jargon: ${text}`));
     await page.addInitScript(watchErrors);
     page.setDefaultTimeout(30_000);
+    const { origin } = new URL(address);
+    if (owners.has(origin) && !beside && !isNew) await logIn(page, origin);
     await page.goto(address);
     return page;
   };

@@ -14,7 +14,7 @@ const { expectFailed, fillIn, go, introduce, join, openComputer, row, say } = st
 const TOGETHER_MS = 10_000;
 const RESUME_MS = 5_000;
 const BEACON_PORT = 7339;
-// An open page keeps asking while its node is down, and then logs in again.
+// An open page keeps asking while its node is down.
 const AWAY = /ERR_(CONNECTION|EMPTY_RESPONSE|NETWORK_CHANGED|INCOMPLETE)|401|409|503/;
 
 const [tower, laptop, mac] = [
@@ -29,7 +29,7 @@ await Promise.all(all.map((it) => it.start()));
 
 const on = (computer, story) =>
   inBrowser(async (open, faults) => {
-    await story(await open(computer.management), faults);
+    await story(await open(JSON.parse(await computer.run("console", "--open", "--json")).link), faults);
     expectFailed(faults, AWAY);
   }, computer.launch);
 

@@ -42,7 +42,9 @@ def result_of(node, address, server, tool, arguments):
     done = subprocess.run(command, input="", capture_output=True, text=True, check=False)
     assert (done.stdout, done.stderr) == ("Done.\n", f"{tool}: done\n"), done
     headers = {"Origin": address, "Content-Type": "application/json"}
-    key = json.load(urlopen(Request(f"{address}/api/login", b"{}", headers)))["key"]
+    link = json.loads(subprocess.check_output([*node, "console", "--open", "--json"]))["link"]
+    login = json.dumps({"link": link.split("#")[1]}).encode()
+    key = json.load(urlopen(Request(f"{address}/api/login", login, headers)))["key"]
     turn = {"question": question, "settings": {"model": "scripted"}, "tools": {"names": [server]}}
     headers["Authorization"] = f"Bearer {key}"
     *_, last = urlopen(Request(f"{address}/console/chat/turns", json.dumps(turn).encode(), headers))

@@ -23,12 +23,15 @@ expected-statuses = ["2xx", "4xx", 502, 503, 504, 507]
 """
 
 
-def log_in():
+def log_in(folder):
     headers = {"Origin": CONSOLE, "Content-Type": "application/json"}
     for _ in range(300):
         try:
             urlopen(f"{CONSOLE}/readyz")
-            return json.load(urlopen(Request(f"{CONSOLE}/api/login", b"{}", headers)))["key"]
+            command = [program, "--home", f"{folder}/home", "console", "--open", "--json"]
+            link = json.loads(subprocess.check_output(command))["link"]
+            login = json.dumps({"link": link.split("#")[1]}).encode()
+            return json.load(urlopen(Request(f"{CONSOLE}/api/login", login, headers)))["key"]
         except OSError:
             time.sleep(0.1)
     sys.exit("the node did not become ready")
@@ -47,7 +50,7 @@ with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile("w+") as lo
     # Without a PATH, a generated request can neither install a service nor run a program.
     node = subprocess.Popen(serve, env={"HOME": folder, "PATH": folder}, stdout=log, stderr=log)
     try:
-        owner = ["-H", f"Authorization: Bearer {log_in()}", "-H", f"Origin: {CONSOLE}"]
+        owner = ["-H", f"Authorization: Bearer {log_in(folder)}", "-H", f"Origin: {CONSOLE}"]
         passed = [
             fuzz(folder, API, "-H", f"X-Mesh-Browser: {'b' * 32}"),
             fuzz(folder, CONSOLE, *owner, "--exclude-path-regex", "^/api/(settings|leave)$"),

@@ -204,5 +204,5 @@ say "all four steps passed in $SECONDS s"
 [ "${ONCE:-0}" != 1 ] && [ -t 0 ] || exit 0
 # Ctrl-C is how it is meant to end.
 trap 'exit 0' INT TERM
-say "the nodes run until Ctrl-C: try the commands above, or open $(printed laptop management)"
+say "the nodes run until Ctrl-C: try the commands above, or $program --home $folder/laptop open"
 wait "${pids[0]}" || fail "the laptop's node has ended"

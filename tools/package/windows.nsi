@@ -52,7 +52,7 @@ Section
   SetOutPath "$INSTDIR"
   File /r "${FOLDER}/*"
   WriteUninstaller "$INSTDIR\uninstall.exe"
-  CreateShortcut "$SMPROGRAMS\${PRODUCT}.lnk" "http://127.0.0.1:3131/" "" "$INSTDIR\mesh-node.exe"
+  CreateShortcut "$SMPROGRAMS\${PRODUCT}.lnk" "$INSTDIR\mesh-node.exe" "open" "$INSTDIR\mesh-node.exe" 0 SW_SHOWMINIMIZED
   WriteRegStr HKCU "${KEY}" DisplayName "${PRODUCT}"
   WriteRegStr HKCU "${KEY}" DisplayVersion "${VERSION}"
   WriteRegStr HKCU "${KEY}" UninstallString '"$INSTDIR\uninstall.exe"'
@@ -76,7 +76,7 @@ Function Start
   Pop $0
   Pop $1
   StrCmp $0 0 0 failed
-  ExecShell open "http://127.0.0.1:3131/"
+  ExecShell open "$INSTDIR\mesh-node.exe" "open" SW_HIDE
   Return
   failed:
   MessageBox MB_OK|MB_ICONEXCLAMATION "The node does not start: $1"

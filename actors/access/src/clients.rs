@@ -5,7 +5,7 @@ use messages::{Now, Wall};
 
 /// Maximum unused login links. The oldest is evicted first.
 pub(crate) const LINKS_MAX: usize = 8;
-/// Maximum browser sessions, which last until the node stops. The oldest is logged out first.
+/// Maximum logins of each duration. The oldest is logged out first.
 pub(crate) const BROWSERS_MAX: usize = 64;
 
 /// Removes expired links, codes and phones.
@@ -25,21 +25,22 @@ pub(crate) fn apply(clients: &mut Clients, now: Now, request: Request) -> Option
         code: shown,
         links,
         browsers,
-        logouts,
     } = clients;
     match request {
         Request::Read => {}
         Request::NewLink(link) => push(links, (link, now.mono + LINK_TIME), LINKS_MAX),
-        Request::LogIn { link, key } => {
-            if let Some(link) = link {
-                remove(links, |(it, _)| *it == link)?;
-            }
+        Request::LogIn { link, key, stays } => {
+            remove(links, |(it, _)| *it == link)?;
+            let is_stored = remove(&mut visitors.browsers, |it| *it == key).is_some();
             browsers.retain(|it| *it != key);
-            push(browsers, key, BROWSERS_MAX);
+            match stays || is_stored {
+                true => push(&mut visitors.browsers, key, BROWSERS_MAX),
+                false => push(browsers, key, BROWSERS_MAX),
+            }
         }
         Request::LogOut(id) => {
-            remove(browsers, |it| it.short() == id)?;
-            *logouts += 1;
+            let mut lists = [browsers, &mut visitors.browsers].into_iter();
+            lists.find_map(|all| remove(all, |it| it.short() == id))?;
         }
         Request::Guests(Some((link, port))) => {
             (visitors.guests, visitors.guest_port) = (Some(link), port)

@@ -128,26 +128,21 @@ fn links_are_single_use_and_oldest_browser_is_evicted() {
     for n in 0..=LINKS_MAX {
         apply(&mut clients, now(0), Request::NewLink(key(n)));
     }
-    let mut opens = |link: Option<usize>, n, at| {
-        apply(
-            &mut clients,
-            now(at),
-            Request::LogIn {
-                link: link.map(key),
-                key: key(n),
-            },
-        )
-        .is_some()
+    let opens = |clients: &mut Clients, n, at, stays| {
+        let (link, key) = (key(n), key(n));
+        apply(clients, now(at), Request::LogIn { link, key, stays }).is_some()
     };
     assert_eq!(
-        [(0, 0), (1, 0), (1, 0), (2, LINK_TIME.0)].map(|(link, at)| opens(Some(link), 0, at)),
+        [(0, 0), (1, 0), (1, 0), (2, LINK_TIME.0)].map(|(n, at)| opens(&mut clients, n, at, true)),
         [false, true, false, false]
     );
-    assert!((1..=BROWSERS_MAX).all(|n| opens(None, n, 0)));
-    assert_eq!(
-        clients.browsers,
-        Vec::from_iter((1..=BROWSERS_MAX).map(key))
-    );
+    // Terminals log no browser out.
+    for n in 100..=100 + BROWSERS_MAX {
+        apply(&mut clients, now(0), Request::NewLink(key(n)));
+        assert!(opens(&mut clients, n, 0, false));
+    }
+    let kept = [1].into_iter().chain(101..=100 + BROWSERS_MAX).map(key);
+    assert!(clients.all_browsers().copied().eq(kept));
 }
 
 #[test]

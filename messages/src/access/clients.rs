@@ -89,7 +89,7 @@ impl Phone {
     }
 }
 
-/// Clients allowed on the local network, as stored in `visitors.json`.
+/// The clients that outlast a restart, as stored in `visitors.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Visitors {
@@ -104,24 +104,44 @@ pub struct Visitors {
     pub phones: Vec<Phone>,
     /// The most recently assigned phone id.
     pub phones_made: u64,
+    /// The user's browsers, oldest first.
+    pub browsers: Vec<Digest>,
+}
+
+impl Visitors {
+    /// Those that a node keeps. A browser belongs to the folder's user, who may have restored it.
+    #[must_use]
+    pub fn for_node(self, node: Option<NodeId>) -> Self {
+        match self.node == node {
+            true => self,
+            false => Self {
+                node,
+                browsers: self.browsers,
+                ..Self::default()
+            },
+        }
+    }
 }
 
 /// All logged-in clients and pending logins. Only `visitors` survives a node restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clients {
-    /// Phones and guests.
+    /// Browsers, phones and guests.
     pub visitors: Visitors,
     /// The login code shown on screen, and how long its phone may manage.
     pub code: Option<(Link, Micros)>,
     /// Browser login links, with their expiry times.
     pub links: Vec<(Digest, Mono)>,
-    /// Logged-in browsers, oldest first.
+    /// Terminals and scripts that have logged in as a browser does, oldest first.
     pub browsers: Vec<Digest>,
-    /// The number of explicit logouts.
-    pub logouts: u64,
 }
 
 impl Clients {
+    /// The keys that open the management port.
+    pub fn all_browsers(&self) -> impl Iterator<Item = &Digest> {
+        self.visitors.browsers.iter().chain(&self.browsers)
+    }
+
     /// The next expiry time, or `None` if no visitor may connect.
     #[must_use]
     pub fn next_end(&self) -> Option<Wall> {

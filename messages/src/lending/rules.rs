@@ -36,8 +36,7 @@ pub struct Rules {
     /// Whether to search the local network for lost members. If unset, the node only listens for
     /// searches by other members.
     pub local_search: Option<bool>,
-    /// Whether requests forwarded by a proxy need a key. If unset, they are treated as local, with
-    /// a warning.
+    /// Whether requests forwarded by a proxy need a key. If unset, they do.
     pub proxy_keys: Option<bool>,
     /// The kinds of the keys that are not standard ones.
     pub key_kinds: BTreeMap<Name, KeyKind>,

@@ -4,7 +4,7 @@ use crate::figures::{aim, median, millis};
 use anyhow::{Result, ensure};
 use std::thread::sleep;
 use std::time::Duration;
-use system_tests::{Folder, Node, get, now, pair, post, ticket};
+use system_tests::{Folder, Node, get, now, pair, ticket};
 
 /// Prompts that exist before anything is measured.
 const PROMPTS: usize = 100;
@@ -59,7 +59,12 @@ pub(crate) fn measure() -> Result<()> {
 
 fn add(node: &Node) -> Result<()> {
     let prompt = r#"{"name":"x","system":"You are it"}"#;
-    let reply = post(&node.console, "/api/prompts", prompt);
+    let reply = system_tests::request_with(
+        &node.console,
+        ("POST", "/api/prompts"),
+        ("x-api-key", node.login()),
+        prompt,
+    );
     ensure!(reply.status < 300, "{}", reply.text());
     Ok(())
 }

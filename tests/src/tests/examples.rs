@@ -42,6 +42,7 @@ fn every_request_in_the_manual_is_answered() {
             let word = word.replace(*shown, &format!("//{at}"));
             let word = word.replace("talk.m4a", "samples/minute.opus");
             let word = word.replace("\"NAME\"", "\"builtin\"");
+            let word = word.replace("Bearer LOGIN", &format!("Bearer {}", node.login()));
             word.replace("builtin", "scripted")
         });
         let words: Vec<String> = words.collect();

@@ -6,7 +6,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 /// The TCP listeners in a process's network namespace: over IPv4, and over IPv6 as the kernel
 /// writes it.
@@ -107,37 +107,33 @@ fn a_home_with_a_long_path_has_its_socket_in_the_runtime_folder() {
 }
 
 #[test]
-fn another_user_of_the_computer_changes_nothing_at_the_management_port_as_root() {
-    needs_root("a process of another user");
-    let key = "a-key-of-some-length";
-    let file = Folder::new();
-    let path = file.path().join("api.key");
+fn the_management_port_needs_a_link_or_the_key_and_a_browser_stays_logged_in() {
+    let (home, key) = (Folder::new(), "a-key-of-some-length");
+    let path = home.path().join("api.key");
     fs::write(&path, key).unwrap();
-    let with_key = ["--api-key-file", path.to_str().unwrap()];
-    let node = scripted(&Folder::new(), "0", &with_key);
-    let add = |uid: &str, id: &str, more: &[&str]| {
-        let mut curl = Command::new("setpriv");
-        curl.args(["--reuid", uid, "--clear-groups", "curl", "--silent"])
-            .args(["--header", "content-type: application/json"])
-            .args([
-                "--data",
-                &format!(r#"{{"id":"{id}","name":"x","system":"x"}}"#),
-            ])
-            .args(more)
-            .arg(format!("http://{}/api/prompts", node.console));
-        String::from_utf8(finish(&mut curl).stdout).unwrap()
+    let node = scripted(&home, "0", &[]);
+    // A forwarded port adds no header, and its end belongs to the node's own user.
+    let send = |node: &Node, path: &str, key: &str, body: &str| {
+        let origin = format!("http://{}", node.console);
+        let headers = [("origin", &*origin), ("x-api-key", key)];
+        crate::request_with_all(&node.console, ("POST", path), &headers, body).status
     };
-    let refused = add("65534", "stolen", &[]);
-    assert!(
-        refused.contains("another user of this computer"),
-        "{refused}"
+    let add = |node: &Node, key: &str| send(node, "/api/prompts", key, r#"{"name":"x"}"#);
+    assert_eq!(
+        [send(&node, "/api/login", "", "{}"), add(&node, "")],
+        [401; 2]
     );
-    // The node's own user needs no key, and with the key it may be anybody.
-    assert_eq!(add("0", "own", &[]), r#"{"id":"own"}"#);
-    let bearer = format!("authorization: Bearer {key}");
-    let known = add("65534", "known", &["--header", &bearer]);
-    assert_eq!(known, r#"{"id":"known"}"#);
-    let prompts = out(&node, &["prompts", "list"]);
-    let has = |id: &str| prompts.contains(id);
-    assert!(has("own") && has("known") && !has("stolen"), "{prompts}");
+    let login = node.log_in();
+    drop(node);
+
+    let with_key = ["--api-key-file", path.to_str().unwrap()];
+    let node = scripted(&home, "0", &with_key);
+    assert_eq!([&login, key, ""].map(|it| add(&node, it)), [201, 201, 401]);
+    drop(node);
+    let rows = out(&home, &["access"]);
+    let browser = rows
+        .split_whitespace()
+        .find(|it| it.starts_with("browser:"));
+    out(&home, &["access", "revoke", browser.unwrap()]);
+    assert_eq!(add(&scripted(&home, "0", &[]), &login), 401);
 }

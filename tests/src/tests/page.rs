@@ -305,8 +305,9 @@ fn without_a_command_a_terminal_gets_the_page_and_a_script_gets_the_help_as_root
         );
         let said = String::from_utf8(finish(&mut bare).stdout).unwrap();
         assert!(said.contains("http://127.0.0.1:3131/#"), "{said}");
-        until("the browser gets an address without a secret", || {
-            fs::read_to_string(&opened).is_ok_and(|it| it == "http://127.0.0.1:3131/\n")
+        until("the browser gets a file with the link", || {
+            let page = fs::read_to_string(&opened).and_then(|it| fs::read_to_string(it.trim()));
+            page.is_ok_and(|it| it.contains("url=http://127.0.0.1:3131/#"))
         });
         let mut again = command(&home.0, &["open", "--json"]);
         let again: Value = serde_json::from_slice(&finish(&mut again).stdout).unwrap();

@@ -15,11 +15,11 @@ fn statuses(node: &Node, headers: &[(&str, &str)]) -> [u16; 3] {
 }
 
 #[test]
-fn the_first_named_key_closes_both_ports_to_proxies_unless_the_owner_objects() {
+fn both_ports_are_closed_to_proxies_unless_the_owner_objects() {
     let home = Folder::new();
     let node = scripted(&home, "0", &[]);
+    assert_eq!(statuses(&node, &[FORWARDED]), [401; 3]);
     let made = run(&node, &["keys", "new", "--name", "app"]);
-    assert!(String::from_utf8_lossy(&made.stderr).contains("proxy-keys off"));
     let key = format!("Bearer {}", String::from_utf8_lossy(&made.stdout).trim());
     for header in [
         FORWARDED,
@@ -50,14 +50,17 @@ fn the_first_named_key_closes_both_ports_to_proxies_unless_the_owner_objects() {
 }
 
 #[test]
-fn a_home_with_an_older_key_keeps_serving_and_warns() {
-    let home = Folder::new();
-    out(&home, &["keys", "new", "--name", "app"]);
-    let file = home.path().join("rules.json");
-    let rules = std::fs::read_to_string(&file).unwrap();
-    std::fs::write(file, rules.replace(r#","proxy_keys":true"#, "")).unwrap();
-    let node = scripted(&home, "0", &[]);
-    assert_eq!(statuses(&node, &[FORWARDED]), [200; 3]);
-    assert_eq!(home.log().matches("proxy-keys on").count(), 1);
-    assert!(out(&node, &["doctor"]).contains("warning  proxies"));
+fn a_key_counts_beside_an_apps_own_token() {
+    let node = scripted(&Folder::new(), "0", &[]);
+    let key = out(
+        &node,
+        &["keys", "new", "--name", "app", "--requests-per-day", "2"],
+    );
+    let (own, key) = (("Authorization", "Bearer own"), ("x-api-key", key.trim()));
+    let ask = |headers: &[(&str, &str)]| statuses(&node, headers)[0];
+    assert_eq!(ask(&[FORWARDED, own, key]), 200);
+    // On this computer a token alone would pass for the owner's, who has no limit.
+    assert_eq!([(); 2].map(|()| ask(&[own, key])), [200, 429]);
+    out(&node, &["keys", "revoke", "app"]);
+    assert_eq!([ask(&[own, key]), ask(&[own])], [401, 200]);
 }

@@ -44,10 +44,7 @@ impl Client {
 
     /// The node's own page, in its user's browser.
     pub(super) fn page(node: &Node) -> Self {
-        let origin = format!("http://{}", node.console);
-        let login = ("POST", "/api/login");
-        let login = request_with_all(&node.console, login, &[("origin", &origin)], "{}");
-        Self::new(&node.console, login.json()["key"].as_str().expect("a key"))
+        Self::new(&node.console, node.login())
     }
 
     pub(super) fn send(&self, method: &str, path: &str, body: &str) -> Reply {
@@ -340,7 +337,7 @@ fn sixteen_requests_of_63_mib_at_once_leave_a_node_with_1_gib_running() {
         json!({ "model": "scripted", "messages": [{ "role": "user", "content": [picture] }] });
     // In a debug build, serde would take seconds to write so long a string.
     let body = body.to_string().replace('*', &"A".repeat(63 << 20));
-    let send = || try_request(&node.api, "POST", CHAT, &body).ok();
+    let send = || try_request(&node.api, ("POST", CHAT), &[], &body).ok();
     at_once(16, send);
     let alone = send().expect("an answer");
     assert!(

@@ -1,6 +1,6 @@
 //! Prompts, permissions and settings among real processes.
 
-use crate::{Folder, Node, get, json_of, out, refused_with, request, ticket, until};
+use crate::{Folder, Node, get, json_of, out, refused_with, ticket, until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Sender, channel};
@@ -116,7 +116,7 @@ fn the_gate_is_the_strictest_setting_and_a_user_loosens_it_here() {
 
 /// Asks the management API of a node.
 fn asks(node: &Node, method: &str, path: &str, body: &Value) -> (u16, Value) {
-    let reply = request(&node.console, method, path, &body.to_string());
+    let reply = super::rules::Client::page(node).send(method, path, &body.to_string());
     (reply.status, reply.json())
 }
 
@@ -268,9 +268,17 @@ fn what_cannot_be_done_is_a_clear_sentence() {
 
 /// A client that adds prompts until its node is gone; returns those that were acknowledged. It
 /// reports each answer.
-fn tell_until_it_dies(console: &str, answered: &Sender<()>) -> Vec<String> {
+fn tell_until_it_dies(console: &str, key: &str, answered: &Sender<()>) -> Vec<String> {
     let body = json!({ "name": "x", "system": "y" }).to_string();
-    let add = || crate::try_request(console, "POST", "/api/prompts", &body).ok();
+    let add = || {
+        crate::try_request(
+            console,
+            ("POST", "/api/prompts"),
+            &[("x-api-key", key)],
+            &body,
+        )
+        .ok()
+    };
     let replies = std::iter::from_fn(add).inspect(|_| answered.send(()).expect("a listener"));
     let added = replies.take_while(|reply| reply.status == 201);
     let id = |reply: crate::Reply| reply.json()["id"].as_str().expect("an id").to_owned();
@@ -291,7 +299,8 @@ fn nothing_that_was_acknowledged_is_lost_in_two_hundred_kills() {
             node = Node::serve(&home, &[]);
         }
         let (console, (answered, answers)) = (node.console.clone(), channel());
-        let client = std::thread::spawn(move || tell_until_it_dies(&console, &answered));
+        let key = node.log_in();
+        let client = std::thread::spawn(move || tell_until_it_dies(&console, &key, &answered));
         // The time counts from the first answer, so each kill has something to lose, however slow
         // the machine is.
         answers.recv().expect("an answer");

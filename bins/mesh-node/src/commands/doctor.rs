@@ -318,7 +318,7 @@ fn is_unloaded(fact: &ModelFact) -> bool {
 fn of_model(fact: &ModelFact) -> Finding {
     let about = format!("model {}", &*fact.name);
     let next = match fact.state {
-        ModelState::Failed => "Fix this problem, then restart mesh-node.",
+        ModelState::Failed => "Fix this problem, then load the model again.",
         ModelState::Loading => "Wait for the model to load.",
         ModelState::Loaded if fact.lacks_memory() => {
             "A smaller quantisation needs less memory. See docs/guides/performance.md for how \

@@ -77,33 +77,13 @@ fn create(home: &Path, new: &NewKey) -> Result<Output> {
             output.note("It works on each computer that has run `mesh-node network set entry on`.")
         );
     }
-    let proxy_keys = client(home).rules()?.rules.proxy_keys;
+    let proxy_keys = client(home).rules()?.rules.proxy_keys != Some(false);
     let added = client(home).add_key(&name, key, limit)?;
     let added = added.map(|_| json!({ "name": name, "key": text }));
-    let output = Output::of(&added, [text]).note(created(name));
-    Ok(with_proxy_keys(home, proxy_keys, output))
-}
-
-/// Turns `proxy-keys` on, unless the owner has made a choice. It is a change of its own, because a
-/// running node of an earlier release takes the key but not this setting.
-fn with_proxy_keys(home: &Path, chosen: Option<bool>, output: Output) -> Output {
-    let mut output = match chosen.ok_or_else(|| client(home).set_proxy_keys(true)) {
-        Ok(true) => output,
-        Ok(false) => {
-            output.note("Requests through a proxy need no key, because proxy-keys is off.")
-        }
-        Err(Ok(_)) => output.note(
-            "From now on, requests that a proxy forwards need a key. Programs on this computer do \
-             not, and neither does a proxy that adds no header such as X-Forwarded-For. To undo \
-             this, run `mesh-node network set proxy-keys off`.",
-        ),
-        Err(Err(_)) => {
-            return output.warn(
-                "Requests through a proxy still need no key. Restart mesh-node, then run \
-                 `mesh-node network set proxy-keys on`.",
-            );
-        }
-    };
-    output.json["proxy_keys"] = chosen.unwrap_or(true).into();
-    output
+    let mut output = Output::of(&added, [text]).note(created(name));
+    output.json["proxy_keys"] = proxy_keys.into();
+    Ok(match proxy_keys {
+        true => output,
+        false => output.note("Requests through a proxy need no key, because proxy-keys is off."),
+    })
 }

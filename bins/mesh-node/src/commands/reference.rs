@@ -120,8 +120,9 @@ fn settings(page: &mut String) -> std::fmt::Result {
 fn routes(page: &mut String) -> std::fmt::Result {
     page.push_str(
         "\nEach port serves its OpenAPI document at `/openapi.json`, with the fields of requests \
-         and replies. A *client* needs the API key, if the node has one. The *owner* sends the \
-         key that `/api/login` returns. Some routes [work only in a browser on this \
+         and replies. A *client* needs the API key, if the node has one. The *owner* sends that \
+         key, or the one that `/api/login` returns for a link of `mesh-node open`. Some routes \
+         [work only in a browser on this \
          computer](security.md).\n",
     );
     let documents = node::openapi();

@@ -192,7 +192,7 @@ pub const SETTINGS: &[Setting] = &[
         values: "on|off",
         help: "Whether requests that a proxy forwards need an API key.",
         switch: None,
-        get: |it| Ok(word(it.rules()?.proxy_keys == Some(true))),
+        get: |it| Ok(word(it.rules()?.proxy_keys != Some(false))),
         set: |it, value| it.client.set_proxy_keys(is_on(value)?).map(applied),
     },
     Setting {
@@ -467,8 +467,6 @@ fn set_entry(scope: &Scope<'_>, value: &str) -> Result<Outcome<Applied>, Error> 
     let other = scope.rules()?.entry.filter(|it| *it != network);
     let edited = scope.client.set_rule(|rules| {
         rules.entry = if is_on { Some(network) } else { other };
-        // As with this computer's first own key.
-        rules.proxy_keys = rules.proxy_keys.or_else(|| is_on.then_some(true));
     })?;
     let reach = "This network's keys can now use every model that this computer can, also those of \
                  its other networks.";

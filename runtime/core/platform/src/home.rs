@@ -115,6 +115,13 @@ entries! {
 /// Suffix of the `.NAME` temporary file used for replacing a file. A crash can leave one behind.
 pub const UNFINISHED: &str = ".mesh-node-new";
 
+/// Whether a restore has suspended access that its user has yet to confirm. An empty marker
+/// suspends nothing.
+#[must_use]
+pub fn is_restored(home: &std::path::Path) -> bool {
+    std::fs::metadata(home.join(RESTORED)).is_ok_and(|it| it.len() > 0)
+}
+
 /// The kind of an entry, or `None` if nodes never write that name.
 #[must_use]
 pub fn kind_of(name: &str) -> Option<Kind> {

@@ -1,11 +1,10 @@
-//! OS-specific code: private files, connection ownership, user activity, sleep inhibition, CPU and
-//! GPU detection, and sandboxing of processes that read untrusted files. Also defines the file
-//! names in a home, which drivers and programs share.
+//! OS-specific code: private files, user activity, sleep inhibition, CPU and GPU detection, and
+//! sandboxing of processes that read untrusted files. Also defines the file names in a home, which
+//! drivers and programs share.
 //!
 //! The Linux sandbox is in the engine driver because it needs Linux-only crates.
 
 pub mod activity;
-pub mod connection;
 pub mod durable;
 pub mod files;
 pub mod hardware;

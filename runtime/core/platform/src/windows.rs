@@ -9,7 +9,6 @@ pub mod pipe;
 pub(crate) mod power;
 pub(crate) mod rights;
 pub mod session;
-pub(crate) mod sockets;
 pub mod user;
 
 use std::io;

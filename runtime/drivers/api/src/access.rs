@@ -13,7 +13,7 @@ use messages::ports::access_store::Command;
 use messages::{Address, Message, Token};
 use std::io::ErrorKind;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, Once};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -57,8 +57,6 @@ pub(crate) struct Published {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) published: watch::Sender<Published>,
-    /// The log warns of unchecked forwarded requests once.
-    pub(crate) proxy_warning: Once,
     waiting: Queries<Answer>,
     /// The content of `visitors.json`. It is locked while either file is read or written.
     files: Mutex<Visitors>,
@@ -74,13 +72,9 @@ impl Shared {
         if let Err(error) = &read
             && error.kind() != ErrorKind::NotFound
         {
-            tracing::warn!("Phones and guests need a new link: their list is unreadable: {error}");
+            tracing::warn!("Browsers, phones and guests need a new link: {error}");
         }
-        let mut visitors = read
-            .ok()
-            .filter(|it| it.node == Some(config.me))
-            .unwrap_or_default();
-        visitors.node = Some(config.me);
+        let visitors = read.unwrap_or_default().for_node(Some(config.me));
         let clients = Clients {
             visitors: visitors.clone(),
             ..Clients::default()
@@ -91,7 +85,6 @@ impl Shared {
         });
         Self {
             published: watch::Sender::new(Published { table, port: None }),
-            proxy_warning: Once::new(),
             waiting: Queries::default(),
             files: Mutex::new(visitors),
         }
@@ -269,7 +262,7 @@ async fn keep_files(front: Front, port: Port, work: watch::Sender<Work>) {
                 if !std::mem::replace(&mut has_failed, result.is_err())
                     && let Err(why) = &result
                 {
-                    tracing::warn!("the list of phones and guests could not be saved: {why}");
+                    tracing::warn!("the list of logins could not be saved: {why}");
                 }
                 to.tell(Message::Access(Input::Saved(token, result)));
             }

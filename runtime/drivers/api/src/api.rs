@@ -57,9 +57,8 @@ pub(crate) fn service(gate: Arc<Gate>, side: Side, is_public: bool) -> Router {
 
 /// Gives a request its caller, its id and its trace, and names the last two in the answer.
 async fn identify(State(listener): State<Listener>, mut request: Request, next: Next) -> Response {
-    let key = guard::given(request.headers());
-    let caller = Caller::identify(&listener, key).await;
-    let key = key
+    let caller = Caller::identify(&listener, &mut request).await;
+    let key = guard::given(request.headers())
         .filter(|_| matches!(caller, Caller::Key(..) | Caller::Guest))
         .map(ApiKey::digest);
     let name = if let Caller::Key(name, _) = &caller {

@@ -85,6 +85,8 @@ pub(crate) struct Ask {
     /// Each has an answer or a vector of its own.
     pub(crate) prompts: Vec<Prompt>,
     pub(crate) has_several_prompts: bool,
+    /// The schema of an answer without calls. It is checked even if the grammar has no room for it.
+    pub(crate) schema_beside_tools: messages::Text,
     pub(crate) temperature_e6: u32,
     pub(crate) top_p_e6: u32,
     pub(crate) seed: Option<u64>,
@@ -271,6 +273,7 @@ impl Ask {
             model,
             prompts: Vec::new(),
             has_several_prompts: false,
+            schema_beside_tools: messages::Text::default(),
             temperature_e6: millionths(TEMPERATURE),
             top_p_e6: millionths(TOP_P),
             seed: None,
@@ -330,6 +333,7 @@ impl Ask {
                 Constraint::Json(schema) => {
                     // The model cannot choose well between two forms of which it knows one.
                     offer.instructions += WITHOUT_CALL;
+                    self.schema_beside_tools = schema.clone();
                     offer.instructions += &String::from_utf8_lossy(&schema.0);
                     match self.options.form {
                         Constraint::Calls { required: true, .. } => {}

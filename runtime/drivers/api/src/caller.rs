@@ -62,10 +62,50 @@ impl Caller {
         )
     }
 
-    pub(crate) async fn identify(at: &Listener, given: Option<&str>) -> Self {
-        let (Some(given), front) = (given, &at.gate.front) else {
-            return Self::Unknown;
+    /// Finds the caller by the best of a request's keys. An app may add one of its own.
+    pub(crate) async fn identify(at: &Listener, request: &mut Request) -> Self {
+        let keys = Vec::from_iter(guard::all_given(request.headers()).map(str::to_owned));
+        let wants_metrics = request.uri().path() == "/metrics";
+        let mut found = Vec::new();
+        for key in &keys {
+            let mut caller = Self::with_key(at, key).await;
+            if caller.is_suspended(at, request, key) {
+                caller = Self::Unknown;
+            }
+            let rank = match caller {
+                Self::Unchecked => return caller,
+                // A revoked key is refused even where none is needed.
+                Self::Unknown => u8::from(key.starts_with(Key::PREFIX)),
+                Self::Key(_, KeyKind::Metrics) if wants_metrics => 4,
+                Self::Key(_, KeyKind::Metrics) => 2,
+                Self::ApiKey | Self::Key(..) | Self::Browser | Self::Phone { .. } | Self::Guest => {
+                    3
+                }
+            };
+            found.push((rank, key, caller));
+        }
+        let best = found.into_iter().rev().max_by_key(|it| it.0);
+        best.map_or(Self::Unknown, |(_, key, caller)| {
+            guard::keep_only(request.headers_mut(), key);
+            caller
+        })
+    }
+
+    /// A backup may hold keys that were revoked or replaced since. The lender suspends a network's
+    /// keys, and the owner needs the API key on this computer.
+    fn is_suspended(&self, at: &Listener, request: &Request, given: &str) -> bool {
+        let is_from_backup = match self {
+            Self::ApiKey => !guard::is_local(request),
+            Self::Key(name, _) => !messages::SharedKey::is_id(name, ApiKey::digest_of(given)),
+            Self::Unknown | Self::Unchecked | Self::Browser | Self::Phone { .. } | Self::Guest => {
+                false
+            }
         };
+        is_from_backup && at.gate.front.config().node.is_restored()
+    }
+
+    async fn with_key(at: &Listener, given: &str) -> Self {
+        let front = &at.gate.front;
         // The key file's key may be guessable, and opens everything.
         let is_api_key = matches!(at.side, Side::Api | Side::Console)
             && !at.is_public
@@ -106,7 +146,10 @@ impl Caller {
                 .flatten()
                 .find(|(_, it)| it.digest == key)
                 .map(|(name, it)| Self::Key(name.clone(), it.kind)),
-            Side::Console => clients.browsers.contains(&key).then_some(Self::Browser),
+            Side::Console => clients
+                .all_browsers()
+                .any(|it| *it == key)
+                .then_some(Self::Browser),
             Side::Phone => clients.phone(now, key).map(|it| Self::Phone {
                 manages: it.manages(now),
             }),

@@ -11,6 +11,7 @@ use crate::in_progress::{Call, Event, Gate};
 use crate::library;
 use crate::load_wait::{LoadWait, OnWait};
 use crate::render::{Answer, Completed, Provider};
+use crate::schema_check::SchemaCheck;
 use crate::sse::{Choices, EventStream};
 use crate::tabs::Patience;
 use axum::http::header::CONTENT_TYPE;
@@ -369,22 +370,6 @@ fn each(gate: &Gate, mut ask: Ask) -> Vec<Ask> {
     all.collect()
 }
 
-/// The user's linked computers, if the prompt may be long enough for them to help.
-async fn linked_helpers(gate: &Gate, ask: &Ask) -> Vec<messages::NodeId> {
-    // A token has at least one byte.
-    if (ask.prompts.last()).is_none_or(|it| it.len() < messages::wire::prefill::TOKENS_MIN as usize)
-    {
-        return Vec::new();
-    }
-    let page = Arc::clone(&gate.page);
-    let linked = tokio::task::spawn_blocking(move || page.linked());
-    let linked = tokio::time::timeout(LINKED_WAIT, linked).await;
-    linked.ok().and_then(Result::ok).unwrap_or_default()
-}
-
-/// A request does not wait for the actor `chats` to restart: it only goes without helpers.
-const LINKED_WAIT: std::time::Duration = std::time::Duration::from_millis(250);
-
 /// Starts the request for the answer with this index. The first to start has the client's id.
 async fn start(
     gate: &Arc<Gate>,
@@ -393,7 +378,6 @@ async fn start(
     is_first: bool,
     ask: &Ask,
 ) -> Result<(Call, Answer), ApiError> {
-    let linked = linked_helpers(gate, ask).await;
     let config = gate.front.config();
     let silence = config.limits.silence_time.as_micros();
     let wish = arrival.wish()?;
@@ -436,7 +420,6 @@ async fn start(
         ignored: Label::truncated(&ask.ignored.to_string()),
         wish,
         audience: arrival.current_audience(),
-        linked,
         client: arrival.client(),
         names_early: arrival.events.is_some(),
         auto: ask.auto.clone(),
@@ -448,7 +431,10 @@ async fn start(
         (_, false) => Patience::Unbounded,
         (_, true) => Patience::None,
     };
+    let schema = Box::pin(SchemaCheck::of(&ask, &gate.schema_threads)).await;
+    let schema = schema.map_err(|why| ApiError::of(&why, "", ""))?;
     let mut call = gate.begin(arrival, seed, patience).await?;
+    call.schema = schema.map(Box::new);
     call.room = arrival.room.clone();
     if let Some(Events::Search(to)) = &arrival.events {
         call.witnesses = Some(to.clone());

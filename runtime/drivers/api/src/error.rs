@@ -222,6 +222,7 @@ impl ApiError {
                 );
                 Self::new(502, "peer_failed", &message)
             }
+            Failure::BreaksSchema(why) => Self::schema_mismatch(why),
             Failure::DeadlineExceeded => Self::timeout(),
             Failure::Limited(limit) => Self::limited(limit),
             Failure::LimitedOrPaused(limit) => {
@@ -244,6 +245,14 @@ impl ApiError {
                 Self::new(500, "internal_error", message)
             }
         }
+    }
+
+    fn schema_mismatch(why: &str) -> Self {
+        let message = format!(
+            "The model's answer does not match the schema: {why}. Try again, or describe this rule \
+             in the prompt."
+        );
+        Self::new(502, "schema_mismatch", &message)
     }
 
     /// The owner's rules refuse a request.

@@ -30,22 +30,14 @@ pub(crate) async fn check(at: &Listener, caller: &Caller) -> Result<(), ApiError
     }
     let front = &at.gate.front;
     let (table, _) = front.table(|it| it.keys.is_some()).await?;
-    match table.proxy_keys {
-        Some(true) => return Err(refusal(at.side)),
-        Some(false) => {}
-        None => front.access().proxy_warning.call_once(|| {
-            tracing::warn!(
-                "A proxy forwarded a request without a valid API key, and it was served. To \
-                 require a key, run `mesh-node network set proxy-keys on`."
-            );
-        }),
-    }
-    Ok(())
+    let is_open = table.proxy_keys == Some(false);
+    is_open.then_some(()).ok_or_else(|| refusal(at.side))
 }
 
 fn refusal(side: Side) -> ApiError {
     let message = if side == Side::Api {
-        "A request through a proxy needs a valid API key. Send it as `Authorization: Bearer KEY`."
+        "A request through a proxy needs a valid API key. Create one with `mesh-node keys new`, \
+         and send it as `Authorization: Bearer KEY`."
     } else {
         "A request through a proxy needs a login, or the key in `api_key_file`. Named keys do not \
          work on this port."

@@ -17,7 +17,6 @@ use messages::ports::control::Answer;
 use messages::ports::gateway::Command;
 use messages::{Address, Message, request_proxy};
 use messages::{downloader, library};
-use platform::connection::Connection;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -217,14 +216,6 @@ pub(crate) async fn run(
     }
 }
 
-/// Both ends of a client's connection, by which its user is found.
-fn ends_of(stream: &TcpStream) -> Option<Connection> {
-    Some(Connection {
-        client: stream.peer_addr().ok()?,
-        server: stream.local_addr().ok()?,
-    })
-}
-
 async fn connection(
     gate: Arc<Gate>,
     service: Router,
@@ -236,7 +227,7 @@ async fn connection(
     let limits = gate.front.config().limits;
     let stream = Arc::new(stream);
     let socket = Socket::new(Arc::clone(&stream), Arc::clone(&gate));
-    let service = Extension(ends_of(&stream)).layer(service);
+    let service = Extension(crate::guard::IsLocal::of(&stream)).layer(service);
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(limits.head_time)

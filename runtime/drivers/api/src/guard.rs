@@ -14,12 +14,24 @@ use axum::http::{Method, Version};
 use axum::middleware::Next;
 use axum::response::Response;
 use lending::{Key, KeyKind};
-use platform::connection::Connection;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 use tower::{Layer, Service};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
+
+/// Whether a connection comes from this computer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct IsLocal(bool);
+
+impl IsLocal {
+    pub(crate) fn of(stream: &tokio::net::TcpStream) -> Self {
+        Self(
+            stream
+                .peer_addr()
+                .is_ok_and(|it| it.ip().to_canonical().is_loopback()),
+        )
+    }
+}
 
 /// Checks the host of a request, and that of the page that it comes from. Otherwise a page with a
 /// foreign name that resolves to this machine could send requests on behalf of its visitor.
@@ -177,18 +189,27 @@ pub(crate) fn metrics(_: &Listener, request: &Request) -> Result<(), ApiError> {
     may_read.then_some(()).ok_or_else(|| unknown_key(message))
 }
 
+/// Whether a request comes from this computer, and through no proxy.
+pub(crate) fn is_local(request: &Request) -> bool {
+    request.extensions().get() == Some(&IsLocal(true)) && !is_forwarded(request.headers())
+}
+
 /// Without a key file, a client on this computer is the owner's, whatever it sends in place of a
 /// key. All others need a named key.
 fn without_key_file(at: &Listener, request: &Request) -> Result<(), ApiError> {
     if given(request.headers()).is_some_and(|given| given.starts_with(Key::PREFIX)) {
         return Err(unknown_key(
-            "This API key was revoked, or belongs to another computer.",
+            match at.gate.front.config().node.is_restored() {
+                true => {
+                    "This computer was restored from a backup. Its keys are suspended until its \
+                     owner runs `mesh-node access keep`."
+                }
+                false => "This API key was revoked, or belongs to another computer.",
+            },
         ));
     }
-    let connection = request.extensions().get::<Option<Connection>>();
-    let is_near = |it: Connection| it.client.ip().to_canonical().is_loopback();
     let is_closed = at.gate.front.address(Side::Api).ip().is_loopback();
-    if is_closed || connection.copied().flatten().is_some_and(is_near) {
+    if is_closed || request.extensions().get() == Some(&IsLocal(true)) {
         return Ok(());
     }
     let message = "This computer requires an API key. Send it as `Authorization: Bearer KEY`.";
@@ -221,46 +242,57 @@ pub(crate) fn not_logged_in(side: Side) -> ApiError {
     ApiError::new(401, "login_required", message)
 }
 
-/// Whether a request comes from a browser that the node's own user runs on this computer. A proxy
-/// of that user asks for others, and says so, or passes on the site that they see.
-pub async fn is_own_browser(parts: &Parts) -> bool {
+/// Whether a request comes from a browser that no proxy stands before. A proxy says that it asks
+/// for others, or passes on the site that they see.
+#[must_use]
+pub fn is_direct_browser(parts: &Parts) -> bool {
     let text = |name| parts.headers.get(name).and_then(|it| it.to_str().ok());
     let site = text("origin").and_then(|site| site.strip_prefix("http://"));
-    let is_direct = !is_forwarded(&parts.headers);
-    is_direct && site.is_some() && site == text("host") && is_own_user(parts).await
+    !is_forwarded(&parts.headers) && site.is_some() && site == text("host")
 }
 
-async fn is_own_user(parts: &Parts) -> bool {
-    let connection = parts.extensions.get::<Option<Connection>>().copied();
-    let is_own = spawn_blocking(move || connection.flatten().is_some_and(|it| it.is_own()));
-    is_own.await.unwrap_or(false)
-}
-
-/// Whether the client may change what the node publishes: its own user may, and who has the key.
-pub async fn change(parts: &Parts) -> Result<(), ApiError> {
-    // A port that other computers reach has asked for the key already.
-    if Caller::of(&parts.extensions).is_owner() || is_own_user(parts).await {
-        return Ok(());
+/// Whether the client may change what the node publishes.
+pub fn change(parts: &Parts) -> Result<(), ApiError> {
+    let message = "Changes need a login or the API key. Run `mesh-node open` to log a browser in.";
+    let caller = Caller::of(&parts.extensions);
+    if matches!(caller, Caller::Unchecked) {
+        Err(Restarting.into())
+    } else if caller.is_owner() {
+        Ok(())
+    } else {
+        Err(ApiError::new(401, "login_required", message))
     }
-    let message = "mesh-node belongs to another user of this computer. Send its API key, or run \
-                   your program as that user.";
-    Err(forbidden("other_user", message))
 }
 
 fn unknown_key(message: &str) -> ApiError {
     ApiError::new(401, "invalid_api_key", message)
 }
 
-/// The key in `Authorization: Bearer`, or in `x-api-key` as some clients send it.
-pub(crate) fn given(headers: &HeaderMap) -> Option<&str> {
-    let bearer = headers.get(header::AUTHORIZATION).and_then(|value| {
-        let (scheme, key) = value.to_str().ok()?.split_once(' ')?;
-        scheme.eq_ignore_ascii_case("bearer").then_some(key.trim())
+/// The keys in `Authorization: Bearer`, and in `x-api-key` as some clients send them.
+pub(crate) fn all_given(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let texts = |name| {
+        headers
+            .get_all(name)
+            .iter()
+            .filter_map(|it| it.to_str().ok())
+    };
+    let bearers = texts("authorization").filter_map(|value| {
+        let (scheme, key) = value.split_once(' ')?;
+        scheme.eq_ignore_ascii_case("bearer").then_some(key)
     });
-    let plain = headers
-        .get("x-api-key")
-        .and_then(|value| value.to_str().ok());
-    bearer.or_else(|| plain.map(str::trim))
+    bearers.chain(texts(API_KEY)).map(str::trim).take(KEYS_MAX)
+}
+
+/// The request's key, once [`keep_only`] has left one.
+pub(crate) fn given(headers: &HeaderMap) -> Option<&str> {
+    all_given(headers).next()
+}
+
+/// Removes all other keys, so that limits, revocations and chats follow the same one.
+pub(crate) fn keep_only(headers: &mut HeaderMap, key: &str) {
+    headers.remove(header::AUTHORIZATION);
+    headers.remove(API_KEY);
+    headers.extend(HeaderValue::from_str(key).map(|it| (HeaderName::from_static(API_KEY), it)));
 }
 
 /// Whether `host`, with or without a port, is a name of this node.
@@ -337,6 +369,9 @@ pub(crate) async fn share(State(at): State<Listener>, request: Request, next: Ne
     response
 }
 
+const API_KEY: &str = "x-api-key";
+/// The key file's key may be guessable, so one request gets few tries.
+const KEYS_MAX: usize = 4;
 const SHOWN: [&str; 5] = [
     "x-mesh-ignored",
     "x-request-id",

@@ -12,6 +12,7 @@ use crate::metrics::Measured;
 use crate::queries::Queries;
 use crate::render::{Ending, Phases};
 use crate::routes::Page;
+use crate::schema_check::{self, SchemaCheck};
 use crate::tabs::{Patience, Tab, Tabs};
 use bytes::Bytes;
 use host::{Locked, Port};
@@ -53,6 +54,8 @@ pub struct Gate {
     pub tabs: Arc<Tabs>,
     /// The documents that may be read at once.
     pub documents: Arc<Semaphore>,
+    /// The threads that may check JSON schemas.
+    pub(crate) schema_threads: Arc<Semaphore>,
     pub(crate) failed_logins: Mutex<crate::public::FailedLogins>,
 }
 
@@ -110,6 +113,7 @@ pub(crate) struct Call {
     pub(crate) room: MemoryReservation,
     /// Is told of each computer that sees the request.
     pub(crate) witnesses: Option<mpsc::Sender<ChatEvent>>,
+    pub(crate) schema: Option<Box<SchemaCheck>>,
 }
 
 impl Gate {
@@ -118,6 +122,7 @@ impl Gate {
             budget: Budget::new(&front.config().limits),
             tabs: Tabs::new(port.clone()),
             documents: Arc::new(Semaphore::new(DOCUMENTS_MAX)),
+            schema_threads: Arc::new(Semaphore::new(schema_check::THREADS_MAX)),
             front,
             page,
             port,
@@ -188,6 +193,7 @@ impl Gate {
             waiting: IntoIter::default(),
             room: MemoryReservation::default(),
             witnesses: None,
+            schema: None,
         })
     }
 
@@ -497,12 +503,19 @@ const fn is_answer(seed: &Seed) -> bool {
 
 impl Call {
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.waiting.len() == 0 {
-            let events = self.queue.poll(cx, || {
+        while self.waiting.len() == 0 {
+            if let Some(schema) = &mut self.schema
+                && let Some(last) = ready!(schema.poll(cx))
+            {
+                self.waiting = vec![last].into_iter();
+                break;
+            }
+            let mut events = ready!(self.queue.poll(cx, || {
                 let message = Message::Proxy(self.id, Input::Client(Flow::Ready));
                 self.gate.port.tell(message);
-            });
-            self.waiting = ready!(events).into_iter();
+            }));
+            self.schema.iter_mut().for_each(|it| it.read(&mut events));
+            self.waiting = events.into_iter();
         }
         Poll::Ready(())
     }

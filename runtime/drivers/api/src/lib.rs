@@ -48,6 +48,7 @@ mod queries;
 mod readiness;
 mod render;
 mod routes;
+mod schema_check;
 pub mod server;
 mod socket;
 mod sse;

@@ -3,6 +3,7 @@
 //! computer reaches it.
 
 use crate::api::{Listener, Sent, ok};
+use crate::caller::Caller;
 use crate::config::ApiKey;
 use crate::error::ApiError;
 use crate::front::{Front, Side};
@@ -24,15 +25,6 @@ impl Front {
     pub(crate) fn secret(&self, text: &str) -> String {
         let secret = Digest::of("mesh-node login", &[&self.config().seed, text.as_bytes()]);
         HEXLOWER.encode(&secret.0)
-    }
-
-    /// The browsers of the node's own user share a key, so that none of them logs another one out.
-    /// It changes after a revocation, or their next login would bring a revoked key back.
-    fn own_browsers_key(&self) -> String {
-        self.secret(&format!(
-            "the node's own user {}",
-            self.last_table().clients.logouts
-        ))
     }
 
     /// A link to the console page that logs one browser in. `secret` is random, and new.
@@ -57,6 +49,9 @@ pub(crate) struct Opened {
     /// What a phone is called in the list.
     #[serde(default)]
     name: String,
+    /// Whether a browser stays logged in when the node restarts.
+    #[serde(default)]
+    stay: bool,
 }
 
 crate::replies! {
@@ -68,48 +63,41 @@ crate::replies! {
     }
 }
 
-/// Gives a page a key of its own, if a link has opened it, or if the node's own
-/// user runs its browser on this computer.
+/// Gives a page a key of its own, if a link has opened it.
 pub(crate) async fn log_in(
     State(at): State<Listener>,
     parts: Parts,
-    Sent(Opened { link, name }): Sent<Opened>,
+    Sent(Opened { link, name, stay }): Sent<Opened>,
 ) -> Result<Response, ApiError> {
     let front = &at.gate.front;
-    // What only forwards a port looks like a browser. Its owner sets a key.
-    let needs_link = at.side != Side::Console || front.config().api_key.is_some();
-    let secret = match &link {
+    let link = link.ok_or_else(|| guard::not_logged_in(at.side))?;
+    let earlier = guard::given(&parts.headers);
+    let secret = match earlier.filter(|_| *Caller::of(&parts.extensions) == Caller::Browser) {
+        // A browser that opens another link stays one row of the list.
+        Some(known) => known.to_owned(),
         // The key does not follow from the link, which stays in histories and on screens.
-        Some(link) => front.secret(&format!("link {link}")),
-        None if needs_link || !guard::is_own_browser(&parts).await => {
-            return Err(guard::not_logged_in(at.side));
-        }
-        None => front.own_browsers_key(),
+        None => front.secret(&format!("link {link}")),
     };
-    let (link, key) = (
-        link.as_deref().map(ApiKey::digest_of),
-        ApiKey::digest_of(&secret),
-    );
-    let (request, answer) = match link.filter(|_| at.side == Side::Phone) {
-        Some(code) => {
-            let earlier = guard::given(&parts.headers).map(ApiKey::digest_of);
-            (
-                Request::AddPhone {
-                    code,
-                    earlier,
-                    key,
-                    name: Name::new(&name),
-                },
-                Login::new(secret, true),
-            )
-        }
-        None => (Request::LogIn { link, key }, Login::new(secret, false)),
+    let [link, key] = [&link, &secret].map(|it| ApiKey::digest_of(it));
+    let is_phone = at.side == Side::Phone;
+    let request = match is_phone {
+        true => Request::AddPhone {
+            code: link,
+            earlier: earlier.map(ApiKey::digest_of),
+            key,
+            name: Name::new(&name),
+        },
+        false => Request::LogIn {
+            link,
+            key,
+            stays: stay,
+        },
     };
     if front.ask_access(request).await? == Answer::Refused {
         let message = "This link has expired or was already used. Get a new one on the computer.";
         return Err(ApiError::new(403, "used_link", message));
     }
-    Ok(ok(&answer))
+    Ok(ok(&Login::new(secret, is_phone)))
 }
 
 /// The rows of a QR code, with 1 for a dark module; null if the text is too long for one.

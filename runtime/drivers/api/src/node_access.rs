@@ -50,6 +50,11 @@ pub trait NodeAccess: fmt::Debug + Send + Sync {
         Ok(())
     }
 
+    /// Whether a restore has brought back access that its user has yet to confirm.
+    fn is_restored(&self) -> bool {
+        false
+    }
+
     /// The file of grants.
     fn read_grants(&self) -> Result<Grants, NodeError> {
         Ok(Grants::new())

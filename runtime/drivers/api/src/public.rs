@@ -14,7 +14,6 @@ use axum::extract::Request;
 use axum::http::Uri;
 use host::Locked;
 use messages::{Digest, Micros, Mono};
-use platform::connection::Connection;
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
@@ -82,8 +81,8 @@ pub(crate) fn service(gate: Arc<Gate>) -> Router {
     let [api, phone, guests] = [Side::Api, Side::Phone, Side::Guests]
         .map(|side| api::service(Arc::clone(&gate), side, true));
     Router::new().fallback(async move |mut request: Request| {
-        // The proxy may run as the node's own user.
-        request.extensions_mut().remove::<Option<Connection>>();
+        // The proxy may run on this computer.
+        request.extensions_mut().remove::<guard::IsLocal>();
         let mut routes = match side_of(&gate, &request) {
             Side::Phone => phone.clone(),
             Side::Guests => guests.clone(),
@@ -97,17 +96,15 @@ pub(crate) fn service(gate: Arc<Gate>) -> Router {
 /// This only chooses the routes, which check the key themselves.
 fn side_of(gate: &Gate, request: &Request) -> Side {
     let (path, table) = (request.uri().path(), gate.front.last_table());
-    let (key, visitors) = (
-        guard::given(request.headers()).map(ApiKey::digest_of),
-        &table.clients.visitors,
-    );
+    let keys = Vec::from_iter(guard::all_given(request.headers()).map(ApiKey::digest_of));
+    let visitors = &table.clients.visitors;
     let is_page =
         matches!(path, "/" | "/api/login" | "/api/session") || path.starts_with("/console/");
     // Ollama's routes begin with /api too.
-    let is_phone = visitors.phones.iter().any(|it| Some(it.digest) == key);
+    let is_phone = visitors.phones.iter().any(|it| keys.contains(&it.digest));
     if is_page || is_phone && path.starts_with("/api/") {
         Side::Phone
-    } else if visitors.guests.iter().any(|it| Some(it.digest) == key) {
+    } else if visitors.guests.iter().any(|it| keys.contains(&it.digest)) {
         Side::Guests
     } else {
         Side::Api

@@ -135,7 +135,7 @@ impl Completed {
         }
     }
 
-    fn parts(&self) -> Whole {
+    pub(crate) fn parts(&self) -> Whole {
         Whole::read(&self.plain(), &self.answer.ask.tools, self.ending.reason)
     }
 }

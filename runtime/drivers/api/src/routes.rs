@@ -29,11 +29,6 @@ pub trait Page: std::fmt::Debug + Send + Sync {
 
     /// The answer to a path that has moved. It is asked before the path's slashes are corrected.
     fn redirect(&self, side: Side, path: &str) -> Option<Response>;
-
-    /// The user's linked computers. It blocks.
-    fn linked(&self) -> Vec<messages::NodeId> {
-        Vec::new()
-    }
 }
 
 /// Routes by who may use them. The server adds the checks.

@@ -99,7 +99,7 @@ async fn options(
     Extension(page): Extension<WebPage>,
     parts: Parts,
 ) -> Result<Response, ApiError> {
-    let has_tools = maintenance::check(&at, &parts).await.is_ok();
+    let has_tools = maintenance::check(&at, &parts).is_ok();
     let read = spawn_blocking(move || {
         let (turns, names) = (page.turns(), at.gate.port.directory().names());
         let mine = Vec::from_iter(turns.mine(is_owner(&at)).iter().map(ToString::to_string));
@@ -183,7 +183,7 @@ async fn check_folder(
     parts: Parts,
     Sent(Text { text }): Sent<Text>,
 ) -> Result<Response, ApiError> {
-    maintenance::check(&at, &parts).await?;
+    maintenance::check(&at, &parts)?;
     let found = spawn_blocking(move || page.turns().tools.folder(&text, &page.turns().home));
     Ok(ok(&match found.await.map_err(|_| ApiError::lost())? {
         Ok(folder) => FolderCheck::Folder(folder.display().to_string()),
@@ -196,7 +196,7 @@ async fn forget_approved(
     Extension(page): Extension<WebPage>,
     parts: Parts,
 ) -> Result<Response, ApiError> {
-    maintenance::check(&at, &parts).await?;
+    maintenance::check(&at, &parts)?;
     let cleared = spawn_blocking(move || page.turns().approved.clear()).await;
     (cleared.map_err(|_| ApiError::lost())?).map_err(|it| not_saved(&it))?;
     Ok(done())

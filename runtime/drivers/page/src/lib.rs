@@ -96,9 +96,4 @@ impl Page for WebPage {
     fn redirect(&self, side: Side, path: &str) -> Option<Response> {
         pages::moved(side, path)
     }
-
-    fn linked(&self) -> Vec<messages::NodeId> {
-        let linked = self.conversations.as_ref().and_then(|it| it.linked());
-        linked.unwrap_or_default()
-    }
 }

@@ -120,7 +120,7 @@ driver_api::replies! {
 
 pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Response {
     let maintenance = at.gate.front.config().node.maintenance();
-    let maintains = maintenance.is_some() && check(&at, &parts).await.is_ok();
+    let maintains = maintenance.is_some() && check(&at, &parts).is_ok();
     let program = maintenance.filter(|_| maintains).map(|(it, _)| it);
     ok(&Session::new(
         at.side,
@@ -130,10 +130,10 @@ pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Respons
     ))
 }
 
-pub(crate) async fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
+pub(crate) fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
     // A forwarded port looks like a local browser, so the API key is not enough.
     let is_in = at.side == Side::Console && *Caller::of(&parts.extensions) == Caller::Browser;
-    if is_in && guard::is_own_browser(parts).await {
+    if is_in && guard::is_direct_browser(parts) {
         return Ok(());
     }
     let message = "This works only in a browser on the computer that runs mesh-node.";
@@ -178,7 +178,7 @@ async fn leave(
     parts: Parts,
     Sent(Leave { network }): Sent<Leave>,
 ) -> Result<Response, ApiError> {
-    check(&at, &parts).await?;
+    check(&at, &parts)?;
     let unknown = |_| ApiError::value("network", "This computer is not in that network.");
     let network = network.parse().map_err(unknown)?;
     Ok(ok(&run(&at, move |it, _| it.leave(network)).await?))
@@ -190,7 +190,7 @@ async fn settings(
     parts: Parts,
     Sent(change): Sent<serde_json::Value>,
 ) -> Result<Response, ApiError> {
-    check(&at, &parts).await?;
+    check(&at, &parts)?;
     Ok(ok(&run(&at, move |it, _| it.settings(change)).await?))
 }
 
@@ -207,7 +207,7 @@ async fn update(
     parts: Parts,
     Sent(UpdateRequest { action }): Sent<UpdateRequest>,
 ) -> Result<Response, ApiError> {
-    check(&at, &parts).await?;
+    check(&at, &parts)?;
     let request = action.unwrap_or(updater::Request::Status);
     let status = run(&at, move |program, _| {
         program
@@ -241,7 +241,7 @@ impl Drop for Temporary {
 
 /// The file. The header `x-mesh-left-out` counts the files that it lacks.
 async fn backup(State(at): State<Listener>, parts: Parts) -> Result<Response, ApiError> {
-    check(&at, &parts).await?;
+    check(&at, &parts)?;
     let (mut file, length, left_out, temporary) = run(&at, |program, path| {
         let temporary = Temporary(Some(path.to_owned()));
         let left_out = program.backup(path)?;
@@ -291,7 +291,7 @@ impl HttpBody for Pieces {
 /// The body is a backup. It goes to the disk as it arrives.
 async fn restore(State(at): State<Listener>, request: Request) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
-    check(&at, &parts).await?;
+    check(&at, &parts)?;
     let length = body::file_length(&parts, &body)?;
     let (file, temporary) = run(&at, move |_, path| {
         // The restore writes as much again.

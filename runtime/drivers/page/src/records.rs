@@ -352,7 +352,7 @@ impl FromRequestParts<Listener> for Editable {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, at: &Listener) -> Result<Self, ApiError> {
-        guard::change(parts).await?;
+        guard::change(parts)?;
         if at.is_public {
             return Err(not_local());
         }

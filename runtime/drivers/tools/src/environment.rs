@@ -13,20 +13,24 @@ use tokio::process::Command;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-/// What MCP's own clients pass on to a server.
+/// What MCP's own clients pass on to a server, and what a command needs for its language and its
+/// temporary files.
 const BASIC: &str = if cfg!(windows) {
-    "APPDATA HOMEDRIVE HOMEPATH LOCALAPPDATA PATH PATHEXT PROCESSOR_ARCHITECTURE PROGRAMFILES \
-     SYSTEMDRIVE SYSTEMROOT TEMP USERNAME USERPROFILE"
+    "APPDATA COMSPEC HOMEDRIVE HOMEPATH LOCALAPPDATA PATH PATHEXT PROCESSOR_ARCHITECTURE \
+     PROGRAMDATA PROGRAMFILES SYSTEMDRIVE SYSTEMROOT TEMP TMP USERNAME USERPROFILE WINDIR"
 } else {
-    "HOME LOGNAME PATH SHELL TERM USER"
+    "HOME LANG LC_ALL LC_CTYPE LOGNAME PATH SHELL TERM TMPDIR TZ USER"
 };
+/// What a download needs behind a company's proxy.
+const NETWORK: &str =
+    "ALL_PROXY HTTP_PROXY HTTPS_PROXY NO_PROXY NODE_EXTRA_CA_CERTS SSL_CERT_DIR SSL_CERT_FILE";
 /// Version managers take a second or two to set a shell up.
 const LOGIN_WAIT: Duration = Duration::from_secs(10);
 /// Of all that a shell prints when it starts.
 const LOGIN_BYTES_MAX: u64 = 1 << 20;
 
-/// The variables of the node's process. Without them, a server's settings cannot name any, and one
-/// with `inherit_env = false` gets only its own.
+/// The variables of the node's process. Without them, a server's settings cannot name any, and a
+/// tool gets only its own.
 #[derive(Clone, Default)]
 pub struct Variables(Arc<(Environment, OnceCell<Environment>)>);
 
@@ -84,9 +88,12 @@ impl Environment {
     /// Without what may be a secret.
     pub(crate) fn basic(&self) -> Self {
         let mut basic = self.clone();
-        basic
-            .0
-            .retain(|name, _| BASIC.split(' ').any(|it| it == name));
+        basic.0.retain(|name, value| {
+            let is_of_network = NETWORK.split(' ').any(|it| it.eq_ignore_ascii_case(name));
+            // The address of a proxy may hold a password.
+            is_of_network && !value.as_encoded_bytes().contains(&b'@')
+                || BASIC.split(' ').any(|it| it == name)
+        });
         basic
     }
 

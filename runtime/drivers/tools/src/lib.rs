@@ -237,8 +237,8 @@ impl Workspace {
                 let folder = paths
                     .find(|it| !shell::is_on_network(it))
                     .ok_or(shell::ON_NETWORK)?;
-                let path = self.variables.whole().await.get("PATH");
-                return shell::run(&subject, (folder, path), &output, most).await;
+                let variables = self.variables.whole().await.basic();
+                return shell::run(&subject, (folder, &variables), &output, most).await;
             }
             let (folder, is_read) = (Arc::clone(&self.folder), tool == READ_FILE);
             let from = arguments.get("from_line").and_then(Value::as_u64);

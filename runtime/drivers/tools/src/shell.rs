@@ -1,7 +1,7 @@
 //! The tool `shell`.
 
 use crate::child::{Output, Processes};
-use std::ffi::OsString;
+use crate::environment::Environment;
 use std::path::{Component, Path, Prefix};
 use std::time::Duration;
 use tokio::process::Command;
@@ -19,7 +19,9 @@ const OUTPUT_WAIT: Duration = Duration::from_secs(1);
 #[cfg(unix)]
 fn in_shell(line: &str) -> Command {
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", "exec /bin/sh -c \"$1\" 2>&1", "sh", line]);
+    command
+        .env_clear()
+        .args(["-c", "exec /bin/sh -c \"$1\" 2>&1", "sh", line]);
     command
 }
 
@@ -32,6 +34,7 @@ fn in_shell(line: &str) -> Command {
     let utf8 = r#""%SystemRoot%\System32\chcp.com" 65001 >nul"#;
     let both = format!(r#"{utf8} & "%ComSpec%" /D /S /C "!MESH_COMMAND!""#);
     command
+        .env_clear()
         .env("MESH_COMMAND", line)
         .raw_arg(format!("/D /V:ON /S /C \"{both}\""));
     command
@@ -57,14 +60,12 @@ pub(crate) fn is_on_network(folder: &Path) -> bool {
 /// If this is cancelled, `output` has what the command has written.
 pub(crate) async fn run(
     line: &str,
-    (folder, path): (&Path, Option<&OsString>),
+    (folder, variables): (&Path, &Environment),
     output: &Output,
     most: usize,
 ) -> Result<String, String> {
     let mut command = in_shell(line);
-    command
-        .current_dir(folder)
-        .envs(path.map(|it| ("PATH", it)));
+    command.current_dir(folder).envs(&variables.0);
     let failed = |error| format!("The command could not be run: {error}");
     let mut processes = Processes::spawn(command, Duration::ZERO).map_err(failed)?;
     drop(processes.first.stdin().take());

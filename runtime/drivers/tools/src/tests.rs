@@ -228,6 +228,24 @@ async fn a_command_has_bounded_output_and_leaves_no_process() {
 }
 
 #[tokio::test]
+async fn a_command_gets_only_the_basic_variables() {
+    let stage = Stage::new("secrets");
+    let given = [("LANG", "C"), ("HF_TOKEN", "secret")];
+    let settings = Settings {
+        variables: given
+            .map(|it| (it.0.into(), it.1.into()))
+            .into_iter()
+            .collect(),
+        user_folder: Some(stage.0.clone()),
+        ..Settings::default()
+    };
+    let tools = settings.workspace("~/work", &stage.0.join("home")).unwrap();
+    // Cargo sets the last one for this process.
+    let command = json!({ "command": "echo $LANG,$HF_TOKEN,$CARGO_PKG_NAME" });
+    assert_eq!(call(&tools, SHELL, command).await.unwrap(), "C,,\n");
+}
+
+#[tokio::test]
 async fn a_command_that_runs_out_of_time_keeps_its_output() {
     let stage = Stage::new("late");
     let given = Map::from_iter([("command".to_owned(), json!("echo begun; sleep 600"))]);

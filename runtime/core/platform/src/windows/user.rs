@@ -4,12 +4,10 @@ use super::check;
 use std::io;
 use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
 use std::ptr::null_mut;
-use windows_sys::Win32::Foundation::{HANDLE, LocalFree};
+use windows_sys::Win32::Foundation::LocalFree;
 use windows_sys::Win32::Security::Authorization::ConvertSidToStringSidW;
 use windows_sys::Win32::Security::{GetTokenInformation, PSID, TOKEN_QUERY, TOKEN_USER, TokenUser};
-use windows_sys::Win32::System::Threading::{
-    GetCurrentProcess, OpenProcess, OpenProcessToken, PROCESS_QUERY_LIMITED_INFORMATION,
-};
+use windows_sys::Win32::System::Threading::{GetCurrentProcess, OpenProcessToken};
 
 /// SYSTEM and Administrators, which have full access anyway.
 pub(super) const PRIVILEGED: [&str; 2] = ["S-1-5-18", "S-1-5-32-544"];
@@ -17,22 +15,7 @@ pub(super) const PRIVILEGED: [&str; 2] = ["S-1-5-18", "S-1-5-32-544"];
 /// The SID of this process's user.
 pub fn own() -> io::Result<String> {
     // SAFETY: the call takes no arguments and returns a constant.
-    of(unsafe { GetCurrentProcess() })
-}
-
-/// The SID of another process's user. Only administrators can query other users' processes.
-pub(super) fn of_process(id: u32) -> io::Result<String> {
-    // SAFETY: the call takes no pointers.
-    let process = unsafe { OpenProcess(PROCESS_QUERY_LIMITED_INFORMATION, 0, id) };
-    if process.is_null() {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the handle is new and has no other owner.
-    let process = unsafe { OwnedHandle::from_raw_handle(process) };
-    of(process.as_raw_handle())
-}
-
-fn of(process: HANDLE) -> io::Result<String> {
+    let process = unsafe { GetCurrentProcess() };
     let mut token = null_mut();
     // SAFETY: the process is open, and `token` outlives the call.
     check(unsafe { OpenProcessToken(process, TOKEN_QUERY, &raw mut token) })?;

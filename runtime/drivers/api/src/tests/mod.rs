@@ -13,6 +13,7 @@ mod hostile;
 mod media;
 mod parameters;
 mod probes;
+mod schemas;
 mod snapshot;
 mod stage;
 mod streams;

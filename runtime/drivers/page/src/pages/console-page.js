@@ -3,7 +3,7 @@
 import { Refusal, ask } from "./api.js";
 import { fill, make, note, sentence } from "./dom.js";
 import * as files from "./files.js";
-import { isUnencrypted } from "./login.js";
+import { isUnencrypted, keyButton } from "./login.js";
 import { node, refresh, refreshSession, session } from "./node.js";
 
 // A peer that dies is shown within three seconds, of which the node takes most.
@@ -58,8 +58,9 @@ async function enter() {
 function showLogin(why) {
   [view, nav.hidden, main.className] = [null, true, ""];
   const command = make("code", { text: "mesh-node open" });
-  const how = why.includes("`") && make("p", {}, ["To log in, enter ", command, " in a terminal."]);
-  main.replaceChildren(make("h1", { text: "Not logged in" }), note(sentence(why), ""), how || "");
+  const isOwn = why.includes("`") || ["localhost", "127.0.0.1", "[::1]"].includes(location.hostname);
+  const how = isOwn && make("p", {}, ["To log in, enter ", command, " in a terminal."]);
+  main.replaceChildren(make("h1", { text: "Not logged in" }), note(sentence(why), ""), how || "", isOwn ? keyButton() : "");
   say("");
 }
 
@@ -71,10 +72,10 @@ const DEVICES = [
   [/Android/, "Android tablet"],
 ];
 
-// A link logs a browser in, once. The browser of the node's own user needs none.
+// A link logs a browser in, once.
 async function logIn(link) {
   const name = DEVICES.find(([pattern]) => pattern.test(navigator.userAgent))?.[1] ?? "Browser";
-  const { key, phone } = await ask("api/login", { body: { link, name } });
+  const { key, phone } = await ask("api/login", { body: { link, name, stay: true } });
   if (phone) localStorage.setItem("phone", "yes");
   localStorage.setItem("login", key);
   sessionStorage.removeItem("key");
@@ -95,11 +96,7 @@ async function update() {
   timer = null;
   let wait = EVERY_MS;
   try {
-    await poll().catch(async (error) => {
-      if (error.code !== "login_required") throw error;
-      await logIn();
-      await poll();
-    });
+    await poll();
     nav.hidden = !session.manages;
     await enter();
     await view.load?.(view.rest);
@@ -141,7 +138,7 @@ const link = linkOfLogin();
 // It does not stay in the address.
 if (link) history.replaceState(null, "", location.pathname);
 try {
-  if (link || !localStorage.getItem("login")) await logIn(link);
+  if (link) await logIn(link);
   update();
 } catch (error) {
   if (error.code === "used_link" && !localStorage.getItem("login")) showLogin(error.message);

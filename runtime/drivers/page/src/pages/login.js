@@ -28,7 +28,7 @@ function forgetKey() {
 async function logIn({ key: typed, stay }) {
   const key = typed.trim();
   if (!/^[!-~]+$/.test(key)) throw new Error("A key has no spaces or accents. Paste it again.");
-  const path = location.pathname.endsWith("/chat") ? "v1/models" : "api/status";
+  const path = location.pathname.endsWith("/chat") ? "v1/models" : "api/seen";
   // A balancer sends all requests with this header to the entry that has served the page.
   const browser = { "X-Mesh-Browser": localStorage.getItem("browser") ?? "" };
   const response = await fetch(path, { headers: { Authorization: `Bearer ${key}`, ...browser } });
@@ -60,6 +60,9 @@ export function askForKey() {
   });
   return asking;
 }
+
+/** @returns {Element} The other way to log in, for a node that has an API key. */
+export const keyButton = () => make("p", {}, [button("Enter the API key", askForKey)]);
 
 /**
  * Shows who uses the chat page: a guest, or somebody who can log out.

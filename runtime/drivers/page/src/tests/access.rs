@@ -127,7 +127,12 @@ async fn a_key_is_wanted_once_there_is_one() {
         let headers = format!("{DOCKER}\n{headers}");
         client.get("/v1/models", &headers).await.is(FOREIGN_HOST);
     }
-    for known in ["Authorization: bearer secret-1", "x-api-key: secret-1"] {
+    for known in [
+        "Authorization: bearer secret-1",
+        "x-api-key: secret-1",
+        "Authorization: Bearer own\nx-api-key: secret-1",
+        "Authorization: Bearer secret-1\nx-api-key: own",
+    ] {
         client.request("POST", CHAT, known, &body).await.is("200");
         // Who knows the key may call the node by any name.
         let headers = format!("{DOCKER}\n{known}");

@@ -198,8 +198,9 @@ async fn no_page_of_another_site_reads_or_changes_what_is_shared() {
         }
     }
     // A page may send these content types without a preflight, so they are not accepted as JSON.
+    let (_, known) = logged_in(&stage).await;
     for kind in ["text/plain", "application/x-www-form-urlencoded"] {
-        let (headers, body) = (format!("Content-Type: {kind}"), r#"{"name":"x"}"#);
+        let (headers, body) = (format!("{known}\nContent-Type: {kind}"), r#"{"name":"x"}"#);
         let response = Client::once(console, "POST", "/api/prompts", &headers, body).await;
         assert_eq!(response.status(), 415, "{kind}");
     }
@@ -224,7 +225,10 @@ async fn settings_are_changed_by_the_request_that_the_command_makes() {
     }
     let path = format!("/api/network?network={NETWORK}");
     let body = r#"{"accepting":"busy"}"#;
-    let answer = Client::once(stage.at.console, "PATCH", &path, JSON, body).await;
+    let patch = async |headers| Client::once(stage.at.console, "PATCH", &path, headers, body).await;
+    patch(JSON).await.is("401 login_required");
+    let known = format!("{}\n{JSON}", logged_in(&stage).await.1);
+    let answer = patch(&known).await;
     answer.is("409 refused");
     let asked = Request::Records {
         network: Some(NETWORK),
@@ -366,23 +370,6 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
     }
     let plain = act("Content-Type: text/plain", "{}").await;
     plain.is("415 unsupported_content");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_browser_of_the_nodes_own_user_needs_no_link_unless_a_proxy_is_between() {
-    let stage = Stage::new().await;
-    let host = format!("localhost:{}", stage.at.console.port());
-    let own = format!("{JSON}\nHost: {host}\nOrigin: http://{host}");
-    let log_in = async |headers: &str| {
-        Client::once(stage.at.console, "POST", "/api/login", headers, "{}").await
-    };
-    let key = log_in(&own).await.json()["key"].take();
-    let known = format!("Authorization: Bearer {}", key.as_str().expect("a key"));
-    let mut client = stage.console().await;
-    client.get("/console/v1/models", &known).await.is("200");
-    for headers in [JSON, &format!("{own}\nX-Forwarded-For: 192.0.2.1")] {
-        log_in(headers).await.is("401 login_required");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

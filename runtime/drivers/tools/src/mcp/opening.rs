@@ -137,7 +137,7 @@ pub(crate) fn without_cmd<'a>(
 }
 
 fn command_of(server: &Server, node: &Environment) -> Result<Command, String> {
-    let mut own = if server.inherits() {
+    let mut own = if server.inherit_env == Some(true) {
         node.clone()
     } else {
         node.basic()
@@ -152,7 +152,7 @@ fn command_of(server: &Server, node: &Environment) -> Result<Command, String> {
         Path::new(&server.cwd),
         node.user_folder().unwrap_or_else(|| Path::new(".")),
     );
-    let folder = match server.cwd.is_empty() && server.inherits() {
+    let folder = match server.cwd.is_empty() && !server.is_imported() {
         true => PathBuf::from("."),
         // A service's account may have no folder.
         false if server.cwd.is_empty() && !user.is_dir() => std::env::temp_dir(),
@@ -170,10 +170,11 @@ fn command_of(server: &Server, node: &Environment) -> Result<Command, String> {
         return Err("it cannot start in a network folder. Map that to a drive letter.".to_owned());
     }
     let mut command = Command::new(program);
-    if !server.inherits() {
-        command.env_clear();
-    }
-    command.args(arguments).envs(&own.0).current_dir(folder);
+    command
+        .env_clear()
+        .args(arguments)
+        .envs(&own.0)
+        .current_dir(folder);
     Ok(command)
 }
 

@@ -26,7 +26,8 @@ pub struct Server {
     /// The folder in which the program starts.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cwd: String,
-    /// Unless this is false, the program gets all variables of the node, and its folder.
+    /// Whether the program gets all variables of the node, and not only the basic ones. If it is
+    /// false, as after an import, the program also starts in the user's folder.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inherit_env: Option<bool>,
 }
@@ -81,19 +82,19 @@ impl Server {
             expand(text, &|_| false)?;
         }
         // A script has variables of its own, and `mcp-remote` reads those of `env` itself.
-        let is_own = |name: &str| self.inherits() || self.env.contains_key(name);
+        let is_own = |name: &str| !self.is_imported() || self.env.contains_key(name);
         let mut is_script = false;
         for argument in &mut it.args {
             if !is_script {
                 expand(argument, &is_own)?;
             }
-            is_script = self.inherits() && ["-c", "-lc", "-e"].contains(&&**argument);
+            is_script = !self.is_imported() && ["-c", "-lc", "-e"].contains(&&**argument);
         }
         Ok(it)
     }
 
-    pub(super) fn inherits(&self) -> bool {
-        self.inherit_env != Some(false)
+    pub(super) fn is_imported(&self) -> bool {
+        self.inherit_env == Some(false)
     }
 
     /// An error without the parts of these settings that may hold a key.

@@ -161,7 +161,7 @@ async fn an_address_is_followed_within_its_origin_and_a_refusal_is_explained() {
 }
 
 #[tokio::test]
-async fn an_imported_server_gets_only_the_variables_that_it_names() {
+async fn a_server_gets_only_the_variables_that_it_names() {
     let stage = Stage::new("variables");
     let mut server = strict("2025-11-25");
     server.cwd = stage.0.join("work").display().to_string();
@@ -171,7 +171,11 @@ async fn an_imported_server_gets_only_the_variables_that_it_names() {
     server
         .args
         .extend(["${env:SECRET}1", "$${A}"].map(str::to_owned));
-    for (inherit_env, secret) in [(None, json!("s")), (Some(false), Value::Null)] {
+    for (inherit_env, secret) in [
+        (Some(true), json!("s")),
+        (None, Value::Null),
+        (Some(false), Value::Null),
+    ] {
         server.inherit_env = inherit_env;
         let opened = open(&server).await.unwrap();
         let seen = json!({ "seen": ["work", ["s1", "${A}"], secret, "s1"] });
