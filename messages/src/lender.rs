@@ -26,8 +26,6 @@ pub enum Input {
     Models(Vec<Model>),
     /// From a publisher: subscribes to the lending state.
     Attach(NetworkId),
-    /// From the splitter: subscribes to the lending state.
-    AttachSplitter,
     /// From the stage host: subscribes to the lending terms.
     AttachStageHost,
     /// From the access actor: subscribes to the named keys.
@@ -69,7 +67,6 @@ impl Input {
             | Self::Report(_)
             | Self::Close(_)
             | Self::Attach(_)
-            | Self::AttachSplitter
             | Self::AttachStageHost
             | Self::AttachAccess
             | Self::AttachWaker

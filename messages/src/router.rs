@@ -75,6 +75,9 @@ pub enum Input {
     CannotHelp(Via, ModelId),
     /// From the lender: whether the owner is using this computer, which rules it out as a standby.
     Held(bool),
+    /// From the actor `chats`: the user's linked computers, which may help with a prefill by
+    /// default.
+    Linked(Vec<NodeId>),
     /// From the waker: all members that can be woken. Requests are never routed to a sleeping
     /// member.
     Sleepers(Vec<crate::waker::Sleeper>),
@@ -697,6 +700,7 @@ impl Input {
             | Self::Standby(..)
             | Self::SharedPrefill(..)
             | Self::Held(_)
+            | Self::Linked(_)
             | Self::Sleepers(_) => Class::Control,
         }
     }

@@ -1,7 +1,7 @@
 //! The router's plan for a prefill that several computers share.
 
+use crate::Micros;
 use crate::router::{Choice, Via};
-use crate::{Micros, NodeId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -27,8 +27,6 @@ pub struct HelperSearch {
     pub unread: Range<u32>,
     /// The request's own estimate of how long that takes, once it has one.
     pub left: Option<Micros>,
-    /// The user's linked computers.
-    pub linked: Vec<NodeId>,
     /// The request's current helpers. If it has any, the router only replies to revoke them.
     pub working: Vec<Via>,
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum number of helpers per model. Each adds a round trip to every token.
 pub const HELPERS_MAX: usize = 7;
@@ -30,6 +30,8 @@ pub enum Input {
     Begin(Run, Box<Model>),
     /// From an engine: run a pass on the helpers. Each pass gets an [`Update::Reply`], in order.
     Pass(Run, Pass),
+    /// From an engine: the pending passes may go only to these helpers.
+    Narrow(Run, Audience),
     /// From an engine: release the helpers.
     End(Run),
     /// From the transport: an event on a helper connection.
@@ -38,8 +40,6 @@ pub enum Input {
     Store(Box<split_store::Event>),
     /// From the observer: a network has changed.
     Network(Box<NetworkView>),
-    /// From the lender: whether lending is currently suspended.
-    Held(bool),
     /// From the control socket: resolve each name in `with`.
     Helpers(QueryId),
     /// From the control socket: a group request.
@@ -54,10 +54,10 @@ impl Input {
             Self::Network(view) => Class::Coalesce(Coalesce::Network(view.id)),
             Self::Begin(..)
             | Self::Pass(..)
+            | Self::Narrow(..)
             | Self::End(_)
             | Self::Link(..)
             | Self::Store(_)
-            | Self::Held(_)
             | Self::Helpers(_)
             | Self::Group(..) => Class::Control,
         }
@@ -157,58 +157,55 @@ pub struct Pass {
 
 /// Tracks the commands sent to a split model's engine to determine who may receive its passes. A
 /// pass can batch tokens from all jobs, so it must satisfy all their audiences.
+///
+/// A request that narrows its audience ends its job, but the engine may be waiting for a helper and
+/// not notice. So an ended job goes to no helper that does not have it already.
 #[derive(Debug, Default)]
-pub struct Audiences(BTreeMap<JobId, (Audience, Presence)>);
-
-/// An engine may compute a job until it processes the job's `End`, which is confirmed by the
-/// response to a later step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Presence {
-    /// No step has included the job, so no pass contains its data.
-    Waiting,
-    Running,
-    Ended,
-    Confirming,
+pub struct Audiences {
+    /// Each job's audience, and whether a step has included the job.
+    jobs: BTreeMap<JobId, (Audience, bool)>,
+    /// One audience for each `End` that the engine has yet to confirm, oldest first.
+    ended: VecDeque<Audience>,
 }
 
 impl Audiences {
-    /// Records a command that is about to be sent to the engine.
-    pub fn on_command(&mut self, command: &engine::Command) {
+    /// Records a command that is about to be sent to the engine. If it ends a job that passes may
+    /// contain, returns the audience to narrow the pending ones to.
+    pub fn on_command(
+        &mut self,
+        command: &engine::Command,
+        helpers: impl IntoIterator<Item = NodeId>,
+    ) -> Option<Audience> {
         if let engine::Command::Begin(job) = command {
-            if job.options.scope.computers.is_some() {
-                (self.0).insert(job.id, (job.options.scope.audience(), Presence::Waiting));
-            }
-        } else if let engine::Command::End(job) = command {
-            self.end(*job);
+            (self.jobs).insert(job.id, (job.options.scope.audience(), false));
         } else if let engine::Command::Step(jobs) = command {
             for job in jobs {
-                self.0.entry(*job).and_modify(|it| it.1 = Presence::Running);
+                self.jobs.entry(*job).and_modify(|it| it.1 = true);
             }
-            let ended = self.0.values_mut().filter(|it| it.1 == Presence::Ended);
-            ended.for_each(|it| it.1 = Presence::Confirming);
+        } else if let engine::Command::End(job) = command {
+            let stepped = self.jobs.remove(job).filter(|it| it.1);
+            let left = stepped.map(|it| Audience::common([&it.0, &Audience::only(helpers)]));
+            self.ended.push_back(left.clone().unwrap_or_default());
+            return left;
         }
+        None
     }
 
     /// Records an event from the engine.
     pub fn on_event(&mut self, event: &engine::Event) {
-        if let engine::Event::Stepped(_) = event {
-            self.0.retain(|_, it| it.1 != Presence::Confirming);
-        } else if let engine::Event::Rejected { job, .. } = event {
-            self.end(*job);
+        if let engine::Event::Rejected { job, .. } = event {
+            self.jobs.remove(job);
         }
     }
 
-    fn end(&mut self, job: JobId) {
-        if let Some((audience, presence)) = self.0.remove(&job)
-            && presence != Presence::Waiting
-        {
-            self.0.insert(job, (audience, Presence::Ended));
-        }
+    /// Records that the engine has processed an `End`.
+    pub fn on_ended(&mut self) {
+        self.ended.pop_front();
     }
 
     /// The audience for a pass sent now.
     pub fn common(&self) -> Audience {
-        Audience::common(self.0.values().map(|it| &it.0))
+        Audience::common(self.jobs.values().map(|it| &it.0).chain(&self.ended))
     }
 }
 

@@ -242,7 +242,7 @@ def house(lab: Lab) -> None:
     client = lab.start("dora")
     lab.helper("ben", has_file=False, within=limit)
     lab.helper("carla", within=limit)
-    lab.serve("anna", "--with", "ben", within=limit)
+    lab.serve("anna", "--with", "ben,carla", within=limit)
     print(lab.wait("anna", r"layers 1 to .*")[0])
     lab.wait("anna", "ben helps")
     until_ready(client.port, "/v1/models", lab.model.stem.encode())

@@ -13,6 +13,7 @@ const NOW: Now = Now {
 const KEY: FactKey = FactKey::Device(DeviceId(1));
 const NETWORK: NetworkId = NetworkId([7; 32]);
 const OPEN: Sharing = Sharing {
+    suspended: messages::Suspended::Nothing,
     budget: messages::Budget { bytes: 0, speed: 0 },
     gossips: true,
     is_open: true,
@@ -259,7 +260,7 @@ fn notifies_followers_only_of_network_changes() {
     let (address, state) = (records, RUNNING);
     assert_eq!(told(Input::Supervised { address, state }), [records]);
 
-    let view = Message::Splitter(messages::splitter::Input::Held(true));
+    let view = Message::Splitter(messages::splitter::Input::Helpers(messages::QueryId(0)));
     observer.signal(Signal::returned(view, ReturnReason::Busy));
     let again = kernel::Harness::next_deadline(&mut observer);
     assert_eq!(receivers(&again), [Address::Splitter]);

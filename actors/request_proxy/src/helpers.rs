@@ -128,7 +128,6 @@ impl RequestProxy {
             provider: attempt.via,
             unread,
             left: reading.left(now),
-            linked: self.seed.linked.clone(),
         })
     }
 

@@ -124,7 +124,7 @@ fn is_allowed(table: &Table, search: &HelperSearch, helper: Via) -> bool {
     {
         SharedPrefill::On => true,
         SharedPrefill::Own => {
-            matches!(helper, Via::Local(..)) || search.linked.contains(&helper.node())
+            matches!(helper, Via::Local(..)) || table.linked.contains(&helper.node())
         }
         SharedPrefill::Off => false,
     }

@@ -28,9 +28,9 @@
 //! # Inputs
 //! `router::Input`: `Peer` and `PeerGone` from sessions, `Local` from workers, `Offered` from
 //! rosters, `Route`, `Outcome`, `Kept` and `CannotHelp` from requests, `Standby` and
-//! `SharedPrefill` from gossip stores, `Held` from the lender, `Sleepers` from the waker. After
-//! `Down` of a session or a worker nothing is routed to its provider until the next incarnation
-//! reports.
+//! `SharedPrefill` from gossip stores, `Held` from the lender, `Linked` from `chats`, `Sleepers`
+//! from the waker. After `Down` of a session or a worker nothing is routed to its provider until
+//! the next incarnation reports.
 //!
 //! # Output
 //! Exactly one `Proxy::Routed` per query. When the model list changes, `Gateway::Models` and the
@@ -389,6 +389,7 @@ impl Machine for Router {
             Input::Standby(network, false) => drop(self.table.standby.remove(&network)),
             Input::SharedPrefill(of, who) => drop(self.table.shared_prefill.insert(of, who)),
             Input::CannotHelp(via, model) => self.table.set_unfit(now, via, model),
+            Input::Linked(linked) => self.table.linked = linked,
             Input::Held(is_held) => self.table.is_held = is_held,
             Input::Sleepers(sleepers) => {
                 self.table.set_sleepers(sleepers);

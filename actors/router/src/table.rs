@@ -35,6 +35,8 @@ pub(crate) struct Table {
     pub(crate) shared_prefill: BTreeMap<NetworkId, messages::shared_prefill::SharedPrefill>,
     /// Whether the owner needs this computer.
     pub(crate) is_held: bool,
+    /// The user's linked computers.
+    pub(crate) linked: Vec<messages::NodeId>,
     /// Networks that this node has had to leave.
     pub(crate) left: LeftNetworks,
     /// The members that can be woken.

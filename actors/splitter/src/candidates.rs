@@ -2,7 +2,7 @@
 
 use messages::group::Group;
 use messages::ports::split_store::Pin;
-use messages::{Names, NetworkId, NetworkView, NodeId};
+use messages::{Names, NetworkId, NetworkView, NodeId, Suspended};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -12,20 +12,23 @@ pub(crate) struct Candidate {
     pub(crate) node: NodeId,
     /// Display name.
     pub(crate) name: String,
-    /// Whether the user named it as a helper. Other candidates are fallbacks.
-    pub(crate) is_named: bool,
-    /// Whether it may download its stage: the user named it or shares files with it.
-    pub(crate) may_fetch: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Lookup {
     /// The network that all candidates belong to.
     pub(crate) network: Option<NetworkId>,
-    /// Connected computers: named ones first, then fallbacks.
+    /// Connected computers, in the order in which they were named.
     pub(crate) candidates: Vec<Candidate>,
     /// All eligible computers, including offline ones.
     pub(crate) allowed: BTreeSet<NodeId>,
+}
+
+pub(crate) const SUSPENDED: &str =
+    "its helpers come from a backup. To confirm them, run `mesh-node access keep`";
+
+pub(crate) fn is_suspended(networks: &[NetworkView]) -> bool {
+    (networks.iter()).any(|it| it.sharing.suspended != Suspended::Nothing)
 }
 
 /// The members of a group, and the message to show while none is connected.
@@ -34,54 +37,62 @@ pub(crate) fn of_group(
     networks: &[NetworkView],
     names: &Names,
 ) -> (Lookup, String) {
-    let Some(Group { network, nodes, .. }) = group.cloned() else {
+    let Some(Group {
+        network,
+        nodes,
+        tenures,
+        ..
+    }) = group.cloned()
+    else {
         return (
             Lookup::default(),
             "running it together was turned off".to_owned(),
         );
     };
     let all = Vec::from_iter(nodes.iter().map(|node| names.node(*node)));
-    let pins = [Pin { network, nodes }];
-    let mut lookup = lookup(&pins, networks, names, true);
-    lookup.candidates.retain(|it| it.is_named);
-    lookup.allowed.retain(|node| pins[0].nodes.contains(node));
+    let lookup = lookup(
+        &[Pin {
+            network,
+            nodes,
+            tenures,
+        }],
+        networks,
+        names,
+    );
     let why = match lookup.allowed.is_empty() {
+        _ if is_suspended(networks) => SUSPENDED.to_owned(),
         true => "the computers chosen for it have left the network".to_owned(),
         false => format!("{} is not connected", all.join(" or ")),
     };
     (lookup, why)
 }
 
-/// Lists the named computers in the first pin's network, in order, then its other members. Closed
-/// networks supply no fallbacks, because a helper sees every request's tokens. A paused node shares
-/// no files.
-pub(crate) fn lookup(
-    pins: &[Pin],
-    networks: &[NetworkView],
-    names: &Names,
-    is_held: bool,
-) -> Lookup {
+/// Lists the named computers that are members of the first pin's network. Nobody else may help,
+/// because a helper sees every request's tokens.
+pub(crate) fn lookup(pins: &[Pin], networks: &[NetworkView], names: &Names) -> Lookup {
     let mut allowed = BTreeSet::new();
     let mut ranked = Vec::new();
     let only = pins.first().map(|pin| pin.network);
-    if let Some(network) = networks.iter().find(|network| Some(network.id) == only) {
-        let keeps_files = is_held || !network.sharing.shares_files;
+    if let Some(network) = networks
+        .iter()
+        .find(|it| Some(it.id) == only && it.sharing.suspended == Suspended::Nothing)
+    {
         for member in network.others() {
-            let is_named =
-                |pin: &Pin| pin.network == network.id && pin.nodes.contains(&member.node);
-            let rank = pins.iter().position(is_named).unwrap_or(usize::MAX);
-            if rank < usize::MAX || network.sharing.is_open {
+            let is_named = |pin: &Pin| {
+                pin.network == network.id
+                    && pin.nodes.contains(&member.node)
+                    && !pin.tenures.has_lapsed(member.node, &network.members)
+            };
+            if let Some(rank) = pins.iter().position(is_named) {
                 allowed.insert(member.node);
-                ranked.extend(member.is_here.then_some((rank, keeps_files, member.node)));
+                ranked.extend(member.is_here.then_some((rank, member.node)));
             }
         }
     }
     ranked.sort_unstable();
-    let candidate = |(rank, keeps_files, node): (usize, bool, NodeId)| Candidate {
+    let candidate = |(_, node): (usize, NodeId)| Candidate {
         node,
         name: names.node(node),
-        is_named: rank < usize::MAX,
-        may_fetch: rank < usize::MAX || !keeps_files,
     };
     Lookup {
         network: only,
@@ -96,7 +107,7 @@ mod tests {
     use crate::fixtures::{CLUB, FAMILY, member, networks};
 
     #[test]
-    fn ranks_named_first_with_fallbacks_from_same_network() {
+    fn lists_only_named_computers_of_one_network() {
         let mut family = [(2, "carla"), (3, "ben"), (4, "dora")].map(|(id, it)| member(id, it, ""));
         family[2].is_here = false;
         // Ben is in both networks.
@@ -105,18 +116,38 @@ mod tests {
             let pin = |(network, id): &(NetworkId, u8)| Pin {
                 network: *network,
                 nodes: vec![NodeId([*id; 32])],
+                tenures: Default::default(),
             };
             let pins = Vec::from_iter(pins.iter().map(pin));
-            let mut all = networks(&family, &club);
-            all[1].sharing.is_open = false;
-            let found = lookup(&pins, &all, &Names::default(), true).candidates;
-            assert!(found.iter().all(|it| it.may_fetch == it.is_named));
-            Vec::from_iter(found.iter().map(|it| (it.node.0[0], it.is_named)))
+            let found = lookup(&pins, &networks(&family, &club), &Names::default());
+            Vec::from_iter(found.candidates.iter().map(|it| it.node.0[0]))
         };
-        assert_eq!(asked(&[(FAMILY, 3)]), [(3, true), (2, false)]);
-        assert_eq!(asked(&[(FAMILY, 4)]), [(2, false), (3, false)]);
-        assert_eq!(asked(&[(FAMILY, 2), (CLUB, 5)]), [(2, true), (3, false)]);
-        assert_eq!(asked(&[(CLUB, 5)]), [(5, true)], "the club is closed");
-        assert_eq!(asked(&[]), []);
+        assert_eq!(asked(&[(FAMILY, 3)]), [3]);
+        assert_eq!(asked(&[(FAMILY, 3), (FAMILY, 2)]), [3, 2]);
+        assert_eq!(asked(&[(FAMILY, 2), (CLUB, 5)]), [2]);
+        assert_eq!(asked(&[(CLUB, 5)]), [5]);
+        assert!(asked(&[(FAMILY, 4)]).is_empty() && asked(&[]).is_empty());
+    }
+
+    #[test]
+    fn new_invitation_does_not_restore_a_helper() {
+        let mut all = networks(&[member(3, "ben", "")], &[]);
+        let (network, nodes, tenures) = (FAMILY, vec![NodeId([3; 32])], Default::default());
+        let mut pins = [Pin {
+            network,
+            nodes,
+            tenures,
+        }];
+        assert!(pins[0].tenures.update(&[NodeId([3; 32])], &all[0].members));
+        let (old, new) = (messages::TicketKey([3; 32]), messages::TicketKey([9; 32]));
+        for is_replacement in [false, true] {
+            let mut ben = member(3, "ben", "");
+            (ben.basis.own, ben.basis.by_owner) = (Some(new), Some(new));
+            ben.predecessor = is_replacement.then(|| messages::Predecessor::new(ben.node, old));
+            all = networks(&[ben], &[]);
+            all[0].members.revoked.push((old, messages::Wall(0)));
+            let found = lookup(&pins, &all, &Names::default());
+            assert_eq!(found.allowed.len(), usize::from(is_replacement));
+        }
     }
 }

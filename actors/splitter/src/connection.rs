@@ -80,10 +80,6 @@ impl Connection {
         self.read_ahead(step);
     }
 
-    pub(crate) const fn is_sending_file(&self) -> bool {
-        matches!((self.offset, self.stage), (Some(offset), Some(stage)) if offset < stage.bytes)
-    }
-
     pub(crate) fn on_sent(&mut self, step: &mut Step<'_>) {
         self.unsent = self.unsent.saturating_sub(1);
         self.read_ahead(step);

@@ -60,6 +60,16 @@ impl Consent {
         }
     }
 
+    /// Binds the group to its computers' memberships.
+    pub(crate) fn follow(&mut self, networks: &[messages::NetworkView], step: &mut Step<'_>) {
+        if let Some(group) = &mut self.group
+            && let Some(network) = networks.iter().find(|it| it.id == group.network)
+            && group.tenures.update(&group.nodes, &network.members)
+        {
+            self.save(self.unsaved.and_then(|write| write.query), step);
+        }
+    }
+
     /// Applies the change immediately and replies after the write.
     pub(crate) fn agree(&mut self, query: QueryId, group: Option<Group>, step: &mut Step<'_>) {
         let is_valid = |it: &Group| {

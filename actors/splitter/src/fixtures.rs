@@ -63,6 +63,9 @@ pub(crate) const fn offer(gibibytes: u64) -> Offer {
 /// A connected member with its own invitation.
 pub(crate) fn member(id: u8, person: &str, computer: &str) -> MemberFact {
     MemberFact {
+        account: Default::default(),
+        predecessor: None,
+        since: None,
         node: NodeId([id; 32]),
         person: Name::new(person),
         computer: Name::new(computer),
@@ -91,6 +94,7 @@ pub(crate) fn network(id: NetworkId, others: &[MemberFact]) -> NetworkView {
             ..Standing::default()
         },
         sharing: Sharing {
+            suspended: messages::Suspended::Nothing,
             budget: messages::Budget::default(),
             gossips: true,
             is_open: true,

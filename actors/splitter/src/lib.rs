@@ -8,8 +8,8 @@
 //!
 //! # Inputs
 //! `splitter::Input`: runs and passes from engines, connection events from the transport, store
-//! events, networks from the observer and the pause state from the lender. `Down` for each of
-//! these. Requests from the control socket.
+//! events and networks from the observer. `Down` for each of these. Requests from the control
+//! socket.
 //!
 //! # Output
 //! To an engine: the reason for waiting, one plan, each helper change, one reply per pass, and
@@ -24,15 +24,15 @@
 //! | end           | searching, helped | idle       |
 //!
 //! # Invariants
-//! All helpers of a run are in one network. A group's model is sent only to that group; any other
-//! model only to named computers and members of their open network. Both follow the observer's
-//! latest membership report. A pass goes only to helpers in its audience; any others are replaced
-//! first. A model has at most ten connections, each buffering at most two stage chunks. With no
-//! split, oversized model or survey, the splitter follows no network and has no deadline.
+//! All helpers of a run are in one network. A model is sent only to its group or its named
+//! computers, as of the observer's latest membership report. A pass goes only to helpers in its
+//! current audience; any others are replaced first. A model has at most ten connections, each
+//! buffering at most two stage chunks. With no split, oversized model or survey, the splitter
+//! follows no network and has no deadline.
 //!
 //! # Failure
 //! The splitter itself does not fail. If the transport goes down, all helpers are lost and then
-//! retried. If the observer or lender goes down, their last reports stay in effect.
+//! retried. If the observer goes down, its last reports stay in effect.
 //!
 //! # After restart
 //! Its connections are closed. Each engine resends its plan and pending passes, so responses resume
@@ -64,7 +64,7 @@ use messages::unserved::{NO_HELPER, OVERLOADED};
 use messages::wire::stage::FromHelper;
 use messages::{
     Address, DeviceId, Follower, Message, Mono, Names, NetworkId, NetworkView, Now, QueryId, Token,
-    group, lender, observer,
+    group, observer,
 };
 use name_file::NameFile;
 use serde::{Deserialize, Serialize};
@@ -91,7 +91,6 @@ struct State {
     expected: BTreeSet<NetworkId>,
     /// `None` while not subscribed to the networks.
     networks: Option<Vec<NetworkView>>,
-    is_held: bool,
     /// Whether to repeat the member lookup at the end of this step.
     is_outdated: bool,
 }
@@ -104,8 +103,6 @@ impl Splitter {
     pub fn new(seed: Seed, _ctx: Ctx) -> Self {
         let state = State {
             expected: seed.networks.into_iter().collect(),
-            // Assume paused until the lender reports.
-            is_held: true,
             ..State::default()
         };
         Self { state, minted: 0 }
@@ -136,6 +133,11 @@ impl State {
                     split.on_pass(pass, step);
                 }
             }
+            Input::Narrow(run, audience) => {
+                if let Some(split) = self.split_of(run) {
+                    split.narrow(audience, step);
+                }
+            }
             Input::End(run) if self.split_of(run).is_some() => self.end(run.device, step),
             Input::End(_) => {}
             Input::Link(link, event) => self.on_link(link, event, step),
@@ -152,7 +154,6 @@ impl State {
                     self.is_outdated = true;
                 }
             }
-            Input::Held(is_held) => (self.is_held, self.is_outdated) = (is_held, true),
             Input::Helpers(query) => {
                 step.answer(query, control::Answer::Helpers(self.names.sentences()));
             }
@@ -240,10 +241,7 @@ impl State {
             }
             return;
         }
-        if who == Address::Lender {
-            step.out
-                .tell(Message::Lender(lender::Input::AttachSplitter));
-        } else if who == Address::SplitStore {
+        if who == Address::SplitStore {
             step.store(split_store::Command::Load);
             self.advisor.repeat();
         } else if who == Address::Observer && self.networks.is_some() {
@@ -334,6 +332,7 @@ impl State {
         };
         let labels = Names::of(networks.iter().map(|it| (it.id, &it.members)));
         self.advisor.set_members(networks, &labels);
+        self.consent.follow(networks, step);
         for split in self.splits.values_mut() {
             if split.named().is_empty() {
                 let group = split.model().and_then(|it| self.consent.group_for(it));
@@ -341,8 +340,14 @@ impl State {
                 split.on_lookup(lookup, Some(why), step);
             } else if let Some(names) = self.names.get_mut() {
                 let pins = names.resolve(step.now, split.named(), networks, &labels);
-                let lookup = candidates::lookup(&pins, networks, &labels, self.is_held);
-                split.on_lookup(lookup, names.why_unresolved(split.named()), step);
+                let lookup = candidates::lookup(&pins, networks, &labels);
+                let suspended =
+                    candidates::is_suspended(networks).then(|| candidates::SUSPENDED.to_owned());
+                split.on_lookup(
+                    lookup,
+                    suspended.or_else(|| names.why_unresolved(split.named())),
+                    step,
+                );
             }
         }
     }
@@ -360,7 +365,7 @@ impl Machine for Splitter {
         self.step(now, out, |state, step| match signal {
             Signal::Started(incarnation) => {
                 *step.minted = incarnation.n << 32;
-                for who in [Address::Transport, Address::SplitStore, Address::Lender] {
+                for who in [Address::Transport, Address::SplitStore] {
                     step.out.watch(who);
                     state.resync(who, step);
                 }

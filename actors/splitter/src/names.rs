@@ -60,7 +60,15 @@ impl HelperNames {
         let mut pins: Vec<Pin> = Vec::new();
         for written in named {
             let text = fold(written);
-            let resolution = self.resolution(now, &text, networks, names);
+            let mut resolution = self.resolution(now, &text, networks, names);
+            if let Some(Resolution::Pinned(pin)) = &mut resolution
+                && let Some(network) = networks.iter().find(|it| it.id == pin.network)
+                && pin.tenures.update(&pin.nodes, &network.members)
+                && let Ok(all) = &mut self.resolutions
+            {
+                all.insert(text.clone(), Resolution::Pinned(pin.clone()));
+                self.is_changed = true;
+            }
             let mut sentence = match &self.resolutions {
                 Ok(_) => describe(written.trim(), resolution.as_ref(), networks, names),
                 Err(why) => why.clone(),
@@ -70,7 +78,18 @@ impl HelperNames {
             {
                 sentence.push_str(", but is not used: all helpers must be in the same network");
             }
-            let is_pinned = matches!(resolution, Some(Resolution::Pinned(_)));
+            let mut is_pinned = matches!(resolution, Some(Resolution::Pinned(_)));
+            if let Some(Resolution::Pinned(pin)) = &resolution
+                && let Some(network) = networks.iter().find(|it| it.id == pin.network)
+                && (pin.nodes.iter()).all(|it| pin.tenures.has_lapsed(*it, &network.members))
+            {
+                is_pinned = false;
+                sentence = format!(
+                    "{} has been out of the network, and is no helper any more. To choose it \
+                     again, delete `helpers.json` and restart",
+                    written.trim()
+                );
+            }
             let shown = Shown {
                 is_pinned,
                 sentence,
@@ -230,7 +249,7 @@ fn by_ids(networks: &[NetworkView], nodes: &[NodeId]) -> Option<Resolution> {
 }
 
 /// Resolves to one computer, or to one person's computers that share an invitation. If they are in
-/// several networks, picks the smallest open one, whose members become fallbacks.
+/// several networks, picks the smallest open one.
 fn choose(
     networks: &[NetworkView],
     is_meant: impl Fn(&MemberFact) -> bool,
@@ -250,6 +269,7 @@ fn choose(
         Some(network) => Resolution::Pinned(Pin {
             network: network.id,
             nodes: nodes.into_iter().collect(),
+            tenures: messages::Tenures::default(),
         }),
         None => Resolution::Ambiguous(nodes),
     }
@@ -266,7 +286,7 @@ fn describe(
         Vec::from_iter(named.take(SHOWN_MAX)).join(", ")
     };
     match resolution {
-        Some(Resolution::Pinned(Pin { network, nodes })) => {
+        Some(Resolution::Pinned(Pin { network, nodes, .. })) => {
             let (nodes, network) = (list(&mut nodes.iter()), names.network(*network));
             format!("{written} is {nodes} in the network {network}")
         }

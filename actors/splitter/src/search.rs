@@ -47,6 +47,8 @@ pub(crate) enum Input {
     Lost(NodeId, Loss),
     /// A pass from the owner's engine, which awaits the reply.
     Pass(Pass),
+    /// The pending passes may go only to these helpers.
+    Narrow(Audience),
     /// The deadline from [`Search::due`] has passed.
     Tick,
 }
@@ -90,8 +92,6 @@ pub(crate) struct Search {
     /// Connected computers: helpers and prospective helpers.
     peers: BTreeMap<NodeId, Peer>,
     pipeline: Pipeline,
-    /// The computers allowed to receive the pending passes.
-    audience: Audience,
     /// When the current outage began, or `None` while the helpers are working.
     alone_since: Option<Mono>,
     /// When a helper was last lost, ignoring newly assigned replacements.
@@ -114,8 +114,6 @@ pub(crate) struct Search {
 struct Failure {
     name: String,
     loss: Loss,
-    /// Whether it has some or all of a stage file, and so is worth retrying often.
-    has_helped: bool,
     at: Mono,
     /// Earliest retry time.
     until: Mono,
@@ -128,7 +126,6 @@ impl Search {
             pipeline: Pipeline::new(model.costs.width, model.requirements.slots),
             model,
             own,
-            audience: Audience::default(),
             unresolved: None,
             candidates: Vec::new(),
             failures: BTreeMap::new(),
@@ -156,6 +153,11 @@ impl Search {
         self.now = now;
         let mut out = Vec::new();
         self.on_input(input, &mut out);
+        // Every send follows this check.
+        let audience = self.pipeline.audience();
+        for node in self.nodes(|peer| !audience.includes(peer.who.node)) {
+            self.lose(node, Loss::NotAllowed, &mut out);
+        }
         if self.model.has_served && self.alone() >= OUTAGE_MAX {
             out.push(Effect::Alone(self.why_late()));
             return out;
@@ -179,8 +181,8 @@ impl Search {
         let give_up = after(OUTAGE_MAX).filter(|_| self.model.has_served);
         let mut waits = Vec::new();
         if !self.is_settled() {
-            waits.extend([SILENCE_MAX, NAMED_FIRST].map(after));
             waits.extend([
+                after(SILENCE_MAX),
                 Some(self.gap_since + RECONNECT_WAIT),
                 Some(self.fetch_at),
                 self.choose_at(),
@@ -213,13 +215,8 @@ impl Search {
                 }
             }
             Input::Lost(node, loss) => self.lose(node, loss, out),
-            Input::Pass(pass) => {
-                self.pipeline.add(pass);
-                self.audience = self.pipeline.audience();
-                for node in self.nodes(|peer| !self.audience.includes(peer.who.node)) {
-                    self.lose(node, Loss::NotAllowed, out);
-                }
-            }
+            Input::Pass(pass) => self.pipeline.add(pass),
+            Input::Narrow(audience) => self.pipeline.narrow(&audience),
             Input::Tick => self.watch(out),
         }
     }
@@ -330,17 +327,17 @@ impl Search {
 
     /// Queries more candidates: those without failures first, then by oldest failure.
     fn survey(&mut self, out: &mut Vec<Effect>) {
-        let is_anyones_turn = self.model.plan.is_some() || self.alone() >= NAMED_FIRST;
+        let audience = self.pipeline.audience();
         let is_rested = |it: &Failure| {
             it.loss == Loss::Outdated || it.until <= self.now && !self.is_out_of_time()
         };
         let failure = |who: &Candidate| self.failures.get(&who.node);
         let candidates = self.candidates.iter().filter(|who| {
-            let is_free = !self.peers.contains_key(&who.node) && self.audience.includes(who.node);
-            is_free && (who.is_named || is_anyones_turn) && failure(who).is_none_or(is_rested)
+            let is_free = !self.peers.contains_key(&who.node) && audience.includes(who.node);
+            is_free && failure(who).is_none_or(is_rested)
         });
         let mut candidates = Vec::from_iter(candidates.cloned());
-        candidates.sort_by_key(|who| (!who.is_named, failure(who).map(|it| it.at)));
+        candidates.sort_by_key(|who| failure(who).map(|it| it.at));
         candidates.truncate(CANDIDATES_MAX.saturating_sub(self.peers.len()));
         for who in candidates {
             self.open(who, None, out);
@@ -383,12 +380,9 @@ impl Search {
         let Some(peer) = self.close(node, out) else {
             return;
         };
-        let has_helped = self.failures.get(&node).is_some_and(|it| it.has_helped);
-        let has_helped = has_helped || peer.digest().is_some() || peer.is_fetching();
         let rest = match loss.rest() {
             rest if peer.stage.is_some() && was_of_use && rest < RETRY_LATER => RETRY_AT_ONCE,
-            rest if peer.who.is_named || has_helped || loss == Loss::Outdated => rest,
-            _ => RETRY_LATER,
+            rest => rest,
         };
         if peer.stage.is_some() {
             self.note_news();
@@ -400,7 +394,6 @@ impl Search {
         let failure = Failure {
             name,
             loss,
-            has_helped,
             at: self.now,
             until: self.now + rest,
         };
@@ -428,7 +421,6 @@ impl Search {
         }
         while let Some(reply) = self.pipeline.take_reply() {
             (self.alone_since, self.model.has_served) = (None, true);
-            self.audience = self.pipeline.audience();
             out.push(Effect::Reply(reply));
         }
     }
@@ -482,12 +474,12 @@ impl Search {
         }
     }
 
-    /// Summarises the failures of named computers and lenders.
+    /// Summarises the candidates' failures.
     fn why_alone(&self) -> String {
         let candidate = |node: &NodeId| self.candidates.iter().find(|it| it.node == *node);
         let is_shown = |(node, failure): &(&NodeId, &Failure)| match candidate(node) {
             _ if failure.loss.is_harmless() => false,
-            Some(who) => who.is_named || failure.loss != Loss::NotLent,
+            Some(_) => true,
             None => failure.loss != Loss::NotLent && self.now.since(failure.at) < RETRY_LATER,
         };
         let shown = self.failures.iter().filter(is_shown);
@@ -519,8 +511,6 @@ const RECONNECT_WAIT: Micros = Micros::from_secs(10);
 /// How long responses wait for a helper to load: enough for 20 GB from disk or a wired network.
 /// After that they resume on other providers, and the model reloads from scratch.
 const OUTAGE_MAX: Micros = Micros::from_secs(300);
-/// How long named computers have to connect before fallbacks are queried.
-const NAMED_FIRST: Micros = Micros::from_secs(10);
 /// Delay from a lost helper's last frame until a replacement fetches its stage. Long enough for a
 /// crashed helper engine to restart.
 const FETCH_AFTER: Micros = peer::SUSPECT_AFTER;

@@ -9,7 +9,7 @@ use messages::ports::stage_link::Event;
 use messages::ports::{engine, split_store};
 use messages::splitter::{Model, Pass, Run, Update};
 use messages::wire::stage::{FromHelper, Offer};
-use messages::{Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
+use messages::{Audience, Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use split::size;
 use std::collections::BTreeMap;
@@ -116,6 +116,10 @@ impl Split {
         self.feed(Input::Pass(pass), step);
     }
 
+    pub(crate) fn narrow(&mut self, audience: Audience, step: &mut Step<'_>) {
+        self.feed(Input::Narrow(audience), step);
+    }
+
     pub(crate) fn on_lookup(&mut self, lookup: Lookup, why: Option<String>, step: &mut Step<'_>) {
         if let Some(network) = lookup.network.filter(|it| Some(*it) != self.network) {
             let has_plan = self.model().is_some_and(|model| model.plan.is_some());
@@ -125,15 +129,9 @@ impl Split {
             }
             self.tell(Update::Network(network), step);
         }
-        let mut fetching = self.peers(Connection::is_sending_file);
-        fetching
-            .retain(|peer| (lookup.candidates.iter()).any(|it| it.node == *peer && !it.may_fetch));
         self.feed(Input::Unresolved(why), step);
         self.feed(Input::Candidates(lookup.candidates), step);
         self.feed(Input::Allowed(lookup.allowed), step);
-        for peer in fetching {
-            self.feed(Input::Lost(peer, Loss::NotShared), step);
-        }
     }
 
     pub(crate) fn on_link(&mut self, link: Token, event: Event<FromHelper>, step: &mut Step<'_>) {

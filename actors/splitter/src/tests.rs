@@ -49,7 +49,6 @@ impl Rig {
         let mut rig = Self { bench, sent };
         rig.start();
         rig.store(Stored::Loaded(Ok(BTreeMap::new())));
-        rig.tell(Input::Held(false));
         rig
     }
 
@@ -175,19 +174,6 @@ fn drops_helper_on_removal_or_engine_crash() {
 }
 
 #[test]
-fn pause_aborts_transfer_to_unnamed_helper() {
-    let mut rig = Rig::new(&[FAMILY]);
-    rig.resume(&BEN.to_string());
-    let mut family = [member(3, "ben", "pc"), member(4, "dora", "mac")];
-    family[0].is_here = false;
-    rig.meet(FAMILY, &family);
-    rig.fetch();
-    assert!(!rig.is_closed());
-    rig.tell(Input::Held(true));
-    assert!(rig.is_closed());
-}
-
-#[test]
 fn ends_run_when_engine_misses_update() {
     let mut rig = Rig::fetching();
     let missed = to_engine(RUN, Update::Lost(String::new()));
@@ -253,6 +239,7 @@ fn keeps_pin_while_newly_joined_network_loads() {
     let mut rig = Rig { bench, sent };
     let (network_id, nodes) = (CLUB, vec![BEN]);
     let pin = split_store::Resolution::Pinned(split_store::Pin {
+        tenures: Default::default(),
         network: network_id,
         nodes,
     });
@@ -264,10 +251,13 @@ fn keeps_pin_while_newly_joined_network_loads() {
     assert_eq!(rig.tell(Input::Network(family.into())), []);
     rig.meet(CLUB, &ben);
     assert_eq!(rig.connection().unwrap().1, BEN);
-    assert_eq!(
-        rig.count(|it| matches!(it, Message::SplitStore(Store::Save(..)))),
-        0
-    );
+    let moves = |it: &Message| {
+        let Message::SplitStore(Store::Save(_, all)) = it else {
+            return false;
+        };
+        !matches!(&all["ben"], split_store::Resolution::Pinned(pin) if pin.network == CLUB)
+    };
+    assert_eq!(rig.count(moves), 0);
 }
 
 #[test]
@@ -313,6 +303,7 @@ fn documented_transitions_match_behaviour() {
 
 fn group_of(model: &str, network: NetworkId, nodes: &[u8]) -> group::Group {
     group::Group {
+        tenures: Default::default(),
         model: model.to_owned(),
         network,
         nodes: nodes.iter().map(|id| NodeId([*id; 32])).collect(),

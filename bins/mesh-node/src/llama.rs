@@ -102,8 +102,8 @@ keys! {
          of the same family [default: the model's own MTP head, if any].",
         flag(long, value_name = "MODEL"), per_model(Option<String>);
     with: Vec<String> = Texts, r#"["anna"]"#,
-        "Split the largest model between this computer and a member's. Name a person or a \
-         computer, as shown by `members`. They must allow it with `lend-memory`.",
+        "Split the largest model between this computer and these members, and no others. Name \
+         people or computers, as shown by `members`. They must allow it with `lend-memory`.",
         flag(long, value_name = "NAME", value_delimiter = ','), per_model(Vec<String>);
     idle_unload: Option<u64> = Time, r#""10min""#,
         "Unload a model after this long without a request, such as 10min. The next request loads \

@@ -69,6 +69,10 @@ struct Split {
     /// The marks of the in-flight pass, and the jobs waiting for it.
     pass: (Vec<Nodes>, Vec<JobId>),
     links: BTreeMap<Token, NodeId>,
+    /// The newest link at the time that one of those jobs ended.
+    ended_at: Option<Token>,
+    /// The helpers that the engine knew of until then.
+    helpers: Vec<NodeId>,
 }
 
 impl Checker for Audiences {
@@ -231,6 +235,7 @@ impl Audiences {
             let step = split.steps.entry(run.device).or_default();
             let marks = step.iter().filter_map(|it| split.marks.get(it));
             split.pass = (marks.cloned().collect(), step.clone());
+            split.ended_at = None;
         } else if let Message::Transport(transport::Command::Stage(command)) = message {
             let split = self.splits.entry(node).or_default();
             let has_tokens =
@@ -246,6 +251,10 @@ impl Audiences {
                 let index = found.index(*helper);
                 if (split.pass.0.iter()).any(|it| index.is_none_or(|at| !it.contains(&at))) {
                     found.report(node, "marked text goes to a helper outside its audience");
+                }
+                let is_new = split.ended_at.is_some_and(|it| it < *link);
+                if is_new && !split.helpers.contains(helper) {
+                    found.report(node, "an ended job goes to a new helper");
                 }
                 for job in &split.pass.1 {
                     let of = found.index(job.origin).map(|it| (it, job.request));
@@ -266,6 +275,15 @@ impl Split {
             self.steps.insert(device, jobs.clone());
         } else if let engine::Command::End(job) = command {
             self.marks.remove(job);
+            if self.pass.1.contains(job) && self.ended_at.is_none() {
+                self.ended_at = self.links.keys().next_back().copied();
+            }
+            (self.steps.entry(device).or_default()).retain(|it| it != job);
+        } else if let engine::Command::Split(_, splitter::Update::Helped { helpers, .. }) = command
+        {
+            if self.ended_at.is_none() {
+                self.helpers = helpers.iter().map(|it| it.node).collect();
+            }
         } else if *command == engine::Command::Attach {
             self.steps.remove(&device);
         }

@@ -199,9 +199,7 @@ impl Engine {
         if let Some(stall) = &mut self.stall {
             return stall.told.push(command);
         }
-        if let Some(split) = &mut self.split {
-            split.audiences.on_command(&command);
-        }
+        self.track_audiences(&command, out);
         match command {
             Command::Attach => {
                 self.jobs.clear();

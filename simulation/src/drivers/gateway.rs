@@ -193,7 +193,6 @@ impl Ask {
             ignored: Label::default(),
             wish: None,
             audience: self.audience.clone(),
-            linked: Vec::new(),
             names_early: false,
             client: Label::default(),
             auto: None,

@@ -18,9 +18,14 @@ impl Plan {
         let draw = &mut section(self.seed, "split");
         let node = *self.engines.get(index(draw, self.engines.len().max(1)))?;
         let helper = (node + 1 + index(draw, self.nodes - 1)) % self.nodes;
+        // Up to three spares are named too, and one member never is.
+        let others = (1..self.nodes).map(|step| (helper + step) % self.nodes);
+        let spares = others
+            .filter(|it| *it != node)
+            .take(self.nodes.saturating_sub(3).min(3));
         of(draw, 200).then(|| SplitPart {
             node,
-            with: vec![helper],
+            with: [helper].into_iter().chain(spares).collect(),
             by_name: false,
             // The larger model needs two helpers.
             layers: (self.nodes > 3 && of(draw, 400)).then_some(12),
@@ -35,11 +40,11 @@ pub(super) struct Helpers {
 }
 
 impl Helpers {
-    /// Lends memory from the named helper and about half of the other nodes.
+    /// Lends memory from the first helper and about half of the other nodes.
     pub(super) fn new(stage: &mut Stage<'_>) -> Self {
         let (mut draw, split) = (section(stage.plan.seed, "helpers"), stage.plan.split());
         for at in split.iter().flat_map(|_| 0..stage.plan.nodes) {
-            if of(&mut draw, 500) || split.iter().any(|it| it.with.contains(&at)) {
+            if of(&mut draw, 500) || split.iter().any(|it| it.with[0] == at) {
                 let (node, gib) = (Who::Node(at), 6);
                 stage.act(Fault::LendMemory { node, gib });
             }

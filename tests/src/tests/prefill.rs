@@ -73,3 +73,25 @@ fn linked_computer_helps_with_an_addition_and_its_death_leaves_the_text_unchange
     let used = actors.find_map(|it| it["facts"]["batches from helpers"].as_str());
     assert!(used.is_some_and(|it| it != "0"), "{status}");
 }
+
+#[test]
+fn computer_that_is_unlinked_during_a_prefill_never_gets_the_prompt() {
+    let tower = serve(&home(Some("anna"), "tower"));
+    out(&tower, &["network", "set", "name", "Home"]);
+    let laptop = serve(&home(None, "laptop"));
+    out(&laptop, &["join", &link(&tower, "anna")]);
+    link_chats(&tower, &laptop);
+    tower.wait_for_providers(1);
+    ask(&tower, 80).read_all();
+    out(&laptop, &["pause"]);
+    tower.wait_for_providers(0);
+    let mut answer = ask(&tower, 400);
+    assert!(answer.read_comment(|it| it.starts_with("status Reading")));
+    out(&tower, &["conversations", "unlink", "laptop"]);
+    out(&laptop, &["resume"]);
+    answer.read_all();
+    assert_eq!(answer.logprobs.len(), 8);
+    let seen = answer.header("x-mesh-seen-by").unwrap_or_default();
+    let seen = seen.to_owned() + &answer.comments.concat();
+    assert!(!seen.contains(&laptop.id), "{seen}");
+}

@@ -32,7 +32,11 @@ pub(super) fn helper(name: &str, host: &Node) -> Node {
 }
 
 fn owner(host: &Node, more: &[&str]) -> Node {
-    let split = ["--model", "builtin", "--with", "BEN"];
+    owner_with("BEN", host, more)
+}
+
+fn owner_with(names: &str, host: &Node, more: &[&str]) -> Node {
+    let split = ["--model", "builtin", "--with", names];
     member("anna", host, &[&split[..], more].concat())
 }
 
@@ -62,7 +66,7 @@ pub(super) fn stages(node: &Node) -> usize {
 fn an_answer_goes_on_with_a_third_computer_when_its_helper_is_killed_or_frozen() {
     let client = Node::serve(&Folder::new(), &[]);
     let mut ben = helper("ben", &client);
-    let anna = owner(&client, &[]);
+    let anna = owner_with("ben,carla", &client, &[]);
     says(&anna, "layers on ben");
     assert!(anna.home.log().contains("tokens/s, with "), "the plan");
     assert_eq!(stages(&ben), 1);
@@ -87,10 +91,46 @@ fn an_answer_goes_on_with_a_third_computer_when_its_helper_is_killed_or_frozen()
 }
 
 #[test]
+fn a_member_that_was_not_named_never_helps() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let mut ben = helper("ben", &client);
+    let carla = helper("carla", &client);
+    let anna = owner(&client, &[]);
+    says(&anna, "layers on ben");
+    anna.wait_for_peers(3);
+    let mut answer = counting(&client);
+    ben.kill();
+    answer.read_all();
+    assert_eq!(answer.errors.len(), 1, "{}", answer.text);
+    assert_eq!((stages(&carla), children(&carla).len()), (0, 0));
+}
+
+#[test]
+fn an_ended_answer_goes_to_no_new_helper() {
+    let client = Node::serve(&Folder::new(), &[]);
+    let mut ben = helper("ben", &client);
+    let carla = member("carla", &client, &[]);
+    let anna = owner_with("ben,carla", &client, &[]);
+    says(&anna, "layers on ben");
+    anna.wait_for_peers(3);
+    let answer = counting(&client);
+    ben.kill();
+    // Narrowing the audience ends the job in the same way.
+    drop(answer);
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    out(&carla, &["lend-memory", "1GiB"]);
+    says(&anna, "layers on carla");
+    // Carla took over only after the engine was discarded with the job's passes.
+    let log = anna.home.log();
+    let before = log.split("carla helps").next().unwrap();
+    assert!(before.contains("is not served"), "{log}");
+}
+
+#[test]
 fn a_lost_helper_is_replaced_only_by_a_computer_that_the_request_allows() {
     let client = Node::serve(&Folder::new(), &[]);
     let mut ben = helper("ben", &client);
-    let anna = owner(&client, &[]);
+    let anna = owner_with("ben,carla,dora", &client, &[]);
     says(&anna, "layers on ben");
     let (carla, mut dora) = (helper("carla", &client), helper("dora", &client));
     out(&carla, &["lend-memory", "4GiB"]);
@@ -279,7 +319,7 @@ fn exact_answers_and_their_likelihoods_are_those_of_the_whole_model_whenever_the
     );
     let client = Node::serve(&Folder::new(), &[]);
     let helpers = [helper("ben", &client), helper("carla", &client)];
-    let anna = owner(&client, &["--exact"]);
+    let anna = owner_with("ben,carla", &client, &["--exact"]);
     let mut body: Value = serde_json::from_str(&chat(COUNT, false)).unwrap();
     (body["temperature"], body["seed"], body["logprobs"]) = (json!(0.5), json!(7), json!(true));
     let ask = |node: &Node| {
@@ -388,7 +428,7 @@ fn three_computers_hold_what_no_two_can_and_a_fourth_takes_over_from_one() {
         "1",
         "--exact",
     ];
-    let split = ["--with", "ben,carla", "--memory", "150MiB"];
+    let split = ["--with", "ben,carla,dora", "--memory", "150MiB"];
     out(&helpers[0], &["lend-memory", "1MiB"]);
     let anna = member("anna", &client, &[&flags[..], &split].concat());
     // About 50 MiB go into each process, whatever its layers are.

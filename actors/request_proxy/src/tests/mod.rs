@@ -69,7 +69,6 @@ pub(super) fn seed() -> Seed {
         ignored: Label::default(),
         wish: None,
         audience: messages::Audience::default(),
-        linked: Vec::new(),
         names_early: false,
         client: Label::default(),
         auto: None,

@@ -31,7 +31,7 @@ fn pool(paces: &[u32]) -> Rig {
     rig
 }
 
-fn search(unread: Range<u32>, linked: &[u8]) -> Query {
+fn search(unread: Range<u32>) -> Query {
     Query {
         pinned: Some(m()[0].model),
         level: JobLevel::Prefill,
@@ -40,7 +40,6 @@ fn search(unread: Range<u32>, linked: &[u8]) -> Query {
             unread,
             left: None,
             working: Vec::new(),
-            linked: linked.iter().copied().map(node).collect(),
         }),
         ..query(1, "m")
     }
@@ -66,7 +65,7 @@ fn divides_layers_by_measured_speed() {
         (&[9_000; 4], &[(2, 64), (3, 128), (4, 192)]),
         (&[9_000, 200_000, 9_000], &[(3, 128)]),
     ] {
-        let found = chain(&mut pool(paces), search(0..12_000, &[]));
+        let found = chain(&mut pool(paces), search(0..12_000));
         assert_eq!(found.unwrap(), expected, "{paces:?}");
     }
 }
@@ -74,36 +73,40 @@ fn divides_layers_by_measured_speed() {
 #[test]
 fn uses_no_helper_that_would_not_pay() {
     let no_gain = Err(NoHelper::NoGain);
-    assert_eq!(chain(&mut pool(&[3_000; 2]), search(0..600, &[])), no_gain);
-    assert_eq!(chain(&mut pool(&[300; 2]), search(0..30_000, &[])), no_gain);
+    assert_eq!(chain(&mut pool(&[3_000; 2]), search(0..600)), no_gain);
+    assert_eq!(chain(&mut pool(&[300; 2]), search(0..30_000)), no_gain);
     let mut rig = pool(&[9_000; 2]);
-    assert!(chain(&mut rig, search(9_000..13_000, &[])).is_ok());
-    assert_eq!(chain(&mut rig, search(90_000..94_000, &[])), no_gain);
+    assert!(chain(&mut rig, search(9_000..13_000)).is_ok());
+    assert_eq!(chain(&mut rig, search(90_000..94_000)), no_gain);
     rig.report(PeerState {
         rtt: Micros::from_millis(60),
         ..wired(2, 9_000)
     });
-    assert_eq!(chain(&mut rig, search(0..12_000, &[])), no_gain);
+    assert_eq!(chain(&mut rig, search(0..12_000)), no_gain);
 }
 
 #[test]
 fn only_own_computers_help_by_default() {
     let mut rig = Rig::routing();
     (1..=3).for_each(|n| drop(rig.report(wired(n, 9_000))));
-    let long = |linked| search(0..12_000, linked);
-    assert_eq!(chain(&mut rig, long(&[])), Err(NoHelper::Setting));
-    assert_eq!(chain(&mut rig, long(&[3])), Ok(vec![(3, 128)]));
+    let long = || search(0..12_000);
+    assert_eq!(chain(&mut rig, long()), Err(NoHelper::Setting));
+    rig.tell(Input::Linked(vec![node(3)]));
+    assert_eq!(chain(&mut rig, long()), Ok(vec![(3, 128)]));
+    rig.tell(Input::Linked(Vec::new()));
+    assert_eq!(chain(&mut rig, long()), Err(NoHelper::Setting));
     rig.tell(local(0, &m(), load(0, 0)));
-    assert_eq!(chain(&mut rig, long(&[])), Ok(vec![(0, 128)]));
+    assert_eq!(chain(&mut rig, long()), Ok(vec![(0, 128)]));
     rig.tell(Input::Held(true));
-    assert_eq!(chain(&mut rig, long(&[])), Err(NoHelper::Setting));
+    assert_eq!(chain(&mut rig, long()), Err(NoHelper::Setting));
     rig.tell(Input::SharedPrefill(NETWORK, SharedPrefill::Off));
-    assert_eq!(chain(&mut rig, long(&[3])), Err(NoHelper::Setting));
+    rig.tell(Input::Linked(vec![node(3)]));
+    assert_eq!(chain(&mut rig, long()), Err(NoHelper::Setting));
 }
 
 #[test]
 fn helper_must_be_idle_current_and_in_audience() {
-    let long = || search(0..12_000, &[]);
+    let long = || search(0..12_000);
     for change in [
         (|it| it.load = load(1, 0)) as fn(&mut PeerState),
         |it| it.level = JobLevel::Scopes,
@@ -131,13 +134,13 @@ fn helper_must_be_idle_current_and_in_audience() {
 fn computer_that_cannot_help_is_not_asked_again() {
     let mut rig = pool(&[9_000; 3]);
     rig.tell(Input::CannotHelp(peer_via(2), m()[0].model));
-    assert_eq!(chain(&mut rig, search(0..12_000, &[])), Ok(vec![(3, 128)]));
+    assert_eq!(chain(&mut rig, search(0..12_000)), Ok(vec![(3, 128)]));
 }
 
 #[test]
 fn pause_and_setting_revoke_working_helpers() {
     let mut rig = pool(&[9_000; 2]);
-    let mut review = search(0..12_000, &[]);
+    let mut review = search(0..12_000);
     let here = Via::Local(node(0), DeviceId(0));
     review.helpers.as_mut().unwrap().working = vec![peer_via(2), here];
     let did = rig.ask(review.clone());

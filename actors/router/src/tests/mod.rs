@@ -244,7 +244,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Outcome { .. } => ["Outcome"],
     Input::Kept(..) => ["Kept"],
     Input::Standby(..) | Input::SharedPrefill(..) | Input::CannotHelp(..) => ["Standby"],
-    Input::Held(_) => ["Held"],
+    Input::Held(_) | Input::Linked(_) => ["Held"],
     Input::Sleepers(_) => ["Sleepers"],
     Input::NoRoom { .. } => ["NoRoom", "NoRoom, own"],
     Input::Room(..) => ["Room"],

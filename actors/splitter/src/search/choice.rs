@@ -97,16 +97,9 @@ impl Search {
         offers
     }
 
-    /// Plans with the named computers, falling back to all candidates.
     fn plan(&mut self, out: &mut Vec<Effect>) {
-        let planner = Planner(&self.model.costs);
-        let plan = |it: &Offers| planner.plan(self.model.requirements, self.own, &it.terms);
-        let mut offers = self.offers(|peer| peer.is_spare() && peer.who.is_named);
-        let mut planned = plan(&offers);
-        if planned.is_err() {
-            offers = self.offers(Peer::is_spare);
-            planned = plan(&offers);
-        }
+        let (planner, offers) = (Planner(&self.model.costs), self.offers(Peer::is_spare));
+        let planned = planner.plan(self.model.requirements, self.own, &offers.terms);
         let (mut plan, shares) = match planned {
             Ok(planned) => planned,
             Err(shortage) => return self.note_shortage(&offers, shortage),

@@ -16,7 +16,6 @@ pub(crate) enum Loss {
     Unreadable(String),
     NotLent,
     NotAllowed,
-    NotShared,
     /// It does not support protocol version 2 or the model's architecture.
     TooOld,
     /// Not a failure: its offer is stale or a better one exists.
@@ -34,9 +33,9 @@ pub(crate) enum Loss {
     },
 }
 
-/// Retry delay for a named computer, whose user may be about to enable lending.
+/// Retry delay for a computer whose user may be about to enable lending.
 const RETRY_SOON: Micros = Micros::from_secs(2);
-/// Retry delay for other computers, and for those short of memory.
+/// Retry delay for computers that are slow or short of memory.
 pub(super) const RETRY_LATER: Micros = Micros::from_secs(20);
 /// Retry delay for a helper that responses are waiting on. One of its actors may have restarted.
 pub(super) const RETRY_AT_ONCE: Micros = Micros::from_millis(300);
@@ -47,7 +46,7 @@ impl Loss {
         matches!(self, Self::Outdated | Self::Smallest)
     }
 
-    /// Backoff before retrying a preferred helper after this loss.
+    /// Backoff before retrying a computer after this loss.
     pub(super) const fn rest(&self) -> Micros {
         match self {
             Self::Outdated => Micros::ZERO,
@@ -57,7 +56,6 @@ impl Loss {
             | Self::Unreadable(_)
             | Self::NotLent
             | Self::NotAllowed
-            | Self::NotShared
             | Self::Silent
             | Self::OutOfTurn
             | Self::WrongRows
@@ -75,10 +73,6 @@ impl fmt::Display for Loss {
                 "it is not lending memory. Run `mesh-node lend-memory SIZE` on that computer"
             }
             Self::NotAllowed => "it was removed from the network, or is no longer allowed to help",
-            Self::NotShared => {
-                "it does not have the file, and file sharing is off on this \
-                computer. The setting is `share-files`"
-            }
             Self::TooOld => "it needs a newer version of mesh-node to help with this model",
             Self::Outdated | Self::Smallest => "it is not needed",
             Self::Silent => "it stopped responding",

@@ -200,7 +200,6 @@ impl Peer {
                 };
                 return self.measure(now, echoes + 1, model, out);
             }
-            (FromHelper::Fetch(_), _) if !self.who.may_fetch => return Err(Loss::NotShared),
             (FromHelper::Fetch(from), Phase::Loading(File::NotAskedFor)) => {
                 self.phase = Phase::Loading(File::AskedFor(from));
                 return Ok(PeerEvent::Fetch);

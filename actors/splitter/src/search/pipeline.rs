@@ -94,6 +94,12 @@ impl Pipeline {
         self.flights.push_back(Flight::new(pass));
     }
 
+    pub(super) fn narrow(&mut self, audience: &Audience) {
+        for flight in &mut self.flights {
+            flight.pass.audience.narrow(audience);
+        }
+    }
+
     pub(super) fn audience(&self) -> Audience {
         Audience::common(self.flights.iter().map(|it| &it.pass.audience))
     }

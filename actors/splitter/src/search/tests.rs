@@ -77,15 +77,14 @@ fn waits(world: &mut World) -> String {
     })
 }
 
-/// An owner with 6 GiB and helpers with `rooms` GiB each. The first `named` helpers are named.
-fn household(rooms: &[u64], named: u8) -> World {
+/// An owner with 6 GiB and helpers with `rooms` GiB each.
+fn household(rooms: &[u64]) -> World {
     let mut world = World::new(&vec![Well; rooms.len()], offer(6), |model| {
         (model.requirements.context, model.requirements.slots) = (2_048, 4);
     });
     for (computer, room) in world.computers.iter_mut().zip(rooms) {
         (computer.offer, computer.holdings.has_model) = (offer(*room), false);
     }
-    world.named = named;
     world.meet();
     world
 }
@@ -119,11 +118,11 @@ fn survives_loss_of_any_of_seven_helpers_given_spare() {
     let expected = unbroken();
     for (victim, at) in (0..7).flat_map(|victim| (1..TOKENS + 5).map(move |at| (victim, at))) {
         let health = [Killed, Frozen][at % 2];
-        let mut world = household(&[&SEVEN[..], &[9]].concat(), 7);
+        let mut world = household(&[&SEVEN[..], &[9]].concat());
         let text = answer(&mut world, strike(victim, health, at));
         assert_eq!(text.as_ref(), Ok(&expected), "{victim} at {at}");
         assert!(world.now.0 < 2_500_000, "{:?}", world.now);
-        let why = answer(&mut household(&SEVEN, 7), strike(victim, health, at)).unwrap_err();
+        let why = answer(&mut household(&SEVEN), strike(victim, health, at)).unwrap_err();
         assert!(
             why.contains(&format!("pc{victim}: ")) && why.contains(" GiB"),
             "{why}"
@@ -137,7 +136,7 @@ fn repartitions_when_no_single_spare_fits() {
         (&[20, 20, 11, 11][..], &[1, 2, 3][..]),
         (&[30, 30, 12], &[1, 2]),
     ] {
-        let mut world = household(rooms, 2);
+        let mut world = household(rooms);
         assert_eq!(answer(&mut world, strike(0, Killed, 3)), Ok(unbroken()));
         assert_eq!(world.connected(), helpers);
     }
@@ -146,7 +145,7 @@ fn repartitions_when_no_single_spare_fits() {
 #[test]
 fn pipelines_prefill_across_stages() {
     let steps = |ahead| {
-        let mut world = household(&[14, 14, 14], 3);
+        let mut world = household(&[14, 14, 14]);
         world.compute = Micros::from_secs(1);
         assert_eq!(answer_ahead(&mut world, ahead), Ok(unbroken()));
         world.now.0 / 1_000_000 - 3 * (TOKENS as u64 - 1)
@@ -156,7 +155,7 @@ fn pipelines_prefill_across_stages() {
 
 #[test]
 fn v1_helper_gets_first_stage_unless_model_needs_v2() {
-    let mut world = household(&[20, 20], 2);
+    let mut world = household(&[20, 20]);
     world.cut(1, "it restarts");
     world.computers[1].health = Released;
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
@@ -220,7 +219,7 @@ fn hiccups(at: &'static [usize]) -> impl FnMut(&mut World, usize) {
 }
 
 #[test]
-fn named_or_fallback_helper_resumes_after_reconnect() {
+fn helper_resumes_after_reconnect() {
     for helpers in [&[Well][..], &[Killed, Well]] {
         let answer = answer(&mut World::of_two(helpers), hiccups(&[9, 20]));
         assert_eq!(answer, Ok(unbroken()));
@@ -246,17 +245,6 @@ fn fetches_stage_mid_response_only_as_last_resort() {
     );
     let why = answer(&mut lacking(999), strike(0, Killed, 9)).unwrap_err();
     assert_eq!(why, "waiting for a helper: pc1 is still getting its part");
-    let mut world = lacking(1);
-    world.shares = false;
-    world.meet();
-    let why = answer(&mut world, strike(0, Killed, 9)).unwrap_err();
-    assert!(
-        why.ends_with(
-            "pc1: it does not have the file, and file sharing is off on this \
-             computer. The setting is `share-files`"
-        ),
-        "{why}"
-    );
 }
 
 #[test]
@@ -319,7 +307,8 @@ fn sorts_failure_reasons_by_name() {
     let mut computers = [NotLending; 11];
     (computers[0], computers[2], computers[10]) = (Well, Older, Older);
     let why = answer(&mut World::of_two(&computers), strike(0, Killed, 9)).unwrap_err();
-    assert!(why.ends_with("pc10: update it; pc2: update it"), "{why}");
+    let at = |name| why.find(name).unwrap();
+    assert!(at("pc10: update it") < at("pc2: update it"), "{why}");
 }
 
 #[test]
@@ -328,7 +317,8 @@ fn gives_up_after_ten_seconds_without_helpers() {
     world.computers[1].offer = offer(8);
     let why = answer(&mut world, strike(0, Killed, 9)).unwrap_err();
     let expected = "waiting for a helper: pc0: gone; pc1: it can lend 8.0 GiB, but its part \
-                    needs 30.1 GiB; pc2: update it";
+                    needs 30.1 GiB; pc2: update it; pc3: it is not lending memory. Run \
+                    `mesh-node lend-memory SIZE` on that computer";
     assert_eq!(why, expected);
     assert_eq!(world.now.0 / 1_000_000, 10);
 }
@@ -374,13 +364,6 @@ fn reports_wait_reason_and_proceeds_when_resolved() {
     assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
 }
 
-#[test]
-fn waits_for_named_helper_before_using_fallbacks() {
-    let mut world = World::of_two(&[Killed, Well]);
-    world.until(|effect| matches!(effect, Effect::Planned(..)).then_some(()));
-    assert_eq!(world.now.0 / 1_000_000, 10);
-}
-
 /// Runs random operations on all sequences, some pipelined, while three helpers randomly lose
 /// state.
 #[test]
@@ -392,7 +375,6 @@ fn random_state_loss_does_not_change_results() {
             usize::try_from(state >> 33).unwrap() % end
         };
         let mut world = World::new(&[Well; 3], offer(13), |it| it.requirements.exact = false);
-        world.named = 3;
         world.meet();
         let (mut mirror, mut saved) = (Mirror::new(SLOTS, false, seed % 2 == 0), Vec::new());
         let mut texts: [Vec<u32>; SLOTS] = Default::default();
@@ -463,7 +445,6 @@ fn changes_and_replays_are_bounded() {
 #[test]
 fn lost_snapshot_does_not_replay_other_sequences() {
     let mut world = World::new(&[Well; 3], offer(13), |it| it.requirements.exact = false);
-    world.named = 3;
     world.meet();
     let mut mirror = Mirror::new(SLOTS, false, false);
     mirror.read(&batch(0, 0, &[1; 100]), &mut world).unwrap();
@@ -517,26 +498,21 @@ fn does_not_copy_possibly_overrun_sequence() {
 }
 
 #[test]
-fn audience_applies_from_first_step_until_end_is_handled() {
-    use messages::ports::engine::{Command, Event};
-    let id = messages::JobId {
-        origin: messages::NodeId([9; 32]),
-        request: messages::RequestId { boot: 1, n: 1 },
-        attempt: 0,
-    };
-    let mut job = kernel::scripted::job(id);
-    job.options.scope.computers = Some(List::default());
-    for steps in [0, 1] {
-        let mut all = messages::splitter::Audiences::default();
-        all.on_command(&Command::Begin(job.clone().into()));
-        (0..steps).for_each(|_| all.on_command(&Command::Step(vec![id])));
-        all.on_command(&Command::End(id));
-        all.on_event(&Event::Stepped(Vec::new()));
-        assert_eq!(all.common().is_anyone(), steps == 0);
-        all.on_command(&Command::Step(Vec::new()));
-        all.on_event(&Event::Stepped(Vec::new()));
-        assert!(all.common().is_anyone());
-    }
+fn narrowed_pass_does_not_reach_a_replacement() {
+    let mut world = World::of_two(&[Well, Well]);
+    world.until(|effect| matches!(effect, Effect::Helped { .. }).then_some(()));
+    world.computers[0].health = Killed;
+    world.send(Pass::from(messages::wire::stage::Call {
+        tokens: List::truncated(batch(0, 0, &[5])),
+        ..Default::default()
+    }));
+    let first = messages::Audience::only([messages::NodeId([0; 32])]);
+    world.tell(super::Input::Narrow(first));
+    let is_answered = world.until(|effect| {
+        let is_reply = matches!(effect, Effect::Reply(_));
+        (is_reply || matches!(effect, Effect::Alone(_))).then_some(is_reply)
+    });
+    assert!(!is_answered);
 }
 
 #[test]

@@ -118,19 +118,17 @@ pub(super) struct World {
     pub(super) now: Mono,
     search: Search,
     pub(super) computers: Vec<Computer>,
-    /// The number of computers, from the first, that the user has named.
-    pub(super) named: u8,
     /// Latency of each helper frame. Frames are delivered sequentially.
     pub(super) delay: Micros,
     /// A helper's compute time per call.
     pub(super) compute: Micros,
     /// Transfer time of a stage file.
     pub(super) fetch: Micros,
-    /// Whether unnamed helpers may fetch stage files.
-    pub(super) shares: bool,
     /// Called with the index of each reply before it arrives.
     pub(super) fault: Option<Fault>,
     replies: usize,
+    /// Whether all computers but the first connect only once there is a plan.
+    has_late_spares: bool,
     /// Effects not addressed to a helper.
     pub(super) seen: Vec<Effect>,
     /// The reason why the search gave up.
@@ -156,21 +154,21 @@ impl World {
             now: Mono(0),
             search: Search::new(Mono(0), model, own),
             computers: helpers.iter().enumerate().map(computer).collect(),
-            named: 1,
             delay: Micros(50),
             compute: Micros::ZERO,
             fetch: Micros::ZERO,
-            shares: true,
             fault: None,
             replies: 0,
+            has_late_spares: false,
             seen: Vec::new(),
             alone: None,
         }
     }
 
-    /// A world in which the owner needs only one helper.
+    /// A world in which the owner needs only one helper, and begins with the first if it is well.
     pub(super) fn of_two(helpers: &[Health]) -> Self {
         let mut world = Self::new(helpers, offer(32), |_| {});
+        world.has_late_spares = helpers[0] == Health::Well;
         world.meet();
         world
     }
@@ -179,11 +177,10 @@ impl World {
     pub(super) fn meet(&mut self) {
         let alive = (0..).zip(&self.computers);
         let alive = alive.filter(|(_, it)| it.health != Health::Killed);
+        let alive = alive.take(if self.has_late_spares { 1 } else { usize::MAX });
         let candidates = alive.map(|(at, _)| Candidate {
             node: NodeId([at; 32]),
             name: format!("pc{at}"),
-            is_named: at < self.named,
-            may_fetch: at < self.named || self.shares,
         });
         self.tell(Input::Candidates(candidates.collect()));
     }
@@ -312,6 +309,9 @@ impl World {
                 | Effect::Waits(_)
                 | Effect::Alone(_) => self.seen.push(effect),
             }
+        }
+        if self.search.model().plan.is_some() && std::mem::take(&mut self.has_late_spares) {
+            self.meet();
         }
     }
 

@@ -15,7 +15,9 @@ use std::path::Path;
 
 const HELP: &str = "/clear  Start a new chat\n\
                     /think on, /think off  Let the model think first, or not\n\
-                    /thoughts  Show what it thought last\n/help   Show this list\n\
+                    /thoughts  Show what it thought last\n\
+                    /share  Let any computer see the tool results so far\n\
+                    /help   Show this list\n\
                     /bye    Quit. An empty line and Ctrl-D quit too";
 
 pub(super) struct Chat {
@@ -30,6 +32,8 @@ pub(super) struct Chat {
     thinking: Option<bool>,
     tools: Option<Value>,
     messages: Vec<Value>,
+    /// Whether the next answer records that the user has shared the results.
+    shares_results: bool,
 }
 
 impl Chat {
@@ -49,6 +53,7 @@ impl Chat {
             thinking: options.think,
             tools: None,
             messages: Vec::new(),
+            shares_results: false,
         };
         if !options.tools.is_empty() {
             let is_built_in = |it: &String| ["read_file", "write_file", "shell"].contains(&&**it);
@@ -89,11 +94,7 @@ impl Chat {
             .split_once("/#")
             .context("Could not log in to mesh-node")?;
         (self.origin, self.base, self.key) = (origin.to_owned(), "api", None);
-        // The key that the user's browsers share logs none of them out.
-        let login = self
-            .post("login", &json!({}))
-            .or_else(|_| self.post("login", &json!({ "link": code })));
-        let login: Value = serde_json::from_reader(login?)?;
+        let login: Value = serde_json::from_reader(self.post("login", &json!({ "link": code }))?)?;
         (self.base, self.key) = ("console/chat", login["key"].as_str().map(str::to_owned));
         Ok(())
     }
@@ -145,6 +146,10 @@ impl Chat {
                     self.messages.clear();
                     print::note("Started a new chat.");
                 }
+                "/share" => {
+                    self.shares_results = true;
+                    print::note("Any computer that answers may now see the tool results so far.");
+                }
                 "/think on" | "/think off" => self.thinking = Some(line.trim() == "/think on"),
                 "/think" => print::note("Enter /think on, or /think off."),
                 "/thoughts" => {
@@ -181,6 +186,7 @@ impl Chat {
             "question": question,
             "settings": { "model": self.model, "thinking": self.thinking },
             "tools": self.tools,
+            "share_results": self.shares_results,
         });
         let (mut screen, mut decided) = (Screen::default(), Value::Null);
         for line in BufReader::new(self.post("turns", &body)?).lines() {
@@ -216,10 +222,15 @@ impl Chat {
                     "The text is long, so the model read {percent} % of it."
                 ));
             }
-            answer["role"] = "assistant".into();
+            (answer["role"], self.shares_results) = ("assistant".into(), false);
             self.messages
                 .extend([json!({ "role": "user", "content": question }), answer]);
         }
+        Self::ending(&notes, &screen)
+    }
+
+    /// The error to show for an answer that is not whole.
+    fn ending(notes: &Value, screen: &Screen) -> Result<()> {
         match notes["ending"].as_str().unwrap_or_default() {
             "complete" | "cut" => Ok(()),
             "failed"
@@ -239,6 +250,10 @@ impl Chat {
                     "{} `--tools-off` takes any of these: {names}",
                     why.unwrap_or_default()
                 )
+            }
+            "failed" if screen.view["error"]["results_withheld"] == true => {
+                let why = notes["error"].as_str().unwrap_or_default();
+                bail!("{why} Enter /share to allow all.")
             }
             "failed" => bail!("{}", notes["error"].as_str().unwrap_or_default()),
             "limit" => bail!("The model has made too many tool calls, so it was stopped."),
@@ -279,7 +294,7 @@ fn decide(approval: &Value) -> Result<&'static str> {
         print::note(&screen::visible(&format!("  {name}: {value}")));
     }
     print::note(&format!(
-        "This call comes from {by}, which will see its result. The result stays in this chat."
+        "This call comes from {by}, which will see its result."
     ));
     if approval["is_own"] == false {
         print::note("Always covers only calls that your own computers write.");

@@ -95,6 +95,18 @@ pub struct Readers {
     pub forwarders: BTreeSet<NodeId>,
 }
 
+impl Readers {
+    /// Those who may also see the earlier results. One prompt has them all.
+    #[must_use]
+    pub fn within(self, earlier: Option<&Self>) -> Self {
+        let Some(earlier) = earlier else { return self };
+        Self {
+            computers: &self.computers & &earlier.computers,
+            forwarders: &self.forwarders & &earlier.forwarders,
+        }
+    }
+}
+
 /// What has become of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

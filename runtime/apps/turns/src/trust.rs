@@ -87,14 +87,14 @@ impl Trust {
         }
     }
 
-    /// The readers after one more call. One prompt has all results, so it needs those of each.
+    /// The readers after one more call.
     pub(crate) fn readers_with(&self, named: Option<&Readers>) -> Readers {
-        let mut readers = named.cloned().unwrap_or_default();
-        if let Some(earlier) = &self.readers {
-            readers.computers = &readers.computers & &earlier.computers;
-            readers.forwarders = &readers.forwarders & &earlier.forwarders;
-        }
-        readers
+        (named.cloned().unwrap_or_default()).within(self.readers.as_ref())
+    }
+
+    /// Whether results keep the turn from computers that the user's choice allows.
+    pub(crate) fn withholds_results(&self) -> bool {
+        self.audience().computers() != self.chosen().computers()
     }
 
     pub(crate) fn salt(&self) -> [u64; 2] {

@@ -59,6 +59,8 @@ pub struct Context<A: Actor> {
     #[serde(skip)]
     pub(crate) kinds: Arc<[&'static str]>,
     pub(crate) is_stopping: bool,
+    /// The user's linked computers, as last reported to the router.
+    pub(crate) links: Vec<NodeId>,
     /// A step's output, in order: early effects, outgoing messages and late effects.
     pub(crate) effects: Vec<Effect>,
     pub(crate) outgoing: Vec<(NodeId, Envelope)>,
@@ -263,6 +265,7 @@ impl<A: Actor> Context<A> {
             children: Children::default(),
             kinds,
             is_stopping: false,
+            links: Vec::new(),
             effects: Vec::new(),
             outgoing: Vec::new(),
             late_effects: Vec::new(),
@@ -292,6 +295,14 @@ impl<A: Actor> Context<A> {
         let id = self.begin(Kind::Chat, timeout, tag)?;
         self.chats += 1;
         Ok(id)
+    }
+
+    pub(crate) fn send_links(&mut self) {
+        let links = Message::Router(messages::router::Input::Linked(self.links.clone()));
+        (self.effects).extend([
+            Effect::Watch(messages::Address::Router),
+            Effect::Tell(links),
+        ]);
     }
 
     pub(crate) fn tell_gateway(&mut self, command: gateway::Command) {

@@ -361,6 +361,8 @@ impl<A: Actor> Machine for Hosted<A> {
         for who in self.watched.take_due(now.mono) {
             if who == Address::Observer {
                 self.follow(out);
+            } else if who == Address::Router {
+                self.ctx.send_links();
             } else if who == Address::Exchange {
                 self.attach(out);
             } else if self.ctx.storage.deadline().is_some() {

@@ -49,6 +49,15 @@ impl<A: Actor> Context<A> {
         }
     }
 
+    /// Tells the router which computers are the user's own. Only the node's `chats` actor may.
+    #[doc(hidden)]
+    pub fn report_links(&mut self, links: Vec<messages::NodeId>, is_first: bool) {
+        if is_first || links != self.links {
+            self.links = links;
+            self.send_links();
+        }
+    }
+
     /// Like [`Self::ask`], but calls [`Actor::on_item`] for each item that the driver sends before
     /// replying.
     pub fn stream<M: Data, R: Data, I: Data>(

@@ -50,13 +50,16 @@ pub struct Notes {
     /// Why it has failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
-    /// The ids of other people's computers that may see the results of its calls while it is
-    /// unfinished.
+    /// The ids of other people's computers that may see the results of its calls.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub readers: Vec<String>,
     /// The ids of the computers whose upstream servers may.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub forwarders: Vec<String>,
+    /// Set if the user has let any computer see the results of all earlier answers, and of this
+    /// many of its own rounds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared_rounds: Option<usize>,
 }
 
 /// What the model wrote before it waited for results.

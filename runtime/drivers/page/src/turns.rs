@@ -98,6 +98,8 @@ struct Request {
     standing: String,
     settings: Settings,
     tools: Option<Choice>,
+    /// Lets any computer that answers see the results of the calls so far.
+    share_results: bool,
     max_tokens: Option<u32>,
     seed: Option<u64>,
 }

@@ -96,6 +96,33 @@ fn catches_replacement_helper_outside_audience() {
 }
 
 #[test]
+fn catches_replacement_helper_after_the_audience_narrows() {
+    for planted in [false, true] {
+        let mut mesh = super::splits::split();
+        mesh.run_for(secs(8));
+        mesh.lend_memory(2, 0);
+        intercept(&mut mesh, move |_, _, message| {
+            !(planted && matches!(message, Message::Splitter(splitter::Input::Narrow(..))))
+        });
+        let client = mesh.ask(0, Ask::new(7).max_tokens(100));
+        mesh.run_for(secs(1));
+        mesh.kill(1);
+        mesh.run_for(secs(1));
+        let narrow = messages::request_proxy::Input::Narrow(Audience::only([mesh.id(0)]));
+        mesh.tell(0, Message::Proxy(client.request(), narrow));
+        mesh.run_for(secs(1));
+        mesh.lend_memory(2, 6);
+        mesh.run_for(secs(20));
+        caught_if(
+            planted,
+            &mesh,
+            "audience",
+            "an ended job goes to a new helper",
+        );
+    }
+}
+
+#[test]
 fn catches_unreported_replacement_helper() {
     with_a_lost_helper(&[0, 1, 2], "does not name node 2", |message| {
         if let Message::Gateway(gateway::Command::Seen { nodes, .. }) = message {

@@ -9,7 +9,7 @@ use messages::{Message, Token, stage_host};
 /// Node 0 splits its model with node 1. Node 2 is a spare helper.
 pub(super) fn split() -> Mesh {
     let mut builder = Mesh::seed(1).nodes(3).engines(&[0]).checked();
-    let (with, by_name, layers) = (vec![1], false, 8);
+    let (with, by_name, layers) = (vec![1, 2], false, 8);
     builder.splits.insert(
         0,
         SplitPlan {

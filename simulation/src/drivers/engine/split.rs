@@ -6,7 +6,7 @@ use super::{CHUNK_US, Engine, Work};
 use crate::drivers::DriverOut;
 use crate::event::Time;
 use kernel::Signal;
-use messages::ports::engine::Event;
+use messages::ports::engine::{Command, Event};
 use messages::splitter::{Audiences, Input, Model, Pass, Run, Update};
 use messages::wire::stage::{Call, Change, Reply, TOKENS_MAX, Token as Read};
 use messages::{Address, JobId, Label, List, Message, NetworkId, NodeId, Token};
@@ -26,7 +26,9 @@ pub(super) struct Split {
     network: Option<NetworkId>,
     /// The pass in flight.
     call: Option<Pass>,
-    pub(super) audiences: Audiences,
+    audiences: Audiences,
+    /// The `End` commands that a real engine would read only after its current step.
+    ends: usize,
     pub(super) helpers: Vec<NodeId>,
     length: u32,
     /// Steps waiting for their rows.
@@ -42,6 +44,7 @@ impl Split {
             network: None,
             call: None,
             audiences: Audiences::default(),
+            ends: 0,
             helpers: Vec::new(),
             length: 0,
             steps: VecDeque::new(),
@@ -90,10 +93,26 @@ impl Engine {
         }
         if let Some(split) = &mut self.split {
             split.steps.clear();
-            split.audiences = Audiences::default();
+            (split.audiences, split.ends) = (Audiences::default(), 0);
             split.is_beating = false;
         }
         self.ensure_run(out);
+    }
+
+    pub(super) fn track_audiences(&mut self, command: &Command, out: &mut DriverOut) {
+        let Some(split) = &mut self.split else { return };
+        let left = (split.audiences).on_command(command, split.helpers.iter().copied());
+        if !matches!(command, Command::End(_)) {
+            return;
+        }
+        let (device, Some((token, call))) = (self.id, split.run.zip(split.call.as_mut())) else {
+            return split.audiences.on_ended();
+        };
+        split.ends += 1;
+        if let Some(left) = left.filter(|it| call.audience.narrow(it)) {
+            let narrow = Input::Narrow(Run { device, token }, left);
+            out.tell(Address::Engine(device), Message::Splitter(narrow));
+        }
     }
 
     pub(super) fn ensure_run(&mut self, out: &mut DriverOut) {
@@ -202,7 +221,7 @@ impl Engine {
         if !call.is_replay {
             split.length = read;
             if let Some(jobs) = split.steps.pop_front() {
-                split.audiences.on_event(&Event::Stepped(Vec::new()));
+                (0..std::mem::take(&mut split.ends)).for_each(|_| split.audiences.on_ended());
                 self.finish_step(jobs, out);
             }
         }
@@ -239,8 +258,12 @@ impl Engine {
         if self.split.as_ref().is_none_or(|it| it.run.is_none()) {
             return;
         }
-        let is_vital =
-            |it: &Message| matches!(it, Message::Splitter(Input::Begin(..) | Input::Pass(..)));
+        let is_vital = |it: &Message| {
+            matches!(
+                it,
+                Message::Splitter(Input::Begin(..) | Input::Pass(..) | Input::Narrow(..))
+            )
+        };
         match signal {
             Signal::Down { why, .. } if why.is_crash() => self.begin_run(out),
             Signal::Down { .. } => self.give_up("the splitter is not running", out),

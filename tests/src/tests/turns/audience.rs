@@ -292,6 +292,30 @@ fn the_header_and_an_approval_restrict_a_turn_also_when_it_is_continued() {
 }
 
 #[test]
+fn an_approved_result_stays_with_those_named_until_the_user_shares_it() {
+    let ((tower, ben, laptop), folder) = (household("0"), Folder::new());
+    let (tab, carla) = (Tab::of(&laptop), scripted(&home(None, "mac"), "0", &[]));
+    out(&tower, &["pause"]);
+    let first = tab.run(stored(with_shell(&folder, "echo secret")), |_| "once");
+    assert_eq!(first["answer"]["by"], "scripted, on ben’s pc");
+    out(&carla, &["join", &link(&tower, "carla")]);
+    out(&tower, &["remove", &ben.id]);
+    let next = |parent: &Value, shares: bool| {
+        let question = script(&["Hi."]);
+        let turn = json!({ "parent": parent, "question": question, "share_results": shares });
+        tab.run(stored(turn), nobody_is_asked)
+    };
+    until("only the third computer could answer", || {
+        next(&first["id"], false)["error"]["results_withheld"] == true
+    });
+    assert!(requests(&carla, "model", "scripted").is_null());
+    let shared = next(&first["id"], true);
+    for view in [&shared, &next(&shared["id"], false)] {
+        assert_eq!(view["answer"]["by"], "scripted, on carla’s mac", "{view}");
+    }
+}
+
+#[test]
 fn only_mine_uses_an_upstream_elsewhere_once_its_owner_has_claimed_it_as_root() {
     in_own_network(|| {
         build_lan();

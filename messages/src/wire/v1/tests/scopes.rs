@@ -37,14 +37,21 @@ fn scope_and_helpers_match_documented_encoding() {
 }
 
 #[test]
-fn job_audience_applies_until_engine_confirms_end() {
-    let (mut audiences, stepped) = (Audiences::default(), Event::Stepped(Vec::new()));
-    audiences.on_command(&Command::Begin(scoped()));
-    audiences.on_command(&Command::Step(vec![job().id]));
-    audiences.on_command(&Command::End(job().id));
-    audiences.on_event(&stepped);
-    assert_eq!(audiences.common(), Audience::only([NODE]));
-    audiences.on_command(&Command::Step(Vec::new()));
-    audiences.on_event(&stepped);
-    assert!(audiences.common().is_anyone());
+fn ended_job_stays_with_its_helpers_until_engine_confirms() {
+    let (other, end) = (NodeId([77; 32]), Command::End(job().id));
+    for (begun, is_stepped) in [(scoped(), true), (job().into(), true), (scoped(), false)] {
+        let mut all = Audiences::default();
+        let own = begun.options.scope.audience();
+        all.on_command(&Command::Begin(begun), [NODE]);
+        let steps = Vec::from_iter(is_stepped.then_some(job().id));
+        all.on_command(&Command::Step(steps), [NODE]);
+        assert_eq!(all.common(), own);
+        let left = is_stepped.then(|| Audience::only([NODE]));
+        assert_eq!(all.on_command(&end, [NODE]), left);
+        all.on_command(&Command::Step(Vec::new()), [other]);
+        all.on_event(&Event::Stepped(Vec::new()));
+        assert_eq!(all.common(), left.unwrap_or_default());
+        all.on_ended();
+        assert!(all.common().is_anyone());
+    }
 }

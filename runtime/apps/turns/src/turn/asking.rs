@@ -241,6 +241,9 @@ impl Turn {
 
     /// A prompt that is too long is built again, with what its refusal has shown.
     fn on_failed(&mut self, ctx: &mut Ctx, why: &Fault, exceeded: Option<(u32, u32)>) -> Outcome {
+        if why.object()["reason"] == "outside_audience" && self.trust.withholds_results() {
+            return self.fail(ctx, &withheld(why));
+        }
         if !why.has_code("context_length_exceeded") && !why.has_code("payload_too_large") {
             return self.fail(ctx, why);
         }
@@ -263,6 +266,18 @@ impl Turn {
             false => self.prepare(ctx),
         }
     }
+}
+
+/// Tells the client that sharing the results would help.
+fn withheld(why: &Fault) -> Fault {
+    let mut error = why.object();
+    error["message"] =
+        "Tool results in this chat may go only to your computers and those that you \
+                        approved, and none of them can answer now. Try again later, or allow more \
+                        computers."
+            .into();
+    error["results_withheld"] = true.into();
+    Fault(error.to_string())
 }
 
 fn too_long(

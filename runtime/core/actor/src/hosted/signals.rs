@@ -50,6 +50,10 @@ impl<A: Actor> Hosted<A> {
             if self.watched.on_down(ctx.now.mono, who, why) {
                 self.follow(out);
             }
+        } else if who == Address::Router {
+            if self.watched.on_down(ctx.now.mono, who, why) {
+                ctx.send_links();
+            }
         } else if who == Address::Gateway {
             ctx.fail_all(Kind::Chat, Kind::Interrupted);
         } else if ctx.storage.deadline().is_some() {
@@ -98,8 +102,8 @@ impl<A: Actor> Hosted<A> {
         ) = message
         {
             ctx.fail(id, Kind::Chat, Kind::Interrupted);
-        } else if let Message::Observer(_) = message {
-            (self.watched).set(Address::Observer, ctx.now.mono + ATTACH_AGAIN);
+        } else if let Message::Observer(_) | Message::Router(_) = message {
+            (self.watched).set(message.to(), ctx.now.mono + ATTACH_AGAIN);
         } else if let Message::Store(_) = message {
             if !ctx.seed.name.is_child() || !why.is_full() {
                 return Err(crate::Failure::new("the store takes no commands"));

@@ -125,12 +125,11 @@ function question({ tool, arguments: given, place, by, is_own }, decide) {
   /** @type {(text: string, decision: string, kind?: string) => Element} */
   const choice = (text, decision, kind) =>
     button(text, () => performance.now() > shownAt + READ_MS && decide?.(decision), { class: kind });
-  const later = " So will any computer that answers this chat later.";
   const others = is_own ? "" : " “Always” covers only calls that your own computers write.";
   return make("div", { class: "approval", role: "group", "aria-label": "Approval" }, [
     make("strong", { text: `Run ${visible(tool)} in ${place}?` }),
     make("dl", {}, rows),
-    make("p", { text: `This call comes from ${by}, which will see its result.${later}${others}` }),
+    make("p", { text: `This call comes from ${by}, which will see its result.${others}` }),
     decide
       ? actions(
           choice("Once", "once", "main"),

@@ -97,17 +97,17 @@ export async function saveCopy(base, chat, parent, reason = "") {
 /**
  * The body that begins a turn.
  * @param {Chat} chat
- * @param {{ parent: string | null, question?: string }} asked
+ * @param {{ parent: string | null, question?: string, sharesResults?: boolean }} asked
  * @param {import("./chat-settings.js").Controls} controls
  * @param {boolean} isStored
  * @returns {object}
  */
-export function requestOf(chat, { parent, question }, controls, isStored) {
+export function requestOf(chat, { parent, question, sharesResults }, controls, isStored) {
   const branch = withTip(chat, parent).stored;
   const keys = [...(isStored ? [] : branch), { content: question ?? "" }].flatMap((it) => keysOf(it.content));
   const history = isStored ? { conversation: chat.id, parent } : { messages: branch };
   const sent = Object.fromEntries(keys.map((key) => [key, pictures.get(key)]));
   const [tools, { system, settings }] = [toolsOf(chat, controls.options), chat];
   if (controls.options.tools) setGrant(chat, tools ? {} : { names: [] }, question ? 2 : 1);
-  return { ...history, question: question?.toWellFormed(), pictures: sent, system, standing: controls.standing(), settings, tools };
+  return { ...history, question: question?.toWellFormed(), pictures: sent, system, standing: controls.standing(), settings, tools, share_results: sharesResults };
 }

@@ -205,19 +205,23 @@ function explain(error) {
     };
     return say(why, "fault", next, button("Send without the picture", withoutPictures));
   }
+  if (error.results_withheld) {
+    const share = () => void answer({ parent: chat.stored.at(-1)?.id, sharesResults: true });
+    return say(why, "fault", button("Let any computer see the results", share), other);
+  }
   if (error.code === "silent") pollFault = why;
   say(why, "fault", needsLink && host?.linkButton(), error.code !== "silent" && other);
 }
 
 // Asks a question after the message `parent`. Without one, a question there is answered again, and
 // an answer is continued.
-async function answer({ parent = null, question }, mayRetry = true) {
+async function answer({ parent = null, question, sharesResults }, mayRetry = true) {
   if (running) return;
   const of = chat;
   const request = async (turn) => {
     await Promise.all([controls.load(), of.saving, knowsIfKeeps || listKept()]);
     turn.choices = choicesOf(of);
-    return call(`${base}chat/turns`, { body: storage.requestOf(of, { parent, question }, controls, keeps), signal: turn.leaving.signal });
+    return call(`${base}chat/turns`, { body: storage.requestOf(of, { parent, question, sharesResults }, controls, keeps), signal: turn.leaving.signal });
   };
   const begun = of.stored.find((it) => it.id === parent && it.role !== "user" && !question);
   say("Finding a computer…");

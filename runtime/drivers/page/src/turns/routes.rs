@@ -118,7 +118,7 @@ async fn begin(
         ));
     }
     if request.tools.is_some() {
-        maintenance::check(&at, &parts).await?;
+        maintenance::check(&at, &parts)?;
     }
     let chat = match (&request.conversation, turns.kept.as_ref()) {
         (None, _) => None,
@@ -360,7 +360,7 @@ async fn approve(
     parts: Parts,
     Sent(Decided { step, decision }): Sent<Decided>,
 ) -> Result<Response, ApiError> {
-    maintenance::check(&at, &parts).await?;
+    maintenance::check(&at, &parts)?;
     let (turn, turns) = (find(&page, &client, id).await?, Arc::clone(page.turns()));
     if let Some(id) = turn.filter(|_| decision == Decision::Always)
         && let Ok(Reply::Digest(digest)) = turns.ask(id, &turns::Request::Proposed(step)).await

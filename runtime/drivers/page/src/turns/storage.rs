@@ -63,7 +63,10 @@ pub(super) fn open(turns: &Turns, input: &Input) -> Result<Done, Fault> {
     let question = branch.history.last().filter(|it| !it.is_answer);
     let question = question.ok_or_else(|| fault(no_question()))?;
     let is_continued = continued.is_some();
-    let begun = continued.map_or_else(|| fresh_answer(&branch.history), resumed);
+    let mut begun = continued.map_or_else(|| fresh_answer(&branch.history), resumed);
+    if request.share_results {
+        begun.notes.shared_rounds = Some(begun.notes.rounds.len());
+    }
     let stored = branch.ids.last().map(|id| {
         let line = drafts::first_line(input, (*id, &question.content), branch.tip, &begun);
         (*id, line)
@@ -80,7 +83,7 @@ pub(super) fn open(turns: &Turns, input: &Input) -> Result<Done, Fault> {
             tool_tokens: notes.tool_tokens,
         },
         begun_by: is_continued.then(|| begun.by.clone()),
-        readers: readers_of(notes),
+        readers: readers_of(branch.history.iter().map(|it| &it.notes).chain([notes])),
     };
     let system = format!("{}\n\n{system}", request.standing.trim());
     let _ = input.opened.set(Opened {
@@ -129,17 +132,24 @@ fn resumed(begun: Entry) -> Answer {
     }
 }
 
-/// Who may see an answer's results, if any of its calls has run.
-fn readers_of(notes: &Notes) -> Option<Readers> {
-    let mut calls = notes.rounds.iter().flat_map(|it| &it.calls);
+/// Who may see the results in a branch, if there are any that the user has not shared.
+fn readers_of<'a>(branch: impl Iterator<Item = &'a Notes>) -> Option<Readers> {
     let ran = [CallState::Done, CallState::Failed, CallState::Aborted];
     let ids = |all: &[String]| {
         let ids = all.iter().filter_map(|it| it.parse().ok());
         ids.take(messages::SCOPE_MAX).collect()
     };
-    calls.any(|it| ran.contains(&it.state)).then(|| Readers {
-        computers: ids(&notes.readers),
-        forwarders: ids(&notes.forwarders),
+    branch.fold(None, |earlier, notes| {
+        let earlier = earlier.filter(|_| notes.shared_rounds.is_none());
+        let rounds = notes.rounds.iter().skip(notes.shared_rounds.unwrap_or(0));
+        if !(rounds.flat_map(|it| &it.calls)).any(|it| ran.contains(&it.state)) {
+            return earlier;
+        }
+        let named = Readers {
+            computers: ids(&notes.readers),
+            forwarders: ids(&notes.forwarders),
+        };
+        Some(named.within(earlier.as_ref()))
     })
 }
 
