@@ -77,6 +77,10 @@ pub enum Setting {
     DiskBudget(crate::Budget),
     /// Which members may help to prefill this node's long prompts.
     SharedPrefill(crate::shared_prefill::SharedPrefill),
+    /// What a restore has brought back that nobody has confirmed yet.
+    Suspended(crate::Suspended),
+    /// The memberships of the trusted authors. The gossip store maintains it.
+    TrustedTenures(crate::Tenures),
 }
 
 /// The other authors whose prompts and permissions this node uses.
@@ -164,6 +168,8 @@ pub enum Input {
     Members(Vec<(NodeId, Option<TicketKey>)>),
     /// From the roster: a new member, or one whose ticket changed.
     Member(NodeId, Option<TicketKey>),
+    /// From the roster: the members with their ranks and tickets, and the revoked tickets.
+    Named(Box<crate::MembersFact>),
     /// From the roster: this peer has ceased to be a member.
     NotMember(NodeId),
     /// From the roster: this member was evicted from it, but the credential is still valid.
@@ -218,6 +224,7 @@ impl Input {
             | Self::CommitFailed(_)
             | Self::Members(_)
             | Self::Member(..)
+            | Self::Named(_)
             | Self::NotMember(_)
             | Self::Evicted(..)
             | Self::Revoked(_)
@@ -247,6 +254,8 @@ pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<bytes:
         Setting::Standby(_) => "standby",
         Setting::DiskBudget(_) => "disk_budget",
         Setting::SharedPrefill(_) => "shared_prefill",
+        Setting::Suspended(_) => "suspended",
+        Setting::TrustedTenures(_) => "trusted_tenures",
     };
     let key = Key {
         network,

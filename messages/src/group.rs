@@ -18,6 +18,9 @@ pub struct Group {
     pub nodes: Vec<NodeId>,
     /// The largest model file that fitted the group when it was formed. Guides the download.
     pub holds: u64,
+    /// The membership of each, once seen. A new invitation does not make it a helper again.
+    #[serde(default)]
+    pub tenures: crate::Tenures,
 }
 
 impl Group {
@@ -92,6 +95,7 @@ mod tests {
     #[test]
     fn group_covers_the_mtp_files_of_its_repository() {
         let group = Group {
+            tenures: Default::default(),
             model: "unsloth/Qwen3.5-9B-GGUF".to_owned(),
             network: NetworkId([0; 32]),
             nodes: Vec::new(),

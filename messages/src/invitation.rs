@@ -1,10 +1,10 @@
 //! Metadata encoded in a grant's name: the ticket's holder and their role in the network.
 //!
-//! Released nodes verify grants and know no other fields, so all of it is in the signed name: the
-//! person, then U+001F, a letter, and for a successor its [`Origin`] in base32. A replacement
-//! goes on with U+001F and its [`Predecessor`].
+//! All of it is in the signed name, as fields that U+001F separates: the person; a letter, and for
+//! a successor its [`Origin`] in base32; a replacement's [`Predecessor`]; and the account, if an
+//! owner signs a name that a member chose. Empty fields at the end are left out.
 
-use crate::limits::NAME_BYTES_MAX;
+use crate::limits::GRANT_NAME_BYTES_MAX;
 use crate::{Credential, Digest, Grant, Label, Name, NodeId, TicketKey, base32};
 use serde::{Deserialize, Serialize};
 
@@ -77,14 +77,6 @@ impl Predecessor {
             &[&node.0, &ticket.0],
         ))
     }
-
-    /// The grant name for the replacement, marked `Invited` or `Plain`.
-    #[must_use]
-    pub fn name(self, person: &Name, is_invited: bool) -> Label<NAME_BYTES_MAX> {
-        let (person, digest) = (plain_name(person), base32::encode(&self.0.0));
-        let mark = if is_invited { "i" } else { "" };
-        Label::truncated(&format!("{person}{SEPARATOR}{mark}{SEPARATOR}{digest}"))
-    }
 }
 
 impl Mark {
@@ -96,7 +88,7 @@ impl Mark {
 
     /// Builds a grant name with this mark.
     #[must_use]
-    pub fn name(self, person: &str) -> Label<NAME_BYTES_MAX> {
+    pub fn name(self, person: &str) -> Label<GRANT_NAME_BYTES_MAX> {
         let person = plain_name(person);
         let mark = match self {
             Self::Plain => return Label::truncated(person),
@@ -108,6 +100,25 @@ impl Mark {
             }
         };
         Label::truncated(&format!("{}{SEPARATOR}{mark}", Name::new(person)))
+    }
+
+    /// Builds the name of a grant that continues another. An account is given if it is not the
+    /// person's own.
+    #[must_use]
+    pub fn continued(
+        self,
+        person: &str,
+        predecessor: Option<Predecessor>,
+        account: &Name,
+    ) -> Label<GRANT_NAME_BYTES_MAX> {
+        let name = self.name(&Name::new(plain_name(person)));
+        let (person, mark) = name.split_once(SEPARATOR).unwrap_or((&name, ""));
+        let predecessor = predecessor.map(|it| base32::encode(&it.0.0));
+        let mut name = [person, mark, &predecessor.unwrap_or_default()].join("\u{1f}");
+        if self.origin().is_some() || **account != *person {
+            name.extend([SEPARATOR].into_iter().chain(account.chars()));
+        }
+        Label::truncated(&name)
     }
 
     /// Parses the mark from a grant name.
@@ -213,16 +224,36 @@ impl Basis {
     }
 }
 
+/// The person in a grant's name. Empty for a code.
+fn person_in(name: &str) -> Name {
+    let name = plain_name(name);
+    let is_code = (name.strip_prefix("code ")).is_some_and(|digits| digits.parse::<u8>().is_ok());
+    Name::new(if is_code { "" } else { name })
+}
+
 impl Credential {
     /// The person that the ticket was issued to. Empty for a code.
     #[must_use]
     pub fn person(&self) -> Name {
-        let name = self.joined().map(|it| plain_name(&it.grant.grant.name));
-        let is_code = |name: &&str| {
-            let digits = name.strip_prefix("code ");
-            digits.is_some_and(|digits| digits.parse::<u8>().is_ok())
-        };
-        Name::new(name.filter(|name| !is_code(name)).unwrap_or_default())
+        person_in(self.joined().map_or("", |it| &it.grant.grant.name))
+    }
+
+    /// The person whose limits apply. Only an owner's choice counts, so those whom a member has
+    /// invited use that member's account.
+    #[must_use]
+    pub fn account(&self) -> Name {
+        let name = self.by_owner().map_or("", |it| &it.grant.grant.name);
+        match name.split(SEPARATOR).nth(3) {
+            Some(account) => Name::new(account),
+            None if Mark::of(name).origin().is_some() => Name::default(),
+            None => person_in(name),
+        }
+    }
+
+    /// The membership that the ticket replaces, according to its issuer.
+    #[must_use]
+    pub fn predecessor(&self) -> Option<Predecessor> {
+        self.joined()?.grant.grant.predecessor()
     }
 
     /// How the ticket was created. Controllers can write any mark, so only their `Invited` counts.

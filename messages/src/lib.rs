@@ -33,6 +33,7 @@ mod record;
 mod relay;
 mod schema;
 mod seed;
+mod tenure;
 mod text;
 mod ticket;
 mod time;
@@ -104,7 +105,7 @@ pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
 pub use members::{MemberFact, MembersFact, Names, NotFound};
 pub use name::Name;
 pub use neighbourhood::{HIGH_WATERMARK_MAX, Neighbourhood, NeighbourhoodFault};
-pub use network_view::{Follower, NetworkView, Sharing, Standing};
+pub use network_view::{Follower, NetworkView, Sharing, Standing, Suspended};
 pub use pace::{Pace, Paces};
 pub use record::{
     Abilities, Accepting, BadAccepting, BadPrefix, Budget, Capabilities, Condition, CopyState,
@@ -116,6 +117,7 @@ pub use relay::{
     Pass, Relay, RelayAccess, RelayError, SecondPort, Serves, pin_of, url_of as relay_url,
 };
 pub use seed::Seed;
+pub use tenure::{Tenure, Tenures};
 pub use text::Text;
 pub use ticket::{
     Credential, Delegate, Delegated, Grant, Joined, Right, SignedGrant, Ticket, TicketError,

@@ -22,9 +22,6 @@ pub struct MembersFact {
     /// Whether this node's membership has provably ended. Not serialised.
     #[serde(skip)]
     pub is_out: bool,
-    /// The issue time and predecessor of each connected member's ticket. Not serialised.
-    #[serde(skip)]
-    pub issued: Vec<(NodeId, Wall, Option<Predecessor>)>,
     /// Revoked tickets, with their revocation times. Not serialised.
     #[serde(skip)]
     pub revoked: Vec<(TicketKey, Wall)>,
@@ -48,6 +45,15 @@ pub struct MemberFact {
     pub expires: Option<Wall>,
     /// Whether the member is connected, or is this node.
     pub is_here: bool,
+    /// The person whose limits apply. Not serialised.
+    #[serde(skip)]
+    pub account: Name,
+    /// The membership that its ticket replaces, according to the issuer. Not serialised.
+    #[serde(skip)]
+    pub predecessor: Option<Predecessor>,
+    /// When this node first saw it connected under its ticket, in this run. Not serialised.
+    #[serde(skip)]
+    pub since: Option<Wall>,
 }
 
 impl MemberFact {
@@ -222,6 +228,9 @@ mod tests {
 
     fn names(members: &[(u8, &str, &str)]) -> Names {
         let member = |(byte, person, computer): &(u8, &str, &str)| MemberFact {
+            account: Default::default(),
+            predecessor: None,
+            since: None,
             node: NodeId([*byte; 32]),
             person: Name::new(person),
             computer: Name::new(computer),

@@ -45,6 +45,18 @@ pub struct Sharing {
     pub gossips: bool,
     /// The `disk-budget` setting.
     pub budget: crate::Budget,
+    pub suspended: Suspended,
+}
+
+/// The access that a backup has brought back, and that may have been revoked since it was made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Suspended {
+    #[default]
+    Nothing,
+    /// This computer's own choices, such as links and helpers. Only its user can confirm them.
+    Own,
+    /// Also the network's members and keys, which a sync with another owner brings up to date.
+    All,
 }
 
 impl NetworkView {

@@ -223,6 +223,8 @@ pub enum Offer {
     CoOwner,
     /// This member's current role and no more. The new ticket references the one it replaces.
     Replacement(NodeId),
+    /// A replacement whose holder stops using the account of the member who invited it.
+    OwnAccount(NodeId),
 }
 
 /// A network-wide setting.

@@ -54,7 +54,7 @@ pub struct Grant {
     /// The ticket's public key, which identifies it in revocations.
     pub ticket: TicketKey,
     /// The owner's name for the ticket.
-    pub name: Label<NAME_BYTES_MAX>,
+    pub name: Label<{ crate::limits::GRANT_NAME_BYTES_MAX }>,
     /// When the ticket was issued.
     pub issued: Wall,
     /// When the membership expires. If absent, it lasts until revoked.

@@ -111,6 +111,11 @@ impl Apps {
         true
     }
 
+    /// After a restore, no earlier deletion covers what the node writes.
+    pub(crate) fn note_new_writer(&self, node: NodeIndex) {
+        (self.ledger.promises().deleted_at).retain(|(of, _), _| *of != node);
+    }
+
     /// Records that a node lost its database state or was unlinked.
     pub(crate) fn forget(&self, node: NodeIndex) {
         let mut all = self.ledger.promises();

@@ -2,44 +2,18 @@
 //!
 //! A revoked computer can return with a renewal, which keeps its grants, or with a new invitation,
 //! which does not. A renewal's signed name identifies its predecessor, so a computer that was
-//! offline can tell the two apart.
-//!
-//! Community tickets and successors are shared by several computers, so they cannot name a
-//! predecessor. They count as renewals if issued just before the revocation.
+//! offline can tell the two apart. A community's tickets are shared and name none, so they count
+//! only if the computer was seen with one before the revocation.
 
 use messages::access::{Binding, Grants, Membership};
-use messages::{
-    Basis, MemberFact, MembersFact, Micros, NetworkId, NodeId, Predecessor, TicketKey, Wall,
-};
-use serde::{Deserialize, Serialize};
+use messages::{MembersFact, NetworkId, NodeId};
 use std::collections::BTreeMap;
 
-/// Maximum time between issuing a shared renewal and the revocation.
-const RENEWAL: Micros = Micros::from_secs(60);
 /// Maximum memberships per grant. A member with invite rights could create any number.
 const MEMBERSHIPS_MAX: usize = 256;
 
-/// The latest report from a network's roster.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Report {
-    members: Vec<MemberFact>,
-    issued: Vec<(NodeId, Wall, Option<Predecessor>)>,
-    is_community: bool,
-    revoked: Vec<(TicketKey, Wall)>,
-}
-
-impl Report {
-    pub(crate) fn new(fact: MembersFact, is_community: bool) -> Self {
-        Self {
-            is_community,
-            members: fact.members.into_vec(),
-            issued: fact.issued,
-            revoked: fact.revoked,
-        }
-    }
-}
-
-pub(crate) type Reports = BTreeMap<NetworkId, Report>;
+/// The latest report from each network's roster.
+pub(crate) type Reports = BTreeMap<NetworkId, MembersFact>;
 
 /// Splits grants into valid and suspended, dropping ended ones. `is_settled` means that the reports
 /// include every known member.
@@ -61,9 +35,7 @@ pub(crate) fn sort(grants: Grants, reports: &Reports, is_settled: bool) -> (Gran
             (Binding::Unknown, _) if held.is_empty() && has_removals => {
                 suspended.insert(key, Binding::Suspended)
             }
-            (Binding::Suspended, _) | (_, State::Unproven) => {
-                suspended.insert(key, Binding::Suspended)
-            }
+            (Binding::Suspended, _) => suspended.insert(key, Binding::Suspended),
             (_, State::Valid) => valid.insert(key, Binding::Memberships(held)),
             (_, State::Suspended) => suspended.insert(key, Binding::Memberships(held)),
             (_, State::Ended) => None,
@@ -77,8 +49,6 @@ enum State {
     Valid,
     /// The computer is not a member now, but may still present a renewed ticket.
     Suspended,
-    /// The computer returned with the same person's older ticket, which may be a renewal.
-    Unproven,
     /// The computer returned with a different invitation after its removal.
     Ended,
 }
@@ -87,7 +57,7 @@ enum State {
 /// memberships reported.
 fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State {
     let is_unbound = held.is_empty();
-    let (mut is_valid, mut is_unproven, mut current) = (is_unbound, false, Vec::new());
+    let (mut is_valid, mut current) = (is_unbound, Vec::new());
     // An offline computer's record may be stale, so it cannot extend the grant to another network.
     let mut is_confirmed = is_unbound;
     for (network, fact) in reports {
@@ -96,21 +66,23 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
         };
         let now = (*network, member.person.clone(), member.basis);
         let earlier = || held.iter().filter(|(of, ..)| of == network);
-        let ends = earlier().filter_map(|(_, person, basis)| Some((person, end_of(basis, fact)?)));
-        let ends = Vec::from_iter(ends);
         let mut is_kept = false;
-        if ends.is_empty() {
+        if earlier().all(|it| fact.revoked_at(&it.2).is_none()) {
             // A different ticket counts as a renewal only once the old one is revoked.
-            is_kept = earlier().any(|(.., basis)| *basis == member.basis);
-        } else if let Some(&(_, issued, named)) = fact.issued.iter().find(|(of, ..)| *of == node) {
-            let may_be_renewal = ends
-                .iter()
-                .all(|&(person, end)| *person == member.person && issued <= end);
-            let is_shared = fact.is_community || member.basis.origin.is_some();
-            let is_recent = ends.iter().all(|(_, end)| end.since(issued) <= RENEWAL);
-            is_kept = is_shared && may_be_renewal && is_recent
-                || earlier().any(|it| replaces(member, named, it));
-            is_unproven |= may_be_renewal;
+            let is_successor =
+                |it: &Membership| member.basis.origin.is_some() && member.replaces(&it.2);
+            is_kept = earlier().any(|it| it.2 == member.basis || is_successor(it));
+        } else if member.is_here {
+            let was_seen_before = |it: &Membership| {
+                let end = fact.revoked_at(&it.2).filter(|_| it.1 == member.person);
+                member
+                    .since
+                    .zip(end)
+                    .is_some_and(|(since, end)| since < end)
+            };
+            let holds = |it: &Membership| it.2 == member.basis && fact.revoked_at(&it.2).is_none();
+            is_kept =
+                earlier().any(|it| member.replaces(&it.2) || was_seen_before(it) || holds(it));
             held.retain(|(of, ..)| of != network);
         }
         is_valid |= is_kept;
@@ -126,45 +98,26 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
     }
     match (is_valid, held.len()) {
         (true, 0..=MEMBERSHIPS_MAX) => State::Valid,
-        (false, 0) if is_unproven => State::Unproven,
         (true, _) | (false, 0) => State::Ended,
         (false, _) => State::Suspended,
     }
 }
 
-/// Whether a member's ticket names this membership as its predecessor. The issuer must be able to
-/// revoke the membership: an owner, or the controller who invited the member.
-fn replaces(
-    member: &MemberFact,
-    named: Option<Predecessor>,
-    (_, person, old): &Membership,
-) -> bool {
-    let new = member.basis;
-    let may_replace = new.own == new.by_owner || new.by_owner.is_some_and(|it| old.depends_on(it));
-    let is_named = old
-        .own
-        .is_some_and(|it| named == Some(Predecessor::new(member.node, it)));
-    is_named && may_replace && *person == member.person
-}
-
-/// The revocation time of a membership, if any.
-fn end_of(basis: &Basis, fact: &Report) -> Option<Wall> {
-    let ends = fact.revoked.iter().filter(|(it, _)| basis.depends_on(*it));
-    ends.map(|(_, at)| *at).min()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use messages::{List, Name, Rank};
+    use messages::{Basis, List, MemberFact, Name, Predecessor, Rank, TicketKey};
 
     const NODE: NodeId = NodeId([1; 32]);
 
-    /// A ticket's number is its issue time in seconds. Ticket 1 is optionally revoked at 100, and
-    /// tickets 3 and 99 name it as their predecessor.
+    /// Ticket 1 is optionally revoked, and tickets 3 and 99 name it as their predecessor.
+    /// Ticket 4 was seen before the revocation.
     fn reports(person: &str, ticket: u8, is_revoked: bool) -> Reports {
-        let at = |secs: u8| Wall(u64::from(secs) * 1_000_000);
         let member = MemberFact {
+            account: Default::default(),
+            since: Some(messages::Wall(if ticket == 4 { 99 } else { 101 })),
+            predecessor: ([3, 99].contains(&ticket))
+                .then(|| Predecessor::new(NODE, TicketKey([1; 32]))),
             node: NODE,
             person: Name::new(person),
             computer: Name::default(),
@@ -179,17 +132,20 @@ mod tests {
         };
         let fact = MembersFact {
             members: List::truncated([member]),
-            issued: vec![(
-                NODE,
-                at(ticket),
-                [3, 99]
-                    .contains(&ticket)
-                    .then(|| Predecessor::new(NODE, TicketKey([1; 32]))),
-            )],
-            revoked: Vec::from_iter(is_revoked.then(|| (TicketKey([1; 32]), at(100)))),
+            revoked: Vec::from_iter(
+                is_revoked.then_some((TicketKey([1; 32]), messages::Wall(100))),
+            ),
             ..MembersFact::default()
         };
-        [(NetworkId([2; 32]), Report::new(fact, false))].into()
+        [(NetworkId([2; 32]), fact)].into()
+    }
+
+    fn edit(reports: &mut Reports, change: fn(&mut MemberFact)) {
+        for fact in reports.values_mut() {
+            let mut member = fact.members[0].clone();
+            change(&mut member);
+            fact.members = List::truncated([member]);
+        }
     }
 
     #[test]
@@ -197,10 +153,10 @@ mod tests {
         for (person, ticket, expected) in [
             ("ben", 99, State::Valid),
             ("ben", 3, State::Valid),
-            ("ben", 98, State::Unproven),
-            ("ben", 101, State::Ended),
-            ("ben", 2, State::Unproven),
-            ("dora", 99, State::Ended),
+            ("ben", 4, State::Valid),
+            ("dora", 4, State::Ended),
+            ("ben", 98, State::Ended),
+            ("ben", 2, State::Ended),
         ] {
             let mut held = Vec::new();
             review(NODE, &mut held, &reports("ben", 1, false));
@@ -212,21 +168,17 @@ mod tests {
 
     #[test]
     fn predecessor_must_match_computer_and_issuer() {
-        let after = |ticket, change: fn(&mut Report)| {
+        let after = |ticket, change: fn(&mut MemberFact)| {
             let (mut held, mut now) = (Vec::new(), reports("ben", ticket, true));
             review(NODE, &mut held, &reports("ben", 1, false));
-            now.values_mut().for_each(change);
+            edit(&mut now, change);
             review(NODE, &mut held, &now)
         };
         let of_sibling = after(99, |it| {
-            it.issued[0].2 = Some(Predecessor::new(NodeId([9; 32]), TicketKey([1; 32])))
+            it.predecessor = Some(Predecessor::new(NodeId([9; 32]), TicketKey([1; 32])))
         });
-        let by_stranger = after(99, |it| {
-            it.members[0].basis.by_owner = Some(TicketKey([7; 32]))
-        });
-        assert_eq!([of_sibling, by_stranger], [State::Unproven; 2]);
-        let in_community = [98, 2].map(|ticket| after(ticket, |it| it.is_community = true));
-        assert_eq!(in_community, [State::Valid, State::Unproven]);
+        let by_stranger = after(99, |it| it.basis.by_owner = Some(TicketKey([7; 32])));
+        assert_eq!([of_sibling, by_stranger], [State::Ended; 2]);
     }
 
     #[test]
@@ -258,8 +210,7 @@ mod tests {
             review(NODE, &mut held, &reports("dora", 101, false)),
             State::Suspended
         );
-        both.values_mut()
-            .for_each(|it| it.members[0].is_here = false);
+        edit(&mut both, |it| it.is_here = false);
         both.extend(
             reports("dora", 101, false)
                 .into_values()

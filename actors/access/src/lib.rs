@@ -34,7 +34,7 @@ mod grants;
 #[cfg(test)]
 mod tests;
 
-use grants::{Report, Reports};
+use grants::Reports;
 use kernel::{Deadline, Failure, Machine, Outbox, Signal, View};
 use messages::access::{Answer, Grants, Input, Request, Table, Visitors};
 use messages::ports::access_store::Command;
@@ -83,7 +83,10 @@ impl Access {
         }
         // Do not acknowledge a repeated revocation until it is persisted.
         let is_repeated = self.retry_at.is_some()
-            && matches!(request, Request::RemovePhone(_) | Request::Guests(None));
+            && matches!(
+                request,
+                Request::RemovePhone(_) | Request::Guests(None) | Request::LogOut(_)
+            );
         self.written.take_if(|_| is_repeated);
         let (done, token) = (
             clients::apply(&mut self.table.clients, now, request),
@@ -185,10 +188,7 @@ impl Machine for Access {
                 (self.table.keys, self.table.proxy_keys) = (Some(keys), proxy_keys);
             }
             Input::Network(view) => {
-                self.reports.insert(
-                    view.id,
-                    Report::new(view.members, view.standing.is_labelled),
-                );
+                self.reports.insert(view.id, view.members);
                 if !self.is_settled && view.all.iter().all(|it| self.reports.contains_key(it)) {
                     self.settles_at.get_or_insert(now.mono + SETTLE);
                 }
@@ -263,7 +263,8 @@ impl Machine for Access {
         } = &self.table;
         let counts = [
             ("keys", keys.iter().flatten().count()),
-            ("browsers", clients.browsers.len()),
+            ("browsers", clients.visitors.browsers.len()),
+            ("terminals", clients.browsers.len()),
             ("phones", clients.visitors.phones.len()),
             ("grants", grants.len()),
             ("suspended", suspended.len()),

@@ -13,8 +13,8 @@ use messages::limits::RECORD_BYTES_MAX;
 use messages::observer::Asker;
 use messages::ports::control::Answer;
 use messages::{
-    Accepting, Kind, Label, NetworkId, QueryId, RecordKey, Sharing, SignedRecord, Stamp, Token,
-    Wall,
+    Accepting, Kind, Label, MembersFact, NetworkId, NodeId, QueryId, RecordKey, Sharing,
+    SignedRecord, Stamp, Suspended, Tenures, Token, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -60,16 +60,20 @@ pub(crate) struct Admin {
     settings: Settings,
     shares_files: bool,
     budget: Budget,
+    suspended: Suspended,
+    /// The roster's last report, and the memberships that the trusted authors are bound to.
+    members: MembersFact,
+    tenures: Tenures,
     pub(crate) routing: Routing,
     /// Publish requests that are not yet durable, with the registers and stamps each waits for.
     publishing: Vec<(Reply, BTreeMap<RecordKey, Stamp>)>,
-    /// Settings waiting for a commit.
-    waiting: VecDeque<(Reply, Vec<Setting>)>,
-    writing: BTreeMap<Token, (Reply, Vec<Setting>)>,
+    /// Settings waiting for a commit, with the user who asked, if any.
+    waiting: VecDeque<(Option<Reply>, Vec<Setting>)>,
+    writing: BTreeMap<Token, (Option<Reply>, Vec<Setting>)>,
 }
 
 impl Admin {
-    pub(crate) const fn new(shares: bool) -> Self {
+    pub(crate) fn new(shares: bool) -> Self {
         Self {
             settings: Settings {
                 auto_gossip: shares,
@@ -79,6 +83,9 @@ impl Admin {
             },
             shares_files: true,
             budget: Budget { bytes: 0, speed: 0 },
+            suspended: Suspended::Nothing,
+            members: MembersFact::default(),
+            tenures: Tenures::default(),
             routing: Routing::UNSET,
             publishing: Vec::new(),
             waiting: VecDeque::new(),
@@ -92,12 +99,48 @@ impl Admin {
     }
 
     pub(crate) const fn accepting(&self) -> Accepting {
-        self.settings.accepting
+        match self.suspended {
+            Suspended::All => Accepting::Busy,
+            Suspended::Own | Suspended::Nothing => self.settings.accepting,
+        }
+    }
+
+    pub(crate) fn set_members(&mut self, members: MembersFact) {
+        self.members = members;
+    }
+
+    /// Queues the settings that follow from the members and from a finished sync with `synced`.
+    pub(crate) fn review(&mut self, synced: Option<NodeId>) {
+        // A setting on its way to the disk may be the user's, and must not be overwritten.
+        if !self.waiting.is_empty() || !self.writing.is_empty() {
+            return;
+        }
+        let mut members = self.members.members.iter();
+        let is_owner = |peer| members.any(|it| it.node == peer && it.rank.is_owner());
+        if self.suspended == Suspended::All && synced.is_some_and(is_owner) {
+            (self.waiting).push_back((None, vec![Setting::Suspended(Suspended::Own)]));
+        }
+        if let Trusted::Only(nodes) = &self.settings.trusted
+            && self.tenures.update(nodes, &self.members)
+        {
+            (self.waiting).push_back((None, vec![Setting::TrustedTenures(self.tenures.clone())]));
+        }
+    }
+
+    /// The settings without the trusted authors whose membership has had a gap.
+    fn current_settings(&self) -> Settings {
+        let mut settings = self.settings.clone();
+        if let Trusted::Only(nodes) = &mut settings.trusted {
+            let is_kept = |it: &NodeId| !self.tenures.has_lapsed(*it, &self.members);
+            *nodes = messages::List::truncated(nodes.iter().copied().filter(is_kept));
+        }
+        settings
     }
 
     pub(crate) fn sharing(&self) -> Sharing {
         Sharing {
-            is_open: self.settings.accepting != Accepting::Busy,
+            is_open: self.accepting() != Accepting::Busy,
+            suspended: self.suspended,
             shares_files: self.shares_files,
             gossips: self.settings.auto_gossip,
             budget: self.budget,
@@ -120,7 +163,16 @@ impl Admin {
                 return Some(Answer::Shared(Box::new(self.shared(now, kind, registers))));
             }
             _ if crowded.is_some() => return crowded,
-            AdminRequest::Set(settings) => self.waiting.push_back((reply, settings)),
+            AdminRequest::Set(mut settings) => {
+                // Naming an author again trusts its current membership.
+                let mut tenures = self.tenures.clone();
+                tenures.unbind_members(&self.members);
+                let is_trust = |it: &Setting| matches!(it, Setting::Trusted(_));
+                if tenures != self.tenures && settings.iter().any(is_trust) {
+                    settings.push(Setting::TrustedTenures(tenures));
+                }
+                self.waiting.push_back((Some(reply), settings));
+            }
             AdminRequest::Publish(mut facts) => {
                 let refusal = refuse_invalid(&facts, own, registers)
                     .or_else(|| outdo_prompts(now, &mut facts, own, registers));
@@ -142,10 +194,12 @@ impl Admin {
     /// node's own come first, then each author's newest in turn, so that one prolific author cannot
     /// crowd out the rest.
     fn shared(&self, now: Wall, kind: Kind, registers: &Registers) -> Shared {
-        let me = registers.me();
+        let (me, settings) = (registers.me(), self.current_settings());
+        // A removed member's prompts and permissions may be among those of a backup.
+        let is_held_back = |author| self.suspended == Suspended::All && author != me;
         let counts = |signed: &&SignedRecord| {
             let author = signed.record.author;
-            signed.record.kind == kind && self.settings.trusts(me, author)
+            signed.record.kind == kind && settings.trusts(me, author) && !is_held_back(author)
         };
         let mut found: Vec<&SignedRecord> = registers.all().filter(counts).collect();
         found.sort_by_key(|signed| (Reverse(signed.record.stamp), signed.record.key()));
@@ -168,9 +222,13 @@ impl Admin {
         Shared {
             me,
             network: registers.network(),
-            settings: self.settings.clone(),
+            settings: settings.clone(),
             horizon: horizon(now),
-            left_out: (ranked.len() - records.len()) as u64,
+            left_out: (ranked.len() - records.len()
+                + registers
+                    .all()
+                    .filter(|it| it.record.kind == kind && is_held_back(it.record.author))
+                    .count()) as u64,
             records,
         }
     }
@@ -203,7 +261,7 @@ impl Admin {
     }
 
     /// Removes and returns the request of a finished commit.
-    pub(crate) fn end_commit(&mut self, token: Token) -> Option<(Reply, Vec<Setting>)> {
+    pub(crate) fn end_commit(&mut self, token: Token) -> Option<(Option<Reply>, Vec<Setting>)> {
         self.writing.remove(&token)
     }
 
@@ -226,6 +284,8 @@ impl Admin {
                 Setting::Trusted(trusted) => self.settings.trusted = trusted,
                 Setting::Prompts(policy) => self.settings.prompts = policy,
                 Setting::Accepting(accepting) => self.settings.accepting = accepting,
+                Setting::Suspended(suspended) => self.suspended = suspended,
+                Setting::TrustedTenures(tenures) => self.tenures = tenures,
                 Setting::ShareFiles(is_on) => self.shares_files = is_on,
                 Setting::DiskBudget(budget) => self.budget = budget,
                 Setting::Standby(is_on) => self.routing.standby = Some(is_on),

@@ -46,6 +46,7 @@ impl GossipStore {
             .sync
             .next(now.mono, shares, &mut self.neighbours, &mut self.registers);
         self.send(question, out);
+        self.admin.review(self.sync.take_finished());
         self.write(out);
         self.digests = Some(self.registers.root_digests(true));
     }

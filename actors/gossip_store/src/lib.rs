@@ -254,7 +254,7 @@ impl GossipStore {
         if let Some((reply, settings)) = self.admin.end_commit(token) {
             self.apply(settings);
             self.tell_accepting(out);
-            answer(vec![reply], &Answer::Done, out);
+            answer(Vec::from_iter(reply), &Answer::Done, out);
         }
         for (key, signed) in self.own.end_commit(token) {
             let merged = self.merge(now.wall, &signed);
@@ -277,7 +277,7 @@ impl GossipStore {
     /// Fails the user requests waiting on this commit and requeues the other writes.
     fn on_commit_failed(&mut self, now: Mono, token: Token, out: &mut Outbox) {
         if let Some((reply, _)) = self.admin.end_commit(token) {
-            return answer(vec![reply], &refused(NOT_WRITTEN), out);
+            return answer(Vec::from_iter(reply), &refused(NOT_WRITTEN), out);
         }
         for (key, signed) in self.own.end_commit(token) {
             let stamp = signed.record.stamp;
@@ -365,6 +365,7 @@ impl Machine for GossipStore {
                 }
             }
             Input::Member(member, ticket) => self.on_member(now, member, ticket),
+            Input::Named(members) => self.admin.set_members(*members),
             Input::NotMember(member) => self.registers.withdraw(member, Ground::Member),
             Input::Evicted(id, proof) => self.confirmed.evict(id, proof, &mut self.registers),
             Input::Confirmed(confirmed) => self.on_confirmed(now, confirmed),

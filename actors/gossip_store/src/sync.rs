@@ -25,6 +25,8 @@ pub(crate) struct Syncs {
     asks: u32,
     /// The neighbour synced most recently.
     synced_last: Option<NodeId>,
+    /// The neighbour whose public records a sync has just brought in completely.
+    finished: Option<NodeId>,
     /// The time of the next periodic sync, and the neighbour used for the last.
     refresh_at: Mono,
     refreshed: Option<NodeId>,
@@ -113,6 +115,7 @@ impl Syncs {
             let (peer, class) = (pull.peer, pull.class);
             let neighbour = neighbours.get_mut(peer)?;
             if pull.wanted.is_empty() && pull.places.is_empty() {
+                self.finished = (class == RecordClass::Public).then_some(peer);
                 // A new store syncs all classes with one neighbour before moving on.
                 let goes_on = class == RecordClass::Public
                     && shares_opt_in
@@ -152,6 +155,10 @@ impl Syncs {
             is_answered: false,
         };
         Some((peer, self.pull.insert(pull).compare(1, mine)))
+    }
+
+    pub(crate) const fn take_finished(&mut self) -> Option<NodeId> {
+        self.finished.take()
     }
 
     const fn next_ask(&mut self) -> AskId {

@@ -13,7 +13,7 @@
 //!
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that a rule change forbids before
-//! it starts. On each change: the lending state to the publishers, the transport, the splitter, the
+//! it starts. On each change: the lending state to the publishers, the transport, the
 //! stage host, the router and the store; the keys to access; their settings to the waker and the
 //! locator. To the store: one load or save at a time. To a network's gossip store, at most every
 //! two seconds: the local usage of each person with a network-wide limit.
@@ -127,17 +127,19 @@ impl Lender {
         lending
             .network_wide
             .set_key_issuers(view.id, issuers.map(|it| it.node).collect());
+        (lending.network_wide)
+            .suspend_keys(view.id, view.sharing.suspended == messages::Suspended::All);
         // Include departed owners, or another owner's older limit would take effect again.
         let departed = view.members.departed.iter().copied();
         let owners = owners.map(|it| it.node).chain(departed).collect();
         lending.network_wide.set_owners(view.id, owners);
         let members = view.members.members.iter().map(|it| it.node);
         lending.network_wide.set_members(view.id, members.collect());
-        let person = |it: &MemberFact| (it.node, Account::Person(it.person.folded()).name());
+        let person = |it: &MemberFact| (it.node, Account::Person(it.account.folded()).name());
         let persons = view.members.members.iter().map(person);
         lending.network_wide.set_persons(view.id, persons.collect());
         let me = view.members.members.first();
-        self.admissions.set_owner(view.id, me.map(|it| &it.person));
+        self.admissions.set_owner(view.id, me.map(|it| &it.account));
         self.review(now, out);
     }
 
@@ -310,7 +312,6 @@ impl Machine for Lender {
             Input::AttachWaker => self.subscribers.attach(Address::Waker, out),
             Input::AttachPlacer => self.subscribers.attach(Address::Placer, out),
             Input::AttachLocator => self.subscribers.attach(Address::Locator, out),
-            Input::AttachSplitter => self.subscribers.attach(Address::Splitter, out),
             Input::AttachStageHost => self.subscribers.attach(Address::StageHost, out),
             Input::Admin {
                 query: id,

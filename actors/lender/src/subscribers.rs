@@ -6,9 +6,7 @@ use messages::lending::Rules;
 use messages::ports::gateway;
 use messages::ports::lending_store::{self, Terms};
 use messages::ports::transport;
-use messages::{
-    Address, Hold, Message, catalog_publisher, locator, router, splitter, stage_host, waker,
-};
+use messages::{Address, Hold, Message, catalog_publisher, locator, router, stage_host, waker};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -21,7 +19,7 @@ pub(crate) struct Subscribers {
     switches: Switches,
     /// `None` until the rules are loaded. Access keeps its current keys meanwhile.
     keys: Option<(NamedKeys, Option<bool>)>,
-    /// The publishers, the splitter, the stage host, access, waker, locator and placer. Each
+    /// The publishers, the stage host, access, waker, locator and placer. Each
     /// attaches when it starts. The router is added when lending is first suspended.
     attached: BTreeSet<Address>,
 }
@@ -133,8 +131,6 @@ impl Subscribers {
                     Message::Transport(transport::Command::Held(terms.is_held))
                 } else if who == Address::Router {
                     Message::Router(router::Input::Held(terms.is_held))
-                } else if who == Address::Splitter {
-                    Message::Splitter(splitter::Input::Held(terms.is_held))
                 } else if who == Address::StageHost {
                     Message::StageHost(stage_host::Input::Terms(terms))
                 } else {

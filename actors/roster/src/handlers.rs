@@ -362,7 +362,7 @@ impl Roster {
     fn revoke_unknown(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
         if let Some((grant, record)) = self.gate.check_unknown(&self.node, peer, shown, step.wall) {
             self.revoke(grant.ticket, &record, None, step);
-            let removed = control::Command::Removed(grant.name);
+            let removed = control::Command::Removed(messages::Label::truncated(&grant.name));
             step.tell(Message::Control(removed));
         }
     }
@@ -793,6 +793,7 @@ impl Roster {
             self.naming.touch();
         } else if who == Address::GossipStore(step.network) {
             self.offers.begin_again(step.now);
+            self.naming.touch();
             self.tell_all_members(step);
         } else if who == Address::Router {
             self.offers.untold(step.now);

@@ -6,10 +6,16 @@ use kernel::Deadline;
 use messages::lan::MemberLocation;
 use messages::limits::{NAMED_MAX, PLACES_MAX};
 use messages::{
-    Accepting, Capabilities, Credential, MemberFact, Micros, ModelAdvert, Mono, Name, NodeId, Rank,
-    Title,
+    Accepting, Basis, Capabilities, Credential, MemberFact, Micros, ModelAdvert, Mono, Name,
+    NodeId, Rank, Title, Wall,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// How far this node's clock may be ahead of that of a member who revokes a ticket.
+const SKEW_MAX: u64 = 60_000_000;
+/// The longest chain of members that have invited each other.
+const HOSTS_MAX: usize = 16;
 
 /// The report schedule and the network's name.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -23,6 +29,8 @@ pub(crate) struct Naming {
     /// The owners that have left.
     departed: Vec<NodeId>,
     is_out: bool,
+    /// The tickets under which each member was last connected, since when, and whether it still is.
+    seen: BTreeMap<NodeId, (Basis, Wall, bool)>,
 }
 
 impl Naming {
@@ -63,6 +71,24 @@ impl Naming {
         false
     }
 
+    /// Notes in a report since when each member has been seen under its tickets.
+    pub(crate) fn date(&mut self, members: &mut [MemberFact], now: Wall) {
+        let before = std::mem::take(&mut self.seen);
+        for it in members {
+            it.since = match before.get(&it.node) {
+                Some((basis, since, _)) if *basis == it.basis => Some(*since),
+                _ if !it.is_here => None,
+                // It was connected throughout, so it was not removed.
+                Some((.., true)) => Some(Wall(now.0.saturating_sub(SKEW_MAX))),
+                Some((.., false)) | None => Some(now),
+            };
+            (self.seen).extend(
+                it.since
+                    .map(|since| (it.node, (it.basis, since, it.is_here))),
+            );
+        }
+    }
+
     pub(crate) fn deadline(&self) -> Option<Deadline> {
         Deadline::at(self.due, "tell the names")
     }
@@ -76,6 +102,10 @@ impl Naming {
         chosen: &Title,
     ) -> (Vec<MemberFact>, Vec<MemberLocation>, bool) {
         let seed = &node.seed;
+        let fact = |id, credential: &Credential, computer, is_here| MemberFact {
+            account: account_of(credential, node, members),
+            ..fact(id, credential, computer, is_here)
+        };
         let own = fact(seed.me, &seed.credential, seed.computer.clone(), true);
         let mut titles = vec![(own.rank, chosen.clone())];
         if own.rank == Rank::Founder {
@@ -116,6 +146,18 @@ impl Naming {
     }
 }
 
+/// The account of a credential. A successor that names none has that of the member who invited it.
+pub(crate) fn account_of(shown: &Credential, node: &Identity, members: &Members) -> Name {
+    let host_of = |guest: &&Credential| {
+        let origin = guest.origin().filter(|_| guest.account().is_empty())?;
+        let known = members.foremost(NAMED_MAX).map(|it| it.1);
+        let is_host = |it: &&Credential| it.ticket().is_some_and(|it| origin.depends_on(it));
+        known.chain([&node.seed.credential]).find(is_host)
+    };
+    let hosts = std::iter::successors(Some(shown), host_of).take(HOSTS_MAX);
+    hosts.last().map(Credential::account).unwrap_or_default()
+}
+
 fn fact(node: NodeId, credential: &Credential, computer: Name, is_here: bool) -> MemberFact {
     MemberFact {
         node,
@@ -123,6 +165,9 @@ fn fact(node: NodeId, credential: &Credential, computer: Name, is_here: bool) ->
         computer,
         rank: credential.rank(),
         basis: credential.basis(),
+        account: Name::default(),
+        since: None,
+        predecessor: credential.predecessor(),
         expires: credential.expires(),
         is_here,
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ed25519_dalek::SigningKey;
 use kernel::Entropy;
 use membership::{BY_CONTROLLER_MAX, ISSUED_MAX, Issued, OfController, Revocations};
-use messages::limits::NAME_BYTES_MAX;
+use messages::limits::GRANT_NAME_BYTES_MAX;
 use messages::ports::control::TicketRow;
 use messages::roster::Seed;
 use messages::{
@@ -25,7 +25,7 @@ pub(crate) struct Tickets(BTreeMap<TicketKey, Issued>);
 /// The terms of a new ticket, and how its holder can reach this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NewTicket {
-    pub(crate) name: Label<NAME_BYTES_MAX>,
+    pub(crate) name: Label<GRANT_NAME_BYTES_MAX>,
     pub(crate) expires: Option<Wall>,
     pub(crate) controls: bool,
     pub(crate) addrs: Addrs,
@@ -33,7 +33,11 @@ pub(crate) struct NewTicket {
 }
 
 impl NewTicket {
-    pub(crate) fn new(name: Label<NAME_BYTES_MAX>, expires: Option<Wall>, controls: bool) -> Self {
+    pub(crate) fn new(
+        name: Label<GRANT_NAME_BYTES_MAX>,
+        expires: Option<Wall>,
+        controls: bool,
+    ) -> Self {
         Self {
             name,
             expires,
@@ -211,7 +215,11 @@ impl Tickets {
         let secret = Digest::of("mesh-node successor secret v1", &[&seed]).0;
         let grant = Grant {
             ticket: TicketKey(SigningKey::from_bytes(&secret).verifying_key().to_bytes()),
-            name: Mark::Successor(origin).name(&before.name),
+            name: Mark::Successor(origin).continued(
+                &before.name,
+                guest.predecessor(),
+                &guest.account(),
+            ),
             expires: guest.expires(),
             ..before.clone()
         };

@@ -132,20 +132,38 @@ impl Roster {
                 return Err(Refusal::NoCoOwners);
             }
             Offer::CoOwner => (Mark::CoOwner, true),
-            Offer::Replacement(peer) => match self.replacement(peer, person, expires) {
-                Some(new) => return Ok(new),
-                // A member whose credential is unknown gets the fewest rights.
-                None => (Mark::Plain, false),
-            },
+            Offer::Replacement(peer) | Offer::OwnAccount(peer) => {
+                match self.replacement(peer, person, expires, offer == Offer::Replacement(peer)) {
+                    Some(new) => return Ok(new),
+                    // A member whose credential is unknown gets the fewest rights.
+                    None => (Mark::Plain, false),
+                }
+            }
         };
         Ok(NewTicket::new(mark.name(person), expires, controls))
     }
 
     /// A ticket with no more rights and no later expiry than the member's current one.
-    fn replacement(&self, peer: NodeId, person: &Name, expires: Option<Wall>) -> Option<NewTicket> {
+    fn replacement(
+        &self,
+        peer: NodeId,
+        person: &Name,
+        expires: Option<Wall>,
+        keeps_account: bool,
+    ) -> Option<NewTicket> {
         let held = self.members.credential(peer)?;
+        let mark = if held.mark().is_invited() {
+            Mark::Invited
+        } else {
+            Mark::Plain
+        };
+        let predecessor = Predecessor::new(peer, held.own_ticket()?);
+        // Only a name that a member chose is not an account.
+        let account =
+            Some(self.account_of(held)).filter(|it| keeps_account && *it != held.person());
+        let account = account.unwrap_or_else(|| person.clone());
         Some(NewTicket::new(
-            Predecessor::new(peer, held.own_ticket()?).name(person, held.mark().is_invited()),
+            mark.continued(person, Some(predecessor), &account),
             expires.into_iter().chain(held.expires()).min(),
             self.node.is_owner() && held.rank() >= Rank::Controller,
         ))
@@ -316,13 +334,17 @@ impl Roster {
 
 /// Members' names and relays.
 impl Roster {
+    fn account_of(&self, shown: &Credential) -> Name {
+        crate::naming::account_of(shown, &self.node, &self.members)
+    }
+
     /// Records an admitted peer's identity.
     pub(crate) fn note_member(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
         if shown.rank() == Rank::Founder && self.node.founder == self.node.seed.owner {
             self.node.founder = peer;
         }
         if self.node.is_named() {
-            let (network, person) = (step.network, shown.person());
+            let (network, person) = (step.network, self.account_of(shown));
             step.transport(transport::Command::Person {
                 network,
                 peer,
@@ -369,7 +391,8 @@ impl Roster {
         let read = self
             .naming
             .read(&self.node, &self.members, self.choices.title());
-        let (members, places, is_renamed) = read;
+        let (mut members, places, is_renamed) = read;
+        self.naming.date(&mut members, step.wall);
         if is_renamed {
             self.tell_publisher_names(step);
         }
@@ -379,15 +402,6 @@ impl Roster {
             stun: self.relays.stun().into_vec(),
             members: places,
         });
-        let issued = members.iter().filter(|it| it.is_here).filter_map(|it| {
-            let joined = self.members.credential(it.node)?.joined()?;
-            Some((
-                it.node,
-                joined.grant.grant.issued,
-                joined.grant.grant.predecessor(),
-            ))
-        });
-        let issued = issued.collect();
         let revoked = self.gate.revoked().after(None);
         let revoked = revoked.map(|(ticket, signed)| (ticket, Wall(signed.record.stamp.0)));
         let fact = MembersFact {
@@ -397,10 +411,10 @@ impl Roster {
             members: List::truncated(members),
             departed: self.naming.departed().to_vec(),
             is_out: self.gate.is_out(),
-            issued,
             revoked: revoked.collect(),
             places: Box::new(places.unwrap_or_default()),
         };
+        step.gossip_store(messages::gossip_store::Input::Named(fact.clone().into()));
         let (key, fact) = (FactKey::Members(step.network), Fact::Members(fact).into());
         step.tell(Message::Observer(observer::Input::Fact(key, fact)));
     }

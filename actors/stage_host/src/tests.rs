@@ -55,6 +55,9 @@ impl Harness for Rig {
 
 fn view(is_open: bool, has_anna: bool) -> Input {
     let member = |node| MemberFact {
+        account: Default::default(),
+        predecessor: None,
+        since: None,
         node,
         person: Name::default(),
         computer: Name::default(),
@@ -75,6 +78,7 @@ fn view(is_open: bool, has_anna: bool) -> Input {
         },
         standing: Standing::default(),
         sharing: Sharing {
+            suspended: messages::Suspended::Nothing,
             budget: messages::Budget::default(),
             gossips: true,
             is_open,

@@ -197,6 +197,9 @@ fn made() -> RosterAnswer {
 /// A network view in which Dora is connected with the ticket `own`.
 fn view(own: TicketKey, standing: Standing) -> Input {
     let member = |node| MemberFact {
+        account: Default::default(),
+        predecessor: None,
+        since: None,
         node,
         person: Name::default(),
         computer: Name::default(),
@@ -217,6 +220,7 @@ fn view(own: TicketKey, standing: Standing) -> Input {
         },
         standing,
         sharing: Sharing {
+            suspended: messages::Suspended::Nothing,
             budget: messages::Budget::default(),
             gossips: true,
             is_open: true,

@@ -434,6 +434,9 @@ pub(crate) enum Command {
         /// If the folder has a different identity, move its files aside.
         #[arg(long)]
         replace: bool,
+        /// Confirm at once that everybody who had access gets it again.
+        #[arg(long)]
+        keep_access: bool,
     },
     /// Check, export or import the database.
     ///
@@ -930,6 +933,9 @@ pub(crate) enum State {
         /// The file to read. Use `-` for standard input.
         #[arg(value_parser = path())]
         file: PathBuf,
+        /// Confirm at once that everybody who had access gets it again.
+        #[arg(long)]
+        keep_access: bool,
     },
 }
 
@@ -978,7 +984,7 @@ pub(crate) enum AccessCommand {
         /// Its id, as shown by `access list`.
         id: String,
     },
-    /// Keep the access that a restore has brought back.
+    /// Confirm the access that a restore has suspended.
     #[command(after_help = "Example: mesh-node access keep")]
     Keep,
 }

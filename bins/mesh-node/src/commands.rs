@@ -166,11 +166,17 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
             Identity::Import { file, replace } => moving::import_identity(&home?, &file, replace)?,
         },
         Command::Backup { file } => backup::create(&home?, &file)?,
-        Command::Restore { file, replace } => backup::restore(&home?, &file, replace)?,
+        Command::Restore {
+            file,
+            replace,
+            keep_access,
+        } => backup::restore(&home?, &file, replace, keep_access)?,
         Command::State(command) => match command {
             State::Check => moving::check_state(&home?)?,
             State::Export { file } => moving::export_state(&home?, &file)?,
-            State::Import { file } => moving::import_state(&home?, &file)?,
+            State::Import { file, keep_access } => {
+                moving::import_state(&home?, &file, keep_access)?
+            }
         },
     };
     Ok(output.print(cli.json))

@@ -272,7 +272,8 @@ impl Request {
                 let settings = settings.iter().map(|setting| match setting {
                     Setting::Accepting(accepting) => format!("accepting {}", accepting.name()),
                     Setting::AutoGossip(_) => "auto_gossip".to_owned(),
-                    Setting::Trusted(_) => "trusted".to_owned(),
+                    Setting::Suspended(_) => "suspended".to_owned(),
+                    Setting::Trusted(_) | Setting::TrustedTenures(_) => "trusted".to_owned(),
                     Setting::Prompts(_) => "prompts".to_owned(),
                     Setting::ShareFiles(_) => "share_files".to_owned(),
                     Setting::Auto(_) => "auto".to_owned(),

@@ -102,7 +102,9 @@ pub enum Resolution {
 /// The computers that a name is pinned to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pin {
-    /// The network whose members may act as standbys for them.
     pub network: NetworkId,
     pub nodes: Vec<NodeId>,
+    /// The membership of each, once seen. A new invitation does not make it a helper again.
+    #[serde(default)]
+    pub tenures: crate::Tenures,
 }

@@ -77,6 +77,12 @@ impl SharedKey {
     pub fn id(name: &Name, digest: Digest) -> Name {
         Name::new(&format!("{name}.{:06x}", digest.short() >> 40))
     }
+
+    /// Whether this is the id of a network's key, rather than the name of a computer's own.
+    #[must_use]
+    pub fn is_id(id: &Name, digest: Digest) -> bool {
+        (id.rsplit_once('.')).is_some_and(|it| Self::id(&Name::new(it.0), digest) == *id)
+    }
 }
 
 fields!(SharedKey, RECORD_BYTES_MAX, {

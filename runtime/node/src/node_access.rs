@@ -89,6 +89,10 @@ impl NodeAccess for LocalAccess {
         driver_store::replace(&self.home.join(platform::home::VISITORS), bytes)
     }
 
+    fn is_restored(&self) -> bool {
+        platform::home::is_restored(&self.home)
+    }
+
     fn read_grants(&self) -> Result<Grants, NodeError> {
         Ok(Admins::read(&self.home)?.into_grants())
     }

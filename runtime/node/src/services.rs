@@ -110,8 +110,12 @@ impl NodeServices {
         })
     }
 
-    /// The grants that are in force. There are none while the actor for access is down.
+    /// The grants that are in force. There are none while the actor for access is down, or until
+    /// the user has confirmed a restore.
     fn admins(&self) -> Admins {
+        if self.front.config().node.is_restored() {
+            return Admins::default();
+        }
         // A restart drops the questions that are under way.
         let read = || wait(self.front.read_access());
         read()
@@ -254,7 +258,7 @@ impl Duties for NodeServices {
             let table = wait(self.front.read_access())?;
             return self
                 .commands
-                .access_rows(&table, can_link)
+                .access_rows(&table, can_link, Some(self.database()))
                 .map(Response::Access)
                 .map_err(text);
         };

@@ -61,7 +61,7 @@ impl Ledger {
         let (mut files, mut all) = (disk.files(), self.promises());
         match note {
             Note::Stage(chat, after, text, now) => {
-                // If the disk is restored and the clock set back too, the write predates the
+                // If the database is lost and the clock set back too, the write predates the
                 // deletion.
                 let deletion = all.deleted_at.get(&(node, chat));
                 let precedes = deletion.is_some_and(|(at, is_lost)| *is_lost && now <= *at);

@@ -1,5 +1,5 @@
 //! No grant stays in force once its node knows that the underlying membership was revoked.
-//! Simulated renewals name a different person, so they do not preserve grants either.
+//! Simulated renewals name no predecessor, so they do not preserve grants either.
 
 use super::{Checker, EventContext, Findings, Seen};
 use crate::event::NodeIndex;

@@ -190,7 +190,9 @@ fn is_written_by(who: Address, message: &Message) -> bool {
         Message::AccessStore(_) => who == Address::Access,
         Message::Lender(input) => lender_hears(who, input),
         Message::LendingStore(_) | Message::IdleProbe(_) => who == Address::Lender,
-        Message::Library(messages::library::Input::Store(_)) => who == Address::ModelStore,
+        Message::Library(
+            messages::library::Input::Store(_) | messages::library::Input::Changed(_),
+        ) => who == Address::ModelStore,
         Message::Library(messages::library::Input::Downloaded(_)) | Message::Fetcher(_) => {
             who == Address::Downloader
         }
@@ -288,11 +290,12 @@ fn locator_hears(who: Address, input: &messages::locator::Input) -> bool {
 fn splitter_hears(who: Address, input: &messages::splitter::Input) -> bool {
     use messages::splitter::Input;
     who == match input {
-        Input::Begin(run, _) | Input::Pass(run, _) | Input::End(run) => Address::Engine(run.device),
+        Input::Begin(run, _) | Input::Pass(run, _) | Input::Narrow(run, _) | Input::End(run) => {
+            Address::Engine(run.device)
+        }
         Input::Link(..) => Address::Transport,
         Input::Store(_) => Address::SplitStore,
         Input::Network(_) => Address::Observer,
-        Input::Held(_) => Address::Lender,
         Input::Helpers(_) | Input::Group(..) => Address::Control,
     }
 }
@@ -349,7 +352,6 @@ fn lender_hears(who: Address, input: &lender::Input) -> bool {
         Input::AttachPlacer => Address::Placer,
         Input::AttachWaker => Address::Waker,
         Input::AttachLocator => Address::Locator,
-        Input::AttachSplitter => Address::Splitter,
         Input::AttachStageHost => Address::StageHost,
         Input::Admin { .. } => Address::Control,
         Input::Loaded(_) | Input::Saved(_) => Address::LendingStore,
@@ -538,6 +540,7 @@ fn records_hear(who: Address, network: NetworkId, input: &gossip_store::Input) -
         Input::Loaded(_) | Input::Committed(_) | Input::CommitFailed(_) => who == Address::Store,
         Input::Members(_)
         | Input::Member(..)
+        | Input::Named(_)
         | Input::NotMember(_)
         | Input::Evicted(..)
         | Input::Confirmed(_)
@@ -605,6 +608,7 @@ fn router_hears(who: Address, input: &router::Input) -> bool {
             matches!(who, Address::Proxy(_))
         }
         Input::Held(_) => who == Address::Lender,
+        Input::Linked(_) => matches!(who, Address::App(_)),
         Input::Sleepers(_) => who == Address::Waker,
         Input::Standby(network, _) | Input::SharedPrefill(network, _) => {
             who == Address::GossipStore(*network)

@@ -269,6 +269,7 @@ impl Processes {
             why: why.to_owned(),
             advice: why.to_owned(),
             had_draft: false,
+            gpu_fault: None,
         };
         self.tell(Event::Child(model, Report::Exited(Box::new(exit))), out);
     }
@@ -401,6 +402,7 @@ fn plan_of(inventory: &Inventory) -> DevicePlan {
             context_alone: scripted::CONTEXT_TOKENS,
             is_on_demand,
             file_error: None,
+            gpu_fault: None,
             policy: match is_on_demand {
                 _ if inventory.is_unloaded(id) => Policy::Unloaded,
                 true => Policy::OnDemand,

@@ -163,6 +163,7 @@ pub(crate) struct Disk {
     pub(crate) discards: bool,
     /// A backup of the rows.
     copied: Option<BTreeMap<Key, Bytes>>,
+    restores: u32,
     report: DiskReport,
     /// The lender's files. These and the files below live outside the database.
     pub(crate) lending: super::lending::Files,
@@ -217,6 +218,10 @@ impl Disk {
     pub(crate) fn restore(&mut self) {
         if let Some(copied) = &self.copied {
             self.rows.clone_from(copied);
+            self.restores += 1;
+            let mark = format!("{}{}", chats::RESTORE, self.restores);
+            let mark = messages::ports::store::app_key(chats::CHATS.untyped(), &mark);
+            self.rows.insert(mark, Bytes::new());
             (self.whole, self.torn) = (None, false);
         }
     }

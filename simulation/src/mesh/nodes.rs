@@ -135,6 +135,7 @@ impl Mesh {
             .apps
             .change_folder(node, FolderChange::Restore);
         self.world.plan.apps.forget(node);
+        self.world.plan.apps.note_new_writer(node);
     }
 
     /// Terminates a node's process and closes its connections.

@@ -228,8 +228,8 @@ impl Mesh {
         }
         let link = digest_of(self.commands);
         self.ask_access(node, Request::NewLink(link));
-        let link = Some(link);
-        self.ask_access(node, Request::LogIn { link, key });
+        let stays = false;
+        self.ask_access(node, Request::LogIn { link, key, stays });
     }
 
     fn publish_key(&mut self, node: NodeIndex, number: u64, requests: Option<u64>) {

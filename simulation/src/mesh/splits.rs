@@ -21,6 +21,7 @@ impl Mesh {
     /// Sets the helper group for a running node's model. An empty list clears it.
     pub(super) fn agree(&mut self, node: NodeIndex, helpers: &[NodeIndex]) {
         let group = (!helpers.is_empty()).then(|| Group {
+            tenures: messages::Tenures::default(),
             model: "scripted".to_owned(),
             network: self.network,
             nodes: helpers.iter().map(|it| self.id(*it)).collect(),

@@ -590,7 +590,7 @@ pub(super) fn is_true(answer: &Answer, asked: &Asked, has_shed: bool) -> Result<
     is_unbroken(answer, asked)
 }
 
-/// Returns `None` for `Stopping`: no simulated gateway outlives its requests.
+/// No simulated gateway outlives its requests, or checks a schema.
 const fn kind(why: &Failure) -> Option<FailureKind> {
     Some(match why {
         Failure::UnknownModel => FailureKind::UnknownModel,
@@ -605,7 +605,7 @@ const fn kind(why: &Failure) -> Option<FailureKind> {
         Failure::DeadlineExceeded => FailureKind::DeadlineExceeded,
         Failure::NotWoken(_) => FailureKind::NotWoken,
         Failure::Internal => FailureKind::Internal,
-        Failure::Stopping => return None,
+        Failure::Stopping | Failure::BreaksSchema(_) => return None,
     })
 }
 

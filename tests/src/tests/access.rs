@@ -88,7 +88,7 @@ fn revoking_ends_answers_and_links_and_a_chat_is_deleted_on_a_full_disk_as_root(
                 "{id}: {text}"
             );
         }
-        Client::page(&tower);
+        tower.log_in();
         for actor in [Address::Access, Address::AccessStore] {
             restart(&tower, actor);
             let statuses =
@@ -131,7 +131,7 @@ fn a_restore_lists_who_has_access_again_and_brings_no_offer_back() {
 
     let said = String::from_utf8(run(&home, &["restore", &backup]).stderr).unwrap();
     assert!(
-        said.contains("access again") && said.contains("ben/laptop"),
+        said.contains("access keep") && said.contains("ben/laptop"),
         "{said}"
     );
     refused_with(&home, &["access", "revoke", "link:"], "one of the ids");
@@ -144,10 +144,16 @@ fn a_restore_lists_who_has_access_again_and_brings_no_offer_back() {
         out(&home, &["access", "revoke", &id]);
     }
     let tower = scripted(&home, "0", &[]);
-    assert_eq!(
-        json_of(&tower, &["access"]),
-        json!({ "access": [], "restored": true })
+    let list = json_of(&tower, &["access"]);
+    let mut rows = list["access"].as_array().unwrap().iter();
+    let kinds = ["member:", "ticket:"];
+    assert!(
+        rows.all(|it| kinds
+            .iter()
+            .any(|of| it["id"].as_str().unwrap().starts_with(of))),
+        "{list}"
     );
+    assert_eq!(list["restored"], true);
     assert_eq!(Client::new(&tower.api, &key).ask(1).status, 401);
     assert_eq!(json_of(&tower, &["transfers"])["transfers"], json!([]));
     out(&tower, &["access", "keep"]);
@@ -160,6 +166,66 @@ fn a_restore_lists_who_has_access_again_and_brings_no_offer_back() {
         json_of(&used, &["restore", &backup])["access"][0]["who"],
         "ben/laptop"
     );
+}
+
+fn member_status(member: &Node) -> u16 {
+    super::household::ask(member).status
+}
+
+#[test]
+fn a_restore_suspends_members_and_keys_until_its_user_confirms_them() {
+    let mut tower = anna();
+    let laptop = joined("laptop", &link(&tower, "ben"));
+    let own = out(&tower, &["keys", "new", "--name", "editor"]);
+    out(&tower, &["network", "set", "entry", "on"]);
+    let shared = out(&tower, &["keys", "new", "--name", "lab", "--network-wide"]);
+    laptop.wait_for_model("scripted", true);
+    let (outside, home) = (Folder::new(), Folder::new());
+    let backup = outside.path().join("backup").display().to_string();
+    out(&tower, &["stop"]);
+    assert!(tower.wait());
+    out(&tower, &["backup", &backup]);
+
+    let restored = json_of(&home, &["restore", &backup]);
+    let (list, member) = (
+        restored["access"].to_string(),
+        format!("member:{}", laptop.id),
+    );
+    for id in [&*member, "ticket:", "key:editor", "key:lab."] {
+        assert!(list.contains(id), "{id}: {list}");
+    }
+    let tower = scripted(&home, "0", &[]);
+    let statuses = || [&own, &shared].map(|key| Client::new(&tower.api, key).ask(1).status);
+    assert_eq!(statuses(), [401; 2]);
+    out(&laptop, &["join", &link(&tower, "ben")]);
+    tower.wait_for_peers(1);
+    assert_ne!(member_status(&laptop), 200);
+    assert_eq!(member_status(&tower), 200, "its own user is served");
+    out(&tower, &["access", "keep"]);
+    until("all are served", || {
+        statuses() == [200; 2] && member_status(&laptop) == 200
+    });
+
+    let confirmed = Folder::new();
+    out(&confirmed, &["restore", &backup, "--keep-access"]);
+    assert_eq!(json_of(&confirmed, &["access"])["restored"], false);
+}
+
+#[test]
+fn a_sync_with_an_owner_ends_the_suspension_of_members_but_not_of_keys() {
+    let tower = Node::serve(&super::household::home(Some("anna"), "tower"), &[]);
+    out(&tower, &["network", "set", "name", "Home"]);
+    let mut pc = scripted(&super::household::home(None, "pc"), "0", &[]);
+    out(&pc, &["join", &link(&tower, "ben")]);
+    let key = out(&pc, &["keys", "new", "--name", "editor"]);
+    let (outside, home) = (Folder::new(), Folder::new());
+    let backup = outside.path().join("backup").display().to_string();
+    out(&pc, &["backup", &backup]);
+    pc.kill();
+    out(&home, &["restore", &backup]);
+    let pc = scripted(&home, "0", &[]);
+    until("the owner is served", || member_status(&tower) == 200);
+    assert_eq!(Client::new(&pc.api, &key).ask(1).status, 401);
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn the_backup_of_a_running_node_brings_all_of_it_to_another_computer() {
 
     out(&new, &["init"]);
     refused_with(&new, &["restore", &file], "--replace");
-    out(&new, &["restore", &file, "--replace"]);
+    out(&new, &["restore", &file, "--replace", "--keep-access"]);
     assert_eq!(
         fs::read_dir(new.path().join("replaced")).unwrap().count(),
         1
@@ -156,7 +156,15 @@ fn an_export_of_the_state_has_the_rules() {
     }
     fs::write(new.path().join("restoring"), "").unwrap();
     refused_with(&new, &crate::SERVE, "was interrupted");
-    out(&new, &["state", "import", &file_in(&stick, "state")]);
+    out(
+        &new,
+        &[
+            "state",
+            "import",
+            &file_in(&stick, "state"),
+            "--keep-access",
+        ],
+    );
     let _moved = scripted(&new, "0", &[]);
     let after = known(&new);
     assert_eq!((&after[..3], &after[4]), (&before[..3], &before[4]));

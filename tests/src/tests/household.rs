@@ -239,6 +239,49 @@ fn a_name_that_a_member_takes_gets_it_neither_trust_nor_a_guests_place() {
 }
 
 #[test]
+fn a_members_invitees_use_his_account_until_an_owner_gives_them_their_own() {
+    let anna = anna();
+    out(&anna, &["limit", "ben", "--requests-per-day", "2"]);
+    let ben = joined("desk", &link(&anna, "ben"));
+    (0..2).for_each(|_| is_served(&ben));
+    let posing = joined("fake", &link(&ben, "anna"));
+    assert_eq!(ask(&posing).status, 429);
+    wait_for_role(&anna, "anna/fake", "controller");
+    let second = joined("mac", &link(&posing, "dora"));
+    wait_for_role(&anna, "dora/mac", "controller");
+    assert_eq!([ask(&posing).status, ask(&second).status], [429; 2]);
+    out(&anna, &["limit", "dora", "--requests-per-day", "5"]);
+    until("Dora has her own account", || ask(&second).status == 200);
+    let another = joined("book", &link(&ben, "dora"));
+    assert_eq!(ask(&another).status, 429);
+    json_of(&anna, &["remove", "ben", "--keep", "anna/fake"]);
+    until("the replacement is on the same account", || {
+        ask(&posing).status == 429
+    });
+    assert_eq!(requests(&anna, "person", "ben"), 2);
+}
+
+#[test]
+fn a_new_invitation_does_not_make_a_member_trusted_again() {
+    let anna = anna();
+    let ben = joined("desk", &link(&anna, "ben"));
+    out(&anna, &["network", "set", "trusted", &ben.id]);
+    let is_trusted = || {
+        let network = crate::get(&anna.console, "/api/network").json();
+        network["trusted"] == json!([ben.id])
+    };
+    assert!(is_trusted());
+    out(&anna, &["remove", "ben"]);
+    wait_for_refusal(&ben);
+    out(&ben, &["join", &link(&anna, "ben")]);
+    until("he is served, but not trusted", || {
+        ask(&ben).status == 200 && !is_trusted()
+    });
+    out(&anna, &["network", "set", "trusted", &ben.id]);
+    assert!(is_trusted());
+}
+
+#[test]
 fn a_name_in_another_network_opens_no_network_and_gets_no_grant() {
     let (anna, club) = (anna(), Node::serve(&home(Some("ben"), "laptop"), &[]));
     out(&club, &["network", "set", "name", "Ho"]);

@@ -59,7 +59,7 @@ fn a_node_moves_to_a_fresh_home_with_its_id_its_tickets_and_its_prompts() {
 
     refused_with(&new, &["state", "import", &state], "identity import");
     out(&new, &["identity", "import", &key]);
-    out(&new, &["state", "import", &state]);
+    out(&new, &["state", "import", &state, "--keep-access"]);
     let checked = json_of(&new, &["state", "check"]);
     assert_eq!(checked["ok"], true);
     assert_eq!(checked["boot"], 1);

@@ -11,7 +11,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Loaded(_) => ["Loaded", "Loaded, neighbour"],
     Input::Committed(_) => ["Committed", "Committed, own", "Committed, set"],
     Input::CommitFailed(_) => ["CommitFailed"],
-    Input::Members(_) => ["Members"],
+    Input::Members(_) | Input::Named(_) => ["Members"],
     Input::Member(..) => ["Member", "Member, held"],
     Input::NotMember(_) => ["NotMember"],
     Input::Evicted(..) => ["Evicted"],

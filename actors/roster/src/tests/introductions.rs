@@ -101,7 +101,7 @@ fn paginates_large_network_within_frame_limit() {
 fn maximum_size_entries_fit_in_frames() {
     let long = || Label::truncated(&"n".repeat(128));
     let mut wordy = ticket(101, Some(WALL + Micros::from_secs(60)));
-    wordy.grant.grant.name = long();
+    wordy.grant.grant.name = messages::Label::truncated(&"x".repeat(999));
     wordy.grant.signature = sign(OWNER, &wordy.grant.grant.signing_bytes());
     let large = |author: u8| {
         let advert = |number| ModelAdvert {

@@ -2,16 +2,18 @@
 
 use super::client;
 use crate::cli::AccessCommand;
-use crate::print::Output;
+use crate::print::{self, Output};
 use anyhow::Result;
 use messages::NodeId;
 use messages::access::Row;
 use node::commands::now;
 use serde_json::json;
+use std::io::{IsTerminal, stderr, stdin};
 use std::path::Path;
 
-const REVIEW: &str = "A backup does not know what you have revoked since. To revoke access, run \
-                      `mesh-node access revoke ID`. To keep the rest, run `mesh-node access keep`.";
+const REVIEW: &str = "A backup does not know what you have revoked since, so this access is \
+                      suspended. Revoke what should not come back with `mesh-node access revoke \
+                      ID`, then confirm the rest with `mesh-node access keep`.";
 
 pub(super) fn run(home: &Path, command: Option<AccessCommand>) -> Result<Output> {
     let client = client(home);
@@ -20,7 +22,10 @@ pub(super) fn run(home: &Path, command: Option<AccessCommand>) -> Result<Output>
             let list = client.access()?;
             let output = Output::of(&list, list.value.access.iter().map(line));
             match (list.value.access.is_empty(), list.value.restored) {
-                (true, _) => output.note("No key, browser, phone or other computer has access."),
+                (true, true) => output.note("To finish the restore, run `mesh-node access keep`."),
+                (true, false) => {
+                    output.note("No key, browser, phone or other computer has access.")
+                }
                 (false, true) => output.note(REVIEW),
                 (false, false) => output,
             }
@@ -54,25 +59,46 @@ fn line(row: &Row) -> String {
     )
 }
 
-/// Adds who has access again after a restore.
-pub(super) fn with_restored(home: &Path, mut output: Output) -> Output {
+/// Adds whose access a restore has suspended, unless the user confirms it now.
+pub(super) fn with_restored(home: &Path, mut output: Output, keeps: bool) -> Result<Output> {
     let list = match client(home).access() {
-        Ok(list) => list.value,
-        Err(why) => {
-            return output.note(format!(
-                "Check who has access with `mesh-node access`. {why}"
-            ));
-        }
+        Ok(list) => list.value.access,
+        Err(why) => return Ok(output.note(format!("{REVIEW} {why}"))),
     };
-    if list.access.is_empty() || !list.restored {
-        // If the marker stays, the page asks for a review once.
-        let _ = client(home).keep_access();
-        return output;
+    let lines = Vec::from_iter(list.iter().map(|it| {
+        let (suspended, basis) = (false, String::new());
+        format!(
+            "  {}",
+            line(&Row {
+                suspended,
+                basis,
+                ..it.clone()
+            })
+        )
+    }));
+    let asks = !keeps && !list.is_empty() && stdin().is_terminal() && stderr().is_terminal();
+    if asks {
+        print::note("These had access when the backup was made:");
+        lines.iter().for_each(|it| print::note(it));
     }
-    output.json["access"] = json!(list.access);
-    let output = output.note("These have access again:");
-    list.access
-        .iter()
-        .fold(output, |all, it| all.note(format!("  {}", line(it))))
-        .note(REVIEW)
+    let question = "Give all of them access again? [y/N]";
+    let is_agreed = asks && matches!(&*print::ask(question)?.trim().to_lowercase(), "y" | "yes");
+    let is_kept = keeps || is_agreed || list.is_empty();
+    if is_kept {
+        client(home).keep_access()?;
+    }
+    let rows = list.into_iter().map(|it| Row {
+        suspended: !is_kept,
+        ..it
+    });
+    (output.json["access"], output.json["suspended"]) =
+        (json!(Vec::from_iter(rows)), json!(!is_kept));
+    if !asks && !lines.is_empty() {
+        let all = lines.into_iter();
+        output = all.fold(
+            output.note("These had access when the backup was made:"),
+            Output::note,
+        );
+    }
+    Ok(if is_kept { output } else { output.note(REVIEW) })
 }

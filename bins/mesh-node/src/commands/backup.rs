@@ -149,7 +149,7 @@ impl KeyFiles {
     }
 }
 
-pub(super) fn restore(home: &Path, file: &Path, replaces: bool) -> Result<Output> {
+pub(super) fn restore(home: &Path, file: &Path, replaces: bool, keeps: bool) -> Result<Output> {
     let at = || file.display().to_string();
     let from = fs::File::open(file).with_context(at)?;
     let restored = backup::restore(home, from, replaces).with_context(at)?;
@@ -165,10 +165,7 @@ pub(super) fn restore(home: &Path, file: &Path, replaces: bool) -> Result<Output
     }
     let output =
         output.note("If you moved to a new computer, do not start mesh-node on the old one again.");
-    Ok(super::access::with_restored(
-        home,
-        with_kept(output, &restored.kept),
-    ))
+    super::access::with_restored(home, with_kept(output, &restored.kept), keeps)
 }
 
 /// Adds which entries the home has kept as they were.

@@ -199,6 +199,10 @@ fn computers(linked: &Outcome<Linked>) -> Output {
     let mut lines = vec!["Your chats are shared with:".to_owned()];
     lines.extend(computers.iter().map(|it| match it.state {
         "isolated" => format!("  {} (paused, because auto-gossip is off)", it.name),
+        "suspended" => format!(
+            "  {} (suspended until you run `mesh-node access keep`)",
+            it.name
+        ),
         "unlinked" => format!("  {} (has lost the link; link it again)", it.name),
         state => format!("  {} ({state})", it.name),
     }));

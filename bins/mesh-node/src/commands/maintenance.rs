@@ -93,6 +93,11 @@ impl PageMaintenance {
                 let restored =
                     from.and_then(|it| node::store::backup::restore(&self.home, it, true));
                 let _ = fs::remove_file(file);
+                let client = super::client(&self.home);
+                if restored.is_ok() && client.access().is_ok_and(|it| it.value.access.is_empty()) {
+                    // Otherwise the page asks for a review.
+                    let _ = client.keep_access();
+                }
                 (restored.context("Could not restore the backup")).and_then(|it| ensure_whole(&it))
             }
         };

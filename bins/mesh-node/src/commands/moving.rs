@@ -61,7 +61,7 @@ pub(super) fn export_state(home: &Path, file: &Path) -> Result<Output> {
     Ok(exported("exported the state of", id_of(&signer), file))
 }
 
-pub(super) fn import_state(home: &Path, file: &Path) -> Result<Output> {
+pub(super) fn import_state(home: &Path, file: &Path, keeps: bool) -> Result<Output> {
     let node = id_of(&identity_of(home)?);
     let home = Home::open(home)?;
     let state = State::open(&read(file, STATE_BYTES_MAX)?, node).with_context(|| at(file))?;
@@ -73,7 +73,7 @@ pub(super) fn import_state(home: &Path, file: &Path) -> Result<Output> {
     // The list needs the folder's lock.
     let folder = home.path().to_owned();
     drop(home);
-    Ok(super::access::with_restored(&folder, output))
+    super::access::with_restored(&folder, output, keeps)
 }
 
 pub(super) fn check_state(home: &Path) -> Result<Output> {

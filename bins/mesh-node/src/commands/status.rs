@@ -27,6 +27,12 @@ pub(super) fn show(home: &Path) -> Result<Output> {
         lines.extend(super::updates::summary(&update).map(|it| format!("update     {it}")));
         value["update"] = json!(update);
     }
+    if platform::home::is_restored(home) {
+        value["suspended"] = json!(true);
+        lines.push(
+            "warning    access from a backup is suspended: see `mesh-node access`".to_owned(),
+        );
+    }
     if sandbox::is_off(home) {
         value["sandbox"] = json!(false);
         lines.push(format!("warning    {}", sandbox::WARNING));

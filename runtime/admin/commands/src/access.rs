@@ -6,11 +6,13 @@ use crate::error::Error;
 use crate::names::composed;
 use crate::outcome::{Done, Outcome};
 use driver_control::{Request, Response};
+use driver_store::{Database, Home};
 use management::Admins;
 use messages::access::{self, Binding, Clients, Grants, Right, Row, Table};
+use messages::gossip_store::{AdminRequest, Setting, setting_row};
 use messages::lending::KeyKind;
-use messages::{Names, NodeId};
-use platform::home::{RESTORED, VISITORS};
+use messages::{Names, NodeId, Suspended};
+use platform::home::{RESTORED, STATE, VISITORS, is_restored};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::fs;
@@ -22,7 +24,7 @@ const API_KEY: &str = "api-key";
 pub struct AccessList {
     /// A row for each party and right.
     pub access: Vec<Row>,
-    /// Whether a restore has brought these back, and its user has yet to review them.
+    /// Whether a restore has brought these back, and its user has yet to confirm them.
     pub restored: bool,
 }
 
@@ -37,7 +39,7 @@ pub fn logout_of(id: &str) -> Option<access::Request> {
     })
 }
 
-fn row(id: String, who: &str, rights: &str, basis: &str) -> Row {
+pub(crate) fn row(id: String, who: &str, rights: &str, basis: &str) -> Row {
     Row {
         id,
         who: who.to_owned(),
@@ -47,17 +49,18 @@ fn row(id: String, who: &str, rights: &str, basis: &str) -> Row {
     }
 }
 
-fn client_rows(
-    Clients {
-        visitors, browsers, ..
-    }: &Clients,
-) -> impl Iterator<Item = Row> {
-    let browsers = browsers.iter().map(|it| {
+fn client_rows(clients: &Clients) -> impl Iterator<Item = Row> {
+    let visitors = &clients.visitors;
+    let browsers = clients.all_browsers().map(|it| {
+        let (who, basis) = match visitors.browsers.contains(it) {
+            true => ("A browser", ""),
+            false => ("A terminal or script", "this run of mesh-node"),
+        };
         row(
             format!("browser:{:016x}", it.short()),
-            "A browser",
+            who,
             "everything",
-            "this run of mesh-node",
+            basis,
         )
     });
     let phones = visitors.phones.iter().map(|it| {
@@ -114,11 +117,11 @@ impl Client {
         let access = match self.ask_if_running(&Request::Access)? {
             Some(Response::Access(rows)) => rows,
             Some(_) => return Err(Error::OtherAnswer),
-            None => self.access_rows(&self.stored_table()?, true)?,
+            None => self.access_rows(&self.stored_table()?, true, None)?,
         };
         Ok(Outcome::new(AccessList {
             access,
-            restored: self.home.join(RESTORED).exists(),
+            restored: is_restored(&self.home),
         }))
     }
 
@@ -127,15 +130,13 @@ impl Client {
             fs::read(self.home.join(VISITORS)).unwrap_or_default(),
             self.stored_id(),
         );
-        let visitors = serde_json::from_slice::<access::Visitors>(&visitors)
-            .ok()
-            .filter(|it| it.node == me);
+        let visitors = serde_json::from_slice::<access::Visitors>(&visitors);
         Ok(Table {
             has_api_key: self.config.as_ref().is_some_and(|it| it.has_api_key()),
             keys: None,
             proxy_keys: None,
             clients: Clients {
-                visitors: visitors.unwrap_or_default(),
+                visitors: visitors.unwrap_or_default().for_node(me),
                 ..Clients::default()
             },
             grants: Admins::read(&self.home)?.into_grants(),
@@ -143,8 +144,14 @@ impl Client {
         })
     }
 
-    /// A table in words, and the linked computers. An embedded node can link none.
-    pub fn access_rows(&self, table: &Table, can_link: bool) -> Result<Vec<Row>, Error> {
+    /// A table in words, the linked computers, and what a restore has suspended. An embedded node
+    /// can link none. A running node passes its database.
+    pub fn access_rows(
+        &self,
+        table: &Table,
+        can_link: bool,
+        database: Option<&Database>,
+    ) -> Result<Vec<Row>, Error> {
         let names = self
             .snapshot()
             .map(|it| it.snapshot.names())
@@ -187,13 +194,22 @@ impl Client {
                 "its membership",
             )
         });
-        Ok(api_key
-            .into_iter()
-            .chain(keys)
-            .chain(grants)
-            .chain(links)
-            .chain(client_rows(&table.clients))
-            .collect())
+        let mut rows = Vec::from_iter(api_key.into_iter().chain(keys).chain(grants).chain(links));
+        if is_restored(&self.home) {
+            let stored = match database {
+                Some(database) => crate::restored::rows(&self.home, database, self.stored_id()),
+                None => {
+                    let home = Home::open(&self.home)?;
+                    crate::restored::rows(&self.home, &Database::open(&home)?, self.stored_id())
+                }
+            };
+            let stored = stored?;
+            rows.retain(|it| stored.iter().all(|of| of.id != it.id));
+            rows.iter_mut().for_each(|it| it.suspended = true);
+            rows.extend(stored);
+        }
+        rows.extend(client_rows(&table.clients));
+        Ok(rows)
     }
 
     /// Ends the access with this id. A computer's id may be shortened.
@@ -210,13 +226,18 @@ impl Client {
             it.id.to_lowercase() == text
                 || is_short && node_of(&it.id).is_some() && it.id.starts_with(&text)
         });
-        let [Row { id, .. }] = &rows[..] else {
+        let [Row { id, basis, .. }] = &rows[..] else {
             return Err(Error::Refused(
                 "Enter one of the ids that `mesh-node access` lists.".to_owned(),
             ));
         };
         let is_unsaved = match (id.split_once(':').unwrap_or((id, "")), node_of(id)) {
             (("key", name), _) => return self.revoke_key(name),
+            (("member" | "ticket" | "helper" | "trusted", _), _) => {
+                return Err(Error::Refused(format!(
+                    "Start mesh-node, and end this with {basis}."
+                )));
+            }
             (("link", _), Some(node)) => self.end_link(node)?,
             ((role, _), Some(node)) => {
                 let _edit = lock_home(&self.home)?;
@@ -246,11 +267,9 @@ impl Client {
             Err(error) if error.is_not_running() => {}
             is_stored => return Ok(!is_stored?),
         }
-        let (_stopped, file) = (
-            driver_store::Home::open(&self.home)?,
-            self.home.join(VISITORS),
-        );
+        let (_stopped, file) = (Home::open(&self.home)?, self.home.join(VISITORS));
         let mut visitors = self.stored_table()?.clients.visitors;
+        (visitors.browsers).retain(|it| logout_of(id) != Some(access::Request::LogOut(it.short())));
         visitors
             .phones
             .retain(|it| logout_of(id) != Some(access::Request::RemovePhone(Some(it.id))));
@@ -262,8 +281,28 @@ impl Client {
         Ok(false)
     }
 
-    /// Notes that the access after a restore has been reviewed.
+    /// Confirms the access that a restore has suspended.
     pub fn keep_access(&self) -> Result<Outcome<Done>, Error> {
+        let confirmed = Setting::Suspended(Suspended::Nothing);
+        match self.snapshot() {
+            Ok(status) => {
+                for (network, _) in status.snapshot.networks() {
+                    let (network, request) =
+                        (Some(network), AdminRequest::Set(vec![confirmed.clone()]));
+                    self.ask(&Request::Records { network, request })?;
+                }
+            }
+            Err(error) if error.is_not_running() && self.home.join(STATE).exists() => {
+                let home = Home::open(&self.home)?;
+                let database = Database::open(&home)?;
+                let rows = database.state()?.contents().into_keys();
+                database.commit(&Vec::from_iter(
+                    rows.map(|it| (setting_row(it, &confirmed).0, None)),
+                ))?;
+            }
+            Err(error) if error.is_not_running() => {}
+            Err(error) => return Err(error),
+        }
         let marker = self.home.join(RESTORED);
         if marker.exists() {
             fs::remove_file(&marker).map_err(Error::file(&marker))?;

@@ -11,6 +11,7 @@
 #![expect(clippy::missing_errors_doc, reason = "`Error` describes each failure")]
 
 mod access;
+mod accounts;
 pub mod advice;
 mod availability;
 mod bench;
@@ -34,6 +35,7 @@ mod operations;
 mod outcome;
 mod remove;
 mod renewal;
+mod restored;
 mod rules;
 mod sending;
 mod settings;

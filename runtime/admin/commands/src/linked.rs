@@ -89,6 +89,7 @@ impl Client {
                 Reach::Online => "online",
                 Reach::Offline => "offline",
                 Reach::Isolated => "isolated",
+                Reach::Unlinked if platform::home::is_restored(&self.home) => "suspended",
                 Reach::Unlinked => "unlinked",
             },
         };

@@ -41,7 +41,12 @@ pub struct NetworkWideLimits {
 impl NetworkWideLimits {
     fn new(network: &Network, mut limits: NetworkLimits) -> Self {
         if !network.me.rank.is_owner() {
-            let own = Account::Person(network.me.person.folded()).name();
+            let own = Account::Person(
+                crate::accounts::payer(&network.fact, &network.me)
+                    .person
+                    .folded(),
+            )
+            .name();
             limits.persons.retain(|name, _| *name == own);
             limits.used.retain(|name, _| *name == own);
         }
@@ -106,7 +111,11 @@ impl Client {
         };
         let fact = lending::limit_fact(person.as_ref(), value);
         let after = self.publish_for_lender(network.id, fact, |it| it.chosen >= value.chosen)?;
-        let unused = person.and_then(|it| self.why_unused(&it, &self.rules().ok()?.rules));
+        let shared = person
+            .as_ref()
+            .filter(|_| !asked.unset)
+            .and_then(|it| self.give_account(it));
+        let unused = shared.or_else(|| self.why_unused(&person?, &self.rules().ok()?.rules));
         let outcome = Outcome::new(NetworkWideLimits::new(&network, after));
         Ok(outcome.warn(unused).warn(self.outdated_in(network.id)))
     }

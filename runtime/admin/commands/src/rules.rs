@@ -259,7 +259,9 @@ impl Client {
             let has_room = rules.persons.len() <= PERSONS_MAX;
             has_room.then_some(()).ok_or(Error::TooManyLimits)
         })?;
-        let warning = person.and_then(|name| self.why_unused(&name, &edited.rules));
+        let warning = person.and_then(|name| {
+            (self.give_account(&name)).or_else(|| self.why_unused(&name, &edited.rules))
+        });
         let is_unsaved = edited.is_unsaved;
         Ok(Outcome::new(self.limits_of(edited))
             .unsaved(is_unsaved)

@@ -207,6 +207,7 @@ impl Client {
             self.unload_group(&now);
         }
         let group = Group {
+            tenures: messages::Tenures::default(),
             model: name.clone(),
             network: pool.network,
             nodes: chosen.iter().map(|it| it.node).collect(),

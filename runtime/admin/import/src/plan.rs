@@ -101,6 +101,8 @@ impl Item {
                 | Setting::Prompts(_)
                 | Setting::ShareFiles(_)
                 | Setting::Standby(_)
+                | Setting::Suspended(_)
+                | Setting::TrustedTenures(_)
                 | Setting::SharedPrefill(_)
                 | Setting::DiskBudget(_)
                 | Setting::Auto(_),

@@ -41,10 +41,16 @@ pub fn shares_files(database: &Database, network: NetworkId) -> Result<bool, Set
 
 /// Whether members of a network may use the models.
 fn serves_members(database: &Database, network: NetworkId) -> bool {
-    let (key, _) = setting_row(network, &Setting::Accepting(Accepting::Busy));
-    let row = database.row(&key).ok();
-    let busy = Setting::Accepting(Accepting::Busy);
-    row.is_some_and(|row| row.is_none_or(|row| messages::read_whole(&row) != Some(busy)))
+    let closed = [
+        Setting::Accepting(Accepting::Busy),
+        Setting::Suspended(messages::Suspended::All),
+    ];
+    closed.iter().all(|it| {
+        let (key, value) = setting_row(network, it);
+        database
+            .row(&key)
+            .is_ok_and(|row| row.as_deref() != value.as_deref())
+    })
 }
 
 /// What decides which files members get.

@@ -217,7 +217,8 @@ pub enum Reach {
     Offline,
     /// `auto-gossip` is off on one of the two.
     Isolated,
-    /// It knows of no link, as after it was restored from an older backup.
+    /// It knows of no link, as after it was restored from an older backup. Or this computer was
+    /// restored, and its links are suspended.
     Unlinked,
 }
 

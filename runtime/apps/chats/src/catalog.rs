@@ -80,6 +80,8 @@ pub(crate) struct Catalog {
     /// Those of other browsers, which cannot crowd the user's own out.
     pub(crate) foreign: Tombstones,
     incarnation: u64,
+    /// A hash of the marks that restores have left; zero without any.
+    restores: u32,
     /// Chats whose file may not be what their record asks for.
     pub(crate) unsettled: BTreeSet<ChatId>,
     /// Deleted chats of which something may be left on the disk.
@@ -108,6 +110,10 @@ impl Catalog {
                     .extend(Some(id.parse()?).zip(released::held(ctx, key)?));
             } else if let Some(id) = key.strip_prefix(DOOMED) {
                 catalog.doomed.insert(id.parse()?);
+            } else if key.starts_with(crate::RESTORE) {
+                catalog.restores = key.bytes().fold(catalog.restores, |all, it| {
+                    all.wrapping_mul(31).wrapping_add(it.into())
+                });
             }
         }
         catalog.changes = (catalog.records.iter())

@@ -10,7 +10,7 @@ const WRITERS_MAX: usize = 32;
 /// The origin of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
-    /// The beginning of a computer's id.
+    /// The beginning of a computer's id, changed by each restore.
     pub writer: u32,
     /// Microseconds since 1970. It is later than all that the writer knew of the chat.
     pub at: u64,

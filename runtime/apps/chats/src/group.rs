@@ -115,6 +115,16 @@ impl Group {
         all.filter(move |node| *node != me && self.is_own(*node))
     }
 
+    /// A number that grows whenever a computer is unlinked.
+    pub(crate) fn removals(&self, node: NodeId) -> u64 {
+        self.standing(node).count / REMOVAL_STEP
+    }
+
+    /// Ends the link of a computer whose membership has had a gap, for all.
+    pub(crate) fn remove_reinvited(&mut self, node: NodeId) {
+        self.remove(node);
+    }
+
     /// What another computer is told. It does not learn of links that have ended here alone.
     pub(crate) fn export(&self, me: NodeId) -> Shared {
         let mut shared = self.shared.clone();

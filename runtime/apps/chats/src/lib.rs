@@ -78,10 +78,13 @@ const PEER_WAIT: Duration = Duration::from_secs(12);
 /// An ask still fails at once when that computer disconnects.
 const DISK_WAIT: Duration = Duration::from_secs(120);
 
+/// Begins the key of an empty value that each restore adds.
+pub const RESTORE: &str = "restore/";
 /// The key of the saved links. It has a value on a computer that was ever linked.
 pub const GROUP: &str = "group";
 /// The key of the linked computers' last names.
 pub const NAMES: &str = "names";
+const TENURES: &str = "tenures";
 
 type Ctx = Context<Chats>;
 type Answered = Result<Answer, Error>;
@@ -95,6 +98,8 @@ pub struct Chats {
     saved: Group,
     /// The last name of each linked computer, by which it can be unlinked after its removal.
     names: BTreeMap<NodeId, String>,
+    /// The memberships that each link is bound to, with the count of its earlier removals.
+    tenures: BTreeMap<NodeId, (u64, actor::Tenures)>,
     code: Option<Code>,
     /// The linked computers that can be reached and are not isolated here.
     peers: BTreeMap<NodeId, Peer>,
@@ -171,6 +176,7 @@ impl Chats {
     /// Follows a change of the links, the members, or who is connected.
     fn regroup(&mut self, ctx: &mut Ctx) -> Outcome {
         let me = ctx.node();
+        self.end_reinvited_links(ctx)?;
         if self.group.follow(me, ctx.members()) {
             self.catalog.forget_unshared_deletions(ctx)?;
         }
@@ -190,6 +196,26 @@ impl Chats {
         self.update_peers(ctx)
     }
 
+    /// Unlinks the computers whose membership has had a gap, even while this one was off.
+    fn end_reinvited_links(&mut self, ctx: &mut Ctx) -> Outcome {
+        let mut tenures = BTreeMap::new();
+        for node in Vec::from_iter(self.group.links(ctx.node())) {
+            // A link that was made again elsewhere is under the new membership.
+            let removals = self.group.removals(node);
+            let held = self.tenures.get(&node).filter(|it| it.0 == removals);
+            let mut held = held.map(|it| it.1.clone()).unwrap_or_default();
+            match ctx.members().follow(node, &mut held) {
+                true => _ = tenures.insert(node, (removals, held)),
+                false => self.group.remove_reinvited(node),
+            }
+        }
+        if tenures != self.tenures {
+            self.tenures = tenures;
+            ctx.save(TENURES, &self.tenures)?;
+        }
+        Ok(())
+    }
+
     fn update_names(&mut self, ctx: &mut Ctx) -> Outcome {
         let named = |node: NodeId| {
             let now = ctx
@@ -207,8 +233,14 @@ impl Chats {
         Ok(())
     }
 
+    fn linked(&self, ctx: &Ctx) -> Vec<NodeId> {
+        let others = self.group.others(ctx.node());
+        (others.filter(|it| self.reach(ctx, *it) != crate::Reach::Unlinked)).collect()
+    }
+
     /// Ends each step.
     fn settle(&mut self, ctx: &mut Ctx) -> Outcome {
+        ctx.report_links(self.linked(ctx), false);
         self.work(ctx)?;
         if self.catalog.has_updates && !std::mem::replace(&mut self.is_announcing, true) {
             ctx.after(ANNOUNCE_AFTER, Tag(Awaited::Announcement))?;
@@ -230,6 +262,7 @@ impl Actor for Chats {
     fn start(&mut self, ctx: &mut Ctx) -> Outcome {
         self.saved = ctx.load(GROUP)?.unwrap_or_default();
         self.names = ctx.load(NAMES)?.unwrap_or_default();
+        self.tenures = ctx.load(TENURES)?.unwrap_or_default();
         self.group = self.saved.clone();
         self.catalog = Catalog::load(ctx)?;
         self.catalog.unsettle_all();
@@ -237,6 +270,8 @@ impl Actor for Chats {
         ctx.watch_members();
         ctx.watch_group(CHATS)?;
         self.regroup(ctx)?;
+        // The router may have the list of an earlier incarnation.
+        ctx.report_links(self.linked(ctx), true);
         self.settle(ctx)
     }
 

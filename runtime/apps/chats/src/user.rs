@@ -222,6 +222,7 @@ impl Chats {
 
     pub(crate) fn reach(&self, ctx: &Ctx, node: NodeId) -> Reach {
         match self.peers.get(&node) {
+            _ if ctx.members().get(node).is_some_and(|it| it.is_suspended) => Reach::Unlinked,
             Some(peer) if peer.is_isolated => Reach::Isolated,
             Some(peer) if peer.has_lost_link() => Reach::Unlinked,
             Some(_) => Reach::Online,

@@ -59,7 +59,7 @@ pub use children::Restart;
 pub use context::{Context, Reply};
 pub use driver::Driver;
 pub use error::{Error, Failure, Outcome};
-pub use members::{Member, Members};
+pub use members::{Member, Members, Tenures};
 pub use messages::{ActorName, Audience, Chat, ChatEvent, ChatRequest, InvalidName, ModelError};
 pub use messages::{NetworkId, NodeId, Tool, ToolCall};
 pub use reference::{ActorId, ActorRef, Name, Sender};

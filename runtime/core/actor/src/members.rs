@@ -13,13 +13,20 @@ pub struct Member {
     pub person: String,
     /// The computer's self-reported name.
     pub computer: String,
-    /// Whether this node has `auto-gossip` off in every network shared with the member.
+    /// Whether this node has `auto-gossip` off in every network shared with the member, or is
+    /// suspended.
     pub is_isolated: bool,
+    /// Whether this node was restored from a backup whose access its user has yet to confirm.
+    pub is_suspended: bool,
     /// An id for each of the member's memberships. A new ticket yields a new id.
     pub memberships: BTreeSet<u64>,
     /// This node's membership ids in the networks shared with the member.
     pub own_memberships: BTreeSet<u64>,
 }
+
+/// The tickets under which a computer was given a right. See [`Members::follow`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tenures(BTreeMap<NetworkId, messages::Tenure>);
 
 /// The other computers in an actor's networks, connected or not.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -100,10 +107,13 @@ impl Members {
                 person: fact.person.to_string(),
                 computer: fact.computer.to_string(),
                 is_isolated: true,
+                is_suspended: true,
                 memberships: BTreeSet::new(),
                 own_memberships: BTreeSet::new(),
             });
-            member.is_isolated &= !view.sharing.gossips;
+            let is_suspended = view.sharing.suspended != messages::Suspended::Nothing;
+            member.is_suspended &= is_suspended;
+            member.is_isolated &= !view.sharing.gossips || is_suspended;
             member.memberships.insert(number(view, fact));
             member.own_memberships.extend(own_number(view));
         }
@@ -114,6 +124,28 @@ impl Members {
     #[must_use]
     pub fn own_memberships(&self) -> BTreeSet<u64> {
         self.views.values().filter_map(own_number).collect()
+    }
+
+    /// Follows a right that a node was given under these tickets. Binds it to the node's other
+    /// memberships too while one of them holds. Returns false if its membership has had a gap.
+    pub fn follow(&self, node: NodeId, Tenures(held): &mut Tenures) -> bool {
+        let (mut kept, mut new, mut has_ended) = (BTreeMap::new(), BTreeMap::new(), false);
+        for view in self.joined() {
+            let fact = view.others().iter().find(|it| it.node == node);
+            let Some(fact) = fact.filter(|it| it.is_here) else {
+                continue;
+            };
+            match held.get(&view.id).map(|it| it.follow(fact, &view.members)) {
+                Some(Some(tenure)) => _ = kept.insert(view.id, tenure),
+                Some(None) => has_ended = true,
+                None => _ = new.insert(view.id, messages::Tenure::of(fact)),
+            }
+        }
+        let is_valid = !has_ended || !kept.is_empty();
+        if is_valid {
+            held.extend(kept.into_iter().chain(new));
+        }
+        is_valid
     }
 
     /// Whether a node is in none of the networks, as after a removal or if it was never seen.
@@ -144,6 +176,9 @@ mod tests {
 
     fn view(network: u8, others: Range<usize>) -> NetworkView {
         let member = |number| MemberFact {
+            account: Default::default(),
+            predecessor: None,
+            since: None,
             node: node(number),
             person: Name::default(),
             computer: Name::default(),
@@ -161,6 +196,7 @@ mod tests {
             },
             standing: Standing::default(),
             sharing: Sharing {
+                suspended: messages::Suspended::Nothing,
                 budget: messages::Budget::default(),
                 is_open: true,
                 shares_files: true,

@@ -37,6 +37,8 @@ struct Network {
     owners: BTreeSet<NodeId>,
     /// `None` until the members are known.
     key_issuers: Option<BTreeSet<NodeId>>,
+    /// Whether its keys come from a backup that nobody has confirmed.
+    is_suspended: bool,
     /// The gossip store bounds these four. The default limit has the empty name.
     keys: BTreeMap<Name, BTreeMap<NodeId, SharedKey>>,
     revocations: BTreeMap<Name, BTreeMap<NodeId, ()>>,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ed25519_dalek::{Signer as _, SigningKey};
-use messages::limits::NAME_BYTES_MAX;
+use messages::limits::GRANT_NAME_BYTES_MAX;
 use messages::ports::store::{Key, Table};
 use messages::{
     Credential, Delegated, Digest, Grant, Joined, Label, List, Mark, NodeId, Right, Signature,
@@ -66,7 +66,7 @@ pub fn founder(network_secret: &[u8; 32], node: NodeId, person: &str) -> Credent
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
     /// The name that the issuer gave the ticket.
-    pub name: Label<NAME_BYTES_MAX>,
+    pub name: Label<GRANT_NAME_BYTES_MAX>,
     /// When the ticket was made.
     pub made: Wall,
     /// When the memberships by the ticket end.

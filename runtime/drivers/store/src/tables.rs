@@ -7,7 +7,7 @@ use crate::home::HomeError;
 use bytes::Bytes;
 use ed25519_dalek::{Signature, VerifyingKey};
 use messages::gossip_store::Setting;
-use messages::limits::NAME_BYTES_MAX;
+use messages::limits::GRANT_NAME_BYTES_MAX;
 use messages::ports::store::{Key, Table};
 use messages::{Credential, Label, NetworkId, NodeId, SignedRecord, Stamp, Wall};
 use redb::{
@@ -205,7 +205,7 @@ pub(crate) fn is_sound(key: &Key, value: &[u8]) -> bool {
     let is_id = key.row.len() == 32;
     match key.table {
         Table::Issued => {
-            is_id && read::<(Label<NAME_BYTES_MAX>, Wall, Option<Wall>)>(value).is_some()
+            is_id && read::<(Label<GRANT_NAME_BYTES_MAX>, Wall, Option<Wall>)>(value).is_some()
         }
         Table::Members => {
             let member = read::<(Option<SignedRecord>, Credential, u8)>(value);

@@ -391,8 +391,7 @@ fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
         differences.add("counts on a helper that is gone");
     }
     let may_ask = |owner: &NodeIndex| {
-        let is_left_out = mesh.has_group(*owner) && !mesh.chosen_helpers(*owner).contains(&node);
-        splits.contains_key(owner) && !is_left_out
+        splits.contains_key(owner) && mesh.chosen_helpers(*owner).contains(&node)
     };
     let may_help = mesh.lends(node) != Some(false) && peers.iter().any(may_ask);
     if mesh.lent(node) > 0 && !may_help {

@@ -208,6 +208,7 @@ fn peer(mesh: &Mesh, at: NodeIndex, fact: &PeerFact, differences: &mut Differenc
 fn followers(mesh: &Mesh, shown: &MembersFact, differences: &mut Differences<'_>) {
     let node = differences.node;
     let sharing = Sharing {
+        suspended: messages::Suspended::Nothing,
         is_open: mesh.accepting(node) != Accepting::Busy,
         shares_files: !mesh.has_set(node, &Setting::ShareFiles(false)),
         gossips: mesh.gossips(node),

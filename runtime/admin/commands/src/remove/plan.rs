@@ -127,6 +127,9 @@ mod tests {
     /// A computer with its own ticket, and the owner's ticket that this depends on.
     fn member(node: u8, person: &str, rank: Rank, [own, by_owner]: [u8; 2]) -> MemberFact {
         MemberFact {
+            account: Default::default(),
+            predecessor: None,
+            since: None,
             node: NodeId([node; 32]),
             person: Name::new(person),
             computer: Name::default(),

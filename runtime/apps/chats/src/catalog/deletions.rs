@@ -87,12 +87,12 @@ impl Catalog {
             .iter()
             .chain(id.and_then(|id| self.clock(id)))
             .flat_map(Clock::stamps);
-        Stamp::new(
-            ctx.node(),
-            known
-                .map(|it| it.at.saturating_add(1))
-                .fold(micros(ctx), u64::max),
-        )
+        let at = known.map(|it| it.at.saturating_add(1));
+        let mut stamp = Stamp::new(ctx.node(), at.fold(micros(ctx), u64::max));
+        // A backup lacks later deletions, and the clock may be behind them. None of them covers a
+        // new writer.
+        stamp.writer ^= self.restores;
+        stamp
     }
 
     /// A tombstone is about to be added or changed.

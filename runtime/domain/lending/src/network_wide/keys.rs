@@ -18,6 +18,11 @@ impl NetworkWide {
         network.key_issuers = Some(owners);
     }
 
+    /// Stops accepting a network's keys, or resumes. They can still be listed and revoked.
+    pub fn suspend_keys(&mut self, network: NetworkId, is_suspended: bool) {
+        self.networks.entry(network).or_default().is_suspended = is_suspended;
+    }
+
     /// Sets the network whose keys this computer accepts.
     pub fn set_entry(&mut self, entry: Option<NetworkId>) {
         if std::mem::replace(&mut self.entry, entry) != entry {
@@ -26,7 +31,7 @@ impl NetworkWide {
     }
 
     fn entered(&self) -> Option<&Network> {
-        self.networks.get(&self.entry?)
+        (self.networks.get(&self.entry?)).filter(|it| !it.is_suspended)
     }
 
     /// Whether this computer is an entry, and still lacks that network's records or owners.

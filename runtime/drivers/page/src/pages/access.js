@@ -15,8 +15,7 @@ export const load = () => state.load(null);
  * @param {List | null} list
  * @returns {boolean}
  */
-const needsReview = (list) =>
-  Boolean(list?.restored && list.access.some(({ id }) => !id.startsWith("browser:")));
+const needsReview = (list) => Boolean(list?.restored);
 
 /** @returns {Promise<boolean>} */
 export const isReviewDue = () => question("access").then(needsReview, () => false);
@@ -26,6 +25,7 @@ export const isReviewDue = () => question("access").then(needsReview, () => fals
  * @returns {string}
  */
 function endOf({ until, basis, suspended }) {
+  if (suspended && needsReview(/** @type {List | null} */ (state.value))) return "Suspended until you confirm";
   if (suspended) return "Suspended: its membership has ended or changed";
   if (until) return moment(until / 1000);
   return basis ? `With ${basis}` : "When you revoke it";
@@ -39,7 +39,8 @@ function row(it) {
   const of = `${it.who} (${it.rights})`;
   const revoke = () =>
     askFirst("Revoke this access?", of, "Revoke", () => task("revoke_access", { id: it.id }));
-  const revoking = it.id !== "api-key" && button("Revoke", revoke, { of });
+  // Members and their roles have their own places on the page.
+  const revoking = !/^(api-key|member|ticket|helper|trusted)\b/.test(it.id) && button("Revoke", revoke, { of });
   return [it.id, it.who, it.rights, endOf(it), actions(revoking)];
 }
 
@@ -58,7 +59,7 @@ export function section(isAtTop) {
   const keeping = button("Keep the rest", () => task("keep_access", {}));
   return make("section", { "data-key": "review" }, [
     head("h2", "Check who has access again", keeping),
-    note("A backup does not know what you have revoked since. Revoke it again here.", "hint"),
+    note("A backup does not know what you have revoked since, so this access is suspended. Revoke it again, and remove members again, before you keep the rest.", "hint"),
     rows,
   ]);
 }

@@ -24,6 +24,7 @@ const STATES = {
   online: "Online",
   offline: "Offline",
   isolated: "Paused: auto-gossip is off",
+  suspended: "Suspended until you confirm who has access",
   unlinked: "Has lost the link, and gets no chats. Link it again.",
 };
 const WITH_COPIES = "You can continue any chat while the others are off.";

@@ -13,7 +13,9 @@ use crate::{
     Database, Home, HomeError, KEY_FILE, NodeSigner, State, adopt, left_row, read_key, replace,
 };
 use kernel::Signer;
-use messages::{NetworkId, NodeId};
+use messages::gossip_store::{Setting, setting_row};
+use messages::ports::store::{NO_NETWORK, app_key};
+use messages::{NetworkId, NodeId, Suspended};
 use platform::files;
 use platform::home::{
     ADMINS, APPROVED, CONVERSATIONS, DRAFTS, ENTRIES, IDENTITY, Kind, REPLACED, RESTORED,
@@ -23,6 +25,7 @@ use std::fs;
 use std::io::{BufReader, Read, Seek};
 use std::path::Path;
 
+const MARKER: &[u8] = b"Access is suspended until `mesh-node access keep` confirms it.\n";
 /// No command deletes this key.
 const NOSTR_KEY: &str = "identity/nostr.key";
 /// A home with any of these is used, whatever has become of its database.
@@ -56,10 +59,9 @@ impl<'a> Target<'a> {
         let has_run = || has(STATE) && !State::of(home).is_ok_and(|state| state.boot() == 0);
         let is_used = !has(RESTORING) && (OF_USE.into_iter().any(has) || has_run());
         if !is_used {
-            put(home, RESTORING, b"")?;
-        } else if !has_run() {
-            // Its links come back with its database.
-            put(home, RESTORED, b"")?;
+            put(home, RESTORING, MARKER)?;
+        } else {
+            put(home, RESTORED, MARKER)?;
         }
         let kept = Vec::new();
         Ok(Self {
@@ -109,6 +111,25 @@ fn put(home: &Home, name: &str, content: &[u8]) -> Result<(), HomeError> {
     replace(&path, content).map_err(HomeError::io(&path))
 }
 
+/// Adds the rows of a backup. Its networks are suspended first, so that a crash opens nothing.
+fn merge_suspended(database: &Database, state: &State, node: NodeId) -> Result<(), HomeError> {
+    let suspended = Setting::Suspended(Suspended::All);
+    let networks = state.contents().into_keys().filter(|it| *it != NO_NETWORK);
+    database.commit(&Vec::from_iter(
+        networks.map(|it| setting_row(it, &suspended)),
+    ))?;
+    database.merge(state, node)?;
+    let mark = format!(
+        "{}{}",
+        chats::RESTORE,
+        NodeId(crate::random_bytes().map_err(HomeError::io(Path::new(STATE)))?).short()
+    );
+    database.commit(&[(
+        app_key(chats::CHATS.untyped(), &mark),
+        Some(bytes::Bytes::new()),
+    )])
+}
+
 /// Adds an export to the home of its node. A home that has not been used gets its rules too.
 ///
 /// # Errors
@@ -119,7 +140,7 @@ pub fn import_state(home: &Home, state: &State, node: NodeId) -> Result<Restored
     for (name, content) in rules.filter(|(name, _)| RULE_FILES.contains(&name.as_str())) {
         target.offer(name, content)?;
     }
-    Database::open(home)?.merge(state, node)?;
+    merge_suspended(&Database::open(home)?, state, node)?;
     target.finish(node, Vec::new())
 }
 
@@ -168,7 +189,7 @@ pub fn restore(
             left.extend(contents.joined.then_some(network));
         }
     }
-    database.merge(&state, node)?;
+    merge_suspended(&database, &state, node)?;
     Ok(target.finish(node, left)?)
 }
 
@@ -236,7 +257,7 @@ fn each_entry(
 /// Moves a node's files into a folder below its home, also those in the place of `key_files`. Its
 /// key goes last, so that a move which is cut off continues.
 fn move_aside(home: &Home, node: NodeId, key_files: &[String]) -> Result<(), HomeError> {
-    put(home, RESTORING, b"")?;
+    put(home, RESTORING, MARKER)?;
     let (all, id) = (home.path().join(REPLACED), node.short());
     let mut folders = (1_u32..).map(|number| all.join(format!("{id}-{number}")));
     let folder = folders.find(|it| !it.join(IDENTITY).exists());
