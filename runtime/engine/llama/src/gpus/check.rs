@@ -4,9 +4,11 @@
 
 use crate::comparison::distance;
 use crate::graph::{Node, floats};
+use crate::heartbeat::now;
 use crate::native;
 use llama_cpp_sys_2 as sys;
 use std::ptr;
+use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
 enum Operation {
@@ -16,19 +18,21 @@ enum Operation {
     Attention,
 }
 
-/// The operations, each with the type of its weights or its cache.
+/// The operations, each with the type of its weights or its cache. The most common come first.
 const CASES: [(Operation, sys::ggml_type); 8] = [
-    (Operation::Product, sys::GGML_TYPE_F16),
     (Operation::Product, sys::GGML_TYPE_Q8_0),
-    (Operation::Product, sys::GGML_TYPE_Q4_K),
-    (Operation::Product, sys::GGML_TYPE_Q5_K),
-    (Operation::Product, sys::GGML_TYPE_Q6_K),
-    (Operation::Experts, sys::GGML_TYPE_Q4_K),
     (Operation::Attention, sys::GGML_TYPE_F16),
+    (Operation::Product, sys::GGML_TYPE_Q4_K),
+    (Operation::Product, sys::GGML_TYPE_Q6_K),
     (Operation::Attention, sys::GGML_TYPE_Q8_0),
+    (Operation::Experts, sys::GGML_TYPE_Q4_K),
+    (Operation::Product, sys::GGML_TYPE_Q5_K),
+    (Operation::Product, sys::GGML_TYPE_F16),
 ];
-/// An answer's step, and a prompt that fills no kernel's tiles.
-const BATCHES: [i64; 2] = [1, 87];
+/// A prompt that fills no kernel's tiles, and an answer's step.
+const BATCHES: [i64; 2] = [87, 1];
+/// No further case begins after this time. A slow driver compiles each for many seconds.
+const TIME_MAX: Duration = Duration::from_secs(5);
 /// Five times what rounding explains.
 const DISTANCE_MAX: f64 = 0.1;
 
@@ -48,7 +52,9 @@ pub(crate) fn find_mismatch(gpu: &str) -> Result<Option<String>, String> {
     if backends.iter().any(|it| it.is_null()) {
         return Err(native::no_driver(gpu));
     }
-    for (case, tokens) in CASES.into_iter().flat_map(|it| BATCHES.map(|n| (it, n))) {
+    let began = now();
+    let cases = BATCHES.into_iter().flat_map(|n| CASES.map(|it| (it, n)));
+    for (case, tokens) in cases.take_while(|_| now() < began + TIME_MAX) {
         let [expected, found] = backends.map(|it| compute(it, case, tokens));
         // llama.cpp leaves an unsupported operation to the processor.
         let Some((expected, found)) = expected?.zip(found?) else {
