@@ -99,22 +99,23 @@ fn an_answer_moves_with_its_cache_from_a_processor_to_a_gpu() {
     assert!(fact(&tower, "caches copied") > 0);
 }
 
+fn counts_when_split(owner: &Node, helper: &Node) {
+    out(helper, &["lend-memory", "1GiB"]);
+    wait_until_ready(owner, 2);
+    says(owner, "layers on ");
+    let mut answer = stream(&owner.api, CHAT, &chat(COUNT, true));
+    answer.read_all();
+    assert_eq!((answer.text, answer.errors), (counted(), Vec::new()));
+}
+
 #[test]
-fn a_model_is_split_between_a_gpu_and_a_processor_either_way() {
-    let split = |helper| ["--model", "builtin", "--with", helper];
-    for is_gpu_the_owner in [true, false] {
-        let (owner, helper) = match is_gpu_the_owner {
-            true => pair(&split("laptop"), &[]),
-            false => {
-                let (tower, laptop) = pair(&[], &split("tower"));
-                (laptop, tower)
-            }
-        };
-        out(&helper, &["lend-memory", "1GiB"]);
-        wait_until_ready(&owner, 1);
-        says(&owner, "layers on ");
-        let mut answer = stream(&owner.api, CHAT, &chat(COUNT, true));
-        answer.read_all();
-        assert_eq!((answer.text, answer.errors), (counted(), Vec::new()));
-    }
+fn a_processor_computes_the_first_layers_for_a_gpu() {
+    let (tower, laptop) = pair(&["--model", "builtin", "--with", "laptop"], &[]);
+    counts_when_split(&tower, &laptop);
+}
+
+#[test]
+fn a_gpu_computes_the_first_layers_for_a_processor() {
+    let (tower, laptop) = pair(&[], &["--model", "builtin", "--with", "tower"]);
+    counts_when_split(&laptop, &tower);
 }
