@@ -175,7 +175,14 @@ impl Value {
                     PhoneChange::Removed(id) => phones.all(|it| id.is_some_and(|id| id != it.id)),
                 }
             }
-            Self::Group(group) => disk.splits.group == *group,
+            Self::Group(group) => {
+                // The splitter adds the tenures.
+                let chosen = |it| Group {
+                    tenures: messages::Tenures::default(),
+                    ..it
+                };
+                disk.splits.group.clone().map(chosen) == *group
+            }
             Self::NetworkName(network, name) => {
                 let rows = disk.load(Asker::Roster(*network)).into_iter();
                 let mut choices = rows.filter(|(key, _)| key.table == Table::Choices);

@@ -107,6 +107,10 @@ fn calm_seeds_cover_every_setting() {
     let mut missing = BTreeSet::from_iter(all.into_iter().flat_map(named));
     // Skip read-only requests and commands already covered by the workloads.
     assert!(missing.remove(&("access", "read".to_owned())));
+    // No user chooses these: a restore writes the first, and the gossip store the second.
+    for row in ["suspended", "trustedtenures"] {
+        assert!(missing.remove(&("gossip store", row.to_owned())), "{row}");
+    }
     for command in ["find", "list", "measure", "load", "unload", "offer"] {
         assert!(
             missing.remove(&("library", command.to_owned())),
