@@ -296,6 +296,7 @@ fn an_approved_result_stays_with_those_named_until_the_user_shares_it() {
     let ((tower, ben, laptop), folder) = (household("0"), Folder::new());
     let (tab, carla) = (Tab::of(&laptop), scripted(&home(None, "mac"), "0", &[]));
     out(&tower, &["pause"]);
+    laptop.wait_for_providers(1);
     let first = tab.run(stored(with_shell(&folder, "echo secret")), |_| "once");
     assert_eq!(first["answer"]["by"], "scripted, on ben’s pc");
     out(&carla, &["join", &link(&tower, "carla")]);

@@ -38,7 +38,7 @@ impl NetworkWide {
     #[must_use]
     pub fn lacks_keys(&self) -> bool {
         let is_known = |it: &Network| it.me.is_some() && it.key_issuers.is_some();
-        self.entry.is_some() && !self.entered().is_some_and(is_known)
+        (self.entry).is_some_and(|it| !self.networks.get(&it).is_some_and(is_known))
     }
 
     /// The network-wide keys that this computer accepts.
