@@ -80,9 +80,9 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
                     .zip(end)
                     .is_some_and(|(since, end)| since < end)
             };
+            let replaces = |it: &Membership| it.1 == member.person && member.replaces(&it.2);
             let holds = |it: &Membership| it.2 == member.basis && fact.revoked_at(&it.2).is_none();
-            is_kept =
-                earlier().any(|it| member.replaces(&it.2) || was_seen_before(it) || holds(it));
+            is_kept = earlier().any(|it| replaces(it) || was_seen_before(it) || holds(it));
             held.retain(|(of, ..)| of != network);
         }
         is_valid |= is_kept;
@@ -155,6 +155,7 @@ mod tests {
             ("ben", 3, State::Valid),
             ("ben", 4, State::Valid),
             ("dora", 4, State::Ended),
+            ("dora", 99, State::Ended),
             ("ben", 98, State::Ended),
             ("ben", 2, State::Ended),
         ] {

@@ -381,7 +381,9 @@ fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
     let is_open = |at| mesh.accepting(at) != Accepting::Busy;
     let helps = |at: &NodeIndex| {
         let has_memory = mesh.rules(*at).memory >= Some(STAGE_BYTES);
-        peers.contains(at) && has_memory && mesh.lends(*at) == Some(true)
+        // A new invitation does not restore a helper's role.
+        let is_new = mesh.forgot.contains_key(&mesh.id(*at));
+        peers.contains(at) && !is_new && has_memory && mesh.lends(*at) == Some(true)
     };
     let is_needed = mesh.chosen_helpers(node).iter().any(helps);
     if is_needed && mesh.hold(node) == Some(None) && is_open(node) && !mesh.is_helped(node) {

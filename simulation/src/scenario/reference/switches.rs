@@ -50,7 +50,11 @@ impl Reference {
                 let is_wanted = match sent {
                     Switched::Beacon => before.searches || has_changed,
                     Switched::Standby => before.has_standby || has_changed,
-                    Switched::PrefillHelper => before.shares_prefill || has_changed,
+                    Switched::PrefillHelper => {
+                        // Linked computers help by default.
+                        let linked = before.linked + mesh.chat_figure(node, "computers online");
+                        before.shares_prefill || linked > 0 || has_changed
+                    }
                     Switched::OptInRecord => before.gossips || has_changed,
                     Switched::MagicPacket(mac) => {
                         let mut cards = were_wakeable.iter().map(|it| mesh.world.card(*it));
