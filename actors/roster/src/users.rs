@@ -392,7 +392,10 @@ impl Roster {
             .naming
             .read(&self.node, &self.members, self.choices.title());
         let (mut members, places, is_renamed) = read;
-        self.naming.date(&mut members, step.wall);
+        // A slow clock must not date a sighting before a revocation that is known already.
+        let ends = self.gate.revoked().after(None);
+        let now = ends.fold(step.wall, |now, it| now.max(Wall(it.1.record.stamp.0)));
+        self.naming.date(&mut members, now);
         if is_renamed {
             self.tell_publisher_names(step);
         }
