@@ -223,8 +223,6 @@ pub enum Offer {
     CoOwner,
     /// This member's current role and no more. The new ticket references the one it replaces.
     Replacement(NodeId),
-    /// A replacement whose holder stops using the account of the member who invited it.
-    OwnAccount(NodeId),
 }
 
 /// A network-wide setting.

@@ -347,10 +347,7 @@ impl Progress {
                 offer: match renewal.offer {
                     // Older releases use this for removals, including in rows that they stored.
                     Offer::Usual => Offer::Replacement(renewal.node),
-                    Offer::Controller
-                    | Offer::CoOwner
-                    | Offer::Replacement(_)
-                    | Offer::OwnAccount(_) => renewal.offer,
+                    Offer::Controller | Offer::CoOwner | Offer::Replacement(_) => renewal.offer,
                 },
             },
             (Phase::Offering(ticket), Some(renewal), _) => AdminRequest::Renew {

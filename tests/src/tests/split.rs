@@ -117,7 +117,9 @@ fn an_ended_answer_goes_to_no_new_helper() {
     ben.kill();
     // Narrowing the audience ends the job in the same way.
     drop(answer);
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    until("the job has ended", || {
+        anna.status()["devices"][0]["active"] == 0
+    });
     out(&carla, &["lend-memory", "1GiB"]);
     says(&anna, "layers on carla");
     // Carla took over only after the engine was discarded with the job's passes.
@@ -344,11 +346,9 @@ fn exact_answers_and_their_likelihoods_are_those_of_the_whole_model_whenever_the
             assert_eq!(asked.join().unwrap(), expected);
         }
     });
-    assert!(
-        anna.home
-            .log()
-            .contains("cannot use the helper ben: its engine")
-    );
+    // The faster of the two helps.
+    let log = anna.home.log();
+    assert!(log.contains(": its engine was ended by signal 9"), "{log}");
 }
 
 #[test]
