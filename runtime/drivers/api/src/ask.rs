@@ -87,6 +87,8 @@ pub(crate) struct Ask {
     pub(crate) has_several_prompts: bool,
     /// The schema of an answer without calls. It is checked even if the grammar has no room for it.
     pub(crate) schema_beside_tools: messages::Text,
+    /// The schemas of the arguments of `strict` tools, by the names that a call may have.
+    pub(crate) strict_tools: BTreeMap<String, messages::Text>,
     pub(crate) temperature_e6: u32,
     pub(crate) top_p_e6: u32,
     pub(crate) seed: Option<u64>,
@@ -274,6 +276,7 @@ impl Ask {
             prompts: Vec::new(),
             has_several_prompts: false,
             schema_beside_tools: messages::Text::default(),
+            strict_tools: BTreeMap::new(),
             temperature_e6: millionths(TEMPERATURE),
             top_p_e6: millionths(TOP_P),
             seed: None,
@@ -356,7 +359,7 @@ impl Ask {
         }
         conversation.instruct(offer.instructions);
         (self.tools, self.declared) = (offer.names, offer.declared);
-        self.has_functions = offer.has_functions;
+        (self.has_functions, self.strict_tools) = (offer.has_functions, offer.strict);
         self.ask_about(conversation)
     }
 

@@ -1,12 +1,17 @@
-//! Checks a finished answer against the client's JSON schema. A grammar cannot express all of a
-//! schema, such as `uniqueItems` or `not`, and an upstream server may enforce less still.
+//! Checks a finished answer, or its calls of `strict` tools, against the client's JSON schemas. A
+//! grammar cannot express all of a schema, such as `uniqueItems` or `not`, and an upstream server
+//! may enforce less still.
+
+mod repair;
 
 use crate::ask::Ask;
 use crate::in_progress::Event;
+use crate::parts::{Call, Whole};
 use crate::render::{Answer, Completed, Ending};
 use jsonschema::{Draft, PatternOptions};
 use messages::request_proxy::Failure;
 use messages::{Constraint, EndReason, Label, Text, Wall};
+use repair::repair;
 use serde_json::Value;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,6 +19,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
+
+/// A schema, and the text that must match it. Without a text, only the schema is checked.
+type Case = (Text, Option<String>);
 
 /// Holds back the end of one answer until its text is checked.
 pub(crate) struct SchemaCheck {
@@ -39,10 +47,13 @@ impl SchemaCheck {
                 &ask.schema_beside_tools
             }
         };
-        if schema.is_empty() || ask.options.output == messages::Output::Tokens {
+        let has_none = schema.is_empty() && ask.strict_tools.is_empty();
+        if has_none || ask.options.output == messages::Output::Tokens {
             return Ok(None);
         }
-        check(Arc::clone(threads), schema.clone(), None).await?;
+        if !schema.is_empty() {
+            check(Arc::clone(threads), vec![(schema.clone(), None)]).await?;
+        }
         Ok(Some(Self {
             schema: schema.clone(),
             threads: Arc::clone(threads),
@@ -59,33 +70,40 @@ impl SchemaCheck {
             }
         }
         // The client knows that an answer is incomplete if its own limit has cut it.
-        let is_whole = |it: &Ending| it.reason == EndReason::Stop;
+        let is_whole = |it: &Ending| it.reason == EndReason::Stop && it.stop.is_none();
         let end = events.pop_if(|it| matches!(it, Event::Finished(ending) if is_whole(ending)));
         let Some(Event::Finished(ending)) = end else {
             return;
         };
-        let parts = self.read.take().map(|(ask, text)| {
-            let answer = Answer::new(ask, 0, String::new(), Wall::default());
-            Completed {
-                answer,
-                text,
-                ending,
-            }
-            .parts()
-        });
-        let Some(parts) = parts.filter(|it| it.calls.is_empty()) else {
+        let cases = self.take_cases(ending);
+        if cases.is_empty() {
             return events.push(Event::Finished(ending));
-        };
-        let checked = check(
-            Arc::clone(&self.threads),
-            self.schema.clone(),
-            Some(parts.text),
-        );
+        }
+        let checked = check(Arc::clone(&self.threads), cases);
         self.verdict = Some(Box::pin(async move {
             checked
                 .await
                 .map_or_else(Event::Failed, |()| Event::Finished(ending))
         }));
+    }
+
+    fn take_cases(&mut self, ending: Ending) -> Vec<Case> {
+        let Some((mut ask, text)) = self.read.take() else {
+            return Vec::new();
+        };
+        let strict = std::mem::take(&mut ask.strict_tools);
+        let answer = Answer::new(ask, 0, String::new(), Wall::default());
+        let whole = Completed {
+            answer,
+            text,
+            ending,
+        };
+        let Whole { text, calls, .. } = whole.parts();
+        if calls.is_empty() && !self.schema.is_empty() {
+            return vec![(self.schema.clone(), Some(text))];
+        }
+        let case = |call: Call| Some((strict.get(&call.name)?.clone(), Some(call.arguments)));
+        calls.into_iter().filter_map(case).collect()
     }
 
     /// The answer's last event, or `None` if none is held back.
@@ -99,14 +117,15 @@ impl SchemaCheck {
     }
 }
 
-async fn check(threads: Arc<Semaphore>, schema: Text, text: Option<String>) -> Result<(), Failure> {
+async fn check(threads: Arc<Semaphore>, cases: Vec<Case>) -> Result<(), Failure> {
     let checked = timeout(CHECK_WAIT, async {
         let (turn, (sender, verdict)) = (threads.acquire_owned().await.ok()?, oneshot::channel());
         // References nest as deeply as a schema is long.
         let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
         let started = thread.spawn(move || {
             let _turn = turn;
-            let _ = sender.send(validate(&schema.0, text.as_deref()));
+            let validate = |(schema, text): &Case| validate(&schema.0, text.as_deref());
+            let _ = sender.send(cases.iter().try_for_each(validate));
         });
         started.ok()?;
         verdict.await.ok()
@@ -116,13 +135,15 @@ async fn check(threads: Arc<Semaphore>, schema: Text, text: Option<String>) -> R
 }
 
 fn validate(schema: &[u8], text: Option<&str>) -> Result<(), Failure> {
-    let schema: Value = serde_json::from_slice(schema).map_err(unusable)?;
+    let mut schema: Value = serde_json::from_slice(schema).map_err(unusable)?;
+    repair(&mut schema);
     let share = PATTERNS_BYTES_MAX / patterns_in(&schema).max(1);
     let patterns = PatternOptions::fancy_regex()
         .size_limit(share)
         .dfa_size_limit(share);
     let options = jsonschema::options()
         .offline()
+        .should_validate_formats(false)
         .with_pattern_options(patterns);
     // Generators such as Pydantic 1 write older drafts without saying so.
     let older = |draft| options.clone().with_draft(draft).build(&schema).ok();
@@ -132,7 +153,7 @@ fn validate(schema: &[u8], text: Option<&str>) -> Result<(), Failure> {
                 .or_else(|| older(Draft::Draft4))
                 .ok_or(why)
         })
-        .map_err(|why| unusable(why.masked()))?;
+        .map_err(|why| unusable(format!("{} (at #{})", why.masked(), why.instance_path())))?;
     let Some(text) = text else { return Ok(()) };
     let broken = |why: String| Failure::BreaksSchema(Label::truncated(&why));
     let answer = serde_json::from_str(text).map_err(|_| broken("it is not JSON".to_owned()))?;

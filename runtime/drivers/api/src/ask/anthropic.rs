@@ -231,4 +231,4 @@ pub(super) const KNOWN: &str = known!(
 );
 const BLOCK: &str = "content context id input is_error name source text thinking title tool_name \
     tool_use_id type";
-const TOOL: &str = "defer_loading description input_schema name type";
+const TOOL: &str = "defer_loading description input_schema name strict type";

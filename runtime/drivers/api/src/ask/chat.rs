@@ -35,7 +35,7 @@ pub(super) fn tools<'a>(fields: &Fields<'a>) -> Result<Tools<'a>, ApiError> {
     for tool in &newer {
         let inner = |name| {
             let wanted = format!("a tool must have a `{name}`");
-            let inner = tool.object(name, "description format name parameters")?;
+            let inner = tool.object(name, "description format name parameters strict")?;
             inner.ok_or_else(|| ApiError::value(&tool.path(name), &wanted))
         };
         match tool.string("type")?.as_deref() {
@@ -50,7 +50,7 @@ pub(super) fn tools<'a>(fields: &Fields<'a>) -> Result<Tools<'a>, ApiError> {
         }
     }
     tools.several = fields.flag("parallel_tool_calls")?;
-    for function in list(fields, "functions", "description name parameters")? {
+    for function in list(fields, "functions", "description name parameters strict")? {
         let Ok(tool) = Tool::function(&function, "parameters") else {
             fields.ignore("functions");
             continue;

@@ -49,6 +49,9 @@ pub(super) struct Tool<'a> {
     /// Whether only the result of a search describes it.
     #[serde(skip)]
     pub(super) is_deferred: bool,
+    /// Whether the client relies on its calls matching `parameters`.
+    #[serde(skip)]
+    is_strict: bool,
 }
 
 /// How a client knows a tool that is no plain function.
@@ -65,6 +68,7 @@ pub(crate) struct Declared {
 pub(super) struct Offer {
     pub(super) names: Offered,
     pub(super) declared: BTreeMap<String, Declared>,
+    pub(super) strict: BTreeMap<String, Text>,
     pub(super) instructions: String,
     pub(super) form: Constraint,
     /// The definitions that the instructions leave out.
@@ -107,6 +111,7 @@ impl<'a> Tool<'a> {
             parameters: fields.raw(schema),
             declared: None,
             is_deferred: false,
+            is_strict: fields.lenient("strict", Fields::flag) == Some(true),
         })
     }
 
@@ -278,6 +283,8 @@ impl<'a> Tools<'a> {
             for name in [&tool.name].into_iter().chain(own) {
                 offer.names.push((name.clone(), self.is_callable(tool)));
                 (offer.declared).extend(tool.declared.clone().map(|it| (name.clone(), it)));
+                let schema = tool.parameters.filter(|_| tool.is_strict);
+                (offer.strict).extend(schema.map(|it| (name.clone(), it.get().to_owned().into())));
             }
         }
         offer
@@ -297,6 +304,6 @@ fn flat<'a>(tool: &Fields<'a>) -> Result<Option<Tool<'a>>, ApiError> {
     }
 }
 
-const FLAT: &str = "description format name parameters tools type";
+const FLAT: &str = "description format name parameters strict tools type";
 const CUSTOM: &str =
     r#"{"type":"object","properties":{"input":{"type":"string"}},"required":["input"]}"#;

@@ -61,3 +61,70 @@ async fn a_costly_or_remote_schema_is_answered_or_refused_at_once() {
         assert_eq!(answered.status(), status, "{}", answered.json());
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_strict_tool_gets_only_arguments_that_match_its_schema() {
+    let stage = Stage::new().await;
+    let parameters = json!({ "properties": { "ids": { "uniqueItems": true } } });
+    for (ids, strict, status) in [("1,2", true, 200), ("1,1", true, 502), ("1,1", false, 200)] {
+        let call = format!(r#"{{"name": "get", "arguments": {{"ids": [{ids}]}}}}"#);
+        let mut body = script(&format!("say <tool_call>{call}</tool_call>"));
+        let function = json!({ "name": "get", "parameters": parameters, "strict": strict });
+        body["tools"] = json!([{ "type": "function", "function": function }]);
+        let answered = stage.chat(&body).await;
+        assert_eq!(answered.status(), status, "{}", answered.json());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schema_is_checked_beside_tools_that_leave_the_grammar_no_room() {
+    let stage = Stage::new().await;
+    let mut body = asking("[1,1]", &json!({ "uniqueItems": true }));
+    let parameters = json!({ "description": "a".repeat(messages::limits::FORM_BYTES_MAX - 50) });
+    let function = json!({ "name": "get", "parameters": parameters });
+    body["tools"] = json!([{ "type": "function", "function": function }]);
+    let refused = stage.chat(&body).await.json();
+    assert_eq!(refused["error"]["code"], "schema_mismatch", "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_that_the_clients_stop_has_cut_is_not_checked() {
+    let stage = Stage::new().await;
+    let mut body = asking("[1,|2]", &json!({ "uniqueItems": true }));
+    body["stop"] = ",".into();
+    let answered = stage.chat(&body).await.json();
+    assert_eq!(answered["choices"][0]["message"]["content"], "[1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schema_as_apps_write_it_is_enforced() {
+    let stage = Stage::new().await;
+    let named = |name: &str| {
+        let reference = format!("#/$defs/{name}");
+        json!({ "$ref": reference, "$defs": { name: { "const": 1 } } })
+    };
+    let draft = "http://json-schema.org/draft-07/schema#";
+    let described = json!({ "description": { "const": null, "title": null, "required": true } });
+    for (schema, right, wrong) in [
+        (json!({ "pattern": r"^[\w-.]\d-$" }), r#""-1-""#, r#""+1-""#),
+        (json!({ "pattern": r"^[\w-\.]$" }), r#"".""#, r#""+""#),
+        (named("Größe"), "1", "2"),
+        (named("Page[Item]"), "1", "2"),
+        (json!({ "required": ["a", "a"] }), r#"{"a":1}"#, "{}"),
+        (
+            json!({ "properties": described, "required": null }),
+            r#"{"description":null}"#,
+            r#"{"description":1}"#,
+        ),
+        (
+            json!({ "$schema": draft, "format": "date", "type": "string" }),
+            r#""today""#,
+            "1",
+        ),
+    ] {
+        for (answer, status) in [(right, 200), (wrong, 502)] {
+            let answered = stage.chat(&asking(answer, &schema)).await;
+            assert_eq!(answered.status(), status, "{schema}: {}", answered.json());
+        }
+    }
+}
