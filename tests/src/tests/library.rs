@@ -347,3 +347,21 @@ fn the_hubs_cache_gives_the_revision_that_main_names() {
         );
     }
 }
+
+#[test]
+fn a_loaded_model_of_the_hubs_cache_follows_main_at_the_next_start() {
+    let (home, cache) = (Folder::new(), Folder::new());
+    let old = put(&cache, "models--anna--Tiny/snapshots/aa/Tiny.gguf", 1);
+    let new = put(&cache, "models--anna--Tiny/snapshots/bb/Tiny.gguf", 2);
+    let mut node = serve(&home, &[]);
+    crate::out(&node, &["models", "load", &old]);
+    node.kill();
+    fs::create_dir(cache.path().join("models--anna--Tiny/refs")).unwrap();
+    fs::write(cache.path().join("models--anna--Tiny/refs/main"), "bb\n").unwrap();
+    let node = serve(&home, &[]);
+    until("it answers", || ask(&node, "Tiny").status == 200);
+    assert!(crate::out(&node, &["show", "Tiny"]).contains(&new));
+    crate::out(&node, &["models", "unload", "Tiny"]);
+    let served = fs::read_to_string(home.path().join("served")).unwrap_or_default();
+    assert!(!served.contains("Tiny"), "{served}");
+}

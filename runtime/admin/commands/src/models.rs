@@ -85,7 +85,9 @@ impl Client {
         let references = match self.known_models() {
             Some(known) => known.into_iter().map(|it| it.reference).collect(),
             None => {
-                let mut all = served::read(&self.home).unwrap_or_default();
+                let stored = served::read(&self.home).into_iter().flatten();
+                let current = |it: String| models::files::at_main_revision(&it).unwrap_or(it);
+                let mut all = Vec::from_iter(stored.map(current));
                 all.extend(self.config.iter().flat_map(|config| config.models()));
                 all
             }

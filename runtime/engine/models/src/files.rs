@@ -25,6 +25,7 @@ mod digests;
 pub mod draft;
 mod find;
 mod ollama;
+mod open;
 pub(crate) mod projector;
 mod speakers;
 mod stamp;
@@ -33,10 +34,11 @@ mod tests;
 
 pub use companions::{is_companion, is_draft, is_mtp_file};
 pub use draft::is_named_after;
+pub use find::{at_main_revision, downloads_folder, home_files};
 pub use find::{downloads, in_home, locate, real_path, repo_of};
-pub use find::{downloads_folder, home_files};
 pub use ollama::with_advice_for_ollama;
 pub use ollama::{Modelfile, OllamaManifest};
+pub use open::OpenFiles;
 pub use speakers::SpeakerModel;
 pub use speakers::{SPEAKERS_FILE, SPEAKERS_FOLDER, speaker_model};
 pub use stamp::Stamp;
@@ -308,23 +310,18 @@ impl ModelFile {
         Ok(())
     }
 
-    /// The files that exist but differ from what was hashed, with their old and new stamps.
-    pub fn changes(&self) -> impl Iterator<Item = (&PathBuf, [Stamp; 2])> {
+    /// The new stamps of the files that exist but differ from what was hashed.
+    pub fn changes(&self) -> impl Iterator<Item = Stamp> {
         let projector = self.projector.iter().map(|it| (&it.path, &it.stamp));
         let all = self.parts.iter().zip(&self.stamps).chain(projector);
-        let all = all.filter_map(|(path, old)| Some((path, [*old, Stamp::of(path).ok()?])));
-        all.filter(|(_, [old, new])| old != new)
+        all.filter_map(|(path, old)| Stamp::of(path).ok().filter(|new| new != old))
     }
 
-    /// Checks that a running process still has the weights that were hashed. It keeps those of a
-    /// file that was deleted, moved or replaced by another one, but not of one that was written to.
-    pub fn not_overwritten(&self) -> Result<(), String> {
-        let written = self
-            .changes()
-            .find(|(_, [old, new])| old.is_overwritten_as(new));
-        written.map_or(Ok(()), |(path, _)| {
-            Err(format!("{} has changed", path.display()))
-        })
+    /// Opens its files. Check afterwards that they are [unchanged](Self::unchanged).
+    #[must_use]
+    pub fn open(&self) -> OpenFiles {
+        let projector = self.projector.iter().map(|it| &it.path);
+        OpenFiles::new(self.parts.iter().chain(projector))
     }
 
     /// Reads the layer layout, if the model can be split.

@@ -3,7 +3,9 @@
 use super::failure::Failed;
 use messages::ports::processes::Cause;
 use models::ModelFile;
-use std::sync::Arc;
+use models::files::OpenFiles;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
@@ -13,14 +15,15 @@ const CHECK_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct FileGuard {
-    file: Arc<ModelFile>,
+    /// The first check opens its files.
+    model: Arc<(ModelFile, OnceLock<OpenFiles>)>,
     late: Option<JoinHandle<Result<(), String>>>,
 }
 
 impl FileGuard {
     pub(super) fn new(file: ModelFile) -> Self {
         Self {
-            file: Arc::new(file),
+            model: Arc::new((file, OnceLock::new())),
             late: None,
         }
     }
@@ -30,13 +33,17 @@ impl FileGuard {
         if self.late.as_ref().is_some_and(|it| !it.is_finished()) {
             return Ok(());
         }
-        let file = Arc::clone(&self.file);
-        let check = self
-            .late
-            .insert(spawn_blocking(move || file.not_overwritten()));
+        let model = Arc::clone(&self.model);
+        let check = move || not_overwritten(model.1.get_or_init(|| model.0.open()));
+        let check = self.late.insert(spawn_blocking(check));
         match timeout(CHECK_WAIT, check).await {
             Ok(Ok(Err(why))) => Err(Failed::new(Cause::Unservable, why)),
             Ok(_) | Err(_) => Ok(()),
         }
     }
+}
+
+pub(crate) fn not_overwritten(files: &OpenFiles) -> Result<(), String> {
+    let changed = |path: &Path| Err(format!("{} has changed", path.display()));
+    files.overwritten().map_or(Ok(()), changed)
 }

@@ -124,10 +124,14 @@ impl Session {
         }
         let launch = Launch::new(&config, &start, self.assignment.disk_cache.bytes_max());
         let had_gpus = launch.as_ref().is_ok_and(|it| !it.setup.gpus.is_empty());
-        let guard = launch
+        let mut guard = launch
             .as_ref()
             .ok()
             .map(|it| FileGuard::new(it.file.clone()));
+        if let Some(guard) = &mut guard {
+            // Nothing has changed yet, but this opens the files.
+            let _ = guard.check().await;
+        }
         let had_draft = launch.as_ref().is_ok_and(|it| it.model.draft.is_some());
         let Err(mut failed) = match (launch, &config.split) {
             (Err(failed), _) => Err(failed),

@@ -4,6 +4,7 @@ use super::files::{self, Incoming, Source};
 use super::process::{StageProcess, speed};
 use super::runner::{Processes, Stages};
 use super::{Computer, blocking};
+use crate::driver::file_guard::not_overwritten;
 use messages::NodeId;
 use messages::ports::stage_runner::{Operation, Outcome};
 use messages::splitter::{Computed, Pass};
@@ -28,7 +29,7 @@ pub(super) struct Loan {
     incoming: Option<Incoming>,
     source: Option<Source>,
     /// This computer's own copy of the model, if the stage is read from that.
-    own: Option<Arc<ModelFile>>,
+    own: Option<Own>,
     table: Option<Table>,
     /// Bytes of the row of one token.
     row_bytes: usize,
@@ -125,7 +126,7 @@ impl Loan {
                 let _running = self.stages.calls.count();
                 let computed = self.compute(call).await?;
                 if let Some(own) = self.own.clone() {
-                    blocking(move || own.not_overwritten()).await?;
+                    blocking(move || not_overwritten(&own.1)).await?;
                 }
                 self.stages.last_call.send_replace(Some(Instant::now()));
                 Outcome::Computed(computed)
@@ -180,7 +181,7 @@ impl Loan {
         let loading = StageProcess::load(&self.computer, source, stage, state_cache, self.count());
         let (process, digest) = loading.await?;
         if let Some(own) = self.own.clone() {
-            blocking(move || own.unchanged()).await?;
+            blocking(move || own.0.unchanged()).await?;
         }
         self.process = Some(process);
         // The model's name comes from a member. The log has names in place of ids.
@@ -213,12 +214,14 @@ impl Loan {
     }
 }
 
+type Own = Arc<(ModelFile, models::files::OpenFiles)>;
+
 /// The stage from an earlier fetch, or from this node's own files of the model.
 fn find(
     stages: &Stages,
     asker: &Asker,
     stage: Stage,
-) -> Result<(Option<Source>, Option<Arc<ModelFile>>), String> {
+) -> Result<(Option<Source>, Option<Own>), String> {
     let name = asker.file_name(stage);
     let path = files::path(&stages.home, &name);
     if files::has(&path, stage.bytes) {
@@ -229,7 +232,8 @@ fn find(
     };
     let (view, files) = (model.layout()?.stage(stage.span)?, model.parts.clone());
     let source = Source { view, files }.readable(&stages.home, &name)?;
-    Ok((Some(source), Some(Arc::new(model))))
+    let open = model.open();
+    Ok((Some(source), Some(Arc::new((model, open)))))
 }
 
 /// A served model with the id that is asked for, or one in the home that has the name too.

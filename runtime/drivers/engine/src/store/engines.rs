@@ -224,7 +224,7 @@ impl Engines {
     /// The new stamps of each entry whose files exist, but have changed. A disk may hang.
     pub(super) fn overwritten(&self) -> BTreeMap<String, Vec<Stamp>> {
         let files = self.planned.locked().files.clone().into_iter();
-        let all = files.map(|(it, file)| (it, Vec::from_iter(file.changes().map(|it| it.1[1]))));
+        let all = files.map(|(it, file)| (it, Vec::from_iter(file.changes())));
         all.filter(|(_, stamps)| !stamps.is_empty()).collect()
     }
 

@@ -3,7 +3,7 @@
 use host::Locked;
 use messages::library::{Entry, FailedModel, Inventory, ModelInfo};
 use messages::limits::MODELS_MAX;
-use models::files::{downloads_folder, home_files};
+use models::files::{at_main_revision, downloads_folder, home_files};
 use models::{BUILTIN, Checked, ModelFile, Surveyed, real_path, repo_of, survey};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -69,7 +69,9 @@ impl Files {
     /// It digests only as much as takes a moment, and leaves the rest to the library.
     pub(crate) fn first_inventory(&self, named: &[String], served: &[String]) -> FirstInventory {
         let added = served.iter().filter(|line| !named.contains(line));
-        let surveyed = (named.iter().chain(added)).map(|it| (it, survey(it, &self.home)));
+        let added = added.map(|it| (it, at_main_revision(it)));
+        let all = named.iter().map(|it| (it, None)).chain(added);
+        let surveyed = all.map(|(it, main)| (it, survey(main.as_ref().unwrap_or(it), &self.home)));
         let surveyed: Vec<_> = surveyed.collect();
         let models = surveyed.iter().filter_map(|(_, it)| it.as_ref().ok());
         let mut first = FirstInventory {

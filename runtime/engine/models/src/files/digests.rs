@@ -42,7 +42,6 @@ impl Row {
                 length,
                 modified,
                 changed: next()?.parse().ok()?,
-                ..Stamp::default()
             },
             path: next()?.into(),
         })

@@ -152,6 +152,19 @@ pub(super) fn named(reference: &str) -> Option<(&str, &str)> {
     named.filter(|(name, path)| is_name(name) && Path::new(path).is_absolute())
 }
 
+/// The same reference to a file in Hugging Face's cache, in the revision that `refs/main` names.
+#[must_use]
+pub fn at_main_revision(reference: &str) -> Option<String> {
+    let path = named(reference).map_or(reference, |it| it.1);
+    let is_revision = |it: &&Path| it.parent().is_some_and(|it| it.ends_with("snapshots"));
+    let revision = Path::new(path).ancestors().find(is_revision)?;
+    let main = fs::read_to_string(revision.parent()?.with_file_name("refs").join("main")).ok()?;
+    let within = Path::new(path).strip_prefix(revision).ok()?;
+    let current = Some(revision.with_file_name(main.trim()).join(within));
+    let name = reference.strip_suffix(path)?;
+    (current.filter(|it| it.is_file())).map(|it| format!("{name}{}", it.display()))
+}
+
 /// Whether a model name is safe to use in any request.
 fn is_name(name: &str) -> bool {
     let is_plain = |c: char| !c.is_control() && !c.is_whitespace();
