@@ -167,6 +167,17 @@ fn model_leaves_gpu_that_crashes_until_it_is_unloaded() {
 }
 
 #[test]
+fn model_that_crashes_the_processor_too_returns_to_its_gpu() {
+    let mut rig = Rig::ready(&[4], &[]);
+    for (fault, is_on_processor) in [(gpu_fault(true), true), (None, false)] {
+        rig.gpu_fault = fault;
+        rig.exit(0, Cause::Crashed);
+        assert_eq!(rig.model(0).history.gpu_fault.is_some(), is_on_processor);
+        rig.run();
+    }
+}
+
+#[test]
 fn gpu_that_was_reset_gets_a_second_chance() {
     let mut rig = Rig::ready(&[4, 4], &[]);
     rig.gpu_fault = gpu_fault(false);

@@ -118,15 +118,8 @@ pub(super) fn attends_with(place: usize, kind: CacheType, heads: Heads) -> bool 
     else {
         return false;
     };
-    let params = sys::ggml_init_params {
-        mem_size: 64 << 10,
-        mem_buffer: ptr::null_mut(),
-        no_alloc: true,
-    };
-    // SAFETY: the tensors have no data, their shapes satisfy the operation's assertions, and their
-    // context is freed after the last use. ggml aborts if allocation fails.
-    unsafe {
-        let context = sys::ggml_init(params);
+    // SAFETY: the tensors have no data, and their shapes satisfy the operation's assertions.
+    with_small_context(|context| unsafe {
         let tensor = |kind, columns, rows| sys::ggml_new_tensor_2d(context, kind, columns, rows);
         let group = group.max(1).into();
         let query = sys::ggml_new_tensor_3d(context, sys::GGML_TYPE_F32, key.into(), 1, group);
@@ -136,9 +129,23 @@ pub(super) fn attends_with(place: usize, kind: CacheType, heads: Heads) -> bool 
         );
         let mask = tensor(sys::GGML_TYPE_F16, CELLS, 1);
         let attention = sys::ggml_flash_attn_ext(context, query, keys, values, mask, 1.0, 0.0, 0.0);
-        let is_supported = sys::ggml_backend_dev_supports_op(device, attention);
+        sys::ggml_backend_dev_supports_op(device, attention)
+    })
+}
+
+/// Lends a context with room for the descriptions of a few tensors and their graph.
+pub(super) fn with_small_context<T>(work: impl FnOnce(*mut sys::ggml_context) -> T) -> T {
+    let params = sys::ggml_init_params {
+        mem_size: 64 << 10,
+        mem_buffer: ptr::null_mut(),
+        no_alloc: true,
+    };
+    // SAFETY: ggml aborts if it cannot allocate the context, which is freed after its last use.
+    unsafe {
+        let context = sys::ggml_init(params);
+        let result = work(context);
         sys::ggml_free(context);
-        is_supported
+        result
     }
 }
 

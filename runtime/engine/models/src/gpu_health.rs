@@ -79,7 +79,10 @@ impl GpuUse<'_> {
             Ok(_) => return Err("the engine sent an unexpected reply".to_owned()),
             Err(it) => match fault_of(it.ending, &it.last_line) {
                 Some(fault) if fault.is_lasting => Err(fault.why.to_string()),
-                _ if it.is_late() => Err("it does not respond".to_owned()),
+                // Its driver may have been compiling, and have kept the result.
+                _ if it.is_late() && self.record("late").repeats() => {
+                    Err("it does not respond".to_owned())
+                }
                 // The next start tries again.
                 Some(_) | None => return Err(it.into()),
             },
@@ -115,6 +118,13 @@ impl GpuRecord {
         if why != self.failure() {
             self.write(why.map(Err));
         }
+    }
+
+    /// Notes an event, and returns whether it has happened before.
+    fn repeats(&self) -> bool {
+        let is_repeated = self.read().is_some();
+        self.write(Some(Ok(())));
+        is_repeated
     }
 
     fn read(&self) -> Option<Verdict> {
@@ -172,6 +182,8 @@ mod tests {
         for ending in [Ending::Signal(15), Ending::Killed, Ending::Code(1)] {
             assert_eq!(lasts(ending, ""), None);
         }
+        #[cfg(unix)]
+        assert_eq!(lasts(Ending::Signal(libc::SIGBUS), ""), None);
     }
 
     #[cfg(unix)]

@@ -31,8 +31,9 @@ const CASES: [(Operation, sys::ggml_type); 8] = [
 ];
 /// A prompt that fills no kernel's tiles, and an answer's step.
 const BATCHES: [i64; 2] = [87, 1];
-/// No further case begins after this time. A slow driver compiles each for many seconds.
-const TIME_MAX: Duration = Duration::from_secs(5);
+/// The check ends after a case that takes longer. Only a driver that emulates a GPU compiles so
+/// slowly, and it would need minutes for the rest.
+const CASE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Five times what rounding explains.
 const DISTANCE_MAX: f64 = 0.1;
 
@@ -52,9 +53,10 @@ pub(crate) fn find_mismatch(gpu: &str) -> Result<Option<String>, String> {
     if backends.iter().any(|it| it.is_null()) {
         return Err(native::no_driver(gpu));
     }
-    let began = now();
+    let mut began = now();
+    let is_quick = |_: &_| std::mem::replace(&mut began, now()).elapsed() < CASE_TIME_MAX;
     let cases = BATCHES.into_iter().flat_map(|n| CASES.map(|it| (it, n)));
-    for (case, tokens) in cases.take_while(|_| now() < began + TIME_MAX) {
+    for (case, tokens) in cases.take_while(is_quick) {
         let [expected, found] = backends.map(|it| compute(it, case, tokens));
         // llama.cpp leaves an unsupported operation to the processor.
         let Some((expected, found)) = expected?.zip(found?) else {
@@ -81,15 +83,8 @@ fn compute(
     (operation, kind): (Operation, sys::ggml_type),
     tokens: i64,
 ) -> Result<Option<Vec<f32>>, String> {
-    let params = sys::ggml_init_params {
-        mem_size: 64 << 10,
-        mem_buffer: ptr::null_mut(),
-        no_alloc: true,
-    };
-    // SAFETY: the context has room for this graph, and is freed after its last use. ggml aborts if
-    // it cannot allocate a context.
-    unsafe {
-        let context = sys::ggml_init(params);
+    // SAFETY: the context has room for this graph, and the buffer is freed after its last use.
+    native::with_small_context(|context| unsafe {
         let result = build(context, operation, kind, tokens);
         let graph = sys::ggml_new_graph_custom(context, 16, false);
         sys::ggml_build_forward_expand(graph, result);
@@ -109,9 +104,8 @@ fn compute(
             Ok(None)
         };
         sys::ggml_backend_buffer_free(buffer);
-        sys::ggml_free(context);
         numbers
-    }
+    })
 }
 
 /// The result has one row per token, or several in a row.

@@ -215,21 +215,18 @@ impl Model {
         let (all, skipped) = (layout.layers, after.map_or(0, |it| it.0.layers));
         let each = begin.elapsed() / (until.unwrap_or(all) - skipped).max(1);
         let time = |layers: u32| Micros(u64::try_from((each * layers).as_micros()).unwrap_or(0));
-        let verdict = unverified.map(|(head, theirs)| {
+        let is_faulty = unverified.is_some_and(|(head, theirs)| {
             let own = std::mem::take(&mut results);
-            layout
-                .agree([&own, theirs], head.layers, tokens)
-                .then_some(head)
+            let agrees = layout.agree([&own, theirs], head.layers, tokens);
+            !self.origins.judge(head, agrees)
         });
         match until {
             // A helper's hidden states are incomplete, so no drafter may see them.
             Some(_) => (jobs[0].read, jobs[0].served) = (start + tokens, turn),
             None => self.took(jobs, &parts, &[], turn),
         }
-        match verdict {
-            Some(Some(head)) => self.origins.verify(head),
-            Some(None) => return Ok(None),
-            None => {}
+        if is_faulty {
+            return Ok(None);
         }
         let batch = Batch {
             start: narrow(start),

@@ -470,7 +470,9 @@ const WITHOUT_GPUS: [(&str, &str); 2] = [
     ("GGML_METAL_DEVICES", "0"),
 ];
 /// Variables that set the drivers' kernel cache directories.
-const CACHE_FOLDERS: [&str; 3] = [
+const CACHE_FOLDERS: [&str; 4] = [
+    // Some builds of Mesa back a GPU's memory with files there, and crash if they cannot.
+    "XDG_RUNTIME_DIR",
     "XDG_CACHE_HOME",
     "CUDA_CACHE_PATH",
     "__GL_SHADER_DISK_CACHE_PATH",

@@ -9,6 +9,8 @@ pub(crate) struct Origins {
     own: u64,
     /// Results that agreed with this computer's, oldest first.
     verified: VecDeque<Head>,
+    /// Origins that have disagreed. A faulty back end may well be right for another batch.
+    faulty: VecDeque<u64>,
 }
 
 impl Origins {
@@ -16,6 +18,7 @@ impl Origins {
         Self {
             own: Digest::of("mesh-node origin", &[build.as_bytes()]).short(),
             verified: VecDeque::new(),
+            faulty: VecDeque::new(),
         }
     }
 
@@ -34,12 +37,39 @@ impl Origins {
         head.origin == self.own || self.verified.iter().any(covers)
     }
 
-    pub(super) fn verify(&mut self, head: Head) {
-        if self.verified.len() == VERIFIED_MAX {
-            self.verified.pop_front();
+    /// Takes the result of a comparison. Returns whether the origin is trusted now.
+    pub(super) fn judge(&mut self, head: Head, agrees: bool) -> bool {
+        if self.faulty.contains(&head.origin) {
+            return false;
         }
-        self.verified.push_back(head);
+        if agrees {
+            remember(&mut self.verified, head);
+        } else {
+            self.verified.retain(|it| it.origin != head.origin);
+            remember(&mut self.faulty, head.origin);
+        }
+        agrees
     }
 }
 
-const VERIFIED_MAX: usize = 64;
+fn remember<T>(all: &mut VecDeque<T>, new: T) {
+    if all.len() == REMEMBERED_MAX {
+        all.pop_front();
+    }
+    all.push_back(new);
+}
+
+const REMEMBERED_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn origin_that_has_disagreed_is_never_trusted_again() {
+        let (mut origins, head) = (Origins::new("own"), |layers| Head { layers, origin: 7 });
+        assert!(origins.judge(head(2), true) && origins.trusts(head(1)));
+        assert!(!origins.judge(head(3), false) && !origins.judge(head(2), true));
+        assert!(!origins.trusts(head(1)));
+    }
+}
