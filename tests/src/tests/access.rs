@@ -212,6 +212,15 @@ fn a_restore_suspends_members_and_keys_until_its_user_confirms_them() {
 }
 
 #[test]
+fn the_marker_of_a_released_restore_suspends_nothing() {
+    let home = Folder::new();
+    let key = out(&home, &["keys", "new", "--name", "editor"]);
+    std::fs::write(home.path().join("restored"), "").unwrap();
+    let node = scripted(&home, "0", &[]);
+    assert_eq!(Client::new(&node.api, &key).ask(1).status, 200);
+}
+
+#[test]
 fn a_sync_with_an_owner_ends_the_suspension_of_members_but_not_of_keys() {
     let tower = Node::serve(&super::household::home(Some("anna"), "tower"), &[]);
     out(&tower, &["network", "set", "name", "Home"]);

@@ -1,6 +1,6 @@
 //! A person's chats on that person's computers, and on nobody else's.
 
-use super::household::{anna, joined, link, power_cut};
+use super::household::{anna, ask, joined, link, power_cut, wait_for_refusal};
 use super::rules::Client;
 use crate::{Node, json_of, out, refused_with, until};
 use serde_json::{Value, json};
@@ -321,4 +321,33 @@ fn a_deleted_chat_stays_deleted_when_its_file_is_put_back_without_a_link() {
         assert_eq!(page.send("PUT", &route, &body(&["new"])).status, 200);
         assert_eq!(listed(&tower)[0]["title"], "new");
     }
+}
+
+#[test]
+fn a_new_invitation_ends_a_link_and_a_new_link_holds_on_a_computer_that_was_off() {
+    let tower = anna();
+    let mut desk = joined("desk", &link(&tower, "anna"));
+    let laptop = joined("laptop", &link(&tower, "ben"));
+    let links = |node: &Node| {
+        let access = json_of(node, &["access"]).to_string();
+        access.contains(&format!("link:{}", laptop.id))
+    };
+    link_chats(&tower, &desk);
+    link_chats(&tower, &laptop);
+    desk.wait_for_peers(2);
+    until("the desk knows the link", || links(&desk));
+    let start = power_cut(&mut desk);
+    out(&tower, &["remove", "ben"]);
+    wait_for_refusal(&laptop);
+    out(&laptop, &["join", &link(&tower, "ben")]);
+    until("it is served", || ask(&laptop).status == 200);
+    assert!(!links(&tower));
+
+    link_chats(&tower, &laptop);
+    let desk = start();
+    desk.wait_for_peers(2);
+    let stored = Client::page(&desk).store("/console", 2, SECRET);
+    assert_eq!(stored.status, 200);
+    until("the laptop lists it", || listed(&laptop).len() == 1);
+    assert!(links(&tower) && links(&desk));
 }

@@ -13,7 +13,8 @@ use std::path::Path;
 
 const REVIEW: &str = "A backup does not know what you have revoked since, so this access is \
                       suspended. Revoke what should not come back with `mesh-node access revoke \
-                      ID`, then confirm the rest with `mesh-node access keep`.";
+                      ID`, then confirm the rest with `mesh-node access keep`. Your own requests \
+                      may go to any listed member meanwhile.";
 
 pub(super) fn run(home: &Path, command: Option<AccessCommand>) -> Result<Output> {
     let client = client(home);

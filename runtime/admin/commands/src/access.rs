@@ -11,7 +11,7 @@ use management::Admins;
 use messages::access::{self, Binding, Clients, Grants, Right, Row, Table};
 use messages::gossip_store::{AdminRequest, Setting, setting_row};
 use messages::lending::KeyKind;
-use messages::{Names, NodeId, Suspended};
+use messages::{Names, NodeId, SharedKey, Suspended};
 use platform::home::{RESTORED, STATE, VISITORS, is_restored};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -168,6 +168,9 @@ impl Client {
             .keys
             .clone()
             .map_or_else(|| self.rules().map(|it| it.rules.named_keys()), Ok)?;
+        // A network's keys are suspended with its records.
+        let shared = keys.iter().filter(|it| SharedKey::is_id(it.0, it.1.digest));
+        let shared = Vec::from_iter(shared.map(|it| format!("key:{}", it.0)));
         let keys = keys.iter().map(|(name, key)| {
             row(
                 format!("key:{name}"),
@@ -205,7 +208,7 @@ impl Client {
             };
             let stored = stored?;
             rows.retain(|it| stored.iter().all(|of| of.id != it.id));
-            rows.iter_mut().for_each(|it| it.suspended = true);
+            (rows.iter_mut()).for_each(|it| it.suspended = !shared.contains(&it.id));
             rows.extend(stored);
         }
         rows.extend(client_rows(&table.clients));
@@ -232,8 +235,8 @@ impl Client {
             ));
         };
         let is_unsaved = match (id.split_once(':').unwrap_or((id, "")), node_of(id)) {
-            (("key", name), _) => return self.revoke_key(name),
-            (("member" | "ticket" | "helper" | "trusted", _), _) => {
+            (("key", name), _) if basis.is_empty() => return self.revoke_key(name),
+            (("key" | "member" | "ticket" | "helper" | "trusted", _), _) => {
                 return Err(Error::Refused(format!(
                     "Start mesh-node, and end this with {basis}."
                 )));

@@ -76,7 +76,10 @@ impl Client {
             (rules.key_kinds).extend((kind != KeyKind::Standard).then(|| (name.clone(), kind)));
             Ok(())
         })?;
-        Ok(Outcome::done().unsaved(edited.is_unsaved))
+        let warning = platform::home::is_restored(&self.home).then(|| {
+            "After a restore, keys work only once you have run `mesh-node access keep`.".to_owned()
+        });
+        Ok(Outcome::done().unsaved(edited.is_unsaved).warn(warning))
     }
 
     /// Adds a key that every entry of a network accepts, and returns its id.

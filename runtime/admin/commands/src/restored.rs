@@ -97,7 +97,7 @@ impl Stored {
                 format!("key:{id}"),
                 &format!("The network's key {id}"),
                 "models",
-                "",
+                "`mesh-node keys revoke`",
             )
         };
         members

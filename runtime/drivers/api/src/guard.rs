@@ -163,6 +163,7 @@ pub(crate) fn key(at: &Listener, request: &Request) -> Result<(), ApiError> {
             "This link has expired or is incomplete. Open the whole link, or ask for a new one."
         }
         (_, Caller::Unknown) => match given(request.headers()) {
+            Some(_) if front.config().node.is_restored() => SUSPENDED,
             Some(_) => "This is not the API key of this computer.",
             None => "This computer requires its API key. Send it as `Authorization: Bearer KEY`.",
         },
@@ -200,10 +201,7 @@ fn without_key_file(at: &Listener, request: &Request) -> Result<(), ApiError> {
     if given(request.headers()).is_some_and(|given| given.starts_with(Key::PREFIX)) {
         return Err(unknown_key(
             match at.gate.front.config().node.is_restored() {
-                true => {
-                    "This computer was restored from a backup. Its keys are suspended until its \
-                     owner runs `mesh-node access keep`."
-                }
+                true => SUSPENDED,
                 false => "This API key was revoked, or belongs to another computer.",
             },
         ));
@@ -369,6 +367,8 @@ pub(crate) async fn share(State(at): State<Listener>, request: Request, next: Ne
     response
 }
 
+const SUSPENDED: &str = "This computer was restored from a backup. Its keys are suspended until \
+                         its owner runs `mesh-node access keep`.";
 const API_KEY: &str = "x-api-key";
 /// The key file's key may be guessable, so one request gets few tries.
 const KEYS_MAX: usize = 4;

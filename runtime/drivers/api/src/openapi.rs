@@ -105,6 +105,12 @@ impl Api {
         self.describe(|it| it.query.push(name))
     }
 
+    /// Its handler requires a login or the API key, although the port is open to clients.
+    #[must_use]
+    pub fn for_owner(self) -> Self {
+        self.describe(|it| it.access = Some("owner"))
+    }
+
     /// It takes this JSON body.
     #[must_use]
     pub fn body<T: JsonSchema>(self) -> Self {

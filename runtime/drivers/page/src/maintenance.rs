@@ -136,7 +136,7 @@ pub(crate) fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
     if is_in && guard::is_direct_browser(parts) {
         return Ok(());
     }
-    let message = "This works only in a browser on the computer that runs mesh-node.";
+    let message = "This works only in a browser that `mesh-node open` has logged in.";
     Err(ApiError::new(403, "not_local", message))
 }
 

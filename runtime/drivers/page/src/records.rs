@@ -37,12 +37,13 @@ const TRIES: u32 = 8;
 /// one before.
 const WRITE_WAIT: Duration = Duration::from_millis(50);
 
-pub(crate) fn routes() -> Api {
+fn prompt_routes() -> Api {
     Api::default()
         .route("GET /api/prompts", "List the shared prompts.", list_prompts)
         .query("network")
         .reply::<Prompts>()
         .route("POST /api/prompts", "Add a prompt.", add_prompt)
+        .for_owner()
         .query("network")
         .body::<PromptBody>()
         .reply_as::<Created>(201, "application/json")
@@ -50,6 +51,7 @@ pub(crate) fn routes() -> Api {
         .query("network")
         .reply::<Prompt>()
         .route("PATCH /api/prompts/{id}", "Change a prompt.", change_prompt)
+        .for_owner()
         .query("network")
         .body::<PromptBody>()
         .reply::<Acknowledgement>()
@@ -58,8 +60,13 @@ pub(crate) fn routes() -> Api {
             "Remove a prompt.",
             delete_prompt,
         )
+        .for_owner()
         .query("network")
         .reply::<Acknowledgement>()
+}
+
+pub(crate) fn routes() -> Api {
+    prompt_routes()
         .route(
             "GET /api/permissions",
             "List tool permissions.",
@@ -75,10 +82,12 @@ pub(crate) fn routes() -> Api {
         .query("network")
         .reply::<Permission>()
         .route("PUT /api/permissions/{tool}", "Set a permission.", set)
+        .for_owner()
         .query("network")
         .body::<PermissionBody>()
         .reply::<Acknowledgement>()
         .route("DELETE /api/permissions/{tool}", "Unset one.", unset)
+        .for_owner()
         .query("network")
         .reply::<Acknowledgement>()
         .route(
@@ -101,6 +110,7 @@ pub(crate) fn routes() -> Api {
             "Change its settings.",
             change_settings,
         )
+        .for_owner()
         .query("network")
         .body::<NetworkBody>()
         .reply::<NetworkSettings>()

@@ -230,7 +230,12 @@ async fn a_command_has_bounded_output_and_leaves_no_process() {
 #[tokio::test]
 async fn a_command_gets_only_the_basic_variables() {
     let stage = Stage::new("secrets");
-    let given = [("LANG", "C"), ("HF_TOKEN", "secret")];
+    let given = [
+        ("LANG", "C"),
+        ("HF_TOKEN", "secret"),
+        ("http_proxy", "proxy:1"),
+        ("HTTPS_PROXY", "anna:secret@proxy:1"),
+    ];
     let settings = Settings {
         variables: given
             .map(|it| (it.0.into(), it.1.into()))
@@ -241,8 +246,12 @@ async fn a_command_gets_only_the_basic_variables() {
     };
     let tools = settings.workspace("~/work", &stage.0.join("home")).unwrap();
     // Cargo sets the last one for this process.
-    let command = json!({ "command": "echo $LANG,$HF_TOKEN,$CARGO_PKG_NAME" });
-    assert_eq!(call(&tools, SHELL, command).await.unwrap(), "C,,\n");
+    let line = "echo $LANG,$http_proxy,$HTTPS_PROXY,$HF_TOKEN,$CARGO_PKG_NAME";
+    let command = json!({ "command": line });
+    assert_eq!(
+        call(&tools, SHELL, command).await.unwrap(),
+        "C,proxy:1,,,\n"
+    );
 }
 
 #[tokio::test]

@@ -213,6 +213,26 @@ fn only_mine_applies_to_a_running_answer() {
 }
 
 #[test]
+fn a_link_from_a_backup_is_not_mine_until_it_is_confirmed() {
+    let (tower, outside, home) = (anna(), Folder::new(), Folder::new());
+    let mut laptop = joined("laptop", &link(&tower, "anna"));
+    link_chats(&tower, &laptop);
+    let backup = outside.path().join("backup").display().to_string();
+    out(&laptop, &["backup", &backup]);
+    laptop.kill();
+    out(&home, &["restore", &backup]);
+    let laptop = Node::serve(&home, &[]);
+    laptop.wait_for_model("scripted", true);
+    let ending = || {
+        let turn = json!({ "question": "Hi", "max_tokens": 4, "settings": { "only": "mine" } });
+        Tab::of(&laptop).run(turn, nobody_is_asked)["answer"]["notes"]["ending"].take()
+    };
+    assert_eq!(ending(), "failed");
+    out(&laptop, &["access", "keep"]);
+    until("the tower answers", || ending() != "failed");
+}
+
+#[test]
 fn an_unlinked_computer_gets_no_result_and_its_next_command_needs_an_approval() {
     let (anna, folder) = (anna(), Folder::new());
     let laptop = joined("laptop", &link(&anna, "anna"));
