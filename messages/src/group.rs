@@ -19,7 +19,7 @@ pub struct Group {
     /// The largest model file that fitted the group when it was formed. Guides the download.
     pub holds: u64,
     /// The membership of each, once seen. A new invitation does not make it a helper again.
-    #[serde(default)]
+    #[serde(default = "crate::Tenures::unknown")]
     pub tenures: crate::Tenures,
 }
 

@@ -105,6 +105,8 @@ pub struct Admit {
     pub account: Account,
     /// The network on which a member's request arrived.
     pub network: Option<NetworkId>,
+    /// The member that sent a job.
+    pub member: Option<NodeId>,
     /// The model, if `demand` is not yet capped to its context length.
     pub model: Option<ModelId>,
     /// An upper bound on the work's token usage.
@@ -175,6 +177,8 @@ pub struct NetworkLimits {
     pub everybody: Limit,
     /// Individual limits, by lowercase name.
     pub persons: BTreeMap<Name, Limit>,
+    /// The members' invitees for whom one of those was set.
+    pub invitees: BTreeMap<Name, crate::lending::Invitees>,
     /// Today's usage across all computers, for each person with a limit.
     pub used: BTreeMap<Name, Used>,
     /// When an owner last changed a limit.

@@ -5,7 +5,7 @@ mod rules;
 mod usage;
 
 pub use demand::Demand;
-pub use rules::{AT_ONCE_MAX, Change, KEYS_MAX, Key, KeyKind, Limit, PERSONS_MAX, Rules};
+pub use rules::{AT_ONCE_MAX, Change, Invitees, KEYS_MAX, Key, KeyKind, Limit, PERSONS_MAX, Rules};
 pub use usage::{Account, Day, Hours, Row, Used};
 
 use crate::DailyLimit;

@@ -45,8 +45,7 @@ pub struct MemberFact {
     pub expires: Option<Wall>,
     /// Whether the member is connected, or is this node.
     pub is_here: bool,
-    /// The person whose limits apply. Not serialised.
-    #[serde(skip)]
+    /// The person whom an owner invited: this one, or one who invited it in turn.
     pub account: Name,
     /// The membership that its ticket replaces, according to the issuer. Not serialised.
     #[serde(skip)]

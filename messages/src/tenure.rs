@@ -33,6 +33,15 @@ impl Tenure {
         }
     }
 
+    fn ended() -> Self {
+        Self {
+            basis: Basis::default(),
+            person: Name::default(),
+            expires: Some(Wall(0)),
+            earlier: Vec::new(),
+        }
+    }
+
     /// The tenure under the member's current ticket, or `None` if its membership has had a gap.
     #[must_use]
     pub fn follow(&self, member: &MemberFact, fact: &MembersFact) -> Option<Self> {
@@ -56,31 +65,50 @@ impl Tenure {
 
 /// The tenures of the computers that have a role in one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tenures(Vec<(NodeId, Tenure)>);
+pub struct Tenures {
+    held: Vec<(NodeId, Tenure)>,
+    is_unknown: bool,
+}
 
 impl Tenures {
+    /// For roles that were stored without tenures. A computer that is no member when they are
+    /// first bound may have been removed, and is not waited for.
+    #[must_use]
+    pub const fn unknown() -> Self {
+        Self {
+            held: Vec::new(),
+            is_unknown: true,
+        }
+    }
+
     /// Binds the roles of these computers to their memberships, and follows new tickets. Returns
     /// whether anything changed.
     pub fn update(&mut self, nodes: &[NodeId], fact: &MembersFact) -> bool {
+        if fact.members.is_empty() || nodes.is_empty() {
+            return false;
+        }
+        let may_be_removed = self.is_unknown && !fact.revoked.is_empty();
         let bind = |node: &NodeId| {
             let (held, member) = (self.of(*node), fact.member(*node));
             // Any ticket holder can present a credential for an offline computer.
             let followed = held.zip(member.filter(|it| it.is_here));
             let followed = followed.and_then(|(held, it)| held.follow(it, fact));
-            Some((
-                *node,
-                followed
-                    .or_else(|| held.cloned())
-                    .or_else(|| member.map(Tenure::of))?,
-            ))
+            let tenure = (followed.or_else(|| held.cloned()))
+                .or_else(|| member.map(Tenure::of))
+                .or_else(|| may_be_removed.then(Tenure::ended));
+            Some((*node, tenure?))
         };
-        let updated = Vec::from_iter(nodes.iter().filter_map(bind));
-        std::mem::replace(&mut self.0, updated) != self.0
+        let updated = Self {
+            held: nodes.iter().filter_map(bind).collect(),
+            is_unknown: false,
+        };
+        std::mem::replace(self, updated) != *self
     }
 
     /// Forgets the tenures of those computers that are members now, so that they are bound anew.
     pub fn unbind_members(&mut self, fact: &MembersFact) {
-        self.0.retain(|(node, _)| fact.member(*node).is_none());
+        self.held.retain(|(node, _)| fact.member(*node).is_none());
+        self.is_unknown = false;
     }
 
     /// Whether a member has been out of the network since it was given its role.
@@ -91,7 +119,7 @@ impl Tenures {
     }
 
     fn of(&self, node: NodeId) -> Option<&Tenure> {
-        self.0.iter().find(|it| it.0 == node).map(|it| &it.1)
+        self.held.iter().find(|it| it.0 == node).map(|it| &it.1)
     }
 }
 
@@ -109,6 +137,16 @@ impl MembersFact {
 }
 
 impl MemberFact {
+    /// Whether it joined by the same invitation as this membership, or has replaced it.
+    #[must_use]
+    pub fn continues(&self, old: &Basis) -> bool {
+        let invitation = |it: &Basis| {
+            let origin = it.origin.filter(|_| it.own == it.by_owner);
+            origin.map(|it| it.guest).or(it.own)
+        };
+        invitation(&self.basis) == invitation(old) || self.replaces(old)
+    }
+
     /// Whether its ticket names this earlier membership, and comes from an owner or from the
     /// controller who invited the member.
     #[must_use]
@@ -173,6 +211,21 @@ mod tests {
         let mut renewed = member(2, 101);
         renewed.predecessor = Some(Predecessor::new(renewed.node, TicketKey([1; 32])));
         assert!(first.follow(&renewed, &aware).is_some());
+    }
+
+    #[test]
+    fn role_without_a_stored_tenure_ends_if_its_computer_may_have_been_removed() {
+        let (ben, mut fact) = (member(2, 200), MembersFact::default());
+        fact.revoked.push((TicketKey([1; 32]), Wall(100)));
+        for (mut tenures, has_lapsed) in [(Tenures::unknown(), true), (Tenures::default(), false)] {
+            let mut me = member(3, 0);
+            me.node = NodeId([9; 32]);
+            for members in [vec![], vec![me.clone()], vec![me, ben.clone()]] {
+                fact.members = crate::List::truncated(members);
+                tenures.update(&[ben.node], &fact);
+            }
+            assert_eq!(tenures.has_lapsed(ben.node, &fact), has_lapsed);
+        }
     }
 
     #[test]

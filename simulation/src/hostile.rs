@@ -261,14 +261,20 @@ impl Mesh {
     /// Whether node `at` has stored the revocation of `node`'s ticket.
     #[must_use]
     pub fn knows_revoked(&self, at: NodeIndex, node: NodeIndex) -> bool {
+        let ticket = std::iter::once_with(|| self.ticket_key(node));
+        node != self.owner && self.has_revoked(at, ticket)
+    }
+
+    /// Whether node `at` has stored the revocation of one of these tickets.
+    pub(crate) fn has_revoked(
+        &self,
+        at: NodeIndex,
+        mut tickets: impl Iterator<Item = messages::TicketKey>,
+    ) -> bool {
         let mut rows = self.world.nodes[at].disk.load(Asker::Roster(self.network));
         rows.retain(|(key, _)| key.table == Table::Revoked);
         // Return early if possible, since deriving a ticket key is slow.
-        if rows.is_empty() || node == self.owner {
-            return false;
-        }
-        let ticket = self.ticket_key(node);
-        rows.iter().any(|(key, _)| key.row.as_ref() == ticket.0)
+        !rows.is_empty() && tickets.any(|it| rows.iter().any(|(key, _)| key.row.as_ref() == it.0))
     }
 
     /// Whether an actor or driver is running on a node.

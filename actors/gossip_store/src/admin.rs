@@ -85,7 +85,7 @@ impl Admin {
             budget: Budget { bytes: 0, speed: 0 },
             suspended: Suspended::Nothing,
             members: MembersFact::default(),
-            tenures: Tenures::default(),
+            tenures: Tenures::unknown(),
             routing: Routing::UNSET,
             publishing: Vec::new(),
             waiting: VecDeque::new(),

@@ -97,7 +97,16 @@ impl Admissions {
         self.places.len()
     }
 
-    pub(crate) fn admit(&mut self, now: Wall, new: Admit, lending: &mut Lending, out: &mut Outbox) {
+    pub(crate) fn admit(
+        &mut self,
+        now: Wall,
+        mut new: Admit,
+        lending: &mut Lending,
+        out: &mut Outbox,
+    ) {
+        if let Some((network, member)) = new.network.zip(new.member) {
+            lending.assign(&mut new.account, network, member);
+        }
         if !self.judge(now, &new, lending, out) {
             self.enqueue(new, out);
         }
@@ -167,7 +176,10 @@ impl Admissions {
         );
         // A resumed answer has already passed the network-wide limit. Local limits still apply.
         let network = admit.network.filter(|_| continues.is_none());
-        let verdict = lending.admit_in(now, &admit.account, network, demand);
+        let sender = admit.network.zip(admit.member);
+        let verdict = (sender.map_or(Ok(()), |it| lending.check_name(now, &admit.account, it)))
+            .map_err(Denial::Limit)
+            .and_then(|()| lending.admit_in(now, &admit.account, network, demand));
         if let Some((id, answer)) = continues.filter(|_| verdict.is_err()) {
             lending.network_wide.release(id, &person, answer);
         }
@@ -203,6 +215,11 @@ impl Admissions {
         out: &mut Outbox,
     ) {
         lending.ledger.turn_to(now);
+        match (self.admitted.get(&it.work), it.network) {
+            (Some(admitted), _) => it.account.clone_from(admitted.tab.asker()),
+            (None, Some(network)) => lending.assign(&mut it.account, network, it.node),
+            (None, None) => {}
+        }
         self.credit_resumption(&mut it);
         if it.is_passage && it.used.requests > 0 {
             let count = self.passages.entry(it.account.clone()).or_default();

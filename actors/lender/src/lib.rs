@@ -8,8 +8,8 @@
 //! # Inputs
 //! `lender::Input`: admissions and reports from the gateway and from streams, reports from the
 //! stage host, commands from the control socket, answers from its store and its idle probe. For
-//! shared limits and keys, records from the gossip stores and owners from the observer. `Down` of
-//! the gateway, the transport, the observer, its store, and each stream that has a tab.
+//! limits and keys, records from the gossip stores and members from the observer. `Down` of the
+//! gateway, the transport, the observer, its store, and each stream that has a tab.
 //!
 //! # Output
 //! A verdict for each admission, and a denial for admitted work that a rule change forbids before
@@ -138,6 +138,7 @@ impl Lender {
         let person = |it: &MemberFact| (it.node, Account::Person(it.account.folded()).name());
         let persons = view.members.members.iter().map(person);
         lending.network_wide.set_persons(view.id, persons.collect());
+        (lending.network_wide).set_hosts(view.id, &view.members.members);
         let me = view.members.members.first();
         self.admissions.set_owner(view.id, me.map(|it| &it.account));
         self.review(now, out);
@@ -183,9 +184,13 @@ impl Lender {
     fn apply(&mut self, now: Now, queries: Vec<Query>, out: &mut Outbox) {
         let changes = queries.iter().flat_map(|query| &query.changes);
         changes.for_each(|change| self.lending.rules.apply(change.clone()));
-        self.lending
-            .network_wide
-            .set_entry(self.lending.rules.entry);
+        let Lending {
+            rules,
+            network_wide,
+            ..
+        } = &mut self.lending;
+        network_wide.set_entry(rules.entry);
+        network_wide.set_invitees(&rules.invitees);
         // A revocation must not wait.
         self.keys_due
             .take_if(|_| queries.iter().any(|it| !it.changes.is_empty()));

@@ -1,4 +1,4 @@
-//! Supports network-wide limits and keys: gets owners from the observer and publishes usage counts.
+//! Gets the members from the observer for limits and keys, and publishes usage counts.
 
 use kernel::{Deadline, Outbox};
 use lending::Lending;
@@ -14,10 +14,11 @@ pub(crate) struct Networks {
 }
 
 impl Networks {
-    /// Runs after every step. Sends nothing unless the node has a cap, or a network has limits
-    /// or keys.
+    /// Runs after every step. Sends nothing unless the node has a cap or individual limits, or a
+    /// network has limits or keys.
     pub(crate) fn advance(&mut self, now: Mono, lending: &mut Lending, out: &mut Outbox) {
-        let needs_members = lending.network_wide.has_limits() || lending.rules.at_once.is_some();
+        let has_rules = lending.rules.at_once.is_some() || !lending.rules.persons.is_empty();
+        let needs_members = has_rules || lending.network_wide.has_limits();
         if !self.is_following && needs_members {
             self.is_following = true;
             out.watch(Address::Observer);

@@ -124,6 +124,7 @@ impl Fixture {
     fn admit(&mut self, work: Work, tokens: u64) -> Verdicts {
         let admit = Admit {
             network: None,
+            member: None,
             work,
             account: Account::Guests,
             model: Some(MODEL),
@@ -503,6 +504,7 @@ fn exempts_owners_other_computers_from_cap() {
     let mut ask = |n, person| {
         let admit = Admit {
             network: Some(network),
+            member: None,
             work: job(n),
             account: Account::Person(messages::Name::new(person)),
             model: Some(MODEL),

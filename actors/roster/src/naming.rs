@@ -78,8 +78,8 @@ impl Naming {
             it.since = match before.get(&it.node) {
                 Some((basis, since, _)) if *basis == it.basis => Some(*since),
                 _ if !it.is_here => None,
-                // It was connected throughout, so it was not removed.
-                Some((.., true)) => Some(Wall(now.0.saturating_sub(SKEW_MAX))),
+                // It has been connected since then, so it was not removed meanwhile.
+                Some((_, since, true)) => Some(Wall(now.0.saturating_sub(SKEW_MAX)).max(*since)),
                 Some((.., false)) | None => Some(now),
             };
             (self.seen).extend(

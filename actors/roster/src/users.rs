@@ -132,25 +132,17 @@ impl Roster {
                 return Err(Refusal::NoCoOwners);
             }
             Offer::CoOwner => (Mark::CoOwner, true),
-            Offer::Replacement(peer) | Offer::OwnAccount(peer) => {
-                match self.replacement(peer, person, expires, offer == Offer::Replacement(peer)) {
-                    Some(new) => return Ok(new),
-                    // A member whose credential is unknown gets the fewest rights.
-                    None => (Mark::Plain, false),
-                }
-            }
+            Offer::Replacement(peer) => match self.replacement(peer, person, expires) {
+                Some(new) => return Ok(new),
+                // A member whose credential is unknown gets the fewest rights.
+                None => (Mark::Plain, false),
+            },
         };
         Ok(NewTicket::new(mark.name(person), expires, controls))
     }
 
     /// A ticket with no more rights and no later expiry than the member's current one.
-    fn replacement(
-        &self,
-        peer: NodeId,
-        person: &Name,
-        expires: Option<Wall>,
-        keeps_account: bool,
-    ) -> Option<NewTicket> {
+    fn replacement(&self, peer: NodeId, person: &Name, expires: Option<Wall>) -> Option<NewTicket> {
         let held = self.members.credential(peer)?;
         let mark = if held.mark().is_invited() {
             Mark::Invited
@@ -159,8 +151,7 @@ impl Roster {
         };
         let predecessor = Predecessor::new(peer, held.own_ticket()?);
         // Only a name that a member chose is not an account.
-        let account =
-            Some(self.account_of(held)).filter(|it| keeps_account && *it != held.person());
+        let account = Some(self.account_of(held)).filter(|it| *it != held.person());
         let account = account.unwrap_or_else(|| person.clone());
         Some(NewTicket::new(
             mark.continued(person, Some(predecessor), &account),

@@ -27,6 +27,9 @@ pub(crate) struct Lookup {
 pub(crate) const SUSPENDED: &str =
     "its helpers come from a backup. To confirm them, run `mesh-node access keep`";
 
+const LEFT: &str = "the computers chosen for it have left the network, or were invited again. \
+                    Choose them anew with `mesh-node together`";
+
 pub(crate) fn is_suspended(networks: &[NetworkView]) -> bool {
     (networks.iter()).any(|it| it.sharing.suspended != Suspended::Nothing)
 }
@@ -61,7 +64,7 @@ pub(crate) fn of_group(
     );
     let why = match lookup.allowed.is_empty() {
         _ if is_suspended(networks) => SUSPENDED.to_owned(),
-        true => "the computers chosen for it have left the network".to_owned(),
+        true => LEFT.to_owned(),
         false => format!("{} is not connected", all.join(" or ")),
     };
     (lookup, why)

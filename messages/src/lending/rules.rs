@@ -2,7 +2,7 @@
 
 use super::{Account, Used};
 use crate::access::{NamedKey, NamedKeys};
-use crate::{Counted, Digest, Name, NetworkId};
+use crate::{Basis, Counted, Digest, List, Name, NetworkId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -42,7 +42,12 @@ pub struct Rules {
     pub key_kinds: BTreeMap<Name, KeyKind>,
     /// The network whose keys this computer accepts.
     pub entry: Option<NetworkId>,
+    /// The members' invitees for whom an individual limit was set, by its name.
+    pub invitees: BTreeMap<Name, Invitees>,
 }
+
+/// The memberships that have an account of their own, although a member chose their name.
+pub type Invitees = List<Basis, 16>;
 
 /// What a named key is for. Records encode it by index, so append new variants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -157,6 +162,7 @@ impl Rules {
             proxy_keys,
             key_kinds,
             entry,
+            invitees,
         } = self;
         let settings = [
             (*is_paused != before.is_paused).then_some(Change::Paused(*is_paused)),
@@ -173,6 +179,7 @@ impl Rules {
         let keys = differences(keys, &before.keys, Change::Key);
         let all = settings.into_iter().flatten().chain(persons).chain(keys);
         all.chain(differences(key_kinds, &before.key_kinds, Change::KeyKind))
+            .chain(differences(invitees, &before.invitees, Change::Invitees))
             .collect()
     }
 
@@ -193,6 +200,8 @@ impl Rules {
             Change::KeyKind(name, Some(kind)) => drop(self.key_kinds.insert(name, kind)),
             Change::KeyKind(name, None) => drop(self.key_kinds.remove(&name)),
             Change::Entry(network) => self.entry = network,
+            Change::Invitees(name, Some(all)) => drop(self.invitees.insert(name, all)),
+            Change::Invitees(name, None) => drop(self.invitees.remove(&name)),
         }
     }
 }
@@ -215,6 +224,7 @@ pub enum Change {
     /// Sent with the key, so that a node of an earlier release rejects both.
     KeyKind(Name, Option<KeyKind>),
     Entry(Option<NetworkId>),
+    Invitees(Name, Option<Invitees>),
 }
 
 fn differences<T: Clone + PartialEq>(

@@ -105,6 +105,6 @@ pub struct Pin {
     pub network: NetworkId,
     pub nodes: Vec<NodeId>,
     /// The membership of each, once seen. A new invitation does not make it a helper again.
-    #[serde(default)]
+    #[serde(default = "crate::Tenures::unknown")]
     pub tenures: crate::Tenures,
 }

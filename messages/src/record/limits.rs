@@ -11,13 +11,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// The value of a `Limit` record. The record id is a lowercase person name or [`Self::DEFAULT_ID`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedLimit {
     /// When an owner set the limit. The latest wins. The record's stamp cannot be used for this,
     /// because renewals change it.
     pub chosen: Wall,
     /// The limit, or `None` if the person's individual limit has been cleared.
     pub limit: Option<Limit>,
+    /// The members' invitees that the limit was set for.
+    pub invitees: crate::lending::Invitees,
 }
 
 impl SharedLimit {
@@ -30,6 +32,7 @@ impl SharedLimit {
 fields!(SharedLimit, RECORD_BYTES_MAX, {
     1 => chosen,
     2 => limit,
+    3 => invitees,
 });
 
 /// The value of a `Usage` record: one person's usage on the author's node. The record id is the

@@ -186,14 +186,27 @@ impl Mesh {
 
     /// The key of the ticket that a member joined with.
     pub(crate) fn ticket_key(&self, node: NodeIndex) -> TicketKey {
-        let secret = SigningKey::from_bytes(&self.ticket(self.owner, self.id(node)).0);
-        TicketKey(secret.verifying_key().to_bytes())
+        public_key(self.ticket(self.owner, self.id(node)))
+    }
+
+    /// The keys of the tickets that a member held before it last left the network.
+    pub(crate) fn earlier_ticket_keys(&self, node: NodeIndex) -> impl Iterator<Item = TicketKey> {
+        let me = self.id(node);
+        (0..self.leaves(me)).map(move |times| public_key(self.ticket_after(times, self.owner, me)))
+    }
+
+    fn leaves(&self, me: NodeId) -> u64 {
+        self.forgot.get(&me).map_or(0, |it| it.0)
     }
 
     /// The secret of a node's ticket. It changes each time the node leaves the network.
     fn ticket(&self, owner: NodeIndex, me: NodeId) -> Digest {
+        self.ticket_after(self.leaves(me), owner, me)
+    }
+
+    fn ticket_after(&self, leaves: u64, owner: NodeIndex, me: NodeId) -> Digest {
         let owner_id = self.id(owner);
-        let forgot = self.forgot.get(&me).map(|(times, _)| times.to_le_bytes());
+        let forgot = (leaves > 0).then(|| leaves.to_le_bytes());
         let provider = match forgot {
             None if self.world.plan.one_ticket => owner_id,
             None | Some(_) => me,
@@ -203,4 +216,8 @@ impl Mesh {
         parts.extend((owner != 0).then_some(&owner_id.0[..]));
         Digest::of("simulated ticket", &parts)
     }
+}
+
+fn public_key(secret: Digest) -> TicketKey {
+    TicketKey(SigningKey::from_bytes(&secret.0).verifying_key().to_bytes())
 }

@@ -147,8 +147,9 @@ impl Mesh {
             } => self.publish_key(node, number, on.then_some(requests)),
             Choice::PersonLimit(most) => rule(self, Change::Person(person, limit_of(most))),
             Choice::NetworkLimit(most) => {
-                let (chosen, limit) = (Wall(self.time()), limit_of(most));
-                let fact = lending::limit_fact(Some(&person), SharedLimit { chosen, limit });
+                let mut value = SharedLimit::default();
+                (value.chosen, value.limit) = (Wall(self.time()), limit_of(most));
+                let fact = lending::limit_fact(Some(&person), &value);
                 self.ask_records(node, AdminRequest::Publish(vec![fact]));
             }
             Choice::ShareFiles(on) => set(self, Setting::ShareFiles(on)),

@@ -254,11 +254,53 @@ fn a_members_invitees_use_his_account_until_an_owner_gives_them_their_own() {
     until("Dora has her own account", || ask(&second).status == 200);
     let another = joined("book", &link(&ben, "dora"));
     assert_eq!(ask(&another).status, 429);
+    is_served(&joined("pad", &link(&second, "emil")));
+    assert_eq!(requests(&anna, "person", "dora"), 2);
     json_of(&anna, &["remove", "ben", "--keep", "anna/fake"]);
     until("the replacement is on the same account", || {
         ask(&posing).status == 429
     });
     assert_eq!(requests(&anna, "person", "ben"), 2);
+}
+
+#[test]
+fn a_limit_for_an_invitee_changes_nothing_else_and_holds_if_it_came_first() {
+    let anna = anna();
+    out(&anna, &["limit", "rob", "--requests-per-day", "1"]);
+    let ben = joined("desk", &link(&anna, "ben"));
+    let rob = joined("pc", &link(&ben, "rob"));
+    wait_for_role(&anna, "rob/pc", "controller");
+    is_served(&ben);
+    assert_eq!([ask(&rob).status, ask(&rob).status], [200, 429]);
+    is_served(&ben);
+
+    out(&anna, &["admin", "grant", &rob.id]);
+    let everywhere = ["limit", "rob", "--network-wide", "--requests-per-day", "9"];
+    out(&anna, &everywhere);
+    out(&anna, &["limit", "rob", "--unset"]);
+    out(&anna, &["limit", "ben", "--requests-per-day", "0"]);
+    assert_eq!([ask(&ben).status, ask(&rob).status], [429, 200]);
+    assert!(!out(&anna, &["access"]).contains("suspended"));
+    out(&ben, &["remove", "rob"]);
+    wait_for_refusal(&rob);
+}
+
+#[test]
+fn a_members_invitee_who_is_invited_again_at_once_is_not_trusted_again() {
+    let anna = anna();
+    let carla = joined("book", &link(&anna, "carla"));
+    let ben = joined("desk", &link(&carla, "ben"));
+    wait_for_role(&anna, "ben/desk", "controller");
+    out(&anna, &["network", "set", "trusted", &ben.id]);
+    out(&carla, &["remove", "ben"]);
+    wait_for_refusal(&ben);
+    until("Anna knows", || !out(&anna, &["members"]).contains("ben/"));
+    out(&ben, &["join", &link(&carla, "ben")]);
+    wait_for_role(&anna, "ben/desk", "controller");
+    assert_eq!(
+        get(&anna.console, "/api/network").json()["trusted"],
+        json!([])
+    );
 }
 
 #[test]

@@ -5,6 +5,7 @@ use super::*;
 fn admission(number: u64, person: &str) -> Admit {
     Admit {
         network: Some(NETWORK),
+        member: None,
         work: job(number),
         account: Account::Person(person.into()),
         model: Some(MODEL),

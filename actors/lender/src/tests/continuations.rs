@@ -25,6 +25,7 @@ fn spent_by(author: NodeId, unfinished: &[AnswerId]) -> Fixture {
     );
     let limit = SharedLimit {
         chosen: NOON,
+        invitees: messages::List::new(),
         limit: Some(Limit {
             requests_per_day: Some(1),
             tokens_per_day: None,
@@ -53,6 +54,7 @@ fn is_admitted(it: &mut Fixture, n: u64) -> bool {
         work: job(n),
         account: carla(),
         network: Some(NETWORK),
+        member: None,
         model: Some(MODEL),
         demand: Demand::default(),
         may_wait: false,

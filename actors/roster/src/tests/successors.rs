@@ -92,6 +92,22 @@ fn guest_computers_share_one_named_successor() {
 }
 
 #[test]
+fn stored_successor_without_an_account_has_that_of_its_host() {
+    let mut household = Household::new();
+    let origin = household.meet(GUEST).unwrap().mark();
+    let mut stored = ticket(7, None);
+    stored.grant.grant.name = Label::truncated(&origin.name("dora"));
+    stored.grant.signature = sign(OWNER, &stored.grant.grant.signing_bytes());
+    household
+        .owner
+        .admit(PEER, join(&household.ben, node(PEER)));
+    let roster = &household.owner.on.actor;
+    let shown = join(&stored, node(GUEST));
+    let account = crate::naming::account_of(&shown, &roster.node, &roster.members);
+    assert_eq!((shown.account(), account), ("".into(), "ben".into()));
+}
+
+#[test]
 fn issues_no_successor_when_member_invites_are_off() {
     let mut household = Household::new();
     household.owner.tell(members_invite(false));

@@ -1,5 +1,6 @@
 //! Daily limits that hold for a whole network.
 
+use crate::accounts::invitees_named;
 use crate::client::{Client, now};
 use crate::error::Error;
 use crate::inputs::SetNetworkLimit;
@@ -41,14 +42,11 @@ pub struct NetworkWideLimits {
 impl NetworkWideLimits {
     fn new(network: &Network, mut limits: NetworkLimits) -> Self {
         if !network.me.rank.is_owner() {
-            let own = Account::Person(
-                crate::accounts::payer(&network.fact, &network.me)
-                    .person
-                    .folded(),
-            )
-            .name();
-            limits.persons.retain(|name, _| *name == own);
-            limits.used.retain(|name, _| *name == own);
+            // An invitee is held to its host's limit or to its own.
+            let own = [&network.me.account, &network.me.person];
+            let own = own.map(|it| Account::Person(it.folded()).name());
+            limits.persons.retain(|name, _| own.contains(name));
+            limits.used.retain(|name, _| own.contains(name));
         }
         Self {
             network: network.id,
@@ -104,18 +102,21 @@ impl Client {
             Some(_) | None => {}
         }
         let limit = limit_after(*own.unwrap_or(&before.everybody), set);
+        let named = person.as_ref().filter(|_| !asked.unset);
+        let invitees = named.map_or(Ok(None), |it| {
+            invitees_named(network.fact.members.iter(), it)
+        });
+        let earlier = named.and_then(|it| before.invitees.get(it)).cloned();
         let value = SharedLimit {
+            invitees: (invitees.clone().unwrap_or_default().or(earlier)).unwrap_or_default(),
             // Another owner's clock may be ahead.
             chosen: now().max(Wall(before.chosen.0.saturating_add(1))),
             limit: (!asked.unset).then_some(limit),
         };
-        let fact = lending::limit_fact(person.as_ref(), value);
+        let fact = lending::limit_fact(person.as_ref(), &value);
         let after = self.publish_for_lender(network.id, fact, |it| it.chosen >= value.chosen)?;
-        let shared = person
-            .as_ref()
-            .filter(|_| !asked.unset)
-            .and_then(|it| self.give_account(it));
-        let unused = shared.or_else(|| self.why_unused(&person?, &self.rules().ok()?.rules));
+        let unused = || self.why_unused(&person?, &self.rules().ok()?.rules);
+        let unused = invitees.err().or_else(unused);
         let outcome = Outcome::new(NetworkWideLimits::new(&network, after));
         Ok(outcome.warn(unused).warn(self.outdated_in(network.id)))
     }

@@ -175,6 +175,12 @@ impl Ledger {
         self.entry(account).map(|it| it.taken).unwrap_or_default()
     }
 
+    /// The same for each model and other computer.
+    pub(crate) fn by_computer(&self, account: &Account) -> impl Iterator<Item = (NodeId, Used)> {
+        let rows = self.entry(account).into_iter().flat_map(|it| &it.rows);
+        rows.filter_map(|(of, (used, _))| Some((of.as_ref()?.1, *used)))
+    }
+
     /// The day that is being counted.
     #[must_use]
     pub const fn day(&self) -> Day {

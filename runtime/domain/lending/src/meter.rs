@@ -107,6 +107,7 @@ impl Meter {
             work: self.work,
             account: self.account.clone(),
             network: Some(self.network),
+            member: Some(self.of.1),
             model: Some(job.model),
             demand: match job.options.transfer.follow {
                 Some(_) => Demand::default(),

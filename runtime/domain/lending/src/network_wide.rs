@@ -2,6 +2,7 @@
 //! publishes what it has served the people who have one.
 
 mod continuations;
+mod invitees;
 mod keys;
 #[cfg(test)]
 mod tests;
@@ -10,9 +11,10 @@ pub use keys::key_fact;
 
 use crate::{Day, Limit, PERSONS_MAX, Row, Used};
 use continuations::Continuations;
+use invitees::Hosts;
 use messages::gossip_store::Fact;
 use messages::lender::{NetworkLimits, Records};
-use messages::lending::Account;
+use messages::lending::{Account, Invitees};
 use messages::{
     Kind, Label, Name, NetworkId, NodeId, RecordClass, SharedKey, SharedLimit, SharedUsage, Stamp,
 };
@@ -24,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct NetworkWide {
     networks: BTreeMap<NetworkId, Network>,
     entry: Option<NetworkId>,
+    invitees: BTreeMap<Name, Invitees>,
     /// What each computer of a person was served on the day of this incarnation's start, before it.
     stored: Option<(Day, BTreeMap<Asker, Used>)>,
 }
@@ -49,6 +52,7 @@ struct Network {
     continuations: Continuations,
     persons: BTreeMap<NodeId, Name>,
     members: BTreeSet<NodeId>,
+    hosts: Hosts,
     /// The people whose counts an earlier incarnation has published.
     published: BTreeSet<Name>,
     /// The stored counts that `served` includes.
@@ -250,14 +254,14 @@ impl Network {
     }
 
     /// What an owner has last chosen under a name.
-    fn latest(&self, name: &Name) -> Option<SharedLimit> {
+    fn latest(&self, name: &Name) -> Option<&SharedLimit> {
         let all = self.limits.get(name)?.iter();
         let of_owners = all.filter(|(author, _)| self.owners.contains(author));
-        let order = |it: &SharedLimit| {
+        let order = |it: &&SharedLimit| {
             let figures = it.limit.map(|it| (it.requests_per_day, it.tokens_per_day));
             (it.chosen, figures)
         };
-        of_owners.map(|(_, it)| *it).max_by_key(order)
+        of_owners.map(|(_, it)| it).max_by_key(order)
     }
 
     fn limit_of(&self, person: &Name) -> Limit {
@@ -291,7 +295,7 @@ impl Network {
         all.filter_map(move |(name, by_author)| {
             let latest = self
                 .latest(name)
-                .filter(|it| by_author.get(&me) != Some(it))?;
+                .filter(|it| by_author.get(&me) != Some(*it))?;
             Some(limit_fact((!name.is_empty()).then_some(name), latest))
         })
     }
@@ -328,6 +332,8 @@ impl Network {
                 Some(limit) => drop(report.persons.insert(name.clone(), limit)),
                 None => {}
             }
+            let invitees = Some(&latest.invitees).filter(|it| !it.is_empty());
+            (report.invitees).extend(invitees.map(|it| (name.clone(), it.clone())));
         }
         let names = self.served.keys().chain(self.usage.keys());
         let limited = names.filter(|name| self.limit_of(name) != Limit::default());
@@ -339,7 +345,7 @@ impl Network {
 
 /// The record that sets a person's limit, or else the default one.
 #[must_use]
-pub fn limit_fact(person: Option<&Name>, limit: SharedLimit) -> Fact {
+pub fn limit_fact(person: Option<&Name>, limit: &SharedLimit) -> Fact {
     let id = person.map_or(SharedLimit::DEFAULT_ID, |name| name);
     fact(Kind::LIMIT, id, limit.encode().ok())
 }

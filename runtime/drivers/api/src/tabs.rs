@@ -73,6 +73,7 @@ impl Tabs {
             work: Work::Request(id),
             account: account.clone(),
             network: None,
+            member: None,
             model: None,
             demand,
             may_wait: patience != Patience::None,

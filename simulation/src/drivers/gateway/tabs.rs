@@ -51,6 +51,7 @@ impl Gateway {
             work: Work::Request(seed.request),
             account: account.clone(),
             network: None,
+            member: None,
             model: None,
             demand: Demand::of(&seed.prompt, &seed.options, seed.max_tokens, None),
             may_wait: true,

@@ -381,8 +381,8 @@ fn split(mesh: &Mesh, differences: &mut Differences<'_>) {
     let is_open = |at| mesh.accepting(at) != Accepting::Busy;
     let helps = |at: &NodeIndex| {
         let has_memory = mesh.rules(*at).memory >= Some(STAGE_BYTES);
-        // A new invitation does not restore a helper's role.
-        let is_new = mesh.forgot.contains_key(&mesh.id(*at));
+        // After a revocation, a new invitation does not restore a helper's role.
+        let is_new = mesh.has_revoked(node, mesh.earlier_ticket_keys(*at));
         peers.contains(at) && !is_new && has_memory && mesh.lends(*at) == Some(true)
     };
     let is_needed = mesh.chosen_helpers(node).iter().any(helps);

@@ -20,7 +20,14 @@ fn limit_carla(mesh: &mut Mesh, by: usize, most: u64) {
         tokens_per_day: None,
     });
     let chosen = Wall(most + 1);
-    let fact = lending::limit_fact(Some(&"carla".into()), SharedLimit { chosen, limit });
+    let fact = lending::limit_fact(
+        Some(&"carla".into()),
+        &SharedLimit {
+            chosen,
+            limit,
+            ..SharedLimit::default()
+        },
+    );
     mesh.ask_records(by, Records::Publish(vec![fact]));
     mesh.run_for(secs(3));
 }

@@ -48,7 +48,9 @@ impl NetworkWide {
         network.turn_to(today);
         let mut records = network.usage.get(person).into_iter().flatten();
         let is_listed = records.any(|(author, usage)| {
-            let is_witness = network.persons.get(author).is_some_and(|it| it != person);
+            let own = network.own_account(*author, &self.invitees);
+            let account = own.as_ref().or_else(|| network.persons.get(author));
+            let is_witness = account.is_some_and(|it| it != person);
             is_witness
                 && Some(*author) != network.me
                 && usage.day == today

@@ -22,7 +22,11 @@ fn limit(person: Option<&str>, chosen: u64, most: Option<u64>) -> Fact {
     let chosen = Wall(chosen);
     limit_fact(
         person.map(Name::new).as_ref(),
-        SharedLimit { chosen, limit },
+        &SharedLimit {
+            chosen,
+            limit,
+            ..SharedLimit::default()
+        },
     )
 }
 
