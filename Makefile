@@ -314,11 +314,14 @@ GPU := --package mesh-node --package system-tests \
   --features mesh-node/vulkan,system-tests/gpu
 
 # The first build of the back end takes a quarter of an hour.
-gpu: ## Test two emulated GPUs, and the loss of one [root debian12]
+gpu: ## Test emulated GPUs: two, a faulty one, and one beside a processor [root debian12]
 	tools/gpu/setup.sh "$(TARGET)/package/vulkan"
+	tools/gpu/lavapipe.sh "$(TARGET)/lavapipe"
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	export VULKAN_SDK="$(TARGET)/package/vulkan" && cargo build --locked $(GPU) --bins && \
-	  cargo clippy --locked $(GPU) --all-targets -- -D warnings && .ci/tests $(GPU) gpu::
+	  cargo clippy --locked $(GPU) --all-targets -- -D warnings && \
+	  VK_DRIVER_FILES="$(TARGET)/lavapipe/driver.json" GGML_VK_DISABLE_COOPMAT=1 \
+	  .ci/tests $(GPU) gpu::
 
 # `lint` runs the same checks, except for the advisory database, which needs GitHub.
 deny: ## Check the dependencies' licences, sources and advisories [github]

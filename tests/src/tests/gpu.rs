@@ -130,3 +130,13 @@ fn a_model_whose_gpu_crashes_runs_on_the_processor_until_it_is_loaded_anew() {
     out(&node, &["models", "load", "builtin"]);
     says(&node, "builtin: on Vulkan0");
 }
+
+#[test]
+fn a_gpu_that_computes_wrongly_is_left_for_the_processor() {
+    let home = Folder::new();
+    let mut serve = serving(&home, &["--model", "builtin"]);
+    serve.env_remove("GGML_VK_DISABLE_COOPMAT");
+    let node = Node::start(&home, serve.env("GGML_VK_VISIBLE_DEVICES", "0"));
+    says(&node, "Vulkan0 is not used: it gives wrong results");
+    says(&node, "builtin: on the processor");
+}

@@ -1,12 +1,12 @@
 //! A computer with a GPU and one without work on the same answer.
 
 use super::wait_until_ready;
-use crate::tests::builtin::{COUNT, chat, counted};
+use crate::tests::builtin::{COUNT, chat, children, counted};
 use crate::tests::household::{home, link};
 use crate::tests::linked::link_chats;
 use crate::tests::real::file;
 use crate::tests::split::says;
-use crate::{CHAT, Node, json_of, out, serving, stream, stream_with};
+use crate::{CHAT, Node, json_of, out, serving, stream};
 use serde_json::json;
 
 /// Anna's two linked computers. The first has the GPU.
@@ -69,10 +69,14 @@ fn fact(node: &Node, name: &str) -> u64 {
 
 #[test]
 fn a_processor_helps_a_gpu_to_read_a_prompt() {
-    let (tower, _laptop) = pair_with_a_model();
-    let header = [("x-mesh-node", &*tower.id)];
-    stream_with(&tower.api, CHAT, &header, &counting(130, 1)).read_all();
-    let mut answer = stream_with(&tower.api, CHAT, &header, &counting(380, 10));
+    let (tower, laptop) = pair_with_a_model();
+    // The processor is faster than this GPU, and would get the request itself.
+    out(&laptop, &["pause"]);
+    tower.wait_for_providers(0);
+    stream(&tower.api, CHAT, &counting(130, 1)).read_all();
+    let mut answer = stream(&tower.api, CHAT, &counting(380, 10));
+    assert!(answer.read_comment(|it| it.starts_with("status Reading")));
+    out(&laptop, &["resume"]);
     answer.read_all();
     assert_eq!(
         (answer.text, answer.errors),
@@ -101,8 +105,8 @@ fn an_answer_moves_with_its_cache_from_a_processor_to_a_gpu() {
 
 fn counts_when_split(owner: &Node, helper: &Node) {
     out(helper, &["lend-memory", "1GiB"]);
-    wait_until_ready(owner, 2);
     says(owner, "layers on ");
+    owner.wait_for_model("builtin", true);
     let mut answer = stream(&owner.api, CHAT, &chat(COUNT, true));
     answer.read_all();
     assert_eq!((answer.text, answer.errors), (counted(), Vec::new()));
@@ -112,10 +116,14 @@ fn counts_when_split(owner: &Node, helper: &Node) {
 fn a_processor_computes_the_first_layers_for_a_gpu() {
     let (tower, laptop) = pair(&["--model", "builtin", "--with", "laptop"], &[]);
     counts_when_split(&tower, &laptop);
+    says(&tower, "here on Vulkan0");
 }
 
 #[test]
 fn a_gpu_computes_the_first_layers_for_a_processor() {
     let (tower, laptop) = pair(&[], &["--model", "builtin", "--with", "tower"]);
     counts_when_split(&laptop, &tower);
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", children(&tower)[0]));
+    assert!(maps.unwrap().contains("libvulkan_lvp"));
+    assert!(!tower.home.log().contains("is not used"));
 }
