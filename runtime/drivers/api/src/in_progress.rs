@@ -507,7 +507,7 @@ impl Call {
             if let Some(schema) = &mut self.schema
                 && let Some(last) = ready!(schema.poll(cx))
             {
-                self.waiting = vec![last].into_iter();
+                self.waiting = last.into_iter();
                 break;
             }
             let mut events = ready!(self.queue.poll(cx, || {

@@ -6,13 +6,15 @@ mod repair;
 
 use crate::ask::Ask;
 use crate::in_progress::Event;
-use crate::parts::{Call, Whole};
+use crate::parts::{Call, Part, Reader, Whole};
 use crate::render::{Answer, Completed, Ending};
 use jsonschema::{Draft, PatternOptions};
+use messages::ports::gateway::Interim;
 use messages::request_proxy::Failure;
-use messages::{Constraint, EndReason, Label, Text, Wall};
+use messages::{Constraint, EndReason, Label, Output, Text, Wall};
 use repair::repair;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -23,13 +25,18 @@ use tokio::time::timeout;
 /// A schema, and the text that must match it. Without a text, only the schema is checked.
 type Case = (Text, Option<String>);
 
-/// Holds back the end of one answer until its text is checked.
+/// Holds back the end of one answer until its text is checked. A client may run a call as soon as
+/// it is whole, so that end begins with the first whole call of a strict tool.
 pub(crate) struct SchemaCheck {
     schema: Text,
     threads: Arc<Semaphore>,
     /// Taken at the answer's end.
     read: Option<(Ask, Vec<u8>)>,
-    verdict: Option<Pin<Box<dyn Future<Output = Event> + Send + Sync>>>,
+    /// Looks for that call. `None` once text is held back.
+    reader: Option<Reader>,
+    /// How much of the text the client has.
+    sent: usize,
+    verdict: Option<Pin<Box<dyn Future<Output = Vec<Event>> + Send + Sync>>>,
 }
 
 impl std::fmt::Debug for SchemaCheck {
@@ -48,7 +55,7 @@ impl SchemaCheck {
             }
         };
         let has_none = schema.is_empty() && ask.strict_tools.is_empty();
-        if has_none || ask.options.output == messages::Output::Tokens {
+        if has_none || ask.options.output == Output::Tokens {
             return Ok(None);
         }
         if !schema.is_empty() {
@@ -58,39 +65,61 @@ impl SchemaCheck {
             schema: schema.clone(),
             threads: Arc::clone(threads),
             read: Some((ask.clone(), Vec::new())),
+            // The reader knows no text with probabilities.
+            reader: (ask.strict_tools.is_empty()
+                || !matches!(ask.options.output, Output::Scores(_)))
+            .then(|| Reader::new(ask.tools.clone())),
+            sent: 0,
             verdict: None,
         }))
     }
 
     /// Reads the answer's next events, and takes its end away from them.
     pub(crate) fn read(&mut self, events: &mut Vec<Event>) {
-        for event in &*events {
-            if let (Event::Text(more), Some((_, text))) = (event, &mut self.read) {
-                text.extend_from_slice(more);
-            }
-        }
-        // The client knows that an answer is incomplete if its own limit has cut it.
-        let is_whole = |it: &Ending| it.reason == EndReason::Stop && it.stop.is_none();
-        let end = events.pop_if(|it| matches!(it, Event::Finished(ending) if is_whole(ending)));
-        let Some(Event::Finished(ending)) = end else {
+        events.retain(|it| self.passes(it));
+        let end = events.pop_if(|it| matches!(it, Event::Finished(_)));
+        let Some((Event::Finished(ending), (ask, text))) =
+            end.and_then(|it| Some((it, self.read.take()?)))
+        else {
             return;
         };
-        let cases = self.take_cases(ending);
+        let held = (self.sent < text.len()).then(|| Event::Text(text[self.sent..].to_vec().into()));
+        let rest = Vec::from_iter(held.into_iter().chain([Event::Finished(ending)]));
+        let cases = self.cases(ask, text, ending);
         if cases.is_empty() {
-            return events.push(Event::Finished(ending));
+            return events.extend(rest);
         }
         let checked = check(Arc::clone(&self.threads), cases);
         self.verdict = Some(Box::pin(async move {
-            checked
-                .await
-                .map_or_else(Event::Failed, |()| Event::Finished(ending))
+            (checked.await).map_or_else(|why| vec![Event::Failed(why)], |()| rest)
         }));
     }
 
-    fn take_cases(&mut self, ending: Ending) -> Vec<Case> {
-        let Some((mut ask, text)) = self.read.take() else {
-            return Vec::new();
+    /// Notes an event, and returns whether the client gets it now.
+    fn passes(&mut self, event: &Event) -> bool {
+        let (Event::Text(more), Some((ask, text))) = (event, &mut self.read) else {
+            return self.reader.is_some() || !matches!(event, Event::Interim(Interim::Preview(_)));
         };
+        text.extend_from_slice(more);
+        let mut has_call = false;
+        if let Some(reader) = self
+            .reader
+            .as_mut()
+            .filter(|_| !ask.strict_tools.is_empty())
+        {
+            reader.feed(&String::from_utf8_lossy(more), &mut |part| {
+                has_call |=
+                    matches!(part, Part::Call(it) if ask.strict_tools.contains_key(&it.name));
+            });
+        }
+        self.reader.take_if(|_| has_call);
+        if self.reader.is_some() {
+            self.sent = text.len();
+        }
+        self.reader.is_some()
+    }
+
+    fn cases(&self, mut ask: Ask, text: Vec<u8>, ending: Ending) -> Vec<Case> {
         let strict = std::mem::take(&mut ask.strict_tools);
         let answer = Answer::new(ask, 0, String::new(), Wall::default());
         let whole = Completed {
@@ -99,21 +128,24 @@ impl SchemaCheck {
             ending,
         };
         let Whole { text, calls, .. } = whole.parts();
-        if calls.is_empty() && !self.schema.is_empty() {
+        // The client knows that an answer may be incomplete if its own limit or stop has ended it.
+        let is_whole = ending.reason == EndReason::Stop
+            && (ending.stop.is_none() || serde_json::from_str::<&RawValue>(&text).is_ok());
+        if is_whole && calls.is_empty() && !self.schema.is_empty() {
             return vec![(self.schema.clone(), Some(text))];
         }
         let case = |call: Call| Some((strict.get(&call.name)?.clone(), Some(call.arguments)));
         calls.into_iter().filter_map(case).collect()
     }
 
-    /// The answer's last event, or `None` if none is held back.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+    /// The answer's last events, or `None` if none are held back.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<Event>>> {
         let Some(verdict) = &mut self.verdict else {
             return Poll::Ready(None);
         };
-        let event = ready!(verdict.as_mut().poll(cx));
+        let events = ready!(verdict.as_mut().poll(cx));
         self.verdict = None;
-        Poll::Ready(Some(event))
+        Poll::Ready(Some(events))
     }
 }
 

@@ -16,6 +16,13 @@ pub(super) fn repair(schema: &mut Value) {
     let Value::Object(keywords) = schema else {
         return;
     };
+    // OpenAPI's way to allow null.
+    if keywords.get("nullable") == Some(&Value::Bool(true))
+        && let Some(kind) = keywords.get_mut("type")
+        && kind.as_str().is_some_and(|it| it != "null")
+    {
+        *kind = serde_json::json!([kind, "null"]);
+    }
     keywords.retain(|keyword, value| {
         match (keyword.as_str(), value) {
             ("const", _) | ("enum", Value::Array(_)) => {}

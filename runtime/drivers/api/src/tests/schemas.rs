@@ -73,6 +73,9 @@ async fn a_strict_tool_gets_only_arguments_that_match_its_schema() {
         body["tools"] = json!([{ "type": "function", "function": function }]);
         let answered = stage.chat(&body).await;
         assert_eq!(answered.status(), status, "{}", answered.json());
+        body["stream"] = true.into();
+        let events = stage.chat(&body).await.events().concat();
+        assert_eq!(events.contains("tool_calls"), status == 200, "{events}");
     }
 }
 
@@ -88,12 +91,15 @@ async fn a_schema_is_checked_beside_tools_that_leave_the_grammar_no_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_the_clients_stop_has_cut_is_not_checked() {
+async fn an_answer_with_a_stop_is_checked_unless_that_has_cut_it() {
     let stage = Stage::new().await;
     let mut body = asking("[1,|2]", &json!({ "uniqueItems": true }));
     body["stop"] = ",".into();
     let answered = stage.chat(&body).await.json();
     assert_eq!(answered["choices"][0]["message"]["content"], "[1");
+    let mut whole = asking("[1,1]|END", &json!({ "uniqueItems": true }));
+    whole["stop"] = "END".into();
+    assert_eq!(stage.chat(&whole).await.status(), 502);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,6 +114,7 @@ async fn a_schema_as_apps_write_it_is_enforced() {
     for (schema, right, wrong) in [
         (json!({ "pattern": r"^[\w-.]\d-$" }), r#""-1-""#, r#""+1-""#),
         (json!({ "pattern": r"^[\w-\.]$" }), r#"".""#, r#""+""#),
+        (json!({ "type": "string", "nullable": true }), "null", "1"),
         (named("Größe"), "1", "2"),
         (named("Page[Item]"), "1", "2"),
         (json!({ "required": ["a", "a"] }), r#"{"a":1}"#, "{}"),
