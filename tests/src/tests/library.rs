@@ -355,13 +355,16 @@ fn a_loaded_model_of_the_hubs_cache_follows_main_at_the_next_start() {
     let new = put(&cache, "models--anna--Tiny/snapshots/bb/Tiny.gguf", 2);
     let mut node = serve(&home, &[]);
     crate::out(&node, &["models", "load", &old]);
+    let kept = put(&cache, "models--anna--Tiny/snapshots/cc/Tiny.gguf", 3);
+    crate::out(&node, &["models", "load", &format!("kept={kept}")]);
     node.kill();
     fs::create_dir(cache.path().join("models--anna--Tiny/refs")).unwrap();
     fs::write(cache.path().join("models--anna--Tiny/refs/main"), "bb\n").unwrap();
     let node = serve(&home, &[]);
     until("it answers", || ask(&node, "Tiny").status == 200);
     assert!(crate::out(&node, &["show", "Tiny"]).contains(&new));
+    assert!(crate::out(&node, &["show", "kept"]).contains(&kept));
     crate::out(&node, &["models", "unload", "Tiny"]);
     let served = fs::read_to_string(home.path().join("served")).unwrap_or_default();
-    assert!(!served.contains("Tiny"), "{served}");
+    assert!(served.lines().eq([format!("kept={kept}")]), "{served}");
 }

@@ -69,7 +69,8 @@ impl Files {
     /// It digests only as much as takes a moment, and leaves the rest to the library.
     pub(crate) fn first_inventory(&self, named: &[String], served: &[String]) -> FirstInventory {
         let added = served.iter().filter(|line| !named.contains(line));
-        let added = added.map(|it| (it, at_main_revision(it)));
+        let follow = |main: &String| tracing::info!("following `refs/main` to {main}");
+        let added = added.map(|it| (it, at_main_revision(it).inspect(follow)));
         let all = named.iter().map(|it| (it, None)).chain(added);
         let surveyed = all.map(|(it, main)| (it, survey(main.as_ref().unwrap_or(it), &self.home)));
         let surveyed: Vec<_> = surveyed.collect();

@@ -31,9 +31,9 @@ const CASES: [(Operation, sys::ggml_type); 8] = [
 ];
 /// A prompt that fills no kernel's tiles, and an answer's step.
 const BATCHES: [i64; 2] = [87, 1];
-/// The check ends after a case that takes longer. Only a driver that emulates a GPU compiles so
-/// slowly, and it would need minutes for the rest.
-const CASE_TIME_MAX: Duration = Duration::from_secs(5);
+/// On a driver that emulates a GPU, no further case begins after this time. It can need minutes to
+/// compile one.
+const EMULATED_TIME_MAX: Duration = Duration::from_secs(5);
 /// Five times what rounding explains.
 const DISTANCE_MAX: f64 = 0.1;
 
@@ -53,10 +53,13 @@ pub(crate) fn find_mismatch(gpu: &str) -> Result<Option<String>, String> {
     if backends.iter().any(|it| it.is_null()) {
         return Err(native::no_driver(gpu));
     }
-    let mut began = now();
-    let is_quick = |_: &_| std::mem::replace(&mut began, now()).elapsed() < CASE_TIME_MAX;
+    // SAFETY: the back end has a device, whose description lives as long as the process.
+    let description = native::string(unsafe {
+        sys::ggml_backend_dev_description(sys::ggml_backend_get_device(backends[1]))
+    });
+    let end = (description.starts_with("llvmpipe")).then(|| now() + EMULATED_TIME_MAX);
     let cases = BATCHES.into_iter().flat_map(|n| CASES.map(|it| (it, n)));
-    for (case, tokens) in cases.take_while(is_quick) {
+    for (case, tokens) in cases.take_while(|_| end.is_none_or(|end| now() < end)) {
         let [expected, found] = backends.map(|it| compute(it, case, tokens));
         // llama.cpp leaves an unsupported operation to the processor.
         let Some((expected, found)) = expected?.zip(found?) else {

@@ -152,17 +152,17 @@ pub(super) fn named(reference: &str) -> Option<(&str, &str)> {
     named.filter(|(name, path)| is_name(name) && Path::new(path).is_absolute())
 }
 
-/// The same reference to a file in Hugging Face's cache, in the revision that `refs/main` names.
+/// The same reference to a file in Hugging Face's cache, if `refs/main` names another revision
+/// that has it. A file that the user has given a name stays.
 #[must_use]
 pub fn at_main_revision(reference: &str) -> Option<String> {
-    let path = named(reference).map_or(reference, |it| it.1);
+    let path = Some(Path::new(reference)).filter(|_| named(reference).is_none())?;
     let is_revision = |it: &&Path| it.parent().is_some_and(|it| it.ends_with("snapshots"));
-    let revision = Path::new(path).ancestors().find(is_revision)?;
+    let revision = path.ancestors().find(is_revision)?;
     let main = fs::read_to_string(revision.parent()?.with_file_name("refs").join("main")).ok()?;
-    let within = Path::new(path).strip_prefix(revision).ok()?;
-    let current = Some(revision.with_file_name(main.trim()).join(within));
-    let name = reference.strip_suffix(path)?;
-    (current.filter(|it| it.is_file())).map(|it| format!("{name}{}", it.display()))
+    let current = (revision.with_file_name(main.trim())).join(path.strip_prefix(revision).ok()?);
+    let is_whole = current != path && parts_of(&current).iter().all(|it| it.is_file());
+    is_whole.then(|| current.display().to_string())
 }
 
 /// Whether a model name is safe to use in any request.
