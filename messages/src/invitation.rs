@@ -216,6 +216,13 @@ pub struct Basis {
 }
 
 impl Basis {
+    /// The ticket that the member joined by, also if it has a successor now.
+    #[must_use]
+    pub fn invitation(&self) -> Option<TicketKey> {
+        let origin = self.origin.filter(|_| self.own == self.by_owner);
+        origin.map(|it| it.guest).or(self.own)
+    }
+
     /// Whether revoking this ticket ends the membership.
     #[must_use]
     pub fn depends_on(&self, ticket: TicketKey) -> bool {

@@ -137,16 +137,6 @@ impl MembersFact {
 }
 
 impl MemberFact {
-    /// Whether it joined by the same invitation as this membership, or has replaced it.
-    #[must_use]
-    pub fn continues(&self, old: &Basis) -> bool {
-        let invitation = |it: &Basis| {
-            let origin = it.origin.filter(|_| it.own == it.by_owner);
-            origin.map(|it| it.guest).or(it.own)
-        };
-        invitation(&self.basis) == invitation(old) || self.replaces(old)
-    }
-
     /// Whether its ticket names this earlier membership, and comes from an owner or from the
     /// controller who invited the member.
     #[must_use]

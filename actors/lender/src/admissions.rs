@@ -177,9 +177,11 @@ impl Admissions {
         // A resumed answer has already passed the network-wide limit. Local limits still apply.
         let network = admit.network.filter(|_| continues.is_none());
         let sender = admit.network.zip(admit.member);
-        let verdict = (sender.map_or(Ok(()), |it| lending.check_name(now, &admit.account, it)))
-            .map_err(Denial::Limit)
-            .and_then(|()| lending.admit_in(now, &admit.account, network, demand));
+        let verdict = (sender.map_or(Ok(()), |it| {
+            lending.check_name(now, &admit.account, it, continues.is_some())
+        }))
+        .map_err(Denial::Limit)
+        .and_then(|()| lending.admit_in(now, &admit.account, network, demand));
         if let Some((id, answer)) = continues.filter(|_| verdict.is_err()) {
             lending.network_wide.release(id, &person, answer);
         }
@@ -234,6 +236,9 @@ impl Admissions {
                 ..it.used
             };
             lending.count_in(now, network, &it.account, used);
+            if matches!(it.account, Account::Person(_)) {
+                lending.count_name((network, it.node), used);
+            }
             if let Some(milestone) = it.milestone {
                 (lending.network_wide).note(network, it.account.name(), milestone);
             }

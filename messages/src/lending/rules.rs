@@ -2,7 +2,7 @@
 
 use super::{Account, Used};
 use crate::access::{NamedKey, NamedKeys};
-use crate::{Basis, Counted, Digest, List, Name, NetworkId};
+use crate::{Counted, Digest, List, MemberFact, Name, NetworkId, NodeId, TicketKey};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -46,8 +46,23 @@ pub struct Rules {
     pub invitees: BTreeMap<Name, Invitees>,
 }
 
-/// The memberships that have an account of their own, although a member chose their name.
-pub type Invitees = List<Basis, 16>;
+/// A member's invitees that have an account of their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invitees {
+    /// The invitation by which they joined, and further computers may.
+    pub invitation: Option<TicketKey>,
+    /// These keep the account when their tickets are replaced.
+    pub computers: List<NodeId, 16>,
+}
+
+impl Invitees {
+    /// Whether a member of the limit's name is one of them.
+    #[must_use]
+    pub fn includes(&self, member: &MemberFact) -> bool {
+        self.computers.contains(&member.node)
+            || self.invitation.is_some() && self.invitation == member.basis.invitation()
+    }
+}
 
 /// What a named key is for. Records encode it by index, so append new variants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

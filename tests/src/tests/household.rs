@@ -253,7 +253,12 @@ fn a_members_invitees_use_his_account_until_an_owner_gives_them_their_own() {
     out(&anna, &["limit", "dora", "--requests-per-day", "5"]);
     until("Dora has her own account", || ask(&second).status == 200);
     let another = joined("book", &link(&ben, "dora"));
+    out(&anna, &["limit", "dora", "--requests-per-day", "6"]);
     assert_eq!(ask(&another).status, 429);
+    link(&anna, "carla");
+    let early = joined("mini", &link(&ben, "carla"));
+    out(&anna, &["limit", "carla", "--requests-per-day", "6"]);
+    assert_eq!(ask(&early).status, 429);
     is_served(&joined("pad", &link(&second, "emil")));
     assert_eq!(requests(&anna, "person", "dora"), 2);
     json_of(&anna, &["remove", "ben", "--keep", "anna/fake"]);
@@ -283,6 +288,35 @@ fn a_limit_for_an_invitee_changes_nothing_else_and_holds_if_it_came_first() {
     assert!(!out(&anna, &["access"]).contains("suspended"));
     out(&ben, &["remove", "rob"]);
     wait_for_refusal(&rob);
+}
+
+#[test]
+fn an_invitee_has_a_network_wide_limit_of_its_name_and_keeps_its_account_when_others_go() {
+    let anna = anna();
+    let one = ["limit", "zed", "--network-wide", "--requests-per-day", "1"];
+    out(&anna, &one);
+    let max = scripted(&home(None, "desk"), "0", &[]);
+    out(&max, &["join", &link(&anna, "max")]);
+    let invitation = link(&max, "zed");
+    let [zed, _old] = ["pc", "old"].map(|it| joined(it, &invitation));
+    zed.wait_for_providers(2);
+    let ask_at = |node: &Node| {
+        let header = [("x-mesh-node", &*node.id)];
+        crate::request_with_all(&zed.api, ("POST", CHAT), &header, &chat(7, 4, false)).status
+    };
+    assert_eq!(ask_at(&anna), 200);
+    until("other computers count it", || {
+        json_of(&zed, &["limit"])["networks"][0]["used"]["zed"]["requests"] == 1
+    });
+    assert_eq!(ask_at(&anna), 429);
+
+    out(&anna, &["limit", "zed", "--network-wide", "--unset"]);
+    out(&anna, &["limit", "max", "--requests-per-day", "0"]);
+    out(&anna, &["limit", "zed", "--requests-per-day", "50"]);
+    out(&max, &["remove", "zed/old", "--keep-guests"]);
+    until("the replacement is in use", || ask_at(&anna) == 200);
+    out(&anna, &["remove", "max", "--keep-guests"]);
+    until("the second one too", || ask_at(&anna) == 200);
 }
 
 #[test]

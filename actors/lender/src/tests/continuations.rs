@@ -25,7 +25,7 @@ fn spent_by(author: NodeId, unfinished: &[AnswerId]) -> Fixture {
     );
     let limit = SharedLimit {
         chosen: NOON,
-        invitees: messages::List::new(),
+        invitees: Default::default(),
         limit: Some(Limit {
             requests_per_day: Some(1),
             tokens_per_day: None,

@@ -1,31 +1,62 @@
 //! Whom a limit for a name gives an account of their own.
 
-use messages::lending::Invitees;
-use messages::{List, MemberFact, Name};
+use crate::client::Client;
+use messages::lending::{Account, Invitees};
+use messages::ports::control::TicketRow;
+use messages::{List, MemberFact, Name, NetworkId};
 
-/// The members' invitees of this name. Anybody who may invite can choose it, so if it could mean
-/// somebody else, the error is a warning for the user.
-pub(crate) fn invitees_named<'a>(
-    members: impl Iterator<Item = &'a MemberFact>,
-    name: &Name,
-) -> Result<Option<Invitees>, String> {
-    let named = Vec::from_iter(members.filter(|it| it.person.folded() == *name));
-    let Some(first) = named.iter().find(|it| it.account.folded() != *name) else {
-        return Ok(None);
-    };
-    let mut all = Vec::new();
-    for it in &named {
-        if !all.contains(&it.basis) {
-            all.push(it.basis);
+/// The invitees that get the account, and a warning if others of their name do not.
+pub(crate) type Chosen = (Option<Invitees>, Option<String>);
+
+impl Client {
+    /// Chooses among the members of one network, or of all. `earlier` have the account already.
+    pub(crate) fn invitees_named(
+        &self,
+        name: &Name,
+        only: Option<NetworkId>,
+        earlier: Option<&Invitees>,
+    ) -> Chosen {
+        let (mut named, mut tickets) = (Vec::new(), Vec::new());
+        let status = self.snapshot().ok();
+        let networks = status.iter().flat_map(|it| it.snapshot.members());
+        for (network, fact) in networks.filter(|it| only.is_none_or(|only| only == it.0)) {
+            named.extend(fact.members.iter().filter(|it| it.person.folded() == *name));
+            tickets.extend(self.ticket_rows(Some(network)).unwrap_or_default());
         }
+        let is_open = |row: &TicketRow| {
+            let is_used = named.iter().any(|it| it.basis.depends_on(row.ticket));
+            !row.revoked && !is_used && Name::new(&row.name).folded() == *name
+        };
+        choose(name, &named, tickets.iter().any(is_open), earlier)
     }
-    let is_one = named.iter().all(|it| it.account == first.account);
-    let all = List::try_from(all).ok().filter(|_| is_one);
-    all.map(Some).ok_or_else(|| {
-        let host = messages::lending::Account::Person(first.account.clone()).name();
+}
+
+/// Anybody who may invite can choose a name, so it must stand for one invitation.
+fn choose(
+    name: &Name,
+    named: &[&MemberFact],
+    has_open_ticket: bool,
+    earlier: Option<&Invitees>,
+) -> Chosen {
+    let is_invitee = |it: &&MemberFact| it.account.folded() != *name;
+    let has_account = |it: &&MemberFact| earlier.is_some_and(|all| all.includes(it));
+    let (mut chosen, mut others): (Vec<_>, Vec<_>) = named.iter().copied().partition(has_account);
+    let invitation = |it: &MemberFact| it.basis.invitation();
+    let is_one = |it: &&MemberFact| is_invitee(it) && invitation(it) == invitation(named[0]);
+    if chosen.is_empty() && !has_open_ticket && named.iter().all(is_one) {
+        std::mem::swap(&mut chosen, &mut others);
+    }
+    let invitees = chosen.first().map(|first| Invitees {
+        invitation: invitation(first),
+        computers: List::truncated(chosen.iter().map(|it| it.node)),
+    });
+    let warning = others.into_iter().find(is_invitee).map(|other| {
+        let host = Account::Person(other.account.clone()).name();
         format!(
-            "Several people are called {name}. One that a member invited may still count against \
-             the limit of {host}. An invitation from an owner gives them their own."
+            "There are several invitations for {name}. Somebody whom a member invited under that \
+             name still counts against the limit of {host}. An invitation from an owner gives \
+             them their own."
         )
-    })
+    });
+    (invitees.or_else(|| earlier.cloned()), warning)
 }

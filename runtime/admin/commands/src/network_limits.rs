@@ -1,6 +1,5 @@
 //! Daily limits that hold for a whole network.
 
-use crate::accounts::invitees_named;
 use crate::client::{Client, now};
 use crate::error::Error;
 use crate::inputs::SetNetworkLimit;
@@ -103,12 +102,10 @@ impl Client {
         }
         let limit = limit_after(*own.unwrap_or(&before.everybody), set);
         let named = person.as_ref().filter(|_| !asked.unset);
-        let invitees = named.map_or(Ok(None), |it| {
-            invitees_named(network.fact.members.iter(), it)
-        });
-        let earlier = named.and_then(|it| before.invitees.get(it)).cloned();
+        let choose = |it| self.invitees_named(it, Some(network.id), before.invitees.get(it));
+        let (invitees, warning) = named.map(choose).unwrap_or_default();
         let value = SharedLimit {
-            invitees: (invitees.clone().unwrap_or_default().or(earlier)).unwrap_or_default(),
+            invitees: invitees.unwrap_or_default(),
             // Another owner's clock may be ahead.
             chosen: now().max(Wall(before.chosen.0.saturating_add(1))),
             limit: (!asked.unset).then_some(limit),
@@ -116,7 +113,7 @@ impl Client {
         let fact = lending::limit_fact(person.as_ref(), &value);
         let after = self.publish_for_lender(network.id, fact, |it| it.chosen >= value.chosen)?;
         let unused = || self.why_unused(&person?, &self.rules().ok()?.rules);
-        let unused = invitees.err().or_else(unused);
+        let unused = warning.or_else(unused);
         let outcome = Outcome::new(NetworkWideLimits::new(&network, after));
         Ok(outcome.warn(unused).warn(self.outdated_in(network.id)))
     }

@@ -1,7 +1,6 @@
 //! The rules for what a node lends: its pause, its memory and its daily limits.
 
 use crate::NodeStatus;
-use crate::accounts::invitees_named;
 use crate::client::{Client, lock_home};
 use crate::error::Error;
 use crate::inputs::SetLimit;
@@ -251,12 +250,13 @@ impl Client {
         if asked.keep_other && !has_number {
             return self.limits();
         }
-        let status = self.snapshot().ok();
-        let members = status.iter().flat_map(|it| it.snapshot.members());
-        let members = members.flat_map(|(_, fact)| &fact.members);
-        let invitees = (person.as_ref()).map_or(Ok(None), |it| invitees_named(members, it));
+        let mut warning = None;
         let edited = self.edit_rules(|rules| {
-            (rules.invitees).extend(person.clone().zip(invitees.clone().unwrap_or_default()));
+            if let Some(name) = &person {
+                let invitees;
+                (invitees, warning) = self.invitees_named(name, None, rules.invitees.get(name));
+                rules.invitees.extend(invitees.map(|it| (name.clone(), it)));
+            }
             let limit = match person.clone() {
                 Some(person) => rules.persons.entry(person).or_insert(rules.everybody),
                 None => &mut rules.everybody,
@@ -265,7 +265,7 @@ impl Client {
             let has_room = rules.persons.len() <= PERSONS_MAX;
             has_room.then_some(()).ok_or(Error::TooManyLimits)
         })?;
-        let warning = (invitees.err()).or_else(|| self.why_unused(&person?, &edited.rules));
+        let warning = warning.or_else(|| self.why_unused(&person?, &edited.rules));
         let is_unsaved = edited.is_unsaved;
         Ok(Outcome::new(self.limits_of(edited))
             .unsaved(is_unsaved)

@@ -332,7 +332,7 @@ impl Network {
                 Some(limit) => drop(report.persons.insert(name.clone(), limit)),
                 None => {}
             }
-            let invitees = Some(&latest.invitees).filter(|it| !it.is_empty());
+            let invitees = Some(&latest.invitees).filter(|it| it.invitation.is_some());
             (report.invitees).extend(invitees.map(|it| (name.clone(), it.clone())));
         }
         let names = self.served.keys().chain(self.usage.keys());

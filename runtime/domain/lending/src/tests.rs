@@ -265,7 +265,7 @@ fn changes_turn_any_rules_into_any_others() {
         proxy_keys: Some(true),
         key_kinds: [(Name::new("editor"), crate::KeyKind::Personal)].into(),
         entry: Some(messages::NetworkId([1; 32])),
-        invitees: [(Name::new("ben"), messages::List::new())].into(),
+        invitees: [(Name::new("ben"), Default::default())].into(),
     };
     let other = Rules {
         persons: [(Name::new("ben"), limit(3))].into(),

@@ -111,8 +111,8 @@ impl<'a> RemovalPlan<'a> {
 /// A member's ticket, and the one that it had as a guest.
 fn own_tickets(member: &MemberFact) -> impl Iterator<Item = TicketKey> {
     let basis = member.basis;
-    let before = basis.origin.filter(|_| basis.own == basis.by_owner);
-    basis.own.into_iter().chain(before.map(|it| it.guest))
+    let before = basis.invitation().filter(|it| Some(*it) != basis.own);
+    basis.own.into_iter().chain(before)
 }
 
 #[cfg(test)]

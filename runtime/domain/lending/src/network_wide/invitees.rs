@@ -6,7 +6,7 @@ use crate::{Account, Lending, Used};
 use messages::lending::Invitees;
 use messages::{DailyLimit, MemberFact, Name, NetworkId, NodeId, TicketKey, Wall};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Bounds the walk from an invitee up to the member whom an owner invited.
 const HOSTS_MAX: usize = 64;
@@ -16,6 +16,7 @@ const HOSTS_MAX: usize = 64;
 pub(super) struct Hosts {
     members: BTreeMap<NodeId, MemberFact>,
     by_ticket: BTreeMap<TicketKey, NodeId>,
+    accounts: BTreeSet<Name>,
 }
 
 impl Hosts {
@@ -43,7 +44,7 @@ impl Network {
             let name = member.person.folded();
             let shared = self.latest(&name).map(|it| &it.invitees);
             let mut all = local.get(&name).into_iter().chain(shared);
-            let is_named = all.any(|all| all.iter().any(|it| member.continues(it)));
+            let is_named = all.any(|it| it.includes(member));
             is_named.then_some(name)
         })
     }
@@ -56,6 +57,7 @@ impl NetworkWide {
         self.networks.entry(id).or_default().hosts = Hosts {
             members: members.iter().map(|it| (it.node, it.clone())).collect(),
             by_ticket: members.iter().filter_map(ticket).collect(),
+            accounts: members.iter().map(|it| it.account.folded()).collect(),
         };
     }
 
@@ -77,33 +79,57 @@ impl Lending {
         }
     }
 
-    /// Holds an invitee on its host's account to the limit of its name too, such as one that was
-    /// set before it joined. Only this computer's usage is known by name.
+    /// The name of an invitee on its host's account, if a limit for it can mean nobody else.
+    fn unclaimed_name(&self, (network, member): (NetworkId, NodeId)) -> Option<Name> {
+        let all = &self.network_wide;
+        let network = all.networks.get(&network)?;
+        let name = network.hosts.members.get(&member)?.person.folded();
+        let shared = network.latest(&name);
+        let has_limit =
+            shared.is_some_and(|it| it.limit.is_some()) || self.rules.persons.contains_key(&name);
+        let is_claimed = network.hosts.accounts.contains(&name)
+            || all.invitees.contains_key(&name)
+            || shared.is_some_and(|it| it.invitees.invitation.is_some());
+        (has_limit && !is_claimed).then_some(name)
+    }
+
+    /// Holds such an invitee to the limits of its name too, as to one from before it joined. A
+    /// resumed answer has passed the network's already.
     pub fn check_name(
         &mut self,
         now: Wall,
         account: &Account,
-        (network, member): (NetworkId, NodeId),
+        sender: (NetworkId, NodeId),
+        is_resumed: bool,
     ) -> Result<(), DailyLimit> {
-        let Some(network) = self.network_wide.networks.get(&network) else {
+        let network = self.network_wide.networks.get(&sender.0);
+        let Some((name, network)) = self.unclaimed_name(sender).zip(network) else {
             return Ok(());
         };
-        let name_of = |node| Some(network.hosts.members.get(&node)?.person.folded());
-        let Some(name) = name_of(member).filter(|it| *it != account.name()) else {
-            return Ok(());
-        };
-        let shared = network.latest(&name).and_then(|it| it.limit);
-        let limits = [self.rules.persons.get(&name).copied(), shared];
-        if limits == [None; 2] {
-            return Ok(());
-        }
-        let mut used = Used {
-            requests: self.ledger.waiting(account),
-            ..Used::default()
-        };
+        let mut here = Used::default();
+        let has_name =
+            |node| (network.hosts.members.get(&node)).is_some_and(|it| it.person.folded() == name);
         let rows = self.ledger.by_computer(account);
-        (rows.filter(|it| name_of(it.0).as_ref() == Some(&name))).for_each(|it| used.add(it.1));
-        let person = Account::Person(name);
-        (limits.into_iter().flatten()).try_for_each(|it| self.check_against(now, &person, it, used))
+        (rows.filter(|it| has_name(it.0))).for_each(|it| here.add(it.1));
+        let shared = network.latest(&name).and_then(|it| it.limit);
+        let limits = [
+            (self.rules.persons.get(&name).copied(), here),
+            (
+                shared.filter(|_| !is_resumed),
+                network.total(&name, self.ledger.day()),
+            ),
+        ];
+        let (person, waiting) = (Account::Person(name), self.ledger.waiting(account));
+        limits.into_iter().try_for_each(|(limit, mut used)| {
+            used.requests = used.requests.saturating_add(waiting);
+            self.check_against(now, &person, limit.unwrap_or_default(), used)
+        })
+    }
+
+    /// Counts what such an invitee has used towards the network's limit for its name.
+    pub fn count_name(&mut self, sender: (NetworkId, NodeId), used: Used) {
+        if let Some(name) = self.unclaimed_name(sender) {
+            (self.network_wide).count(sender.0, name, self.ledger.day(), used);
+        }
     }
 }
