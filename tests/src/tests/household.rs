@@ -278,6 +278,25 @@ fn a_limit_for_an_invitee_changes_nothing_else_and_holds_if_it_came_first() {
     is_served(&ben);
     assert_eq!([ask(&rob).status, ask(&rob).status], [200, 429]);
     is_served(&ben);
+    out(&anna, &["limit", "rob", "--requests-per-day", "0"]);
+    let second = joined("mac", &link(&ben, "rob"));
+    assert_eq!(ask(&second).status, 429, "another invitation");
+    out(&ben, &["remove", "rob/mac"]);
+    until("Anna knows", || {
+        !out(&anna, &["members"]).contains("rob/mac")
+    });
+
+    let carla = link(&anna, "carla");
+    let one = [
+        "limit",
+        "carla",
+        "--network-wide",
+        "--requests-per-day",
+        "1",
+    ];
+    out(&anna, &one);
+    is_served(&joined("mini", &link(&ben, "carla")));
+    is_served(&joined("book", &carla));
 
     out(&anna, &["admin", "grant", &rob.id]);
     let everywhere = ["limit", "rob", "--network-wide", "--requests-per-day", "9"];

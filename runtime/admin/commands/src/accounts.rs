@@ -3,7 +3,7 @@
 use crate::client::Client;
 use messages::lending::{Account, Invitees};
 use messages::ports::control::TicketRow;
-use messages::{List, MemberFact, Name, NetworkId};
+use messages::{List, MemberFact, Name, NetworkId, TicketKey};
 
 /// The invitees that get the account, and a warning if others of their name do not.
 pub(crate) type Chosen = (Option<Invitees>, Option<String>);
@@ -23,11 +23,12 @@ impl Client {
             named.extend(fact.members.iter().filter(|it| it.person.folded() == *name));
             tickets.extend(self.ticket_rows(Some(network)).unwrap_or_default());
         }
-        let is_open = |row: &TicketRow| {
+        let is_open = |row: &&TicketRow| {
             let is_used = named.iter().any(|it| it.basis.depends_on(row.ticket));
             !row.revoked && !is_used && Name::new(&row.name).folded() == *name
         };
-        choose(name, &named, tickets.iter().any(is_open), earlier)
+        let open = tickets.iter().find(is_open).map(|it| it.ticket);
+        choose(name, &named, open, earlier)
     }
 }
 
@@ -35,7 +36,7 @@ impl Client {
 fn choose(
     name: &Name,
     named: &[&MemberFact],
-    has_open_ticket: bool,
+    open_ticket: Option<TicketKey>,
     earlier: Option<&Invitees>,
 ) -> Chosen {
     let is_invitee = |it: &&MemberFact| it.account.folded() != *name;
@@ -43,7 +44,7 @@ fn choose(
     let (mut chosen, mut others): (Vec<_>, Vec<_>) = named.iter().copied().partition(has_account);
     let invitation = |it: &MemberFact| it.basis.invitation();
     let is_one = |it: &&MemberFact| is_invitee(it) && invitation(it) == invitation(named[0]);
-    if chosen.is_empty() && !has_open_ticket && named.iter().all(is_one) {
+    if chosen.is_empty() && open_ticket.is_none() && named.iter().all(is_one) {
         std::mem::swap(&mut chosen, &mut others);
     }
     let invitees = chosen.first().map(|first| Invitees {
@@ -54,9 +55,14 @@ fn choose(
         let host = Account::Person(other.account.clone()).name();
         format!(
             "There are several invitations for {name}. Somebody whom a member invited under that \
-             name still counts against the limit of {host}. An invitation from an owner gives \
-             them their own."
+             name has this limit, but counts against that of {host} too. An invitation from an \
+             owner gives them their own."
         )
     });
-    (invitees.or_else(|| earlier.cloned()), warning)
+    // The account is kept for the person whom this computer has invited.
+    let awaited = open_ticket.map(|ticket| Invitees {
+        invitation: Some(ticket),
+        computers: List::new(),
+    });
+    (invitees.or_else(|| earlier.cloned()).or(awaited), warning)
 }

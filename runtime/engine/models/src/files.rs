@@ -100,7 +100,9 @@ pub fn survey(reference: &str, home: &Path) -> Result<Surveyed, String> {
         );
     }
     let (name, path) = find_named(reference, home)?;
-    inspect(name, &path).map_err(|why| with_advice_for_ollama(&path, &why))
+    let mut found = inspect(name, &path).map_err(|why| with_advice_for_ollama(&path, &why))?;
+    found.keeps_revision = named(reference).is_some() && find::revision_of(&path).is_some();
+    Ok(found)
 }
 
 /// Appends advice to a reason, truncating the reason to fit the status length limit.
@@ -118,6 +120,8 @@ pub struct Surveyed {
     pub provisional: ModelFile,
     /// The model's files, before symlinks are resolved.
     files: Vec<PathBuf>,
+    /// Whether the user has named a file of the hub's cache, which then ignores `refs/main`.
+    keeps_revision: bool,
 }
 
 impl Surveyed {
@@ -129,7 +133,7 @@ impl Surveyed {
     /// A reference that resolves to this model and name from any working directory.
     pub fn reference(&self) -> String {
         let (name, path) = (&self.provisional.name, self.path().display());
-        if *name == model_name(self.path()) {
+        if *name == model_name(self.path()) && !self.keeps_revision {
             path.to_string()
         } else {
             format!("{name}={path}")
@@ -464,7 +468,11 @@ fn inspect(name: String, path: &Path) -> Result<Surveyed, String> {
         speculation: Speculation::Auto,
         batch: None,
     };
-    Ok(Surveyed { provisional, files })
+    Ok(Surveyed {
+        keeps_revision: false,
+        provisional,
+        files,
+    })
 }
 
 /// Resolves symlinks. Parts keep their file names, which llama.cpp needs to find the other parts:

@@ -79,8 +79,8 @@ impl Lending {
         }
     }
 
-    /// The name of an invitee on its host's account, if a limit for it can mean nobody else.
-    fn unclaimed_name(&self, (network, member): (NetworkId, NodeId)) -> Option<Name> {
+    /// A member's name if that has a limit, and whether somebody has the account of that name.
+    fn limited_name(&self, (network, member): (NetworkId, NodeId)) -> Option<(Name, bool)> {
         let all = &self.network_wide;
         let network = all.networks.get(&network)?;
         let name = network.hosts.members.get(&member)?.person.folded();
@@ -90,11 +90,11 @@ impl Lending {
         let is_claimed = network.hosts.accounts.contains(&name)
             || all.invitees.contains_key(&name)
             || shared.is_some_and(|it| it.invitees.invitation.is_some());
-        (has_limit && !is_claimed).then_some(name)
+        has_limit.then_some((name, is_claimed))
     }
 
-    /// Holds such an invitee to the limits of its name too, as to one from before it joined. A
-    /// resumed answer has passed the network's already.
+    /// Holds an invitee on its host's account to the limits of its name too. A resumed answer has
+    /// passed the network's already.
     pub fn check_name(
         &mut self,
         now: Wall,
@@ -103,7 +103,8 @@ impl Lending {
         is_resumed: bool,
     ) -> Result<(), DailyLimit> {
         let network = self.network_wide.networks.get(&sender.0);
-        let Some((name, network)) = self.unclaimed_name(sender).zip(network) else {
+        let name = (self.limited_name(sender)).filter(|it| it.0 != account.name());
+        let Some(((name, is_claimed), network)) = name.zip(network) else {
             return Ok(());
         };
         let mut here = Used::default();
@@ -112,12 +113,13 @@ impl Lending {
         let rows = self.ledger.by_computer(account);
         (rows.filter(|it| has_name(it.0))).for_each(|it| here.add(it.1));
         let shared = network.latest(&name).and_then(|it| it.limit);
+        let everywhere = match is_claimed {
+            true => here,
+            false => network.total(&name, self.ledger.day()),
+        };
         let limits = [
             (self.rules.persons.get(&name).copied(), here),
-            (
-                shared.filter(|_| !is_resumed),
-                network.total(&name, self.ledger.day()),
-            ),
+            (shared.filter(|_| !is_resumed), everywhere),
         ];
         let (person, waiting) = (Account::Person(name), self.ledger.waiting(account));
         limits.into_iter().try_for_each(|(limit, mut used)| {
@@ -126,9 +128,9 @@ impl Lending {
         })
     }
 
-    /// Counts what such an invitee has used towards the network's limit for its name.
+    /// Counts its use under that name in the whole network, unless that is somebody's account.
     pub fn count_name(&mut self, sender: (NetworkId, NodeId), used: Used) {
-        if let Some(name) = self.unclaimed_name(sender) {
+        if let Some((name, false)) = self.limited_name(sender) {
             (self.network_wide).count(sender.0, name, self.ledger.day(), used);
         }
     }

@@ -157,12 +157,15 @@ pub(super) fn named(reference: &str) -> Option<(&str, &str)> {
 #[must_use]
 pub fn at_main_revision(reference: &str) -> Option<String> {
     let path = Some(Path::new(reference)).filter(|_| named(reference).is_none())?;
-    let is_revision = |it: &&Path| it.parent().is_some_and(|it| it.ends_with("snapshots"));
-    let revision = path.ancestors().find(is_revision)?;
+    let revision = revision_of(path)?;
     let main = fs::read_to_string(revision.parent()?.with_file_name("refs").join("main")).ok()?;
     let current = (revision.with_file_name(main.trim())).join(path.strip_prefix(revision).ok()?);
     let is_whole = current != path && parts_of(&current).iter().all(|it| it.is_file());
     is_whole.then(|| current.display().to_string())
+}
+
+pub(super) fn revision_of(path: &Path) -> Option<&Path> {
+    (path.ancestors()).find(|it| it.parent().is_some_and(|it| it.ends_with("snapshots")))
 }
 
 /// Whether a model name is safe to use in any request.
