@@ -184,6 +184,10 @@ class Route:
             # Any model takes a picture in an earlier message, and the script has to come last.
             body |= {it: body[it] + base[it] for it in ("messages", "input") if it in base}
             status, ignored, text = self.send(body)
+        if "does not match the schema" in text:
+            # The scripted engine follows no grammar, so its script has to be JSON.
+            body = json.loads(json.dumps(body).replace("eA==:-1", "{}"))
+            status, ignored, text = self.send(body)
         name = re.sub(r"<(\w+)>$", r".\1", entry)
         name = re.sub(r"<\w+>", "", name)
         if status == 200 or "cannot read pictures" in text:
