@@ -59,7 +59,7 @@ await inBrowser(async (open, faults) => {
   const router = page.locator("#actors tbody tr").filter({ hasText: "router" }).first();
   await router.getByRole("button", { name: "Restart" }).click();
   await press(page.getByRole("dialog"), "Restart");
-  await router.getByText("killed").waitFor();
+  await router.getByText("killed").last().waitFor();
 
   a.child.kill("SIGKILL");
   const killed = Date.now();
