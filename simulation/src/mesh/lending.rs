@@ -32,6 +32,20 @@ impl Mesh {
         self.change_rules(node, vec![Change::Everybody(limit)]);
     }
 
+    /// Sets or removes the person's limit, and names the computers that have its account.
+    pub(super) fn limit_person(&mut self, node: NodeIndex, limit: Option<Limit>) {
+        let all = (0..self.world.nodes.len()).map(|it| self.id(it));
+        let invitees = limit.map(|_| messages::lending::Invitees {
+            invitation: None,
+            computers: messages::List::truncated(all),
+        });
+        let changes = vec![
+            Change::Person(Name::new(PERSON), limit),
+            Change::Invitees(Name::new(PERSON), invitees),
+        ];
+        self.change_rules(node, changes);
+    }
+
     /// Removes every rule that restricts members.
     pub(crate) fn lift_rules(&mut self, node: NodeIndex) {
         let changes = vec![
@@ -39,6 +53,7 @@ impl Mesh {
             Change::WhenIdle(false),
             Change::Everybody(Limit::default()),
             Change::Person(Name::new(PERSON), None),
+            Change::Invitees(Name::new(PERSON), None),
             Change::Memory(None),
             Change::AtOnce(None),
             Change::Wake(false),

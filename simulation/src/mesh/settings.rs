@@ -145,7 +145,7 @@ impl Mesh {
                 on,
                 requests,
             } => self.publish_key(node, number, on.then_some(requests)),
-            Choice::PersonLimit(most) => rule(self, Change::Person(person, limit_of(most))),
+            Choice::PersonLimit(most) => self.limit_person(node, limit_of(most)),
             Choice::NetworkLimit(most) => {
                 let mut value = SharedLimit::default();
                 (value.chosen, value.limit) = (Wall(self.time()), limit_of(most));

@@ -71,12 +71,17 @@ fn seeds_can_crash_every_kind_of_actor() {
     assert_eq!(missing, BTreeSet::new());
 }
 
-/// Returns the actor and setting that a message changes, if any.
+/// Returns each setting that a message changes, with its actor.
+fn settings_in(message: &Message) -> Vec<(&'static str, String)> {
+    if let Message::Lender(lender::Input::Admin { changes, .. }) = message {
+        return changes.iter().map(|it| ("lender", variant(it))).collect();
+    }
+    setting_in(message).into_iter().collect()
+}
+
 fn setting_in(message: &Message) -> Option<(&'static str, String)> {
     Some(
-        if let Message::Lender(lender::Input::Admin { changes, .. }) = message {
-            ("lender", variant(&changes[0]))
-        } else if let Message::GossipStore(_, gossip_store::Input::Admin { request, .. }) = message
+        if let Message::GossipStore(_, gossip_store::Input::Admin { request, .. }) = message
             && let AdminRequest::Set(all) = &**request
         {
             ("gossip store", variant(&all[0]))
@@ -125,7 +130,8 @@ fn calm_seeds_cover_every_setting() {
             let mailboxes = run.mesh.boot(0).unwrap().mailboxes.each();
             for mail in mailboxes.flat_map(|(_, it)| &it.mail) {
                 if let Mail::Message(message) = mail {
-                    setting_in(message).map(|it| missing.remove(&it));
+                    let changed = settings_in(message);
+                    missing.retain(|it| !changed.contains(it));
                 }
             }
             run.mesh.run_for(millis(50));
