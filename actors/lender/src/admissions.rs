@@ -5,7 +5,7 @@ use kernel::Outbox;
 use lending::{Account, Denial, Lending, Tab, Used};
 use messages::lender::{Admit, AnswerId, Milestone, Report, Verdict, Work};
 use messages::ports::{gateway, stream};
-use messages::{Address, Message, Name, NetworkId, Wall};
+use messages::{Address, Message, Name, NetworkId, NodeId, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -37,6 +37,7 @@ pub(crate) struct Admissions {
 #[derive(Debug, Serialize, Deserialize)]
 struct Admitted {
     tab: Tab,
+    member: Option<NodeId>,
     /// The work's key in `queued`.
     arrival: u64,
     /// The maximum answer length, in tokens.
@@ -79,12 +80,16 @@ impl<T> Queues<T> {
         }
     }
 
+    fn of(&self, account: &Account) -> impl DoubleEndedIterator<Item = &T> + use<'_, T> {
+        self.0.get(account).into_iter().flat_map(BTreeMap::values)
+    }
+
     fn oldest(&self, account: &Account) -> Option<&T> {
-        self.0.get(account)?.values().next()
+        self.of(account).next()
     }
 
     fn newest(&self, account: &Account) -> Option<&T> {
-        self.0.get(account)?.values().next_back()
+        self.of(account).next_back()
     }
 }
 
@@ -177,8 +182,10 @@ impl Admissions {
         // A resumed answer has already passed the network-wide limit. Local limits still apply.
         let network = admit.network.filter(|_| continues.is_none());
         let sender = admit.network.zip(admit.member);
+        let queued = self.queued.of(&admit.account);
+        let waiting = queued.filter_map(|it| self.admitted.get(it)?.member);
         let verdict = (sender.map_or(Ok(()), |it| {
-            lending.check_name(now, &admit.account, it, continues.is_some())
+            lending.check_name(now, &admit.account, it, waiting, continues.is_some())
         }))
         .map_err(Denial::Limit)
         .and_then(|()| lending.admit_in(now, &admit.account, network, demand));
@@ -192,6 +199,7 @@ impl Admissions {
                 (self.queued).insert(admit.account.clone(), arrival, admit.work);
                 let admitted = Admitted {
                     tab,
+                    member: admit.member,
                     arrival,
                     answer,
                     is_capped,

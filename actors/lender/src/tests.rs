@@ -2,6 +2,7 @@
 
 mod cap;
 mod continuations;
+mod invitees;
 mod meter;
 
 use super::*;

@@ -72,6 +72,7 @@ fn revoking_ends_answers_and_links_and_a_chat_is_deleted_on_a_full_disk_as_root(
             .find(|it| it.starts_with("browser"))
             .unwrap();
         let filler = folder.path().join("filler");
+        fs::remove_file(folder.path().join(platform::home::RESERVE)).unwrap();
         assert!(fs::write(&filler, vec![1; 40 << 20]).is_err());
 
         for (client, prefix, id) in [
@@ -108,6 +109,40 @@ fn revoking_ends_answers_and_links_and_a_chat_is_deleted_on_a_full_disk_as_root(
         tower.kill();
         out(&folder, &["access", "revoke", "phone:2"]);
         assert!(ids(&folder).iter().all(|it| !it.starts_with("phone")));
+    });
+}
+
+#[test]
+fn revocations_on_a_full_disk_outlast_a_power_cut_as_root() {
+    in_own_network(|| {
+        build_lan();
+        let (folder, mut mount) = (Folder::new(), Command::new("mount"));
+        mount.args(["-t", "tmpfs", "-o", "size=40m,mode=700", "small"]);
+        assert!(mount.arg(folder.path()).status().unwrap().success());
+        let mut tower = scripted(&folder, "0", &[]);
+        out(&tower, &["network", "set", "name", "Home"]);
+        let laptop = joined("laptop", &link(&tower, "ben"));
+        out(&tower, &["admin", "grant", &laptop.id]);
+        out(&tower, &["keys", "new", "--name", "editor"]);
+        phone(&tower);
+        let filler = folder.path().join("filler");
+        let mut rest = fs::File::create(&filler).unwrap();
+        for command in [
+            &["access", "revoke", "phone:1"][..],
+            &["keys", "revoke", "editor"],
+            &["admin", "revoke", &laptop.id],
+            &["remove", "ben"],
+        ] {
+            assert!(rest.write_all(&vec![1; 40 << 20]).is_err());
+            assert_ne!(json_of(&tower, command)["stored"], false, "{command:?}");
+        }
+        tower.kill();
+        drop(rest);
+        fs::remove_file(filler).unwrap();
+
+        let tower = scripted(&folder, "0", &[]);
+        assert!(ids(&tower).iter().all(|it| it.starts_with("browser")));
+        assert_eq!(json_of(&tower, &["members"])["members"][1], json!(null));
     });
 }
 
@@ -194,9 +229,17 @@ fn a_restore_suspends_members_and_keys_until_its_user_confirms_them() {
     for id in [&*member, "ticket:", "key:editor", "key:lab."] {
         assert!(list.contains(id), "{id}: {list}");
     }
+    let mut listed = ids(&home).into_iter();
+    let of_network = listed.find(|it| it.starts_with("key:lab.")).unwrap();
+    refused_with(&home, &["access", "revoke", &of_network], "keys revoke");
     let tower = scripted(&home, "0", &[]);
     let statuses = || [&own, &shared].map(|key| Client::new(&tower.api, key).ask(1).status);
     assert_eq!(statuses(), [401; 2]);
+    let refusal = Client::new(&tower.api, &own).ask(1).text();
+    let made = run(&tower, &["keys", "new", "--name", "later"]);
+    for said in [refusal, String::from_utf8(made.stderr).unwrap()] {
+        assert!(said.contains("access keep"), "{said}");
+    }
     out(&laptop, &["join", &link(&tower, "ben")]);
     tower.wait_for_peers(1);
     assert_ne!(member_status(&laptop), 200);

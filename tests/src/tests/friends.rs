@@ -56,6 +56,25 @@ fn a_second_computer_gets_the_model_from_the_first() {
 }
 
 #[test]
+fn a_restored_computer_gives_no_model_until_its_user_confirms_who_has_access() {
+    let (home, mut node, friend) = first();
+    let (restored, backup) = (Folder::new(), home.path().join("backup"));
+    text_of(&home, &["backup", backup.to_str().unwrap()]);
+    node.kill();
+    text_of(&restored, &["restore", backup.to_str().unwrap()]);
+    let model = home.path().join("models/Tiny-Q8_0.gguf");
+    let node = Node::serve(&restored, &["--model", model.to_str().unwrap()]);
+    node.wait_for_model("Tiny-Q8_0", true);
+    text_of(&friend, &["join", &ticket(&node)]);
+    let _second = Node::serve(&friend, &[]);
+    node.wait_for_peers(1);
+    let pull = || alone(&friend, &["pull", "Tiny-Q8_0"]).output().unwrap();
+    assert!(!pull().status.success());
+    text_of(&restored, &["access", "keep"]);
+    until("it is copied", || pull().status.success());
+}
+
+#[test]
 fn members_give_what_a_hub_names() {
     let (_home, _node, friend) = first();
     let (hub, asked) = hub();

@@ -323,11 +323,13 @@ fn an_invitee_has_a_network_wide_limit_of_its_name_and_keeps_its_account_when_ot
         let header = [("x-mesh-node", &*node.id)];
         crate::request_with_all(&zed.api, ("POST", CHAT), &header, &chat(7, 4, false)).status
     };
-    assert_eq!(ask_at(&anna), 200);
+    let limits = |node| json_of(node, &["limit"])["networks"][0].take();
+    until("Max knows the limit", || !limits(&max).is_null());
+    assert_eq!(ask_at(&max), 200);
     until("other computers count it", || {
-        json_of(&zed, &["limit"])["networks"][0]["used"]["zed"]["requests"] == 1
+        [&zed, &anna].map(|it| limits(it)["used"]["zed"]["requests"].take()) == [1, 1]
     });
-    assert_eq!(ask_at(&anna), 429);
+    assert_eq!([ask_at(&max), ask_at(&anna)], [429; 2]);
 
     out(&anna, &["limit", "zed", "--network-wide", "--unset"]);
     out(&anna, &["limit", "max", "--requests-per-day", "0"]);

@@ -1,6 +1,8 @@
 //! Requests that a proxy has forwarded.
 
 use crate::{CHAT, Folder, Node, chat, get, out, request_with_all, run, scripted};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 const FORWARDED: (&str, &str) = ("X-Forwarded-For", "192.0.2.1");
 
@@ -63,4 +65,17 @@ fn a_key_counts_beside_an_apps_own_token() {
     assert_eq!([(); 2].map(|()| ask(&[own, key])), [200, 429]);
     out(&node, &["keys", "revoke", "app"]);
     assert_eq!([ask(&[own, key]), ask(&[own])], [401, 200]);
+}
+
+#[test]
+fn nginx_needs_a_key_without_adding_a_header_but_a_health_check_does_not() {
+    let node = scripted(&Folder::new(), "0", &[]);
+    let host = format!("Host: {}\r\nConnection: close\r\n", node.api);
+    let statuses = [&*host, ""].map(|headers| {
+        let (mut stream, mut status) = (TcpStream::connect(&node.api).unwrap(), [0; 12]);
+        write!(stream, "GET /v1/models HTTP/1.0\r\n{headers}\r\n").unwrap();
+        stream.read_exact(&mut status).unwrap();
+        status
+    });
+    assert_eq!(statuses, [*b"HTTP/1.0 401", *b"HTTP/1.0 200"]);
 }

@@ -187,6 +187,7 @@ fn pausing_revoking_and_removing_hold_on_a_full_disk_and_are_stored_later_as_roo
         assert_eq!(page.store("/console", 1, &text).status, 200);
 
         let filler = folder.path().join("filler");
+        fs::remove_file(folder.path().join(platform::home::RESERVE)).unwrap();
         assert!(fs::write(&filler, vec![1; 80 << 20]).is_err());
         let chats = || {
             fs::read_dir(folder.path().join("conversations"))

@@ -1,12 +1,12 @@
 //! Answers that migrate between computers under a network-wide limit of one request.
 
+use super::invitees::{BENS, CARLAS, members};
 use super::*;
 use messages::lender::{AnswerId, Milestone, Records};
 use messages::{Kind, Label, List, Name, SharedLimit, SharedUsage};
 
 const ME: NodeId = NodeId([7; 32]);
-const OTHER: NodeId = NodeId([8; 32]);
-const CARLAS: NodeId = NodeId([9; 32]);
+const OTHER: NodeId = BENS;
 const ANSWER: AnswerId = AnswerId(5);
 
 fn carla() -> Account {
@@ -95,6 +95,20 @@ fn resume_bypasses_limit_only_if_peer_lists_answer() {
     assert!(!is_admitted(&mut spent_by(ME, &[ANSWER]), 1));
     assert!(!is_admitted(&mut spent_by(CARLAS, &[ANSWER]), 1));
     assert!(is_admitted(&mut spent_by(OTHER, &[ANSWER]), 1));
+}
+
+#[test]
+fn invitee_with_an_account_is_no_witness_for_itself() {
+    let mut it = spent_by(CARLAS, &[ANSWER]);
+    let network_wide = &mut it.bench.actor.lending.network_wide;
+    network_wide.set_persons(NETWORK, [(CARLAS, Name::new("ben"))].into());
+    network_wide.set_hosts(NETWORK, &members());
+    let own = messages::lending::Invitees {
+        invitation: None,
+        computers: List::truncated([CARLAS]),
+    };
+    network_wide.set_invitees(&[(Name::new("carla"), own)].into());
+    assert!(!is_admitted(&mut it, 1));
 }
 
 #[test]

@@ -99,8 +99,8 @@ impl Admins {
         written.map_err(|source| AdminsError::Io { path, source })
     }
 
-    /// Writes the file after a revocation. A full disk has no room for a second file, so there the
-    /// old one is overwritten. A crash may then keep the grant, but gives none.
+    /// Writes the file after a revocation. A full disk without a reserve has no room for a second
+    /// file, so there the old one is overwritten. A crash may then keep the grant, but gives none.
     pub fn write_revocation(&self, home: &Path) -> Result<(), AdminsError> {
         let overwrite = || -> io::Result<()> {
             let mut file = File::options().write(true).open(home.join(FILE))?;

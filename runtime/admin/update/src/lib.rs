@@ -23,7 +23,7 @@ pub use semver::Version;
 pub use trial::{TRIAL_FLAG, TRIAL_PASSED, trial_folder};
 pub use versions::Staged;
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Why an update failed. The installed version and the node's data are unchanged.
@@ -88,12 +88,9 @@ pub enum Error {
 
 impl Error {
     fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
-        move |error| {
-            let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
-            match full.contains(&error.kind()) {
-                true => Self::DiskFull(path.to_owned()),
-                false => Self::Io(path.to_owned(), error),
-            }
+        move |error| match platform::reserve::is_full(&error) {
+            true => Self::DiskFull(path.to_owned()),
+            false => Self::Io(path.to_owned(), error),
         }
     }
 }

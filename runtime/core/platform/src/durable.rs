@@ -1,14 +1,15 @@
 //! Atomic, durable file writes. After a power failure a file holds either its old contents or all
 //! of the new.
 
-use crate::files;
+use crate::{files, reserve};
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 /// Replaces a file's contents durably, preserving its permissions. A new file is private to its
-/// owner. If the path is a symlink, its target is replaced.
+/// owner. If the path is a symlink, its target is replaced. A file at the top of a home may use its
+/// [`reserve`].
 ///
 /// # Errors
 /// Returns any I/O error. The file then holds either the old or the new contents.
@@ -19,7 +20,8 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
         }
         found => found?,
     };
-    System.replace(&path, bytes)
+    let folder = path.parent().unwrap_or(&path);
+    reserve::write(folder, reserve::is_full, || System.replace(&path, bytes))
 }
 
 /// Replaces a file durably via the given temporary file, without following symlinks.

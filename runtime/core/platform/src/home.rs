@@ -76,6 +76,8 @@ entries! {
     CACHE = "cache", Cache;
     /// Database exports staged for a backup. Kept out of the cache, which engines can write to.
     EXPORTS = "exports", Cache;
+    /// Space for storing revocations on a full disk. No user's file in another folder has its name.
+    RESERVE = "mesh-node.reserve", Cache;
     /// The journal of an unfinished import.
     IMPORTING = "importing", Cache;
     /// Marks an unfinished restore.

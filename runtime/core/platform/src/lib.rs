@@ -12,6 +12,7 @@ pub mod home;
 mod locked;
 #[cfg(any(target_os = "macos", test))]
 pub mod macos;
+pub mod reserve;
 #[cfg(unix)]
 pub mod signals;
 pub mod sleep;

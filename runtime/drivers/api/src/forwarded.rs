@@ -5,7 +5,7 @@ use crate::api::Listener;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::front::Side;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, Version, header};
 
 /// Prefixes of the headers that proxies add, including Cloudflare's and Tailscale's tunnels.
 const HEADERS: [&str; 7] = [
@@ -18,9 +18,11 @@ const HEADERS: [&str; 7] = [
     "tailscale-",
 ];
 
-pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
+pub(crate) fn is_forwarded(version: Version, headers: &HeaderMap) -> bool {
+    // A bare `proxy_pass` adds no header, but nginx then speaks HTTP/1.0, which no SDK does.
+    let is_nginx = version == Version::HTTP_10 && headers.contains_key(header::HOST);
     let mut names = headers.keys().map(|name| name.as_str());
-    names.any(|name| HEADERS.iter().any(|it| name.starts_with(it)))
+    is_nginx || names.any(|name| HEADERS.iter().any(|it| name.starts_with(it)))
 }
 
 /// Applies the setting `proxy-keys` to a forwarded request that its port would serve.

@@ -192,7 +192,8 @@ pub(crate) fn metrics(_: &Listener, request: &Request) -> Result<(), ApiError> {
 
 /// Whether a request comes from this computer, and through no proxy.
 pub(crate) fn is_local(request: &Request) -> bool {
-    request.extensions().get() == Some(&IsLocal(true)) && !is_forwarded(request.headers())
+    request.extensions().get() == Some(&IsLocal(true))
+        && !is_forwarded(request.version(), request.headers())
 }
 
 /// Without a key file, a client on this computer is the owner's, whatever it sends in place of a
@@ -246,7 +247,7 @@ pub(crate) fn not_logged_in(side: Side) -> ApiError {
 pub fn is_direct_browser(parts: &Parts) -> bool {
     let text = |name| parts.headers.get(name).and_then(|it| it.to_str().ok());
     let site = text("origin").and_then(|site| site.strip_prefix("http://"));
-    !is_forwarded(&parts.headers) && site.is_some() && site == text("host")
+    !is_forwarded(parts.version, &parts.headers) && site.is_some() && site == text("host")
 }
 
 /// Whether the client may change what the node publishes.

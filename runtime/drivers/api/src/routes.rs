@@ -159,7 +159,7 @@ async fn passed(
     // What methods there are is no secret, and a browser asks for them without the key.
     if request.method() != Method::OPTIONS {
         check(&at, &request)?;
-        if forwarded::is_forwarded(request.headers()) {
+        if forwarded::is_forwarded(request.version(), request.headers()) {
             let caller = Caller::of(request.extensions());
             forwarded::check(&at, caller).await?;
         }

@@ -13,7 +13,7 @@
 pub mod bench;
 mod caches;
 mod failure;
-pub(crate) mod file_guard;
+mod file_guard;
 mod launch;
 mod partner;
 mod report;

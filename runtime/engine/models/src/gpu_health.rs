@@ -60,7 +60,7 @@ impl GpuUse<'_> {
     }
 
     /// Compares the first GPU with the processor, unless its verdict is known.
-    pub(crate) fn check(self, command: &[String]) -> Verdict {
+    pub(crate) fn check(self, command: &[String], wait: Duration) -> Verdict {
         let record = self.record("check");
         if let Some(verdict) = record.read() {
             return verdict;
@@ -73,7 +73,7 @@ impl GpuUse<'_> {
         };
         let environment = process::environment(self.environment, Some(self.cache));
         let question = [ToChild::Check(Box::new(setup))];
-        let verdict = match process::ask_within(command, &environment, &question, CHECK_WAIT) {
+        let verdict = match process::ask_within(command, &environment, &question, wait) {
             Ok(FromChild::Checked(None)) => Ok(()),
             Ok(FromChild::Checked(Some(what))) => Err(format!("it gives wrong results for {what}")),
             Ok(_) => return Err("the engine sent an unexpected reply".to_owned()),
@@ -160,7 +160,7 @@ const PASSING: [&str; 5] = [
     "ROCm error",
 ];
 /// A driver that compiles its first programs can take a minute.
-const CHECK_WAIT: Duration = Duration::from_secs(120);
+pub(crate) const CHECK_WAIT: Duration = Duration::from_secs(120);
 const FILE: &str = "gpus";
 const VERDICTS_MAX: usize = 128;
 const BYTES_MAX: u64 = 1 << 20;
@@ -207,17 +207,16 @@ mod tests {
                 is_confined: true,
                 cache: &cache,
             };
-            let why = usage
-                .check(&["/bin/sh", "-c", &script].map(String::from))
-                .unwrap_err();
-            (
-                why.contains("signal 11"),
-                std::fs::read(&runs).unwrap().len(),
-            )
+            let wait = Duration::from_secs(if end.contains("sleep") { 1 } else { 120 });
+            let why = usage.check(&["/bin/sh", "-c", &script].map(String::from), wait);
+            let is_stored = usage.record("check").failure() == Some(why.unwrap_err());
+            (is_stored, std::fs::read(&runs).unwrap().len())
         };
         assert_eq!(check(1, "exit 1"), (false, 1));
         assert_eq!(check(1, "kill -SEGV $$"), (true, 2));
         assert_eq!(check(1, "exit 1"), (true, 2));
         assert_eq!(check(2, "exit 1"), (false, 3));
+        let silent = [(); 3].map(|()| check(3, "exec sleep 60").0);
+        assert_eq!(silent, [false, true, true], "it may have been compiling");
     }
 }

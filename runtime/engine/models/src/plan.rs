@@ -175,7 +175,7 @@ impl Capacity {
                 is_confined,
                 cache: &home.join(platform::home::CACHE),
             };
-            if let Err(why) = usage.check(command) {
+            if let Err(why) = usage.check(command, crate::gpu_health::CHECK_WAIT) {
                 let name = &self.gpus[at].name;
                 self.unused_gpu = Some(format!(
                     "The GPU {name} is not used: {why}. Update its driver, and restart mesh-node."

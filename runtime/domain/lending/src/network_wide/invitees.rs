@@ -94,12 +94,14 @@ impl Lending {
     }
 
     /// Holds an invitee on its host's account to the limits of its name too. A resumed answer has
-    /// passed the network's already.
+    /// passed the network's already. `waiting` has the sender of each request on that account which
+    /// is not counted yet.
     pub fn check_name(
         &mut self,
         now: Wall,
         account: &Account,
         sender: (NetworkId, NodeId),
+        waiting: impl Iterator<Item = NodeId>,
         is_resumed: bool,
     ) -> Result<(), DailyLimit> {
         let network = self.network_wide.networks.get(&sender.0);
@@ -112,6 +114,7 @@ impl Lending {
             |node| (network.hosts.members.get(&node)).is_some_and(|it| it.person.folded() == name);
         let rows = self.ledger.by_computer(account);
         (rows.filter(|it| has_name(it.0))).for_each(|it| here.add(it.1));
+        let waiting = waiting.filter(|it| has_name(*it)).count() as u64;
         let shared = network.latest(&name).and_then(|it| it.limit);
         let everywhere = match is_claimed {
             true => here,
@@ -121,7 +124,7 @@ impl Lending {
             (self.rules.persons.get(&name).copied(), here),
             (shared.filter(|_| !is_resumed), everywhere),
         ];
-        let (person, waiting) = (Account::Person(name), self.ledger.waiting(account));
+        let person = Account::Person(name);
         limits.into_iter().try_for_each(|(limit, mut used)| {
             used.requests = used.requests.saturating_add(waiting);
             self.check_against(now, &person, limit.unwrap_or_default(), used)

@@ -4,7 +4,6 @@ use super::failure::Failed;
 use messages::ports::processes::Cause;
 use models::ModelFile;
 use models::files::OpenFiles;
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -15,7 +14,7 @@ const CHECK_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct FileGuard {
-    /// The first check opens its files.
+    /// The first check of any clone opens its files.
     model: Arc<(ModelFile, OnceLock<OpenFiles>)>,
     late: Option<JoinHandle<Result<(), String>>>,
 }
@@ -34,7 +33,7 @@ impl FileGuard {
             return Ok(());
         }
         let model = Arc::clone(&self.model);
-        let check = move || not_overwritten(model.1.get_or_init(|| model.0.open()));
+        let check = move || model.1.get_or_init(|| model.0.open()).not_overwritten();
         let check = self.late.insert(spawn_blocking(check));
         match timeout(CHECK_WAIT, check).await {
             Ok(Ok(Err(why))) => Err(Failed::new(Cause::Unservable, why)),
@@ -43,7 +42,11 @@ impl FileGuard {
     }
 }
 
-pub(crate) fn not_overwritten(files: &OpenFiles) -> Result<(), String> {
-    let changed = |path: &Path| Err(format!("{} has changed", path.display()));
-    files.overwritten().map_or(Ok(()), changed)
+impl Clone for FileGuard {
+    fn clone(&self) -> Self {
+        Self {
+            model: Arc::clone(&self.model),
+            late: None,
+        }
+    }
 }

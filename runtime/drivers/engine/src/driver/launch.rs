@@ -1,6 +1,7 @@
 //! What a model's process is started with.
 
 use super::failure::Failed;
+use super::file_guard::FileGuard;
 use messages::ports::processes::{Cause, GpuFault, Start};
 use models::ipc::protocol::{DraftKind, DraftSetup, ModelSetup, Setup};
 use models::{LlamaConfig, ModelFile};
@@ -11,6 +12,7 @@ pub(super) struct Launch {
     pub(super) setup: Setup,
     pub(super) model: ModelSetup,
     pub(super) file: ModelFile,
+    pub(super) guard: FileGuard,
     /// The device, with the models that divide its memory.
     pub(super) config: LlamaConfig,
 }
@@ -85,6 +87,7 @@ impl Launch {
         Ok(Self {
             setup,
             model,
+            guard: FileGuard::new(file.clone()),
             file,
             config,
         })

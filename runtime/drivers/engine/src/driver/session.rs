@@ -2,7 +2,6 @@
 
 use super::Link;
 use super::failure::{Failed, explain};
-use super::file_guard::FileGuard;
 use super::launch::Launch;
 use super::partner::News;
 use super::report::Placement;
@@ -124,10 +123,7 @@ impl Session {
         }
         let launch = Launch::new(&config, &start, self.assignment.disk_cache.bytes_max());
         let had_gpus = launch.as_ref().is_ok_and(|it| !it.setup.gpus.is_empty());
-        let mut guard = launch
-            .as_ref()
-            .ok()
-            .map(|it| FileGuard::new(it.file.clone()));
+        let mut guard = launch.as_ref().ok().map(|it| it.guard.clone());
         if let Some(guard) = &mut guard {
             // Nothing has changed yet, but this opens the files.
             let _ = guard.check().await;
@@ -239,7 +235,7 @@ impl Session {
     ) -> Result<(), Failed> {
         let (mut export, mut has_last_export) = (None, false);
         let call = async |call| Ok::<_, Failed>(helpers.as_ref().ok_or(UNASKED)?.send(call).await?);
-        let (mut count, mut guard) = (0, FileGuard::new(launch.file.clone()));
+        let (mut count, mut guard) = (0, launch.guard.clone());
         while let Some(frame) = read_frame(&mut socket).await.map_err(String::from)? {
             guard.check().await?;
             count = (count + 1) % WINDOW;

@@ -4,7 +4,6 @@ use super::files::{self, Incoming, Source};
 use super::process::{StageProcess, speed};
 use super::runner::{Processes, Stages};
 use super::{Computer, blocking};
-use crate::driver::file_guard::not_overwritten;
 use messages::NodeId;
 use messages::ports::stage_runner::{Operation, Outcome};
 use messages::splitter::{Computed, Pass};
@@ -126,7 +125,7 @@ impl Loan {
                 let _running = self.stages.calls.count();
                 let computed = self.compute(call).await?;
                 if let Some(own) = self.own.clone() {
-                    blocking(move || not_overwritten(&own.1)).await?;
+                    blocking(move || own.1.not_overwritten()).await?;
                 }
                 self.stages.last_call.send_replace(Some(Instant::now()));
                 Outcome::Computed(computed)

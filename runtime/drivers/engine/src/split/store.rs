@@ -239,3 +239,21 @@ impl Shared {
         all.map(oversized).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use messages::ports::split_store::Pin;
+    use messages::{NetworkId, Tenures, group::Group};
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn helpers_that_a_release_stored_may_have_been_removed_since() {
+        let stored = json!({"model": "a", "network": NetworkId([1; 32]), "nodes": [], "holds": 0});
+        let pin: Pin = from_value(stored.clone()).unwrap();
+        let group: Group = from_value(stored).unwrap();
+        assert_eq!(
+            [pin.tenures, group.tenures],
+            [(); 2].map(|()| Tenures::unknown())
+        );
+    }
+}

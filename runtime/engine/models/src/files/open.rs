@@ -29,11 +29,11 @@ impl OpenFiles {
         Self(paths.flat_map(|it| OpenFile::new(it)).collect())
     }
 
-    /// The first file that was written to.
-    #[must_use]
-    pub fn overwritten(&self) -> Option<&Path> {
+    /// Names the first file that was written to.
+    pub fn not_overwritten(&self) -> Result<(), String> {
         let is_overwritten = |it: &&OpenFile| it.is_overwritten().unwrap_or(false);
-        Some(&self.0.iter().find(is_overwritten)?.path)
+        let changed = |it: &OpenFile| Err(format!("{} has changed", it.path.display()));
+        self.0.iter().find(is_overwritten).map_or(Ok(()), changed)
     }
 }
 
@@ -87,13 +87,14 @@ mod tests {
         );
         std::thread::sleep(std::time::Duration::from_millis(20));
         fs::set_permissions(&path, old.permissions()).unwrap();
-        assert_eq!(open.overwritten(), None);
+        assert_eq!(open.not_overwritten(), Ok(()));
         fs::rename(&path, &moved).unwrap();
         fs::write(&path, "another file").unwrap();
-        assert_eq!(open.overwritten(), None);
+        assert_eq!(open.not_overwritten(), Ok(()));
         fs::write(&moved, "two").unwrap();
         let file = File::options().write(true).open(&moved).unwrap();
         file.set_modified(old.modified().unwrap()).unwrap();
-        assert_eq!(open.overwritten(), Some(&*path));
+        let why = open.not_overwritten().unwrap_err();
+        assert!(why.ends_with("model has changed"), "{why}");
     }
 }
