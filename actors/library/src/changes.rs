@@ -15,6 +15,14 @@ pub(crate) fn load(
     file: &ModelInfo,
     is_remembered: bool,
 ) -> Result<(), Error> {
+    // `NAME=PATH` and `PATH` can give one file the same name, and only the second follows the hub's
+    // `refs/main`. The user's latest choice holds.
+    let is_twin = |it: &mut Entry| {
+        let (old, new) = (&it.file, file);
+        old.reference != new.reference && old.name == new.name && path_of(old) == path_of(new)
+    };
+    let twins = inventory.entries.extract_if(.., is_twin);
+    let is_remembered = twins.filter(|it| it.line.is_some()).count() > 0 || is_remembered;
     let entry = insert(inventory, asked, file)?;
     if is_remembered || entry.is_on_demand {
         entry.line.get_or_insert_with(|| file.reference.clone());
@@ -25,6 +33,11 @@ pub(crate) fn load(
         copy.is_unloaded = false;
     }
     Ok(())
+}
+
+fn path_of(file: &ModelInfo) -> &str {
+    let named = file.reference.strip_prefix(&file.name);
+    (named.and_then(|it| it.strip_prefix('='))).unwrap_or(&file.reference)
 }
 
 /// Offers a file, to be loaded on its first request.

@@ -127,6 +127,17 @@ fn revocations_on_a_full_disk_outlast_a_power_cut_as_root() {
         phone(&tower);
         let filler = folder.path().join("filler");
         let mut rest = fs::File::create(&filler).unwrap();
+        assert!(rest.write_all(&vec![1; 40 << 20]).is_err());
+        // A member's records would need more than the whole reserve.
+        let (page, text) = (Client::page(&laptop), "x".repeat(3_000));
+        for n in 0..250 {
+            let prompt = json!({ "name": format!("p{n}"), "system": text }).to_string();
+            assert_eq!(page.send("POST", "/api/prompts", &prompt).status, 201);
+        }
+        let reserve = folder.path().join(platform::home::RESERVE);
+        until("they have taken their share", || {
+            reserve.metadata().unwrap().len() < 600 << 10
+        });
         for command in [
             &["access", "revoke", "phone:1"][..],
             &["keys", "revoke", "editor"],

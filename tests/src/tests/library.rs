@@ -357,6 +357,7 @@ fn a_loaded_model_of_the_hubs_cache_follows_main_at_the_next_start() {
     crate::out(&node, &["models", "load", &old]);
     let kept = put(&cache, "models--anna--Tiny/snapshots/aa/kept.gguf", 3);
     put(&cache, "models--anna--Tiny/snapshots/bb/kept.gguf", 4);
+    crate::out(&node, &["models", "load", &kept]);
     crate::out(&node, &["models", "load", &format!("kept={kept}")]);
     node.kill();
     fs::create_dir(cache.path().join("models--anna--Tiny/refs")).unwrap();

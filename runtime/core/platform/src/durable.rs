@@ -21,7 +21,9 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
         found => found?,
     };
     let folder = path.parent().unwrap_or(&path);
-    reserve::write(folder, reserve::is_full, || System.replace(&path, bytes))
+    reserve::write(folder, reserve::Share::All, reserve::is_full, || {
+        System.replace(&path, bytes)
+    })
 }
 
 /// Replaces a file durably via the given temporary file, without following symlinks.

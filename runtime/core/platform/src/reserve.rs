@@ -16,6 +16,15 @@ const BYTES: u64 = 1 << 20;
 /// Keeps one thread from claiming the space that another has released.
 static RELEASED: Mutex<()> = Mutex::new(());
 
+/// How much of the reserve a write may use.
+#[derive(Clone, Copy, Debug)]
+pub enum Share {
+    /// For what the user decides.
+    All,
+    /// For what can grow without the user, such as the members' records.
+    Half,
+}
+
 /// Whether an error means that there is no space.
 #[must_use]
 pub fn is_full(error: &io::Error) -> bool {
@@ -36,15 +45,16 @@ pub fn create(home: &Path) {
 }
 
 /// Runs a write to `folder`. If it lacks space and the folder has a reserve, runs it again with
-/// that space.
+/// a share of that space.
 pub fn write<T, E>(
     folder: &Path,
+    share: Share,
     lacks_space: impl Fn(&E) -> bool,
     write: impl Fn() -> Result<T, E>,
 ) -> Result<T, E> {
     let mut result = write();
     let _released = RELEASED.locked();
-    if result.as_ref().is_err_and(lacks_space) && release(folder).is_ok() {
+    if result.as_ref().is_err_and(lacks_space) && release(folder, share).is_ok() {
         result = write();
     }
     // After any write, because the user may have freed some space since the last one.
@@ -52,9 +62,12 @@ pub fn write<T, E>(
     result
 }
 
-fn release(home: &Path) -> io::Result<()> {
+fn release(home: &Path, share: Share) -> io::Result<()> {
     let file = File::options().write(true).open(home.join(RESERVE))?;
-    file.set_len(0)?;
+    file.set_len(match share {
+        Share::All => 0,
+        Share::Half => file.metadata()?.len().min(BYTES / 2),
+    })?;
     // Some file systems reuse blocks only after their release is durable.
     file.sync_all()
 }
