@@ -164,10 +164,8 @@ quick: ## The simulator's tests, all scenario files, 300 random seeds and the sh
 
 RELEASED ?= ../shared/released
 
-# The examples are built with everything else, so they only have to be unchanged.
-released: bins ## The examples of version 0.4, and the homes and programs of all releases [releases]
-	cd examples && sha256sum --quiet --check released.sha256
-	@[ -d "$(RELEASED)" ] || echo "no released programs in $(RELEASED): their checks are skipped"
+released: bins ## Open the homes, tickets and backups of all releases [releases]
+	@[ -d "$(RELEASED)" ] || echo "no released homes in $(RELEASED): their checks are skipped"
 	for homes in $(wildcard $(RELEASED)/*/homes.tar.gz); do \
 	  python3 "$(RELEASED)/check.py" "$$(dirname "$$homes")" "$(TARGET)/debug/mesh-node"; done
 
@@ -409,12 +407,11 @@ chats: ## 20,000 chats and one of 5,000 turns on two linked nodes [linux]
 	cargo build --locked --release -p mesh-node
 	unshare --map-root-user --net python3 -u tools/bench/chats.py "$(TARGET)/release/mesh-node"
 
-# BEFORE names the binary of release 859949f6, which does not pipeline stages.
 split-speed: ## Measure a split model's speed, memory and pauses [linux]
 	cargo build --locked --release -p mesh-node
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	python3 tools/bench/chain.py "$(MESH_MODELS)/smol.gguf" --node "$(TARGET)/release/mesh-node" \
-	  $(if $(BEFORE),--before "$(BEFORE)" prompt groups) stages memory pause
+	  prompt groups stages memory pause
 
 # The server comes from a Python package, unless LLAMA_SERVER names a program. LARGE and DENSE name
 # files of SmolLM2-1.7B-Instruct and SmolLM3-3B in Q4_K_M; those that are missing are downloaded.

@@ -1,7 +1,7 @@
 //! Messages to an application actor, which is registered by the program that embeds the node.
 
 use crate::ports::store::Item;
-use crate::wire::latest::actors::{Body, Directory, Envelope, Payload, Rejection};
+use crate::wire::actors::{Body, Directory, Envelope, Payload, Rejection};
 use crate::{ActorName, ChatEvent, Class, Coalesce, Message, ModelError, Name, NetworkId};
 use crate::{NetworkView, NodeId, Restart, Text, Token, exchange};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! Request visibility. Everything derived from a request inherits its audience.
 
 use crate::router::Via;
-use crate::{JobLevel, List, ModelAdvert, NetworkId, NodeId};
+use crate::{List, ModelAdvert, NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -100,16 +100,12 @@ impl Audience {
             }
     }
 
-    /// Whether a provider at this level may serve the request with this model. Older providers
-    /// replace a lost helper with any member, so their split models cannot serve restricted
-    /// requests.
+    /// Whether a provider may serve the request with this model.
     #[must_use]
-    pub fn includes_offer(&self, via: Via, advert: &ModelAdvert, level: JobLevel) -> bool {
+    pub fn includes_offer(&self, via: Via, advert: &ModelAdvert) -> bool {
         let helpers = &advert.details.split.helpers;
-        let is_enforced = self.computers().is_none() || level >= JobLevel::Scopes;
         self.includes_provider(via)
             && helpers.iter().all(|it| self.includes(*it))
-            && (is_enforced || helpers.is_empty())
             && (!advert.details.is_forwarded || self.may_forward(via.node()))
     }
 
@@ -205,21 +201,18 @@ mod tests {
     #[test]
     fn offer_check_covers_helpers_and_upstreams() {
         let (own, anyone) = (Audience::only([NODES[0], NODES[1]]), Audience::default());
-        for (advert, level, is_included) in [
-            (advert(&[], false), JobLevel::Plain, true),
-            (advert(&NODES[..1], false), JobLevel::Scopes, true),
-            (advert(&NODES[..1], false), JobLevel::Caches, false),
-            (advert(&NODES[2..], false), JobLevel::Scopes, false),
-            (advert(&[], true), JobLevel::Scopes, false),
+        for (advert, is_included) in [
+            (advert(&[], false), true),
+            (advert(&NODES[..1], false), true),
+            (advert(&NODES[2..], false), false),
+            (advert(&[], true), false),
         ] {
-            assert_eq!(own.includes_offer(PEER, &advert, level), is_included);
-            assert!(anyone.includes_offer(PEER, &advert, level));
-            if level == JobLevel::Scopes {
-                assert_eq!(own.scope(NODES[1], &advert).allows(&advert), is_included);
-            }
+            assert_eq!(own.includes_offer(PEER, &advert), is_included);
+            assert!(anyone.includes_offer(PEER, &advert));
+            assert_eq!(own.scope(NODES[1], &advert).allows(&advert), is_included);
         }
         let (wider, forwarded) = (own.with_upstreams_of([NODES[1]]), advert(&[], true));
-        assert!(wider.includes_offer(PEER, &forwarded, JobLevel::Plain));
+        assert!(wider.includes_offer(PEER, &forwarded));
         assert!(wider.scope(NODES[1], &forwarded).allows(&forwarded));
     }
 

@@ -4,7 +4,7 @@
 use crate::bounded::List;
 use crate::limits::ADDRS_MAX;
 use crate::relay::{from_text, to_text};
-use crate::wire::latest::Introduction;
+use crate::wire::Introduction;
 use crate::{NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -4,7 +4,7 @@ use crate::bounded::{Label, List};
 use crate::limits::{
     ADDRS_MAX, FEATURES_MAX, HARDWARE_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX,
 };
-use crate::wire::latest::Load;
+use crate::wire::Load;
 use crate::{
     Accepting, Class, Coalesce, DeviceId, Hold, ModelAdvert, Name, NetworkId, NostrKey, Paces,
     Relay, Title,

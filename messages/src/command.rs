@@ -21,8 +21,7 @@ pub enum Manage {
     Delete(String),
     /// Stop lending, or lend again.
     Pause(bool),
-    /// Any operation that is open to managers. It goes only to nodes that announce
-    /// [`TASKS_FEATURE`].
+    /// Any operation that is open to managers.
     Run {
         /// The operation's name.
         task: Label<32>,
@@ -30,9 +29,6 @@ pub enum Manage {
         input: String,
     },
 }
-
-/// The feature of nodes that know [`Manage::Run`].
-pub const TASKS_FEATURE: &str = "tasks";
 
 impl Manage {
     /// Describes the change for the log.

@@ -1,7 +1,7 @@
 //! Messages to the exchange, which routes application actors' messages.
 
 use crate::ports::actor_stream::{Event, Stream};
-use crate::wire::latest::actors::Envelope;
+use crate::wire::actors::Envelope;
 use crate::{ActorName, Class, LinkId, Name, NetworkId, NodeId, app};
 use serde::{Deserialize, Serialize};
 
@@ -58,8 +58,6 @@ pub struct Admitted {
     pub link: LinkId,
     /// The name in the peer's signed ticket.
     pub person: Name,
-    /// Whether the peer announced `Hello::CHILDREN`.
-    pub knows_children: bool,
 }
 
 impl Input {

@@ -5,7 +5,7 @@ use crate::limits::{NAME_BYTES_MAX, TRUSTED_MAX};
 use crate::observer::Asker;
 use crate::ports::store::Item;
 use crate::ports::store::{Key, Table};
-use crate::wire::latest::Gossip;
+use crate::wire::Gossip;
 use crate::{
     Accepting, Class, Credential, Kind, NetworkId, NodeId, QueryId, RecordClass, SignedRecord,
     Stamp, TicketKey, Token,

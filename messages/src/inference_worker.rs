@@ -4,7 +4,7 @@ use crate::ports::engine;
 use crate::request_proxy::Flow;
 use crate::wire::cache;
 use crate::{Address, Class, DeviceId, Job, Message, NetworkId, NodeId, RequestId, StreamId};
-use crate::{ports::stream, request_proxy, wire::latest::JobReply};
+use crate::{ports::stream, request_proxy, wire::JobReply};
 use serde::{Deserialize, Serialize};
 
 /// A worker's startup parameters.

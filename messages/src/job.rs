@@ -9,8 +9,8 @@ mod segment;
 pub use controls::{Controls, Dry, Xtc};
 pub use infill::{Infill, SourceFile};
 pub use media::{Attachment, Media, MediaKind, OtherBytes, Passage};
-pub use options::{Constraint, JobLevel, Options, Output};
-pub(crate) use options::{OptionFields, bounded};
+pub(crate) use options::bounded;
+pub use options::{Constraint, Options, Output};
 pub use segment::{Segment, Word};
 
 use crate::bounded::{Label, List, TooLong};
@@ -266,6 +266,12 @@ pub enum Refusal {
     /// The node is shutting down. Try another provider.
     #[error("this node is leaving")]
     Draining,
+    /// The requesting user has reached a daily limit at this provider.
+    #[error("a daily limit is reached")]
+    Limited(DailyLimit),
+    /// The request needs a newer version than the provider has.
+    #[error("this node needs an update to understand the request")]
+    NotUnderstood,
 }
 
 /// The quantity that a daily limit applies to.

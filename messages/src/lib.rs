@@ -23,6 +23,7 @@ mod encoding;
 mod ids;
 mod invitation;
 mod job;
+mod json;
 mod meeting;
 mod members;
 mod name;
@@ -98,9 +99,10 @@ pub use ids::{
 pub use invitation::{Basis, Mark, Origin, Predecessor, Rank, plain_name};
 pub use job::{
     Attachment, ChatMessage, Compute, Constraint, Controls, Counted, DailyLimit, Dry, EndReason,
-    Infill, Job, JobLevel, Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal,
-    Role, Sampling, Segment, SourceFile, TokenBatch, TokenId, TokenPiece, Usage, Word, Xtc,
+    Infill, Job, Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal, Role,
+    Sampling, Segment, SourceFile, TokenBatch, TokenId, TokenPiece, Usage, Word, Xtc,
 };
+pub use json::without_lone_surrogates;
 pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
 pub use members::{MemberFact, MembersFact, Names, NotFound};
 pub use name::Name;

@@ -5,8 +5,6 @@ pub const CONTROL_FRAME_BYTES_MAX: usize = 64 * 1024;
 /// Maximum size of a job frame. Any valid job fits, even when resumed at the end of the longest
 /// answer; this is asserted below.
 pub const JOB_FRAME_BYTES_MAX: usize = 1792 * 1024;
-/// Maximum size of a job frame without options, as accepted by the first release.
-pub const PLAIN_JOB_FRAME_BYTES_MAX: usize = 1664 * 1024;
 /// Maximum size of a reply frame. Fits the largest token batch, as asserted below.
 pub const REPLY_FRAME_BYTES_MAX: usize = 272 * 1024;
 /// Maximum total prompt size: a context of [`TOKENS_MAX`] at seven bytes per token.
@@ -119,15 +117,14 @@ const PLAIN_JOB_BYTES_MAX: usize = PROMPT_BYTES_MAX
     + JOB_REST_BYTES;
 
 const _: () = assert!(
-    PLAIN_JOB_BYTES_MAX <= PLAIN_JOB_FRAME_BYTES_MAX
-        && PLAIN_JOB_BYTES_MAX
-            + FORM_BYTES_MAX
-            + VARIABLES_BYTES_MAX
-            + BIASES_MAX * 2 * NUMBER_BYTES_MAX
-            + STOPS_MAX * (1 + STOP_TOKEN_BYTES_MAX)
-            + BREAKERS_MAX * (1 + BREAKER_BYTES_MAX)
-            + ATTACHMENTS_MAX * (1 + 32 + NUMBER_BYTES_MAX)
-            <= JOB_FRAME_BYTES_MAX,
+    PLAIN_JOB_BYTES_MAX
+        + FORM_BYTES_MAX
+        + VARIABLES_BYTES_MAX
+        + BIASES_MAX * 2 * NUMBER_BYTES_MAX
+        + STOPS_MAX * (1 + STOP_TOKEN_BYTES_MAX)
+        + BREAKERS_MAX * (1 + BREAKER_BYTES_MAX)
+        + ATTACHMENTS_MAX * (1 + 32 + NUMBER_BYTES_MAX)
+        <= JOB_FRAME_BYTES_MAX,
     "a job that was taken could not be resumed elsewhere"
 );
 const _: () = assert!(

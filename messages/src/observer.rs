@@ -7,7 +7,7 @@ use crate::limits::{
 };
 use crate::placer::{ModelCopies, PlacementFact};
 use crate::ports::transport::{DialError, PathInfo};
-use crate::wire::latest::Load;
+use crate::wire::Load;
 use crate::{
     Abilities, Accepting, Address, Capabilities, Class, Coalesce, Condition, DeviceId, Follower,
     MembersFact, ModelAdvert, ModelId, Mono, Names, NetworkId, NodeId, QueryId, Sharing, Wall,

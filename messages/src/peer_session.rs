@@ -3,7 +3,7 @@
 use crate::bounded::{Label, List};
 use crate::limits::{INTRODUCTIONS_MAX, MODELS_MAX, REASON_BYTES_MAX};
 use crate::ports::transport::{PathInfo, Traffic};
-use crate::wire::latest::{ControlFrame, Deny, Gossip, Introduction, Load, SpareCapacity};
+use crate::wire::{ControlFrame, Deny, Gossip, Introduction, Load, SpareCapacity};
 use crate::{
     Accepting, Class, Coalesce, Credential, DeviceId, Job, LinkId, ModelAdvert, ModelId, NetworkId,
     NodeId, RequestId, SignedRecord, StreamId, Wall,

@@ -10,7 +10,7 @@ pub use records::{PARTS_MAX, restore};
 use crate::limits::{MESSAGES_MAX, STOP_BYTES_MAX, STOPS_MAX, TOKENS_MAX};
 use crate::request_proxy::Seed;
 use crate::tools::TOOLS_OPEN;
-use crate::{ChatMessage, Digest, JobLevel, Label, List, Options, Output, Prompt, Role, Text};
+use crate::{ChatMessage, Digest, Label, List, Options, Output, Prompt, Role, Text};
 use serde::{Deserialize, Serialize};
 
 /// The stop strings of one request.
@@ -180,14 +180,14 @@ impl Preset {
         }
     }
 
-    /// The lowest provider level that supports the whole preset.
+    /// Whether it sets a control, which an upstream server may not apply.
     #[must_use]
-    pub fn level(&self) -> JobLevel {
+    pub fn has_controls(&self) -> bool {
         let mut options = Options::default();
         self.fill_options(&mut options, Given::default());
         let stops = self.stops.iter().map(|it| &**it);
         options.controls.find_stop_tokens(stops);
-        JobLevel::applying(&options)
+        options.has_controls()
     }
 
     /// Fills in parameters that the client left unset. Values come from members, so they are

@@ -1,5 +1,6 @@
 //! Replicated records: one signed register per (network, kind, author, id).
 
+pub(crate) mod brief;
 mod capabilities;
 mod condition;
 mod details;
@@ -12,7 +13,6 @@ mod shared;
 
 pub use capabilities::{Accepting, BadAccepting, Capabilities, ModelAdvert, Title};
 pub use condition::{Condition, Hold};
-pub(crate) use details::codec::{brief, whole};
 pub use details::{Abilities, ModelDetails, SplitDetails};
 pub use key::{BadPrefix, Prefix, RecordKey};
 pub use limits::{SharedKey, SharedLimit, SharedUsage};

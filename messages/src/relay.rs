@@ -69,7 +69,7 @@ impl Relay {
     }
 
     /// Prepares a STUN server entry for a ticket. STUN has no certificate, so the pin field holds
-    /// the issuer's Nostr key instead. This keeps the ticket readable by released nodes.
+    /// the issuer's Nostr key instead.
     #[must_use]
     pub fn with_issuer_key(self, key: NostrKey) -> Self {
         let serves = Serves::MembersPinned(Digest(key.0));

@@ -33,7 +33,7 @@ pub enum Input {
         peer: NodeId,
         key: NostrKey,
         /// This node's introduction, for a member that cannot know this node yet.
-        introduction: Option<Box<crate::wire::latest::Introduction>>,
+        introduction: Option<Box<crate::wire::Introduction>>,
     },
     /// From the roster: the caller's claimed identity is confirmed.
     Confirmed {

@@ -5,7 +5,7 @@ use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::preset::{Given, Stops};
 use crate::router::{Choice, NoRoute, NodeFilter, OTHERS_MAX, Other};
 use crate::shared_prefill::{Chain, NoHelper};
-use crate::wire::latest::JobReply;
+use crate::wire::JobReply;
 use crate::{
     Audience, Class, DailyLimit, Digest, Micros, NodeId, Options, Prompt, Refusal, RequestId,
     StreamId, TraceContext, Wall,
@@ -192,8 +192,6 @@ pub enum Failure {
 pub enum NotOpened {
     /// The local session with the provider rejected the job.
     Refused(Refusal),
-    /// The provider's release is too old for the job.
-    Outdated,
     /// This node has reached its job limit at the provider.
     Full,
     /// The provider is not responding.

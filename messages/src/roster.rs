@@ -6,7 +6,7 @@ use crate::peer_session::Ended;
 use crate::ports::store::Item;
 use crate::ports::transport::DialError;
 use crate::router::NodeFilter;
-use crate::wire::latest::{AUTHORS_MAX, Introduction, Load, ROOM_MAX};
+use crate::wire::{AUTHORS_MAX, Introduction, Load, ROOM_MAX};
 use crate::{
     Accepting, Attempt, Class, Coalesce, Credential, DeviceId, LinkId, ModelId, Name,
     Neighbourhood, NetworkId, NodeId, NostrKey, QueryId, Relay, SignedRecord, TicketKey, Token,

@@ -3,10 +3,10 @@
 use crate::bounded::{Label, List};
 use crate::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
 use crate::shared_prefill::{HelperSearch, SharedPrefill};
-use crate::wire::latest::{Load, SpareCapacity};
+use crate::wire::{Load, SpareCapacity};
 use crate::{
-    Accepting, Class, Coalesce, Compute, DeviceId, JobLevel, MediaKind, Micros, ModelAdvert,
-    ModelId, NetworkId, NodeId, Pace, Paces, RequestId,
+    Accepting, Class, Coalesce, Compute, DeviceId, MediaKind, Micros, ModelAdvert, ModelId,
+    NetworkId, NodeId, Pace, Paces, RequestId,
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -121,8 +121,6 @@ pub struct PeerState {
     pub paces: Paces,
     /// Whether the peer's owner accepts jobs from members.
     pub accepting: Accepting,
-    /// The highest job level that the peer supports.
-    pub level: JobLevel,
     /// The last reported load.
     pub load: Load,
     /// The number of this node's jobs in flight on the peer.
@@ -147,10 +145,8 @@ pub struct Query {
     pub exclude: List<Via, EXCLUDED_MAX>,
     /// A lower bound on the request's token count. The provider's context must be longer.
     pub context_above: u32,
-    /// The minimum job level that the provider must support.
-    pub level: JobLevel,
-    /// Providers below this level drop some parameters, so they are a last resort.
-    pub preferred_level: JobLevel,
+    /// Whether the job has controls. Upstream servers may drop those, so they are a last resort.
+    pub has_controls: bool,
     /// The non-text input that the model must support.
     pub media: Option<MediaKind>,
     /// The client's provider filter.
@@ -232,12 +228,12 @@ impl Query {
         self.wish.is_none() && self.audience.is_anyone()
     }
 
-    /// Whether the client's restrictions permit this provider, model and level.
+    /// Whether the client's restrictions permit this provider and model.
     #[must_use]
-    pub fn allows(&self, via: Via, advert: &ModelAdvert, level: JobLevel) -> bool {
+    pub fn allows(&self, via: Via, advert: &ModelAdvert) -> bool {
         self.wish.iter().all(|it| it.allows(via.node()))
             && self.auto.iter().all(|it| it.allows(via))
-            && self.audience.includes_offer(via, advert, level)
+            && self.audience.includes_offer(via, advert)
     }
 
     /// Builds a first-attempt query with no constraints other than the model.
@@ -252,8 +248,7 @@ impl Query {
             resumable: false,
             exclude: List::new(),
             context_above: 0,
-            level: JobLevel::Plain,
-            preferred_level: JobLevel::Plain,
+            has_controls: false,
             media: None,
             wish: None,
             audience: crate::Audience::default(),
@@ -297,7 +292,7 @@ impl Auto {
     #[must_use]
     pub fn quality(&self, advert: &ModelAdvert) -> (bool, u64) {
         let details = &advert.details;
-        // Released nodes and upstream servers may not report the parameter count.
+        // Upstream servers may not report the parameter count.
         let billions = |word: &str| {
             word.strip_suffix(['b', 'B'])?
                 .split('.')
@@ -485,8 +480,6 @@ impl Loss {
 /// The provider selected for a request, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice {
-    /// The job level that the provider supports.
-    pub level: JobLevel,
     /// The model's defaults for the name that the client used.
     pub preset: crate::preset::Preset,
     /// The route to the provider.
@@ -598,9 +591,9 @@ pub enum WhyNot {
     /// Its context is too short.
     #[error("its context is too short")]
     ShortContext,
-    /// Its release is too old for the request.
-    #[error("its version cannot do this")]
-    Outdated,
+    /// It uses an upstream server, and another provider applies all of the request's controls.
+    #[error("its server may ignore some parameters")]
+    Upstream,
     #[error("takes no more jobs")]
     Full,
     /// Another provider matches the first provider's compute digest.
@@ -663,9 +656,6 @@ pub enum NoRoute {
     /// All providers have failed this request or gone silent.
     #[error("no computer can take it now")]
     NoneLeft,
-    /// All providers run a release that is too old for the request.
-    #[error("the computers that have it run an older version")]
-    Outdated,
     /// All providers are at capacity.
     #[error("all computers that have it are busy")]
     Busy { retry_after_ms: u32 },

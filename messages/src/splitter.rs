@@ -86,11 +86,8 @@ pub struct Model {
     /// The benchmark that all computers use to measure their speed.
     pub sample: Sample,
     pub requirements: Requirements,
-    /// Whether the model needs helpers with protocol version 2 or later.
-    pub needs_v2: bool,
-    /// The model's architecture, if helpers must announce support for it.
-    pub needs_announced: Option<String>,
-    pub has_projector: bool,
+    /// The model's architecture.
+    pub architecture: String,
     /// The plan from a previous splitter incarnation, if the engine has loaded layers under it.
     pub plan: Option<SplitPlan>,
     /// Whether helpers were ever ready under that plan, in which case answers may be waiting.
@@ -297,8 +294,6 @@ pub struct SplitPlan {
     pub network: Option<NetworkId>,
     /// The initial number of helpers.
     pub helpers: u32,
-    /// Whether the model accepts images, which requires version 2 on every helper.
-    pub sees: bool,
     /// The expected time per token for a single answer.
     pub token: Micros,
 }

@@ -23,8 +23,6 @@ pub enum Input {
         peer: NodeId,
         /// The networks that have admitted the member.
         networks: Vec<NetworkId>,
-        /// The negotiated protocol version.
-        version: u8,
     },
     /// From the transport: an event on an accepted connection.
     Link(Token, stage_link::Event<ToHelper>),

@@ -317,7 +317,7 @@ impl Ticket {
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let body = (&self.grant, self.secret, self.issuer, &self.addrs);
-        // Use the oldest format that fits all fields, so that older releases can parse it.
+        // The lowest form that fits all fields is the shortest.
         let (version, body) = match (&self.right, &self.relays[..]) {
             (Right::Member, []) => (VERSION, postcard::to_stdvec(&body)),
             (right, []) => (VERSION_OF_RIGHT, postcard::to_stdvec(&(body, right))),

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 #[cfg(test)]
 mod tests;
 
-/// The version byte. It is above all ticket versions, so older releases prompt for an update.
+/// The version byte. It differs from those of tickets.
 const VERSION: u8 = 4;
 /// The maximum text length: a credential, sixteen addresses and four relays.
 const TEXT_CHARS_MAX: usize = 4_096;

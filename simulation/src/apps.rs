@@ -208,7 +208,6 @@ impl MeshBuilder {
             let disk = self.apps.disks.entry(*node).or_default().clone();
             self.actors.entry(*node).or_default().extend([
                 Chats::registration(),
-                Chats::announcement(),
                 Transfers::registration(),
                 user::registration(),
                 disk.driver(),

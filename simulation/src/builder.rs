@@ -11,7 +11,6 @@ use crate::mesh::Mesh;
 use crate::models::Model;
 use crate::network::{Nat, Network, NetworkConfig, PathModel};
 use crate::node::{Node, NodeKey};
-use crate::releases::Release;
 use crate::world::World;
 use ed25519_dalek::SigningKey;
 use kernel::{Entropy, Signer, Trace};
@@ -68,7 +67,7 @@ pub struct MeshBuilder {
     pub(crate) steward: bool,
     /// Whether each node has a name, a waker and a locator.
     pub(crate) lan: bool,
-    /// Whether each node has a name and, unless it is a released one, a placer.
+    /// Whether each node has a name and a placer.
     pub(crate) placer: bool,
     /// The memory that a node publishes. By default it is unknown.
     pub(crate) memory_mb: BTreeMap<NodeIndex, u32>,
@@ -148,12 +147,6 @@ impl MeshBuilder {
     /// node neither requests nor reads it.
     pub const fn reflection(mut self) -> Self {
         self.net.reflection = true;
-        self
-    }
-
-    /// Sets which nodes emulate the first release, without the capabilities announced in Hello.
-    pub fn first_release(mut self, nodes: &[NodeIndex]) -> Self {
-        self.net.releases = nodes.iter().map(|it| (*it, Release::First)).collect();
         self
     }
 

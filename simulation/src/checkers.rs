@@ -225,10 +225,7 @@ impl Checks {
         ];
         if !plan.prefill.is_empty() {
             let checker = wasted_work::WastedWork::new(plan.prefill.clone());
-            // Older releases report no progress, so they may prefill a long prompt twice.
-            if plan.net.releases.values().all(|it| it.moves_caches()) {
-                checkers.push(("wasted work", Box::new(checker)));
-            }
+            checkers.push(("wasted work", Box::new(checker)));
             checkers.push(("caches", Box::<caches::Caches>::default()));
         }
         if !plan.scheduled.is_empty() {

@@ -24,7 +24,7 @@ use messages::ports::engine::Event;
 use messages::ports::store::{Asker, Table};
 use messages::request_proxy::Input as Proxy;
 use messages::roster::Input as Roster;
-use messages::wire::latest::{ControlFrame, Frame, Introduction, JobReply, JobRequest};
+use messages::wire::{ControlFrame, Frame, Introduction, JobReply, JobRequest};
 use messages::{
     Address, ChatMessage, Credential, Digest, Job, JobId, Kind, Label, LinkId, List, Message,
     NodeId, Options, Prompt, Record, RecordClass, RequestId, Role, Sampling, Signature,

@@ -42,7 +42,6 @@ mod mesh;
 mod models;
 mod network;
 mod node;
-mod releases;
 mod rewind;
 pub mod scenario;
 pub mod swarm;

@@ -377,7 +377,7 @@ impl Mesh {
             stages: !self.world.plan.splits.is_empty(),
             steward: self.world.plan.steward,
             lan: self.world.plan.lan,
-            placer: self.world.plan.placer && !self.world.plan.net.releases.contains_key(&node),
+            placer: self.world.plan.placer,
             access: self.world.plan.apps.disks.contains_key(&node),
             library_hub: (!place.engines.is_empty())
                 .then(|| messages::model_name::DEFAULT_HUB.to_owned()),

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Measures a model that is split over several nodes on this machine, with one thread for each.
 
-    tools/bench/chain.py MODEL.gguf [--node target/release/mesh-node] [--before NODE] PART...
+    tools/bench/chain.py MODEL.gguf [--node target/release/mesh-node] PART...
 
-prompt   a long prompt over two stages, beside a build whose stages take turns (--before)
+prompt   a long prompt over two stages, beside the whole model
 groups   eight answers at once over two stages, beside the same
 stages   one answer over four stages, beside the whole model
 memory   the memory in the plan beside the peak with a full context, on each of three computers
@@ -40,12 +40,12 @@ def mebibytes(size: str) -> float:
 
 class Run:
     def __init__(self, given: argparse.Namespace, folder: str) -> None:
-        self.given, self.lab = given, split.Lab(argparse.Namespace(**vars(given)), folder)
+        self.given, self.lab = given, split.Lab(given, folder)
         self.model = Path(given.model).stem
 
-    def network(self, program: str = "") -> None:
-        """The next nodes are of this program, and in a network of their own."""
-        self.lab.ticket, self.lab.given.node = [], program or self.given.node
+    def network(self) -> None:
+        """The next nodes are in a network of their own."""
+        self.lab.ticket = []
 
     def helper(self, name: str, room: float) -> None:
         self.lab.start(name, "--threads", "1")
@@ -55,13 +55,12 @@ class Run:
         target = self.lab.serve(name, "--threads", "1", "--speculation", "off", *flags)
         return Side(name, target.port, self.model)
 
-    def rooms(self, count: int, flags: list[str], program: str = "") -> tuple[float, float]:
+    def rooms(self, count: int, flags: list[str]) -> tuple[float, float]:
         """The memory of a helper and of the owner with which the model takes so many computers."""
-        self.network(program)
+        self.network()
         probe, prober = f"probe{len(self.lab.nodes)}", f"prober{len(self.lab.nodes)}"
         self.helper(probe, 1)
-        model = ["--model", self.given.model, "--threads", "1"]
-        model += [] if program else ["--speculation", "off"]
+        model = ["--model", self.given.model, "--threads", "1", "--speculation", "off"]
         self.lab.start(prober, *model, "--with", probe, *flags)
         found = self.lab.wait(prober, f"part (?:takes|needs) {SIZE}")
         self.lab.run(probe, "lend-memory", "1000GiB")
@@ -85,15 +84,11 @@ class Run:
         print(self.lab.wait(side.name, "layers 1 to .*")[0], flush=True)
         return side
 
-    def pair(self, flags: list[str]) -> list[Side]:
-        """Two stages of the earlier build, and two of this one, with half of the layers each."""
-        rooms, (helper, owner) = self.rooms(2, flags), self.rooms(2, flags, self.given.before)
-        self.network(self.given.before)
-        self.helper("earlier", helper)
-        more = ["--threads", "1", "--with", "earlier", "--memory", f"{owner:.0f}MiB"]
-        port = self.lab.serve("before", *flags, *more).port
-        print(self.lab.wait("before", "layers 1 to .*")[0], flush=True)
-        return [Side("before", port, self.model), self.chain(2, flags, rooms)]
+    def pair(self, count: int, flags: list[str]) -> list[Side]:
+        """The whole model, and a chain of so many stages."""
+        chain = self.chain(count, flags, self.rooms(count, flags))
+        self.network()
+        return [self.serve("whole", *flags), chain]
 
     def compare(self, name: str, sides: list[Side], measure: Callable[[Side, int], float]) -> None:
         figures: list[list[float]] = [[], []]
@@ -109,11 +104,11 @@ class Run:
             answer = side.ask(words(3850, seed), 1)
             return answer.prompt / answer.times[0]
 
-        sides = self.pair(["--context", "8192", "--parallel", "1"])
+        sides = self.pair(2, ["--context", "8192", "--parallel", "1"])
         self.compare("a prompt of 4,000 tokens, tokens/s", sides, measure)
 
     def groups(self) -> None:
-        sides = self.pair(["--context", "2048", "--parallel", "8"])
+        sides = self.pair(2, ["--context", "2048", "--parallel", "8"])
         for count in (4, 8):
 
             def measure(side: Side, seed: int, count: int = count) -> float:
@@ -126,10 +121,7 @@ class Run:
             self.compare(f"{count} answers at once, tokens/s", sides, measure)
 
     def stages(self) -> None:
-        flags = ["--context", "4096", "--parallel", "1"]
-        four = self.chain(4, flags, self.rooms(4, flags))
-        self.network()
-        sides = [self.serve("whole", *flags), four]
+        sides = self.pair(4, ["--context", "4096", "--parallel", "1"])
         self.compare("one answer, tokens/s", sides, lambda it, seed: it.ask(prose(seed), 48).rate())
 
     def memory(self) -> None:
@@ -201,12 +193,9 @@ def main() -> None:
     parser.add_argument("model")
     parser.add_argument("parts", nargs="+", choices=known, metavar="PART")
     parser.add_argument("--node", default="target/release/mesh-node")
-    parser.add_argument("--before", help="a build whose stages take turns, such as 859949f6")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--period", type=int, default=1, help="of the model's kinds of layers")
     given = parser.parse_intermixed_args()
-    if not given.before and {"prompt", "groups"} & set(given.parts):
-        parser.error("the parts prompt and groups need --before")
     for part in given.parts:
         with tempfile.TemporaryDirectory() as folder:
             run = Run(given, folder)

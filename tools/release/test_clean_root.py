@@ -90,13 +90,13 @@ class CleanRoot(Fixture):
         node("config", "set", "models", "builtin")
         node("open")
         self.assertIn("PONG", node(*QUESTION))
-        self.release("0.6.1", **CONTENTS)
+        self.release("0.7.1", **CONTENTS)
         # Real releases come over HTTPS, so the updater always loads the system's certificates.
         (self.top / "root" / CERTIFICATES).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(Path("/") / CERTIFICATES, self.top / "root" / CERTIFICATES)
         node("update")
-        shutil.rmtree(self.top / "root/anna/.local/lib/mesh-node/0.6.0")
-        self.assertEqual(json.loads(node("--json", "status"))["version"], "0.6.1")
+        shutil.rmtree(self.top / "root/anna/.local/lib/mesh-node/0.7.0")
+        self.assertEqual(json.loads(node("--json", "status"))["version"], "0.7.1")
         node("models", "unload", "builtin")
         self.assertIn("PONG", node(*QUESTION))
 
@@ -114,7 +114,7 @@ class RealModel(Fixture):
         self.ben.start(*join, models=model)
         self.carl.start(*join, models=())
         until(lambda: self.providers() == 2)
-        self.release("0.6.1", **CONTENTS)
+        self.release("0.7.1", **CONTENTS)
 
     def ask(self, computer, tokens=10, sentences=1):
         messages = [{"role": "user", "content": "The quick brown fox jumps. " * sentences}]
@@ -137,7 +137,7 @@ class RealModel(Fixture):
             try:
                 for it in providers:
                     it.out("config", "set", "auto_update", "install")
-                until(lambda: all(it.running() == "0.6.1" for it in providers), seconds=600)
+                until(lambda: all(it.running() == "0.7.1" for it in providers), seconds=600)
                 until(lambda: self.providers() == 2)
             finally:
                 done.set()
@@ -160,8 +160,8 @@ class RealModel(Fixture):
         self.ben.out("stop")
         self.anna.out("pause")
         self.anna.out("update")
-        self.assertEqual(self.anna.running(), "0.6.1")
-        until(lambda: "0.6.1" in [it["version"] for it in self.carl.status()["peers"]])
+        self.assertEqual(self.anna.running(), "0.7.1")
+        until(lambda: "0.7.1" in [it["version"] for it in self.carl.status()["peers"]])
         self.assertTrue(self.ask(self.anna))
         self.assert_refused("no member offers it")
         self.anna.out("resume")

@@ -31,7 +31,7 @@ pub(crate) fn sort(grants: Grants, reports: &Reports, is_settled: bool) -> (Gran
             (Binding::Unknown, _) if held.is_empty() && !is_settled => {
                 suspended.insert(key, Binding::Unknown)
             }
-            // Files from earlier releases may still hold a removed computer's grant.
+            // A migrated file may still hold a removed computer's grant.
             (Binding::Unknown, _) if held.is_empty() && has_removals => {
                 suspended.insert(key, Binding::Suspended)
             }

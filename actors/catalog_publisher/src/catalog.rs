@@ -7,7 +7,7 @@ use messages::lan::{Card, Cards};
 use messages::limits::{ADDRS_MAX, MODELS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
 use messages::ports::nostr::{Lent, ServedModels};
 use messages::preset::Advertised;
-use messages::wire::latest::Load;
+use messages::wire::Load;
 use messages::{
     Accepting, Capabilities, Condition, DeviceId, Hold, Kind, Label, Lineage, List, ModelAdvert,
     ModelId, Name, NostrKey, Pace, Paces, RecordClass, Relay, Stamp, Title,

@@ -279,7 +279,7 @@ impl Machine for CatalogPublisher {
         } else if let Address::Roster(_) = who {
             self.tell_serves(out);
             let load = self.catalog.load();
-            if load != messages::wire::latest::Load::default() {
+            if load != messages::wire::Load::default() {
                 self.tell_roster(roster::Input::Load(load), out);
             }
             if self.own.take().is_some() {

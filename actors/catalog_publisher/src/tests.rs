@@ -3,7 +3,7 @@
 use super::*;
 use kernel::{Effect, Incarnation, Wall};
 use messages::catalog_publisher::Machine as Described;
-use messages::wire::latest::Load;
+use messages::wire::Load;
 use messages::{
     Accepting, Capabilities, DeviceId, Kind, Label, Lineage, ModelAdvert, ModelId, NetworkId,
     NostrKey, Pace,

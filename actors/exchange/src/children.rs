@@ -7,7 +7,7 @@ use crate::monitors::Route;
 use crate::{Exchange, Session};
 use kernel::{Exit, Outbox};
 use messages::app::Loss;
-use messages::wire::latest::actors::{ActorFrame, Body, Envelope, Rejection};
+use messages::wire::actors::{ActorFrame, Body, Envelope, Rejection};
 use messages::{ActorName, Address, NodeId};
 
 impl Exchange {

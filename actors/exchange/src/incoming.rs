@@ -7,7 +7,7 @@ use kernel::Outbox;
 use messages::Mono;
 use messages::app::Loss;
 use messages::ports::actor_stream::{CONFIRMED, Command, Event, Stream, WINDOW};
-use messages::wire::latest::actors::{ActorFrame, Body, Envelope, Rejection};
+use messages::wire::actors::{ActorFrame, Body, Envelope, Rejection};
 
 impl Exchange {
     pub(crate) fn on_stream(&mut self, now: Mono, stream: Stream, event: Event, out: &mut Outbox) {

@@ -56,7 +56,7 @@ use messages::app::{self, Loss, NodeActors};
 use messages::exchange::{Admitted, Input, Seed};
 use messages::ports::actor_stream::{Command, Stream};
 use messages::ports::transport;
-use messages::wire::latest::actors::{Body, Envelope, Rejection};
+use messages::wire::actors::{Body, Envelope, Rejection};
 use messages::{ActorName, Address, Message, Micros, Mono, Name, NetworkId, NodeId, Now, Token};
 use monitors::Monitors;
 use peer::Peer;
@@ -283,10 +283,7 @@ impl Exchange {
         };
         self.ids.1.0 += 1;
         let id = self.ids.1;
-        let open = match found.admitted.knows_children {
-            true => Command::OpenWide(found.admitted.link),
-            false => Command::Open(found.admitted.link),
-        };
+        let open = Command::Open(found.admitted.link);
         out.tell(Stream { network, peer, id }.command(open));
         self.begin(session, id);
     }

@@ -1,7 +1,7 @@
 //! This node's registered application actors. A child inherits its root's networks.
 
 use kernel::Exit;
-use messages::wire::latest::actors::Directory;
+use messages::wire::actors::Directory;
 use messages::{ActorName, Name, NetworkId, app};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

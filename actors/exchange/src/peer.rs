@@ -3,7 +3,7 @@
 use messages::app::NodeActors;
 use messages::exchange::Admitted;
 use messages::ports::actor_stream::{BATCH_BYTES, CONFIRMED, WINDOW};
-use messages::wire::latest::actors::{ActorFrame, Body, Directory, Envelope, Rejection};
+use messages::wire::actors::{ActorFrame, Body, Directory, Envelope, Rejection};
 use messages::{ActorName, Micros, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -130,8 +130,7 @@ impl Peer {
     pub(crate) fn watch(&mut self, target: ActorName) -> Result<(), Rejection> {
         let open = self.open.as_ref().ok_or(Rejection::Unreachable)?;
         let mut actors = open.actors.iter().flat_map(|it| &it.actors);
-        let (root, knows_children) = (target.root(), self.admitted.knows_children);
-        if !actors.any(|(name, _)| *name == root) || target.is_child() && !knows_children {
+        if !actors.any(|(name, _)| *name == target.root()) {
             return Err(Rejection::NoActor);
         }
         if target.is_child() {
@@ -160,9 +159,6 @@ impl Peer {
         let Some(open) = self.open.as_mut().filter(|it| it.actors.is_some()) else {
             return Err(Box::new((envelope, Rejection::Unreachable)));
         };
-        if (envelope.from.is_child() || envelope.to.is_child()) && !self.admitted.knows_children {
-            return Err(Box::new((envelope, Rejection::Incompatible)));
-        }
         if let Body::Rejected(..) = envelope.body {
             // Coalesce consecutive identical rejections.
             if matches!(open.queue.back(), Some(ActorFrame::Envelope(last)) if *last == envelope) {

@@ -3,8 +3,8 @@
 use super::*;
 use kernel::{Bench, Effect, Incarnation};
 use messages::ports::actor_stream::{Event, WINDOW};
-use messages::wire::latest::actors::ActorFrame;
-use messages::wire::latest::actors::{Directory, Payload};
+use messages::wire::actors::ActorFrame;
+use messages::wire::actors::{Directory, Payload};
 use messages::{LinkId, Wall};
 
 const ME: NodeId = NodeId([2; 32]);
@@ -38,11 +38,7 @@ fn session(is_admitted: bool) -> Input {
     Input::Session {
         network: HOME,
         peer: PEER,
-        admitted: is_admitted.then_some(Admitted {
-            link,
-            person,
-            knows_children: true,
-        }),
+        admitted: is_admitted.then_some(Admitted { link, person }),
     }
 }
 

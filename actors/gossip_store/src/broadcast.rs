@@ -7,7 +7,7 @@
 
 use crate::neighbours::{Frame, Neighbours};
 use kernel::{BroadcastTree, Ctx, NewTree};
-use messages::wire::latest::{Gossip, TreeMessage, payload, payload_bytes};
+use messages::wire::{Gossip, TreeMessage, payload, payload_bytes};
 use messages::{Micros, Mono, NodeId, RecordClass, SignedRecord};
 
 /// A node joins with more than this many neighbours. With fewer, a tree saves no traffic.

@@ -9,7 +9,7 @@ use kernel::Machine;
 use kernel::Outbox;
 use messages::observer::Asker;
 use messages::ports::{control, gateway, store};
-use messages::wire::latest::Gossip;
+use messages::wire::Gossip;
 use messages::{
     Address, List, Message, Micros, Mono, NodeId, Now, RecordClass, SignedRecord, Wall,
     catalog_publisher, peer_session, roster,

@@ -79,7 +79,7 @@ use loading::{Loading, Rows};
 use messages::gossip_store::{AdminRequest, Fact, Input, Seed, Setting};
 use messages::ports::control::Answer;
 use messages::ports::store::{Command, Item};
-use messages::wire::latest::{Gossip, RootDigests};
+use messages::wire::{Gossip, RootDigests};
 use messages::{
     Address, Credential, Message, Mono, NodeId, Now, TicketKey, Token, catalog_publisher,
     peer_session, roster,

@@ -3,7 +3,7 @@
 
 use crate::sync::BatchSize;
 use kernel::Entropy;
-use messages::wire::latest::{Gossip, RootDigests, batch};
+use messages::wire::{Gossip, RootDigests, batch};
 use messages::{Micros, Mono, NodeId, RecordClass, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

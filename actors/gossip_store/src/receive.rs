@@ -5,7 +5,7 @@ use crate::broadcast::kib_of;
 use crate::registers::{Refused, has_lapsed};
 use kernel::{Outbox, Reasons, Signer};
 use membership::{ed25519, verify_record};
-use messages::wire::latest::{Gossip, PAYLOAD_BYTES_MAX, TreeMessage, payload_bytes};
+use messages::wire::{Gossip, PAYLOAD_BYTES_MAX, TreeMessage, payload_bytes};
 use messages::{Mono, NodeId, Now, RecordClass, SignedRecord, Wall, roster};
 use serde::{Deserialize, Serialize};
 

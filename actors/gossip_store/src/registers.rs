@@ -12,7 +12,7 @@ use crate::shares::{Share, Shares};
 use crate::tree::{Tree, Version, version_of};
 use messages::gossip_store::{Fact, to_outdo};
 use messages::limits::{AHEAD_MAX, RECORD_BYTES_MAX};
-use messages::wire::latest::{Entry, RootDigests};
+use messages::wire::{Entry, RootDigests};
 use messages::{
     Kind, NetworkId, NodeId, Prefix, Record, RecordClass, RecordKey, SignedRecord, Stamp,
     TicketKey, Wall, lender,
@@ -602,10 +602,6 @@ fn end_of(signed: &SignedRecord, me: NodeId) -> Option<Wall> {
     let record = &signed.record;
     let age = match &record.value {
         None => TOMBSTONE_AGE_MAX,
-        // Released nodes pass these on only while their lease lasts.
-        Some(_) if record.author == me && matches!(record.kind, Kind::KEY | Kind::TARGET) => {
-            RENEWED_AFTER
-        }
         Some(_) if is_lasting(record.kind) => return None,
         Some(_) if record.author == me && record.kind.is_offer() => OFFER_RENEWED_AFTER,
         Some(_) if record.author == me => RENEWED_AFTER,

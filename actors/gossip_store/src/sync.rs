@@ -5,9 +5,7 @@
 use crate::neighbours::{Frame, Neighbours, Resync};
 use crate::receive::Dropped;
 use crate::registers::Registers;
-use messages::wire::latest::{
-    AskId, BATCH_RECORDS_MAX, BRANCHES, Entry, Gossip, PLACES_MAX, Part, batch,
-};
+use messages::wire::{AskId, BATCH_RECORDS_MAX, BRANCHES, Entry, Gossip, PLACES_MAX, Part, batch};
 use messages::{Digest, List, Micros, Mono, NodeId, Prefix, RecordClass, RecordKey, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

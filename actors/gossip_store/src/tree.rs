@@ -2,7 +2,7 @@
 //! prefix's digest depends only on the registers under it, so nodes with the same registers agree
 //! regardless of insertion order.
 
-use messages::wire::latest::{AskId, BRANCHES, ENTRIES_MAX, Entry, Part};
+use messages::wire::{AskId, BRANCHES, ENTRIES_MAX, Entry, Part};
 use messages::{Digest, List, Prefix, RecordKey, SignedRecord, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 
 use crate::neighbours::{Frame, Resync};
 use crate::tree::{Version, version_of};
-use messages::wire::latest::{AUTHORS_MAX, Entry, Gossip};
+use messages::wire::{AUTHORS_MAX, Entry, Gossip};
 use messages::{List, Micros, Mono, NodeId, RecordKey, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

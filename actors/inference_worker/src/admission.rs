@@ -10,7 +10,7 @@ use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::Command;
 use messages::request_proxy::Flow;
 use messages::wire::cache::Follow;
-use messages::wire::latest::{Beacon, JobReply, Load, Progress, Refused, Waits};
+use messages::wire::{Beacon, JobReply, Load, Progress, Refused, Waits};
 use messages::{
     Address, EndReason, Job, JobId, Label, Message, ModelId, NetworkId, NodeId, Now, Refusal,
     router,

@@ -8,7 +8,7 @@ use crate::watched::RETURNED_WAIT;
 use kernel::{Outbox, ReturnReason};
 use messages::limits::{PREVIEW_BYTES_MAX, REASON_BYTES_MAX};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
-use messages::wire::latest::{Accepted, Helpers, JobReply, Preview, Reused, UsageReport};
+use messages::wire::{Accepted, Helpers, JobReply, Preview, Reused, UsageReport};
 use messages::{
     Digest, EndReason, JobId, Label, List, Mono, Now, Refusal, Text, TokenBatch, TokenPiece, Usage,
 };
@@ -128,10 +128,8 @@ impl InferenceWorker {
         let (attempt, nodes) = (id.attempt, advert.details.split.helpers.clone());
         if !entry.scope.allows(advert) {
             self.refuse_job(id, Refusal::NoModel, out);
-        } else if let Some(named) = entry.helpers.as_mut().filter(|it| it[..] != nodes[..])
-            && entry.stage == Stage::Running
-        {
-            *named = nodes.to_vec();
+        } else if entry.helpers[..] != nodes[..] && entry.stage == Stage::Running {
+            entry.helpers = nodes.to_vec();
             self.reply(now, id, JobReply::Helpers(Helpers { attempt, nodes }), out);
         }
     }
@@ -193,8 +191,7 @@ impl InferenceWorker {
     }
 
     fn on_usage(&mut self, now: Now, id: JobId, usage: Usage, out: &mut Outbox) {
-        let is_read = |entry: &Entry| entry.stage == Stage::Running && entry.reads_usage;
-        if self.jobs.get(&id).is_some_and(is_read) {
+        if self.running(id).is_some() {
             let attempt = id.attempt;
             let report = UsageReport { attempt, usage };
             self.reply(now, id, JobReply::Usage(report), out);
@@ -210,13 +207,13 @@ impl InferenceWorker {
         if let Some(sharing) = self.sharing.get_mut(&id) {
             sharing.on_progress(tokens);
         }
-        if let Some(entry) = self.followed(id) {
+        if let Some(entry) = self.running(id) {
             entry.progress = Some(tokens);
         }
     }
 
     fn on_preview(&mut self, now: Now, id: JobId, text: Text, out: &mut Outbox) {
-        let Some(entry) = self.followed(id) else {
+        let Some(entry) = self.running(id) else {
             return;
         };
         let (attempt, offset) = (id.attempt, entry.previewed);
@@ -231,10 +228,10 @@ impl InferenceWorker {
         }
     }
 
-    /// Returns the job if it is running and its sink supports progress reports.
-    fn followed(&mut self, id: JobId) -> Option<&mut Entry> {
+    /// Returns the job if it is running.
+    fn running(&mut self, id: JobId) -> Option<&mut Entry> {
         let entry = self.jobs.get_mut(&id);
-        entry.filter(|entry| entry.stage == Stage::Running && entry.reads_progress)
+        entry.filter(|entry| entry.stage == Stage::Running)
     }
 
     fn on_token(&mut self, now: Now, id: JobId, piece: TokenPiece, out: &mut Outbox) {

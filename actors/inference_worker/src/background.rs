@@ -8,7 +8,7 @@ use crate::InferenceWorker;
 use crate::admission::count;
 use crate::jobs::Entry;
 use kernel::Outbox;
-use messages::wire::latest::Load;
+use messages::wire::Load;
 
 impl InferenceWorker {
     pub(crate) fn has_foreground(&self) -> bool {

@@ -3,17 +3,14 @@
 use crate::InferenceWorker;
 use crate::jobs::Entry;
 use kernel::Outbox;
-use messages::inference_worker::Sink;
 use messages::wire::cache::Follow;
-use messages::wire::latest::{JobReply, Waits};
-use messages::{Job, JobId, Micros, ModelId, Mono, Now, Refusal};
+use messages::wire::{JobReply, Waits};
+use messages::{JobId, Micros, ModelId, Mono, Now, Refusal};
 use serde::{Deserialize, Serialize};
 
 /// Tracks whether an answer can migrate with its KV cache, and whether it should.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Migration {
-    /// Whether the sink supports the `Keeps` reply.
-    is_understood: bool,
     /// Whether `Keeps` was sent.
     keeps: bool,
     /// When to next ask the sink to migrate the answer.
@@ -21,16 +18,9 @@ pub(crate) struct Migration {
 }
 
 impl Migration {
-    pub(crate) fn of(sink: Sink, job: &Job) -> Self {
-        Self {
-            is_understood: matches!(sink, Sink::Proxy(_)) || job.options.peer_moves_caches,
-            ..Self::default()
-        }
-    }
-
     /// Records that the engine has a KV cache for the job. Returns whether to notify the sink.
     pub(crate) const fn on_keeps(&mut self) -> bool {
-        self.is_understood && !std::mem::replace(&mut self.keeps, true)
+        !std::mem::replace(&mut self.keeps, true)
     }
 }
 

@@ -9,7 +9,7 @@ use kernel::Outbox;
 use messages::ports::cache::{Command, Event, Wanted};
 use messages::ports::{engine, transport};
 use messages::wire::cache::{Answer, Part, Question, Source, Span};
-use messages::wire::latest::{Copied, JobReply, Keeps};
+use messages::wire::{Copied, JobReply, Keeps};
 use messages::{JobId, Message, Micros, ModelId, Mono, NodeId, Now};
 use serde::{Deserialize, Serialize};
 

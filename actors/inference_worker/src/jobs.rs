@@ -7,8 +7,8 @@ use kernel::Deadline;
 use messages::inference_worker::{READ_EVERY, Sink};
 use messages::limits::TOKENS_MAX;
 use messages::wire::cache::{Follow, Source};
-use messages::wire::latest::{End, JobReply};
 use messages::wire::prefill::Assignment;
+use messages::wire::{End, JobReply};
 use messages::{
     Address, Digest, EndReason, Job, JobId, Message, Micros, ModelId, Mono, NodeId, Output, Scope,
 };
@@ -35,12 +35,6 @@ pub(crate) struct Entry {
     pub(crate) sent: Mono,
     /// Whether the job's tokens are decoded one at a time.
     pub(crate) is_text: bool,
-    /// Whether the sink supports the `Usage` reply.
-    pub(crate) reads_usage: bool,
-    /// Whether the sink supports the `Progress` and `Preview` replies.
-    pub(crate) reads_progress: bool,
-    /// Whether the sink supports the `Shares` reply.
-    pub(crate) reads_shares: bool,
     /// Set if the job helps another computer's prefill.
     pub(crate) assignment: Option<Assignment>,
     /// Prefill progress in tokens, to be reported with the next beacon.
@@ -61,8 +55,8 @@ pub(crate) struct Entry {
     pub(crate) source: Option<Source>,
     pub(crate) leave: Migration,
     pub(crate) scope: Scope,
-    /// The helpers last reported to the sink; `None` if it does not support that reply.
-    pub(crate) helpers: Option<Vec<NodeId>>,
+    /// The helpers last reported to the sink.
+    pub(crate) helpers: Vec<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,9 +84,6 @@ impl Entry {
             stage: Stage::Queued,
             sent: now,
             is_text: job.options.output == Output::Text,
-            reads_usage: !matches!(sink, Sink::Stream(_)) || job.options.peer_reads_usage,
-            reads_progress: !matches!(sink, Sink::Stream(_)) || job.options.peer_reads_progress,
-            reads_shares: !matches!(sink, Sink::Stream(_)) || job.options.peer_shares_prefill,
             assignment: job.options.assignment,
             progress: None,
             previewed: 0,
@@ -102,10 +93,9 @@ impl Entry {
             taken: count(job.resume.len()),
             follow: job.options.transfer.follow,
             source: job.options.transfer.source,
-            leave: Migration::of(sink, job),
+            leave: Migration::default(),
             scope: job.options.scope.clone(),
-            helpers: (!matches!(sink, Sink::Stream(_)) || job.options.peer_reads_helpers)
-                .then(Vec::new),
+            helpers: Vec::new(),
         }
     }
 

@@ -162,8 +162,8 @@ use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Reasons, Signal, View, Wat
 use messages::inference_worker::{Input, Seed, Sink};
 use messages::observer::DeviceFact;
 use messages::ports::engine::Command;
+use messages::wire::Load;
 use messages::wire::cache::Follow;
-use messages::wire::latest::Load;
 use messages::{Address, JobId, Label, Message, NetworkId, Now, scheduler};
 use pace::Measured;
 use queue::Queue;

@@ -14,8 +14,8 @@ use kernel::Outbox;
 use messages::ports::cache::{Batch, Bounds, Command, Terms};
 use messages::ports::engine;
 use messages::wire::cache::Part;
-use messages::wire::latest::{JobReply, Shares};
 use messages::wire::prefill::{Assignment, BATCH_TOKENS, Link};
+use messages::wire::{JobReply, Shares};
 use messages::{EndReason, JobId, Label, Micros, ModelId, Mono, Now, Refusal};
 use serde::{Deserialize, Serialize};
 use serve::Serve;
@@ -51,7 +51,7 @@ impl Sharing {
 impl InferenceWorker {
     /// Tells the request that helpers are welcome, or that this one is ready.
     pub(crate) fn announce_sharing(&mut self, now: Now, job: JobId, cached: u32, out: &mut Outbox) {
-        if self.jobs.get(&job).is_some_and(|it| it.reads_shares) {
+        if self.jobs.contains_key(&job) {
             let shares = Shares {
                 attempt: job.attempt,
                 device: self.seed.device,

@@ -6,7 +6,7 @@ use kernel::{Exit, Outbox, ReturnReason};
 use messages::observer::{Fact, FactKey, Input as Observed};
 use messages::ports::engine::Command;
 use messages::ports::stream;
-use messages::wire::latest::Load;
+use messages::wire::Load;
 use messages::{
     Address, Label, Message, Micros, Mono, NetworkId, Now, catalog_publisher, request_proxy,
     router, scheduler,

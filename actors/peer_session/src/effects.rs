@@ -12,7 +12,7 @@ use messages::peer_session::{Ended, Seed};
 use messages::ports::transport::Command;
 use messages::request_proxy::{self, NotOpened};
 use messages::router::{self, Contact, PeerState};
-use messages::wire::latest::{ControlFrame, Deny, Hello};
+use messages::wire::{ControlFrame, Deny};
 use messages::{
     Address, Label, LinkId, List, Message, Mono, NodeId, SignedRecord, exchange, roster,
 };
@@ -60,7 +60,6 @@ impl PeerSession {
             withheld: Vec::new(),
             paces: List::new(),
             accepting,
-            level: self.links.handshake().peer_level(),
             load,
             in_flight: u32::try_from(self.streams.in_foreground()).unwrap_or(u32::MAX),
             rtt: path.rtt,
@@ -196,9 +195,8 @@ impl PeerSession {
 
     /// Notifies the exchange if the link for actor messages has changed.
     pub(crate) fn update_exchange(&mut self, out: &mut Outbox) {
-        let is_open = self.seed.has_actors
-            && self.is_active()
-            && self.links.handshake().peer_has(Hello::ACTORS);
+        let is_open =
+            self.seed.has_actors && self.is_active() && self.links.handshake().peer_has_actors();
         let link = is_open.then(|| self.links.in_use());
         if std::mem::replace(&mut self.actor_link, link) != link {
             self.tell_exchange(out);
@@ -208,11 +206,7 @@ impl PeerSession {
     fn tell_exchange(&self, out: &mut Outbox) {
         let Seed { network, peer, .. } = self.seed;
         let person = self.links.handshake().peer_person();
-        let admitted = (self.actor_link).map(|link| exchange::Admitted {
-            link,
-            person,
-            knows_children: self.links.handshake().peer_has(Hello::CHILDREN),
-        });
+        let admitted = (self.actor_link).map(|link| exchange::Admitted { link, person });
         out.tell(Message::Exchange(exchange::Input::Session {
             network,
             peer,
@@ -226,13 +220,10 @@ impl PeerSession {
         out.tell(Message::GossipStore(network, what(peer)));
     }
 
-    /// Registers the peer with the gossip store as a neighbour, and whether it supports broadcast
-    /// trees.
+    /// Registers the peer with the gossip store as a neighbour.
     pub(crate) fn tell_records_active(&self, out: &mut Outbox) {
         self.tell_records(Records::Active, out);
-        if self.links.handshake().peer_has(Hello::TREE) {
-            self.tell_records(Records::InTree, out);
-        }
+        self.tell_records(Records::InTree, out);
     }
 }
 

@@ -6,8 +6,8 @@
 
 use messages::observer::PeerFact;
 use messages::peer_session::Verdict;
-use messages::wire::latest::{Deny, Hello, VERSION};
-use messages::{Credential, JobLevel, Micros, Mono, Name, Now, Wall};
+use messages::wire::{Deny, Hello, VERSION};
+use messages::{Credential, Micros, Mono, Name, Now, Wall};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -90,7 +90,15 @@ impl Handshake {
     /// Builds the Hello to send now. It is an answer if the peer's Hello has arrived.
     pub(crate) const fn greet(&mut self, now: Mono, boot: u64) -> Hello {
         self.hello_sent_at = Some(now);
-        own_hello(boot, self.greeted.is_some())
+        Hello {
+            version: VERSION,
+            flags: if self.greeted.is_some() {
+                Hello::ANSWER
+            } else {
+                0
+            },
+            boot,
+        }
     }
 
     pub(crate) const fn has_greeted(&self) -> bool {
@@ -104,7 +112,7 @@ impl Handshake {
     }
 
     pub(crate) fn on_hello(&mut self, now: Mono, hello: Hello) -> Greeting {
-        let is_answer = hello.features & Hello::ANSWER != 0;
+        let is_answer = hello.flags & Hello::ANSWER != 0;
         if is_answer && let Some(greeted) = &mut self.greeted {
             kernel::sometimes!(true, "session: a greeting is answered twice");
             (greeted.hello, greeted.at, greeted.admits) = (hello, now, false);
@@ -224,10 +232,10 @@ impl Handshake {
         Some((greeted.hello.boot, greeted.at))
     }
 
-    /// Whether the peer's Hello advertises a feature.
-    pub(crate) fn peer_has(&self, feature: u64) -> bool {
+    /// Whether the peer has application actors in this network.
+    pub(crate) fn peer_has_actors(&self) -> bool {
         let greeted = self.greeted.as_ref();
-        greeted.is_some_and(|greeted| greeted.hello.features & feature != 0)
+        greeted.is_some_and(|greeted| greeted.hello.flags & Hello::ACTORS != 0)
     }
 
     /// The person named in the peer's ticket.
@@ -236,52 +244,12 @@ impl Handshake {
         proof.map(|(shown, _)| shown.person()).unwrap_or_default()
     }
 
-    pub(crate) fn peer_level(&self) -> JobLevel {
-        if !self.peer_has(Hello::OPTIONS) {
-            JobLevel::Plain
-        } else if self.peer_has(Hello::PREFILL) {
-            JobLevel::Prefill
-        } else if self.peer_has(Hello::SCOPES) {
-            JobLevel::Scopes
-        } else if self.peer_has(Hello::CACHES) {
-            JobLevel::Caches
-        } else if self.peer_has(Hello::CONTROLS) {
-            JobLevel::Controls
-        } else if self.peer_has(Hello::TASKS) {
-            JobLevel::Tasks
-        } else {
-            JobLevel::Options
-        }
-    }
-
     /// Checks that only the primary link is judged.
     pub(crate) fn invariants(&self, is_in_use: bool) {
         let proof = self.greeted.as_ref().and_then(|it| it.proof.as_ref());
         let is_judged = proof.is_some_and(|(_, stage)| *stage != Stage::Received);
         assert!(is_in_use || !is_judged, "a spare link is judged");
         assert!(is_judged || self.ask_at().is_none(), "a verdict on nothing");
-    }
-}
-
-/// Whether this node and the peer have a protocol version in common.
-pub(crate) fn is_compatible(hello: &Hello) -> bool {
-    own_hello(0, true).common_version(hello).is_some()
-}
-
-const fn own_hello(boot: u64, answers: bool) -> Hello {
-    Hello {
-        version_min: VERSION,
-        version_max: VERSION,
-        features: Hello::OPTIONS
-            | Hello::TREE
-            | Hello::TASKS
-            | Hello::PROGRESS
-            | Hello::CONTROLS
-            | Hello::CACHES
-            | Hello::SCOPES
-            | Hello::PREFILL
-            | if answers { Hello::ANSWER } else { 0 },
-        boot,
     }
 }
 

@@ -94,10 +94,10 @@ use messages::peer_session::{Ended, Input, LinkLoss, Seed, Verdict};
 use messages::ports::{stream, transport};
 use messages::request_proxy::{self, NotOpened};
 use messages::wire::cache::Permit;
-use messages::wire::latest::{ControlFrame, Deny, Hello, Load};
+use messages::wire::{ControlFrame, Deny, Load};
 use messages::{
-    Address, Credential, Digest, Job, JobLevel, Label, LinkId, Message, Mono, NetworkId, Now,
-    Refusal, StreamId, Wall, roster, router,
+    Address, Credential, Digest, Job, Label, LinkId, Message, Mono, NetworkId, Now, Refusal,
+    StreamId, Wall, roster, router,
 };
 use report::{Advertised, Report};
 use serde::{Deserialize, Serialize};
@@ -189,7 +189,6 @@ impl PeerSession {
             is_admitted,
             is_leaving: self.leave.is_leaving(),
             is_fresh: self.live.is_fresh(),
-            level: self.links.handshake().peer_level(),
         }
     }
 
@@ -293,7 +292,9 @@ impl PeerSession {
                     inference_worker::Input::Link(link),
                 ));
             }
-            ControlFrame::Link(_) => {}
+            ControlFrame::Unknown(kind) => self.send(ControlFrame::NotUnderstood(kind), out),
+            // Every node of this wire version understands all that this one sends.
+            ControlFrame::Link(_) | ControlFrame::NotUnderstood(_) => {}
             ControlFrame::Wake(it) => {
                 out.tell(Message::Waker(messages::waker::Input::Asked(network, it)))
             }
@@ -326,9 +327,9 @@ impl PeerSession {
     }
 
     /// Opens a job stream to the peer for a local request.
-    fn on_open(&mut self, now: Mono, mut job: Box<Job>, out: &mut Outbox) {
+    fn on_open(&mut self, now: Mono, job: Box<Job>, out: &mut Outbox) {
         let gate = self.gate(self.is_active());
-        out.tell(match self.streams.request(now, &mut job, gate) {
+        out.tell(match self.streams.request(now, &job, gate) {
             Err(why) => not_opened((job.id.request, job.id.attempt), why),
             Ok(()) => Message::Transport(transport::Command::Open {
                 link: self.links.in_use(),
@@ -370,13 +371,6 @@ impl PeerSession {
                 }
             }
             Ok(device) => {
-                job.options.peer_reads_usage = gate.level >= JobLevel::Tasks;
-                // The meter charges a follower by its progress reports.
-                job.options.peer_reads_progress = job.options.transfer.follow.is_some()
-                    || self.links.handshake().peer_has(Hello::PROGRESS);
-                job.options.peer_moves_caches = gate.level >= JobLevel::Caches;
-                job.options.peer_reads_helpers = gate.level >= JobLevel::Scopes;
-                job.options.peer_shares_prefill = gate.level >= JobLevel::Prefill;
                 job.tenant = self.bind(job.tenant);
                 let (sink, limited) = (Sink::Stream(stream), self.streams.is_limited());
                 let network = Some(self.seed.network);
@@ -541,13 +535,6 @@ impl PeerSession {
             self.send(ControlFrame::Leave(false), out);
         }
     }
-
-    /// Sends a frame only if the peer announces its feature.
-    fn pass_on_if(&mut self, feature: u64, frame: ControlFrame, out: &mut Outbox) {
-        if self.links.handshake().peer_has(feature) {
-            self.pass_on(frame, out);
-        }
-    }
 }
 
 impl Machine for PeerSession {
@@ -605,8 +592,8 @@ impl Machine for PeerSession {
             Input::Serves(serves, accepting) => self.streams.on_serves(serves, accepting),
             Input::Offers(offers) => self.peer.on_offers(offers),
             Input::Room(room) => self.pass_on(ControlFrame::Room(room), out),
-            Input::Permit(it) => self.pass_on_if(Hello::CACHES, ControlFrame::Permit(it), out),
-            Input::Helper(it) => self.pass_on_if(Hello::PREFILL, ControlFrame::Link(it), out),
+            Input::Permit(it) => self.pass_on(ControlFrame::Permit(it), out),
+            Input::Helper(it) => self.pass_on(ControlFrame::Link(it), out),
             Input::Wake(sleeper) => self.pass_on(ControlFrame::Wake(sleeper), out),
             Input::Cut(why) => self.refuse(why, out),
             // A link dialled by this side survives an address change (RFC 9000, 9) and brief
@@ -764,6 +751,7 @@ const fn may_be_lost(frame: &ControlFrame) -> bool {
             | Permit(_)
             | Link(_)
             | Wake(_)
+            | ControlFrame::NotUnderstood(_)
     )
 }
 

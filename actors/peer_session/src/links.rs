@@ -3,12 +3,12 @@
 //! Both sides must keep the same link without negotiating, so the choice uses only shared facts:
 //! which side dialled, and the boot numbers in the Hellos.
 
-use crate::handshake::{Greeting, HANDSHAKE, Handshake, HelloBudget, is_compatible};
+use crate::handshake::{Greeting, HANDSHAKE, Handshake, HelloBudget};
 use kernel::Deadline;
 use messages::limits::REASON_BYTES_MAX;
 use messages::peer_session::{Ended, LinkLoss, Seed};
 use messages::ports::transport::{PathInfo, Traffic};
-use messages::wire::latest::{ControlFrame, Deny, Hello};
+use messages::wire::{ControlFrame, Deny, Hello};
 use messages::{Credential, Label, LinkId, Micros, Mono};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -118,7 +118,7 @@ impl Links {
         let boot = self.boot;
         let mut hello = self.get_mut(id)?.handshake.greet(now, boot);
         if self.has_actors {
-            hello.features |= Hello::ACTORS | Hello::CHILDREN;
+            hello.flags |= Hello::ACTORS;
         }
         Some(Action::Send(id, ControlFrame::Hello(hello)))
     }
@@ -196,10 +196,9 @@ impl Links {
             let why = Deny::Protocol(Label::truncated("too many Hellos"));
             return vec![Action::End(Ended::DeniedHere(why))];
         }
-        if !is_compatible(&hello) {
+        if let Some(why) = hello.mismatch() {
             kernel::sometimes!(true, "session: no version in common");
-            let ended = Ended::DeniedHere(Deny::Version);
-            return self.give_up(id, ended, "no protocol version in common");
+            return self.give_up(id, Ended::DeniedHere(why), "another wire version");
         }
         let mut actions = Vec::new();
         if let Some(link) = self.get_mut(id)

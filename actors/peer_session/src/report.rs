@@ -8,7 +8,7 @@ use messages::observer::{Inventory, ModelUse};
 use messages::ports::transport::PathInfo;
 use messages::preset;
 use messages::router::PeerState;
-use messages::wire::latest::{Introduction, Load};
+use messages::wire::{Introduction, Load};
 use messages::{
     Accepting, Capabilities, Kind, Label, Lineage, List, Micros, ModelAdvert, ModelId, Mono,
     NetworkId, Paces,

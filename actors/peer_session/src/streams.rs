@@ -3,11 +3,7 @@
 use kernel::{Awaited, Reasons};
 use messages::limits::JOBS_PER_PEER_MAX;
 use messages::request_proxy::NotOpened;
-use messages::wire::cache::Transfer;
-use messages::{
-    Accepting, Controls, DeviceId, Job, JobLevel, Micros, ModelId, Mono, Options, Refusal,
-    RequestId, StreamId,
-};
+use messages::{Accepting, DeviceId, Job, Micros, ModelId, Mono, Refusal, RequestId, StreamId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,19 +39,11 @@ pub(crate) struct Gate {
     pub(crate) is_leaving: bool,
     /// Whether traffic has recently got through in both directions.
     pub(crate) is_fresh: bool,
-    /// The job level that the peer supports.
-    pub(crate) level: JobLevel,
 }
 
 impl Streams {
-    /// Checks that a local job can be sent to the peer, and strips options that it does not
-    /// support.
-    pub(crate) fn request(
-        &mut self,
-        now: Mono,
-        job: &mut Job,
-        gate: Gate,
-    ) -> Result<(), NotOpened> {
+    /// Checks that a local job can be sent to the peer.
+    pub(crate) fn request(&mut self, now: Mono, job: &Job, gate: Gate) -> Result<(), NotOpened> {
         let is_full = self.ours() >= JOBS_PER_PEER_MAX;
         if !gate.is_admitted {
             kernel::sometimes!(true, "session: a job is to go out before admission");
@@ -63,26 +51,10 @@ impl Streams {
         } else if gate.is_leaving {
             kernel::sometimes!(true, "session: a job is to go out while it leaves");
             Err(NotOpened::Refused(Refusal::Draining))
-        } else if gate.level < JobLevel::of(&job.prompt, &job.options) {
-            Err(NotOpened::Outdated)
         } else if is_full || !gate.is_fresh {
             kernel::sometimes!(true, "session: a job is to go to a silent or full peer");
             Err(why_not_opened(is_full))
         } else {
-            if gate.level < JobLevel::Scopes {
-                // The router picks such a peer only if it does not forward the job.
-                job.options.scope = messages::Scope::default();
-            }
-            if gate.level < JobLevel::Caches {
-                job.options.transfer = Transfer::default();
-            }
-            if gate.level < JobLevel::Controls {
-                job.options.controls = Controls::default();
-            }
-            if gate.level == JobLevel::Plain {
-                // The remaining options are either repeated in the prompt or optional.
-                job.options = Options::default();
-            }
             let attempt = (job.id.request, job.id.attempt);
             self.opening.ask(attempt, now + OPENING_MAX, ());
             if job.options.scope.is_background || job.options.assignment.is_some() {

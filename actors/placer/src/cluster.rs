@@ -29,7 +29,7 @@ pub(crate) struct Cluster {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Member {
-    /// Released nodes publish none.
+    /// `None` until its record has arrived.
     holdings: Option<Holdings>,
     /// Its models, each with the time at which it stopped offering it.
     offers: BTreeMap<ModelId, Option<Mono>>,

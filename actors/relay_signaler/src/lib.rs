@@ -66,7 +66,7 @@ use kernel::{Child, Ctx, Deadline, Failure, Machine, Outbox, Signal, View, Watch
 use messages::limits::{ADDRS_MAX, RELAYS_MAX};
 use messages::ports::nostr::{Command, Lent, ServedModels, StatusReport};
 use messages::relay_signaler::{Input, Seed};
-use messages::wire::latest::Introduction;
+use messages::wire::Introduction;
 use messages::{
     Address, Attempt, Call, List, Message, Micros, Mono, NodeId, NostrKey, Now, Relay,
     catalog_publisher, roster,

@@ -19,8 +19,7 @@ pub(crate) struct Attempt {
     pub(crate) number: u32,
     pub(crate) via: Via,
     pub(crate) advert: ModelAdvert,
-    pub(crate) level: messages::JobLevel,
-    /// The names of the parameters that the provider does not support.
+    /// The names of the parameters that an upstream server may not apply.
     pub(crate) ignored: String,
     request: RequestId,
     /// When the job was sent.
@@ -56,7 +55,7 @@ pub(crate) struct Attempt {
     /// The device that holds the conversation's KV cache, once the provider has announced it.
     pub(crate) keeps: Option<DeviceId>,
     /// Set once the provider has announced that helpers could share its prefill.
-    pub(crate) shares: Option<messages::wire::latest::Shares>,
+    pub(crate) shares: Option<messages::wire::Shares>,
 }
 
 /// The provider's response so far.
@@ -81,7 +80,10 @@ impl Attempt {
         out: &mut Outbox,
     ) -> Self {
         let (via, advert) = (choice.via, choice.advert);
-        let ignored = job.options.dropped_at(choice.level).join(", ");
+        let ignored = match advert.compute.resumable {
+            true => String::new(),
+            false => job.options.control_names().join(", "),
+        };
         let (request, number) = (job.id.request, job.id.attempt);
         let has_media = job.options.media.kind().is_some();
         let bytes = job.prompt.len() + job.options.media.length();
@@ -120,7 +122,6 @@ impl Attempt {
             number,
             via,
             advert,
-            level: choice.level,
             ignored,
             request,
             begun: now,
@@ -145,7 +146,7 @@ impl Attempt {
     }
 
     /// How long the job may go without a token or a progress report while the engine is
-    /// progressing. Older releases and upstream servers never report progress.
+    /// progressing. Upstream servers never report progress.
     fn token_wait(&self) -> Micros {
         let wait = if self.has_media {
             MEDIA_WAIT

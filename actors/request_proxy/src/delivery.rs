@@ -6,7 +6,7 @@ use kernel::Outbox;
 use messages::limits::PROMPT_BYTES_MAX;
 use messages::ports::gateway::{self, Interim};
 use messages::request_proxy::Flow;
-use messages::wire::latest::Preview;
+use messages::wire::Preview;
 use messages::{Message, Mono, Text};
 use serde::{Deserialize, Serialize};
 

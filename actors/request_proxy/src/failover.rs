@@ -9,8 +9,8 @@ use messages::ports::gateway;
 use messages::request_proxy::{Failure, Flow, GaveUp, NotOpened};
 use messages::router::{Choice, EXCLUDED_MAX, Loss, NoRoute, Outcome, Query, Via};
 use messages::{
-    Address, DailyLimit, EndReason, Job, JobId, JobLevel, Label, Message, Micros, Mono, Prompt,
-    Refusal, Sampling, Scope, StreamId, inference_worker, peer_session, router,
+    Address, EndReason, Job, JobId, Label, Message, Micros, Mono, Output, Prompt, Refusal,
+    Sampling, Scope, StreamId, inference_worker, peer_session, router,
 };
 
 impl RequestProxy {
@@ -42,8 +42,7 @@ impl RequestProxy {
             resumable,
             exclude: self.search.excluded(now, suspected),
             context_above: self.length_known(),
-            level: self.level(),
-            preferred_level: JobLevel::applying(&self.request().options),
+            has_controls: self.request().options.has_controls(),
             media: self.seed.options.media.kind(),
             wish: self.seed.wish.clone(),
             audience: self.seed.audience.clone(),
@@ -63,8 +62,10 @@ impl RequestProxy {
         }
     }
 
-    fn level(&self) -> JobLevel {
-        JobLevel::of(&self.seed.prompt, &self.seed.options)
+    /// Whether the request is for reranking, infill or word timestamps.
+    const fn is_special_task(&self) -> bool {
+        matches!(self.seed.prompt, Prompt::Pair { .. } | Prompt::Infill(_))
+            || matches!(self.seed.options.output, Output::Relevance | Output::Words)
     }
 
     /// Looks for a free slot elsewhere when the job is queued or its provider wants the slot back.
@@ -180,30 +181,22 @@ impl RequestProxy {
                 kernel::sometimes!(true, "request: nobody knows the model");
                 self.fail(Failure::UnknownModel, out);
             }
-            NoRoute::Outdated if self.attempts == 0 => {
-                kernel::sometimes!(true, "request: only older releases serve the model");
-                self.fail(Failure::Unsupported(Label::truncated(OUTDATED)), out);
-            }
             NoRoute::Unwanted if self.attempts == 0 || self.was_narrowed => {
                 self.fail(self.unwanted(), out);
             }
-            NoRoute::NoneLeft
-            | NoRoute::UnknownModel
-            | NoRoute::Outdated
-            | NoRoute::Removed
-            | NoRoute::Unwanted
+            NoRoute::NoneLeft | NoRoute::UnknownModel | NoRoute::Removed | NoRoute::Unwanted
                 if self.exceeded.is_some() && self.first.is_none() =>
             {
                 let (context, prompt) = self.exceeded.unwrap_or_default();
                 self.fail(Failure::ContextExceeded { context, prompt }, out);
             }
-            NoRoute::NoneLeft | NoRoute::Outdated | NoRoute::Unwanted
+            NoRoute::NoneLeft | NoRoute::Unwanted
                 if self.unable.is_some() && self.phase.attempt().is_none() =>
             {
                 self.give_up(GaveUp::NoneLeft, out);
             }
             // Keep the reason given by the excluded providers.
-            NoRoute::NoneLeft | NoRoute::Outdated | NoRoute::Unwanted => {
+            NoRoute::NoneLeft | NoRoute::Unwanted => {
                 self.found_nobody(now, self.search.why, out);
             }
             // The model was known, so its providers must have gone.
@@ -287,7 +280,6 @@ impl RequestProxy {
     pub(crate) fn on_not_opened(&mut self, now: Mono, why: NotOpened, out: &mut Outbox) {
         let loss = match why {
             NotOpened::Refused(why) => return self.on_refusal(now, why, out),
-            NotOpened::Outdated => Loss::Unfit,
             NotOpened::Full => Loss::Busy(RETRY_AFTER_MS),
             NotOpened::Unanswered => Loss::Unanswered(RETRY_AFTER_MS),
         };
@@ -304,13 +296,24 @@ impl RequestProxy {
                 Loss::TooShort
             }
             // Upstream servers differ in what they support, even for the same model name.
-            Refusal::Unsupported(why) if fresh && self.level() == JobLevel::Tasks => {
+            Refusal::Unsupported(why) if fresh && self.is_special_task() => {
                 self.unable = Some(why);
                 Loss::Unfit
             }
             Refusal::Unsupported(why) if fresh => {
                 self.end_attempt(Outcome::Served, false, out);
                 return self.fail(Failure::Unsupported(Label::truncated(&why)), out);
+            }
+            Refusal::NotUnderstood => {
+                self.unable = fresh.then(|| Label::truncated(OUTDATED));
+                Loss::Unfit
+            }
+            // Each provider counts separately.
+            Refusal::Limited(limit) => {
+                if let Some(attempt) = self.phase.attempt() {
+                    self.limits.on_limited(attempt.via.node(), limit);
+                }
+                Loss::Unfit
             }
             Refusal::Busy { retry_after_ms } => Loss::Busy(retry_after_ms),
             // Another provider has already accepted the request, so only this one is at fault.
@@ -329,14 +332,6 @@ impl RequestProxy {
             Refusal::TooSlow => Loss::Failed,
         };
         self.lose(now, loss, out);
-    }
-
-    /// Handles a provider's daily limit for this node's user. Each provider counts separately.
-    pub(crate) fn on_limited(&mut self, now: Mono, limit: DailyLimit, out: &mut Outbox) {
-        if let Some(attempt) = self.phase.attempt() {
-            self.limits.on_limited(attempt.via.node(), limit);
-        }
-        self.lose(now, Loss::Unfit, out);
     }
 
     /// Whether there is no point in waiting for a new provider to appear.
@@ -509,7 +504,7 @@ impl RequestProxy {
         self.counted += 1;
         let span = self.entropy.number();
         let mut job = Box::new(self.job(&choice, span));
-        self.adapt(&mut job, choice.level);
+        self.adapt(&mut job, &choice);
         let kept = self
             .left
             .take()
@@ -584,7 +579,7 @@ impl RequestProxy {
         let same_model = first.is_none_or(|(_, advert)| advert.model == choice.advert.model);
         let resumes = choice.advert.compute.resumable || self.log.is_empty();
         let audience = &self.seed.audience;
-        audience.includes_offer(choice.via, &choice.advert, choice.level)
+        audience.includes_offer(choice.via, &choice.advert)
             && !suspected
             && same_model
             && resumes
@@ -710,7 +705,7 @@ const SEVERED_WAIT: Micros = Micros::from_millis(500);
 const UNWANTED: &str = "The chosen computer does not offer this model right now. Check the \
                         `x-mesh-node` header: `mesh-node status --json` shows which computers \
                         offer it.";
-/// The error when all providers run a release that does not support the job's options.
+/// The error when no provider understands the job.
 const OUTDATED: &str = "The computers that have this model run an older version of mesh-node, \
                         which cannot do this. Update them.";
 /// Up to this many attempts, unanswered ones are free. Matches the size of the exclusion list.

@@ -17,9 +17,9 @@ use kernel::{Deadline, Outbox};
 use messages::ports::stream;
 use messages::request_proxy::{FOLLOWERS_FROM, Input};
 use messages::router::{self, Choice, Query, Via};
+use messages::wire::JobReply;
 use messages::wire::cache::{Follow, TOKENS_MIN, Transfer};
-use messages::wire::latest::JobReply;
-use messages::{JobLevel, List, Message, Micros, Mono};
+use messages::{List, Message, Micros, Mono};
 use serde::{Deserialize, Serialize};
 
 /// A request's follower state. There is at most one follower at a time.
@@ -147,7 +147,6 @@ impl RequestProxy {
         }
         let query = Query {
             attempt: FOLLOWERS_FROM + it.rounds,
-            level: JobLevel::Caches,
             standby_for: Some(attempt.via),
             ..self.query_for_follower(now, attempt.via)
         };

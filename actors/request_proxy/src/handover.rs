@@ -10,7 +10,7 @@ use crate::{ATTEMPTS_MAX, Phase, RequestProxy};
 use kernel::Outbox;
 use messages::request_proxy::Flow;
 use messages::router::{self, Choice, Loss, Outcome};
-use messages::wire::latest::JobReply;
+use messages::wire::JobReply;
 use messages::{Message, Micros, Mono, StreamId};
 use serde::{Deserialize, Serialize};
 
@@ -118,8 +118,7 @@ impl RequestProxy {
             | JobReply::Usage(_)
             | JobReply::Progress(_)
             | JobReply::Preview(_)
-            | JobReply::Waits(_)
-            | JobReply::Limited(_) => {}
+            | JobReply::Waits(_) => {}
         }
     }
 

@@ -12,11 +12,11 @@ use messages::request_proxy::{HELPERS_FROM, Input};
 use messages::router::{self, CacheLocation, Choice, Query, Via};
 use messages::shared_prefill::{Chain, HelperSearch};
 use messages::wire::cache::{self, Follow, Source, Transfer};
-use messages::wire::latest::{JobReply, Shares};
 use messages::wire::prefill::{Assignment, Link, TOKENS_MIN};
+use messages::wire::{JobReply, Shares};
 use messages::{
-    DeviceId, JobId, JobLevel, List, Message, Micros, Mono, NodeId, Refusal, Token,
-    inference_worker, peer_session,
+    DeviceId, JobId, List, Message, Micros, Mono, NodeId, Refusal, Token, inference_worker,
+    peer_session,
 };
 use serde::{Deserialize, Serialize};
 
@@ -100,7 +100,6 @@ impl RequestProxy {
         let query = Query {
             attempt: self.phase.attempt().map_or(0, |it| it.number),
             exclude: List::truncated(exclude.copied()),
-            level: JobLevel::Prefill,
             resumable: true,
             helpers: Some(search),
             ..query

@@ -176,7 +176,7 @@ use log::Log;
 use messages::limits::REASON_BYTES_MAX;
 use messages::ports::{gateway, stream};
 use messages::request_proxy::{FOLLOWERS_FROM, Failure, GaveUp, HELPERS_FROM, Input, Seed};
-use messages::wire::latest::Accepted;
+use messages::wire::Accepted;
 use messages::{
     Address, EndReason, Label, Message, ModelAdvert, ModelId, Mono, NodeId, Now, Usage, router,
 };
@@ -200,7 +200,7 @@ pub struct RequestProxy {
     /// The request with the model's defaults applied. Resolved once per model, so that every
     /// provider gets the same job.
     resolved: Option<(ModelId, Option<Box<Seed>>)>,
-    /// Whether the answer began on a provider that cannot defer tools.
+    /// Whether the answer began on an upstream server, which cannot defer tools.
     describes_all_tools: bool,
     /// The sampling seed, shared by all attempts.
     draw: u64,

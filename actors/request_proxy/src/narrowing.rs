@@ -4,7 +4,7 @@ use crate::attempt::Attempt;
 use crate::{Phase, RequestProxy};
 use kernel::Outbox;
 use messages::router::{Loss, Outcome};
-use messages::{Audience, JobLevel, Mono};
+use messages::{Audience, Mono};
 
 impl RequestProxy {
     pub(crate) fn on_narrow(&mut self, now: Mono, audience: &Audience, out: &mut Outbox) {
@@ -27,7 +27,7 @@ impl RequestProxy {
     fn may_keep(&self, attempt: &Attempt) -> bool {
         let advert = &attempt.advert;
         let is_whole = advert.compute.is_loaded() && advert.details.split.helpers.is_empty();
-        is_whole && (self.seed.audience).includes_offer(attempt.via, advert, JobLevel::Plain)
+        is_whole && (self.seed.audience).includes_offer(attempt.via, advert)
     }
 
     /// The provider is not at fault, so the attempt is not counted.

@@ -9,11 +9,11 @@ use crate::conversation::turn;
 use kernel::Outbox;
 use messages::router::{self, CacheLocation, Choice, Via};
 use messages::wire::cache::{Permit, Source};
-use messages::{JobLevel, Message, Micros, Token, inference_worker, peer_session};
+use messages::{Message, Micros, Token, inference_worker, peer_session};
 
 /// Whether the chosen provider can import this cache and would save noticeable time.
 pub(crate) fn is_worth_copying(kept: &CacheLocation, to: &Choice) -> bool {
-    let can_take = to.level >= JobLevel::Caches
+    let can_take = to.advert.compute.resumable
         && to.advert.model == kept.model
         && to.advert.details.split.helpers.is_empty();
     let reading = Micros(u64::from(to.prompt_pace) * u64::from(kept.tokens));

@@ -3,11 +3,11 @@
 use crate::RequestProxy;
 use crate::log::Log;
 use crate::text::Pipeline;
+use messages::Job;
 use messages::limits::PROMPT_BYTES_MAX;
 use messages::preset::Preset;
 use messages::request_proxy::{Failure, Seed};
 use messages::router::Choice;
-use messages::{Job, JobLevel};
 
 impl RequestProxy {
     /// The request with the model's defaults applied.
@@ -16,15 +16,11 @@ impl RequestProxy {
         resolved.unwrap_or(&self.seed)
     }
 
-    /// Adapts a job to a provider of this level.
-    pub(crate) fn adapt(&mut self, job: &mut Job, level: JobLevel) {
-        if level == JobLevel::Plain {
-            // Preset options would make it refuse a request that it could otherwise serve.
-            job.options.clone_from(&self.seed.options);
-        }
+    /// Adapts a job to its provider.
+    pub(crate) fn adapt(&mut self, job: &mut Job, choice: &Choice) {
         // A resumed answer must use the prompt it started with.
         if self.log.is_empty() {
-            self.describes_all_tools = level < JobLevel::Controls;
+            self.describes_all_tools = !choice.advert.compute.resumable;
         }
         if self.describes_all_tools {
             job.describe_deferred_tools();

@@ -7,7 +7,7 @@ use crate::{Phase, RequestProxy};
 use kernel::Outbox;
 use messages::ports::gateway;
 use messages::router::Loss;
-use messages::wire::latest::{Accepted, End, JobReply};
+use messages::wire::{Accepted, End, JobReply};
 use messages::{EndReason, Label, Message, Mono, TokenBatch, TokenPiece};
 
 impl RequestProxy {
@@ -27,7 +27,6 @@ impl RequestProxy {
             JobReply::Reused(reused) => self.on_reused(reused.tokens),
             JobReply::Usage(report) => self.reported = Some(report.usage),
             JobReply::Waits(_) => self.on_waits(now, out),
-            JobReply::Limited(limited) => self.on_limited(now, limited.limit, out),
             JobReply::Keeps(keeps) => {
                 if let Phase::Serving(attempt, _) = &mut self.phase {
                     attempt.keeps = Some(keeps.device);
@@ -104,10 +103,6 @@ impl RequestProxy {
             },
             false => gateway::Command::Moved { request, served_by },
         }));
-        let is_whole = advert.compute.is_loaded() && advert.details.split.helpers.is_empty();
-        if !is_whole && attempt.level < messages::JobLevel::Scopes {
-            out.tell(Message::Gateway(gateway::Command::FollowHelpers(request)));
-        }
         self.witnesses.on_accepted(served_by);
         self.witnesses.flush(request, out);
         if !begins {

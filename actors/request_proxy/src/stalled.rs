@@ -12,7 +12,7 @@ use kernel::{Deadline, Outbox};
 use messages::ports::gateway;
 use messages::request_proxy::Flow;
 use messages::router::{Loss, Outcome, Via};
-use messages::wire::latest::{Accepted, JobReply};
+use messages::wire::{Accepted, JobReply};
 use messages::{Message, ModelAdvert, Mono};
 use serde::{Deserialize, Serialize};
 
@@ -83,10 +83,9 @@ impl RequestProxy {
             JobReply::Progress(read) => self.stalled_reads(now, read.tokens),
             JobReply::Tokens(batch) if let Some(new) = self.log.fit(batch) => !new.is_empty(),
             JobReply::End(end) if end.tokens == self.log.len() => true,
-            JobReply::Tokens(_)
-            | JobReply::End(_)
-            | JobReply::Refused(_)
-            | JobReply::Limited(_) => return self.release_stalled(out),
+            JobReply::Tokens(_) | JobReply::End(_) | JobReply::Refused(_) => {
+                return self.release_stalled(out);
+            }
             // A preview precedes its token; dropping it would leave a gap before the next preview.
             JobReply::Preview(preview) => return self.on_preview(preview, out),
             JobReply::Helpers(it) => return name_helpers(self.seed.request, &it.nodes, out),

@@ -4,7 +4,7 @@
 use crate::identity::Identity;
 use crate::members::Addrs;
 use bytes::Bytes;
-use messages::wire::latest::{Introduction, Load};
+use messages::wire::{Introduction, Load};
 use messages::{Accepting, DeviceId, Kind, ModelId, SignedRecord, Stamp, Wall, peer_session};
 use serde::{Deserialize, Serialize};
 

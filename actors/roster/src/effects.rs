@@ -7,7 +7,7 @@ use messages::peer_session::Input as ToSession;
 use messages::ports::control::{self, Answer};
 use messages::ports::{store, transport};
 use messages::steward::{self, RosterAnswer};
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{
     Address, Label, Message, Mono, NetworkId, NodeId, Now, QueryId, Seed, SignedRecord, Wall,
     gossip_store, peer_session, relay_signaler, roster,

@@ -11,7 +11,7 @@ use membership::{
 };
 use messages::peer_session::Verdict;
 use messages::roster::Seed;
-use messages::wire::latest::{Deny, Introduction};
+use messages::wire::{Deny, Introduction};
 use messages::{
     Capabilities, Credential, Grant, Kind, Label, Mark, NodeId, Rank, RecordClass, SignedRecord,
     TicketKey, Wall,
@@ -52,8 +52,7 @@ pub(crate) enum OwnMembership {
 /// When a peer's admission expires, or why it is denied.
 pub(crate) type Admission = Result<Option<Wall>, Deny>;
 
-/// The reason that a removed node gives its peers. `Revoked` would refer to their own tickets, and
-/// released nodes cannot decode a new variant.
+/// The reason that a removed node gives its peers. `Revoked` would refer to their own tickets.
 pub(crate) fn no_longer_a_member() -> Deny {
     Deny::Protocol(Label::truncated("the refusing node is no longer a member"))
 }

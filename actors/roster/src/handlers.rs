@@ -19,7 +19,7 @@ use messages::observer::{self, DUPLICATE, Fact, FactKey, NetworkFact};
 use messages::peer_session::{Ended, Input as ToSession, Verdict};
 use messages::ports::control::{self, Answer};
 use messages::ports::{store, transport};
-use messages::wire::latest::{AUTHORS_MAX, Deny, Gossip, Introduction};
+use messages::wire::{AUTHORS_MAX, Deny, Gossip, Introduction};
 use messages::{
     Address, Attempt, Credential, Label, List, Message, Micros, Mono, NodeId, NostrKey, Rank, Seed,
     SignedRecord, TicketKey, Token, catalog_publisher, relay_signaler, router,

@@ -5,7 +5,7 @@ use kernel::{Deadline, ReturnReason};
 use membership::Revocations;
 use messages::limits::INTRODUCTIONS_MAX;
 use messages::peer_session::Input;
-use messages::wire::latest::Introduction;
+use messages::wire::Introduction;
 use messages::{List, Micros, Mono, NodeId, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,7 +5,7 @@ use crate::rows::{Row, StoredMember};
 use messages::gossip_store::Input;
 use messages::limits::{ADDRS_MAX, MEMBERS_MAX};
 use messages::roster::Contact;
-use messages::wire::latest::Introduction;
+use messages::wire::Introduction;
 use messages::{
     Accepting, Capabilities, Credential, List, ModelId, Mono, NodeId, NostrKey, SignedRecord,
     TicketKey, Wall,

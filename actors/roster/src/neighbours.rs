@@ -14,7 +14,7 @@ use messages::limits::UNREACHED_MAX;
 use messages::observer::Unreached;
 use messages::peer_session::{Ended, LinkLoss};
 use messages::ports::transport::DialError;
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{Credential, LinkId, List, Micros, Mono, Neighbourhood, NodeId};
 use plan::{Purpose, Topology};
 use serde::{Deserialize, Serialize};
@@ -522,6 +522,12 @@ fn why_away(why: &Ended) -> Option<DialError> {
         // Report it now, since the next dial takes several seconds to fail.
         Ended::LinkLost(LinkLoss::TimedOut) => Some(DialError::TimedOut),
         Ended::DeniedByPeer(Deny::Enough) | Ended::DeniedHere(Deny::Enough) => None,
+        Ended::DeniedByPeer(Deny::SenderOutdated) | Ended::DeniedHere(Deny::ReceiverOutdated) => {
+            Some(DialError::PeerOutdated)
+        }
+        Ended::DeniedByPeer(Deny::ReceiverOutdated) | Ended::DeniedHere(Deny::SenderOutdated) => {
+            Some(DialError::PeerNewer)
+        }
         Ended::DeniedByPeer(why) => Some(DialError::Denied(why.clone())),
         Ended::DeniedHere(why) => Some(DialError::NotAdmitted(why.clone())),
         Ended::LinkLost(_) | Ended::Left => None,

@@ -254,6 +254,8 @@ pub(crate) const fn may_have_moved(why: &DialError) -> bool {
         DialError::NoAddress | DialError::TimedOut | DialError::WrongPeer => true,
         DialError::Refused
         | DialError::Closed
+        | DialError::PeerOutdated
+        | DialError::PeerNewer
         | DialError::Denied(_)
         | DialError::NotAdmitted(_) => false,
     }

@@ -16,7 +16,7 @@ use messages::peer_session::{Ended, Input as ToSession, LinkLoss};
 use messages::ports::control::Answer;
 use messages::ports::transport;
 use messages::roster::{AdminRequest, Offer};
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{
     Capabilities, Credential, List, Mark, MembersFact, Message, Micros, Mono, Name, NodeId,
     Predecessor, QueryId, Rank, Stamp, Ticket, TicketKey, Title, Wall, catalog_publisher,

@@ -8,7 +8,7 @@ use messages::router::{
     Because, CacheLocation, Choice, Contact, NoRoute, OTHERS_MAX, Other, Prefill, Query, Via, Why,
     WhyNot,
 };
-use messages::{Accepting, Compute, JobLevel, Micros, ModelAdvert, ModelId, Mono, Pace};
+use messages::{Accepting, Compute, Micros, ModelAdvert, ModelId, Mono, Pace};
 use std::cmp::Ordering;
 
 /// The chosen provider, or why there is none.
@@ -47,7 +47,6 @@ pub(crate) fn choose(
         return Err(NoRoute::Busy { retry_after_ms });
     }
     let choice = Choice {
-        level: chosen.level,
         preset: crate::preset::of(table, query, chosen.via, chosen.advert.model),
         via: chosen.via,
         advert: chosen.advert.clone(),
@@ -138,8 +137,6 @@ fn draw<'a, 'b>(entropy: &mut Entropy, equals: &'b [Candidate<'a>]) -> &'b Candi
 struct Candidate<'a> {
     via: Via,
     advert: &'a ModelAdvert,
-    /// The level of options that it supports.
-    level: JobLevel,
     other_compute: bool,
     failed_lately: bool,
     remote: bool,
@@ -341,14 +338,13 @@ pub(crate) fn bar(
     report: &Report,
     advert: &ModelAdvert,
 ) -> Option<WhyNot> {
-    let is_unwanted = !query.allows(via, advert, report.level);
+    let is_unwanted = !query.allows(via, advert);
     let excluded = query.exclude.contains(&via);
     let is_withdrawn = report.standing == Validity::Withdrawn;
     let is_private = report.accepting == Accepting::Busy;
     let is_quiet = report.contact == Contact::Quiet;
     let mute = query.resumable && !advert.compute.resumable;
     let short = advert.context <= query.context_above;
-    let outdated = query.level > report.level;
     let is_text_only = query.media.is_some_and(|it| !advert.lineage.takes(it));
     kernel::sometimes!(excluded, "router: a provider is excluded");
     kernel::sometimes!(!report.is_fresh(), "router: a provider is silent");
@@ -363,7 +359,6 @@ pub(crate) fn bar(
         (is_quiet, WhyNot::Unanswered),
         (mute, WhyNot::CannotResume),
         (short, WhyNot::ShortContext),
-        (outdated, WhyNot::Outdated),
         (is_text_only, WhyNot::TextOnly),
     ];
     let first = bars.into_iter().find(|(is_barred, _)| *is_barred);
@@ -413,7 +408,7 @@ fn best_of<'a>(
 ) -> Result<Ranked<'a>, NoRoute> {
     let meaning = ModelSelector::of(table, query);
     let (mut ranked, mut fit) = (Ranked::default(), Vec::new());
-    let (mut outdated, mut unwanted, mut is_full) = (0, 0, false);
+    let (mut unwanted, mut is_full) = (0, false);
     for (via, provider) in &table.providers {
         for advert in provider.report.models.iter() {
             if !meaning.fits(advert) {
@@ -439,7 +434,6 @@ fn best_of<'a>(
             };
             add(others, *via, why);
             ranked.left_out += 1;
-            outdated += u32::from(query.level > provider.report.level);
             unwanted += u32::from(why == WhyNot::Unwanted);
             is_full |= why == WhyNot::Full;
         }
@@ -478,50 +472,43 @@ fn best_of<'a>(
         NoRoute::Unwanted
     } else if ranked.left_out == 0 && !is_elsewhere {
         unknown(table, &meaning, query)
-    } else if outdated == ranked.left_out && !is_elsewhere {
-        NoRoute::Outdated
     } else {
         NoRoute::NoneLeft
     })
 }
 
-/// Removes candidates that would drop parameters supported by another candidate or by the job's
-/// current provider. Returns how many it removed.
+/// Removes upstream servers, which may drop the job's controls, if another candidate or the job's
+/// current provider applies them. Returns how many it has removed.
 fn keep_capable(
     fit: &mut Vec<Candidate<'_>>,
     table: &Table,
     query: &Query,
     others: &mut Vec<Other>,
 ) -> u32 {
-    let has_older = fit.iter().any(|it| it.level < JobLevel::Controls);
-    let Some(newest) = fit.iter().max_by_key(|it| it.level).filter(|_| has_older) else {
+    let is_upstream = |it: &Candidate<'_>| !it.advert.compute.resumable;
+    let Some(upstream) = fit.iter().find(|it| is_upstream(it)) else {
         return 0;
     };
-    let model = newest.advert.model;
-    let preset = crate::preset::of(table, query, newest.via, model);
-    let preferred = query.preferred_level.max(preset.level());
+    let capable = fit.iter().rfind(|it| !is_upstream(it));
+    let (via, model) = capable.map_or((upstream.via, upstream.advert.model), |it| {
+        (it.via, it.advert.model)
+    });
     let current = query.waits_at.map(|(at, _)| at);
     let current = current.or_else(|| query.prefill.as_ref().map(|it| it.at));
-    let current = current.and_then(|at| {
-        let report = &table.providers.get(&at)?.report;
-        let advert = report.models.iter().find(|it| it.model == model)?;
-        Some(level_of(report, advert))
-    });
-    let best = fit.iter().map(|it| it.level).chain(current).max();
-    let least = preferred.min(best.unwrap_or_default());
-    let dropping = fit.extract_if(.., |it| it.level < least);
+    let current = current.and_then(|at| table.providers.get(&at));
+    let mut current = current.iter().flat_map(|it| it.report.models.iter());
+    let has_capable =
+        capable.is_some() || current.any(|it| it.model == model && it.compute.resumable);
+    if !has_capable
+        || !(query.has_controls || crate::preset::of(table, query, via, model).has_controls())
+    {
+        return 0;
+    }
+    let dropping = fit.extract_if(.., |it| is_upstream(it));
     dropping.fold(0, |count, it| {
-        add(others, it.via, WhyNot::Outdated);
+        add(others, it.via, WhyNot::Upstream);
         count + 1
     })
-}
-
-/// An upstream server reports no token ids, and its support for controls is unknown.
-fn level_of(report: &Report, advert: &ModelAdvert) -> JobLevel {
-    match advert.compute.resumable {
-        true => report.level,
-        false => report.level.min(JobLevel::Tasks),
-    }
 }
 
 /// Ensures that `others` includes a paused provider of the model, if any, so that a request that
@@ -676,7 +663,6 @@ fn candidate<'a>(
     Candidate {
         via,
         advert,
-        level: level_of(&provider.report, advert),
         other_compute: query.resumable && query.prefer.is_some_and(is_other),
         failed_lately,
         remote: matches!(via, Via::Peer(..)),

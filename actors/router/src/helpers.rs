@@ -172,7 +172,6 @@ fn choice(table: &Table, via: Via, advert: &ModelAdvert) -> Choice {
     let provider = &table.providers[&via];
     let pace = provider.prefill_pace(advert.model).unwrap_or(0);
     Choice {
-        level: provider.report.level,
         preset: messages::preset::Preset::default(),
         via,
         advert: advert.clone(),

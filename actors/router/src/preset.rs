@@ -4,7 +4,7 @@
 use crate::table::Table;
 use messages::preset::Preset;
 use messages::router::{Query, Via};
-use messages::{JobLevel, ModelAdvert, ModelId};
+use messages::{ModelAdvert, ModelId};
 
 /// The preset for a query routed to the given provider and model.
 ///
@@ -16,8 +16,6 @@ pub(crate) fn of(table: &Table, query: &Query, chosen: Via, model: ModelId) -> P
             .providers
             .iter()
             .filter(move |(via, _)| is_meant(**via, chosen));
-        // Older releases do not advertise presets.
-        let all = all.filter(|(_, it)| it.report.level >= JobLevel::Controls);
         all.flat_map(|(_, it)| it.report.models.iter())
     };
     let own = adverts(|via, _| matches!(via, Via::Local(..)));

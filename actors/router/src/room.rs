@@ -4,7 +4,7 @@
 use crate::table::{Provider, Table};
 use kernel::Entropy;
 use messages::router::Via;
-use messages::wire::latest::{ROOM_MAX, SpareCapacity};
+use messages::wire::{ROOM_MAX, SpareCapacity};
 use messages::{Accepting, List, Micros, ModelId, Mono, NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;

@@ -78,8 +78,7 @@ impl Table {
 
 fn can_take(query: &Query, sleeper: &Sleeper, advert: &ModelAdvert) -> bool {
     let via = Via::Peer(sleeper.network, sleeper.node);
-    // Its version is unknown until it wakes.
-    query.allows(via, advert, messages::JobLevel::Scopes)
+    query.allows(via, advert)
         && query.media.is_none_or(|it| advert.lineage.takes(it))
         && advert.context > query.context_above
 }

@@ -7,10 +7,10 @@ use crate::names::{Locality, Names, Validity};
 use kernel::Outbox;
 use messages::limits::{LISTED_MAX, MODELS_MAX, NAME_BYTES_MAX};
 use messages::router::{Contact, PeerState, Via};
-use messages::wire::latest::Load;
+use messages::wire::Load;
 use messages::{
-    Accepting, Address, DeviceId, JobLevel, Label, List, Micros, ModelAdvert, ModelId, Mono,
-    NetworkId, NodeId, Pace, Paces,
+    Accepting, Address, DeviceId, Label, List, Micros, ModelAdvert, ModelId, Mono, NetworkId,
+    NodeId, Pace, Paces,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,7 +78,6 @@ pub(crate) struct Report {
     pub(crate) standing: Validity,
     /// Whether the owner allows jobs from members, possibly only one at a time.
     pub(crate) accepting: Accepting,
-    pub(crate) level: JobLevel,
     load: Load,
     /// This node's jobs in flight, as counted by the session.
     in_flight: u32,
@@ -185,20 +184,14 @@ impl Table {
     /// Applies a session's report. Returns true if routing or the model list may have changed.
     pub(crate) fn set_peer(&mut self, now: Mono, state: PeerState, out: &mut Outbox) -> bool {
         let via = Via::Peer(state.network, state.peer);
-        let mut models = state.models.into_vec();
-        // Older releases do not report where their upstream server runs.
-        for advert in models.iter_mut().filter(|_| state.level < JobLevel::Scopes) {
-            advert.details.is_forwarded = !advert.compute.resumable;
-        }
         let report = Report {
             contact: state.contact,
             is_reachable: state.contact == Contact::Fresh,
-            models: messages::List::truncated(models),
+            models: state.models,
             withheld: state.withheld,
             paces: state.paces,
             standing: Validity::Current,
             accepting: state.accepting,
-            level: state.level,
             load: state.load,
             in_flight: state.in_flight,
             rtt: state.rtt,
@@ -223,7 +216,6 @@ impl Table {
             paces,
             standing: Validity::Current,
             accepting: Accepting::Available,
-            level: JobLevel::Prefill,
             load,
             in_flight: 0,
             rtt: Micros::ZERO,

@@ -9,7 +9,7 @@ use messages::observer::ModelFact;
 use messages::ports::split_store::{self, Oversized};
 use messages::ports::stage_link::{Command, Event};
 use messages::splitter::Requirements;
-use messages::wire::stage::{Ask, FromHelper, Holdings, Offer, ToHelper};
+use messages::wire::stage::{Ask, FromHelper, Offer, ToHelper};
 use messages::{Label, Micros, Mono, Names, NetworkId, NetworkView, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use split::{Helper, Planner};
@@ -50,10 +50,6 @@ struct Member {
     memory: Option<Memory>,
     /// Consecutive queries that returned no offer.
     failures: u32,
-    /// Whether it supports protocol version 2.
-    is_v2: bool,
-    /// The architectures that it supports.
-    architectures: Vec<String>,
     /// When the last query ended, and the delay before the next.
     asked: Option<(Mono, Micros)>,
 }
@@ -70,8 +66,6 @@ struct PendingQuery {
     link: Token,
     peer: NodeId,
     until: Mono,
-    is_v2: bool,
-    architectures: Vec<String>,
 }
 
 impl Member {
@@ -177,12 +171,6 @@ impl Advisor {
             self.finish(Some(Memory::Lent(*offer)), step);
         } else if let Event::Frame(FromHelper::NotLent(room)) = event {
             self.finish(Some(Memory::NotLent(*room)), step);
-        } else if let Event::Frame(FromHelper::Holds(_)) = event {
-            self.question.iter_mut().for_each(|it| it.is_v2 = true);
-        } else if let Event::Frame(FromHelper::Architectures(all)) = event {
-            if let Some(question) = &mut self.question {
-                question.architectures = all.iter().map(ToString::to_string).collect();
-            }
         } else if !matches!(event, Event::Frame(FromHelper::Alive) | Event::Sent) {
             self.finish(None, step);
         }
@@ -202,8 +190,7 @@ impl Advisor {
                 ),
             };
             self.is_outdated |= member.memory != memory || member.asked.is_none();
-            (member.failures, member.is_v2) = (failures, question.is_v2);
-            member.architectures = question.architectures;
+            member.failures = failures;
             (member.memory, member.asked) = (memory, Some((step.now, wait)));
         }
     }
@@ -251,6 +238,7 @@ impl Advisor {
             && let Some((_, peer)) = self.next().filter(|(at, _)| *at <= step.now)
         {
             let ask = ToHelper::Ask(Ask {
+                architecture: Label::default(),
                 // Naming a real model would make the helper end its existing loan for it.
                 model: Ask::NO_MODEL,
                 name: Label::truncated(self.splittable().map_or("", |model| &model.name)),
@@ -258,13 +246,7 @@ impl Advisor {
             });
             let (link, until) = (step.connect(peer), step.now + OFFER_WAIT);
             step.out.tell(Command::ToHelper(link, vec![ask]).into());
-            self.question = Some(PendingQuery {
-                link,
-                peer,
-                until,
-                is_v2: false,
-                architectures: Vec::new(),
-            });
+            self.question = Some(PendingQuery { link, peer, until });
         }
         self.advise(step);
     }
@@ -318,14 +300,6 @@ fn helpers_for<'a>(model: &Oversized, all: &[(NodeId, &'a Member)]) -> Option<Ve
         exact: false,
         snapshots: 0,
     };
-    // Only lenders report their version.
-    let is_v2 = |member: &Member| member.is_v2 || !member.lends();
-    let knows = |member: &&Member| {
-        let needed = model.needs_announced.as_ref();
-        !member.lends() || needed.is_none_or(|it| member.architectures.contains(it))
-    };
-    let able = all.iter().map(|(_, member)| *member).filter(knows);
-    let able = Vec::from_iter(able.filter(|it| is_v2(it) || !model.needs_v2));
     let own = Offer {
         speed: 1,
         ..model.own
@@ -338,12 +312,11 @@ fn helpers_for<'a>(model: &Oversized, all: &[(NodeId, &'a Member)]) -> Option<Ve
                 ..own
             },
         },
-        holdings: is_v2(member).then(Holdings::default),
         ..Helper::default()
     };
-    let helpers = Vec::from_iter(able.iter().map(helper));
+    let helpers = Vec::from_iter(all.iter().map(|(_, member)| member).map(helper));
     let (_, shares) = Planner(model.costs.as_ref().ok()?)
         .plan(requirements, own, &helpers)
         .ok()?;
-    Some(shares.iter().map(|share| able[share.helper]).collect())
+    Some(shares.iter().map(|share| all[share.helper].1).collect())
 }

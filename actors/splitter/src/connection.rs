@@ -64,7 +64,7 @@ impl Connection {
     ) -> Result<(), Loss> {
         if let (Some(_), Some(stage)) = (self.read_by.take(), &mut self.stage) {
             stage.bytes = length.map_err(Loss::Unreadable)?;
-            let frame = stage.frame();
+            let frame = ToHelper::Load(*stage);
             self.send_all(vec![frame], step);
         }
         Ok(())

@@ -42,9 +42,7 @@ pub(crate) fn model(with: &str) -> Model {
             exact: false,
             snapshots: 0,
         },
-        needs_v2: false,
-        needs_announced: None,
-        has_projector: false,
+        architecture: String::new(),
         plan: None,
         has_served: false,
     }
@@ -56,7 +54,10 @@ pub(crate) const fn offer(gibibytes: u64) -> Offer {
         room: gibibytes * GIB,
         is_gpu: false,
         speed: 100 * GIB,
-        fetched: None,
+        holdings: messages::wire::stage::Holdings {
+            has_model: false,
+            fetched: None,
+        },
     }
 }
 

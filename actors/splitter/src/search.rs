@@ -347,6 +347,7 @@ impl Search {
     /// Requests an offer. If `stage` is set, the computer loads it after replying.
     fn open(&mut self, who: Candidate, stage: Option<Stage>, out: &mut Vec<Effect>) {
         let ask = ToHelper::Ask(Ask {
+            architecture: Label::truncated(&self.model.architecture),
             model: self.model.id,
             name: Label::truncated(&self.model.name),
             sample: (self.model.plan.is_none()).then_some(self.model.sample),
@@ -432,14 +433,8 @@ impl Search {
         let Some(digests) = digests.collect::<Option<Vec<_>>>() else {
             return;
         };
-        let digest = match digests[..] {
-            // Keep a single helper's digest unchanged, since older releases compare against it.
-            [only] => only,
-            _ => Digest::of(
-                "mesh-node stages v1",
-                &Vec::from_iter(digests.iter().map(|it| &it.0[..])),
-            ),
-        };
+        let digests = Vec::from_iter(digests.iter().map(|it| &it.0[..]));
+        let digest = Digest::of("mesh-node stages v1", &digests);
         let helpers = all.iter().map(|(it, span)| Helper {
             node: it.who.node,
             name: it.who.name.clone(),

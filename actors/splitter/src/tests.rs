@@ -194,8 +194,6 @@ fn retries_refusing_member_and_updates_advice() {
     let mut rig = Rig::new(&[FAMILY]);
     let big = model("");
     rig.store(Stored::Oversized(vec![Oversized {
-        needs_v2: false,
-        needs_announced: None,
         name: big.name,
         costs: Ok(big.costs),
         context: 4_096,

@@ -110,9 +110,8 @@ impl StageHost {
                 link,
                 peer,
                 networks,
-                version,
             } => {
-                let mut loan = Loan::new(now, link, peer, networks, version);
+                let mut loan = Loan::new(now, link, peer, networks);
                 if self.loans.len() < LOANS_MAX {
                     self.loans.insert(link, loan);
                 } else {

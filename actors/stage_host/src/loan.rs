@@ -9,10 +9,10 @@ use messages::ports::stage_link::{Command, End, Link, UNSENT_MAX};
 use messages::ports::stage_runner::{self, Operation, Outcome};
 use messages::splitter::{Computed, Costs, Pass};
 use messages::wire::stage::{
-    ANNOUNCED_ARCHITECTURES, Ask, CONTEXT_MAX, FromHelper, Holdings, Offer, PIECE_BYTES, Picture,
-    Reply, SLOTS_MAX, SNAPSHOTS_MAX, Sample, Span, Stage, TOKENS_MAX, ToHelper,
+    Ask, CONTEXT_MAX, FromHelper, Offer, PIECE_BYTES, Picture, Reply, SLOTS_MAX, SNAPSHOTS_MAX,
+    Sample, Span, Stage, TOKENS_MAX, ToHelper,
 };
-use messages::{Label, List, Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
+use messages::{Label, Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use split::{ALIVE_EVERY, Planner, state_cache};
 
@@ -36,9 +36,6 @@ pub(crate) struct Loan {
     ask: Option<Ask>,
     pub(crate) phase: Phase,
     offer: Offer,
-    /// The connection's protocol version.
-    version: u8,
-    holdings: Holdings,
     /// The input received so far for the next call.
     input: Input,
     /// Bytes lent. They count until the runner reports them freed.
@@ -96,13 +93,7 @@ pub(crate) struct Budget {
 }
 
 impl Loan {
-    pub(crate) fn new(
-        now: Mono,
-        link: Token,
-        owner: NodeId,
-        networks: Vec<NetworkId>,
-        version: u8,
-    ) -> Self {
+    pub(crate) fn new(now: Mono, link: Token, owner: NodeId, networks: Vec<NetworkId>) -> Self {
         Self {
             link,
             owner,
@@ -110,8 +101,6 @@ impl Loan {
             ask: None,
             phase: Phase::Connected,
             offer: Offer::default(),
-            version,
-            holdings: Holdings::default(),
             input: Input::default(),
             bytes: 0,
             span: Span::default(),
@@ -181,17 +170,7 @@ impl Loan {
 
     pub(crate) fn make_offer(&mut self, now: Mono, speed: u64, out: &mut Outbox) {
         (self.offer.speed, self.phase) = (speed, Phase::Offered);
-        let architectures = List::truncated(ANNOUNCED_ARCHITECTURES.map(Label::truncated));
-        let frames = [
-            (3, FromHelper::Architectures(architectures)),
-            (2, FromHelper::Holds(self.holdings)),
-            (1, FromHelper::Offer(self.offer)),
-        ];
-        let known = frames
-            .into_iter()
-            .filter(|(since, _)| self.version >= *since);
-        let frames = known.map(|(_, frame)| frame);
-        self.send(now, frames.collect(), out);
+        self.send(now, vec![FromHelper::Offer(self.offer)], out);
     }
 
     pub(crate) const fn on_sent(&mut self) {
@@ -215,7 +194,6 @@ impl Loan {
                 let bytes = Bytes::from_static(&ZEROS[..PIECE_BYTES.min(bytes as usize)]);
                 self.send(now, vec![FromHelper::Echo(bytes)], out);
             }
-            (ToHelper::LoadV1(stage), Phase::Offered) => self.find(stage.into(), out)?,
             (ToHelper::Load(stage), Phase::Offered) => self.find(stage, out)?,
             (ToHelper::Piece(piece), Phase::Fetching(stage, received))
                 if (1..=stage.bytes - received).contains(&(piece.len() as u64)) =>
@@ -243,6 +221,7 @@ impl Loan {
                 self.input.rows.extend_from_slice(&rows);
             }
             (ToHelper::Picture(picture), Phase::Ready) => self.input.picture = Some(picture),
+            (ToHelper::Unknown, _) => return Err(Refusal::NotUnderstood),
             _ => return Err(Refusal::OutOfTurn),
         }
         self.confirm(out);
@@ -272,8 +251,7 @@ impl Loan {
     ) -> Result<(), Refusal> {
         match (outcome, self.phase) {
             (Outcome::Failed(why), _) => return Err(Refusal::Failed(why)),
-            (Outcome::Inspected(free, holdings), Phase::Inspecting) => {
-                self.holdings = holdings;
+            (Outcome::Inspected(free), Phase::Inspecting) => {
                 self.on_inspected(now, free, budget, out);
             }
             (Outcome::Measured(speed), Phase::Measuring(_)) => self.make_offer(now, speed, out),

@@ -16,6 +16,7 @@ pub(crate) enum Refusal {
     TooMany,
     TooLarge,
     OutOfTurn,
+    NotUnderstood,
     Silent,
     NotReading,
 }
@@ -32,6 +33,7 @@ impl fmt::Display for Refusal {
             Self::Starting => "it is starting",
             Self::TooMany => "it has too many connections",
             Self::TooLarge => "its part needs more memory than it offered",
+            Self::NotUnderstood => "it needs an update of mesh-node",
             Self::OutOfTurn => "it was sent an unexpected frame",
             Self::Silent => "it stopped hearing from the model's computer",
             Self::NotReading => "the model's computer is not reading its replies",

@@ -5,7 +5,7 @@ use kernel::{Bench, Effect, Harness};
 use messages::ports::stage_link::{Command, Event as OnLink};
 use messages::ports::stage_runner::{Command as Runner, Operation};
 use messages::splitter::{Costs, Layer};
-use messages::wire::stage::{Ask, Call, FromHelper, Holdings, Offer, Span, Stage};
+use messages::wire::stage::{Ask, Call, FromHelper, Offer, Span, Stage};
 use messages::{
     Basis, Digest, Label, List, MemberFact, MembersFact, Micros, ModelId, Name, NodeId, Rank,
     Sharing, Standing, Wall,
@@ -14,10 +14,6 @@ use messages::{
 const GIB: u64 = 1 << 30;
 const FAMILY: NetworkId = NetworkId([1; 32]);
 const ANNA: NodeId = NodeId([1; 32]);
-/// Link id of an owner that speaks protocol version 2.
-const V2_LINK: u64 = 77;
-/// Link id of an owner that speaks protocol version 1.
-const V1_LINK: u64 = 99;
 const STAGE: Stage = Stage {
     span: Span::between(8, 12),
     snapshots: 0,
@@ -131,13 +127,9 @@ impl Rig {
             link: Token(link),
             peer: ANNA,
             networks: vec![FAMILY],
-            version: match link {
-                V1_LINK => 1,
-                V2_LINK => 2,
-                _ => 3,
-            },
         });
         let ask = Ask {
+            architecture: Label::default(),
             model: ModelId([model; 32]),
             name: Label::default(),
             sample: None,
@@ -151,13 +143,10 @@ impl Rig {
         let room = 64 * GIB;
         self.outcome(
             link,
-            Outcome::Inspected(
-                Offer {
-                    room,
-                    ..Offer::default()
-                },
-                Holdings::default(),
-            ),
+            Outcome::Inspected(Offer {
+                room,
+                ..Offer::default()
+            }),
         );
     }
 
@@ -409,27 +398,18 @@ fn deletes_stages_when_lending_stops_not_on_pause() {
 }
 
 #[test]
-fn offer_frames_match_protocol_version() {
+fn tells_an_owner_that_a_frame_is_not_understood() {
     let mut rig = Rig::new(&[]);
-    rig.offer(V1_LINK, 1);
-    rig.offer(1, 2);
-    rig.offer(V2_LINK, 3);
-    let first = |link| {
-        rig.sent.iter().find_map(|message| {
-            let Message::Transport(transport::Command::Stage(command)) = message else {
-                return None;
-            };
-            let Command::ToOwner(to, frames) = command else {
-                return None;
-            };
-            let offers = matches!(frames.last(), Some(FromHelper::Offer(_)));
-            (to.0 == link && offers).then(|| (frames[0].clone(), frames.len()))
-        })
-    };
-    assert!(matches!(first(V1_LINK), Some((FromHelper::Offer(_), 1))));
-    assert!(matches!(first(V2_LINK), Some((FromHelper::Holds(_), 2))));
-    assert!(matches!(first(1), Some((FromHelper::Architectures(_), 3))));
-    assert!(matches!(rig.last(V1_LINK), Some(FromHelper::Offer(_))));
+    rig.offer(1, 1);
+    rig.tell(Input::Link(
+        Token(1),
+        messages::ports::stage_link::Event::Frame(ToHelper::Unknown),
+    ));
+    let last = rig.last(1);
+    assert!(
+        matches!(&last, Some(FromHelper::Refused(why)) if why.contains("update")),
+        "{last:?}"
+    );
 }
 
 #[test]

@@ -345,7 +345,7 @@ impl Progress {
                 person: renewal.person.clone(),
                 expires: renewal.expires,
                 offer: match renewal.offer {
-                    // Older releases use this for removals, including in rows that they stored.
+                    // Stored rows may have this for a removal.
                     Offer::Usual => Offer::Replacement(renewal.node),
                     Offer::Controller | Offer::CoOwner | Offer::Replacement(_) => renewal.offer,
                 },

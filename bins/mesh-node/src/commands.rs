@@ -184,7 +184,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode> {
 
 fn version() -> Output {
     let version = env!("CARGO_PKG_VERSION");
-    let json = json!({ "version": version, "protocol": messages::wire::latest::VERSION });
+    let json = json!({ "version": version, "protocol": messages::wire::VERSION });
     Output::new(json, [format!("mesh-node {version}")])
 }
 
@@ -256,7 +256,7 @@ fn node_of(home: &Path, text: &str) -> Result<NodeId> {
 fn stop(home: &Path) -> Result<Output> {
     let flag = crate::flags::read(&crate::flags::of_running(home)).drain;
     let draining = crate::serve::drain_time(home, flag).as_millis() / STOP_LOOK.as_millis();
-    client(home).order(&Request::Stop)?;
+    client(home).stop()?;
     for _ in 0..u128::from(STOP_LOOKS) + draining {
         if Home::open(home).is_ok() {
             return Ok(Output::new(json!({ "stopped": true }), ["stopped"]));

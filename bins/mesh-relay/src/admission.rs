@@ -174,7 +174,7 @@ mod tests {
     use crate::gate::tests::{SECRET, member, node, owner, pass};
     use crate::home::tests::Place;
     use messages::List;
-    use messages::wire::latest::Deny;
+    use messages::wire::Deny;
 
     #[test]
     fn a_fault_of_one_ticket_is_the_reason_only_if_the_node_has_no_valid_one() {

@@ -4,7 +4,7 @@
 
 use crate::meetings::Meetings;
 use membership::{Revocations, ed25519, verify_credential, verify_revocation};
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{
     Credential, Digest, Grant, Meeting, Micros, NetworkId, NodeId, Pass, SignedRecord, TicketKey,
     Wall, network_of,

@@ -10,15 +10,16 @@ use crate::workspace::{File, Workspace};
 use anyhow::{Context, Result, ensure};
 
 const DOCUMENT: &str = "docs/internals/protocol.md";
-/// The folder of the version, all of it.
-const FOLDER: &str = "messages/src/wire/v1/";
+/// The folder of the frames.
+const FOLDER: &str = "messages/src/wire/";
 /// The sources of the types in its frames.
-const PARTS: [&str; 15] = [
+const PARTS: [&str; 16] = [
     "messages/src/base32.rs",
     "messages/src/bounded.rs",
     "messages/src/digest.rs",
     "messages/src/ids.rs",
     "messages/src/job.rs",
+    "messages/src/job/options.rs",
     "messages/src/limits.rs",
     "messages/src/record.rs",
     "messages/src/record/capabilities.rs",

@@ -1,4 +1,4 @@
-//! Options added in version 0.5. Providers without support for them still serve the job.
+//! Options that an upstream server may not apply. It still serves the job.
 
 use super::bounded;
 use crate::limits::{
@@ -100,7 +100,7 @@ impl Controls {
 }
 
 impl Job {
-    /// Merges deferred tools into the main tool list, for providers that do not support deferral.
+    /// Merges deferred tools into the main tool list, for an upstream server.
     pub fn describe_deferred_tools(&mut self) {
         let lines = std::mem::take(&mut self.options.controls.deferred_tools);
         let fits = self.prompt.len() + lines.len() <= PROMPT_BYTES_MAX;

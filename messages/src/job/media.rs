@@ -19,8 +19,7 @@ pub enum MediaKind {
     Picture,
     /// Recorded speech.
     Sound,
-    /// Audio for speaker diarisation. Earlier releases cannot decode this variant, and advertise no
-    /// model that accepts it.
+    /// Audio for speaker diarisation.
     Speakers,
 }
 

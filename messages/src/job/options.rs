@@ -1,10 +1,10 @@
-//! Additional request options. The first release supports none of them.
+//! Additional request options.
 
 use crate::bounded::{List, TooLong};
 use crate::limits::{BIASES_MAX, FORM_BYTES_MAX, VARIABLES_BYTES_MAX};
 use crate::wire::cache::Transfer;
 use crate::wire::prefill::Assignment;
-use crate::{Controls, Media, Prompt, Text, TokenId};
+use crate::{Controls, Media, Text, TokenId};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -34,119 +34,14 @@ pub struct Options {
     pub variables: Text,
     /// Images or audio. The job is only routed to providers whose model accepts them.
     pub media: Media,
-    /// Options applied only by providers at [`JobLevel::Controls`].
+    /// Options that an upstream server may not apply.
     pub controls: Controls,
-    /// Whether the requesting peer supports `Usage` replies. Set by the provider's session, and
-    /// never sent in a frame.
-    pub peer_reads_usage: bool,
-    /// Whether the requesting peer supports `Progress` and `Preview` replies.
-    pub peer_reads_progress: bool,
-    /// Whether the requesting peer supports `Keeps` and `Copied` replies.
-    pub peer_moves_caches: bool,
-    /// Sent only to providers at [`JobLevel::Caches`].
     pub transfer: Transfer,
-    /// Whether the requesting peer supports `Helpers` replies. Set by the provider's session.
-    pub peer_reads_helpers: bool,
-    /// Sent only to providers at [`JobLevel::Scopes`].
     pub scope: crate::Scope,
     /// Identifies the requesting member's person, if named. Set by the provider's transport.
     pub person: Option<crate::Digest>,
-    /// Whether the requesting peer supports `Shares` replies. Set by the provider's session.
-    pub peer_shares_prefill: bool,
     /// Set if the job only helps another computer's prefill.
     pub assignment: Option<Assignment>,
-}
-
-/// The job features that a node supports. Each level includes the previous ones.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum JobLevel {
-    /// Chat and raw prompts without options.
-    #[default]
-    Plain,
-    /// Jobs with options.
-    Options,
-    /// Reranking, infill and word timestamps.
-    Tasks,
-    /// Jobs with [`Controls`]. No job requires this level, but some prefer it.
-    Controls,
-    /// Jobs that follow an answer or copy a KV cache.
-    Caches,
-    /// Jobs with a [`Scope`](crate::Scope). Only background jobs require this level.
-    Scopes,
-    /// Jobs that help another computer's prefill.
-    Prefill,
-}
-
-impl JobLevel {
-    /// The lowest level that can serve a job.
-    #[must_use]
-    pub fn of(prompt: &Prompt, options: &Options) -> Self {
-        if options.assignment.is_some() {
-            Self::Prefill
-        } else if options.scope.is_background {
-            Self::Scopes
-        } else if options.transfer.follow.is_some() {
-            Self::Caches
-        } else if matches!(prompt, Prompt::Pair { .. } | Prompt::Infill(_))
-            || matches!(options.output, Output::Relevance | Output::Words)
-        {
-            Self::Tasks
-        } else if options.are_needed() {
-            Self::Options
-        } else {
-            Self::Plain
-        }
-    }
-
-    /// The lowest level that drops none of these options.
-    #[must_use]
-    pub fn applying(options: &Options) -> Self {
-        if options.has_controls() {
-            Self::Controls
-        } else if options.are_needed() || !options.dropped_at(Self::Plain).is_empty() {
-            Self::Options
-        } else {
-            Self::Plain
-        }
-    }
-}
-
-/// The wire format of [`Options`], compatible with nodes that do not support media.
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Options")]
-pub(crate) struct OptionFields {
-    output: Output,
-    form: Constraint,
-    top_k: u32,
-    min_p_e6: Option<u32>,
-    frequency_penalty_e6: i32,
-    presence_penalty_e6: i32,
-    repeat_penalty_e6: u32,
-    biases: List<(TokenId, i32), BIASES_MAX>,
-    #[serde(deserialize_with = "bounded::<_, VARIABLES_BYTES_MAX>")]
-    variables: Text,
-    #[serde(skip)]
-    media: Media,
-    #[serde(skip)]
-    controls: Controls,
-    #[serde(skip)]
-    peer_reads_usage: bool,
-    #[serde(skip)]
-    peer_reads_progress: bool,
-    #[serde(skip)]
-    peer_moves_caches: bool,
-    #[serde(skip)]
-    transfer: Transfer,
-    #[serde(skip)]
-    peer_reads_helpers: bool,
-    #[serde(skip)]
-    scope: crate::Scope,
-    #[serde(skip)]
-    person: Option<crate::Digest>,
-    #[serde(skip)]
-    peer_shares_prefill: bool,
-    #[serde(skip)]
-    assignment: Option<Assignment>,
 }
 
 /// The kind of output. It is always encoded as text, so that another provider can resume it.
@@ -205,66 +100,28 @@ impl Options {
         self.person = (!name.is_empty()).then(digest);
     }
 
-    /// Whether all options have their defaults.
+    /// The API names of the controls that affect the answer.
     #[must_use]
-    pub fn are_none(&self) -> bool {
-        *self == Self::default()
-    }
-
-    /// Whether the request needs a provider that supports options. Ignores those listed by
-    /// [`Self::dropped_at`]: the prompt also describes the tool call format, and many templates use
-    /// no variables.
-    #[must_use]
-    pub fn are_needed(&self) -> bool {
-        let form = match &self.form {
-            Constraint::Calls { .. } => Constraint::Free,
-            form @ (Constraint::Free | Constraint::Json(_) | Constraint::Grammar(_)) => {
-                form.clone()
-            }
-        };
-        let needed = Self {
-            form,
-            variables: Text::default(),
-            controls: Controls::default(),
-            transfer: Transfer::default(),
-            scope: crate::Scope::default(),
-            ..self.clone()
-        };
-        !needed.are_none()
-    }
-
-    /// The API names of the parameters that a provider at this level ignores.
-    #[must_use]
-    pub fn dropped_at(&self, level: JobLevel) -> Vec<&'static str> {
+    pub fn control_names(&self) -> Vec<&'static str> {
         let it = &self.controls;
         let has_window = self.has_repeat_penalty() && it.repeat_last_n.is_some();
-        let has_calls = matches!(self.form, Constraint::Calls { .. });
-        let [options, controls] = [JobLevel::Options, JobLevel::Controls].map(|it| level < it);
         let all = [
-            ("tool_choice", options && has_calls),
-            (
-                "chat_template_kwargs",
-                options && !self.variables.is_empty(),
-            ),
-            ("repeat_last_n", controls && has_window),
-            ("dry_multiplier", controls && it.dry.is_some()),
-            ("xtc_probability", controls && it.xtc.is_on()),
-            ("budget_tokens", controls && it.reasoning_budget.is_some()),
-            (
-                "stop.control_tokens",
-                controls && !it.stop_tokens.is_empty(),
-            ),
-            ("response_format", controls && !it.schema.is_empty()),
-            ("defer_loading", controls && !it.deferred_tools.is_empty()),
+            ("repeat_last_n", has_window),
+            ("dry_multiplier", it.dry.is_some()),
+            ("xtc_probability", it.xtc.is_on()),
+            ("budget_tokens", it.reasoning_budget.is_some()),
+            ("stop.control_tokens", !it.stop_tokens.is_empty()),
+            ("response_format", !it.schema.is_empty()),
+            ("defer_loading", !it.deferred_tools.is_empty()),
         ];
-        let dropped = all.into_iter().filter(|(_, is_dropped)| *is_dropped);
-        dropped.map(|(name, _)| name).collect()
+        let set = all.into_iter().filter(|(_, is_set)| *is_set);
+        set.map(|(name, _)| name).collect()
     }
 
     /// Whether any control affects the answer.
     #[must_use]
     pub fn has_controls(&self) -> bool {
-        !self.dropped_at(JobLevel::Tasks).is_empty()
+        !self.control_names().is_empty()
     }
 
     /// Whether the repeat penalty changes any logit.

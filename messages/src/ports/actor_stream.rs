@@ -3,7 +3,7 @@
 //! Both directions have flow control, so actors cannot crowd the transport's mailbox or the
 //! exchange's. Each side may be [`WINDOW`] batches ahead, and confirms [`CONFIRMED`] at once.
 
-use crate::wire::latest::actors::ActorFrame;
+use crate::wire::actors::ActorFrame;
 use crate::{LinkId, Message, NetworkId, NodeId, Token, exchange};
 use serde::{Deserialize, Serialize};
 
@@ -30,8 +30,6 @@ pub struct Stream {
 pub enum Command {
     /// Open the stream on this link, replacing the session's current one. Frames may follow.
     Open(LinkId),
-    /// Like `Open`, for a peer that supports wide streams, whose window adapts to the path.
-    OpenWide(LinkId),
     Write(Vec<ActorFrame>),
     /// The exchange is ready for [`CONFIRMED`] more batches.
     Read,

@@ -88,9 +88,6 @@ pub enum Command {
     /// This provider is about to receive the request, and would forward it to an upstream server
     /// that may belong to a third party. Sent only if the request has `names_early`.
     Forwarded(RequestId, NodeId),
-    /// The provider that just accepted runs an older release that does not report its helpers. The
-    /// gateway gets them from the model list.
-    FollowHelpers(RequestId),
 }
 
 /// A status update while an answer has no new text. It is not part of the answer.
@@ -165,7 +162,6 @@ impl Command {
             | Self::ContinueChat(..)
             | Self::NarrowChat(..)
             | Self::Forwarded(..)
-            | Self::FollowHelpers(_)
             | Self::Started { .. }
             | Self::Moved { .. }
             | Self::Seen { .. }

@@ -7,8 +7,8 @@ use crate::library;
 use crate::limits::{NAME_BYTES_MAX, RELAY_URL_BYTES_MAX, RELAYS_MAX};
 use crate::observer::Snapshot;
 use crate::ports::control::TicketRow;
+use crate::wire::actors::Payload;
 use crate::wire::files::{FileAnswer, FileQuestion};
-use crate::wire::latest::actors::Payload;
 use crate::{
     ActorName, Address, Conversation, Label, List, Name, NetworkId, NodeId, Relay, TicketKey, Turn,
     Wall, roster, steward,
@@ -19,19 +19,24 @@ use serde::{Deserialize, Serialize};
 
 /// The protocol version, which must match at both ends. Consoles also use it to query nodes of
 /// other releases, so existing variants keep their numbers and new ones are appended.
-pub const VERSION: u16 = 5;
+pub const VERSION: u16 = 6;
 /// Maximum request size: enough for several shared record values.
 pub const REQUEST_BYTES_MAX: usize = 64 * 1024;
 /// Maximum response size: enough for the snapshot of a node with thousands of peers.
 pub const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The message that stops a node of any version. It never changes. Every other message begins with
+/// [`VERSION`], which is how a command recognises a node of another version.
+pub const STOP: [u8; 6] = [2, 0, 0, 0, 5, 6];
+/// The answer to [`STOP`]. It never changes.
+pub const STOPPING: [u8; 6] = [2, 0, 0, 0, 5, 5];
 
 /// An error from encoding or decoding a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
     /// The other end uses a different protocol version.
     #[error(
-        "The running mesh-node uses version {0} of the control protocol, but this command uses \
-         version {VERSION}. Use the same mesh-node for both."
+        "The running mesh-node is another version than this command. Run `mesh-node stop`, then \
+         start it again."
     )]
     Version(u16),
     #[error("a control message of {0} bytes is too long")]
@@ -197,7 +202,7 @@ pub enum Request {
     ChangeMembers(Box<steward::Change>),
     /// A request about running a model together.
     Group(Box<crate::group::Request>),
-    /// From a manager. Sent only to nodes that advertise [`MANAGE_FEATURE`].
+    /// From a manager.
     Manage(crate::command::Manage),
     /// Announce to a network's members that this owner is leaving permanently.
     Depart(NetworkId),
@@ -220,9 +225,6 @@ pub enum Request {
     /// List the networks in which the user has chosen this value of a setting.
     NetworksWith(Setting),
 }
-
-/// The feature advertised by nodes that support [`Request::Manage`].
-pub const MANAGE_FEATURE: &str = "manage";
 
 /// A secret key, redacted in debug output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

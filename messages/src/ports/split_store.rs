@@ -72,10 +72,6 @@ pub enum Event {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Oversized {
     pub name: String,
-    /// Whether the model is unsupported by version 1 helpers.
-    pub needs_v2: bool,
-    /// The architecture, if helpers must advertise support for it.
-    pub needs_announced: Option<String>,
     /// The cost of the model's parts, or why it cannot be split.
     pub costs: Result<Costs, String>,
     /// The maximum context length that the model was trained for.

@@ -1,7 +1,7 @@
 //! The stage host's driver: the `stages` folder, and one engine process per loan.
 
 use crate::splitter::{Computed, Costs, Pass};
-use crate::wire::stage::{Ask, Holdings, Offer, Sample, Stage};
+use crate::wire::stage::{Ask, Offer, Sample, Stage};
 use crate::{Digest, NodeId, Token};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ pub enum Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// The free memory and the data already available locally. Speed is not measured.
-    Inspected(Offer, Holdings),
+    Inspected(Offer),
     /// The speed, in bytes of weights per second.
     Measured(u64),
     /// Whether the stage is on this computer.

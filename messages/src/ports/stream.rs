@@ -4,7 +4,7 @@
 //! the stream ends for any reason, the leaf exits and its watchers are notified.
 
 use crate::request_proxy::Flow;
-use crate::wire::latest::JobReply;
+use crate::wire::JobReply;
 use crate::{Class, DeviceId, Refusal};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use crate::bounded::{Label, List};
 use crate::limits::{ADDRS_MAX, REASON_BYTES_MAX, RELAYS_MAX};
 use crate::wire::cache;
 use crate::wire::files::FileQuestion;
-use crate::wire::latest::{ControlFrame, Deny};
+use crate::wire::{ControlFrame, Deny};
 use crate::{
     Class, Credential, DeviceId, Job, LinkId, Micros, NetworkId, NodeId, QueryId, Relay, RequestId,
     SignedRecord,
@@ -123,7 +123,7 @@ pub enum Command {
     Outside(Option<std::net::Ipv4Addr>),
 }
 
-/// Why a dial produced no session. The last two variants come from the roster, after a handshake.
+/// Why a dial produced no session. `Denied` and the later variants come from a handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum DialError {
     #[error("no address is known")]
@@ -144,6 +144,12 @@ pub enum DialError {
     /// This node does not admit the peer.
     #[error("this computer does not admit it: {0}")]
     NotAdmitted(Deny),
+    /// The peer has an older wire version.
+    #[error("it needs an update of mesh-node")]
+    PeerOutdated,
+    /// The peer has a newer wire version.
+    #[error("it has a newer mesh-node, so this computer needs an update")]
+    PeerNewer,
 }
 
 /// The kind of network path to a peer.

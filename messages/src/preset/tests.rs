@@ -26,9 +26,9 @@ fn precedence_is_client_then_name_then_file() {
         ..Options::default()
     };
     assert_eq!(options, expected);
-    assert_eq!(preset.level(), JobLevel::Options);
+    assert!(!preset.has_controls());
     preset.of_file.set(Parameter::RepeatLastN, -1.0);
-    assert_eq!(preset.level(), JobLevel::Controls);
+    assert!(preset.has_controls());
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! Model metadata for client listings, and request defaults.
 
-pub(super) mod codec;
-
 use crate::NodeId;
 use crate::bounded::{Label, List};
 use crate::limits::{LINEAGE_BYTES_MAX, REASON_BYTES_MAX};
@@ -36,18 +34,13 @@ pub struct ModelDetails {
     pub unloads_secs: u64,
     /// Whether the upstream server must load the model first. It is still advertised as loaded.
     pub is_on_disk: bool,
-    /// The state of a split model. Encoded as a separate record field.
-    #[serde(skip)]
+    /// The state of a split model.
     pub split: SplitDetails,
-    /// Whether the chat template supports tools. Encoded as a separate record field.
-    #[serde(skip)]
+    /// Whether the chat template supports tools.
     pub calls_tools: bool,
-    /// Request defaults for this model name. Encoded as a separate record field.
-    #[serde(skip)]
+    /// Request defaults for this model name.
     pub preset: Advertised,
     /// Whether requests are forwarded to an upstream server that may belong to a third party.
-    /// Encoded as a separate record field.
-    #[serde(skip)]
     pub is_forwarded: bool,
 }
 
@@ -94,7 +87,7 @@ pub struct SplitDetails {
 }
 
 impl ModelDetails {
-    /// Whether the provider reported any details. Older releases do not.
+    /// Whether the provider reported any details.
     #[must_use]
     pub fn are_known(&self) -> bool {
         *self != self.only_preset()

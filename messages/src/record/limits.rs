@@ -25,8 +25,6 @@ pub struct SharedLimit {
 impl SharedLimit {
     /// The id of the default limit. Names cannot contain this character.
     pub const DEFAULT_ID: &str = "*";
-    /// The feature flag advertised by nodes that enforce these limits.
-    pub const FEATURE: &str = "limits";
 }
 
 fields!(SharedLimit, RECORD_BYTES_MAX, {

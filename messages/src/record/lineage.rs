@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// A lowercase family and mode. `FAMILY:MODE` selects any model that matches both. It never matches
 /// a model whose family or mode is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(from = "Written", into = "Written")]
 pub struct Lineage {
     /// The model family, such as `qwen2.5`.
     pub family: Label<LINEAGE_BYTES_MAX>,
@@ -18,42 +17,6 @@ pub struct Lineage {
     pub sees: bool,
     /// Whether this provider supports speaker diarization for the model.
     pub diarizes: bool,
-}
-
-/// The released wire format: two strings. Vision and diarization are encoded by the mode suffixes
-/// [`SEES`] and [`DIARIZES`]. No model supports both.
-#[derive(Serialize, Deserialize)]
-struct Written(Label<LINEAGE_BYTES_MAX>, Label<LINEAGE_BYTES_MAX>);
-
-/// Modes never contain a slash, so the suffixes are unambiguous.
-const SEES: &str = "/image";
-const DIARIZES: &str = "/speakers";
-
-impl From<Lineage> for Written {
-    fn from(lineage: Lineage) -> Self {
-        let suffix = match (lineage.sees, lineage.diarizes) {
-            (true, _) => SEES,
-            (false, true) => DIARIZES,
-            (false, false) => return Self(lineage.family, lineage.mode),
-        };
-        let mode = &lineage.mode;
-        let mode = &mode[..mode.floor_char_boundary(LINEAGE_BYTES_MAX - suffix.len())];
-        let mode = Label::truncated(&format!("{mode}{suffix}"));
-        Self(lineage.family, mode)
-    }
-}
-
-impl From<Written> for Lineage {
-    fn from(Written(family, mode): Written) -> Self {
-        let [seeing, diarizing] =
-            [SEES, DIARIZES].map(|suffix| mode.strip_suffix(suffix).map(Label::truncated));
-        Self {
-            family,
-            sees: seeing.is_some(),
-            diarizes: diarizing.is_some(),
-            mode: seeing.or(diarizing).unwrap_or(mode),
-        }
-    }
 }
 
 impl Lineage {

@@ -23,8 +23,7 @@ pub struct SharedPrompt {
     /// Marks the prompt with this id as removed, even if another author wrote it. Deletions expire
     /// after a month, so a node that kept the prompt could resurrect it.
     pub removed: bool,
-    /// The tools that clients should offer with the prompt, or `None` if unspecified. Releases up
-    /// to `859949f6` never specify them.
+    /// The tools that clients should offer with the prompt, or `None` if unspecified.
     pub tools: Option<PromptTools>,
 }
 
@@ -32,8 +31,8 @@ pub struct SharedPrompt {
 pub type PromptTools = List<Label<64>, 32>;
 
 impl SharedPrompt {
-    /// Encodes the record value. Without tools the encoding matches earlier releases, so a prompt
-    /// that was at the size limit can still be edited.
+    /// Encodes the record value. Without tools their field is omitted, so that a stored prompt
+    /// at the size limit can still be edited.
     ///
     /// # Errors
     /// [`RecordError::TooLarge`] if the encoded fields exceed the size limit.

@@ -1,7 +1,7 @@
 use super::*;
 use crate::limits::*;
-use crate::record::fields::{FIELDS_MAX, Field, decode_fields, encode_fields};
-use crate::wire::latest::Load;
+use crate::record::fields::{FIELDS_MAX, Field};
+use crate::wire::Load;
 use crate::{Compute, Label, List, ModelId, NostrKey, Relay};
 
 fn advert(n: u8) -> ModelAdvert {
@@ -73,7 +73,7 @@ fn whole() -> Capabilities {
 fn without(tag: u8) -> Capabilities {
     let (mut left, empty) = (whole(), Capabilities::default());
     match tag {
-        1 => (left.llms, left.paces) = (empty.llms, empty.paces),
+        31 => (left.llms, left.paces) = (empty.llms, empty.paces),
         2 => left.asr = empty.asr,
         3 => left.diarize = empty.diarize,
         4 => left.hardware = empty.hardware,
@@ -83,15 +83,8 @@ fn without(tag: u8) -> Capabilities {
         8 => left.app_version = empty.app_version,
         9 => left.features = empty.features,
         10 => left.addrs = empty.addrs,
-        11 => {
-            left.llms = List::truncated(left.llms.iter().map(|model| ModelAdvert {
-                lineage: Lineage::default(),
-                ..model.clone()
-            }))
-        }
         12 => left.relays = empty.relays,
         13 => left.nostr = empty.nostr,
-        15 => left.paces = empty.paces,
         18 => left.name = empty.name,
         19 => left.title = empty.title,
         23 => {
@@ -138,36 +131,16 @@ fn capabilities_match_golden_bytes() {
         ..Default::default()
     };
     let bytes = small.encode().unwrap();
-    let golden = [
-        10, 1, 1, 0, 2, 1, 0, 3, 1, 1, 4, 1, 0, 5, 1, 0, 6, 1, 0, 7, 1, 2, 8, 1, 0, 9, 1, 0, 10, 1,
-        0,
-    ];
+    let golden = [2, 3, 1, 1, 7, 1, 2];
     assert_eq!(bytes[..], golden);
 }
 
 #[test]
-fn status_encodes_only_first_release_fields() {
-    let all = whole();
-    let Capabilities {
-        llms, asr, diarize, ..
-    } = &all;
-    let llms = Vec::from_iter(
-        llms.iter()
-            .map(|it| (it.model, &it.name, it.compute, it.context, &it.lineage)),
-    );
-    let begin = postcard::to_stdvec(&(llms, asr, diarize, &all.hardware, &all.inputs)).unwrap();
-    let end = (&all.outputs, &all.accepting, &all.app_version);
-    let end = postcard::to_stdvec(&(end, &all.features, &all.addrs)).unwrap();
-    assert_eq!(postcard::to_stdvec(&all).unwrap(), [begin, end].concat());
-    assert!(!all.relays.is_empty() && all.nostr.is_some());
-}
-
-#[test]
 fn missing_field_falls_back_to_default() {
-    for tag in (1..=13).chain([15, 18, 19, 23, 27, 29]) {
+    for tag in (2..=10).chain([12, 13, 18, 19, 23, 27, 29, 31]) {
         let mut fields = fields(&whole().encode().unwrap());
         fields.retain(|(found, _)| *found != tag);
-        assert_eq!(fields.len(), 18);
+        assert_eq!(fields.len(), 16);
         check(&fields, &without(tag));
     }
     check(&[], &Capabilities::default());
@@ -175,7 +148,7 @@ fn missing_field_falls_back_to_default() {
 
 #[test]
 fn malformed_field_falls_back_to_default() {
-    for tag in (1..=13).chain([15, 18, 19, 23, 27, 29]) {
+    for tag in (2..=10).chain([12, 13, 18, 19, 23, 27, 29, 31]) {
         for damage in [cut, lengthen, fill] {
             let mut fields = fields(&whole().encode().unwrap());
             for (_, body) in fields.iter_mut().filter(|(found, _)| *found == tag) {
@@ -205,9 +178,9 @@ fn fill(_: &Bytes) -> Bytes {
 fn oversized_field_falls_back_to_default() {
     let mut fields = fields(&whole().encode().unwrap());
     let many = vec![""; MODELS_MAX + 1];
-    fields[1].1 = Bytes::from(postcard::to_stdvec(&many).unwrap());
+    fields[0].1 = Bytes::from(postcard::to_stdvec(&many).unwrap());
     check(&fields, &without(2));
-    fields[1].1 = Bytes::from(postcard::to_stdvec(&many[1..]).unwrap());
+    fields[0].1 = Bytes::from(postcard::to_stdvec(&many[1..]).unwrap());
     let expected = Capabilities {
         asr: names(&many[1..]),
         ..whole()
@@ -285,16 +258,6 @@ fn signature_encodes_as_64_raw_bytes() {
 }
 
 #[test]
-fn ignores_lineage_list_of_wrong_length() {
-    let mut fields = fields(&whole().encode().unwrap());
-    let lineage = [Lineage::new("tiny", "chat")];
-    for (_, body) in fields.iter_mut().filter(|(tag, _)| *tag == 11) {
-        *body = Bytes::from(postcard::to_stdvec(&lineage[..]).unwrap());
-    }
-    check(&fields, &without(11));
-}
-
-#[test]
 fn selector_matches_family_and_mode_ignoring_case() {
     let lineage = Lineage::new(" Qwen 2.5/x", "Instruct");
     assert_eq!(
@@ -343,13 +306,16 @@ fn accepting_is_stricter_of_setting_and_load() {
 }
 
 #[test]
-fn old_releases_see_only_loaded_models() {
+fn models_round_trip_in_every_state_and_may_gain_fields() {
     let resting = ModelAdvert {
         compute: Compute::NOT_LOADED,
         ..advert(2)
     };
     let coming = ModelAdvert {
         compute: Compute::coming(40),
+        lineage: Lineage::new("smol", "instruct")
+            .seeing(true)
+            .diarizing(true),
         ..advert(3)
     };
     let llms = List::truncated([advert(1), resting, coming]);
@@ -362,54 +328,12 @@ fn old_releases_see_only_loaded_models() {
     };
     let bytes = all.encode().unwrap();
     assert_eq!(Capabilities::decode(&bytes).unwrap(), all);
-    let fields = decode_fields(&bytes, CAPABILITIES_BYTES_MAX).unwrap();
-    let known = fields.into_iter().filter(|field| field.tag <= 13);
-    let known = encode_fields(&known.collect::<Vec<_>>(), CAPABILITIES_BYTES_MAX).unwrap();
-    let read = Capabilities::decode(&known).unwrap();
-    assert_eq!(read.llms.to_vec(), [advert(1)]);
-}
-
-#[test]
-fn vision_flag_round_trips_without_changing_mode() {
-    let model = |n, compute, sees| ModelAdvert {
-        compute,
-        lineage: Lineage::new("smol", "instruct").seeing(sees),
-        ..advert(n)
-    };
-    let loaded = advert(1).compute;
-    let llms = [
-        model(1, loaded, false),
-        model(2, loaded, true),
-        model(3, Compute::NOT_LOADED, true),
-    ];
-    let all = Capabilities {
-        llms: List::truncated(llms.clone()),
-        ..Capabilities::default()
-    };
-    let value = all.encode().unwrap();
-    assert_eq!(Capabilities::decode(&value).unwrap(), all);
-    assert!(!value.windows(5).any(|bytes| bytes == b"image"));
-    let told = postcard::to_stdvec(&llms[1]).unwrap();
-    assert_eq!(crate::read_whole(&told).as_ref(), Some(&llms[1]));
-}
-
-#[test]
-fn diarization_flag_round_trips_without_changing_mode() {
-    let model = |n, diarizes| ModelAdvert {
-        lineage: Lineage::new("whisper", Lineage::TRANSCRIPTION).diarizing(diarizes),
-        ..advert(n)
-    };
-    let mut llms = [model(1, false), model(2, true)];
-    llms[1].model = ModelId([9; 32]);
-    let all = Capabilities {
-        llms: List::truncated(llms.clone()),
-        ..Capabilities::default()
-    };
-    let value = all.encode().unwrap();
-    assert_eq!(Capabilities::decode(&value).unwrap(), all);
-    assert!(!value.windows(8).any(|bytes| bytes == b"speakers"));
-    let told = postcard::to_stdvec(&llms[1]).unwrap();
-    assert_eq!(crate::read_whole(&told).as_ref(), Some(&llms[1]));
+    let mut fields = fields(&bytes);
+    let (_, body) = fields.last_mut().unwrap();
+    let models: Vec<Bytes> = postcard::from_bytes(body).unwrap();
+    let grown = Vec::from_iter(models.iter().map(|it| [it, &b"\x09\x03new"[..]].concat()));
+    *body = postcard::to_stdvec(&grown).unwrap().into();
+    check(&fields, &all);
 }
 
 #[test]
@@ -435,7 +359,7 @@ fn details_round_trip_but_are_omitted_from_status() {
         ..Capabilities::default()
     };
     let read = Capabilities::decode(&all.encode().unwrap()).unwrap();
-    assert_eq!(read.llms.to_vec(), [loaded.clone(), resting]);
+    assert_eq!(read.llms.to_vec(), [resting, loaded.clone()]);
     let status = |model: ModelAdvert| {
         use crate::observer::{DeviceFact, Fact};
         let all = [model];

@@ -53,7 +53,7 @@ impl Source {
     }
 }
 
-/// A job's cache transfer options. Sent only to nodes that announce `Hello::CACHES`.
+/// A job's cache transfer options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfer {
     /// Set if the job only fills the cache and samples no tokens.

@@ -2,7 +2,7 @@
 //! carries one request and one response, each a postcard value delimited by the end of the stream.
 
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
-use crate::{Digest, Label, List, ModelId, read_whole};
+use crate::{Digest, Label, List, ModelId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -75,7 +75,7 @@ impl FileAnswer {
     pub fn from_bytes(bytes: &Bytes) -> Option<Self> {
         match postcard::take_from_bytes::<(u32, &[u8])>(bytes) {
             Ok(((PIECE_VARIANT, piece), [])) => Some(Self::Piece(bytes.slice_ref(piece))),
-            Ok(_) | Err(_) => read_whole(bytes),
+            Ok(_) | Err(_) => super::read_body(bytes),
         }
     }
 }

@@ -1,28 +1,17 @@
 //! The protocol between a split model's owner and a helper. It uses one stream on a dedicated
-//! connection. Each frame is a four-byte length followed by a postcard value.
+//! connection. Each frame is a four-byte length followed by a body, as in a session.
 //!
 //! A helper computes a stage, which is a range of the model's layers, and returns one hidden-state
 //! row per token. The first stage receives token ids. Later stages also receive the previous
 //! stage's rows.
-//!
-//! Version 1 supports only first stages, without images. Later versions only add variants.
 
 use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::{Digest, Label, List, ModelId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The ALPN of version 1.
-pub const STAGE_ALPN_V1: &[u8] = b"mesh-node/stage/1";
-/// The ALPN of version 2.
-pub const STAGE_ALPN_V2: &[u8] = b"mesh-node/stage/2";
-/// The ALPN of version 3. The owner offers all versions, and the helper picks the newest it
-/// supports.
-pub const STAGE_ALPN: &[u8] = b"mesh-node/stage/3";
-/// Architectures that this release supports but version 2 helpers do not.
-pub const ANNOUNCED_ARCHITECTURES: [&str; 1] = ["granitemoe"];
-/// The maximum number of architectures per announcement, well above llama.cpp's total.
-pub const ARCHITECTURES_MAX: usize = 256;
+/// The ALPN for stages.
+pub const STAGE_ALPN: &[u8] = b"mesh-node/stage/4";
 /// The maximum row or file data per frame. Frames double as keepalives, and a 200 kbit/s path
 /// delivers one within the timeout.
 pub const PIECE_BYTES: usize = 64 << 10;
@@ -60,18 +49,18 @@ pub enum ToHelper {
     Alive,
     /// Requests this many bytes, to measure the path.
     Echo(u32),
-    /// Loads a stage, in the version 1 format.
-    LoadV1(StageV1),
     /// The next chunk of the stage file.
     Piece(Bytes),
     /// Runs a computation. The next call is sent only after the complete reply.
     Call(Call),
-    /// Version 2: loads a stage.
+    /// Loads a stage.
     Load(Stage),
-    /// Version 2: the next chunk of input rows for the next call.
+    /// The next chunk of input rows for the next call.
     Rows(Bytes),
-    /// Version 2: the next call has no tokens, and its rows are this part of an image.
+    /// The next call has no tokens, and its rows are this part of an image.
     Picture(Box<Picture>),
+    /// Stands for a received frame that this version does not understand. It stays the last.
+    Unknown,
 }
 
 /// A frame from the helper.
@@ -94,11 +83,6 @@ pub enum FromHelper {
     /// The final frame, in response to `Ask`: the helper has this many bytes of memory but lends
     /// none.
     NotLent(u64),
-    /// Version 2: precedes `Offer`, and signals version 2 support to the owner.
-    Holds(Holdings),
-    /// Version 3: precedes `Holds`, and lists the architectures supported beyond those of version
-    /// 2.
-    Architectures(List<Label<NAME_BYTES_MAX>, ARCHITECTURES_MAX>),
 }
 
 /// An owner's request for help with a model.
@@ -107,6 +91,8 @@ pub struct Ask {
     pub model: ModelId,
     /// The model's name, which the helper may use to find a local copy.
     pub name: Label<NAME_BYTES_MAX>,
+    /// Its architecture, which a helper of another release may lack. Empty without a model.
+    pub architecture: Label<NAME_BYTES_MAX>,
     /// The benchmark for the helper to run, or `None` if the owner already has a plan.
     pub sample: Option<Sample>,
 }
@@ -135,8 +121,7 @@ pub struct Offer {
     pub is_gpu: bool,
     /// Single-token throughput in weight bytes per second, or 0 without a sample.
     pub speed: u64,
-    /// The layer count of a first stage whose file the helper has already fetched.
-    pub fetched: Option<u32>,
+    pub holdings: Holdings,
 }
 
 /// Model data that a helper already has.
@@ -202,46 +187,6 @@ pub struct Stage {
     pub snapshots: u32,
     /// The size of the stage file.
     pub bytes: u64,
-}
-
-/// A [`Stage`] that starts at the first layer and has no snapshots.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StageV1 {
-    layers: u32,
-    context: u32,
-    slots: u32,
-    exact: bool,
-    bytes: u64,
-}
-
-impl From<StageV1> for Stage {
-    fn from(old: StageV1) -> Self {
-        Self {
-            span: Span::between(0, old.layers),
-            context: old.context,
-            slots: old.slots,
-            exact: old.exact,
-            snapshots: 0,
-            bytes: old.bytes,
-        }
-    }
-}
-
-impl Stage {
-    /// The frame that loads this stage, in the version 1 format if possible.
-    #[must_use]
-    pub const fn frame(self) -> ToHelper {
-        if self.span.first > 0 || self.snapshots > 0 {
-            return ToHelper::Load(self);
-        }
-        ToHelper::LoadV1(StageV1 {
-            layers: self.span.layers,
-            context: self.context,
-            slots: self.slots,
-            exact: self.exact,
-            bytes: self.bytes,
-        })
-    }
 }
 
 /// A batch of image embedding rows.
@@ -356,20 +301,5 @@ mod tests {
         });
         let rows = FromHelper::Reply(Reply::Rows(vec![0; PIECE_BYTES].into()));
         assert!(encode(&call).len().max(encode(&rows).len()) <= FRAME_BYTES_MAX);
-    }
-
-    #[test]
-    fn first_stage_uses_v1_encoding() {
-        let stage = Stage {
-            span: Span::between(0, 7),
-            context: 99,
-            slots: 4,
-            exact: true,
-            snapshots: 0,
-            bytes: 100,
-        };
-        assert_eq!(encode(&stage.frame()), [3, 7, 99, 4, 1, 100]);
-        assert!(matches!(stage.frame(), ToHelper::LoadV1(old) if Stage::from(old) == stage));
-        assert_eq!(encode(&FromHelper::NotLent(5)), [7, 5]);
     }
 }

@@ -60,7 +60,7 @@ pub(crate) fn for_user(page: &WebPage) -> Vec<Registration> {
     let mut all = vec![Transfers::registration()];
     all.extend(page.turns().registrations());
     if let Some(kept) = page.conversations().cloned() {
-        all.extend([Chats::registration(), Chats::announcement()]);
+        all.push(Chats::registration());
         all.push(Registration::driver(STORE, move || {
             let kept = Arc::clone(&kept);
             move |operation| kept.operate(operation)

@@ -84,13 +84,3 @@ pub use updater;
 pub fn id_of(signer: &driver_store::NodeSigner) -> messages::NodeId {
     kernel::Signer::node(signer)
 }
-
-/// What the engine of a device made of its models.
-#[deprecated = "use `Snapshot::files`"]
-#[must_use]
-pub fn files_of(
-    snapshot: &messages::observer::Snapshot,
-    id: messages::DeviceId,
-) -> &[messages::observer::ModelFact] {
-    snapshot.files(id)
-}

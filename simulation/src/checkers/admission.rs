@@ -14,7 +14,7 @@ use messages::peer_session::{Input as Session, Verdict};
 use messages::ports::store::{Asker, Command as Stored, Table};
 use messages::ports::stream::Command as OfStream;
 use messages::roster::Input as Roster;
-use messages::wire::latest::{Deny, JobReply};
+use messages::wire::{Deny, JobReply};
 use messages::{
     Address, Credential, Joined, Kind, Message, NetworkId, NodeId, Signature, SignedRecord,
     StreamId, TicketKey, Token, Wall, key_under, network_of,

@@ -12,7 +12,7 @@ use kernel::TraceEvent;
 use messages::observer::{Fact, Input as Observed};
 use messages::ports::transport::Command;
 use messages::roster::Input as Roster;
-use messages::wire::latest::{ControlFrame, Deny};
+use messages::wire::{ControlFrame, Deny};
 use messages::{Address, Message, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 

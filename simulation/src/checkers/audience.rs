@@ -207,8 +207,7 @@ impl Audiences {
         } else if let Finished { .. } | Failed { .. } = command
             && let Some(mut request) = self.requests.remove(&of)
         {
-            // A lost or abandoned provider may have used a helper without reporting it. Marked
-            // requests never use a split on an older release.
+            // A lost or abandoned provider may have used a helper without reporting it.
             let is_whole = matches!(
                 command,
                 Finished {

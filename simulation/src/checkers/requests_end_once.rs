@@ -179,7 +179,6 @@ const fn request_of(mail: &Mail) -> Option<RequestId> {
             | Command::Ignored { request, .. }
             | Command::Interim(request, _)
             | Command::Forwarded(request, _)
-            | Command::FollowHelpers(request)
             | Command::Delta { request, .. }
             | Command::Finished { request, .. }
             | Command::Failed { request, .. } => Some(*request),

@@ -9,7 +9,7 @@ use crate::event::NodeIndex;
 use messages::observer::{FactKey, Input as Observed};
 use messages::ports::store::{Command as Stored, Key, Table};
 use messages::ports::{control, engine, gateway, lan, stage_link, stream, transport};
-use messages::wire::latest::{Gossip, TreeMessage};
+use messages::wire::{Gossip, TreeMessage};
 use messages::{
     Address, DeviceId, Message, NetworkId, RecordKey, Signature, SignedRecord, Stamp,
     catalog_publisher, gossip_store, inference_worker, lender, peer_session, relay_signaler,
@@ -466,7 +466,6 @@ fn gateway_hears(who: Address, command: &gateway::Command) -> bool {
         | Command::Ignored { request, .. }
         | Command::Interim(request, _)
         | Command::Forwarded(request, _)
-        | Command::FollowHelpers(request)
         | Command::Delta { request, .. }
         | Command::Finished { request, .. }
         | Command::Failed { request, .. } => who == Address::Proxy(*request),

@@ -118,13 +118,13 @@ impl Ask {
         self
     }
 
-    /// Sets top-k sampling, which nodes of the first release do not support.
+    /// Sets top-k sampling.
     pub const fn top_k(mut self, tokens: u32) -> Self {
         self.top_k = tokens;
         self
     }
 
-    /// Sets the reasoning budget, which providers before version 0.5 do not support.
+    /// Sets the reasoning budget.
     pub const fn reasoning_budget(mut self, tokens: Option<u32>) -> Self {
         self.reasoning_budget = tokens;
         self
@@ -359,8 +359,7 @@ impl Gateway {
             Command::Moved { .. }
             | Command::Ignored { .. }
             | Command::Seen { .. }
-            | Command::Forwarded(..)
-            | Command::FollowHelpers(_) => {}
+            | Command::Forwarded(..) => {}
             Command::Interim(request, _) => {
                 out.tell(Address::Gateway, Message::Proxy(request, Input::Taken));
             }

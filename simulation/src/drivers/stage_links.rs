@@ -187,7 +187,6 @@ impl StageLinks {
                 link,
                 peer,
                 networks,
-                version: 3,
             };
             out.tell(Address::Transport, Message::StageHost(accepted));
         }

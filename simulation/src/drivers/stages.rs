@@ -24,7 +24,10 @@ const COMPUTER: Offer = Offer {
     room: 6 * GIB,
     is_gpu: false,
     speed: 100 * GIB,
-    fetched: None,
+    holdings: Holdings {
+        has_model: false,
+        fetched: None,
+    },
 };
 /// A stage takes about a second to fetch.
 const READ_US: Time = 50_000;
@@ -53,10 +56,8 @@ pub(crate) fn model(with: Vec<String>, layers: u32) -> Model {
             exact: false,
             snapshots: 0,
         },
-        needs_v2: false,
-        needs_announced: None,
+        architecture: String::new(),
         repo: None,
-        has_projector: false,
         plan: None,
         has_served: false,
     }
@@ -247,13 +248,11 @@ impl StageRunner {
                 let holdings = Holdings { has_model, fetched };
                 (
                     0,
-                    Outcome::Inspected(
-                        Offer {
-                            speed: 0,
-                            ..COMPUTER
-                        },
+                    Outcome::Inspected(Offer {
+                        speed: 0,
                         holdings,
-                    ),
+                        ..COMPUTER
+                    }),
                 )
             }
             Operation::Measure(..) => (MEASURE_US, Outcome::Measured(COMPUTER.speed)),

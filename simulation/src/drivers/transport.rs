@@ -22,7 +22,7 @@ use kernel::Signal;
 use messages::peer_session::{Input as Session, LinkLoss};
 use messages::ports::transport::{Command, DialError, PathInfo, Traffic};
 use messages::roster::Input as Roster;
-use messages::wire::latest::{ControlFrame, Frame, HEADER_BYTES, Header};
+use messages::wire::{ControlFrame, Frame, HEADER_BYTES, Header};
 use messages::{Address, Label, LinkId, Message, Micros, NetworkId, NodeId, StreamId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -347,7 +347,7 @@ impl Transport {
         &mut self,
         link: LinkId,
         network: NetworkId,
-        mut frame: Box<ControlFrame>,
+        frame: Box<ControlFrame>,
         ctx: &mut DriverCtx<'_>,
     ) {
         let Some(entry) = self.links.get_mut(&link) else {
@@ -360,12 +360,6 @@ impl Transport {
             return;
         };
         entry.is_admitted |= matches!(*frame, ControlFrame::Admit(()));
-        if let ControlFrame::Hello(hello) = &mut *frame {
-            let ends = [self.index, entry.peer_index].into_iter();
-            for release in ends.filter_map(|node| ctx.network.releases.get(&node)) {
-                hello.features &= release.features();
-            }
-        }
         let frame = match ctx.network.carries_frames {
             true => {
                 let len = frame.encoded_len();

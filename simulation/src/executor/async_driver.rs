@@ -4,7 +4,7 @@ use actor::Error;
 use actor::runtime::{BoxFuture, Handler, TASKS_MAX, TaskHost, Work, later};
 use kernel::{Deadline, Failure, Machine, Outbox, Signal, View, Watched};
 use messages::app::{Input, Seed, Step};
-use messages::wire::latest::actors::{Body, Envelope, Payload, Rejection};
+use messages::wire::actors::{Body, Envelope, Payload, Rejection};
 use messages::{ActorName, Address, Message, Micros, Mono, Now, exchange};
 use serde::{Deserialize, Serialize};
 use std::future::poll_fn;

@@ -4,7 +4,7 @@ use crate::event::NodeIndex;
 use crate::mesh::{ClientId, Mesh};
 use crate::network::Body;
 use kernel::scripted;
-use messages::wire::latest::{Accepted, Beacon, End, JobReply};
+use messages::wire::{Accepted, Beacon, End, JobReply};
 use messages::{Digest, EndReason, List, TokenBatch};
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use crate::mesh::Mesh;
 use bytes::Bytes;
 use ed25519_dalek::SigningKey;
 use messages::limits::{ADDRS_MAX, INTRODUCTIONS_MAX};
-use messages::wire::latest::{BATCH_RECORDS_MAX, ControlFrame, Frame, Gossip, Hello};
+use messages::wire::{BATCH_RECORDS_MAX, ControlFrame, Frame, Gossip, Hello};
 use messages::{
     Capabilities, Credential, Digest, Kind, List, NodeId, SignedRecord, Stamp, TicketKey,
 };
@@ -71,9 +71,8 @@ impl Mesh {
                 vec![introductions(capabilities, 1)]
             }
             Misdeed::OtherVersion => vec![ControlFrame::Hello(Hello {
-                version_min: u16::MAX,
-                version_max: u16::MAX,
-                features: 0,
+                version: u16::MAX,
+                flags: 0,
                 boot: 1,
             })],
             Misdeed::FalseLeave => vec![ControlFrame::Leave(false)],

@@ -8,7 +8,7 @@ use crate::mesh::Mesh;
 use bytes::Bytes;
 use ed25519_dalek::SigningKey;
 use messages::limits::NAME_BYTES_MAX;
-use messages::wire::latest::{
+use messages::wire::{
     AUTHORS_MAX, AskId, BATCH_RECORDS_MAX, ControlFrame, ENTRIES_MAX, Entry, Frame, Gossip,
     IHAVES_MAX, Introduction, PLACES_MAX, Part, RootDigests, TreeMessage,
 };

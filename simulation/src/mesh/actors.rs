@@ -5,7 +5,7 @@ use crate::builder::MeshBuilder;
 use crate::event::NodeIndex;
 use actor::runtime::{Registry, encode, state_of};
 use actor::{Actor, ActorName, Name, Registration};
-use messages::wire::latest::actors::{Body, Envelope};
+use messages::wire::actors::{Body, Envelope};
 use messages::{Address, Message, app, roster};
 use std::fmt;
 

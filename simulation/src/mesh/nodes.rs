@@ -412,7 +412,7 @@ impl Mesh {
     }
 
     /// Polls a draining node, which notifies its peers once its requests and jobs have ended or
-    /// moved. Releases without cache transfer notify them while jobs are still running.
+    /// moved.
     fn rests(&mut self, mut leaving: Leaving) {
         let (time, node) = (self.world.time, leaving.node);
         let is_same_boot = self.boot_of(node) == leaving.boot;
@@ -425,12 +425,9 @@ impl Mesh {
         // A frozen node continues draining when it resumes.
         if self.world.nodes[node].frozen.is_none() {
             let late = time >= leaving.until;
-            let release = self.world.network.releases.get(&node);
-            let is_released = release.is_some_and(|it| !it.moves_caches());
             let asks = |who: &Address| matches!(who, Address::Proxy(_));
             let is_stream = |who: &Address| matches!(who, Address::Stream(_));
             let works = |who: &Address| asks(who) || is_stream(who);
-            let needs_peers = |who: &Address| if is_released { asks(who) } else { works(who) };
             if leaving.left && (late || !self.addresses(node).iter().any(works)) {
                 if self.world.plan.apps.updates.is_restarting(node) {
                     (leaving.is_in_trial, leaving.look) = (true, time + TRIAL.0);
@@ -438,12 +435,11 @@ impl Mesh {
                 }
                 return self.close(node);
             }
-            if !is_released && self.addresses(node).iter().any(is_stream) {
+            if self.addresses(node).iter().any(is_stream) {
                 let jitter = self.world.plan.net.path.latency.jitter;
                 leaving.confirmed = time + DRAIN_POLL.0 + jitter.0;
             }
-            let is_done =
-                time >= leaving.confirmed && !self.addresses(node).iter().any(needs_peers);
+            let is_done = time >= leaving.confirmed && !self.addresses(node).iter().any(works);
             if !leaving.left && (late || is_done) {
                 self.leave_peers(node);
                 leaving.left = true;

@@ -24,7 +24,6 @@ pub(crate) use packet::{Body, OnWire, Packet, Way};
 pub use path::{Latency, PathModel, Tail};
 
 use crate::event::{Driven, NodeIndex, Time};
-use crate::releases::Release;
 use access::Access;
 use addresses::AddressPlan;
 use connection::{Connections, DIALLER, EndState};
@@ -76,8 +75,6 @@ pub(crate) struct NetworkConfig {
     pub(crate) stun: bool,
     /// The path from a node to the relay, if there is a relay.
     pub(crate) relay: Option<PathModel>,
-    /// Nodes that emulate an earlier release.
-    pub(crate) releases: BTreeMap<NodeIndex, Release>,
 }
 
 /// Counters for rare network events.
@@ -117,8 +114,6 @@ pub(crate) struct Network {
     addresses: AddressPlan,
     reflection: bool,
     relay: Option<Relay>,
-    /// Nodes that emulate an earlier release.
-    pub(crate) releases: BTreeMap<NodeIndex, Release>,
     /// Why the last dial between two nodes failed, if NATs are involved.
     obstacles: BTreeMap<(NodeIndex, NodeId), Obstacle>,
     /// Pending packet arrivals, scheduled ahead of the timers.
@@ -150,7 +145,6 @@ impl NetworkConfig {
             reflection: false,
             stun: false,
             relay: None,
-            releases: BTreeMap::new(),
         }
     }
 }
@@ -182,7 +176,6 @@ impl Network {
             addresses,
             reflection: plan.reflection,
             relay,
-            releases: plan.releases.clone(),
             obstacles: BTreeMap::new(),
             arrivals: Vec::new(),
             timers: Vec::new(),

@@ -6,7 +6,7 @@ use crate::drivers::transport::decode;
 use crate::event::NodeIndex;
 use messages::ports::transport::DialError;
 use messages::wire::cache::{self, Answer, Question};
-use messages::wire::latest::{ControlFrame, Gossip};
+use messages::wire::{ControlFrame, Gossip};
 use messages::{NetworkId, NodeId, StreamId, Token};
 use std::net::SocketAddrV4;
 

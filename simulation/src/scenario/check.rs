@@ -74,7 +74,6 @@ impl File {
             &mesh.apps,
             &mesh.turns,
             &mesh.updaters,
-            &mesh.first_release,
         ];
         let groups = groups.into_iter().chain(networks);
         let groups = groups.chain(boxes.map(|nat| &nat.before));
@@ -85,7 +84,6 @@ impl File {
         let single = single.chain(mesh.clock.iter().map(|of| of.node));
         let single = single.chain(mesh.access.iter().map(|of| of.node));
         let single = single.chain(mesh.prefill.iter().map(|of| of.node));
-        let single = single.chain(mesh.released.iter().map(|of| of.node));
         let mut all = groups.flatten().copied().chain(single);
         all.try_for_each(|node| self.node(node))
     }

@@ -611,11 +611,11 @@ const fn kind(why: &Failure) -> Option<FailureKind> {
 
 const fn refusal(why: &Refusal) -> RefusalKind {
     match why {
-        Refusal::Busy { .. } => RefusalKind::Busy,
+        Refusal::Busy { .. } | Refusal::Limited(_) => RefusalKind::Busy,
         Refusal::NoModel => RefusalKind::NoModel,
         Refusal::ContextExceeded { .. } => RefusalKind::ContextExceeded,
         Refusal::PromptMismatch => RefusalKind::PromptMismatch,
-        Refusal::Unsupported(_) => RefusalKind::Unsupported,
+        Refusal::Unsupported(_) | Refusal::NotUnderstood => RefusalKind::Unsupported,
         Refusal::NotAdmitted => RefusalKind::NotAdmitted,
         Refusal::EngineFailed(_) => RefusalKind::EngineFailed,
         Refusal::TooSlow => RefusalKind::TooSlow,

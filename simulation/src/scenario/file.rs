@@ -9,7 +9,6 @@ pub(crate) mod expectation;
 pub(crate) mod fault;
 
 use super::values::{Seeds, Span};
-use crate::releases::Release;
 use crate::{Dependence, Kind};
 use expectation::Expectation;
 use fault::{Fault, TailPart};
@@ -147,12 +146,6 @@ pub(crate) struct MeshPart {
     /// The nodes that stay down until a fault starts them.
     #[serde(default)]
     pub(crate) absent: Vec<usize>,
-    /// The nodes that emulate version 0.1.
-    #[serde(default)]
-    pub(crate) first_release: Vec<usize>,
-    /// The nodes that emulate a given release.
-    #[serde(default)]
-    pub(crate) released: Vec<ReleasedPart>,
     /// An engine's decode time per token.
     pub(crate) step: Option<Span>,
     /// The number of concurrent jobs per device. The default and maximum is 16.
@@ -223,16 +216,6 @@ pub(crate) struct MeshPart {
     pub(crate) nostr: Option<Span>,
     /// The delay between a community relay and each node. Overrides `nostr`.
     pub(crate) community: Option<Span>,
-}
-
-/// A node that emulates a released version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ReleasedPart {
-    /// The node number.
-    pub(crate) node: usize,
-    /// The release.
-    pub(crate) is: Release,
 }
 
 /// A node's prefill speed.
@@ -473,10 +456,10 @@ pub(crate) struct AskPart {
     pub(crate) tokens: Option<u32>,
     /// A stop sequence.
     pub(crate) stop: Option<String>,
-    /// Top-k sampling, which version 0.1 nodes do not support.
+    /// Top-k sampling.
     #[serde(default)]
     pub(crate) top_k: u32,
-    /// The maximum number of reasoning tokens. Earlier releases ignore this limit.
+    /// The maximum number of reasoning tokens.
     pub(crate) reasoning_budget: Option<u32>,
     /// Whether the request uses only spare capacity.
     #[serde(default)]

@@ -221,10 +221,7 @@ impl Plan {
         builder = builder
             .nodes(part.nodes)
             .engines(&part.engines)
-            .absent(&part.absent)
-            .first_release(&part.first_release);
-        let released = part.released.iter().map(|it| (it.node, it.is));
-        builder.net.releases.extend(released);
+            .absent(&part.absent);
         builder.slots = part
             .slots
             .map_or(builder.slots, |it| it.clamp(1, builder.slots));

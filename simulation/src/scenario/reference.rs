@@ -130,7 +130,6 @@ impl Run<'_> {
                 .requests
                 .iter()
                 .any(|it| it.stays_local || it.only.is_some())
-            && plan.net.releases.is_empty()
             && plan.splits.is_empty();
         let is_open = |it: &usize| may_move && rest.as_ref().is_some_and(|rest| rest.is_open(*it));
         let open = Vec::from_iter((0..mesh.world.nodes.len()).filter(is_open));

@@ -28,7 +28,7 @@ impl Measurement {
 }
 
 /// All benchmarks, cheapest first.
-pub const MEASUREMENTS: [Measurement; 25] = [
+pub const MEASUREMENTS: [Measurement; 24] = [
     short("start-10", || start(10, secs(60))),
     short("failover", failover),
     short("degree6-50", || fifty(|it| crowd(it, secs(10), secs(120)))),
@@ -56,12 +56,8 @@ pub const MEASUREMENTS: [Measurement; 25] = [
         crowd(of_six_sessions(1_000).bare(), secs(60), secs(600))
     }),
     long("change-500", || change(crowded(500).bare())),
-    // Default neighbour watermarks, with and without broadcast trees.
+    // Default neighbour watermarks.
     long("change-140", || change(default_sized(140))),
-    long("change-140-first", || {
-        let all: Vec<_> = (0..140).collect();
-        change(default_sized(140).first_release(&all))
-    }),
     long("spread-50", || fifty(|it| spread(it.bare()))),
     long("spread-500", || spread(crowded(500).bare())),
     long("spread-2000", || spread(crowded(2_000).bare())),

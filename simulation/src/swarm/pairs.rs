@@ -14,7 +14,7 @@ pub type Pair = (&'static str, &'static str);
 type IsActive = fn(&Mesh, NodeIndex) -> bool;
 
 /// Each feature, with a check for whether it is active on a node.
-const FEATURES: [(&str, IsActive); 23] = [
+const FEATURES: [(&str, IsActive); 22] = [
     ("an answer", |mesh, at| mesh.jobs(at) > 0),
     ("a long prompt", |mesh, at| {
         mesh.jobs(at) > 0 && mesh.world.plan.prefill.contains_key(&at)
@@ -66,9 +66,6 @@ const FEATURES: [(&str, IsActive); 23] = [
     }),
     ("a grant", |mesh, at| {
         !mesh.world.nodes[at].disk.access.grants.is_empty()
-    }),
-    ("a released peer", |mesh, at| {
-        mesh.world.network.releases.contains_key(&at)
     }),
     ("a relay", |mesh, at| {
         mesh.world.plan.net.relay.is_some() && mesh.world.network.is_boxed(at)

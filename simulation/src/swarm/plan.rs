@@ -4,9 +4,8 @@ use super::conversations::Conversation;
 use super::faults::{Mix, drift, skew};
 use crate::builder::section;
 use crate::event::NodeIndex;
-use crate::releases::Release;
 use crate::scenario::file::fault::Fault;
-use crate::scenario::file::{ClockPart, File, MeshPart, NatKind, NatPart, ReleasedPart};
+use crate::scenario::file::{ClockPart, File, MeshPart, NatKind, NatPart};
 use crate::scenario::values::{Span, Who};
 use crate::{Clock, Dependence, Nat, millis, secs};
 use kernel::Entropy;
@@ -213,31 +212,11 @@ impl Plan {
         if self.is_calm() {
             self.add_calm_features(&mut mesh);
         }
-        mesh.released = self.released(&mesh);
-        // A member without an updater would delay each update beyond the end of the run.
-        if mesh.released.is_empty() {
-            mesh.updaters = super::updates::Releases::nodes(self);
-        }
+        mesh.updaters = super::updates::Releases::nodes(self);
         let guards = format!("nodes recover from what seed {} drew", self.seed);
         let mut file = File::new(guards, self.seed, mesh);
         file.limit = Span(LIMIT);
         file
-    }
-
-    /// In one seed in four, some nodes speak the protocols of released versions.
-    fn released(&self, mesh: &MeshPart) -> Vec<ReleasedPart> {
-        let draw = &mut section(self.seed, "releases");
-        let share = one_of(draw, &[0, 0, 0, 500]);
-        let release = |node| {
-            let oldest = if mesh.apps.contains(&node) {
-                Release::Actors
-            } else {
-                Release::First
-            };
-            let is = one_of(draw, &Release::ALL).max(oldest);
-            of(draw, share).then_some(ReleasedPart { node, is })
-        };
-        (0..self.nodes).filter_map(release).collect()
     }
 
     /// Describes the NAT in front of a node and any nodes that share it.

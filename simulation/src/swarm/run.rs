@@ -181,7 +181,7 @@ impl Plan {
                     model: is_second.then(|| "second".to_owned()),
                     text: Some(seed),
                     within,
-                    background: seed % 7 == 0 && stage.run.mesh.world.plan.net.releases.is_empty(),
+                    background: seed % 7 == 0,
                     only: super::turns::audience(seed, (node, self.nodes)),
                     ..AskPart::new(name.clone(), node)
                 });

@@ -215,7 +215,6 @@ impl Search<'_> {
         self.try_out(|file| file.mesh.clock.clear());
         self.try_out(|file| file.mesh.nat.clear());
         while self.try_out(|file| drop(file.mesh.nat.pop())) {}
-        self.try_out(|file| file.mesh.released.clear());
         self.try_out(|file| file.mesh.relay = None);
         self.try_out(|file| file.mesh.reflection = false);
         self.try_out(|file| file.mesh.access.clear());
@@ -284,14 +283,12 @@ fn without_last(file: &mut File) {
         &mut mesh.apps,
         &mut mesh.turns,
         &mut mesh.updaters,
-        &mut mesh.first_release,
     ];
     let groups = groups.into_iter().chain(boxed).chain(&mut mesh.networks);
     for group in groups {
         group.retain(|node| *node != gone);
     }
     mesh.access.retain(|line| line.node != gone);
-    mesh.released.retain(|it| it.node != gone);
     mesh.prefill.retain(|it| it.node != gone);
     mesh.expires.retain(|it| it.node != gone);
     mesh.nat.retain(|nat| !nat.before.is_empty());

@@ -1,7 +1,6 @@
-//! Checks that the swarm covers every kind of actor, setting and release.
+//! Checks that the swarm covers every kind of actor and setting.
 
 use super::{Plan, meta, settings};
-use crate::releases::Release;
 use crate::scenario::plan::Plan as Scenario;
 use crate::scenario::run::Run;
 use crate::{Mesh, millis, secs};
@@ -138,18 +137,6 @@ fn calm_seeds_cover_every_setting() {
         }
     });
     assert_eq!(missing, BTreeSet::new());
-}
-
-#[test]
-fn calm_and_rough_seeds_cover_every_release() {
-    for is_calm in [false, true] {
-        let plans = (0..200)
-            .map(Plan::draw)
-            .filter(|it| it.is_calm() == is_calm);
-        let released = plans.flat_map(|plan| plan.file().mesh.released);
-        let drawn = BTreeSet::from_iter(released.map(|it| variant(&it.is)));
-        assert_eq!(drawn, variants::<Release>());
-    }
 }
 
 #[test]

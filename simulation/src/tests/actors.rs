@@ -300,9 +300,9 @@ fn message_flood_delays_tokens_by_at_most_one_window() {
 }
 
 #[test]
-fn sends_no_actor_traffic_to_peer_without_actor_support() {
+fn sends_no_actor_traffic_to_peer_without_actors() {
     let packets = |builder: MeshBuilder| {
-        let mut mesh = builder.nodes(3).first_release(&[2]).build();
+        let mut mesh = builder.nodes(3).build();
         mesh.count_packets(0, 1);
         mesh.count_packets(0, 2);
         mesh.run_for(secs(5));
@@ -311,7 +311,7 @@ fn sends_no_actor_traffic_to_peer_without_actor_support() {
     };
     let probe = Registration::new(PROBE, Probe::default).shared();
     let without = packets(Mesh::seed(3));
-    assert_eq!(packets(Mesh::seed(3).actor([0, 2], probe.clone())), without);
+    assert_eq!(packets(Mesh::seed(3).actor([0], probe.clone())), without);
     assert_ne!(packets(Mesh::seed(3).actor([0, 1], probe)), without);
 }
 

@@ -5,7 +5,7 @@ use super::answered;
 use crate::{Mesh, MeshBuilder, millis, secs};
 use ed25519_dalek::SigningKey;
 use messages::roster::Input;
-use messages::wire::latest::Introduction;
+use messages::wire::Introduction;
 use messages::{Capabilities, List, Message, Neighbourhood, Stamp};
 use std::net::SocketAddr;
 

@@ -254,7 +254,7 @@ fn placers_without_sessions_agree_by_their_records() {
 }
 
 const NODES: usize = 50;
-const RELEASED: [usize; 4] = [46, 47, 48, 49];
+const WITHOUT_BUDGET: [usize; 4] = [46, 47, 48, 49];
 const LATE: [usize; 4] = [42, 43, 44, 45];
 
 fn models() -> impl Iterator<Item = (Numbered, u8)> + Clone {
@@ -265,10 +265,7 @@ fn models() -> impl Iterator<Item = (Numbered, u8)> + Clone {
 fn community(seed: u64, is_checked: bool) -> (Mesh, u64) {
     let draw = &mut section(seed, "community");
     let relay = PathModel::new(Latency::new(millis(15), millis(3)));
-    let mut builder = builder(seed, NODES)
-        .relay(relay)
-        .first_release(&RELEASED)
-        .absent(&LATE);
+    let mut builder = builder(seed, NODES).relay(relay).absent(&LATE);
     for node in 1..NODES {
         builder.memory_mb.insert(
             node,
@@ -294,7 +291,7 @@ fn community(seed: u64, is_checked: bool) -> (Mesh, u64) {
     for (index, (model, count)) in models().enumerate() {
         mesh.set_own_model(
             if index < 2 {
-                RELEASED[index]
+                WITHOUT_BUDGET[index]
             } else {
                 3 * index + 2
             },

@@ -17,7 +17,7 @@ use messages::ports::{access_store, control, gateway, lan};
 use messages::roster::AdminRequest::{Choose, TicketNew};
 use messages::roster::Input as Roster;
 use messages::wire::cache::Follow;
-use messages::wire::latest::{Gossip, JobReply, TreeMessage};
+use messages::wire::{Gossip, JobReply, TreeMessage};
 use messages::{Address, Message, NodeId, QueryId, RecordClass, Refusal, RequestId};
 use messages::{
     NetworkView, access, gossip_store, lender, peer_session, splitter, stage_host, steward,

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use host::{ActorSystem, ActorSystemConfig, Driver, Port};
 use kernel::{Child, Ctx, Effect, Failure, Incarnation, Outbox, Signal, StepInput, scripted};
 use messages::router::{Input, Query};
-use messages::wire::latest::Load;
+use messages::wire::Load;
 use messages::{Address, DeviceId, List, Message, Micros, NodeId, Now, RequestId, Seed};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::sync::Mutex;

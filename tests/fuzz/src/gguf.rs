@@ -33,7 +33,7 @@ pub(crate) fn run(bytes: &[u8]) -> bool {
     if let Ok(layout) = Layout::read(&mut [Cursor::new(&file)]) {
         let _ = (
             layout.costs(),
-            layout.needs_announced(),
+            layout.architecture(),
             sample(layout.sample()),
         );
         if let Ok(stage) = layout.stage(Span::between(0, 1)) {

@@ -1,8 +1,8 @@
 //! What peers send: frames, and the values of records.
 
 use data_encoding::HEXLOWER;
-use messages::wire::latest::actors::{ActorFrame, decode_frames};
-use messages::wire::latest::{ControlFrame, Frame, Header, JobReply, JobRequest, Preface};
+use messages::wire::actors::{ActorFrame, decode_frames};
+use messages::wire::{ControlFrame, Frame, Header, JobReply, JobRequest, Preface};
 use messages::wire::{cache, files, stage};
 use messages::{Capabilities, SharedLimit, SharedPrompt, SharedUsage, ToolPermission, read_whole};
 use std::fmt::Debug;
@@ -49,7 +49,7 @@ fn frame<F: Frame + PartialEq + Debug>(bytes: &[u8]) -> bool {
 
 /// The frames that the tests of the wire format spell out.
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
-    let source = include_str!("../../../messages/src/wire/v1/tests/golden_bytes.rs");
+    let source = include_str!("../../../messages/src/wire/tests/golden_bytes.rs");
     let texts = source
         .split('"')
         .map(|it| it.replace(['\\', '\n', ' '], ""));

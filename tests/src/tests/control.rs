@@ -40,14 +40,14 @@ fn answers(node: &Node) {
 #[test]
 fn nonsense_on_the_control_socket_is_told_so_and_harms_nobody() {
     let node = scripted(&Folder::new(), "0", &[]);
-    let (own, other) = (5, 9);
+    let (own, other) = (6, 9);
     let oversize = (1_u32 << 16) + 1;
     for (bytes, part) in [
         (frame(&[own, 200]), "malformed"),
         (frame(&[own, 0, 0]), "malformed"),
         (frame(&[]), "malformed"),
         (frame(&[255; 100]), "malformed"),
-        (frame(&[other, 0]), "the command uses version 9"),
+        (frame(&[other, 0]), "another version"),
         (
             oversize.to_le_bytes().to_vec(),
             "of 65537 bytes is too long",
@@ -74,4 +74,27 @@ fn who_connects_to_the_control_socket_and_says_nothing_keeps_nobody_out() {
     // More connections than are served at once.
     let _silent = [(); 40].map(|()| connect(&node));
     answers(&node);
+}
+
+#[test]
+fn stop_has_the_same_bytes_in_every_version() {
+    let mut node = scripted(&Folder::new(), "0", &[]);
+    assert_eq!(said(&node, &frame(&[5, 6])).as_bytes(), frame(&[5, 5]));
+    assert!(node.wait());
+
+    // A node of a later version, which refuses all else in its own way.
+    let home = Folder::new();
+    let socket = std::os::unix::net::UnixListener::bind(home.path().join("control.sock")).unwrap();
+    std::thread::spawn(move || {
+        for mut stream in socket.incoming().flatten() {
+            let mut request = [0; 64];
+            let length = stream.read(&mut request).unwrap();
+            let is_stop = request[..length] == frame(&[5, 6]);
+            stream
+                .write_all(&frame(if is_stop { &[5, 5] } else { &[99, 0] }))
+                .unwrap();
+        }
+    });
+    crate::refused_with(&home, &["status"], "another version");
+    assert_eq!(crate::out(&home, &["stop"]).trim(), "stopped");
 }

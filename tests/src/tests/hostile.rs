@@ -5,7 +5,7 @@ mod provider;
 
 use crate::{CHAT, Folder, Node, chat, get, pair, post, scripted, ticket};
 use iroh::endpoint::Connection;
-use messages::wire::latest::{ControlFrame, Deny, Purpose};
+use messages::wire::{ControlFrame, Deny, Frame, Purpose};
 use messages::{Label, ModelAdvert, ModelId};
 use peer::Peer;
 use provider::{Misdeed, serve};
@@ -87,18 +87,30 @@ async fn bad_control(invitation: &str, (what, bytes): (&str, &[u8])) {
     timeout(PATIENCE, control.conn.closed()).await.expect(what);
 }
 
-/// Frames of unknown kinds are skipped, and a malformed job stream ends only itself.
+/// Frames and fields of a later release are refused or skipped, and a malformed job stream ends only
+/// itself.
 async fn unknown_kinds_and_bad_jobs(invitation: &str) {
     let peer = Peer::new(invitation).await;
     let mut control = peer.join().await;
     for number in [1_000_001, 1_000_002] {
         let unknown = [12, 0, 0, 0, 0xee, 0x7f, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1];
         control.send.write_all(&unknown).await.unwrap();
-        control.send(&ControlFrame::Ping(number)).await;
-        let pong = control
-            .hear_until(|frame| (frame == ControlFrame::Pong(number)).then_some(()))
-            .await;
-        assert_eq!(pong, Some(()), "the session lives");
+        let mut ping = ControlFrame::Ping(number).encode().unwrap();
+        ping.extend(b"\x09\x03new");
+        ping[0] += 5;
+        control.send.write_all(&ping).await.unwrap();
+        for expected in [
+            ControlFrame::NotUnderstood(0x7fee),
+            ControlFrame::Pong(number),
+        ] {
+            let heard = control.hear_until(|frame| (frame == expected).then_some(()));
+            assert_eq!(heard.await, Some(()), "{expected:?}");
+        }
+        let (mut send, mut recv) = peer.stream(&control.conn, Purpose::Job).await;
+        send.write_all(&unknown).await.unwrap();
+        let reply = timeout(PATIENCE, recv.read_to_end(64)).await.unwrap();
+        let refusal = messages::wire::JobReply::Refused(messages::wire::NOT_UNDERSTOOD);
+        assert_eq!(reply.unwrap(), refusal.encode().unwrap());
         for bytes in BAD_JOBS {
             let (mut send, mut recv) = peer.stream(&control.conn, Purpose::Job).await;
             send.write_all(bytes).await.unwrap();

@@ -4,7 +4,7 @@ use super::*;
 use crate::neighbours::Neighbour;
 use crate::sync::{ANSWER_WAIT, BatchSize};
 use messages::limits::RECORD_BYTES_MAX;
-use messages::wire::latest::{AskId, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Part, TreeMessage};
+use messages::wire::{AskId, BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Part, TreeMessage};
 
 const MINUTE: Micros = Micros::from_secs(60);
 

@@ -3,7 +3,7 @@
 use super::admin::{SECOND, prompt};
 use super::*;
 use crate::neighbours::NEW_FOR;
-use messages::wire::latest::{PAYLOAD_BYTES_MAX, TreeMessage};
+use messages::wire::{PAYLOAD_BYTES_MAX, TreeMessage};
 
 /// Converged stores in a ring with chords, each with six neighbours.
 fn network(count: u8) -> World {

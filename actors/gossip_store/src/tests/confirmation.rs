@@ -7,7 +7,7 @@ use crate::confirmed::{AuthorRejected, Confirmed};
 use crate::neighbours::Resync;
 use crate::registers::Refused;
 use crate::unknown::UNKNOWN_MAX;
-use messages::wire::latest::BATCH_RECORDS_MAX;
+use messages::wire::BATCH_RECORDS_MAX;
 
 const MINUTE: Micros = Micros::from_secs(60);
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::unknown::UnknownAuthors;
-use messages::wire::latest::{
+use messages::wire::{
     AskId, BATCH_RECORDS_MAX, ControlFrame, Entry, Frame, HEADER_BYTES, Part, batch,
 };
 use messages::{Digest, Prefix, RecordKey};

@@ -24,7 +24,7 @@ use messages::observer::Asker;
 use messages::peer_session;
 use messages::ports::control::{self, Answer};
 use messages::ports::store::{Asker as OfStore, Command, Item, Key, Table};
-use messages::wire::latest::{Gossip, RootDigests};
+use messages::wire::{Gossip, RootDigests};
 use messages::{
     Accepting, Address, Credential, Grant, Kind, Label, List, Message, Micros, Mono, NetworkId,
     NodeId, Now, QueryId, Record, RecordClass, Signature, SignedGrant, SignedRecord, Stamp,

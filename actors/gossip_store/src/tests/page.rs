@@ -4,7 +4,7 @@ use super::offers::model;
 use super::*;
 use Seen::*;
 use kernel::{Bench, Harness};
-use messages::wire::latest::{AskId, Entry, Part, TreeMessage};
+use messages::wire::{AskId, Entry, Part, TreeMessage};
 use messages::{Digest, Prefix};
 
 kernel::page_rows!(rows_of, TOLD, Input {

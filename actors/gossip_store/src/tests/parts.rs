@@ -18,7 +18,7 @@ use crate::sync::{ANSWER_WAIT, Syncs};
 use crate::unknown::{ASK_AGAIN, UnknownAuthors};
 use crate::writing::Writing;
 use messages::gossip_store::setting_row;
-use messages::wire::latest::{AskId, Part, TreeMessage};
+use messages::wire::{AskId, Part, TreeMessage};
 
 const MONO: Mono = Mono(1_000_000);
 const NOW: Now = Now {

@@ -212,14 +212,12 @@ fn drain_and_unload_ask_long_answers_to_migrate() {
         Input::Engine(Event::Unloading(scripted::model())),
     ] {
         let mut bench = Bench::ready(4, 4, 9);
-        for (n, is_new, is_long) in [(1, true, true), (2, false, true), (3, true, false)] {
-            let mut job = job(id('a', n, 1));
-            job.options.peer_moves_caches = is_new;
-            bench.ask(job, stream(n));
+        for (n, is_long) in [(1, true), (2, false)] {
+            bench.ask(job(id('a', n, 1)), stream(n));
             bench.began(id('a', n, 1));
             if is_long {
                 let told = bench.cache(Cache::Keeps(id('a', n, 1)));
-                assert_eq!(told.contains(&format!("keeps s{n}")), is_new);
+                assert!(told.contains(&format!("keeps s{n}")));
             }
         }
         check(bench.tell(input), &["waits s1"]);

@@ -205,7 +205,6 @@ fn reports_helpers_and_enforces_job_scope() {
     let only = |n, nodes: [char; 2]| {
         let mut job = job(id('a', n, 1));
         job.options.scope.computers = Some(List::truncated(nodes.map(node)));
-        job.options.peer_reads_helpers = true;
         job
     };
     check(bench.ask(only(1, ['m', 'x']), stream(1)), &["nomodel s1"]);

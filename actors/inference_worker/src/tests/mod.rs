@@ -16,7 +16,7 @@ use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::ports::stream;
 use messages::ports::transport::Command as Transport;
 use messages::request_proxy::Flow;
-use messages::wire::latest::{JobReply, Refused};
+use messages::wire::{JobReply, Refused};
 use messages::{
     Address, DeviceId, Digest, EndReason, Job, JobId, Label, List, Message, Micros, ModelAdvert,
     ModelId, Mono, NodeId, Now, Refusal, RequestId, StreamId, TokenId, catalog_publisher, observer,
@@ -97,12 +97,9 @@ impl Bench {
         self.tell(Input::Engine(event))
     }
 
-    /// Submits a job whose sink supports usage and progress reports.
+    /// Submits a job.
     pub(crate) fn job(&mut self, id: JobId, sink: Sink) -> Vec<String> {
-        let mut job = job(id);
-        job.options.peer_reads_usage = true;
-        job.options.peer_reads_progress = true;
-        self.ask(job, sink)
+        self.ask(job(id), sink)
     }
 
     /// Submits a custom job.
@@ -262,7 +259,6 @@ fn reply_line(sink: &str, reply: &JobReply) -> String {
         JobReply::Shares(_) => format!("shares {sink}"),
         JobReply::Keeps(_) => format!("keeps {sink}"),
         JobReply::Copied(copied) => format!("copied {sink} {}", copied.tokens),
-        JobReply::Limited(_) => panic!("no worker counts days"),
         JobReply::End(end) => {
             let reason = match end.reason {
                 EndReason::Stop => "stop",
@@ -276,6 +272,7 @@ fn reply_line(sink: &str, reply: &JobReply) -> String {
             Refusal::PromptMismatch => format!("mismatch {sink}"),
             Refusal::EngineFailed(_) => format!("failed {sink}"),
             Refusal::TooSlow => format!("slow {sink}"),
+            Refusal::Limited(_) | Refusal::NotUnderstood => panic!("only a transport says so"),
             Refusal::Draining => format!("draining {sink}"),
             Refusal::Unsupported(_) => format!("unsupported {sink}"),
             Refusal::ContextExceeded { .. } => format!("context {sink}"),

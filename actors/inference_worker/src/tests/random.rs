@@ -69,7 +69,6 @@ fn see(consumer: &mut Consumer, reply: &JobReply) -> bool {
             consumer.next += 1;
         }
         JobReply::End(end) => assert_eq!(end.tokens, consumer.next),
-        JobReply::Limited(_) => panic!("no worker counts days"),
         JobReply::Beacon(_)
         | JobReply::Refused(_)
         | JobReply::Reused(_)

@@ -168,38 +168,32 @@ fn pace_expires_after_ten_minutes() {
 }
 
 #[test]
-fn sends_usage_only_if_peer_supports_it() {
+fn sends_usage() {
     let one = id('a', 1, 1);
-    for reads in [false, true] {
-        let (mut bench, mut job) = (Bench::ready(4, 4, 9), resumed(one, 0));
-        job.options.peer_reads_usage = reads;
-        bench.ask(job, stream(1));
-        bench.began(one);
-        let usage = messages::Usage::default();
-        let sent = bench.engine(Event::Usage { job: one, usage });
-        assert_eq!(sent.iter().any(|it| it.starts_with("usage")), reads);
-    }
+    let (mut bench, job) = (Bench::ready(4, 4, 9), resumed(one, 0));
+    bench.ask(job, stream(1));
+    bench.began(one);
+    let usage = messages::Usage::default();
+    let sent = bench.engine(Event::Usage { job: one, usage });
+    assert!(sent.iter().any(|it| it.starts_with("usage")));
 }
 
 #[test]
-fn sends_previews_and_progress_only_if_supported() {
+fn sends_previews_and_progress() {
     let one = id('a', 1, 1);
-    for reads in [false, true] {
-        let (mut bench, mut job) = (Bench::ready(4, 4, 9), resumed(one, 0));
-        job.options.peer_reads_progress = reads;
-        bench.ask(job, stream(1));
-        bench.began(one);
-        let mut sent = Vec::new();
-        for tokens in [100, 200] {
-            sent.extend(bench.engine(Event::Progress { job: one, tokens }));
-            sent.extend(bench.engine(Event::Preview {
-                job: one,
-                text: "abc".into(),
-            }));
-        }
-        sent.extend(bench.wait(2_000));
-        let sent = only(sent, &["progress", "preview"]);
-        let numbers = Vec::from_iter(sent.iter().filter_map(|it| it.rsplit(' ').next()));
-        assert_eq!(numbers.join(" "), if reads { "0 3 200" } else { "" });
+    let (mut bench, job) = (Bench::ready(4, 4, 9), resumed(one, 0));
+    bench.ask(job, stream(1));
+    bench.began(one);
+    let mut sent = Vec::new();
+    for tokens in [100, 200] {
+        sent.extend(bench.engine(Event::Progress { job: one, tokens }));
+        sent.extend(bench.engine(Event::Preview {
+            job: one,
+            text: "abc".into(),
+        }));
     }
+    sent.extend(bench.wait(2_000));
+    let sent = only(sent, &["progress", "preview"]);
+    let numbers = Vec::from_iter(sent.iter().filter_map(|it| it.rsplit(' ').next()));
+    assert_eq!(numbers.join(" "), "0 3 200");
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use messages::NetworkId;
-use messages::wire::latest::Beacon;
+use messages::wire::Beacon;
 
 const PHASES: [&str; 7] = [
     "loading",
@@ -144,12 +144,10 @@ fn enter(phase: &str, sink: Sink) -> Bench {
 const NETWORK: NetworkId = NetworkId([1; 32]);
 
 fn subject_job(sink: Sink) -> Input {
-    let mut job = Job {
+    let job = Job {
         expect: Some(Digest([7; 32])),
         ..job(SUBJECT)
     };
-    job.options.peer_reads_usage = true;
-    job.options.peer_reads_progress = true;
     Input::Job {
         network: None,
         sink,

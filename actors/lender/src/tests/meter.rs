@@ -5,8 +5,8 @@ use kernel::scripted;
 use lending::{Denial, Meter, Used};
 use messages::lender::Input;
 use messages::wire::cache::Follow;
-use messages::wire::latest::{Accepted, End, JobReply, Progress, Reused, UsageReport};
 use messages::wire::prefill::Assignment;
+use messages::wire::{Accepted, End, JobReply, Progress, Reused, UsageReport};
 use messages::{
     Compute, Digest, EndReason, JobId, List, Micros, NodeId, RequestId, StreamId, Token, TokenBatch,
 };
@@ -66,13 +66,13 @@ fn reports_tokens_in_batches_exactly_once() {
 #[test]
 fn pause_rejects_queued_job_and_migrates_running_job() {
     let mut meter = meter();
-    assert_eq!(meter.refuse_if_held(&ACCEPTED, false), []);
+    assert_eq!(meter.refuse_if_held(&ACCEPTED, false), None);
     let refusal = meter.refuse_if_held(&ACCEPTED, true);
-    assert!(matches!(refusal[..], [JobReply::Refused(_)]));
+    assert!(matches!(refusal, Some(JobReply::Refused(_))));
 
     meter.follow(NOON, &ACCEPTED, false);
-    assert_eq!(meter.refuse_if_held(&token(0), true), []);
-    assert_eq!(meter.refuse(Denial::Paused), []);
+    assert_eq!(meter.refuse_if_held(&token(0), true), None);
+    assert_eq!(meter.refuse(Denial::Paused), None);
     let asks = [0, 999, 1_000].map(|millis| {
         let metered = meter.follow(NOON + Micros::from_millis(millis), &token(0), true);
         metered.request_to_move.is_some()
@@ -140,7 +140,7 @@ fn standby_is_not_charged_and_ends_on_pause() {
     let report = meter.follow(NOON, &ACCEPTED, false).report;
     assert!(matches!(report, Some(Input::Close(_))), "{report:?}");
     let refusal = meter.refuse_if_held(&ACCEPTED, true);
-    assert!(matches!(refusal[..], [JobReply::Refused(_)]));
+    assert!(matches!(refusal, Some(JobReply::Refused(_))));
     assert_eq!(meter.finish(), None);
 }
 

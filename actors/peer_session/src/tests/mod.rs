@@ -21,14 +21,12 @@ use messages::ports::{stream, transport};
 use messages::request_proxy::NotOpened;
 use messages::router::Contact::{self, Fresh, Quiet, Silent};
 use messages::wire::cache::{Permit, Source};
-use messages::wire::latest::{
-    ControlFrame, Deny, Gossip, Hello, Introduction, Load, SpareCapacity,
-};
+use messages::wire::{ControlFrame, Deny, Gossip, Hello, Introduction, Load, SpareCapacity};
 use messages::{
     Accepting, Address, Capabilities, Credential, DeviceId, Digest, Job, JobId, Kind, Label,
-    LinkId, List, Message, ModelAdvert, ModelId, NetworkId, NodeId, Options, Record, RecordClass,
-    RequestId, Signature, SignedRecord, Stamp, StreamId, Text, gossip_store, inference_worker,
-    observer, request_proxy, roster, router,
+    LinkId, List, Message, ModelAdvert, ModelId, NetworkId, NodeId, Record, RecordClass, RequestId,
+    Signature, SignedRecord, Stamp, StreamId, gossip_store, inference_worker, observer,
+    request_proxy, roster, router,
 };
 use seen::Seen::{self, *};
 use seen::ending;
@@ -207,14 +205,17 @@ fn proof() -> Input {
 const ADMIT: Input = Input::Verdict(Verdict::Admit { until: None });
 
 fn hello(answers: bool, boot: u64) -> ControlFrame {
-    hello_with(1, if answers { Hello::ANSWER } else { 0 }, boot)
+    hello_with(
+        messages::wire::VERSION,
+        if answers { Hello::ANSWER } else { 0 },
+        boot,
+    )
 }
 
-fn hello_with(version: u16, features: u64, boot: u64) -> ControlFrame {
+fn hello_with(version: u16, flags: u64, boot: u64) -> ControlFrame {
     ControlFrame::Hello(Hello {
-        version_min: version,
-        version_max: version,
-        features,
+        version,
+        flags,
         boot,
     })
 }

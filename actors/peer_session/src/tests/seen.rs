@@ -24,6 +24,7 @@ pub(super) enum Seen {
     SendRenew,
     RosterRenewed,
     SendPermit,
+    SendNotUnderstood,
     WorkerPermit,
     CloseLink,
     OpenStream,
@@ -110,7 +111,7 @@ impl Seen {
 
     fn sending(frame: &ControlFrame) -> Self {
         match frame {
-            ControlFrame::Hello(hello) if hello.features & Hello::ANSWER != 0 => SendAnswer,
+            ControlFrame::Hello(hello) if hello.flags & Hello::ANSWER != 0 => SendAnswer,
             ControlFrame::Hello(_) => SendGreeting,
             ControlFrame::Proof(_) => SendProof,
             ControlFrame::Admit(()) => SendAdmit,
@@ -127,6 +128,8 @@ impl Seen {
             ControlFrame::Wake(_) => SendWake,
             ControlFrame::Renew(_) => SendRenew,
             ControlFrame::Permit(_) | ControlFrame::Link(_) => SendPermit,
+            ControlFrame::NotUnderstood(_) => SendNotUnderstood,
+            ControlFrame::Unknown(_) => panic!("no session sends this"),
         }
     }
 }

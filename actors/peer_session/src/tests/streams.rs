@@ -1,8 +1,8 @@
 //! Admission and limits of job streams.
 
 use super::*;
+use messages::Refusal;
 use messages::limits::JOBS_PER_PEER_MAX;
-use messages::{Constraint, Refusal};
 
 fn refusal(bench: &mut Fixture, input: Input) -> Option<Refusal> {
     bench.tell(input);
@@ -21,47 +21,6 @@ fn not_opened(bench: &mut Fixture, input: Input) -> Option<NotOpened> {
         Message::Proxy(_, request_proxy::Input::NotOpened { why, .. }) => why.clone()
     );
     not_opened.next()
-}
-
-/// The options that are sent to the peer, or the reason why the job is not sent.
-fn sent(bench: &mut Fixture, options: &Options) -> Result<Options, NotOpened> {
-    let (request, mut job) = (request(1), job(ME, 1));
-    job.options = options.clone();
-    if let Some(why) = not_opened(bench, Input::Open { request, job }) {
-        return Err(why);
-    }
-    let mut sent = kernel::told!(
-        &bench.did,
-        Message::Transport(transport::Command::Open { job, .. }) => job.options.clone()
-    );
-    Ok(sent.next().unwrap())
-}
-
-#[test]
-fn sends_no_options_to_first_release_peer() {
-    let told = Options {
-        form: Constraint::Calls {
-            tools: Text::from("[]"),
-            required: true,
-            several: false,
-        },
-        ..Options::default()
-    };
-    let needed = Options {
-        top_k: 5,
-        ..told.clone()
-    };
-    let mut older = Fixture::in_phase(Phase::Active);
-    assert_eq!(sent(&mut older, &told), Ok(Options::default()));
-    assert_eq!(sent(&mut older, &needed), Err(NotOpened::Outdated));
-    let mut bench = Fixture::in_phase(Phase::Greeting);
-    let hello = hello_with(1, Hello::OPTIONS | Hello::ANSWER, 1);
-    bench.hear(hello);
-    bench.tell(proof());
-    bench.tell(ADMIT);
-    bench.hear(ControlFrame::Admit(()));
-    assert_eq!(sent(&mut bench, &told), Ok(told));
-    assert_eq!(sent(&mut bench, &needed), Ok(needed));
 }
 
 #[test]

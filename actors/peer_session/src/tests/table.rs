@@ -35,6 +35,9 @@ kernel::page_rows!(rows_of, TOLD, Input {
         "Permit of peer",
     ],
     Input::Frame { frame: ControlFrame::Leave(_), .. } => ["Leave(false)", "Leave(true)"],
+    Input::Frame { frame: ControlFrame::Unknown(_) | ControlFrame::NotUnderstood(_), .. } => [
+        "unknown frame",
+    ],
     Input::BadFrame { .. } => ["BadFrame"],
     Input::Path { .. } => ["Path"],
     Input::Inbound { .. } => ["Inbound"],
@@ -51,7 +54,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Load(_) => ["Load"],
     Input::Room(_) => ["Room"],
     Input::Wake(_) => ["Wake"],
-    Input::Permit(_) | Input::Helper(_) => ["Permit, old peer"],
+    Input::Permit(_) | Input::Helper(_) => ["Permit"],
     Input::Serves(..) => ["Serves"],
     Input::Offers(_) => ["Offers"],
     Input::Cut(_) => ["Cut"],
@@ -190,7 +193,7 @@ fn handshake_rows() -> Vec<Row> {
         &[RosterActive, StoreActive, SendPing, RouterPeer(Fresh)],
     );
     let denied = ends(&Ended::DeniedByPeer(Deny::Revoked));
-    let version = ends(&Ended::DeniedHere(Deny::Version));
+    let version = ends(&Ended::DeniedHere(Deny::SenderOutdated));
     let (duplicate, warned) = (
         ControlFrame::Duplicate(()),
         until_closing(&[RosterDuplicate]),
@@ -257,7 +260,12 @@ fn member_rows() -> Vec<Row> {
             Permit(permit()),
             if_active(&[WorkerPermit]),
         ),
-        tell("Permit, old peer", Input::Permit(permit()), nothing()),
+        tell("Permit", Input::Permit(permit()), if_active(&[SendPermit])),
+        hear(
+            "unknown frame",
+            ControlFrame::Unknown(99),
+            if_active(&[SendNotUnderstood]),
+        ),
         hear("Leave(false)", Leave(false), if_active(&[stale])),
         hear("Leave(true)", Leave(true), left),
         tell(

@@ -2,7 +2,7 @@
 
 use super::*;
 use gossip_store::Input as Records;
-use messages::wire::latest::RootDigests;
+use messages::wire::RootDigests;
 
 fn root_digests(n: u8) -> Box<Gossip> {
     let (public, opt_in) = (Digest([n; 32]), None);

@@ -1,18 +1,9 @@
 //! Cache handling. End-to-end cache transfers are covered by simulator scenarios.
 
 use super::*;
-use messages::JobLevel;
 use messages::request_proxy::FOLLOWERS_FROM;
-use messages::wire::latest::Keeps;
+use messages::wire::Keeps;
 use messages::{ChatMessage, Role};
-
-fn modern(via: Via) -> Choice {
-    let level = JobLevel::Caches;
-    Choice {
-        level,
-        ..choice(via)
-    }
-}
 
 /// A request whose provider has announced a cache.
 fn keeping(seed: Seed) -> Rig {
@@ -47,7 +38,7 @@ fn excludes_follower_after_refusal() {
     let mut rig = keeping(seed());
     rig.stream_tokens(0..3);
     rig.waits();
-    rig.routed(Ok(modern(peer(2))));
+    rig.routed(Ok(choice(peer(2))));
     assert!(rig.job().options.transfer.source.is_some());
     let (attempt, why) = (FOLLOWERS_FROM, Refusal::Draining);
     rig.reply(JobReply::Refused(Refused { attempt, why }));
@@ -60,7 +51,7 @@ fn excludes_follower_after_refusal() {
 fn transferred_prefill_is_not_reported_as_cached() {
     let mut rig = keeping(seed());
     rig.refused(Refusal::Draining);
-    rig.routed(Ok(modern(peer(2))));
+    rig.routed(Ok(choice(peer(2))));
     assert!(rig.job().options.transfer.source.is_some());
     rig.accept();
     rig.reused(1);
@@ -73,9 +64,9 @@ fn reports_follower_helpers_to_client() {
     let mut rig = keeping(seed());
     rig.stream_tokens(0..3);
     rig.waits();
-    rig.routed(Ok(modern(peer(2))));
+    rig.routed(Ok(choice(peer(2))));
     let helper = messages::NodeId([9; 32]);
-    rig.reply(JobReply::Helpers(messages::wire::latest::Helpers {
+    rig.reply(JobReply::Helpers(messages::wire::Helpers {
         attempt: FOLLOWERS_FROM,
         nodes: messages::List::truncated([helper]),
     }));

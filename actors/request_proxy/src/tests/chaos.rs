@@ -5,7 +5,7 @@ use super::{LOCAL, Rig, choice, peer, seed};
 use kernel::{Effect, Entropy, scripted};
 use messages::request_proxy::{Flow, Input, NotOpened, Seed};
 use messages::router::{NoRoute, Via};
-use messages::wire::latest::{Beacon, End, JobReply};
+use messages::wire::{Beacon, End, JobReply};
 use messages::{Address, DeviceId, EndReason, Label, List, Micros, Refusal, StreamId, TokenBatch};
 
 /// The answer's length in tokens.
@@ -80,7 +80,7 @@ fn step(rig: &mut Rig, entropy: &mut Entropy) {
             let why = match entropy.below(5) {
                 0 | 1 => NotOpened::Refused(refusal(entropy)),
                 2 | 3 => NotOpened::Unanswered,
-                _ => either(entropy, NotOpened::Outdated, NotOpened::Full),
+                _ => NotOpened::Full,
             };
             rig.tell(Input::NotOpened { attempt, why })
         }

@@ -23,7 +23,7 @@ use messages::ports::{gateway, stream};
 use messages::preset::{Given, Preset};
 use messages::request_proxy::{Failure, Flow, GaveUp, Input, Seed};
 use messages::router::{Because, Choice, Input as ToRouter, NoRoute, Outcome, Query, Via, Why};
-use messages::wire::latest::{
+use messages::wire::{
     Accepted, Beacon, End, JobReply, Preview, Progress, Refused, Reused, UsageReport, Waits,
 };
 use messages::{
@@ -79,7 +79,6 @@ pub(super) fn seed() -> Seed {
 
 pub(super) fn choice(via: Via) -> Choice {
     Choice {
-        level: messages::JobLevel::Controls,
         preset: Preset::default(),
         via,
         advert: scripted::advert(),
@@ -339,9 +338,8 @@ impl Rig {
     }
 
     pub(super) fn limit_reached(&mut self) -> Vec<Effect> {
-        let (attempt, limit) = (self.attempt(), daily_limit());
-        let limited = messages::wire::latest::Limited { attempt, limit };
-        self.reply(JobReply::Limited(limited))
+        let (attempt, why) = (self.attempt(), Refusal::Limited(daily_limit()));
+        self.reply(JobReply::Refused(Refused { attempt, why }))
     }
 
     pub(super) fn reply(&mut self, reply: JobReply) -> Vec<Effect> {
@@ -460,7 +458,6 @@ impl Rig {
             gateway::Command::Ignored { names, .. } => self.ignored.push(names.to_string()),
             gateway::Command::Moved { .. } => assert!(self.begun, "it moves and has not begun"),
             gateway::Command::Seen { nodes, .. } => self.seen.extend(nodes),
-            gateway::Command::FollowHelpers(_) => {}
             gateway::Command::Interim(_, interim) => {
                 assert!(self.begun, "news before the response began");
                 self.interims.push(interim.clone());
@@ -525,11 +522,9 @@ fn name_of_message(message: &Message) -> Option<&'static str> {
     match message {
         Message::Router(ToRouter::Route(_)) => Some("route"),
         Message::Router(_)
-        | Message::Gateway(
-            gateway::Command::Ignored { .. }
-            | gateway::Command::Seen { .. }
-            | gateway::Command::FollowHelpers(_),
-        ) => None,
+        | Message::Gateway(gateway::Command::Ignored { .. } | gateway::Command::Seen { .. }) => {
+            None
+        }
         Message::Worker(_, ToWorker::Job { .. }) | Message::Session(..) => Some("ask"),
         Message::Worker(_, ToWorker::Cancel { .. })
         | Message::Stream(_, stream::Command::Cancel) => Some("cancel"),

@@ -5,7 +5,7 @@ use kernel::{Effect, ReturnReason, Signal};
 use messages::ports::{gateway::Command, stream};
 use messages::request_proxy::{Failure, Flow, Input, NotOpened, Seed};
 use messages::router::{Input as ToRouter, Loss, NoRoute, Outcome, Via};
-use messages::wire::latest::{Beacon, JobReply};
+use messages::wire::{Beacon, JobReply};
 use messages::{
     Address, DeviceId, EndReason, Label, List, Message, Refusal, StreamId, Text,
     inference_worker::{Input as ToWorker, Sink},
@@ -30,9 +30,8 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     // The simulator's tests cover these with helpers.
     Input::Reply(JobReply::Shares(_)) | Input::Helpers { .. } => ["Keeps"],
     Input::Reply(JobReply::Waits(_)) => ["Waits"],
-    Input::Reply(JobReply::Limited(_)) => ["Limited"],
     Input::Reply(JobReply::End(_)) => ["End"],
-    Input::Reply(JobReply::Refused(_)) => ["Refused", "no context"],
+    Input::Reply(JobReply::Refused(_)) => ["Refused", "no context", "Limited"],
     Input::StreamEnded { .. } => ["StreamEnded"],
     Input::Sending { .. } => ["Sending"],
     Input::Silent { .. } => ["Silent"],
@@ -120,10 +119,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         "Preview" => rig.preview(0, "{"),
         "Keeps" => {
             let device = DeviceId(0);
-            rig.reply(JobReply::Keeps(messages::wire::latest::Keeps {
-                attempt,
-                device,
-            }))
+            rig.reply(JobReply::Keeps(messages::wire::Keeps { attempt, device }))
         }
         "Waits" => rig.waits(),
         "Limited" => rig.limit_reached(),

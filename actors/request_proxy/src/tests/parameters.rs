@@ -5,7 +5,7 @@ use crate::text::Pipeline;
 use messages::preset::{Parameter, Preset};
 use messages::request_proxy::Seed;
 use messages::router::Choice;
-use messages::{ChatMessage, JobLevel, Label, List, Output, Prompt, Role};
+use messages::{ChatMessage, Label, List, Output, Prompt, Role};
 
 fn chat(stop: &str) -> Seed {
     let (role, content) = (Role::User, "Hi".into());
@@ -98,59 +98,26 @@ fn resolves_defaults_once_for_all_providers() {
 }
 
 #[test]
-fn reports_parameters_ignored_by_older_provider() {
-    let mut seed = seed();
-    seed.options.controls.reasoning_budget = Some(9);
-    let mut rig = Rig::new(seed);
-    let query = rig.query.as_ref().unwrap();
-    assert_eq!(
-        (query.level, query.preferred_level),
-        (JobLevel::Plain, JobLevel::Controls)
-    );
-    rig.accepted(peer(1));
-    rig.stream_tokens(0..3);
-    rig.stream_ended();
-    assert!(rig.ignored.is_empty());
-    rig.routed(Ok(Choice {
-        level: JobLevel::Tasks,
-        ..choice(peer(2))
-    }));
-    rig.opened(2);
-    rig.accept();
-    assert_eq!(rig.ignored, ["budget_tokens"]);
-}
-
-#[test]
-fn deferred_tools_prompt_is_stable_across_versions() {
-    let mut preset = Preset::default();
-    preset.of_file.set(Parameter::TopK, 20.0);
-    for levels in [
-        [JobLevel::Plain, JobLevel::Controls],
-        [JobLevel::Controls, JobLevel::Plain],
-    ] {
+fn upstream_server_is_told_all_tools_and_the_client_what_it_may_ignore() {
+    for is_upstream in [false, true] {
         let (role, content) = (Role::System, messages::tools::TOOLS_CLOSE.into());
         let mut seed = seed();
         seed.prompt = Prompt::Chat(List::truncated([ChatMessage { role, content }]));
         seed.options.controls.deferred_tools = "lamp\n".into();
-        let mut rig = Rig::new(seed);
-        for (at, level) in (1..).zip(levels) {
-            let (preset, via) = (preset.clone(), peer(at as u8));
-            rig.routed(Ok(Choice {
-                level,
-                preset,
-                ..choice(via)
-            }));
-            assert_eq!(rig.job().options.are_needed(), level == JobLevel::Controls);
-            rig.opened(at);
-            rig.accept();
-            rig.stream_tokens(at - 1..at);
-            rig.stream_ended();
-        }
-        let [first, second] = [0, 1].map(|at| &rig.jobs[at].1.prompt);
-        assert_eq!(first, second);
+        seed.options.controls.reasoning_budget = Some(9);
+        let (mut rig, mut chosen) = (Rig::new(seed), choice(peer(1)));
+        assert!(rig.query.as_ref().unwrap().has_controls);
+        chosen.advert.compute.resumable = !is_upstream;
+        rig.routed(Ok(chosen));
+        rig.opened(1);
+        rig.accept();
         assert_eq!(
-            first.texts()[0].0.starts_with(b"lamp"),
-            levels[0] == JobLevel::Plain
+            rig.job().prompt.texts()[0].0.starts_with(b"lamp"),
+            is_upstream
+        );
+        assert_eq!(
+            rig.ignored,
+            Vec::from_iter(is_upstream.then_some("budget_tokens"))
         );
     }
 }

@@ -65,7 +65,7 @@ fn stalled() -> Rig {
 }
 
 fn first_reads(rig: &mut Rig, tokens: u32) {
-    let progress = messages::wire::latest::Progress { attempt: 1, tokens };
+    let progress = messages::wire::Progress { attempt: 1, tokens };
     rig.reply(JobReply::Progress(progress));
 }
 

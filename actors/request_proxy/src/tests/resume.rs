@@ -6,7 +6,7 @@ use kernel::{Effect, scripted};
 use messages::ports::gateway::Resumption;
 use messages::request_proxy::{GaveUp, Input, Seed};
 use messages::router::{Loss, Outcome};
-use messages::wire::latest::{Accepted, JobReply};
+use messages::wire::{Accepted, JobReply};
 use messages::{
     Address, Compute, DeviceId, Digest, EndReason, Label, Refusal, TokenBatch, TraceContext, Usage,
 };

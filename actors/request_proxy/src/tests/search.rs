@@ -247,14 +247,12 @@ fn unservable_request_fails_immediately() {
 
 #[test]
 fn reports_when_only_outdated_nodes_have_model() {
-    let mut asked = seed();
-    asked.options.top_k = 5;
-    let mut rig = Rig::new(asked);
-    assert_eq!(
-        rig.query.as_ref().unwrap().level,
-        messages::JobLevel::Options
-    );
-    rig.routed(Err(NoRoute::Outdated));
+    let mut rig = Rig::new(seed());
+    rig.routed(Ok(choice(peer(1))));
+    rig.opened(1);
+    let reply = messages::wire::JobReply::Refused(messages::wire::NOT_UNDERSTOOD);
+    rig.reply(reply.of_attempt(1).unwrap());
+    rig.routed(Err(NoRoute::NoneLeft));
     let Some(Err(Failure::Unsupported(why))) = &rig.ended else {
         panic!("{:?}", rig.ended)
     };

@@ -4,7 +4,7 @@ use super::{Closed, Decision, Link};
 use kernel::Exit;
 use messages::limits::HANDSHAKES_MAX;
 use messages::peer_session::{Ended, LinkLoss};
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{Credential, Micros, Mono, NodeId, TicketKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

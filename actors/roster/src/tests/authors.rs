@@ -4,7 +4,7 @@ use super::durable::rows;
 use super::*;
 use crate::eviction::BY_TICKET_MAX;
 use gossip_store::Input as Records;
-use messages::wire::latest::Gossip;
+use messages::wire::Gossip;
 
 pub(super) const STORE: fn() -> Address = || Address::GossipStore(network());
 

@@ -350,7 +350,20 @@ fn reports_disconnect_reason_before_next_dial() {
     use Ended::{DeniedByPeer, DeniedHere, Left};
     for (why, expected) in [
         (LOST, Some(DialError::TimedOut)),
-        (DeniedByPeer(Deny::Version), Some(Denied(Deny::Version))),
+        (DeniedByPeer(Deny::Full), Some(Denied(Deny::Full))),
+        (
+            DeniedByPeer(Deny::SenderOutdated),
+            Some(DialError::PeerOutdated),
+        ),
+        (
+            DeniedHere(Deny::ReceiverOutdated),
+            Some(DialError::PeerOutdated),
+        ),
+        (
+            DeniedByPeer(Deny::ReceiverOutdated),
+            Some(DialError::PeerNewer),
+        ),
+        (DeniedHere(Deny::SenderOutdated), Some(DialError::PeerNewer)),
         (DeniedHere(Deny::Full), Some(NotAdmitted(Deny::Full))),
         // Both nodes remain members.
         (DeniedByPeer(Deny::Enough), None),

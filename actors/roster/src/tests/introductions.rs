@@ -2,7 +2,7 @@
 
 use super::*;
 use messages::limits::{CONTROL_FRAME_BYTES_MAX, INTRODUCTIONS_MAX};
-use messages::wire::latest::{ControlFrame, Frame};
+use messages::wire::{ControlFrame, Frame};
 
 #[test]
 fn forwards_new_record_once_except_to_sender_and_author() {

@@ -34,7 +34,7 @@ use messages::peer_session::{self, Ended, LinkLoss, Verdict};
 use messages::ports::transport::DialError;
 use messages::ports::{control, store, transport};
 use messages::roster::{AdminRequest, Contact, Input, Seed};
-use messages::wire::latest::{Deny, Introduction, Load};
+use messages::wire::{Deny, Introduction, Load};
 use messages::{
     Accepting, Address, Capabilities, Credential, DeviceId, Grant, Kind, Label, LinkId, List,
     Message, ModelAdvert, ModelId, Neighbourhood, NetworkId, NodeId, NostrKey, QueryId, Record,

@@ -9,7 +9,7 @@ use messages::request_proxy::Input as Told;
 use messages::router::{
     Because, Input, Loss, NoRoute, NodeFilter, Outcome, PeerState, Query, Turn, Via, WhyNot,
 };
-use messages::wire::latest::{Load, ROOM_MAX};
+use messages::wire::{Load, ROOM_MAX};
 use messages::{
     Accepting, Compute, Label, Lineage, List, Message, Micros, ModelAdvert, ModelId, NetworkId,
     NodeId, Pace, peer_session, roster,
@@ -200,26 +200,6 @@ fn skips_non_resumable_and_short_context_providers() {
         };
         assert_eq!(rig.route(asked).map(|choice| choice.via), expected);
     }
-}
-
-#[test]
-fn requires_provider_with_sufficient_job_level() {
-    let older = || PeerState {
-        level: messages::JobLevel::Options,
-        ..peer(1, &m())
-    };
-    let asks = || Query {
-        level: messages::JobLevel::Tasks,
-        ..query(1, "m")
-    };
-    let mut rig = knowing([older()]);
-    assert_eq!(rig.route(asks()).unwrap_err(), NoRoute::Outdated);
-    assert_eq!(rig.route(query(2, "m")).unwrap().via, peer_via(1));
-    let mut rig = knowing([older(), busy(2, load(3, 0))]);
-    assert_eq!(rig.route(asks()).unwrap().via, peer_via(2));
-    // The silent peer may come back.
-    let mut rig = knowing([older(), silent(peer(2, &m()))]);
-    assert_eq!(rig.route(asks()).unwrap_err(), NoRoute::NoneLeft);
 }
 
 #[test]
@@ -980,23 +960,17 @@ fn does_not_return_to_provider_after_cache_miss() {
 
 #[test]
 fn provider_dropping_parameters_is_last_resort() {
-    let level = messages::JobLevel::Controls;
-    let new = PeerState {
-        level,
-        ..busy(2, load(3, 0))
-    };
-    let mut rig = knowing([peer(1, &m()), new]);
+    let mut upstream = m();
+    upstream[0].compute.resumable = false;
+    let mut rig = knowing([peer(1, &upstream), busy(2, load(3, 0))]);
     let with_controls = |n| Query {
-        preferred_level: level,
+        has_controls: true,
         ..query(n, "m")
     };
     assert_eq!(rig.route(with_controls(1)).unwrap().via, peer_via(2));
     assert_eq!(rig.route(query(2, "m")).unwrap().via, peer_via(1));
     let last = rig.route(without([2], with_controls(3))).unwrap();
-    assert_eq!(
-        (last.via, last.level),
-        (peer_via(1), messages::JobLevel::Tasks)
-    );
+    assert_eq!(last.via, peer_via(1));
 }
 
 #[test]
@@ -1006,11 +980,7 @@ fn named_preset_applies_on_any_provider() {
     preset.system = "Arr.".into();
     let mut pirate = advert("pirate", 1, "a");
     pirate.details.preset = preset.clone().into();
-    let new = PeerState {
-        level: messages::JobLevel::Controls,
-        ..peer(1, &[pirate])
-    };
-    let mut rig = knowing([new, peer(2, &m())]);
+    let mut rig = knowing([peer(1, &[pirate]), peer(2, &m())]);
     let elsewhere = rig
         .route(without([1], pinned(1, query(1, "pirate"))))
         .unwrap();
@@ -1035,17 +1005,7 @@ fn audience_restricts_providers_and_helpers() {
     };
     let mut split = m();
     split[0].details.split.helpers = List::truncated([node(3)]);
-    let mut released = knowing([peer(2, &split)]);
-    released.at(60_000);
-    assert_eq!(released.route(only(&[2, 3])), Err(NoRoute::Unwanted));
-    let level = messages::JobLevel::Scopes;
-    let mut rig = knowing([
-        peer(1, &m()),
-        PeerState {
-            level,
-            ..peer(2, &split)
-        },
-    ]);
+    let mut rig = knowing([peer(1, &m()), peer(2, &split)]);
     check(&mut rig, only(&[2, 3]), peer_via(2), "the only provider");
     check(&mut rig, only(&[1, 2]), peer_via(1), "the only provider");
     rig.at(60_000);

@@ -2,7 +2,7 @@
 
 use super::*;
 use messages::shared_prefill::{HelperSearch, NoHelper, SharedPrefill};
-use messages::{Audience, JobLevel, Pace};
+use messages::{Audience, Pace};
 use std::ops::Range;
 
 /// An idle peer on a wired network, with its prefill time per token in microseconds.
@@ -14,7 +14,6 @@ fn wired(n: u8, prompt: u32) -> PeerState {
         other,
     };
     PeerState {
-        level: JobLevel::Prefill,
         paces: List::truncated([(m()[0].model, pace)]),
         rtt: Micros(500),
         ..peer(n, &m())
@@ -34,7 +33,6 @@ fn pool(paces: &[u32]) -> Rig {
 fn search(unread: Range<u32>) -> Query {
     Query {
         pinned: Some(m()[0].model),
-        level: JobLevel::Prefill,
         helpers: Some(HelperSearch {
             provider: peer_via(1),
             unread,
@@ -105,11 +103,10 @@ fn only_own_computers_help_by_default() {
 }
 
 #[test]
-fn helper_must_be_idle_current_and_in_audience() {
+fn helper_must_be_idle_and_in_audience() {
     let long = || search(0..12_000);
     for change in [
         (|it| it.load = load(1, 0)) as fn(&mut PeerState),
-        |it| it.level = JobLevel::Scopes,
         |it| it.contact = Contact::Silent,
         |it| it.network = NetworkId([8; 32]),
     ] {

@@ -13,7 +13,7 @@ use messages::observer::{Fact, FactKey, Input as Observed};
 use messages::ports::gateway::Command;
 use messages::request_proxy::Input as Told;
 use messages::router::{Choice, Contact, Input, Loss, NoRoute, Outcome, PeerState, Query, Via};
-use messages::wire::latest::{Load, SpareCapacity};
+use messages::wire::{Load, SpareCapacity};
 use messages::{
     Accepting, Address, Compute, DeviceId, Digest, Label, List, Message, Micros, ModelAdvert,
     ModelId, Mono, NetworkId, NodeId, Now, RequestId, peer_session, roster,
@@ -67,7 +67,6 @@ pub(super) fn peer(n: u8, models: &[ModelAdvert]) -> PeerState {
         withheld: Vec::new(),
         paces: List::new(),
         accepting: Accepting::Available,
-        level: messages::JobLevel::Tasks,
         load: load(0, 0),
         in_flight: 0,
         rtt: Micros::from_millis(10),

@@ -86,7 +86,7 @@ impl Search {
         for peer in peers {
             let mut terms = peer.terms();
             if self.lacking.contains(&peer.who.node) {
-                (terms.holdings.iter_mut()).for_each(|it| it.has_model = false);
+                terms.offer.holdings.has_model = false;
             }
             if self.model.plan.is_some() {
                 (terms.offer.speed, terms.trip) = (ASSUMED_SPEED, Micros::ZERO);
@@ -100,12 +100,10 @@ impl Search {
     fn plan(&mut self, out: &mut Vec<Effect>) {
         let (planner, offers) = (Planner(&self.model.costs), self.offers(Peer::is_spare));
         let planned = planner.plan(self.model.requirements, self.own, &offers.terms);
-        let (mut plan, shares) = match planned {
+        let (plan, shares) = match planned {
             Ok(planned) => planned,
             Err(shortage) => return self.note_shortage(&offers, shortage),
         };
-        let is_v2 = |share: &Share| offers.terms[share.helper].holdings.is_some();
-        plan.sees = self.model.has_projector && shares.iter().all(is_v2);
         out.push(Effect::Planned(Planned {
             plan,
             state_cache: state_cache(self.own, plan.owner),

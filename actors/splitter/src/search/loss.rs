@@ -16,8 +16,6 @@ pub(crate) enum Loss {
     Unreadable(String),
     NotLent,
     NotAllowed,
-    /// It does not support protocol version 2 or the model's architecture.
-    TooOld,
     /// Not a failure: its offer is stale or a better one exists.
     Outdated,
     /// Seven others have more memory, and another candidate needs its connection slot.
@@ -50,7 +48,7 @@ impl Loss {
     pub(super) const fn rest(&self) -> Micros {
         match self {
             Self::Outdated => Micros::ZERO,
-            Self::Slow | Self::HelperTooSmall { .. } | Self::TooOld | Self::Smallest => RETRY_LATER,
+            Self::Slow | Self::HelperTooSmall { .. } | Self::Smallest => RETRY_LATER,
             Self::Closed(_)
             | Self::Refused(_)
             | Self::Unreadable(_)
@@ -73,7 +71,6 @@ impl fmt::Display for Loss {
                 "it is not lending memory. Run `mesh-node lend-memory SIZE` on that computer"
             }
             Self::NotAllowed => "it was removed from the network, or is no longer allowed to help",
-            Self::TooOld => "it needs a newer version of mesh-node to help with this model",
             Self::Outdated | Self::Smallest => "it is not needed",
             Self::Silent => "it stopped responding",
             Self::Slow => "it is taking too long",

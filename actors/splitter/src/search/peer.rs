@@ -12,7 +12,7 @@ use super::{Effect, Loss};
 use crate::candidates::Candidate;
 use kernel::sometimes;
 use messages::splitter::Model;
-use messages::wire::stage::{FromHelper, Holdings, Offer, PIECE_BYTES, Reply, Stage, ToHelper};
+use messages::wire::stage::{FromHelper, Offer, PIECE_BYTES, Reply, Stage, ToHelper};
 use messages::{Digest, Micros, Mono};
 use serde::{Deserialize, Serialize};
 use split::{ALIVE_EVERY, Helper, Planner};
@@ -28,9 +28,6 @@ pub(super) struct Peer {
     pub(super) assigned: Mono,
     phase: Phase,
     offer: Offer,
-    holdings: Option<Holdings>,
-    /// Whether it has announced the architecture that the model needs.
-    has_announced: bool,
     /// The shortest measured round trip for one row.
     trip: Micros,
     told: Mono,
@@ -74,12 +71,10 @@ impl Peer {
             who,
             stage,
             is_suspect: false,
-            has_announced: false,
             heard: now,
             assigned: now,
             phase: Phase::Asking,
             offer: Offer::default(),
-            holdings: None,
             trip: Micros::ZERO,
             told: now,
             asked: Some(now),
@@ -110,17 +105,11 @@ impl Peer {
 
     /// Its resources, as input to the planner.
     pub(super) fn terms(&self) -> Helper {
-        let (mut offer, mut holdings) = (self.offer, self.holdings);
+        let (mut offer, trip) = (self.offer, self.trip);
         if let Some(Stage { span, .. }) = self.stage.filter(|_| self.digest().is_some()) {
-            offer.fetched = Some(span.layers).filter(|_| span.first == 0);
-            holdings.iter_mut().for_each(|it| it.fetched = Some(span));
+            offer.holdings.fetched = Some(span);
         }
-        let trip = self.trip;
-        Helper {
-            offer,
-            trip,
-            holdings,
-        }
+        Helper { offer, trip }
     }
 
     pub(super) fn due(&self) -> Mono {
@@ -177,17 +166,7 @@ impl Peer {
             (FromHelper::Alive, _) => {}
             (FromHelper::Refused(why), _) => return Err(Loss::Refused(why.to_string())),
             (FromHelper::NotLent(_), _) => return Err(Loss::NotLent),
-            (FromHelper::Holds(holdings), Phase::Asking) => self.holdings = Some(holdings),
-            (FromHelper::Architectures(all), Phase::Asking) => {
-                let needed = model.needs_announced.as_deref();
-                self.has_announced = all.iter().any(|it| Some(&**it) == needed);
-            }
             (FromHelper::Offer(offer), Phase::Asking) => {
-                let needs_v2 = model.needs_v2 || model.plan.is_some_and(|plan| plan.sees);
-                let is_unknown = model.needs_announced.is_some() && !self.has_announced;
-                if needs_v2 && self.holdings.is_none() || is_unknown {
-                    return Err(Loss::TooOld);
-                }
                 self.offer = offer;
                 return self.measure(now, 0, model, out);
             }
@@ -235,9 +214,6 @@ impl Peer {
         if needed > self.offer.room {
             let room = self.offer.room;
             return Err(Loss::HelperTooSmall { room, needed });
-        }
-        if self.holdings.is_none() && stage.span.first > 0 {
-            return Err(Loss::TooOld);
         }
         self.load(now, stage, out);
         Ok(PeerEvent::None)

@@ -3,7 +3,7 @@
 use super::world::{Health, SLOTS, World};
 use super::{Effect, Input};
 use crate::fixtures::offer;
-use Health::{Frozen, Idle, Killed, Mistaken, NotLending, Older, Released, Replies, Well};
+use Health::{Frozen, Idle, Killed, Mistaken, NotLending, Older, Replies, Well};
 use bytes::Bytes;
 use messages::splitter::{Computed, Pass};
 use messages::wire::stage::{CHANGES_MAX, Change, Reply, Token};
@@ -151,40 +151,6 @@ fn pipelines_prefill_across_stages() {
         world.now.0 / 1_000_000 - 3 * (TOKENS as u64 - 1)
     };
     assert_eq!([steps(0), steps(3)], [7 * 3, 7 + 2]);
-}
-
-#[test]
-fn v1_helper_gets_first_stage_unless_model_needs_v2() {
-    let mut world = household(&[20, 20]);
-    world.cut(1, "it restarts");
-    world.computers[1].health = Released;
-    assert_eq!(answer(&mut world, |_, _| {}), Ok(unbroken()));
-    let mut world = World::new(&[Released], offer(32), |model| model.needs_v2 = true);
-    world.meet();
-    assert!(waits(&mut world).contains("pc0: it needs a newer version of mesh-node"));
-    for (health, sees) in [(Well, true), (Released, false)] {
-        let mut world = World::new(&[health], offer(32), |model| model.has_projector = true);
-        world.meet();
-        let planned = |it: &Effect| matches!(it, Effect::Planned(it) if it.plan.sees == sees);
-        world.until(|effect| planned(effect).then_some(()));
-    }
-}
-
-#[test]
-fn new_architecture_requires_announced_support() {
-    let world = |health, architecture: &str| {
-        let needs = Some(architecture.to_owned());
-        let mut world = World::new(&[health], offer(32), |it| {
-            it.needs_announced.clone_from(&needs)
-        });
-        world.meet();
-        world
-    };
-    for (health, architecture) in [(Released, "known"), (Well, "newer")] {
-        let why = waits(&mut world(health, architecture));
-        assert!(why.contains("pc0: it needs a newer version"), "{why}");
-    }
-    world(Well, "known").until(|it| matches!(it, Effect::Planned(_)).then_some(()));
 }
 
 #[test]

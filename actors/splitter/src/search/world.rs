@@ -18,8 +18,6 @@ const TICK: Micros = Micros::from_millis(250);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Health {
     Well,
-    /// Supports only protocol version 1.
-    Released,
     /// Its connection closes.
     Killed,
     /// Sends nothing.
@@ -223,7 +221,6 @@ impl World {
                 Health::Older => return self.cut(at, "update it"),
                 Health::Frozen => self.link(at).frames.clear(),
                 Health::Well
-                | Health::Released
                 | Health::NotLending
                 | Health::Mistaken
                 | Health::Idle
@@ -322,23 +319,12 @@ impl World {
             mut holdings,
             ..
         } = self.computers[at];
-        let is_old = matches!(
-            frame,
-            ToHelper::Ask(_) | ToHelper::Alive | ToHelper::Echo(_) | ToHelper::Call(_)
-        );
-        assert!(is_old || health != Health::Released);
         let (mut after, mut frames) = (Micros::ZERO, Vec::new());
         match (frame, health) {
             (ToHelper::Ask(_), Health::NotLending) => frames.push(FromHelper::NotLent(1)),
-            (ToHelper::Ask(_), Health::Released) => frames.push(FromHelper::Offer(offer)),
             (ToHelper::Ask(_), _) => {
                 holdings.has_model |= health == Health::Mistaken;
-                let known = messages::List::truncated([messages::Label::truncated("known")]);
-                frames = vec![
-                    FromHelper::Architectures(known),
-                    FromHelper::Holds(holdings),
-                    FromHelper::Offer(offer),
-                ]
+                frames.push(FromHelper::Offer(Offer { holdings, ..offer }));
             }
             (ToHelper::Echo(_), _) => frames.push(FromHelper::Echo(Bytes::new())),
             (ToHelper::Rows(rows), _) => self.link(at).input.extend(rows),

@@ -83,12 +83,12 @@ pub(super) fn identity(home: &Path, import: Option<&Path>) -> Result<Output> {
         ),
         (Some(file), None) => {
             let secret = if file == Path::new("-") {
-                io::read_to_string(io::stdin().take(SECRET_BYTES_MAX))
+                platform::text::text_of(io::stdin().take(SECRET_BYTES_MAX))
             } else {
                 read_text(file)
             };
             let secret = secret.with_context(|| file.display().to_string())?;
-            let secret = secret.trim_start_matches('\u{feff}').trim();
+            let secret = secret.trim();
             let keys = Keys::parse(secret.strip_prefix("nostr:").unwrap_or(secret));
             let keys = keys.map_err(|_| {
                 anyhow!("This is not a secret Nostr key. Secret keys start with nsec1.")

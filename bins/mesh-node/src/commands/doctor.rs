@@ -15,7 +15,7 @@ use messages::observer::{
 };
 use messages::ports::transport::{DialError, PathKind};
 use messages::waker::Sleep;
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{DeviceId, Micros, NetworkId, NodeId};
 use node::commands::{Availability, ModelAvailability};
 use node::store::Home;
@@ -426,6 +426,8 @@ const fn after_dial(why: &DialError, relay: Option<bool>) -> &'static str {
              mesh-node will try again shortly."
         }
         (DialError::Closed, _) => "mesh-node will try again shortly.",
+        (DialError::PeerOutdated, _) => "Run `mesh-node update` on that computer.",
+        (DialError::PeerNewer, _) => "Run `mesh-node update` on this computer.",
         (DialError::Denied(why) | DialError::NotAdmitted(why), _) => after_denial(why),
     }
 }
@@ -433,7 +435,9 @@ const fn after_dial(why: &DialError, relay: Option<bool>) -> &'static str {
 /// What to do where one of two nodes does not admit the other.
 const fn after_denial(why: &Deny) -> &'static str {
     match why {
-        Deny::Version => "Update mesh-node on the computer that has the older version.",
+        Deny::SenderOutdated | Deny::ReceiverOutdated => {
+            "Update mesh-node on the computer that has the older version."
+        }
         Deny::BadCredential | Deny::Expired | Deny::Revoked => {
             "Check the clocks of both computers. If they are right, the refused computer needs a \
              new invitation."

@@ -131,7 +131,7 @@ fn install(service: &Service, before_login: bool) -> Result<Output> {
     // The service would fail again and again by a mistake in the configuration.
     let file = File::read(&service.home)?.0;
     super::config::can_start(&service.home, &file)?;
-    // Another program may run on the home: one of an older release, or one that its user started.
+    // Another program may run on the home: one of another version, or one that its user started.
     // It hands its answers over.
     end(&service.home)?;
     drop(Home::open(&service.home)?);
@@ -180,7 +180,10 @@ fn status(service: &Service) -> Result<Output> {
 }
 
 fn runs(home: &Path) -> Result<bool> {
-    Ok(client(home).ask_if_running(&Request::Status)?.is_some())
+    match client(home).ask_if_running(&Request::Status) {
+        Err(error) if error.is_other_version() => Ok(true),
+        answer => Ok(answer?.is_some()),
+    }
 }
 
 /// Takes the service from the system, if it has one. It may run all the same until its node ends.

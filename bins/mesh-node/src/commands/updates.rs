@@ -51,7 +51,7 @@ pub(super) fn run(home: &Path, only_checks: bool, as_json: bool) -> Result<Outpu
     let is_behind = |it: &About| Version::parse(&it.version).is_ok_and(|it| it < *latest);
     let updated = match (running(home)?, &release) {
         (Some(about), _) if !only_checks && package.root().is_some() && is_behind(&about) => {
-            update_running(home, &about, say)?
+            update_running(home, &about, say)?.unwrap_or_else(|| latest.to_string())
         }
         (_, Some(release)) => update_stopped(home, &package, release)?,
         (_, None) => {
@@ -92,8 +92,8 @@ fn update_stopped(home: &Path, package: &Package, release: &Release) -> Result<S
     Ok(staged.version().to_string())
 }
 
-/// Returns the version with which the node has come back.
-fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<String> {
+/// Returns the version with which the node has come back, unless that has another control protocol.
+fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<Option<String>> {
     let ask = |request| client(home).ask_updater(request);
     ask(updater::Request::Install).context(
         "The running node did not begin the update. Run `mesh-node stop`, then try again",
@@ -104,13 +104,16 @@ fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<Str
         std::thread::sleep(POLL);
         // In this order, an idle new version is never taken for the old one.
         let (status, about) = (ask(updater::Request::Status), running(home));
+        if status.as_ref().is_err_and(|it| it.is_other_version()) {
+            return Ok(None);
+        }
         let Ok(Some(about)) = about else {
             silent_polls += 1;
             has_seen_trial |= update::trial_folder(home).exists();
             continue;
         };
         if about.version != before.version {
-            return Ok(about.version);
+            return Ok(Some(about.version));
         }
         match status.map(|it| (it.phase, it.failure)) {
             Ok((Phase::Idle, Some(failure))) => bail!("{failure}"),

@@ -31,7 +31,6 @@ pub(crate) fn repaired(text: &str) -> String {
 /// The last part of the key that a line sets, and what follows its `=`.
 pub(super) fn assignment(line: &str) -> Option<(&str, &str)> {
     let (key, value) = line.split_once('=')?;
-    let key = key.trim_start_matches('\u{feff}').trim();
     let last = key.rsplit('.').next()?.trim();
     let is_bare = last
         .chars()

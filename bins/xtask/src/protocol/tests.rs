@@ -27,10 +27,10 @@ fn a_change_of_the_code_and_no_other_changes_the_hash() {
 
 #[test]
 fn the_wire_is_its_folder_and_what_its_frames_are_made_of_without_tests() {
-    assert!(is_wire("messages/src/wire/v1/control.rs"));
+    assert!(is_wire("messages/src/wire/control.rs"));
     assert!(is_wire("messages/src/record.rs"));
-    assert!(!is_wire("messages/src/wire/v1/tests.rs"));
-    assert!(!is_wire("messages/src/wire/v1/tests/golden.rs"));
+    assert!(!is_wire("messages/src/wire/tests.rs"));
+    assert!(!is_wire("messages/src/wire/tests/golden.rs"));
     assert!(!is_wire("messages/src/router.rs"));
 }
 

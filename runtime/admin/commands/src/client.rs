@@ -124,7 +124,15 @@ impl Client {
         Ok(answer)
     }
 
-    /// The same; nothing where no node runs.
+    /// Asks the running node to stop, whatever its version.
+    pub fn stop(&self) -> Result<(), Error> {
+        if let Response::Refused(why) = driver_control::stop(&self.home)? {
+            return Err(Error::Refused(why));
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::ask`]; nothing where no node runs.
     pub fn ask_if_running(&self, request: &Request) -> Result<Option<Response>, Error> {
         match self.ask(request) {
             Err(error) if error.is_not_running() => Ok(None),

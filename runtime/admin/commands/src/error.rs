@@ -163,8 +163,6 @@ pub enum Error {
     Admins(#[from] management::AdminsError),
     #[error("{0} is not connected. Try again when it is online.")]
     NotConnected(String),
-    #[error("{0} runs an older version of mesh-node, which cannot be managed from here.")]
-    CannotBeManaged(String),
     #[error("Turn this on in a browser on the computer itself.")]
     NotLocal,
     #[error("This can be done only on that computer, by its own user.")]
@@ -250,6 +248,13 @@ impl Error {
     #[must_use]
     pub const fn is_not_running(&self) -> bool {
         matches!(self, Self::Socket(ClientError::NotRunning(_)))
+    }
+
+    /// Whether a node of another version runs on the home.
+    #[must_use]
+    pub const fn is_other_version(&self) -> bool {
+        use messages::ports::management::ProtocolError::Version;
+        matches!(self, Self::Socket(ClientError::Protocol(Version(_))))
     }
 
     /// The kind of error, in a word that stays the same in later releases.
@@ -340,7 +345,6 @@ impl Error {
             },
             Self::InvalidPath(_) => "invalid_name",
             Self::NotManager(_) => "not_manager",
-            Self::CannotBeManaged(_) => "not_supported",
             Self::InvalidSearch(_) => "invalid_search",
             Self::Hub(_) => "hub_error",
             Self::IdForTicket

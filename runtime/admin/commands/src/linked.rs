@@ -10,7 +10,7 @@ use driver_store::{Database, Home, read_key};
 use kernel::Signer;
 use messages::NodeId;
 use messages::ports::store::app_key;
-use messages::wire::latest::actors::Payload;
+use messages::wire::actors::Payload;
 use platform::home::STATE;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -7,9 +7,9 @@ use driver_control::{Request, Response};
 use hub::{LocalModels, Owner};
 use management::Admins;
 use messages::NodeId;
-use messages::command::{Manage, TASKS_FEATURE};
+use messages::command::Manage;
 use messages::observer::ModelState;
-use messages::ports::management::{MANAGE_FEATURE, Question};
+use messages::ports::management::Question;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -68,16 +68,8 @@ impl Client {
         let (node, snapshot) = (id_of(id)?, self.snapshot()?.snapshot);
         let name = snapshot.names().node(node);
         let mut peers = snapshot.peers();
-        let Some((_, _, peer)) = peers.find(|(_, peer, it)| *peer == node && it.is_active()) else {
+        if !peers.any(|(_, peer, it)| peer == node && it.is_active()) {
             return Err(Error::NotConnected(name));
-        };
-        let feature = if let Manage::Run { .. } = action {
-            TASKS_FEATURE
-        } else {
-            MANAGE_FEATURE
-        };
-        if !(peer.capabilities.features.iter()).any(|it| &**it == feature) {
-            return Err(Error::CannotBeManaged(name));
         }
         let question = Question::new(&Request::Manage(action.clone()));
         let question = question.map_err(|why| Error::Refused(why.to_string()))?;

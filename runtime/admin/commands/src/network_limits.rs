@@ -115,7 +115,7 @@ impl Client {
         let unused = || self.why_unused(&person?, &self.rules().ok()?.rules);
         let unused = warning.or_else(unused);
         let outcome = Outcome::new(NetworkWideLimits::new(&network, after));
-        Ok(outcome.warn(unused).warn(self.outdated_in(network.id)))
+        Ok(outcome.warn(unused))
     }
 
     /// Publishes a record, and waits briefly until the lender has applied it.
@@ -137,18 +137,5 @@ impl Client {
             std::thread::sleep(APPLY_POLL);
         }
         self.limits_in(network)
-    }
-
-    /// A warning if connected computers serve models without knowing network-wide limits.
-    fn outdated_in(&self, network: NetworkId) -> Option<String> {
-        let snapshot = self.snapshot().ok()?.snapshot;
-        let outdated = snapshot.peers().filter(|(id, _, peer)| {
-            let knows = (peer.capabilities.features.iter()).any(|it| &**it == SharedLimit::FEATURE);
-            *id == network && !peer.models.is_empty() && !knows
-        });
-        let names = snapshot.names();
-        let all = Vec::from_iter(outdated.map(|(_, node, _)| names.node(node))).join(", ");
-        (!all.is_empty())
-            .then(|| format!("The limit does not apply on {all} until mesh-node is updated there."))
     }
 }

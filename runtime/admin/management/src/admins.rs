@@ -5,7 +5,7 @@ use driver_store::replace;
 use messages::NodeId;
 use messages::access::{Binding, Grants, Right};
 use messages::observer::Snapshot;
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -56,13 +56,13 @@ impl Admins {
     /// [`AdminsError`]. Nobody may look in then.
     pub fn read(home: &Path) -> Result<Self, AdminsError> {
         let path = home.join(FILE);
-        let text = match fs::read_to_string(&path) {
+        let text = match platform::text::read_text(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
             Err(source) => return Err(AdminsError::Io { path, source }),
         };
         let mut admins = Self::default();
-        for (at, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+        for (at, line) in text.lines().enumerate() {
             let binding = match line.split_once(BOUND).map(|(_, it)| it.trim()) {
                 None => Some(Binding::Unknown),
                 Some(SUSPENDED) => Some(Binding::Suspended),

@@ -7,7 +7,7 @@ use membership::TicketFault;
 use messages::gossip_store::Setting;
 use messages::ports::store::{Key, Table};
 use messages::roster::Contact;
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{
     Accepting, Grant, Label, NodeId, Right, Ticket, TicketError, Wall, Welcome, network_of,
 };

@@ -58,9 +58,9 @@ pub(crate) struct Body {
     pub(crate) role: Role,
     pub(crate) content: String,
     pub(crate) by: String,
-    /// What else is known of an answer. It is no part of the id: version 0.4 passes none on.
+    /// What else is known of an answer. It is no part of the id, so a flat copy can regain it.
     pub(crate) notes: Value,
-    /// Earlier releases stamped no message.
+    /// Messages of a flat file have none.
     pub(crate) stamp: Option<Stamp>,
 }
 
@@ -268,15 +268,10 @@ impl Chat {
             .map_or("", |at| &self.messages[at].body.content)
     }
 
+    #[cfg(test)]
     pub(crate) fn has_branches(&self) -> bool {
         self.messages.len()
             > self.lineage(self.head.tip).count() + usize::from(self.head.prompt.is_some())
-    }
-
-    /// Whether version 0.4 can hold all of it: that keeps neither branches, notes nor settings.
-    pub(crate) fn is_plain(&self) -> bool {
-        let has_notes = self.messages.iter().any(|it| !it.body.notes.is_null());
-        !self.has_branches() && !has_notes && self.head.settings.is_null()
     }
 
     pub(crate) fn leaves(&self) -> Vec<Digest> {
@@ -325,7 +320,7 @@ impl Chat {
         shown
     }
 
-    /// The digest of the current branch, as version 0.4 computes it.
+    /// The digest of the current branch.
     pub(crate) fn digest(&self, pictures: &Pictures) -> Digest {
         let (mut hasher, path) = (Hasher::new("mesh-node conversation"), self.path());
         hasher.part(self.system().as_bytes());

@@ -33,7 +33,7 @@ pub use log::Head;
 pub use shares::{Full, Share};
 pub use store::Store;
 
-/// The text of one chat: three times 5,000 usual turns, and as much as version 0.4 fetches. A merge
+/// The text of one chat: three times 5,000 usual turns. A merge
 /// may double it.
 pub const CHAT_BYTES_MAX: usize = 64 << 20;
 /// The page scales pictures down, except those that its browser cannot decode.

@@ -1,6 +1,6 @@
 //! A chat's file: lines of JSON, to which each write appends its messages and then a head.
 //!
-//! Earlier releases wrote one head, followed by messages without ids. Such a file is a valid
+//! A **flat** file has one head, followed by messages without ids. Such a file is a valid
 //! beginning of a log. A line that cannot be read, as after a crash, is skipped and stays.
 
 use crate::chat::{Body, Chat, Message, MessageId, Role};
@@ -27,7 +27,7 @@ pub struct Head {
     /// The current system prompt.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) prompt: Option<MessageId>,
-    /// The system prompt as earlier releases wrote it.
+    /// The system prompt of a flat file.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     system: String,
     /// The named key in whose share it counts.
@@ -156,7 +156,7 @@ impl Chat {
         let system = std::mem::take(&mut head.system);
         head.tip = self.or_current(head.tip);
         head.prompt.take_if(|id| self.place(Some(*id)).is_none());
-        // Version 0.4 drops the settings, and one of them says who may see the chat.
+        // A flat head has no settings, and one of them says who may see the chat.
         if head.settings.is_null() {
             head.settings = self.head.settings.take();
         }
@@ -241,21 +241,5 @@ impl Chat {
             }
         }
         (kept.len() < self.messages.len()).then(|| self.encode(kept.into_iter().rev()))
-    }
-
-    /// The current branch as version 0.4 reads it.
-    pub(crate) fn encode_flat(&self) -> Vec<u8> {
-        let mut text = Vec::new();
-        push(
-            &mut text,
-            &Head {
-                tip: None,
-                prompt: None,
-                system: self.system().to_owned(),
-                ..self.head.clone()
-            },
-        );
-        self.turns().iter().for_each(|turn| push(&mut text, turn));
-        text
     }
 }

@@ -50,10 +50,9 @@ impl<F: Folder> Store<F> {
             Operation::Changes => return self.changes().map(Done::Changed),
             Operation::Leaves(id) => return self.view(own(id), |it, _| Done::Leaves(it.leaves())),
             Operation::ReadBack(id, digest) => {
-                let proof = self.read_back(own(id), digest)?;
-                return self.view(own(id), |it, _| Done::Proof(proof, it.is_plain()));
+                return self.read_back(own(id), digest).map(Done::Proof);
             }
-            Operation::Offer(id, digest, leaves) => return self.offer(own(id), digest, leaves),
+            Operation::Offer(id, digest, leaves) => return self.offer(own(id), digest, &leaves),
             Operation::Read(id, part, offset) => return self.read_chunk(own(id), part, offset),
             Operation::Begin(id, parts, install) => return self.begin(own(id), parts, install),
             Operation::Write(part, offset, bytes) => return self.write_chunk(part, offset, &bytes),
@@ -144,10 +143,9 @@ impl<F: Folder> Store<F> {
     fn read_back(&mut self, name: FileName, digest: Digest) -> Result<Proof> {
         self.forget(name);
         let found = self.view(name, |chat, here| {
-            (chat.digest(here) == digest)
-                .then(|| (chat.content(here), chat.has_branches(), here.clone()))
+            (chat.digest(here) == digest).then(|| (chat.content(here), here.clone()))
         });
-        let (content, has_branches, pictures) = found?.ok_or(Error::Changed)?;
+        let (content, pictures) = found?.ok_or(Error::Changed)?;
         let mut hasher = Hasher::new("mesh-node picture bytes");
         for key in pictures.into_keys() {
             hasher.part(&self.folder.read_all(Area::Pictures, &name.picture(key))?);
@@ -155,7 +153,6 @@ impl<F: Folder> Store<F> {
         Ok(Proof {
             content,
             pictures: short(hasher.finish()),
-            has_branches,
         })
     }
 

@@ -74,18 +74,16 @@ fn summary(home: &mut Home) -> Summary {
 }
 
 /// Returns the parts that were sent.
-fn send(from: &mut Home, to: &mut Home, is_flat: bool) -> Parts {
-    send_as(from, to, is_flat, false)
+fn send(from: &mut Home, to: &mut Home) -> Parts {
+    send_as(from, to, false)
 }
 
-fn send_as(from: &mut Home, to: &mut Home, is_flat: bool, is_successor: bool) -> Parts {
+fn send_as(from: &mut Home, to: &mut Home, is_successor: bool) -> Parts {
     let (digest, leaves) = (
         summary(from).digest,
         to.view(own(), |it, _| it.leaves()).unwrap_or_default(),
     );
-    let Ok(Done::Offer(parts, _)) =
-        from.operate(Operation::Offer(ID, digest, (!is_flat).then_some(leaves)))
-    else {
+    let Ok(Done::Offer(parts, _)) = from.operate(Operation::Offer(ID, digest, leaves)) else {
         panic!()
     };
     let install = Install {
@@ -109,18 +107,17 @@ fn send_as(from: &mut Home, to: &mut Home, is_flat: bool, is_successor: bool) ->
     missing
 }
 
-fn merge(from: &mut Home, to: &mut Home, is_flat: bool) -> Parts {
-    let sent = send(from, to, is_flat);
+fn merge(from: &mut Home, to: &mut Home) -> Parts {
+    let sent = send(from, to);
     to.operate(Operation::Finish(ID, summary(from).digest))
         .unwrap();
     sent
 }
 
 #[test]
-fn a_released_chat_gets_the_same_ids_everywhere_and_goes_back_unchanged() {
+fn a_released_chat_gets_the_same_ids_everywhere() {
     let saved_on_windows = format!("\u{feff}{}\r\n", RELEASED.replace('\n', "\r\n"));
     let [mut one, mut two] = [RELEASED, &saved_on_windows].map(|it| with_text(it.as_bytes()));
-    assert_eq!(chat(&two).encode_flat(), RELEASED.as_bytes());
     assert_eq!(chat(&one).ids(), chat(&home(&["One", "Two"])).ids());
     change(
         &mut one,
@@ -128,23 +125,21 @@ fn a_released_chat_gets_the_same_ids_everywhere_and_goes_back_unchanged() {
         add(Base::Parent(chat(&two).ids()[1]), &["Three"]),
     )
     .unwrap();
-    for is_flat in [true, false] {
-        merge(&mut one, &mut two, is_flat);
-        assert_eq!(
-            (
-                chat(&two).turns(),
-                chat(&two).system(),
-                chat(&two).has_branches()
-            ),
-            (turns(&["One", "Two", "Three"]), "Be brief", false)
-        );
-    }
+    merge(&mut one, &mut two);
+    assert_eq!(
+        (
+            chat(&two).turns(),
+            chat(&two).system(),
+            chat(&two).has_branches()
+        ),
+        (turns(&["One", "Two", "Three"]), "Be brief", false)
+    );
 }
 
 #[test]
 fn a_turn_costs_what_it_adds_on_the_disk_and_on_the_way_to_a_copy() {
     let (mut one, mut two) = (home(&["some text"; 10_000]), Home::default());
-    merge(&mut one, &mut two, false);
+    merge(&mut one, &mut two);
     let (tip, before) = (
         chat(&one).head.tip.unwrap(),
         one.folder.written + two.folder.written,
@@ -153,7 +148,7 @@ fn a_turn_costs_what_it_adds_on_the_disk_and_on_the_way_to_a_copy() {
     one.folder.files.values_mut().for_each(|(it, _)| it.fill(0));
     change(&mut one, own(), add(Base::Parent(tip), &["Why?", "So."])).unwrap();
     assert!(matches!(
-        merge(&mut one, &mut two, false)[..],
+        merge(&mut one, &mut two)[..],
         [(Part::Delta(_), ..500)]
     ));
     assert!(one.folder.written + two.folder.written - before < 1_000);
@@ -162,25 +157,23 @@ fn a_turn_costs_what_it_adds_on_the_disk_and_on_the_way_to_a_copy() {
 
 #[test]
 fn copies_that_each_lack_something_become_equal() {
-    for is_flat in [false, true] {
-        let (mut older, mut newer) = (home(&[PICTURE]), home(&[PICTURE, "More"]));
-        let whole = summary(&mut newer).content;
-        newer
-            .folder
-            .replace(Area::Pictures, &own().picture(7), b"cut")
-            .unwrap();
-        assert_eq!(
-            merge(&mut newer, &mut older, is_flat).len(),
-            1,
-            "the longer picture stays"
-        );
-        merge(&mut home(&[PICTURE]), &mut newer, is_flat);
-        assert_eq!(
-            [&mut older, &mut newer].map(|it| (summary(it).content, summary(it).turns)),
-            [(whole, 2); 2]
-        );
-        assert_eq!(newer.folder.list(Area::Incoming), Ok(vec![]));
-    }
+    let (mut older, mut newer) = (home(&[PICTURE]), home(&[PICTURE, "More"]));
+    let whole = summary(&mut newer).content;
+    newer
+        .folder
+        .replace(Area::Pictures, &own().picture(7), b"cut")
+        .unwrap();
+    assert_eq!(
+        merge(&mut newer, &mut older).len(),
+        1,
+        "the longer picture stays"
+    );
+    merge(&mut home(&[PICTURE]), &mut newer);
+    assert_eq!(
+        [&mut older, &mut newer].map(|it| (summary(it).content, summary(it).turns)),
+        [(whole, 2); 2]
+    );
+    assert_eq!(newer.folder.list(Area::Incoming), Ok(vec![]));
 }
 
 #[test]
@@ -189,7 +182,7 @@ fn nothing_is_saved_or_released_that_is_not_as_expected() {
     let Summary {
         digest, content, ..
     } = summary(&mut one);
-    send(&mut home(&["Changed"]), &mut two, false);
+    send(&mut home(&["Changed"]), &mut two);
     for operation in [
         Operation::Finish(ID, digest),
         Operation::Release(ID, content),
@@ -225,8 +218,8 @@ fn a_log_that_is_cut_or_damaged_anywhere_can_be_continued_and_repaired() {
         for mut damaged in [&text[..at], &flipped].map(with_text) {
             let mut other = with_text(&text);
             change(&mut damaged, own(), add(Base::Root, &["New"])).unwrap();
-            merge(&mut other, &mut damaged, false);
-            merge(&mut damaged, &mut other, false);
+            merge(&mut other, &mut damaged);
+            merge(&mut damaged, &mut other);
             let [one, two] = [&damaged, &other].map(|it| chat(it).summary(&Default::default()));
             assert_eq!((one.content, one.digest), (two.content, two.digest), "{at}");
             assert!(chat(&other).texts().any(|(_, it)| it == "New"), "{at}");
@@ -434,7 +427,7 @@ fn a_damaged_line_hides_no_other_and_its_repair_leaves_no_doubles() {
     for (damage, left) in [("Twx", 4), ("\"", 3)] {
         let mut damaged = with_text(text.replace("Two", damage).as_bytes());
         assert_eq!(chat(&damaged).turns().len(), left);
-        merge(&mut sound, &mut damaged, false);
+        merge(&mut sound, &mut damaged);
         assert_eq!(
             (chat(&damaged).ids(), chat(&damaged).has_branches()),
             (chat(&sound).ids(), false)
@@ -470,14 +463,14 @@ fn notes_and_settings_travel_and_outlast_a_copy_by_version_0_4() {
         };
         change(&mut own_home, own(), Change::Messages(new.into())).unwrap();
     }
-    merge(&mut own_home, &mut linked, false);
+    merge(&mut own_home, &mut linked);
     change(
         &mut released,
         own(),
         add(Base::Root, &["One", "Two", "Three"]),
     )
     .unwrap();
-    merge(&mut released, &mut own_home, true);
+    merge(&mut released, &mut own_home);
     for (home, length) in [(&own_home, 3), (&linked, 2)] {
         let chat = chat(home);
         assert_eq!((chat.turns().len(), chat.others().len()), (length, 0));
@@ -520,15 +513,15 @@ fn the_narrower_choice_of_computers_wins_a_merge_in_either_direction() {
         for is_reversed in [false, true] {
             let (mut one, mut two) = (Home::default(), Home::default());
             say(&mut one, "Hello", "", 1);
-            merge(&mut one, &mut two, false);
+            merge(&mut one, &mut two);
             say(&mut one, "Earlier", earlier, 10);
             say(&mut two, "Later", later, 20);
             if is_reversed {
                 std::mem::swap(&mut one, &mut two);
             }
-            merge(&mut one, &mut two, false);
+            merge(&mut one, &mut two);
             assert_eq!(only(&two), expected, "{earlier}, {later}");
-            merge(&mut two, &mut one, false);
+            merge(&mut two, &mut one);
             assert_eq!(chat(&one).head.settings, chat(&two).head.settings);
             assert_eq!(chat(&one).head.settings["model"], "Later");
         }
@@ -540,9 +533,9 @@ fn a_successor_widens_the_choice_unless_that_was_made_again_meanwhile() {
     for (is_chosen_meanwhile, expected) in [(false, ""), (true, "tower")] {
         let (mut one, mut two) = (Home::default(), Home::default());
         say(&mut one, "Private", "mine", 1);
-        merge(&mut one, &mut two, false);
+        merge(&mut one, &mut two);
         say(&mut one, "Public", "", 100);
-        send_as(&mut one, &mut two, false, true);
+        send_as(&mut one, &mut two, true);
         if is_chosen_meanwhile {
             say(&mut two, "Meanwhile", "tower", 10);
         }
@@ -556,12 +549,12 @@ fn a_successor_widens_the_choice_unless_that_was_made_again_meanwhile() {
 fn a_merge_that_narrows_the_choice_differs_from_its_source_so_that_it_is_published() {
     let (mut one, mut two) = (Home::default(), Home::default());
     say(&mut one, "Private", "mine", 1);
-    merge(&mut one, &mut two, false);
+    merge(&mut one, &mut two);
     say(&mut one, "Public", "", 10);
-    merge(&mut one, &mut two, false);
+    merge(&mut one, &mut two);
     assert_eq!(only(&two), "mine");
     assert_ne!(summary(&mut one).content, summary(&mut two).content);
-    merge(&mut two, &mut one, false);
+    merge(&mut two, &mut one);
     assert_eq!(only(&one), "mine");
     assert_eq!(summary(&mut one).content, summary(&mut two).content);
 }
@@ -570,9 +563,9 @@ fn a_merge_that_narrows_the_choice_differs_from_its_source_so_that_it_is_publish
 fn a_stale_copy_does_not_undo_a_wider_choice() {
     let (mut one, mut stale) = (Home::default(), Home::default());
     say(&mut one, "Private", "mine", 1);
-    merge(&mut one, &mut stale, false);
+    merge(&mut one, &mut stale);
     say(&mut one, "Public", "", 10);
-    merge(&mut stale, &mut one, false);
+    merge(&mut stale, &mut one);
     assert_eq!(only(&one), "");
 }
 
@@ -599,27 +592,5 @@ fn a_copy_and_the_remainder_of_a_deleted_chat_keep_its_choice_of_computers() {
     for name in [name, FileName::own(ID.remainder())] {
         let chat = home.folder.chat(Area::Chats, name).unwrap();
         assert_eq!(chat.head.settings["only"], "mine");
-    }
-}
-
-#[test]
-fn a_chat_with_settings_or_notes_is_more_than_version_0_4_can_hold() {
-    let null = serde_json::Value::Null;
-    for (settings, notes, is_plain) in [
-        (null.clone(), null.clone(), true),
-        ("mine".into(), null.clone(), false),
-        (null, "calls".into(), false),
-    ] {
-        let new = Messages {
-            turns: turns(&["One"]),
-            notes: vec![notes],
-            settings,
-            ..Messages::default()
-        };
-        let mut home = Home::default();
-        change(&mut home, own(), Change::Messages(new.into())).unwrap();
-        let digest = summary(&mut home).digest;
-        let found = home.operate(Operation::ReadBack(ID, digest));
-        assert!(matches!(found, Ok(Done::Proof(_, it)) if it == is_plain));
     }
 }

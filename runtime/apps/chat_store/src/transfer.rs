@@ -52,22 +52,14 @@ impl<F: Folder> Store<F> {
         &mut self,
         name: FileName,
         digest: Digest,
-        leaves: Option<Vec<Digest>>,
+        leaves: &[Digest],
     ) -> Result<Done> {
-        let (part, text, pictures, content) = self.view(name, |chat, here| match leaves {
-            _ if chat.digest(here) != digest => Err(Error::Changed),
-            Some(leaves) => {
-                let text = chat.encode_delta(&leaves);
-                let part = Part::Delta(messages::Digest::of("mesh-node delta", &[&text]).short());
-                Ok((part, text, here.clone(), chat.content(here)))
-            }
-            None => Ok((
-                Part::Text,
-                chat.encode_flat(),
-                chat.shown(here),
-                chat.content(here),
-            )),
-        })??;
+        let found = self.view(name, |chat, here| {
+            let offer = || (chat.encode_delta(leaves), here.clone(), chat.content(here));
+            (chat.digest(here) == digest).then(offer)
+        })?;
+        let (text, pictures, content) = found.ok_or(Error::Changed)?;
+        let part = Part::Delta(messages::Digest::of("mesh-node delta", &[&text]).short());
         let mut parts = Parts::from_iter(
             pictures
                 .into_iter()
@@ -228,7 +220,7 @@ impl<F: Folder> Store<F> {
             return Ok(Done::File(None));
         };
         own.tip = chat.repaired(own.tip);
-        // Version 0.4 sends no settings.
+        // A flat copy has no settings.
         if chat.head.settings.is_null() {
             chat.head.settings.clone_from(&own.settings);
         }

@@ -2,8 +2,8 @@
 
 use crate::NodeId;
 use crate::group::{Ended, Shared};
-use crate::record::{Entry, Record};
-use crate::store::{Clock, Content, Digest, Part, Parts, Proof};
+use crate::record::Entry;
+use crate::store::{Content, Digest, Part, Parts, Proof};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -71,8 +71,6 @@ pub enum Request {
     List(Option<ChatId>),
     /// [`Answer::Location`].
     Locate(ChatId),
-    /// Read this chat's file again. Only version 0.4 sends this.
-    Changed(ChatId),
     /// Delete a chat on all computers.
     Delete(ChatId),
     /// Give a chat a title.
@@ -128,17 +126,14 @@ pub(crate) enum Ask {
         after: u64,
         latest: u64,
     },
-    /// The record of a chat whose newest version is on this disk, and its parts.
-    Manifest(ChatId),
     Read(ChatId, Part, u32),
-    /// The record of a chat whose newest version is on this disk, and is kept here.
-    Confirm(ChatId),
     /// Move these chats here.
     Pull(Vec<ChatId>),
     Progress(u64),
-    /// Like `Manifest`, for a computer that has these leaves. Version 0.4 knows none from here on.
+    /// The record of a chat whose newest version is on this disk, and the parts that a computer with
+    /// these leaves lacks.
     Delta(ChatId, Vec<Digest>),
-    /// Like `Confirm`, with what was found on the disk.
+    /// The record of a chat whose newest version is kept here, with what was found on the disk.
     ReadBack(ChatId),
 }
 
@@ -152,15 +147,11 @@ pub(crate) enum Tell {
     Unlinked(Ended),
     Changes {
         group: Shared,
-        records: Vec<(ChatId, Record)>,
+        records: Vec<(ChatId, Entry)>,
         cursor: u64,
         has_more: bool,
     },
-    Manifest(Record, Parts),
     Bytes(Bytes),
-    Confirmed(Record),
-    /// `Changes` with the clock of each record. Version 0.4 knows none from here on.
-    WithClocks(Box<Self>, Vec<Option<Clock>>),
     Delta(Entry, Parts, Content),
     Proof(Entry, Proof),
 }

@@ -16,7 +16,7 @@ use std::ops::Bound;
 /// The chats of two full computers, or of one with as many tombstones. Beyond it the oldest
 /// tombstone goes.
 const RECORDS_MAX: usize = 100_000;
-/// After more writes apart, a deletion by version 0.4 spares only those of the current branch.
+/// After more writes apart, a tombstone without a clock spares only those of the current branch.
 const HISTORY_MAX: usize = 32;
 /// Bytes of records in one message.
 const PAGE_BYTES: usize = 128 << 10;
@@ -31,13 +31,13 @@ const SHARED: &str = "shared";
 pub(crate) struct Held {
     pub(crate) version: Version,
     pub(crate) digest: Digest,
-    /// Unknown until the file of an earlier release has been read.
+    /// Unknown after a migration, until the file has been read.
     pub(crate) content: Option<Content>,
     pub(crate) first: Clock,
     /// The ranks of its last versions, each with its [`Content::messages`]. They tell what a
     /// tombstone without a clock has deleted.
     pub(crate) history: Vec<((u64, u64), u64)>,
-    /// Whether it was copied by or from version 0.4, and so may lack branches.
+    /// Whether it was stored before chats had branches, and has not been merged since.
     pub(crate) is_flat: bool,
     pub(crate) turns: u32,
     pub(crate) label: Label,
@@ -342,7 +342,7 @@ impl Catalog {
         if self.private.contains(id) {
             return self.doom(ctx, id);
         }
-        // A restored file must not undo a rename. Version 0.4 renamed only the file between links.
+        // A restored file must not undo a rename.
         let before = match (self.held(id), self.live(id)) {
             (Some(held), Some(live)) if file.updated > live.head.updated => held.label.clone(),
             (_, Some(_)) => file.label.clone(),

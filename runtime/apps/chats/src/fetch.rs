@@ -1,11 +1,11 @@
-//! Fetches a chat from another computer: its manifest, then each missing part, a chunk at a time.
+//! Fetches a chat from another computer: its record, then each missing part, a chunk at a time.
 
 use crate::api::{Ask, Tell};
 use crate::jobs::Purpose;
 use crate::record::{Entry, Head, NOWHERE};
 use crate::store::{Content, Digest, Done, Install, Operation, Parts, Store, Summary};
 use crate::worker::Task;
-use crate::{ChatId, Chats, Ctx, Error, NodeId, Reach, holds_branches};
+use crate::{ChatId, Chats, Ctx, Error, NodeId, Reach};
 use actor::{Outcome, Reply};
 use serde::{Deserialize, Serialize};
 
@@ -25,8 +25,8 @@ pub(crate) struct Fetch {
     head: Option<Head>,
     /// The branches that are here already.
     leaves: Vec<Digest>,
-    /// All that the source holds, unless it runs version 0.4.
-    content: Option<Content>,
+    /// All that the source holds.
+    content: Content,
     /// The parts that are missing. The last one is arriving, and has `offset` bytes so far.
     parts: Parts,
     offset: u32,
@@ -38,13 +38,7 @@ impl Chats {
         let (purpose, pusher) = of.map_or((Purpose::Move, None), |it| (it.purpose, it.source));
         let place = self.catalog.live(id).map(|live| live.head.place.value);
         let mut sources = Vec::from_iter(self.peers.keys().copied());
-        sources.sort_by_key(|node| {
-            (
-                Some(*node) == pusher,
-                Some(*node) == place,
-                holds_branches(ctx, *node),
-            )
-        });
+        sources.sort_by_key(|node| (Some(*node) == pusher, Some(*node) == place));
         let is_held = self.catalog.held(id).is_some();
         let is_isolated = place.is_some_and(|place| self.reach(ctx, place) == Reach::Isolated);
         let fetch = Fetch {
@@ -60,11 +54,11 @@ impl Chats {
             lacking: Vec::new(),
             head: self.catalog.live(id).map(|live| live.head.clone()),
             leaves: Vec::new(),
-            content: None,
+            content: Content::default(),
             parts: Parts::new(),
             offset: 0,
         };
-        // A copy from version 0.4 lacks the notes of its messages, so those are fetched again.
+        // A flat copy lacks the notes of its messages, so those are fetched again.
         if is_held && self.catalog.held(id).is_none_or(|it| !it.is_flat) {
             return self
                 .worker
@@ -77,10 +71,7 @@ impl Chats {
         fetch.sources.retain(|node| self.peers.contains_key(node));
         match fetch.sources.last().copied() {
             Some(peer) => {
-                let ask = match holds_branches(ctx, peer) {
-                    true => Ask::Delta(fetch.id, fetch.leaves.clone()),
-                    false => Ask::Manifest(fetch.id),
-                };
+                let ask = Ask::Delta(fetch.id, fetch.leaves.clone());
                 self.worker
                     .ask_peer(ctx, peer, ask, Task::Fetch(fetch.into()))
             }
@@ -108,11 +99,8 @@ impl Chats {
             return self.on_stored(ctx, fetch, reply);
         }
         match self.told(reply) {
-            Ok(Tell::Manifest(record, parts)) => {
-                return self.on_offer(ctx, fetch, &record.into(), parts, None);
-            }
             Ok(Tell::Delta(entry, parts, content)) => {
-                return self.on_offer(ctx, fetch, &entry, parts, Some(content));
+                return self.on_offer(ctx, fetch, &entry, parts, content);
             }
             Ok(Tell::Bytes(bytes)) => {
                 let end = u32::try_from(bytes.len())
@@ -150,7 +138,7 @@ impl Chats {
         mut fetch: Fetch,
         entry: &Entry,
         parts: Parts,
-        content: Option<Content>,
+        content: Content,
     ) -> Outcome {
         let id = fetch.id;
         self.catalog.merge(ctx, id, entry)?;
@@ -230,21 +218,14 @@ impl Chats {
         let Some(head) = fetch.head else {
             return Ok(());
         };
-        let is_same =
-            file.digest == head.digest && fetch.content.is_none_or(|it| it == file.content);
+        let is_same = file.digest == head.digest && fetch.content == file.content;
         let version = match (is_same, includes) {
             (true, _) => head.version,
             (false, true) => head.version.next(ctx.random(), file.turns),
-            // Version 0.4 then keeps its own branch as a separate chat.
             (false, false) => head.version.rival(ctx.random(), file.turns),
         };
-        self.catalog.observe_as(
-            ctx,
-            fetch.id,
-            file,
-            (version, None),
-            fetch.content.is_none(),
-        )?;
+        self.catalog
+            .observe_as(ctx, fetch.id, file, (version, None), false)?;
         self.finish(fetch.id, fetch.job, Ok(()))
     }
 }

@@ -4,7 +4,7 @@ use crate::{Answer, Answered, ChatId, Ctx, Error, NodeId, Progress};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 
-/// Chats of one move: as many as version 0.4 accepts. Commands split larger moves.
+/// Chats of one move. Commands split larger moves.
 pub const MOVED_MAX: usize = 2_000;
 /// Jobs that wait: a few tabs and commands.
 const OPEN_MAX: usize = 32;

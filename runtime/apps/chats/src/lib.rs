@@ -64,8 +64,6 @@ use worker::Worker;
 
 /// The actor's name.
 pub const CHATS: Name<Chats> = Name::new("chats");
-/// Announces that a computer holds branches. Version 0.4 has no actor of this name.
-const BRANCHES: Name<Branches> = Name::new("chats.branches");
 
 /// How often linked computers compare cursors, and failed steps are tried again. It covers lost
 /// announcements, and changes that reach a computer through a third one.
@@ -137,36 +135,11 @@ enum Awaited {
     Write(Asker, Option<ChatId>),
 }
 
-/// It does nothing: members see the names of shared actors, and that is its message.
-#[derive(Serialize, Deserialize)]
-struct Branches;
-
-impl Actor for Branches {
-    type Message = ();
-    type Reply = ();
-    type Tag = ();
-
-    fn handle(&mut self, _: &mut Context<Self>, _: Sender<()>, (): ()) -> Outcome {
-        Ok(())
-    }
-}
-
-fn holds_branches(ctx: &Ctx, node: NodeId) -> bool {
-    ctx.group(BRANCHES).contains(&BRANCHES.at(node))
-}
-
 impl Chats {
     /// The actor, for all of a node's networks. It needs the driver [`store::STORE`].
     pub fn registration() -> Registration {
         let registration = Registration::new(CHATS, Self::default);
         registration.shared().in_all_networks()
-    }
-
-    /// Register this too, or other computers take this one for version 0.4.
-    pub fn announcement() -> Registration {
-        Registration::new(BRANCHES, || Branches)
-            .shared()
-            .in_all_networks()
     }
 
     fn is_linked(&self, me: NodeId) -> bool {

@@ -34,8 +34,7 @@ pub(crate) struct Inputs {
     pub(crate) is_place_own: bool,
     pub(crate) is_place_unlinked: bool,
     pub(crate) may_claim: bool,
-    /// Whether its place is online, and holds branches.
-    pub(crate) has_branches_at_place: bool,
+    pub(crate) is_place_online: bool,
 }
 
 pub(crate) fn plan(catalog: &Catalog, id: ChatId, inputs: Inputs) -> SyncAction {
@@ -75,7 +74,7 @@ fn of_held(id: ChatId, live: &Live, held: &Held, inputs: Inputs) -> SyncAction {
         SyncAction::Claim
     } else if is_abandoned && !is_behind && !is_lost {
         SyncAction::GiveUpHead
-    } else if held.is_flat && inputs.has_branches_at_place
+    } else if held.is_flat && inputs.is_place_online
         || !is_current && (is_lost || inputs.is_place_own || wants(live, inputs))
     {
         // Also before a release: this copy may have something that the newest version lacks.

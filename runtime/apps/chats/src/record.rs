@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 const DELETED_MAX: usize = 4;
 
 /// The place of a chat whose newest version is lost. No computer lists it, and one that finds the
-/// file claims it. Version 0.4 does the same with any place that is not linked.
+/// file claims it.
 pub(crate) const NOWHERE: NodeId = NodeId([0; 32]);
 
 /// A value that any computer may set. The one that was set after more others stays.
@@ -144,7 +144,7 @@ impl Record {
     }
 }
 
-/// A record with what version 0.4 does not know.
+/// A record and its clock. Migrated records have none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) record: Record,

@@ -23,7 +23,7 @@ pub const SCAN_MAX: usize = 64;
 pub const IDS_MAX: usize = 8_192;
 
 /// A message's id, or the digest of a chat's current branch: its system prompt, its messages, and
-/// the keys and lengths of its pictures. Version 0.4 knows no other branch.
+/// the keys and lengths of its pictures.
 pub type Digest = [u8; 16];
 
 /// What a user can change without changing the chat.
@@ -53,8 +53,6 @@ pub struct Proof {
     pub content: Content,
     /// The digest of its pictures' bytes.
     pub pictures: Digest,
-    /// Whether it has more than its current branch.
-    pub has_branches: bool,
 }
 
 /// A chat's file, without its messages.
@@ -88,8 +86,6 @@ pub struct Summary {
 /// One of a chat's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Part {
-    /// Its current branch, in the format of version 0.4.
-    Text,
     /// The picture with this key.
     Picture(u64),
     /// The messages that one computer lacks. The number names the offer.
@@ -117,7 +113,7 @@ pub struct Install {
 /// Which messages of a chat its user has deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deleted {
-    /// Those that this clock covers. Version 0.4 deletes without a clock.
+    /// Those that this clock covers. A migrated tombstone has none.
     pub clock: Option<Clock>,
     /// Without a clock or a stamp: so many turns of the current branch,
     pub turns: u32,
@@ -140,9 +136,8 @@ pub enum Operation {
     Leaves(ChatId),
     /// Read a chat with this digest back, and all of its pictures: [`Done::Proof`].
     ReadBack(ChatId, Digest),
-    /// Prepare a chat with this digest for a computer that has these leaves, or else for version
-    /// 0.4: [`Done::Offer`].
-    Offer(ChatId, Digest, Option<Vec<Digest>>),
+    /// Prepare a chat with this digest for a computer that has these leaves: [`Done::Offer`].
+    Offer(ChatId, Digest, Vec<Digest>),
     /// Read a part from this offset on: [`Done::Bytes`].
     Read(ChatId, Part, u32),
     /// Prepare for a chat with these parts, which is saved if there is an [`Install`].
@@ -180,8 +175,8 @@ pub enum Done {
     Merged(Summary, bool),
     /// The newest [`IDS_MAX`].
     Leaves(Vec<Digest>),
-    /// The chat is on the disk. The flag says whether version 0.4 can hold all of it.
-    Proof(Proof, bool),
+    /// The chat is on the disk.
+    Proof(Proof),
     /// The parts to fetch, and all that the chat holds.
     Offer(Parts, Content),
     /// Parts of a chat.

@@ -8,7 +8,7 @@ use crate::store::{Digest, Done, Fault, Operation, STORE, Store};
 use crate::{
     Answer, Answered, Asker, Awaited, CHATS, Chats, Ctx, Error, Message, NodeId, PEER_WAIT,
 };
-use crate::{ChatId, DISK_WAIT, Question, Response, Tag, holds_branches};
+use crate::{ChatId, DISK_WAIT, Question, Response, Tag};
 use actor::{Failure, Outcome, Reply};
 use serde::{Deserialize, Serialize};
 use std::collections::btree_map::Entry::Vacant;
@@ -38,7 +38,7 @@ impl Peer {
     }
 }
 
-/// The cursors of version 0.4 have other keys, because they have passed records without clocks.
+/// Stored cursors without the number have passed records without clocks, and are not used.
 pub(crate) fn cursor_key(peer: NodeId) -> String {
     format!("{CURSOR}2/{peer}")
 }
@@ -50,9 +50,7 @@ fn tell(tell: Tell) -> Answered {
 /// What another computer wants of this disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Wanted {
-    Manifest,
     Delta,
-    Confirmation,
     Proof,
     Bytes,
 }
@@ -65,10 +63,8 @@ pub(crate) fn served(reply: &Reply, wanted: Wanted, entry: Option<Entry>) -> Ans
         Fault::Disk(why) | Fault::Full(why) => Error::Disk(why),
     })?;
     tell(match (wanted, done, entry) {
-        (Wanted::Manifest, Done::Offer(parts, _), Some(it)) => Tell::Manifest(it.record, parts),
         (Wanted::Delta, Done::Offer(parts, content), Some(it)) => Tell::Delta(it, parts, content),
-        (Wanted::Confirmation, Done::Proof(..), Some(it)) => Tell::Confirmed(it.record),
-        (Wanted::Proof, Done::Proof(proof, _), Some(it)) => Tell::Proof(it, proof),
+        (Wanted::Proof, Done::Proof(proof), Some(it)) => Tell::Proof(it, proof),
         (Wanted::Bytes, Done::Bytes(bytes), _) => Tell::Bytes(bytes),
         _ => return Err(Error::Restarting),
     })
@@ -96,7 +92,6 @@ impl Chats {
                 place.insert(Peer::default());
                 self.revision += 1;
                 self.worker.retry(&mut self.catalog);
-                // It may have been upgraded.
                 self.catalog.unsettle_all();
                 self.sync(ctx, node)?;
             }
@@ -158,11 +153,6 @@ impl Chats {
                 Ok(())
             };
         };
-        let (told, clocks) = if let Tell::WithClocks(told, clocks) = told {
-            (*told, clocks)
-        } else {
-            (told, Vec::new())
-        };
         if let Tell::Unlinked(ended) = told {
             if self.group.on_ended(me, node, ended) {
                 self.catalog.forget_unshared_deletions(ctx)?;
@@ -179,10 +169,8 @@ impl Chats {
         {
             self.group.merge(me, node, &group);
             self.received += records.len() as u64;
-            let mut clocks = clocks.into_iter();
-            for (id, record) in records {
-                let clock = clocks.next().flatten();
-                self.catalog.merge(ctx, id, &Entry { record, clock })?;
+            for (id, entry) in records {
+                self.catalog.merge(ctx, id, &entry)?;
             }
             if ctx.load(&cursor_key(node))? != Some(cursor) {
                 ctx.save(&cursor_key(node), &cursor)?;
@@ -236,44 +224,38 @@ impl Chats {
     }
 
     /// Answers with a chat's record once the driver has found its newest version on the disk.
+    /// Without the asker's leaves, it reads the chat back.
     fn serve_chat(
         &mut self,
         ctx: &mut Ctx,
         from: &Asker,
         id: ChatId,
-        wanted: Wanted,
         leaves: Option<Vec<Digest>>,
     ) -> Result<Option<Answered>, Failure> {
         if !self.worker.is_scanned() {
             return Ok(Some(Err(Error::Restarting)));
         }
-        let confirms = matches!(wanted, Wanted::Confirmation | Wanted::Proof);
-        let operation = match self.catalog.current(id).map(|live| &live.head) {
-            Some(head) if !confirms => Operation::Offer(id, head.digest, leaves),
-            Some(head) if head.place.value == ctx.node() => Operation::ReadBack(id, head.digest),
-            Some(_) | None => return Ok(Some(Err(Error::NotFound))),
+        let (operation, wanted) = match (self.catalog.current(id).map(|live| &live.head), leaves) {
+            (Some(head), Some(leaves)) => {
+                (Operation::Offer(id, head.digest, leaves), Wanted::Delta)
+            }
+            (Some(head), None) if head.place.value == ctx.node() => {
+                (Operation::ReadBack(id, head.digest), Wanted::Proof)
+            }
+            _ => return Ok(Some(Err(Error::NotFound))),
         };
         let awaited = Awaited::Serve(from.clone(), id, wanted, self.catalog.entry(id).cloned());
         self.serve(ctx, &operation, awaited)
     }
 
-    fn changes(&mut self, ctx: &mut Ctx, to: NodeId, after: u64) -> Result<Tell, Failure> {
-        let (entries, cursor, has_more) = self.catalog.page(after);
-        self.catalog.mark_shared(ctx, &entries, cursor)?;
-        let (records, clocks) = entries
-            .into_iter()
-            .map(|(id, it)| ((id, it.record), it.clock))
-            .unzip();
-        let changes = Tell::Changes {
+    fn changes(&mut self, ctx: &mut Ctx, after: u64) -> Result<Tell, Failure> {
+        let (records, cursor, has_more) = self.catalog.page(after);
+        self.catalog.mark_shared(ctx, &records, cursor)?;
+        Ok(Tell::Changes {
             group: self.group.export(ctx.node()),
             records,
             cursor,
             has_more,
-        };
-        Ok(if holds_branches(ctx, to) {
-            Tell::WithClocks(changes.into(), clocks)
-        } else {
-            changes
         })
     }
 
@@ -350,14 +332,12 @@ impl Chats {
                 if peer.has_refused || !is_known && !peer.is_syncing {
                     self.sync(ctx, node)?;
                 }
-                tell(self.changes(ctx, node, after)?)
+                tell(self.changes(ctx, after)?)
             }
-            Ask::Manifest(id) => return self.serve_chat(ctx, from, id, Wanted::Manifest, None),
             Ask::Delta(id, leaves) => {
-                return self.serve_chat(ctx, from, id, Wanted::Delta, Some(leaves));
+                return self.serve_chat(ctx, from, id, Some(leaves));
             }
-            Ask::Confirm(id) => return self.serve_chat(ctx, from, id, Wanted::Confirmation, None),
-            Ask::ReadBack(id) => return self.serve_chat(ctx, from, id, Wanted::Proof, None),
+            Ask::ReadBack(id) => return self.serve_chat(ctx, from, id, None),
             Ask::Read(id, part, offset) => {
                 let awaited = Awaited::Serve(from.clone(), id, Wanted::Bytes, None);
                 return self.serve(ctx, &Operation::Read(id, part, offset), awaited);

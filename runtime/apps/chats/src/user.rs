@@ -46,10 +46,6 @@ impl Chats {
             }
             Request::List(after) => Ok(Answer::Rows(self.rows(me, after))),
             Request::Locate(id) => Ok(Answer::Location(self.locate(me, id))),
-            Request::Changed(id) => {
-                self.worker.inspect(id);
-                Ok(Answer::Done)
-            }
             Request::Write(id, ticket) => return self.write(ctx, user, id, ticket),
             Request::Delete(_) if self.may_have_lost_links(ctx) => Err(Error::Restarting),
             Request::Delete(id) => self.delete(ctx, id).map(done)?,

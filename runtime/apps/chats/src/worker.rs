@@ -31,7 +31,6 @@ pub(crate) enum Task {
     Changes,
     /// Reading a chat back: first here, and then at its place.
     Release(ChatId, Option<Proof>),
-    Compare(Box<crate::release::Comparison>),
     Fetch(Box<Fetch>),
 }
 
@@ -190,8 +189,7 @@ impl Chats {
             wants_copy: self.group.shared.copies.value || self.jobs.is_moving(id),
             is_place_own: place.is_some_and(|place| place == me || self.group.is_own(place)),
             is_place_unlinked: place.is_some_and(|it| it != me && self.group.ended(it).is_some()),
-            has_branches_at_place: place
-                .is_some_and(|it| self.peers.contains_key(&it) && crate::holds_branches(ctx, it)),
+            is_place_online: place.is_some_and(|it| self.peers.contains_key(&it)),
             may_claim: !self.worker.claimed.contains(&id),
         };
         plan(&self.catalog, id, inputs)
@@ -345,7 +343,6 @@ impl Chats {
             }
             Some(Task::Release(id, None)) => self.on_read_here(ctx, id, reply),
             Some(Task::Release(id, Some(own))) => self.on_read_there(ctx, id, own, reply),
-            Some(Task::Compare(it)) => self.on_compared(ctx, *it, reply),
             Some(Task::Fetch(fetch)) => self.on_fetched(ctx, *fetch, reply),
             Some(Task::Disk(id)) => {
                 let Ok(Ok(Done::File(file))) = reply.read::<Store>() else {

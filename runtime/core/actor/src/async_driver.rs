@@ -4,7 +4,7 @@
 use crate::payload::{decode, encode};
 use crate::streams::ITEM;
 use crate::{Actor, Context, Data, Error, Failure, Outcome, Sender};
-use messages::wire::latest::actors::Payload;
+use messages::wire::actors::Payload;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::future::{poll_fn, ready};

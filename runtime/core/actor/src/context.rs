@@ -9,7 +9,7 @@ use crate::storage::Storage;
 use crate::{Actor, ActorId, ActorRef, Data, Error, Event, Members, Name, Sender};
 use kernel::{Deadline, Effect, Entropy};
 use messages::ports::gateway;
-use messages::wire::latest::actors::{Body, Envelope, Payload};
+use messages::wire::actors::{Body, Envelope, Payload};
 use messages::{ActorName, Chat, Message, Micros, Mono, NodeId, Now, app, exchange};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -2,7 +2,7 @@
 
 use crate::payload::{decode, encode};
 use crate::{Actor, Context, Data, Error, Failure, Outcome, Sender};
-use messages::wire::latest::actors::Payload;
+use messages::wire::actors::Payload;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

@@ -2,7 +2,7 @@
 
 use messages::InvalidName;
 use messages::app::Loss;
-use messages::wire::latest::actors::Rejection;
+use messages::wire::actors::Rejection;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

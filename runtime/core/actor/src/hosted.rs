@@ -12,7 +12,7 @@ use crate::{Actor, ActorId, Context, Error, Event, Outcome, Reply, Sender};
 use kernel::{Deadline, DynMachine, Effect, Entropy, Failure, Machine, Outbox};
 use kernel::{Signal, View, Watched};
 use messages::app::{Input, Seed, Step};
-use messages::wire::latest::actors::{Body, Envelope, Payload, Rejection};
+use messages::wire::actors::{Body, Envelope, Payload, Rejection};
 use messages::{Address, Message, Micros, ModelError, Mono, Name, NodeId, Now, Token, exchange};
 use messages::{Follower, observer};
 use serde::{Deserialize, Serialize};

@@ -10,7 +10,7 @@ mod fingerprint;
 mod tests;
 
 use crate::Error;
-use messages::wire::latest::actors::{FINGERPRINT_BYTES, PAYLOAD_BYTES_MAX, Payload};
+use messages::wire::actors::{FINGERPRINT_BYTES, PAYLOAD_BYTES_MAX, Payload};
 use postcard::de_flavors::{Flavor, Slice};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

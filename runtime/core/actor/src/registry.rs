@@ -7,7 +7,7 @@ use crate::hosted::Hosted;
 use crate::payload::decode;
 use crate::{Actor, AsyncDriver, Data, Driver, Name, Task};
 use kernel::{Ctx, DynMachine, Erased};
-use messages::wire::latest::actors::ACTORS_MAX;
+use messages::wire::actors::ACTORS_MAX;
 use messages::{ActorName, NetworkId, app, roster};
 use std::any::type_name;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use crate::Error;
 use kernel::{Deadline, Effect, Outbox};
 use messages::ports::store::{APP_KEY_BYTES_MAX, Asker, Command, Item, app_key};
-use messages::wire::latest::actors::Payload;
+use messages::wire::actors::Payload;
 use messages::{ActorName, Class, Message, Micros, Mono, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

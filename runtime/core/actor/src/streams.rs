@@ -6,7 +6,7 @@ use crate::{Actor, AsyncDriver, Audience, ChatRequest, Context, Data, Error, Nam
 use kernel::Effect;
 use messages::app::Step;
 use messages::ports::gateway;
-use messages::wire::latest::actors::{Body, Payload};
+use messages::wire::actors::{Body, Payload};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -4,7 +4,7 @@
 
 use kernel::Effect;
 use messages::peer_session::Ended;
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{Message, Micros, Mono, NodeId, roster};
 use platform::Locked;
 use std::collections::BTreeSet;
@@ -88,7 +88,7 @@ mod tests {
     use super::{DEDUP_WINDOW, LINES_MAX, Refusals};
     use kernel::Effect;
     use messages::peer_session::{Ended, LinkLoss};
-    use messages::wire::latest::Deny;
+    use messages::wire::Deny;
     use messages::{Message, Mono, NetworkId, NodeId, roster};
 
     #[test]

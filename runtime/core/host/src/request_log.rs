@@ -16,7 +16,7 @@ use messages::ports::stream::Command as Reply;
 use messages::request_proxy::Failure;
 use messages::router::{self, Other, Outcome};
 use messages::shared_prefill::Chain;
-use messages::wire::latest::JobReply;
+use messages::wire::JobReply;
 use messages::{
     Address, JobId, Message, Micros, RequestId, Seed, StreamId, inference_worker, peer_session,
     request_proxy,
@@ -462,7 +462,6 @@ mod tests {
     fn routed_step_includes_time_estimate_if_known() {
         for time in [0, 7_000] {
             let choice = Choice {
-                level: messages::JobLevel::Controls,
                 preset: messages::preset::Preset::default(),
                 via: Via::Local(NodeId([1; 32]), DeviceId(0)),
                 advert: scripted::advert(),

@@ -1,6 +1,6 @@
 //! The tree that a gossip store uses to broadcast small changes to the whole network.
 
-use messages::wire::latest::{BATCH_RECORDS_MAX, TreeMessage};
+use messages::wire::{BATCH_RECORDS_MAX, TreeMessage};
 use messages::{List, Mono, NodeId, SignedRecord};
 use std::fmt;
 

@@ -17,6 +17,7 @@ pub mod reserve;
 pub mod signals;
 pub mod sleep;
 pub mod terminal;
+pub mod text;
 #[cfg(windows)]
 pub mod windows;
 

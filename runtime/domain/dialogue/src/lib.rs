@@ -56,16 +56,6 @@ struct Written {
 }
 
 impl Dialogue {
-    /// The messages without changes.
-    #[must_use]
-    pub fn verbatim(messages: &[ChatMessage]) -> Self {
-        let message = |message: &ChatMessage| Message::new(name(message.role), &text(message));
-        Self {
-            messages: messages.iter().map(message).collect(),
-            ..Self::default()
-        }
-    }
-
     /// The messages, with the model's thoughts apart.
     #[must_use]
     pub fn plain(messages: &[ChatMessage]) -> Self {

@@ -7,7 +7,6 @@
 //! and reservations together are below the limit, and is checked again when it begins. So a limit
 //! is exceeded by one answer at most.
 
-mod jobs;
 mod ledger;
 mod meter;
 mod network_wide;
@@ -15,7 +14,6 @@ mod reservations;
 #[cfg(test)]
 mod tests;
 
-pub use jobs::JobTab;
 pub use ledger::Ledger;
 pub use messages::lending::{
     Account, Change, Day, Demand, Denial, Hours, KEYS_MAX, Key, KeyKind, Limit, PERSONS_MAX, Row,
@@ -28,7 +26,7 @@ pub use reservations::Reservations;
 use messages::{DailyLimit, ModelId, NetworkId, NodeId, Wall};
 use reservations::Reservation;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// What a node lends now, and what was used today.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -39,10 +37,6 @@ pub struct Lending {
     pub ledger: Ledger,
     /// Whether the owner uses the computer, or may be using it.
     pub is_in_use: bool,
-    /// The models that other members serve too.
-    #[deprecated = "it has no effect: the asking node looks for another provider"]
-    #[serde(skip)]
-    pub elsewhere: BTreeSet<ModelId>,
     /// The longest context of each model, which bounds an answer without `max_tokens`.
     pub contexts: BTreeMap<ModelId, u32>,
     /// What requests in progress may still take.

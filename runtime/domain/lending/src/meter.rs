@@ -3,7 +3,7 @@
 use crate::{Account, Demand, Denial, Used};
 use messages::lender::{Admit, AnswerId, Input, Milestone, Report, Work};
 use messages::wire::cache::Follow;
-use messages::wire::latest::{JobReply, Limited, Refused, Waits};
+use messages::wire::{JobReply, Refused, Waits};
 use messages::{
     Digest, Job, Micros, ModelId, Name, NetworkId, NodeId, Output, Refusal, StreamId, Wall,
 };
@@ -119,25 +119,22 @@ impl Meter {
         }))
     }
 
-    /// The replies that end the job after a denial. An answer that has begun gets none.
+    /// The reply that ends the job after a denial. An answer that has begun gets none.
     #[must_use]
-    pub fn refuse(&self, denial: Denial) -> Vec<JobReply> {
+    pub fn refuse(&self, denial: Denial) -> Option<JobReply> {
         match self.phase {
             Phase::Queued | Phase::Standby { .. } | Phase::Following { .. } => {
-                refusal(self.attempt, denial)
+                Some(refusal(self.attempt, denial))
             }
-            Phase::Running { .. } | Phase::Ended => Vec::new(),
+            Phase::Running { .. } | Phase::Ended => None,
         }
     }
 
-    /// The replies that are sent in place of this one, if the job would begin while the owner lends
+    /// The reply that is sent in place of this one, if the job would begin while the owner lends
     /// nothing. A lender that has restarted does not know the job, and cannot deny it.
     #[must_use]
-    pub fn refuse_if_held(&self, reply: &JobReply, is_held: bool) -> Vec<JobReply> {
-        if is_held && !reply.is_last() {
-            return self.refuse(Denial::Paused);
-        }
-        Vec::new()
+    pub fn refuse_if_held(&self, reply: &JobReply, is_held: bool) -> Option<JobReply> {
+        (self.refuse(Denial::Paused)).filter(|_| is_held && !reply.is_last())
     }
 
     /// Counts a reply. `is_held` says whether the owner needs the computer: the answer then runs
@@ -271,24 +268,19 @@ fn answer_id(peer: NodeId, job: &Job) -> AnswerId {
     AnswerId(Digest::of("mesh-node answer", &parts).short())
 }
 
-pub(crate) fn refusal(attempt: u32, denial: Denial) -> Vec<JobReply> {
-    let busy = |retry_after_ms| {
-        let why = Refusal::Busy { retry_after_ms };
-        JobReply::Refused(Refused { attempt, why })
+fn refusal(attempt: u32, denial: Denial) -> JobReply {
+    let busy = |retry_after_ms| Refusal::Busy { retry_after_ms };
+    let why = match denial {
+        Denial::Paused | Denial::KeyRevoked => busy(RETRY_AFTER_MS),
+        Denial::Reserved => busy(RESERVED_RETRY_MS),
+        Denial::Full => busy(FULL_RETRY_MS),
+        Denial::Unavailable => busy(RESTART_RETRY_MS),
+        Denial::Limit(limit) => Refusal::Limited(limit),
     };
-    match denial {
-        Denial::Paused | Denial::KeyRevoked => vec![busy(RETRY_AFTER_MS)],
-        Denial::Reserved => vec![busy(RESERVED_RETRY_MS)],
-        Denial::Full => vec![busy(FULL_RETRY_MS)],
-        Denial::Unavailable => vec![busy(RESTART_RETRY_MS)],
-        Denial::Limit(limit) => {
-            let limited = JobReply::Limited(Limited { attempt, limit });
-            vec![limited, busy(RETRY_AFTER_MS)]
-        }
-    }
+    JobReply::Refused(Refused { attempt, why })
 }
 
-/// Retry delay after a refusal. Pauses and daily limits change rarely.
+/// Retry delay after a refusal. Pauses change rarely.
 const RETRY_AFTER_MS: u32 = 30_000;
 /// Retry delay while the same person's running answers hold the rest of the limit.
 const RESERVED_RETRY_MS: u32 = 5_000;

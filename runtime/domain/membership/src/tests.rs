@@ -3,7 +3,7 @@
 use crate::{BY_CONTROLLER_MAX, Revocations, TicketFault, ed25519, join, verify_revocation};
 use bytes::Bytes;
 use ed25519_dalek::{Signer as _, SigningKey};
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{
     Credential, Grant, Kind, Label, List, Micros, NetworkId, NodeId, Record, RecordClass, Right,
     Signature, SignedGrant, SignedRecord, Stamp, Ticket, TicketKey, Wall, network_of,

@@ -2,7 +2,7 @@
 
 use ed25519_dalek::{Signature as Ed25519, SigningKey, VerifyingKey};
 use kernel::Signed;
-use messages::wire::latest::Deny;
+use messages::wire::Deny;
 use messages::{
     Credential, Delegate, Joined, Kind, NetworkId, NodeId, RecordClass, Right, Signature,
     SignedGrant, SignedRecord, Ticket, TicketKey, Wall, key_under, network_of, read_whole,

@@ -42,7 +42,7 @@ pub fn prompts(shared: &Shared) -> Vec<PromptRow> {
         all.sort_by_key(|record| Reverse(rank(record)));
         let (newest, older) = all.split_first()?;
         let mut prompt = read(newest)?;
-        // A released node writes no tools when it edits a prompt, so the last ones stay in force.
+        // A stored edit may have no field for tools, so the last ones stay in force.
         let mut older = older.iter().map_while(|record| read(record));
         prompt.tools = prompt.tools.or_else(|| older.find_map(|it| it.tools));
         Some(PromptRow {

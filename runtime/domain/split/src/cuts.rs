@@ -13,8 +13,6 @@ pub(crate) struct Seat {
     pub(crate) overhead: u64,
     /// Microseconds that it adds to each token besides its layers.
     pub(crate) delay: u64,
-    /// Whether it can only have the first stage.
-    pub(crate) is_v1: bool,
     /// The only layers that it may get.
     pub(crate) pinned: Option<Span>,
 }
@@ -104,7 +102,6 @@ fn within(sizes: &Sizes<'_>, range: Span, seats: &[Seat], share: u64) -> Option<
 
 fn takes(sizes: &Sizes<'_>, seat: &Seat, span: Span) -> bool {
     seat.pinned.is_none_or(|pinned| pinned == span)
-        && (!seat.is_v1 || span.first == 0)
         && !sizes.costs.excluded_sizes.contains(&span.layers)
 }
 

@@ -4,7 +4,7 @@ use crate::cuts::{self, ABOUT, Division, Seat};
 use crate::memory::{Sizes, sum};
 use messages::Micros;
 use messages::splitter::{Costs, HELPERS_MAX, Requirements, SplitPlan};
-use messages::wire::stage::{Holdings, Offer, Span, Stage};
+use messages::wire::stage::{Offer, Span, Stage};
 
 /// The arithmetic of a model with these costs.
 #[derive(Clone, Copy, Debug)]
@@ -17,8 +17,6 @@ pub struct Helper {
     pub offer: Offer,
     /// The time that a row takes from it, with the way there.
     pub trip: Micros,
-    /// What it need not fetch; `None` if it has version 1 of the protocol.
-    pub holdings: Option<Holdings>,
 }
 
 /// The part of one helper.
@@ -42,19 +40,14 @@ pub enum Shortage {
 }
 
 impl Helper {
-    fn fetched(&self) -> Option<Span> {
-        let first = self.offer.fetched.map(|layers| Span::between(0, layers));
-        self.holdings.map_or(first, |holdings| holdings.fetched)
-    }
-
-    fn has_model(&self) -> bool {
-        self.holdings.is_some_and(|holdings| holdings.has_model)
+    const fn has_model(&self) -> bool {
+        self.offer.holdings.has_model
     }
 
     /// Whether it has the file of a stage with these layers.
     #[must_use]
     pub fn holds(&self, span: Span) -> bool {
-        self.has_model() || self.fetched() == Some(span)
+        self.has_model() || self.offer.holdings.fetched == Some(span)
     }
 }
 
@@ -109,7 +102,6 @@ impl Planner<'_> {
             owner: sum([own, sizes.owner(owner.is_gpu)]),
             network: None,
             helpers: u32::try_from(shares.len()).unwrap_or(u32::MAX),
-            sees: false,
             token,
         };
         Ok((plan, shares))
@@ -205,7 +197,7 @@ impl Task<'_> {
     /// Puts a team in order. Helpers keep the stages that they have fetched, if that is possible.
     fn arrange(&self, team: &[usize]) -> Option<(Vec<Seat>, Division)> {
         let mut seats = Vec::from_iter(team.iter().map(|at| self.seat(*at)));
-        seats.sort_by_key(|seat| (!seat.is_v1, seat.pinned));
+        seats.sort_by_key(|seat| seat.pinned);
         let (pinned, free): (Vec<Seat>, Vec<Seat>) =
             seats.iter().partition(|seat| seat.pinned.is_some());
         let fetches = |seat: &Seat| seat.helper.is_some_and(|at| !self.helpers[at].has_model());
@@ -231,8 +223,7 @@ impl Task<'_> {
             offer: helper.offer,
             overhead: self.sizes.helper(helper.offer.is_gpu),
             delay: helper.trip.0,
-            is_v1: helper.holdings.is_none(),
-            pinned: helper.fetched().filter(is_of_use),
+            pinned: helper.offer.holdings.fetched.filter(is_of_use),
         }
     }
 
@@ -242,7 +233,6 @@ impl Task<'_> {
             offer,
             overhead: self.sizes.owner(offer.is_gpu),
             delay: cuts::time(self.sizes.costs.head, offer.speed),
-            is_v1: false,
             pinned: None,
         }
     }

@@ -36,7 +36,10 @@ const fn offer(gibibytes: u64) -> Offer {
         room: gibibytes * GIB,
         is_gpu: false,
         speed: 100 * GIB,
-        fetched: None,
+        holdings: Holdings {
+            has_model: false,
+            fetched: None,
+        },
     }
 }
 
@@ -60,7 +63,6 @@ fn helper(gibibytes: u64) -> Helper {
     Helper {
         offer: offer(gibibytes),
         trip: Micros(500),
-        holdings: Some(Holdings::default()),
     }
 }
 
@@ -117,8 +119,8 @@ fn the_faster_computer_gets_more_and_a_file_is_not_fetched_twice() {
     };
     assert_eq!(cut(&costs(), WANTED, offer(40), fast), Ok((30, 32_768)));
     assert_eq!(cut(&costs(), WANTED, fast, offer(40)), Ok((10, 32_768)));
-    let fetched = Some(17);
-    let has = Offer { fetched, ..fast };
+    let mut has = fast;
+    has.holdings.fetched = Some(Span::between(0, 17));
     assert_eq!(cut(&costs(), WANTED, offer(40), has), Ok((17, 32_768)));
     let far = Helper {
         trip: Micros(30_000),
@@ -182,28 +184,11 @@ fn the_fewest_computers_are_taken_and_of_those_the_fastest() {
 }
 
 #[test]
-fn a_released_helper_gets_only_the_first_stage() {
-    let released = Helper {
-        holdings: None,
-        ..helper(16)
-    };
-    let shares = team(16, &[helper(16), released]);
-    assert_eq!((shares[0].0, shares[0].1, shares[1].0), (1, 0, 0));
-    assert!(
-        Planner(&costs())
-            .plan(WANTED, offer(16), &[released; 2])
-            .is_err()
-    );
-}
-
-#[test]
 fn helpers_keep_the_stages_that_they_have_and_a_new_one_fills_the_gap() {
-    let holding = |first, end| Helper {
-        holdings: Some(Holdings {
-            has_model: false,
-            fetched: Some(Span::between(first, end)),
-        }),
-        ..helper(12)
+    let holding = |first, end| {
+        let mut it = helper(12);
+        it.offer.holdings.fetched = Some(Span::between(first, end));
+        it
     };
     let stage = Stage {
         span: Span::between(0, 30),

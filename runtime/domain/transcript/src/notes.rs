@@ -128,7 +128,7 @@ pub struct Passage {
     pub headings: String,
     /// Its page; zero in a document without pages.
     pub page: u32,
-    /// The length of the document's text; zero in chats of version 0.5.
+    /// The length of the document's text; zero if a stored chat lacks it.
     pub document_bytes: usize,
 }
 

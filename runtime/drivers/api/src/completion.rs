@@ -399,7 +399,7 @@ async fn start(
         // Its `context` repeats the conversation.
         ask.prompts.push(ask.options.media.unseen_in(&prompt));
     }
-    // Released nodes and upstream servers read without reporting progress. Two may have to try.
+    // Upstream servers read without reporting progress. Two may have to try.
     let reading = Pace::slowest(0..prompt.estimated_tokens()).times(2);
     let silence = silence.max(reading.min(READING_MAX).0.into());
     let seed = Seed {

@@ -78,14 +78,8 @@ struct Open {
     started: Mono,
     accepted: Option<Mono>,
     first_text: Option<Mono>,
-    model: Option<messages::ModelId>,
     /// The helpers that its client was told of.
     helpers: Vec<NodeId>,
-    /// Whether those are also taken from the list of models, which has one provider's advert.
-    follows_helpers: bool,
-    audience: Audience,
-    /// Whether its split model has got a helper outside that. Only a released provider does so.
-    has_unwanted_helper: bool,
     _awake: Awake,
 }
 
@@ -96,7 +90,6 @@ impl Open {
         let new = Vec::from_iter(helpers.filter(|it| !named.contains(it)));
         if !new.is_empty() {
             named.extend(&new);
-            self.has_unwanted_helper |= new.iter().any(|it| !self.audience.includes(*it));
             self.queue.push(Event::Helped(new));
         }
     }
@@ -171,11 +164,7 @@ impl Gate {
                 started: self.port.now().mono,
                 accepted: None,
                 first_text: None,
-                model: None,
                 helpers: Vec::new(),
-                follows_helpers: false,
-                audience: seed.audience.clone(),
-                has_unwanted_helper: false,
                 _awake: stay_awake(),
                 queue: Arc::clone(&queue),
                 measured: Measured::new(self.port.now().mono, is_answer(&seed)),
@@ -245,13 +234,11 @@ impl Gate {
                 are_helpers,
             } => self.seen(request, nodes, are_helpers),
             Command::Forwarded(request, node) => self.push(request, Event::Forwarded(node)),
-            Command::FollowHelpers(request) => self.follow_helpers(request),
             Command::Interim(request, interim) => self.interim(request, interim),
             Command::Failed { request, why } => self.last(request, Event::Failed(why)),
             Command::Models(models) => {
                 let now = self.port.now().wall;
                 self.front.set_models(models.into_vec(), now);
-                self.name_helpers();
                 self.tell_models();
             }
             Command::Verdict { request, verdict } => self.verdict(request, verdict),
@@ -334,7 +321,6 @@ impl Gate {
             return self.break_off(id, failure_of(denial));
         }
         open.tab.begin(model.model, served_by);
-        open.model = Some(model.model);
         open.helpers.extend(model.details.split.helpers.iter());
         open.prompt_tokens = prompt;
         open.accepted = Some(self.port.now().mono);
@@ -345,40 +331,11 @@ impl Gate {
         queue.push(Event::Started { served_by, model });
     }
 
-    fn follow_helpers(&self, id: RequestId) {
-        if let Some(open) = self.calls.locked().get_mut(&id) {
-            open.follows_helpers = true;
-        }
-        // They may have come while the request loaded its model.
-        self.name_helpers();
-    }
-
-    /// Names the helpers that running answers have now. A helper may be replaced at any time, and
-    /// its replacement too.
-    fn name_helpers(&self) {
-        let models = self.front.models();
-        let mut unwanted = Vec::new();
-        for (id, open) in self.calls.locked().iter_mut() {
-            let own = open.model.filter(|_| open.follows_helpers);
-            let adverts = models.iter().filter(|it| Some(it.model) == own);
-            let now = adverts.flat_map(|it| it.details.split.helpers.iter());
-            open.name_helpers(now.copied());
-            unwanted.extend(open.has_unwanted_helper.then_some(*id));
-        }
-        for id in unwanted {
-            let why = "The model has a helper that you have not chosen. It may have seen this.";
-            self.break_off(id, Failure::Unsupported(messages::Label::truncated(why)));
-        }
-    }
-
     fn seen(&self, id: RequestId, nodes: Vec<NodeId>, are_helpers: bool) {
         match self.calls.locked().get_mut(&id) {
             Some(open) if are_helpers => open.name_helpers(nodes.into_iter()),
             Some(open) => open.queue.push(Event::Seen(nodes)),
             None => {}
-        }
-        if are_helpers {
-            self.name_helpers();
         }
     }
 

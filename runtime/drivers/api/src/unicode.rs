@@ -1,5 +1,6 @@
 //! Repairs JSON whose text a program has cut within a character. Pure.
 
+use messages::without_lone_surrogates;
 use std::borrow::Cow;
 
 /// The text with U+FFFD for each cut character. Nothing if it has another encoding than UTF-8.
@@ -13,33 +14,6 @@ pub(crate) fn repair(json: &[u8]) -> Option<Cow<'_, str>> {
     let text = are_cut.then(|| String::from_utf8_lossy(json))?;
     Some(without_lone_surrogates(&text).into_owned().into())
 }
-
-/// JavaScript and Java cut texts between the halves of an emoji, and escape the half that is left.
-pub(crate) fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
-    let unit = |at: usize| {
-        let digits = json.get(at..at + ESCAPE_BYTES)?.strip_prefix("\\u")?;
-        u16::from_str_radix(digits, 16).ok()
-    };
-    let (mut repaired, mut next) = (Cow::Borrowed(json), 0);
-    for (at, _) in json.match_indices('\\') {
-        if at < next {
-            continue;
-        }
-        next = at + 2;
-        match unit(at) {
-            Some(0xD800..0xDC00) if matches!(unit(at + ESCAPE_BYTES), Some(0xDC00..0xE000)) => {
-                next = at + 2 * ESCAPE_BYTES;
-            }
-            Some(0xD800..0xE000) => {
-                (repaired.to_mut()).replace_range(at..at + ESCAPE_BYTES, "\\ufffd");
-            }
-            Some(_) | None => {}
-        }
-    }
-    repaired
-}
-
-const ESCAPE_BYTES: usize = 6;
 
 #[cfg(test)]
 mod tests {

@@ -3,8 +3,8 @@
 use crate::place::connect;
 use messages::NodeId;
 use messages::ports::management::{
-    ProtocolError, Question, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, Request, Response, encode,
-    length,
+    ProtocolError, Question, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, Request, Response, STOP,
+    STOPPING, encode, length,
 };
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -55,6 +55,21 @@ pub fn ask_at(
 /// # Errors
 /// [`ClientError`]. `NotRunning` where nobody listens.
 pub fn ask(home: &Path, request: &Request) -> Result<Response, ClientError> {
+    let answer = send(home, encode(request, REQUEST_BYTES_MAX)?)?;
+    Ok(Response::from_body(&answer.into())?)
+}
+
+/// Asks the node that runs on this home to stop, whatever its version.
+pub fn stop(home: &Path) -> Result<Response, ClientError> {
+    let answer = send(home, STOP.to_vec())?;
+    match answer == STOPPING[size_of::<u32>()..] {
+        true => Ok(Response::Done),
+        false => Ok(Response::from_body(&answer.into())?),
+    }
+}
+
+/// Sends a message, and returns the body of the answer.
+fn send(home: &Path, request: Vec<u8>) -> Result<Vec<u8>, ClientError> {
     let nobody = [io::ErrorKind::NotFound, io::ErrorKind::ConnectionRefused];
     let failed = |source: io::Error| {
         if nobody.contains(&source.kind()) {
@@ -66,7 +81,6 @@ pub fn ask(home: &Path, request: &Request) -> Result<Response, ClientError> {
             }
         }
     };
-    let request = encode(request, REQUEST_BYTES_MAX)?;
     #[cfg(unix)]
     let answer = exchange(home, &request);
     // Pipes know no timeouts: the thread that waits for one is left behind.
@@ -78,7 +92,7 @@ pub fn ask(home: &Path, request: &Request) -> Result<Response, ClientError> {
         let late = |_| Err(io::ErrorKind::TimedOut.into());
         answer.recv_timeout(ANSWER_WAIT).unwrap_or_else(late)
     };
-    Ok(Response::from_body(&answer.map_err(failed)??.into())?)
+    Ok(answer.map_err(failed)??)
 }
 
 /// Sends a request, and waits for the answer.

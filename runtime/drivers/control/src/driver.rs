@@ -14,7 +14,7 @@ use messages::library;
 use messages::observer::Asker;
 use messages::ports::control::{Answer, Command};
 use messages::ports::management::{
-    ProtocolError, Question, REQUEST_BYTES_MAX, Request, Response, VERSION, decode, length,
+    ProtocolError, Question, REQUEST_BYTES_MAX, Request, Response, STOP, STOPPING, decode, length,
 };
 use messages::ports::transport::Command as Transport;
 use messages::roster::{AdminRequest, Input as Roster};
@@ -246,14 +246,25 @@ impl Handler {
 
     async fn serve(&self, mut stream: Stream) -> io::Result<()> {
         let is_ours = is_ours(&stream)?;
-        let request = timeout(TRANSFER_WAIT, receive(&mut stream)).await?;
-        let response = match request? {
+        let body = timeout(TRANSFER_WAIT, receive(&mut stream)).await??;
+        let is_stop = body.as_deref() == Ok(&STOP[size_of::<u32>()..]);
+        let request = body.and_then(|it| {
+            if is_stop {
+                Ok(Request::Stop)
+            } else {
+                decode(&it)
+            }
+        });
+        let response = match request {
             // Read all the same: a socket that is closed over unread bytes loses its answer.
             _ if !is_ours => Response::Refused(FOREIGN.to_owned()),
             Ok(request) => self.carry_out(request, OWN_USER).await,
-            Err(error) => Response::Refused(error),
+            Err(error) => Response::Refused(error.to_string()),
         };
-        let [head, piece] = response.into_chunks().map_err(io::Error::other)?;
+        let [head, piece] = match is_stop && response == Response::Done {
+            true => [STOPPING.to_vec().into(), Vec::new().into()],
+            false => response.into_chunks().map_err(io::Error::other)?,
+        };
         timeout(TRANSFER_WAIT, stream.write_all_buf(&mut head.chain(piece))).await??;
         timeout(TRANSFER_WAIT, finish(&mut stream)).await?
     }
@@ -595,21 +606,15 @@ fn lost(error: &io::Error) -> String {
     format!("the control socket is lost: {error}")
 }
 
-/// One whole request, or a sentence on why it is none.
-async fn receive(stream: &mut Stream) -> io::Result<Result<Request, String>> {
+/// The body of one whole request.
+async fn receive(stream: &mut Stream) -> io::Result<Result<Vec<u8>, ProtocolError>> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await?;
     let len = match length(head, REQUEST_BYTES_MAX) {
         Ok(len) => len,
-        Err(error) => return Ok(Err(error.to_string())),
+        Err(error) => return Ok(Err(error)),
     };
     let mut body = vec![0; len];
     stream.read_exact(&mut body).await?;
-    Ok(decode(&body).map_err(|error| match error {
-        ProtocolError::Version(theirs) => format!(
-            "The running mesh-node uses version {VERSION} of the control protocol, but the command \
-             uses version {theirs}. Use the same mesh-node for both."
-        ),
-        ProtocolError::TooLong(_) | ProtocolError::Malformed => error.to_string(),
-    }))
+    Ok(Ok(body))
 }

@@ -3,7 +3,7 @@
 use kernel::Child;
 use messages::activity::{LogLine, Page};
 use messages::ports::management::{About, Kept, Response, Role, Secret};
-use messages::wire::latest::actors::Payload;
+use messages::wire::actors::Payload;
 use messages::{ActorName, Name, NetworkId, NodeId};
 use std::fmt;
 use std::pin::Pin;
@@ -29,11 +29,6 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn rename(&self, computer: Name, person: Name) -> Result<Vec<Child>, String>;
     /// Notes relays that the node's own network gets, unless it has some that carry packets.
     fn add_relays(&self, relays: &[messages::Relay]);
-    /// Does nothing but refuse: the actor `Lender` reads the rules.
-    #[deprecated = "send `Request::Rules` to the control socket"]
-    fn read_rules(&self) -> Result<(), String> {
-        Err("send `Request::Rules` to the control socket".to_owned())
-    }
     /// The key of a network, if this node has it.
     fn key_of(&self, network: NetworkId) -> Option<Secret>;
     /// Keeps the key of a network that this node has joined, durably.
@@ -64,24 +59,6 @@ pub trait Duties: fmt::Debug + Send + Sync {
     fn manage(&self, _action: &messages::command::Manage) -> Result<String, String> {
         Err("This computer cannot be managed from another one.".to_owned())
     }
-    /// Always false: the actor `Library` knows the models.
-    #[deprecated = "send `Request::Library` to the control socket"]
-    fn has_model(&self, _model: &str) -> bool {
-        false
-    }
-    /// Does nothing but refuse: the actor `Library` loads and unloads models.
-    #[deprecated = "send `Request::Library` to the control socket"]
-    fn set_loaded(&self, _model: &str, _is_loaded: bool) -> Result<(), String> {
-        Err("send `Request::Library` to the control socket".to_owned())
-    }
-    /// Does nothing but refuse: the actor `Library` offers models.
-    #[deprecated = "send `Request::Library` to the control socket"]
-    fn want(&self, _model: &str) -> Result<(), String> {
-        Err("send `Request::Library` to the control socket".to_owned())
-    }
-    /// Does nothing: the actor `Library` sets such times.
-    #[deprecated = "send `Request::Library` to the control socket"]
-    fn keep_loaded(&self, _model: &str, _time: Duration) {}
     /// Whether members of a network may copy the models of this node.
     fn shares_files(&self, network: NetworkId) -> Result<bool, String>;
     /// The networks to which requests for the model `auto` may go.

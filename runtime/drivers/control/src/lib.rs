@@ -24,7 +24,7 @@ mod rules;
 #[cfg(unix)]
 mod tests;
 
-pub use client::{ClientError, ask, ask_at};
+pub use client::{ClientError, ask, ask_at, stop};
 pub use driver::{ControlConfig, ControlSocket};
 pub use duties::{ActorReply, Duties, NewTicket};
 pub use local::{LocalClient, LocalError, LocalListener};

@@ -142,7 +142,7 @@ impl Copier {
                 .unwrap_or_else(|_| Err(io::ErrorKind::Other.into()));
             flushed.map_err(not_written).and(copied)
         })?;
-        // Version 0.4 does not tell the date, and some disks cannot store it.
+        // Some disks cannot store the date.
         let question = FileQuestion::Files(id_of(self.remote.key));
         if let FileAnswer::Modified(nanos) = (self.config.fetch)(self.remote.node, question) {
             let _ = self

@@ -14,7 +14,7 @@ mod tests;
 use iroh_gossip::proto::topic::{Command, Config, Event, InEvent, OutEvent, State, Timer};
 use iroh_gossip::proto::{HyparviewConfig, PlumtreeConfig, Scope};
 use kernel::BroadcastTree;
-use messages::wire::latest::{BATCH_RECORDS_MAX, IHAVES_MAX, PAYLOAD_BYTES_MAX, TreeMessage};
+use messages::wire::{BATCH_RECORDS_MAX, IHAVES_MAX, PAYLOAD_BYTES_MAX, TreeMessage};
 use messages::{Digest, List, Micros, Mono, NodeId, SignedRecord};
 use mirror::{from_theirs, to_theirs};
 use n0_future::time::{Duration, Instant};

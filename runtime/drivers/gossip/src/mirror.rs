@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use iroh_gossip::proto::topic::Message;
-use messages::wire::latest::{BATCH_RECORDS_MAX, IHAVES_MAX, TreeMessage};
+use messages::wire::{BATCH_RECORDS_MAX, IHAVES_MAX, TreeMessage};
 use messages::{Digest, List, NodeId, SignedRecord};
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use host::Port;
 use kernel::{Effect, Signal};
-use messages::wire::latest::actors::Envelope;
+use messages::wire::actors::Envelope;
 use messages::{ActorName, Address, Message, exchange};
 use std::time::Duration;
 use tokio::task::JoinSet;

@@ -6,7 +6,7 @@ use actor::runtime::Function;
 use host::{Driver, Port};
 use kernel::{Failure, StepInput};
 use messages::app::Input;
-use messages::wire::latest::actors::{Body, Envelope, Rejection};
+use messages::wire::actors::{Body, Envelope, Rejection};
 use messages::{ActorName, Message};
 use std::fmt;
 use tokio::sync::mpsc;

@@ -5,7 +5,7 @@ use actor::{ActorId, Error};
 use host::{Driver, Locked, Port};
 use kernel::{Effect, Failure, Signal, StepInput, View};
 use messages::app::{Input, Step};
-use messages::wire::latest::actors::{Body, Envelope, Rejection};
+use messages::wire::actors::{Body, Envelope, Rejection};
 use messages::{ActorName, Address, Follower, MemberFact, Message, NetworkId, NetworkView};
 use messages::{NodeId, exchange, observer};
 use std::collections::BTreeMap;

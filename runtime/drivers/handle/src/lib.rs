@@ -21,7 +21,7 @@ use actor::runtime::{Change, Nodes, decode, encode};
 use actor::{Actor, ActorId, ActorRef, Error, Name};
 use host::{Locked, Port};
 use messages::app::{Loss, Step};
-use messages::wire::latest::actors::{Body, Envelope, Payload};
+use messages::wire::actors::{Body, Envelope, Payload};
 use messages::{ActorName, MemberFact, Message, NodeId, exchange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

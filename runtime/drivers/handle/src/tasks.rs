@@ -5,7 +5,7 @@ use actor::runtime::{BoxFuture, Handler, TASKS_MAX, TaskHost};
 use host::{Driver, Port};
 use kernel::{Effect, Failure, Signal, StepInput, View};
 use messages::app::{Input, Step};
-use messages::wire::latest::actors::{Body, Envelope, Payload, Rejection};
+use messages::wire::actors::{Body, Envelope, Payload, Rejection};
 use messages::{ActorName, Address, Message, exchange};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,8 +1,8 @@
 //! Actor streams: one for each session whose nodes both have application actors.
 //!
 //! It shares the session's connection at the lowest priority, so tokens and heartbeats are sent
-//! first. They find at most one stream window ahead of them on the path, or a short queue if the
-//! stream is [wide](crate::lanes).
+//! first. They find only a short queue ahead of them on the path, however many
+//! [lanes](crate::lanes) are in use.
 
 use crate::control::{open_now, reset};
 use crate::frames::write_out;
@@ -14,8 +14,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use host::Locked;
 use iroh::endpoint::{RecvStream, SendStream};
 use messages::ports::actor_stream::{BATCH_BYTES, CONFIRMED, Command, Event, Stream, WINDOW};
-use messages::wire::latest::Purpose;
-use messages::wire::latest::actors::{ActorFrame, decode_frames, encode_frames};
+use messages::wire::Purpose;
+use messages::wire::actors::{ActorFrame, decode_frames, encode_frames};
 use messages::{LinkId, NetworkId, NodeId, Token};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -46,9 +46,9 @@ impl Shared {
         let handle = streams.get(&(stream.network, stream.peer));
         let handle = handle.filter(|it| it.id == stream.id);
         let has_ended = match command {
-            Command::Open(link) | Command::OpenWide(link) => {
+            Command::Open(link) => {
                 drop(streams);
-                !self.open_actors(link, stream, matches!(command, Command::OpenWide(_)))
+                !self.open_actors(link, stream)
             }
             Command::Write(batch) => {
                 let is_queued = handle.is_some_and(|it| it.batches.try_send(batch).is_ok());
@@ -92,20 +92,17 @@ impl Shared {
         is_open
     }
 
-    fn open_actors(self: &Arc<Self>, link: LinkId, stream: Stream, is_wide: bool) -> bool {
+    fn open_actors(self: &Arc<Self>, link: LinkId, stream: Stream) -> bool {
         let mut links = self.links();
         let is_admitted = links.admits(stream.network, stream.peer);
         let Some(session) = links.session(link, stream.network).filter(|_| is_admitted) else {
             return false;
         };
-        let preface = session.preface(match is_wide {
-            true => Purpose::WideActors,
-            false => Purpose::Actors,
-        });
+        let preface = session.preface(Purpose::Actors);
         let Ok(halves) = open_now(&session.conn) else {
             return false;
         };
-        self.carry_actors(&mut links, (link, stream), halves, Some(preface), is_wide);
+        self.carry_actors(&mut links, (link, stream), halves, Some(preface));
         true
     }
 
@@ -115,7 +112,6 @@ impl Shared {
         link: LinkId,
         network: NetworkId,
         (mut send, mut recv): (SendStream, RecvStream),
-        is_wide: bool,
     ) {
         let mut links = self.links();
         let peer = links.session(link, network).map(|it| it.end.peer);
@@ -125,7 +121,7 @@ impl Shared {
         };
         let id = Token(links.mint());
         let stream = Stream { network, peer, id };
-        self.carry_actors(&mut links, (link, stream), (send, recv), None, is_wide);
+        self.carry_actors(&mut links, (link, stream), (send, recv), None);
     }
 
     /// Hands a lane to the reader of its stream, which only an admitted peer has.
@@ -160,7 +156,6 @@ impl Shared {
         (link, stream): (LinkId, Stream),
         (mut send, mut recv): (SendStream, RecvStream),
         preface: Option<Bytes>,
-        is_wide: bool,
     ) {
         let Some(session) = links.session(link, stream.network) else {
             return;
@@ -171,8 +166,8 @@ impl Shared {
         let window = Arc::new(Semaphore::new(if preface.is_some() { WINDOW } else { 0 }));
         let (lanes, opened) = mpsc::channel(LANES_MAX);
         let (id, of_lanes) = (u64::from(send.id()), session.preface(Purpose::Lane));
-        let writer = is_wide.then(|| lanes::Writer::new(session.conn.clone(), &of_lanes, id));
-        let reader = is_wide.then(|| lanes::Reader::new(opened));
+        let writer = lanes::Writer::new(session.conn.clone(), &of_lanes, id);
+        let reader = lanes::Reader::new(opened);
         let handle = Handle {
             id: stream.id,
             batches,
@@ -204,7 +199,7 @@ impl Shared {
     async fn write_actors(
         &self,
         stream: Stream,
-        (send, mut wide): (&mut SendStream, Option<lanes::Writer>),
+        (send, mut lanes): (&mut SendStream, lanes::Writer),
         preface: Option<Bytes>,
         mut batches: mpsc::Receiver<Vec<ActorFrame>>,
     ) -> Option<()> {
@@ -212,10 +207,7 @@ impl Shared {
         loop {
             for _ in 0..CONFIRMED {
                 let bytes = encode_frames(&batches.recv().await?).ok()?.into();
-                match &mut wide {
-                    Some(lanes) => lanes.write(send, bytes).await?,
-                    None => write_out(send, &mut [bytes]).await.ok()?,
-                }
+                lanes.write(send, bytes).await?;
             }
             self.port.tell(stream.event(Event::Written));
         }
@@ -226,7 +218,7 @@ impl Shared {
     async fn read_actors(
         &self,
         stream: Stream,
-        (recv, mut wide): (&mut RecvStream, Option<lanes::Reader>),
+        (recv, mut lanes): (&mut RecvStream, lanes::Reader),
         window: &Semaphore,
     ) -> Option<()> {
         let mut buffer = BytesMut::new();
@@ -234,12 +226,7 @@ impl Shared {
             window.acquire().await.ok()?.forget();
             let frames = loop {
                 buffer.reserve(BATCH_BYTES);
-                if let Some(lanes) = &mut wide {
-                    lanes.read(recv, &mut buffer).await?;
-                } else {
-                    let mut room = bytes::BufMut::limit(&mut buffer, BATCH_BYTES);
-                    recv.read_buf(&mut room).await.ok().filter(|it| *it > 0)?;
-                }
+                lanes.read(recv, &mut buffer).await?;
                 let (frames, used) = decode_frames(&buffer).ok()?;
                 buffer.advance(used);
                 if !frames.is_empty() {

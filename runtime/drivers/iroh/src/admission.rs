@@ -6,11 +6,10 @@ use crate::admin::ADMIN_ALPN;
 use crate::codes::CODE_ALPN;
 use crate::links::{LINKS_MAX, Source, UNAUTHENTICATED_MAX, UNPROVED_MAX};
 use crate::shared::{Counts, Shared, code};
-use crate::stages::STAGE_ALPNS;
 use iroh::endpoint::{Incoming, IncomingAddr};
 use messages::wire::cache::CACHE_ALPN;
 use messages::wire::files::FILES_ALPN;
-use messages::wire::stage::STAGE_ALPN_V1;
+use messages::wire::stage::STAGE_ALPN;
 use messages::{Micros, Mono};
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +71,7 @@ impl Shared {
             Some(conn) if conn.alpn() == CACHE_ALPN => {
                 self.spawn(Arc::clone(&self).give_caches(conn));
             }
-            Some(conn) if STAGE_ALPNS.contains(&conn.alpn()) => {
+            Some(conn) if conn.alpn() == STAGE_ALPN => {
                 self.spawn(Arc::clone(&self).host_stage(conn));
             }
             Some(conn) => drop(self.add_link(&mut links, conn, Some(source))),
@@ -101,7 +100,7 @@ impl Shared {
 fn bulk_alpn(incoming: &Incoming) -> Option<&'static [u8]> {
     let alpns = incoming.decrypt().and_then(|packet| packet.alpns());
     let first = alpns.and_then(|mut alpns| alpns.next()?.ok())?;
-    [FILES_ALPN, CACHE_ALPN, STAGE_ALPN_V1]
+    [FILES_ALPN, CACHE_ALPN, STAGE_ALPN]
         .into_iter()
         .find(|alpn| first == *alpn)
 }

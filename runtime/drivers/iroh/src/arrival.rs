@@ -2,11 +2,11 @@
 //! long as more arrives: over a slow path that takes minutes, and a silent provider could not be
 //! told from one that is gone.
 
-use crate::frames::{FrameReader, write_out};
+use crate::frames::{FrameReader, finish_out, write_out};
 use bytes::Bytes;
 use iroh::endpoint::SendStream;
-use messages::wire::latest::{ARRIVING, Frame, JobReply, JobRequest};
-use messages::{Job, Media};
+use messages::Media;
+use messages::wire::{ARRIVING, Frame, JobReply, JobRequest, NOT_UNDERSTOOD};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -16,14 +16,21 @@ use tokio::time::timeout;
 pub(crate) async fn job(
     reader: &mut FrameReader<JobRequest>,
     send: &mut SendStream,
-) -> Option<Box<Job>> {
+) -> Option<JobRequest> {
     let mut progress = Progress::default();
     loop {
         if let Ok(request) = timeout(ARRIVING_EVERY, reader.next()).await {
-            return request.ok().map(JobRequest::into_job);
+            return request.ok();
         }
         progress.tell(reader.here(), send).await?;
     }
+}
+
+/// Tells the asker that its request is not understood.
+pub(crate) async fn refuse_unknown(send: &mut SendStream) {
+    let reply = JobReply::Refused(NOT_UNDERSTOOD).encode();
+    let _ = write_out(send, &mut Vec::from_iter(reply.map(Bytes::from))).await;
+    finish_out(send).await;
 }
 
 /// Takes the memory for a job's files from each budget; nothing if one lacks it.

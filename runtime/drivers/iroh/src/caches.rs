@@ -10,7 +10,7 @@ use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
 use messages::inference_worker::Input;
 use messages::wire::cache::{Answer, CACHE_ALPN, QUESTIONS_MAX, Question};
 use messages::wire::files::{QUESTION_BYTES_MAX, encode};
-use messages::{DeviceId, Message, NodeId, read_whole};
+use messages::{DeviceId, Message, NodeId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
@@ -52,7 +52,9 @@ impl Shared {
         let answer = self
             .ask_for_bulk(CACHE_ALPN, peer, &encode(&question))
             .await;
-        let answer = answer.ok().and_then(|bytes| read_whole(&bytes));
+        let answer = answer
+            .ok()
+            .and_then(|bytes| messages::wire::read_body(&bytes));
         let input = Input::Answered(peer, question, answer.unwrap_or(Answer::Refused));
         self.port.tell(Message::Worker(device, input));
     }
@@ -90,7 +92,10 @@ impl Shared {
         mut receive: RecvStream,
     ) -> Option<()> {
         let question = timeout(QUESTION_WAIT, receive.read_to_end(QUESTION_BYTES_MAX));
-        let question: Question = read_whole(&question.await.ok()?.ok()?)?;
+        let Some(question) = messages::wire::read_body::<Question>(&question.await.ok()?.ok()?)
+        else {
+            return crate::files::refuse(&mut send, encode(&Answer::Refused)).await;
+        };
         self.links().admits_anywhere(peer).then_some(())?;
         let _awake = platform::sleep::stay_awake();
         let answer = self.caches.expect(peer, question);

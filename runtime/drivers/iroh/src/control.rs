@@ -6,7 +6,7 @@ use crate::shared::{Shared, code};
 use bytes::Bytes;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use messages::peer_session::{Input, LinkLoss};
-use messages::wire::latest::{ControlFrame, Frame, Purpose};
+use messages::wire::{ControlFrame, Frame, Purpose};
 use messages::{Label, LinkId, Message, NetworkId};
 use n0_future::join_all;
 use std::pin::pin;

@@ -7,7 +7,7 @@ use iroh::endpoint::{
 use iroh::{Endpoint, EndpointAddr, EndpointId};
 use messages::limits::ADDRS_MAX;
 use messages::ports::transport::DialError;
-use messages::wire::latest::ALPN;
+use messages::wire::ALPN;
 use messages::{NetworkId, NodeId, roster};
 use std::net::SocketAddr;
 use std::sync::Arc;

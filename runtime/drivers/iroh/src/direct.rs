@@ -8,7 +8,7 @@ use crate::shared::{Shared, code};
 use iroh::endpoint::{Connection, Path};
 use iroh::{EndpointAddr, TransportAddr};
 use messages::ports::transport::PathKind;
-use messages::wire::latest::ALPN;
+use messages::wire::ALPN;
 use messages::{Micros, Mono};
 use std::sync::Arc;
 use std::time::Duration;

@@ -15,10 +15,10 @@ use iroh::endpoint::{
 use iroh::{Endpoint, NetReportConfig, RelayMap, RelayMode, SecretKey};
 use iroh_mdns_address_lookup::{MdnsAddressLookup, MdnsAddressLookupBuilder};
 use messages::limits::{ADDRS_MAX, NETWORKS_MAX};
+use messages::wire::ALPN;
 use messages::wire::cache::CACHE_ALPN;
 use messages::wire::files::FILES_ALPN;
-use messages::wire::latest::ALPN;
-use messages::wire::stage::{STAGE_ALPN, STAGE_ALPN_V1, STAGE_ALPN_V2};
+use messages::wire::stage::STAGE_ALPN;
 use messages::{List, NetworkId, roster};
 use netwatch::ip::LocalAddresses;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -27,15 +27,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The protocols that a node always answers.
-pub(crate) const ALPNS: [&[u8]; 7] = [
-    ALPN,
-    ADMIN_ALPN,
-    FILES_ALPN,
-    CACHE_ALPN,
-    STAGE_ALPN,
-    STAGE_ALPN_V2,
-    STAGE_ALPN_V1,
-];
+pub(crate) const ALPNS: [&[u8]; 5] = [ALPN, ADMIN_ALPN, FILES_ALPN, CACHE_ALPN, STAGE_ALPN];
 
 /// The unread bytes that one stream may hold. With a round trip of 100 ms a stream still carries
 /// 640 KB a second, which is ten times what the fastest tokens need, and a prompt of 64 KB arrives
@@ -130,14 +122,12 @@ impl Shared {
     /// packets are worth their probes, and a piece is sent whole before the next one.
     pub(crate) fn server_for_bulk(&self, alpn: &[u8]) -> Option<Arc<ServerConfig>> {
         let mut transport = self.transport_config().ok()?;
-        let mut alpns = vec![alpn.to_vec()];
-        if alpn == STAGE_ALPN_V1 {
-            alpns = crate::stages::STAGE_ALPNS.map(<[u8]>::to_vec).into();
+        if alpn == STAGE_ALPN {
             transport = transport.stream_receive_window(crate::stages::WINDOW);
         }
         let transport = transport.mtu_discovery_config(Some(MtuDiscoveryConfig::default()));
         let server = self.endpoint.get()?;
-        let server = server.create_server_config_builder(alpns);
+        let server = server.create_server_config_builder(vec![alpn.to_vec()]);
         let server = server.set_transport_config(transport.send_fairness(false).build());
         Some(Arc::new(server.build()))
     }

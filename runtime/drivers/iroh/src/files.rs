@@ -18,7 +18,7 @@ use messages::ports::control::Answer;
 use messages::wire::files::{
     ANSWER_BYTES_MAX, FILES_ALPN, FileAnswer, FileQuestion, QUESTION_BYTES_MAX, encode,
 };
-use messages::{Label, NodeId, QueryId, read_whole};
+use messages::{Label, NodeId, QueryId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -275,7 +275,10 @@ impl Shared {
         mut receive: RecvStream,
     ) -> Option<()> {
         let question = timeout(QUESTION_WAIT, receive.read_to_end(QUESTION_BYTES_MAX));
-        let question = read_whole(&question.await.ok()?.ok()?)?;
+        let Some(question) = messages::wire::read_body(&question.await.ok()?.ok()?) else {
+            let why = Label::truncated("it needs an update of mesh-node");
+            return refuse(&mut send, encode(&FileAnswer::Refused(why))).await;
+        };
         let _awake = platform::sleep::stay_awake();
         // A piece at a time while this node answers, and a pause of three times as long after it.
         let turn = if library.is_answering() {
@@ -325,6 +328,13 @@ async fn read_answer(receive: &mut RecvStream) -> Option<Vec<u8>> {
         }
     }
     Some(answer)
+}
+
+/// Answers a question that this version does not understand.
+pub(crate) async fn refuse(send: &mut SendStream, answer: Vec<u8>) -> Option<()> {
+    let written = timeout(QUESTION_WAIT, send.write_chunk(answer.into()));
+    written.await.ok()?.ok()?;
+    send.finish().ok()
 }
 
 /// The packets that the system hands over together.

@@ -4,7 +4,7 @@ use crate::shared::code;
 use bytes::{Bytes, BytesMut};
 use host::Locked;
 use iroh::endpoint::{ReadError, RecvStream, SendStream};
-use messages::wire::latest::{Frame, FrameError, HEADER_BYTES, Header};
+use messages::wire::{Frame, FrameError, HEADER_BYTES, Header};
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};

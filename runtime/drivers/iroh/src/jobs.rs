@@ -11,7 +11,7 @@ use iroh::endpoint::{SendStream, VarInt};
 use kernel::{Mail, ReturnReason, Signal};
 use messages::ports::stream;
 use messages::request_proxy::{self, Flow};
-use messages::wire::latest::{ARRIVING, Frame, JobReply, JobRequest, Purpose};
+use messages::wire::{ARRIVING, Frame, JobReply, JobRequest, Purpose};
 use messages::{
     Address, Job, LinkId, Message, NetworkId, NodeId, RequestId, StreamId, peer_session,
 };
@@ -179,9 +179,8 @@ impl Ask {
                     self.is_arriving()?;
                     continue;
                 }
-                Ok(reply) if reply.attempt() == self.attempt => reply,
-                // A provider may reply only for its own attempt.
-                Ok(_) | Err(_) => return Err(code::LOST),
+                Ok(reply) => reply.of_attempt(self.attempt).ok_or(code::LOST)?,
+                Err(_) => return Err(code::LOST),
             };
             // It is logged once, even if a provider accepts several times.
             if matches!(reply, JobReply::Accepted(_)) && !accepted {
@@ -212,14 +211,9 @@ impl Ask {
             };
             match reply {
                 Ok(JobReply::Beacon(ARRIVING)) => self.is_arriving()?,
-                Ok(reply @ (JobReply::Limited(_) | JobReply::Refused(_)))
-                    if reply.attempt() == self.attempt =>
-                {
-                    let last = reply.is_last();
-                    self.deliver(reply).await?;
-                    if last {
-                        return Ok(false);
-                    }
+                Ok(reply @ JobReply::Refused(_)) => {
+                    let reply = reply.of_attempt(self.attempt).ok_or(code::LOST)?;
+                    return self.deliver(reply).await.map(|()| false);
                 }
                 Ok(_) | Err(_) => return Err(code::LOST),
             }

@@ -7,11 +7,11 @@
 //! relay's name. Early data is never sent and never read before the handshake is over.
 //!
 //! # Streams of a link
-//! Every stream begins with a [`Preface`](messages::wire::latest::Preface). The tag in it is made
+//! Every stream begins with a [`Preface`](messages::wire::Preface). The tag in it is made
 //! from keying material that TLS exports under [`EXPORTER_LABEL`], so only a node that knows the
 //! network can tell which one the tag names.
 //!
-//! [`EXPORTER_LABEL`]: messages::wire::latest::EXPORTER_LABEL
+//! [`EXPORTER_LABEL`]: messages::wire::EXPORTER_LABEL
 //!
 //! - **Control**: one bi-stream per session. The side that sends first opens it and writes the
 //!   preface; the other side answers on the same stream. If both open one at the same time, each

@@ -1,7 +1,7 @@
 //! The log lines of jobs between nodes.
 
 use messages::request_proxy::FOLLOWERS_FROM;
-use messages::wire::latest::{Copied, JobReply, Reused};
+use messages::wire::{Copied, JobReply, Reused};
 use messages::{Job, JobId, ModelId, NodeId, TraceContext};
 
 /// A job as the log identifies it, without its content.
@@ -85,8 +85,7 @@ impl JobLine {
             | JobReply::Waits(_)
             | JobReply::Keeps(_)
             | JobReply::Shares(_)
-            | JobReply::Helpers(_)
-            | JobReply::Limited(_) => {}
+            | JobReply::Helpers(_) => {}
         }
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use iroh::endpoint::{Connection, ConnectionError, SendStream, VarInt};
 use messages::peer_session::LinkLoss;
 use messages::ports::transport::{PathInfo, Traffic};
-use messages::wire::latest::{EXPORTER_LABEL, Preface, Purpose, network_tag};
+use messages::wire::{EXPORTER_LABEL, Preface, Purpose, network_tag};
 use messages::{LinkId, Mono, NetworkId, NodeId, roster};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};

@@ -19,7 +19,7 @@ use iroh_relay::client::{ClientBuilder, ConnectError};
 use iroh_relay::protos::handshake;
 use messages::limits::{NETWORKS_MAX, REASON_BYTES_MAX, RELAYS_MAX};
 use messages::observer::{self, Fact, FactKey, RelayFact};
-use messages::wire::latest::ALPN;
+use messages::wire::ALPN;
 use messages::{
     Credential, Digest, Label, List, Message, Micros, Mono, NetworkId, Pass, Relay, Serves,
     SignedRecord,

@@ -16,7 +16,7 @@ use messages::inference_worker::{Input, Sink};
 use messages::lender::{self, Verdict};
 use messages::ports::stream::Command;
 use messages::request_proxy::Flow;
-use messages::wire::latest::{Frame, JobReply, Preface, Purpose, Refused};
+use messages::wire::{Frame, JobReply, Preface, Purpose, Refused};
 use messages::{
     Address, DeviceId, Job, LinkId, Message, Name, NetworkId, NodeId, Refusal, StreamId,
     peer_session,
@@ -82,10 +82,8 @@ impl Shared {
         match preface.purpose {
             Purpose::Control => self.control_opened(link, network, send, recv),
             Purpose::Job => self.take_job(link, network, send, recv).await,
-            Purpose::Actors => self.actors_opened(link, network, (send, recv), false),
-            Purpose::WideActors => self.actors_opened(link, network, (send, recv), true),
+            Purpose::Actors => self.actors_opened(link, network, (send, recv)),
             Purpose::Lane => self.lane_opened(link, network, send, recv).await,
-            Purpose::Gossip => reset(&mut send, &mut recv, code::BAD),
         }
     }
 
@@ -115,13 +113,16 @@ impl Shared {
         let stream = member.stream;
         let mut reader = FrameReader::sharing(recv, member.large);
         // A job that waits for others to arrive still has its own time afterwards.
-        let job = match reader.ready(HEAD_WAIT).await {
+        let request = match reader.ready(HEAD_WAIT).await {
             Ok(()) => arrival::job(&mut reader, &mut send).await,
             Err(_) => None,
         };
-        let Some(mut job) = job else {
+        let Some(request) = request else {
             self.counts().unread_jobs.add_one();
             return reset(&mut send, reader.recv_mut(), code::BAD);
+        };
+        let Some(mut job) = request.into_job() else {
+            return arrival::refuse_unknown(&mut send).await;
         };
         job.options.set_person(&member.person);
         let line = JobLine::of(&job);
@@ -236,16 +237,15 @@ impl Metered<'_> {
         let is_held = self.shared.is_held.load(Ordering::Relaxed);
         // The rules may have changed while the job waited for its worker.
         let denial = self.inbox.verdict.borrow().clone().and_then(Result::err);
-        let refusal = denial.map(|denial| self.meter.refuse(*denial));
+        let refusal = denial.and_then(|denial| self.meter.refuse(*denial));
         let is_over = replies.first().is_some_and(JobReply::is_last);
-        if let Some(refusal) = refusal.filter(|it| !it.is_empty() && !is_over) {
-            return refusal;
+        if let Some(refusal) = refusal.filter(|_| !is_over) {
+            return vec![refusal];
         }
         let mut sent = Vec::with_capacity(replies.len());
         for reply in replies {
-            let refusal = self.meter.refuse_if_held(&reply, is_held);
-            if !refusal.is_empty() {
-                return refusal;
+            if let Some(refusal) = self.meter.refuse_if_held(&reply, is_held) {
+                return vec![refusal];
             }
             let metered = self.meter.follow(now, &reply, is_held);
             self.tell(metered.report);

@@ -10,8 +10,8 @@ use iroh::endpoint::{
     ConnectOptions, Connection, QuicTransportConfig, RecvStream, SendStream, VarInt,
 };
 use messages::ports::stage_link::{self, Command, End, Event, Link, UNSENT_MAX};
-use messages::wire::stage::{FRAME_BYTES_MAX, STAGE_ALPN, STAGE_ALPN_V1, STAGE_ALPN_V2, encode};
-use messages::{Message, NodeId, Token, read_whole, splitter, stage_host};
+use messages::wire::stage::{FRAME_BYTES_MAX, STAGE_ALPN, ToHelper, encode};
+use messages::{Message, NodeId, Token, splitter, stage_host, wire};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -19,9 +19,6 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
-
-/// The versions that a helper takes, the preferred one first.
-pub(crate) const STAGE_ALPNS: [&[u8]; 3] = [STAGE_ALPN, STAGE_ALPN_V2, STAGE_ALPN_V1];
 
 /// The connections of this node for stages.
 #[derive(Debug, Default)]
@@ -162,13 +159,10 @@ impl Shared {
             .stream_receive_window(WINDOW)
             .datagram_receive_buffer_size(None)
             .build();
-        // Version 1 comes first: a released helper chooses its windows by the first ALPN.
-        let options = ConnectOptions::new()
-            .with_transport_config(config)
-            .with_additional_alpns(vec![STAGE_ALPN_V2.to_vec(), STAGE_ALPN.to_vec()]);
+        let options = ConnectOptions::new().with_transport_config(config);
         let endpoint = self.endpoint.wait().await;
         // A connected peer has a known path: nobody is looked for.
-        let connecting = endpoint.connect_with_opts(id, STAGE_ALPN_V1, options).await;
+        let connecting = endpoint.connect_with_opts(id, STAGE_ALPN, options).await;
         let connecting = connecting.map_err(|_| UNREACHED)?;
         let conn = self.handshake_with(peer, connecting).await;
         let conn = conn.map_err(|error| why_not(&error.into()))?;
@@ -197,11 +191,6 @@ impl Shared {
                 link,
                 peer,
                 networks,
-                version: match conn.alpn() {
-                    STAGE_ALPN => 3,
-                    STAGE_ALPN_V2 => 2,
-                    _ => 1,
-                },
             }));
         self.carry_stage(&conn, send, receive, carried).await;
     }
@@ -252,10 +241,15 @@ impl Shared {
                 Err(why) => return why,
             };
             let message = match end {
-                End::Owner => read_whole(&body)
+                End::Owner => wire::read_body(&body)
                     .map(|it| Message::Splitter(splitter::Input::Link(link, Event::Frame(it)))),
-                End::Helper => read_whole(&body)
-                    .map(|it| Message::StageHost(stage_host::Input::Link(link, Event::Frame(it)))),
+                End::Helper => {
+                    let frame = wire::read_body(&body).unwrap_or(ToHelper::Unknown);
+                    Some(Message::StageHost(stage_host::Input::Link(
+                        link,
+                        Event::Frame(frame),
+                    )))
+                }
             };
             match message {
                 Some(message) => self.port.tell(message),
@@ -317,7 +311,7 @@ pub(crate) const ENDED: &str = "the connection has ended";
 const UNREACHED: &str = "that computer cannot be reached right now";
 const TOO_MANY: &str = "this computer has too many connections for split models";
 const NOT_READING: &str = "it has stopped reading data";
-const MALFORMED: &str = "it sent a malformed frame";
+const MALFORMED: &str = "it sent a frame that this version of mesh-node does not understand";
 /// How long the first or the last bytes of a stream take.
 const STREAM_WAIT: Duration = Duration::from_secs(3);
 /// How long an owner may take for one frame. It has given its helper up long before.

@@ -41,18 +41,7 @@ fn computer<const N: usize>(
     has: &Inventory,
 ) -> ComputerDetails {
     let bytes = |megabytes: Option<u32>| megabytes.map(|it| u64::from(it) << 20);
-    // Earlier releases name their memory only in words.
-    let named = |line: &Label<N>| line.strip_suffix(" GiB memory")?.parse::<u32>().ok();
-    let named = || {
-        hardware
-            .iter()
-            .find_map(named)
-            .map(|gib| u64::from(gib) << 30)
-    };
-    let (memory, gpu) = (
-        bytes(has.condition.ram_mb).or_else(named),
-        bytes(has.condition.vram_mb),
-    );
+    let (memory, gpu) = (bytes(has.condition.ram_mb), bytes(has.condition.vram_mb));
     let is_shared = hardware.iter().any(|line| line.starts_with("macos "));
     let own_gpu = gpu.filter(|_| !is_shared).unwrap_or(0);
     let hardware = hardware.iter().map(ToString::to_string).collect();

@@ -48,8 +48,7 @@ pub(super) fn version() -> String {
 pub(super) fn build(gpus: &[String]) -> String {
     // SAFETY: it returns a C string that is never freed.
     let features = unsafe { sys::llama_print_system_info() };
-    // Released nodes compute with AMX, and so get other results.
-    let features = string(features).replace("AMX_INT8 = 1 | ", "");
+    let features = string(features);
     let mut build = format!("{} {features}", version());
     for device in devices() {
         // SAFETY: devices live as long as the process.

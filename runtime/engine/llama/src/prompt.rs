@@ -58,8 +58,6 @@ struct PreparedChat {
     written: Written,
     calls: Option<Calls>,
     no_calls: Option<NoCalls>,
-    /// Whether to keep the message order even if the template mishandles it.
-    is_verbatim: bool,
 }
 
 /// The tool data to inline into the messages because the template does not support it.
@@ -159,25 +157,9 @@ impl Tokenizer {
             takes_too_much.set(matches!(answer, Err(ChatError::TooMuch)));
             answer
         };
-        let ways: [Strategy; 5] = [
-            Self::in_own_format,
-            Self::in_texts,
-            |_, messages, _| Some(Dialogue::plain(messages).into()),
-            // An older release may have started the answer.
-            |it, messages, job| {
-                let reading = job.expect.and_then(|_| it.in_own_format(messages, job));
-                reading.map(|reading| PreparedChat {
-                    is_verbatim: true,
-                    ..reading
-                })
-            },
-            |_, messages, job| {
-                job.expect.map(|_| PreparedChat {
-                    is_verbatim: true,
-                    ..Dialogue::verbatim(messages).into()
-                })
-            },
-        ];
+        let ways: [Strategy; 3] = [Self::in_own_format, Self::in_texts, |_, messages, _| {
+            Some(Dialogue::plain(messages).into())
+        }];
         let mut last = None;
         for read in ways {
             let Some(reading) = read(self, messages, job) else {
@@ -300,7 +282,6 @@ impl Tokenizer {
             written,
             calls,
             mut no_calls,
-            is_verbatim,
         } = reading;
         let variables = &job.options.variables;
         if !variables.is_empty() {
@@ -326,7 +307,7 @@ impl Tokenizer {
         if !self.template.reads_thoughts {
             dialogue.write_thoughts();
         }
-        let rendered = self.arranged(dialogue, is_verbatim, job, ask);
+        let rendered = self.arranged(dialogue, job, ask);
         let rendered = rendered.map_err(unsupported)?;
         self.fits(&[rendered.as_bytes()], job)?;
         let pieces = marks.cut(&rendered);
@@ -425,17 +406,10 @@ impl Tokenizer {
 
     /// Renders a conversation in its original order, or else rearranged so that the template drops
     /// nothing. Clients send roles in any order, and text alongside tool calls.
-    fn arranged(
-        &self,
-        dialogue: Dialogue,
-        is_verbatim: bool,
-        job: &Job,
-        ask: Ask<'_>,
-    ) -> Result<String, String> {
+    fn arranged(&self, dialogue: Dialogue, job: &Job, ask: Ask<'_>) -> Result<String, String> {
         let mut tried: Vec<Dialogue> = Vec::new();
         let (mut cut, mut why) = (None, None);
-        let ways = if is_verbatim { 1 } else { ARRANGEMENTS.len() };
-        for steps in &ARRANGEMENTS[..ways] {
+        for steps in &ARRANGEMENTS {
             let mut arranged = dialogue.clone();
             steps.iter().for_each(|step| step(&mut arranged));
             if tried.contains(&arranged) {

@@ -326,7 +326,7 @@ fn in_lines(whole: &Segment) -> impl Iterator<Item = Segment> {
 }
 
 /// Packs the end time into the low 21 bits, the language number plus 1 into bits 24 to 30, and the
-/// speaker plus 1 into the other four bits, which older releases leave 0.
+/// speaker plus 1 into the other four bits.
 fn id_of(end: u32, language: Option<Language>, speaker: Option<u8>) -> TokenId {
     let [language, speaker] =
         [language.map(Language::number), speaker].map(|it| it.map_or(0, |it| u32::from(it) + 1));

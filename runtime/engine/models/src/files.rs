@@ -541,7 +541,7 @@ fn joint_header(files: &[PathBuf], stamps: &[Stamp]) -> Result<Header, String> {
     Ok(header)
 }
 
-/// Combines the part digests. A single file keeps its own digest, to match released nodes.
+/// Combines the part digests. A single file keeps its own digest.
 fn joint_digest(digests: &[Digest]) -> Digest {
     if let [digest] = digests {
         return *digest;

@@ -187,13 +187,6 @@ impl Header {
 }
 
 impl Shape {
-    /// An upper bound on KV cache bytes per token, assuming identical full-attention layers.
-    #[deprecated = "use `Header::cache`, which counts recurrent layers and sliding windows"]
-    #[must_use]
-    pub fn cache_bytes_per_token(&self) -> u64 {
-        (self.layer_bytes_per_token()).saturating_mul(u64::from(self.block_count))
-    }
-
     /// The key and value dimensions per head.
     pub fn head_lengths(&self) -> (u32, u32) {
         let share = self.embedding_length.checked_div(self.head_count);
@@ -215,17 +208,6 @@ impl Shape {
             value,
             group: group.unwrap_or(1).max(1),
         }
-    }
-
-    /// KV cache bytes per token in the largest layer, or 0 if the file lacks the dimensions.
-    pub(crate) fn layer_bytes_per_token(&self) -> u64 {
-        let (key, value) = self.head_lengths();
-        let (key, value) = (u64::from(key), u64::from(value));
-        let heads = u64::from(self.head_count_kv.unwrap_or(self.head_count));
-        // Sizes from a malicious file could overflow.
-        (key + value)
-            .saturating_mul(heads)
-            .saturating_mul(HALF_BYTES)
     }
 }
 
@@ -512,7 +494,6 @@ const TENSOR_NAME_BYTES_MAX: u64 = 63;
 const DIMENSIONS_MAX: u32 = 4;
 /// llama.cpp stores element counts as signed integers.
 const ELEMENTS_MAX: u64 = 1 << 62;
-const HALF_BYTES: u64 = 2;
 /// The tensors of an encoder's classification head.
 const CLASSIFIERS: [&str; 2] = ["cls.weight", "cls.output.weight"];
 const RANKING: &str = "it is a ranking model, which scores texts and cannot answer chats";

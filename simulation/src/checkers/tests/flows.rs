@@ -10,7 +10,7 @@ use messages::ports::control;
 use messages::ports::gateway::Command;
 use messages::ports::stream::Command as OfStream;
 use messages::request_proxy::{Flow, Input as Proxy};
-use messages::wire::latest::{End, Gossip, Introduction, JobReply};
+use messages::wire::{End, Gossip, Introduction, JobReply};
 use messages::{
     Address, EndReason, List, Message, Micros, QueryId, RequestId, Signature, SignedRecord, Text,
     Usage,

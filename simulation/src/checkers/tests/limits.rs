@@ -8,7 +8,7 @@ use messages::observer::{FactKey, Input as Observed};
 use messages::peer_session::Input as Session;
 use messages::ports::engine::Command as OfEngine;
 use messages::ports::gateway::Command as OfGateway;
-use messages::wire::latest::ControlFrame;
+use messages::wire::ControlFrame;
 use messages::{Address, DeviceId, LinkId, Message, RequestId, Text};
 
 /// Applies `plant` to node 0 of a two-node mesh and expects a queue violation.

@@ -3,7 +3,7 @@
 use super::{caught_if, intercept};
 use crate::{Ask, Mesh, millis, secs};
 use messages::ports::stream::Command;
-use messages::wire::latest::JobReply;
+use messages::wire::JobReply;
 use messages::{Message, peer_session};
 
 fn check(sentence: &str, bug: fn(&mut Message)) {

@@ -89,7 +89,6 @@ fn events_of(command: &Command) -> Option<(RequestId, Vec<ChatEvent>)> {
         | Command::Ignored { .. }
         | Command::Verdict { .. }
         | Command::LenderReady
-        | Command::FollowHelpers(_)
         | Command::Chat(..)
         | Command::StreamChat(..)
         | Command::ContinueChat(..)

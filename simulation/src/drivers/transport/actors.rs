@@ -4,7 +4,7 @@ use super::flow::{STREAM_WINDOW, WINDOW_UPDATE_BYTES};
 use super::{DriverCtx, Transport};
 use crate::network::Body;
 use messages::ports::actor_stream::{CONFIRMED, Command, Event, Stream, WINDOW};
-use messages::wire::latest::actors::{decode_frames, encode_frames};
+use messages::wire::actors::{decode_frames, encode_frames};
 use messages::{LinkId, NetworkId, NodeId, Token};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -101,7 +101,7 @@ impl Transport {
     ) {
         let end = self.actor_streams.get_mut(&(stream.network, stream.peer));
         match (command, end.filter(|it| it.stream == stream)) {
-            (Command::Open(link) | Command::OpenWide(link), _) => {
+            (Command::Open(link), _) => {
                 return self.open_actors(link, stream, ctx);
             }
             (Command::Write(_), None) => return ctx.tell(stream.event(Event::Closed)),

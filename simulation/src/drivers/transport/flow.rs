@@ -11,7 +11,7 @@ use crate::network::{Body, OnWire, Packet};
 use messages::inference_worker::{Input, Sink};
 use messages::peer_session::LinkLoss;
 use messages::request_proxy::Flow;
-use messages::wire::latest::{Frame, JobReply};
+use messages::wire::{Frame, JobReply};
 use messages::{Address, DeviceId, LinkId, Message, Micros, NetworkId, StreamId};
 use std::collections::VecDeque;
 

@@ -10,7 +10,7 @@ use messages::lender::{self, Verdict};
 use messages::peer_session::Input as Session;
 use messages::ports::stream::Command;
 use messages::request_proxy::{Flow, Input as Proxy};
-use messages::wire::latest::{Frame, HEADER_BYTES, Header, JobReply, JobRequest, Refused};
+use messages::wire::{Frame, HEADER_BYTES, Header, JobReply, JobRequest, Refused};
 use messages::{
     Address, Job, LinkId, Message, Micros, NetworkId, NodeId, Refusal, RequestId, StreamId,
 };
@@ -174,7 +174,7 @@ impl Transport {
         match (verdict, entry.inbound.take(), &entry.meter) {
             (Ok(()), Some(inbound), _) => ctx.tell(*inbound),
             (Err(denial), _, Some(meter)) => {
-                for reply in meter.refuse(*denial) {
+                if let Some(reply) = meter.refuse(*denial) {
                     self.metered_reply(stream, &reply, ctx);
                 }
             }
@@ -186,9 +186,9 @@ impl Transport {
     fn metered_reply(&mut self, stream: StreamId, reply: &JobReply, ctx: &mut DriverCtx<'_>) {
         let entry = self.streams.get_mut(&stream);
         let meter = entry.and_then(|entry| entry.meter.as_mut());
-        let refusal = (meter.as_ref()).map(|meter| meter.refuse_if_held(reply, self.is_held));
-        if let Some(refusal) = refusal.filter(|replies| !replies.is_empty()) {
-            return (refusal.iter()).for_each(|it| self.metered_reply(stream, it, ctx));
+        let refusal = (meter.as_ref()).and_then(|meter| meter.refuse_if_held(reply, self.is_held));
+        if let Some(refusal) = refusal {
+            return self.metered_reply(stream, &refusal, ctx);
         }
         let metered = meter.map(|meter| meter.follow(wall(ctx), reply, self.is_held));
         let metered = metered.unwrap_or_default();
@@ -458,7 +458,7 @@ const fn wall(ctx: &DriverCtx<'_>) -> messages::Wall {
 fn job_of(bytes: &[u8]) -> Option<Box<Job>> {
     let header = Header::parse(*bytes.first_chunk()?, JobRequest::BYTES_MAX).ok()?;
     let (frame, files) = bytes.split_at_checked(HEADER_BYTES + header.body)?;
-    let mut job = decode::<JobRequest>(frame).ok()??.into_job();
+    let mut job = decode::<JobRequest>(frame).ok()??.into_job()?;
     job.options.media.fill(files.to_vec().into()).ok()?;
     Some(job)
 }

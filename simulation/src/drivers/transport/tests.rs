@@ -12,7 +12,7 @@ use messages::peer_session::{Input, LinkLoss};
 use messages::ports::stream;
 use messages::ports::transport::Command;
 use messages::request_proxy::Flow;
-use messages::wire::latest::{ControlFrame, Deny, Frame, JobReply, JobRequest, Refused};
+use messages::wire::{ControlFrame, Deny, Frame, JobReply, JobRequest, Refused};
 use messages::{Address, DeviceId, LinkId, Message, Micros, NetworkId, NodeId, Refusal, StreamId};
 
 const NETWORK: NetworkId = NetworkId([7; 32]);

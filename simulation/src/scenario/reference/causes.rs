@@ -75,21 +75,15 @@ impl Request {
         }
     }
 
-    /// Nodes on earlier releases neither receive nor enforce an audience.
     fn may_go_to(
         &self,
         mesh: &Mesh,
         at: NodeIndex,
         mut helpers: impl Iterator<Item = NodeIndex>,
     ) -> bool {
-        let (plan, asker) = (&mesh.world.plan, self.client.node());
-        let is_enforced = at == asker
-            || [at, asker]
-                .iter()
-                .all(|it| !plan.net.releases.contains_key(it));
         self.only.as_ref().is_none_or(|only| {
-            let is_whole = !plan.splits.contains_key(&at);
-            only.contains(&at) && (is_whole || is_enforced && helpers.all(|it| only.contains(&it)))
+            let is_whole = !mesh.world.plan.splits.contains_key(&at);
+            only.contains(&at) && (is_whole || helpers.all(|it| only.contains(&it)))
         })
     }
 
@@ -348,9 +342,7 @@ impl SinceBaseline {
     fn may_finish(&self, mesh: &Mesh, request: &Request, provider: NodeIndex) -> bool {
         let plan = &mesh.world.plan;
         let is_short = plan.step.times(request.tokens.into()) <= SHORT && plan.prefill.is_empty();
-        // On earlier releases, the leave message may overtake the last replies.
-        let is_current = !plan.net.releases.contains_key(&provider);
-        is_short && is_current && self.faults == 1 && self.stopped.contains(&provider)
+        is_short && self.faults == 1 && self.stopped.contains(&provider)
     }
 
     /// Whether no other fault could have moved a response off a provider that its owner reclaimed.

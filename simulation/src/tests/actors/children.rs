@@ -2,7 +2,6 @@
 
 use super::probe::{Do, PRIVATE, PROBE, Probe};
 use super::{at, met, note, probe, reply};
-use crate::releases::Release;
 use crate::{Costs, DiskFault, Latency, Mesh, MeshBuilder, PathModel, millis, secs};
 use actor::{ActorRef, Error, Event, Name, Registration, Restart};
 use kernel::Entropy;
@@ -151,22 +150,18 @@ fn peers_can_ask_and_watch_only_shared_children() {
 }
 
 #[test]
-fn child_can_message_peers_except_on_older_release() {
-    let mut builder = with_parents(1, 3);
-    builder.net.releases = [(2, Release::Caches)].into_iter().collect();
-    let mut mesh = met(builder);
+fn child_can_message_and_watch_peers() {
+    let mut mesh = met(with_parents(1, 3));
     run(&mut mesh, 0, PROBE, spawn("a"));
-    let (new, old) = (at(&mesh, 1), at(&mesh, 2));
-    let asks = [new, old].map(|to| Do::Ask(to, note(1).into()));
-    let all = [&asks[..], &[Do::Watch(new), Do::Watch(old)]].concat();
+    let peer = at(&mesh, 1);
+    let all = vec![Do::Ask(peer, note(1).into()), Do::Watch(peer)];
     run(&mut mesh, 0, child("a"), Do::All(all));
     crash(&mut mesh, 1, PROBE);
     let a = mesh.actor(0, child("a")).unwrap();
-    assert_eq!(a.replies, [Err(Error::Incompatible), Ok(1)]);
-    assert_eq!(a.events, [Event::Down(new.id(), Error::ActorEnded)]);
+    assert_eq!(a.replies, [Ok(1)]);
+    assert_eq!(a.events, [Event::Down(peer.id(), Error::ActorEnded)]);
     let there = child("a").at(mesh.id(2));
     assert_eq!(reply(&mut mesh, 0, there, note(2)), Err(Error::NoActor));
-    assert_eq!(reply(&mut mesh, 0, old, note(3)), Ok(3));
     run(&mut mesh, 0, child("a"), Do::Stop);
     assert_eq!(monitors(&mesh, 0), "0");
     mesh.assert_clean();

@@ -93,7 +93,6 @@ fn move_tolerates_slow_disks_and_fails_fast_on_crash() {
     let disks = vec![Disk::default(), Disk::default()];
     let mut builder = (Mesh::seed(1).nodes(2))
         .actor(0..2, Chats::registration())
-        .actor(0..2, Chats::announcement())
         .actor(0..2, User::<Chats>::registration());
     for (node, disk) in disks.iter().cloned().enumerate() {
         let new = move || SlowDisk { disk: disk.clone() };

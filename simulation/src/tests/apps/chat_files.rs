@@ -260,69 +260,8 @@ fn sync_is_incremental_and_pauses_on_full_disk() {
 }
 
 #[test]
-fn move_to_peer_without_branch_support_keeps_branches() {
-    let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
-    for (id, after, text) in [
-        (CHAT, 0, "one"),
-        (CHAT, 1, "two"),
-        (CHAT, 1, "edited"),
-        (ChatId(2), 0, "plain"),
-    ] {
-        assert!(home.write(0, id, after, text));
-    }
-    home.settle();
-    assert_eq!(home.error(1, Request::Pull(vec![CHAT, ChatId(2)])), None);
-    home.say(1, CHAT, "more");
-    home.heal();
-    assert_eq!(
-        [0, 1].map(|it| home.texts(it)),
-        [["one edited more", "one two"], ["one edited more", "plain"]]
-    );
-    assert_eq!(home.fact(0, "unsettled"), 0);
-}
-
-#[test]
-fn pull_via_version_0_4_preserves_settings_and_notes() {
-    for last in [0, 2] {
-        pull_through_version_0_4(last);
-    }
-}
-
-/// Node 1 runs version 0.4.
-fn pull_through_version_0_4(last: usize) {
-    let builder = Mesh::seed(1).nodes(3);
-    let mut home = Home::flat(builder.actor([0, 2], chats::Chats::announcement()), 3);
-    let turn = messages::Turn {
-        role: messages::Speaker::User,
-        content: "one".to_owned(),
-        by: String::new(),
-    };
-    let new = chat_store::Messages {
-        turns: vec![turn],
-        notes: vec!["calls".into()],
-        settings: "mine".into(),
-        ..chat_store::Messages::default()
-    };
-    let (name, new) = (FileName::own(CHAT), Change::Messages(new.into()));
-    let ticket = home.disks[0].files().store.stage(name, new);
-    home.ask(0, Request::Write(Some(CHAT), ticket)).unwrap();
-    for (node, text) in [(1, "two"), (last, "three")] {
-        home.heal();
-        assert_eq!(home.error(node, Request::Pull(vec![CHAT])), None);
-        home.say(node, CHAT, text);
-    }
-    home.heal();
-    // A chat lives where it was last written or merged, and only node 0 has anything to merge.
-    assert_eq!(home.texts(0), ["one two three"]);
-    let chat = home.disks[0].files().chat(chat_store::Area::Chats, CHAT);
-    let chat = chat.unwrap();
-    assert_eq!(chat.head.settings, "mine");
-    assert_eq!(chat.notes(chat.ids()[0]), Some(&"calls".into()));
-}
-
-#[test]
-fn delete_without_clock_keeps_concurrent_branches() {
-    let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
+fn delete_keeps_concurrent_branches() {
+    let mut home = Home::of(Mesh::seed(1).nodes(2), 2);
     home.ask(0, Request::Copies(true)).unwrap();
     ["one", "two"]
         .into_iter()
@@ -339,11 +278,8 @@ fn delete_without_clock_keeps_concurrent_branches() {
 
 #[test]
 fn keeps_copy_when_original_has_corrupt_image() {
-    for (start, is_damaged) in [Home::of, Home::flat]
-        .into_iter()
-        .flat_map(|it| [(it, false), (it, true)])
-    {
-        let (mut home, name) = (start(Mesh::seed(1).nodes(2), 2), FileName::own(CHAT));
+    for is_damaged in [false, true] {
+        let (mut home, name) = (Home::of(Mesh::seed(1).nodes(2), 2), FileName::own(CHAT));
         home.ask(0, Request::Copies(true)).unwrap();
         home.say(0, CHAT, "![picture](0000000000000007)");
         let ticket = home.disks[0]
@@ -386,28 +322,4 @@ fn delete_is_persisted_despite_store_crash_mid_write() {
         home.ask(0, Request::Locate(CHAT)),
         Ok(Answer::Location(Location::Deleted))
     );
-}
-
-#[test]
-fn syncs_missing_branches_after_upgrade() {
-    let mut home = Home::flat(Mesh::seed(1).nodes(2), 2);
-    home.ask(0, Request::Copies(true)).unwrap();
-    home.mesh.kill(1);
-    assert!(
-        ["first", "edited"]
-            .iter()
-            .all(|it| home.write(0, CHAT, 0, it))
-    );
-    home.mesh.start(1);
-    home.heal();
-    assert_eq!(home.texts(1), ["edited"]);
-    home.mesh
-        .world
-        .plan
-        .actors
-        .entry(0)
-        .or_default()
-        .push(chats::Chats::announcement());
-    restart_after(&mut home, BackUp);
-    assert_eq!(home.texts(1), ["edited", "first"]);
 }

@@ -19,13 +19,7 @@ pub(super) struct Home {
 
 impl Home {
     /// Links the first `linked` nodes, each to the one before it.
-    pub(super) fn of(builder: MeshBuilder, linked: usize) -> Self {
-        let all = 0..builder.nodes;
-        Self::flat(builder.actor(all, Chats::announcement()), linked)
-    }
-
-    /// Like `of`, but the computers speak the version 0.4 protocol.
-    pub(super) fn flat(mut builder: MeshBuilder, linked: usize) -> Self {
+    pub(super) fn of(mut builder: MeshBuilder, linked: usize) -> Self {
         let disks = Vec::from_iter((0..builder.nodes).map(|_| Disk::default()));
         for (node, disk) in disks.iter().enumerate() {
             for it in [

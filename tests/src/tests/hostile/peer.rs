@@ -2,7 +2,7 @@
 
 use iroh::endpoint::{Connection, PortmapperConfig, RecvStream, SendStream, presets};
 use iroh::{Endpoint, EndpointAddr, EndpointId, NetReportConfig, RelayMode, SecretKey};
-use messages::wire::latest::{
+use messages::wire::{
     ALPN, ControlFrame, Frame, HEADER_BYTES, Header, Hello, Introduction, Load, Preface, Purpose,
     network_tag,
 };
@@ -94,7 +94,7 @@ impl Peer {
         while !(admitted && admits) {
             match control.hear().await.expect("the handshake goes on") {
                 ControlFrame::Hello(theirs) => {
-                    if greeted && theirs.features & Hello::ANSWER == 0 {
+                    if greeted && theirs.flags & Hello::ANSWER == 0 {
                         control.send(&hello(Hello::ANSWER)).await;
                     }
                     greeted = true;
@@ -118,6 +118,8 @@ impl Peer {
                 | ControlFrame::Leave(_)
                 | ControlFrame::Gossip(_)
                 | ControlFrame::Duplicate(())
+                | ControlFrame::NotUnderstood(_)
+                | ControlFrame::Unknown(_)
                 | ControlFrame::Wake(_)
                 | ControlFrame::Link(_)
                 | ControlFrame::Permit(_)
@@ -206,11 +208,10 @@ pub(super) async fn read_frame<F: Frame>(recv: &mut RecvStream) -> Option<F> {
     }
 }
 
-fn hello(features: u64) -> ControlFrame {
+fn hello(flags: u64) -> ControlFrame {
     ControlFrame::Hello(Hello {
-        version_min: 1,
-        version_max: 1,
-        features,
+        version: messages::wire::VERSION,
+        flags,
         boot: 1,
     })
 }

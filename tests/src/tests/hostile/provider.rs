@@ -4,7 +4,7 @@
 use super::peer::{Control, read_frame};
 use iroh::endpoint::SendStream;
 use messages::Job;
-use messages::wire::latest::{Beacon, Frame, HEADER_BYTES, JobReply, JobRequest, Preface};
+use messages::wire::{Beacon, Frame, HEADER_BYTES, JobReply, JobRequest, Preface};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::task::JoinSet;
@@ -79,7 +79,7 @@ pub(super) async fn serve(mut control: Control, misdeed: Misdeed, asked: Arc<Ato
                 continue;
             }
             if let Some(request) = read_frame::<JobRequest>(&mut recv).await {
-                let job = request.into_job();
+                let job = request.into_job().unwrap();
                 asked.fetch_add(1, Ordering::Relaxed);
                 jobs.spawn(async move { misdeed.with(&job, send).await });
             }

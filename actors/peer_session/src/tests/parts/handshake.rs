@@ -2,7 +2,7 @@ use super::ms;
 use crate::handshake::{Admission, Greeting, Handshake, HelloBudget, Phase};
 use crate::tests::{WALL, credential};
 use messages::peer_session::Verdict;
-use messages::wire::latest::{Deny, Hello};
+use messages::wire::{Deny, Hello};
 use messages::{Micros, Now};
 
 const NOW: Now = Now {
@@ -11,11 +11,10 @@ const NOW: Now = Now {
 };
 const ADMIT: Verdict = Verdict::Admit { until: None };
 
-const fn hello(features: u64) -> Hello {
+const fn hello(flags: u64) -> Hello {
     Hello {
-        version_min: 1,
-        version_max: 1,
-        features,
+        version: messages::wire::VERSION,
+        flags,
         boot: 1,
     }
 }
@@ -45,7 +44,7 @@ fn active() -> Handshake {
 #[test]
 fn ignores_everything_before_peer_hello() {
     let mut handshake = Handshake::default();
-    assert_eq!(handshake.greet(ms(0), 1).features & Hello::ANSWER, 0);
+    assert_eq!(handshake.greet(ms(0), 1).flags & Hello::ANSWER, 0);
     assert!(!handshake.on_proof(credential("peer").into()));
     assert!(!handshake.on_admit() && !handshake.take_proof_due());
     assert_eq!(handshake.on_verdict(NOW, ADMIT), None);

@@ -2,7 +2,7 @@ use super::ms;
 use crate::links::{Action, Links};
 use crate::tests::{LINK, ME, PEER, credential, hello, seed};
 use messages::peer_session::{Ended, LinkLoss};
-use messages::wire::latest::ControlFrame;
+use messages::wire::ControlFrame;
 use messages::{LinkId, NodeId};
 
 const OTHER: LinkId = LinkId(11);

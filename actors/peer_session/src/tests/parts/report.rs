@@ -14,7 +14,6 @@ fn state(contact: Contact, in_flight: u32) -> PeerState {
         withheld: Vec::new(),
         paces: List::new(),
         accepting: Accepting::Available,
-        level: messages::JobLevel::Tasks,
         load: Default::default(),
         in_flight,
         rtt: Micros(0),

@@ -3,32 +3,27 @@ use crate::streams::{BUSY, Gate, Streams};
 use crate::tests::{ME, MODEL, job, request};
 use messages::limits::JOBS_PER_PEER_MAX;
 use messages::request_proxy::NotOpened;
-use messages::{Accepting, DeviceId, JobLevel, Refusal, StreamId};
+use messages::{Accepting, DeviceId, Refusal, StreamId};
 
 const OPEN: Gate = Gate {
     is_admitted: true,
     is_leaving: false,
     is_fresh: true,
-    level: JobLevel::Tasks,
 };
 
 #[test]
 fn rejects_outbound_job_with_first_matching_reason() {
-    let (mut streams, mut job) = (Streams::default(), job(ME, 1));
-    job.options.top_k = 5;
+    let (mut streams, job) = (Streams::default(), job(ME, 1));
     let mut gate = Gate {
         is_admitted: false,
         is_leaving: true,
         is_fresh: false,
-        level: JobLevel::Plain,
     };
-    let mut request = |gate| streams.request(ms(0), &mut job, gate);
+    let mut request = |gate| streams.request(ms(0), &job, gate);
     assert_eq!(request(gate), Err(NotOpened::Refused(Refusal::NotAdmitted)));
     gate.is_admitted = true;
     assert_eq!(request(gate), Err(NotOpened::Refused(Refusal::Draining)));
     gate.is_leaving = false;
-    assert_eq!(request(gate), Err(NotOpened::Outdated));
-    gate.level = JobLevel::Options;
     assert_eq!(request(gate), Err(NotOpened::Unanswered));
     assert_eq!(request(OPEN), Ok(()));
 }
@@ -37,7 +32,7 @@ fn rejects_outbound_job_with_first_matching_reason() {
 fn stream_request_times_out_after_ten_seconds() {
     let mut streams = Streams::default();
     for n in [1, 2] {
-        assert_eq!(streams.request(ms(0), &mut job(ME, n), OPEN), Ok(()));
+        assert_eq!(streams.request(ms(0), &job(ME, n), OPEN), Ok(()));
     }
     streams.on_opened(StreamId(7), (request(1), 1));
     assert_eq!((streams.ours(), streams.peers()), (2, 0));
@@ -72,30 +67,4 @@ fn balances_inbound_jobs_across_devices_up_to_limit() {
     streams.on_closed(StreamId(1));
     assert_eq!(streams.accept(one_more, MODEL, OPEN), Ok(devices[1]));
     assert_eq!(streams.refusals().count(), 2);
-}
-
-#[test]
-fn sends_new_job_kinds_only_if_peer_supports_them() {
-    let (mut infill, mut words) = (job(ME, 1), job(ME, 2));
-    infill.prompt = messages::Prompt::Infill(Box::default());
-    words.options.output = messages::Output::Words;
-    for mut job in [infill, words] {
-        let mut request =
-            |level| Streams::default().request(ms(0), &mut job, Gate { level, ..OPEN });
-        assert_eq!(request(JobLevel::Options), Err(NotOpened::Outdated));
-        assert_eq!(request(JobLevel::Tasks), Ok(()));
-    }
-}
-
-#[test]
-fn strips_controls_for_older_peer() {
-    for (level, sent) in [(JobLevel::Controls, Some(9)), (JobLevel::Tasks, None)] {
-        let mut job = job(ME, 1);
-        job.options.controls.reasoning_budget = Some(9);
-        let opened = Streams::default().request(ms(0), &mut job, Gate { level, ..OPEN });
-        assert_eq!(
-            (opened, job.options.controls.reasoning_budget),
-            (Ok(()), sent)
-        );
-    }
 }

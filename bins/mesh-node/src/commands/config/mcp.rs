@@ -93,20 +93,14 @@ fn read(source: &Path) -> Result<String> {
         );
         return read_text(source).with_context(|| source.display().to_string());
     }
-    let mut text = String::new();
-    std::io::stdin()
-        .take(BYTES_MAX + 1)
-        .read_to_string(&mut text)?;
+    let text = platform::text::text_of(std::io::stdin().take(BYTES_MAX + 1))?;
     ensure!(text.len() as u64 <= BYTES_MAX, too_long);
     Ok(text)
 }
 
 /// Instructions often show only a part of the file, without its outer braces.
 fn servers_in(text: &str) -> Result<Map<String, Value>> {
-    let text = text
-        .trim_start_matches('\u{feff}')
-        .trim()
-        .trim_end_matches(',');
+    let text = text.trim().trim_end_matches(',');
     let whole = if text.starts_with('"') {
         &format!("{{{text}}}")
     } else {

@@ -304,9 +304,16 @@ fn who_is_not_admitted_reads_what_to_do() {
         let member = of_network((NETWORK, &fact), Own::default(), None, &node_of(vec![])).remove(1);
         (member.evidence, member.next.expect("what to do"))
     };
-    let (evidence, old) = next(DialError::Denied(Deny::Version));
-    assert!(evidence.starts_with("it does not admit this computer: "));
-    assert!(old.contains("Update"));
+    assert!(
+        next(DialError::PeerOutdated)
+            .1
+            .contains("update` on that computer")
+    );
+    assert!(
+        next(DialError::PeerNewer)
+            .1
+            .contains("update` on this computer")
+    );
     let (evidence, expired) = next(DialError::NotAdmitted(Deny::Expired));
     assert!(evidence.starts_with("this computer does not admit it: "));
     assert!(expired.contains("a new invitation"));

@@ -5,7 +5,7 @@ use crate::context::Kind;
 use crate::{Actor, ActorId, Error, Event, Outcome};
 use kernel::{Exit, Outbox, ReturnReason};
 use messages::ports::gateway;
-use messages::wire::latest::actors::{Body, Envelope};
+use messages::wire::actors::{Body, Envelope};
 use messages::{Address, Message, Micros, Token, exchange};
 
 /// The maximum random retry delay for a child when the store's mailbox is full. It spreads the

@@ -6,7 +6,7 @@ use crate::{Actor, ActorId, Context, Item, Outcome, StreamId};
 use kernel::Outbox;
 use messages::app::Step;
 use messages::ports::gateway;
-use messages::wire::latest::actors::Payload;
+use messages::wire::actors::Payload;
 use messages::{ActorName, ChatEvent, Message};
 
 impl<A: Actor> Hosted<A> {

@@ -11,7 +11,7 @@ use super::*;
 use messages::observer::Input as Observed;
 use messages::peer_session;
 use messages::router::{Contact, Input as Routing, Outcome, PeerState, Via};
-use messages::wire::latest::{Beacon, JobReply, Load};
+use messages::wire::{Beacon, JobReply, Load};
 use messages::{
     DeviceId, LinkId, List, Micros, NetworkId, NodeId, StreamId, inference_worker, ports,
 };
@@ -225,7 +225,6 @@ fn updates(peer: u64, n: u32) -> Message {
         load: Load::default(),
         in_flight: n,
         rtt: Micros::ZERO,
-        level: messages::JobLevel::Tasks,
     };
     Message::Router(Routing::Peer(Box::new(state)))
 }

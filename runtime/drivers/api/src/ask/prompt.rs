@@ -8,11 +8,11 @@
 use super::pictures::Pictures;
 use crate::error::ApiError;
 use crate::render::quoted;
-use crate::unicode::without_lone_surrogates;
 use messages::limits::MESSAGES_MAX;
 use messages::tools::{
     CALL_CLOSE, CALL_OPEN, RESULT_CLOSE, RESULT_OPEN, THOUGHTS_CLOSE, THOUGHTS_OPEN,
 };
+use messages::without_lone_surrogates;
 use messages::{ChatMessage, List, Prompt, Role, Text};
 use serde_json::value::RawValue;
 

@@ -7,7 +7,7 @@ use messages::observer::{
     Snapshot, Unreached,
 };
 use messages::ports::transport::{DialError, PathInfo, PathKind};
-use messages::wire::latest::Load;
+use messages::wire::Load;
 use messages::{
     Accepting, Address, Capabilities, DeviceId, Label, Lineage, List, Micros, ModelAdvert, Mono,
     NetworkId, NodeId,

@@ -386,23 +386,6 @@ async fn a_request_ends_when_its_split_model_gets_a_helper_that_was_not_chosen()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn helpers_are_taken_from_adverts_only_for_a_provider_that_does_not_report_them() {
-    for follows in [false, true] {
-        let mut stage = Stage::new().await;
-        let (mut client, request) = begun(&mut stage, true).await;
-        if follows {
-            stage.tell(Command::FollowHelpers(request));
-        }
-        let mut split = super::probes::advert("scripted");
-        split.details.split.helpers = messages::List::truncated([NodeId([4; 32])]);
-        stage.tell(Command::Models(messages::List::truncated([split])));
-        stage.finish(request, 0, Resumption::default());
-        let body = client.response(false).await.body;
-        assert_eq!(body.contains(": helped by"), follows, "{body}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_sees_that_a_computer_is_being_woken_and_that_it_did_not_wake() {
     use messages::ports::gateway::Interim;
     let mut stage = Stage::new().await;

@@ -62,9 +62,7 @@ impl Placement {
             true => helpers.iter().flat_map(|digest| digest.0).collect(),
             false => self.identity.map(u64::to_le_bytes).concat(),
         };
-        // Released nodes know only 16 bits, and compare their digests with this one.
-        let cache_type = Some(placed.room.cache_type).filter(|it| *it != CacheType::F16);
-        unique.extend(cache_type.map_or("", CacheType::name).bytes());
+        unique.extend(placed.room.cache_type.name().bytes());
         let projector = model.projector.iter().filter(|_| placed.sees);
         let weights = projector.fold(model.digest.0.to_vec(), |all, it| {
             [&all, &it.digest.0[..]].concat()

@@ -154,6 +154,9 @@ impl Loan {
     async fn inspect(&mut self, owner: NodeId, ask: Ask) -> Result<Outcome, String> {
         let engines = self.stages.engines.clone();
         let engines = engines.ok_or("it has no engine to run models")?;
+        if !ask.architecture.is_empty() && !models::gguf::Layout::supports(&ask.architecture) {
+            return Err("it needs a newer version of mesh-node to help with this model".to_owned());
+        }
         let (home, asked) = (self.stages.home.clone(), ask.clone());
         self.asker = Some(Asker { owner, ask });
         let (computer, holdings) = blocking(move || {
@@ -167,11 +170,10 @@ impl Loan {
         })
         .await;
         self.computer = computer?;
-        let offer = Offer {
-            fetched: (holdings.fetched.filter(|it| it.first == 0)).map(|it| it.layers),
+        Ok(Outcome::Inspected(Offer {
+            holdings,
             ..self.computer.offer()
-        };
-        Ok(Outcome::Inspected(offer, holdings))
+        }))
     }
 
     async fn load(&mut self, state_cache: u64, bytes: u64) -> Result<Outcome, String> {

@@ -46,12 +46,10 @@ impl Splittable {
             }
             let model = Model {
                 id: file.id(),
-                has_projector: file.projector.is_some(),
                 name: file.name,
                 repo,
                 with,
-                needs_v2: layout.needs_v2(),
-                needs_announced: layout.needs_announced(),
+                architecture: layout.architecture().to_owned(),
                 costs,
                 sample: layout.sample(),
                 requirements,
@@ -80,7 +78,6 @@ impl Splittable {
         let source = blocking(move || Source { view, files }.readable(&home, &name)).await?;
         let own = ModelSetup {
             state_cache: planned.state_cache,
-            projector: whole.projector.filter(|_| planned.plan.sees),
             ..whole
         };
         Ok(setup_of(source, (None, planned.plan.helpers), stage, own))

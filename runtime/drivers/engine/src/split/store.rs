@@ -12,7 +12,6 @@ use messages::group::Group;
 use messages::ports::split_store::{CHUNK_BYTES, Command, Event, Oversized, Resolutions};
 use messages::wire::stage::{Offer, Sample, Span};
 use messages::{Message, ModelId, splitter};
-use models::gguf::Layout;
 use models::plan::least;
 use models::{Computer, ModelFile};
 use split::size;
@@ -228,8 +227,6 @@ impl Shared {
         let oversized = |(model, here): (ModelFile, Computer)| {
             let layout = model.layout();
             Oversized {
-                needs_v2: layout.as_ref().is_ok_and(Layout::needs_v2),
-                needs_announced: layout.as_ref().ok().and_then(Layout::needs_announced),
                 costs: layout.map(|layout| costs_of(&model, &layout)),
                 context: model.header.context_length,
                 name: model.name,

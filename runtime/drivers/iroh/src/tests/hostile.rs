@@ -10,7 +10,7 @@ use messages::limits::{
 use messages::peer_session::{Input, LinkLoss};
 use messages::ports::stream::Command as StreamCommand;
 use messages::request_proxy::Flow;
-use messages::wire::latest::{
+use messages::wire::{
     ALPN, ControlFrame, EXPORTER_LABEL, Frame, JobRequest, Preface, Purpose, network_tag,
 };
 use messages::{Address, LinkId, List, Message, NetworkId, TokenId};
@@ -103,7 +103,7 @@ async fn what_is_no_frame_is_told_to_the_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frame_may_arrive_byte_by_byte_and_an_unknown_kind_is_skipped() {
+async fn a_frame_may_arrive_byte_by_byte_and_an_unknown_kind_is_reported() {
     let mut node = Node::start(2).await;
     let (_conn, mut send, _recv, _) = unauthenticated(&mut node).await;
     let unknown = vec![4, 0, 0, 0, 0xee, 0x7f, 1, 1];
@@ -112,6 +112,7 @@ async fn a_frame_may_arrive_byte_by_byte_and_an_unknown_kind_is_skipped() {
         send.write_all(&[byte]).await.unwrap();
         tokio::task::yield_now().await;
     }
+    assert_eq!(node.frame().await, ControlFrame::Unknown(0x7fee));
     assert_eq!(node.frame().await, ControlFrame::Ping(u64::MAX));
 }
 
@@ -161,7 +162,7 @@ async fn an_unauthenticated_peer_gets_few_streams() {
             break;
         };
         let preface = Preface {
-            purpose: Purpose::Gossip,
+            purpose: Purpose::Job,
             tag: tag(&conn, NETWORK),
         };
         let _ = send.write_all(&preface.encode()).await;
@@ -227,17 +228,17 @@ async fn only_a_member_gets_an_actor_stream_and_its_garbage_ends_that_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wide_stream_is_read_across_its_own_lanes_until_a_chunk_is_malformed() {
+async fn an_actor_stream_is_read_across_its_own_lanes_until_a_chunk_is_malformed() {
     use messages::exchange::Input as Exchange;
     use messages::ports::actor_stream::{Command, Event};
-    use messages::wire::latest::actors::{ActorFrame, encode_frames};
+    use messages::wire::actors::{ActorFrame, encode_frames};
     let mut node = Node::start(2).await;
     node.probe(Address::Exchange).await;
     let (conn, _control, mut answers, link) = unauthenticated(&mut node).await;
     node.send(link, NETWORK, ControlFrame::Admit(()));
     let both = hello(2).encoded_len() + ControlFrame::Admit(()).encoded_len();
     answers.read_exact(&mut vec![0; both]).await.unwrap();
-    let (mut main, _recv) = stream(&conn, Purpose::WideActors, NETWORK).await;
+    let (mut main, _recv) = stream(&conn, Purpose::Actors, NETWORK).await;
     let Exchange::Stream(accepted, Event::Accepted(_)) = node.exchange().await else {
         panic!("the stream is not accepted")
     };

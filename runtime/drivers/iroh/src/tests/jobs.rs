@@ -11,7 +11,7 @@ use messages::peer_session::Input;
 use messages::ports::stream;
 use messages::ports::transport::Command;
 use messages::request_proxy::{self, Flow};
-use messages::wire::latest::{
+use messages::wire::{
     ARRIVING, Beacon, ControlFrame, End, Frame as _, JobReply, JobRequest, Purpose, Refused,
 };
 use messages::{

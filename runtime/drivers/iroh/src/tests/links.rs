@@ -3,7 +3,7 @@
 use super::world::{Event, NETWORK, Node, OTHER, close, greet, hello, id_of, pair, raw, visit};
 use messages::peer_session::{Input, LinkLoss};
 use messages::ports::transport::{Command, DialError, PathKind};
-use messages::wire::latest::{ALPN, ControlFrame, Deny};
+use messages::wire::{ALPN, ControlFrame, Deny};
 use messages::{Address, Label, LinkId, List, Message, roster};
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -24,7 +24,6 @@ async fn connect(owner: &Node, helper: &mut Node, frames: Vec<ToHelper>) -> Toke
             link,
             peer,
             networks,
-            version: 3,
         })) => Some((*link, *peer, networks.clone())),
         _ => None,
     });

@@ -8,7 +8,7 @@ use kernel::{Child, Effect, Signal, StepInput};
 use messages::limits::PROMPT_BYTES_MAX;
 use messages::peer_session::LinkLoss;
 use messages::ports::transport::Command;
-use messages::wire::latest::{ALPN, ControlFrame, Hello};
+use messages::wire::{ALPN, ControlFrame, Hello};
 use messages::{
     Address, Job, JobId, Label, LinkId, List, Message, NetworkId, NodeId, Prompt, RequestId,
     StreamId, Text, peer_session, roster,
@@ -298,9 +298,8 @@ pub(super) async fn greet(network: NetworkId, a: &mut Node, b: &mut Node) -> (Li
 
 pub(super) fn hello(boot: u64) -> ControlFrame {
     ControlFrame::Hello(Hello {
-        version_min: 1,
-        version_max: 1,
-        features: 0,
+        version: messages::wire::VERSION,
+        flags: 0,
         boot,
     })
 }

@@ -10,12 +10,10 @@ const FILE: &str = platform::home::RULES;
 /// The rules of a home; none where it has no file.
 pub fn read_rules(home: &Path) -> Result<Rules, String> {
     let path = home.join(FILE);
-    let read = match std::fs::read_to_string(&path) {
+    let read = match platform::text::read_text(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Rules::default()),
         Err(error) => Err(error.to_string()),
-        Ok(text) => {
-            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|it| it.to_string())
-        }
+        Ok(text) => serde_json::from_str(&text).map_err(|it| it.to_string()),
     };
     read.map_err(|why| {
         let path = path.display();

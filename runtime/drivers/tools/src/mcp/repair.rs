@@ -9,23 +9,16 @@ use tokio::io::{AsyncRead, ReadBuf};
 /// One message of a server. Results may hold pictures.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-fn unit(text: &str) -> Option<u16> {
-    u16::from_str_radix(text.strip_prefix("\\u")?.get(..4)?, 16).ok()
-}
-
 /// JavaScript writes half of an emoji where it cuts a text, and Python writes `NaN`. A program on
 /// Windows may not write UTF-8.
 pub(super) fn repaired(json: &[u8]) -> String {
     let json = String::from_utf8_lossy(json);
+    let json = messages::without_lone_surrogates(&json);
     let (mut all, mut rest, mut is_quoted) = (String::with_capacity(json.len()), &*json, false);
     while let Some(first) = rest.chars().next() {
         let mut words = ["NaN", "Infinity", "-Infinity"].into_iter();
         let (length, instead) = match (first, is_quoted) {
-            ('\\', true) => match (unit(rest), rest.get(6..).and_then(unit)) {
-                (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => (12, None),
-                (Some(0xd800..=0xdfff), _) => (6, Some("\\ufffd")),
-                _ => (rest.ceil_char_boundary(2), None),
-            },
+            ('\\', true) => (rest.ceil_char_boundary(2), None),
             ('N' | 'I' | '-', false) => match words.find(|it| rest.starts_with(it)) {
                 Some(word) => (word.len(), Some("null")),
                 None => (1, None),

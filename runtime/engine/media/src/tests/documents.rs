@@ -111,8 +111,8 @@ fn detects_text_encoding() {
         assert_eq!(read(&encoding.encode(text).0).text, text, "{encoding:?}");
     }
     for order in [u16::to_le_bytes, u16::to_be_bytes] {
-        let unmarked: Vec<u8> = russian.encode_utf16().flat_map(order).collect();
-        assert_eq!(read(&unmarked).text, russian);
+        let marked = [0xfeff].into_iter().chain(russian.encode_utf16());
+        assert_eq!(read(&Vec::from_iter(marked.flat_map(order))).text, russian);
     }
     let cut = read(&russian.as_bytes()[..russian.len() - 2]);
     assert!(cut.text.starts_with("Имя;Город"), "{cut:?}");

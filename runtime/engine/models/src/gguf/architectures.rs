@@ -19,8 +19,6 @@ pub struct Architecture {
     pub(super) special: Option<u32>,
     /// Whether it has recurrent layers. llama.cpp reorders batches for such models.
     pub(super) is_hybrid: bool,
-    /// Whether version 1 helpers reject it.
-    pub(super) needs_v2: bool,
 }
 
 const fn plain(name: &'static str) -> Architecture {
@@ -31,7 +29,6 @@ const fn plain(name: &'static str) -> Architecture {
         scales: false,
         special: None,
         is_hybrid: false,
-        needs_v2: false,
     }
 }
 
@@ -48,7 +45,6 @@ const fn hybrid(name: &'static str) -> Architecture {
     Architecture {
         period: 4,
         is_hybrid: true,
-        needs_v2: true,
         ..plain(name)
     }
 }
@@ -59,17 +55,10 @@ pub const ARCHITECTURES: [Architecture; 23] = [
     hybrid("qwen35moe"),
     Architecture {
         scales: true,
-        needs_v2: true,
         ..sliding("gemma4", 6)
     },
-    Architecture {
-        needs_v2: true,
-        ..plain("deepseek2")
-    },
-    Architecture {
-        needs_v2: true,
-        ..plain("granitemoe")
-    },
+    plain("deepseek2"),
+    plain("granitemoe"),
     plain("llama"),
     plain("mistral3"),
     plain("qwen2"),

@@ -5,7 +5,6 @@ use super::facts::Metadata;
 use super::view::Piece;
 use super::{Header, Parsed, Sample, block_of};
 use messages::splitter::{Costs, Layer};
-use messages::wire::stage::ANNOUNCED_ARCHITECTURES;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read, Seek, SeekFrom};
@@ -165,17 +164,17 @@ impl Layout {
         self.tensor("blk.0.attn_q_a.weight").is_some()
     }
 
-    /// Whether the model requires helpers newer than version 1.
-    pub const fn needs_v2(&self) -> bool {
-        self.architecture.needs_v2 || self.layers < self.header.shape.block_count
+    /// The name of its architecture.
+    pub const fn architecture(&self) -> &'static str {
+        self.architecture.name
     }
 
-    /// The architecture name, if helpers must explicitly announce support for it.
-    pub fn needs_announced(&self) -> Option<String> {
-        let name = self.architecture.name;
-        ANNOUNCED_ARCHITECTURES
-            .contains(&name)
-            .then(|| name.to_owned())
+    /// Whether a model of this architecture can be split.
+    #[must_use]
+    pub fn supports(architecture: &str) -> bool {
+        architectures::ARCHITECTURES
+            .iter()
+            .any(|it| it.name == architecture)
     }
 
     /// The period of the layer pattern, and each layer's sliding window.

@@ -266,7 +266,6 @@ fn detects_models_with_per_request_memory() {
 }
 
 #[test]
-#[expect(deprecated, reason = "released names keep working")]
 fn computes_cache_bytes_per_token_from_shape() {
     let header = read(&Forge::tiny(1).bytes()).unwrap();
     let tiny = Shape {
@@ -279,24 +278,6 @@ fn computes_cache_bytes_per_token_from_shape() {
     };
     assert_eq!(header.shape, tiny);
     assert_eq!(header.cache.bytes_per_token, 2 * (32 + 32) * 2);
-    assert_eq!(tiny.cache_bytes_per_token(), 2 * (32 + 32) * 2);
-    assert_eq!(Shape::default().cache_bytes_per_token(), 0);
-    for ([block_count, embedding_length, head_count, for_kv], each, expected) in [
-        // The values that llama.cpp reports for Llama 3.1 8B and Qwen3 0.6B.
-        ([32, 4_096, 32, 8], None, 128 * 1024),
-        ([28, 1_024, 16, 8], Some(128), 112 * 1024),
-        ([u32::MAX, u32::MAX, 1, u32::MAX], Some(128), u64::MAX),
-    ] {
-        let shape = Shape {
-            block_count,
-            embedding_length,
-            head_count,
-            head_count_kv: Some(for_kv),
-            key_length: each,
-            value_length: each,
-        };
-        assert_eq!(shape.cache_bytes_per_token(), expected, "{shape:?}");
-    }
 }
 
 #[test]

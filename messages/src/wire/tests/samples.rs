@@ -3,7 +3,7 @@
 pub(super) mod gossip;
 
 use crate::tests::{delegated, grant, joined};
-use crate::wire::latest::{
+use crate::wire::{
     Accepted, Beacon, ControlFrame, Deny, End, Hello, Introduction, JobReply, JobRequest, Load,
     Preview, Progress, Refused, Reused, SpareCapacity, UsageReport, Waits,
 };
@@ -16,9 +16,8 @@ use bytes::Bytes;
 
 pub(super) fn hello() -> Hello {
     Hello {
-        version_min: 1,
-        version_max: 0x0203,
-        features: 0x0405_0607_0809_0a0b,
+        version: 0x0203,
+        flags: 0x0405_0607_0809_0a0b,
         boot: 300,
     }
 }
@@ -69,7 +68,7 @@ pub(super) fn control() -> Vec<ControlFrame> {
         ControlFrame::Proof(of_controller.into()),
         ControlFrame::Proof(delegated(grant()).into()),
         ControlFrame::Admit(()),
-        ControlFrame::Deny(Deny::Version),
+        ControlFrame::Deny(Deny::SenderOutdated),
         ControlFrame::Deny(Deny::BadCredential),
         ControlFrame::Deny(Deny::Expired),
         ControlFrame::Deny(Deny::Revoked),
@@ -140,11 +139,6 @@ pub(super) fn requests() -> [JobRequest; 3] {
         options: Options {
             media: crate::Media::default(),
             controls: crate::Controls::default(),
-            peer_reads_usage: false,
-            peer_reads_progress: false,
-            peer_moves_caches: false,
-            peer_reads_helpers: false,
-            peer_shares_prefill: false,
             assignment: None,
             person: None,
             scope: crate::Scope::default(),

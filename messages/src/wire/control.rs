@@ -8,20 +8,21 @@ use crate::wire::cache::Permit;
 use crate::wire::prefill::Link;
 use crate::{Credential, ModelId, NodeId, SignedRecord};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::fmt;
 
 /// The size of a Hello, fixed across all versions.
 const HELLO_BYTES: usize = 20;
 
-/// The first control frame on each side. Its 20-byte layout is the same in all versions: minimum
-/// and maximum version (`u16`), features (`u64`) and boot (`u64`), all fixed-width little-endian.
+/// The first control frame on each side. Its layout never changes: the version twice (`u16`), flags
+/// (`u64`) and boot (`u64`), all fixed-width little-endian.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "[u8; HELLO_BYTES]", into = "[u8; HELLO_BYTES]")]
 pub struct Hello {
-    pub version_min: u16,
-    pub version_max: u16,
-    /// One bit per optional feature, except [`Hello::ANSWER`], which marks a Hello as a reply.
-    pub features: u64,
+    /// The sender's wire version.
+    pub version: u16,
+    /// [`Hello::ANSWER`] and [`Hello::ACTORS`]. Other bits are ignored.
+    pub flags: u64,
     /// The sender's boot number. Links from a newer boot replace those from an older one.
     pub boot: u64,
 }
@@ -30,42 +31,26 @@ impl Hello {
     /// Marks a Hello as a reply. Either side may restart the handshake at any time, so without this
     /// bit, two crossing Hellos would trigger replies forever.
     pub const ANSWER: u64 = 1;
-    /// The sender accepts jobs with options.
-    pub const OPTIONS: u64 = 2;
-    /// The sender participates in broadcast trees.
-    pub const TREE: u64 = 4;
-    /// The sender accepts [`crate::JobLevel::Tasks`] jobs and understands `Usage` replies.
-    pub const TASKS: u64 = 8;
     /// The sender has application actors in this network and accepts an actor stream.
-    pub const ACTORS: u64 = 16;
-    /// The sender understands `Progress` and `Preview` replies.
-    pub const PROGRESS: u64 = 32;
-    /// The sender accepts [`crate::JobLevel::Controls`] jobs.
-    pub const CONTROLS: u64 = 64;
-    /// The sender accepts permits and [`crate::JobLevel::Caches`] jobs, and understands their
-    /// replies.
-    pub const CACHES: u64 = 128;
-    /// The sender's actor stream supports child names, `Watch` and `Down`, and may use lanes.
-    pub const CHILDREN: u64 = 256;
-    /// The sender enforces a job's [`crate::Scope`] and understands `Helpers` replies.
-    pub const SCOPES: u64 = 512;
-    /// The sender accepts helper jobs and `Link` frames, and understands `Shares` replies.
-    pub const PREFILL: u64 = 1_024;
+    pub const ACTORS: u64 = 2;
 
-    /// The highest version that both sides support, if any.
+    /// Why this node refuses the sender, if their versions differ.
     #[must_use]
-    pub fn common_version(&self, other: &Self) -> Option<u16> {
-        let version = self.version_max.min(other.version_max);
-        (version >= self.version_min.max(other.version_min)).then_some(version)
+    pub fn mismatch(&self) -> Option<Deny> {
+        match self.version.cmp(&super::VERSION) {
+            Ordering::Less => Some(Deny::ReceiverOutdated),
+            Ordering::Equal => None,
+            Ordering::Greater => Some(Deny::SenderOutdated),
+        }
     }
 }
 
 impl From<Hello> for [u8; HELLO_BYTES] {
     fn from(hello: Hello) -> Self {
         let mut bytes = [0; HELLO_BYTES];
-        bytes[..2].copy_from_slice(&hello.version_min.to_le_bytes());
-        bytes[2..4].copy_from_slice(&hello.version_max.to_le_bytes());
-        bytes[4..12].copy_from_slice(&hello.features.to_le_bytes());
+        bytes[..2].copy_from_slice(&hello.version.to_le_bytes());
+        bytes[2..4].copy_from_slice(&hello.version.to_le_bytes());
+        bytes[4..12].copy_from_slice(&hello.flags.to_le_bytes());
         bytes[12..].copy_from_slice(&hello.boot.to_le_bytes());
         bytes
     }
@@ -79,9 +64,8 @@ impl From<[u8; HELLO_BYTES]> for Hello {
             u64::from_le_bytes(word)
         };
         Self {
-            version_min: u16::from_le_bytes([bytes[0], bytes[1]]),
-            version_max: u16::from_le_bytes([bytes[2], bytes[3]]),
-            features: word(4),
+            version: u16::from_le_bytes([bytes[2], bytes[3]]),
+            flags: word(4),
             boot: word(12),
         }
     }
@@ -90,7 +74,8 @@ impl From<[u8; HELLO_BYTES]> for Hello {
 /// Why a peer is denied or loses admission. The peer displays the reason to its user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Deny {
-    Version,
+    /// The sender has an older wire version than the receiver.
+    SenderOutdated,
     BadCredential,
     Expired,
     Revoked,
@@ -101,23 +86,22 @@ pub enum Deny {
     Protocol(Label<REASON_BYTES_MAX>),
     /// The sender has enough neighbours. This is not an error and does not affect membership.
     Enough,
+    /// The receiver has an older wire version than the sender.
+    ReceiverOutdated,
 }
 
 impl Deny {
     /// Whether redialling with the same credential is pointless.
     #[must_use]
     pub const fn is_final(&self) -> bool {
-        matches!(
-            self,
-            Self::Version | Self::BadCredential | Self::Expired | Self::Revoked
-        )
+        matches!(self, Self::BadCredential | Self::Expired | Self::Revoked)
     }
 }
 
 impl fmt::Display for Deny {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Version => f.write_str(
+            Self::SenderOutdated | Self::ReceiverOutdated => f.write_str(
                 "the two computers run incompatible versions. Update mesh-node on the older one.",
             ),
             Self::BadCredential => {
@@ -202,6 +186,10 @@ pub enum ControlFrame {
     Wake(NodeId),
     /// Names the helper that prefills the first layers of one of the sender's jobs.
     Link(Box<Link>),
+    /// The sender has ignored a frame of this kind.
+    NotUnderstood(u16),
+    /// Stands for a received frame of this kind that this version does not understand.
+    Unknown(u16),
 }
 
 impl ControlFrame {
@@ -232,6 +220,8 @@ impl ControlFrame {
             | Self::Permit(_)
             | Self::Wake(_)
             | Self::Link(_)
+            | Self::NotUnderstood(_)
+            | Self::Unknown(_)
             | Self::Renew(_) => FRAME_BYTES,
         }
     }
@@ -255,4 +245,5 @@ frames!(ControlFrame, CONTROL_FRAME_BYTES_MAX, {
     15 => Permit(Box<Permit>),
     16 => Wake(NodeId),
     17 => Link(Box<Link>),
-});
+    18 => NotUnderstood(u16),
+}, Unknown);

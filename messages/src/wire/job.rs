@@ -2,151 +2,53 @@
 //! resetting the stream, so no frame can overtake the cancellation.
 
 use super::frame::frames;
-use crate::job::{OptionFields, bounded, bounded_prompt};
-use crate::limits::{JOB_FRAME_BYTES_MAX, PREVIEW_BYTES_MAX, REPLY_FRAME_BYTES_MAX, TOKENS_MAX};
+use crate::job::bounded;
+use crate::limits::{JOB_FRAME_BYTES_MAX, PREVIEW_BYTES_MAX, REPLY_FRAME_BYTES_MAX};
 use crate::splitter::HELPERS_MAX;
-use crate::wire::cache::{Follow, Source, Transfer};
-use crate::wire::prefill::Assignment;
+use crate::wire::cache::Follow;
 use crate::{
-    Compute, Controls, DailyLimit, DeviceId, Digest, EndReason, Job, JobId, List, Media, ModelId,
-    NodeId, Options, Prompt, Refusal, Sampling, Scope, Text, TokenBatch, TokenId, TraceContext,
-    Usage, Wall,
+    Compute, DeviceId, Digest, EndReason, Job, List, NodeId, Refusal, Text, TokenBatch, Usage,
 };
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// The requester's first and only frame.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobRequest {
-    /// A job without options.
-    Open(Box<PlainJob>),
-    /// A job with options, for peers that announce [`super::control::Hello::OPTIONS`]. Other peers
-    /// skip it.
-    OpenWith(Box<JobWithOptions>),
-    /// A job with media, for peers whose model supports it. The file contents follow the frame.
-    OpenWithMedia(Box<MediaJob>),
-    /// A job with controls, for peers that announce [`super::control::Hello::CONTROLS`].
-    OpenWithControls(Box<ControlledJob>),
-    /// A job with a cache transfer, for peers that announce [`super::control::Hello::CACHES`].
-    OpenWithTransfer(Box<(ControlledJob, Transfer)>),
-    /// A job with a scope, for peers that announce [`super::control::Hello::SCOPES`].
-    OpenWithScope(Box<(ControlledJob, Transfer, Scope)>),
-    /// A helper's job, for peers that announce [`super::control::Hello::PREFILL`].
-    OpenAsHelper(Box<HelperJob>),
+    /// A job. The contents of its files follow the frame.
+    Open(ValidJob),
+    /// Stands for a request of this kind that this version does not understand.
+    Unknown(u16),
 }
 
-/// A job that prefills the first layers for another node. It is admitted like a standby's.
+/// A job whose parts fit together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HelperJob(ControlledJob, Option<Source>, Scope, Assignment);
+pub struct ValidJob(#[serde(deserialize_with = "valid")] Box<Job>);
 
-/// A job with options, optional media and controls.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ControlledJob(JobWithOptions, Option<Files>, Controls);
-
-/// A [`Job`] without media.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobWithOptions(PlainJob, #[serde(with = "OptionFields")] Options);
-
-/// A [`Job`] with media metadata but no file contents yet.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MediaJob(JobWithOptions, Files);
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Files(#[serde(deserialize_with = "valid")] Media);
-
-fn valid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Media, D::Error> {
-    let media = Some(Media::deserialize(deserializer)?).filter(Media::is_valid);
-    media.ok_or_else(|| D::Error::custom("no job has such files"))
-}
-
-/// A [`Job`] without options, which every release supports.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlainJob(#[serde(with = "PlainFields")] Job);
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Job")]
-struct PlainFields {
-    id: JobId,
-    trace: TraceContext,
-    model: ModelId,
-    #[serde(deserialize_with = "bounded_prompt")]
-    prompt: Prompt,
-    template_time: Wall,
-    sampling: Sampling,
-    max_tokens: Option<u32>,
-    resume: List<TokenId, TOKENS_MAX>,
-    expect: Option<Digest>,
-    tenant: Digest,
-    #[serde(skip)]
-    options: Options,
+fn valid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Job>, D::Error> {
+    let job = Box::<Job>::deserialize(deserializer)?;
+    let options = &job.options;
+    // A helper is admitted like a standby, and only the provider knows who the requester is.
+    let is_valid = options.media.is_valid()
+        && (options.assignment.is_none() || options.transfer.follow == Some(Follow::Standby))
+        && options.person.is_none();
+    (is_valid.then_some(job)).ok_or_else(|| D::Error::custom("no job has such options"))
 }
 
 impl From<Box<Job>> for JobRequest {
-    fn from(mut job: Box<Job>) -> Self {
-        let mut options = std::mem::take(&mut job.options);
-        let (has_controls, plain) = (options.has_controls(), PlainJob(*job));
-        let controls = std::mem::take(&mut options.controls);
-        let files = Some(Files(std::mem::take(&mut options.media)));
-        let files = files.filter(|it| !it.0.files.is_empty());
-        let transfer = std::mem::take(&mut options.transfer);
-        let scope = std::mem::take(&mut options.scope);
-        if let Some(assignment) = options.assignment.take() {
-            let job = ControlledJob(JobWithOptions(plain, options), files, controls);
-            Self::OpenAsHelper(Box::new(HelperJob(job, transfer.source, scope, assignment)))
-        } else if scope != Scope::default() {
-            let job = ControlledJob(JobWithOptions(plain, options), files, controls);
-            Self::OpenWithScope(Box::new((job, transfer, scope)))
-        } else if transfer != Transfer::default() {
-            let job = ControlledJob(JobWithOptions(plain, options), files, controls);
-            Self::OpenWithTransfer(Box::new((job, transfer)))
-        } else if has_controls {
-            let job = JobWithOptions(plain, options);
-            Self::OpenWithControls(Box::new(ControlledJob(job, files, controls)))
-        } else if let Some(files) = files {
-            Self::OpenWithMedia(Box::new(MediaJob(JobWithOptions(plain, options), files)))
-        } else if options.are_none() {
-            Self::Open(Box::new(plain))
-        } else {
-            Self::OpenWith(Box::new(JobWithOptions(plain, options)))
-        }
+    fn from(job: Box<Job>) -> Self {
+        Self::Open(ValidJob(job))
     }
 }
 
 impl JobRequest {
+    /// The job, or `None` if the reply is [`NOT_UNDERSTOOD`].
     #[must_use]
-    pub fn into_job(self) -> Box<Job> {
-        let (mut transfer, mut scope) = (Transfer::default(), Scope::default());
-        let mut assignment = None;
-        let ControlledJob(JobWithOptions(PlainJob(job), options), files, controls) = match self {
-            Self::Open(plain) => return Box::new(plain.0),
-            Self::OpenWith(with) => ControlledJob(*with, None, Controls::default()),
-            Self::OpenWithMedia(with) => ControlledJob(with.0, Some(with.1), Controls::default()),
-            Self::OpenWithControls(with) => *with,
-            Self::OpenWithTransfer(with) => {
-                transfer = with.1;
-                with.0
-            }
-            Self::OpenWithScope(with) => {
-                let job;
-                (job, transfer, scope) = *with;
-                job
-            }
-            Self::OpenAsHelper(with) => {
-                let HelperJob(job, source, within, part) = *with;
-                let follow = Some(Follow::Standby);
-                (transfer, scope, assignment) = (Transfer { follow, source }, within, Some(part));
-                job
-            }
-        };
-        let options = Options {
-            media: files.map(|it| it.0).unwrap_or_default(),
-            controls,
-            transfer,
-            scope,
-            assignment,
-            ..options
-        };
-        Box::new(Job { options, ..job })
+    pub fn into_job(self) -> Option<Box<Job>> {
+        match self {
+            Self::Open(ValidJob(job)) => Some(job),
+            Self::Unknown(_) => None,
+        }
     }
 }
 
@@ -236,13 +138,11 @@ pub struct Refused {
     pub why: Refusal,
 }
 
-/// The requesting user has reached a limit at this provider. [`Refused`] follows, for nodes that
-/// skip this frame.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Limited {
-    pub attempt: u32,
-    pub limit: DailyLimit,
-}
+/// The reply to a request that is not understood, and whose attempt is therefore unknown.
+pub const NOT_UNDERSTOOD: Refused = Refused {
+    attempt: 0,
+    why: Refusal::NotUnderstood,
+};
 
 /// The provider holds a cache of this conversation that another provider can copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -296,23 +196,19 @@ pub enum JobReply {
     Reused(Reused),
     /// Sent after a beacon while the job is queued, or between tokens while the provider is paused.
     Waits(Waits),
-    /// Sent first, before a refusal.
-    Limited(Limited),
-    /// Sent before the last token or the end, to peers that announce
-    /// [`super::control::Hello::TASKS`].
+    /// Sent before the last token or the end.
     Usage(UsageReport),
-    /// Sent after a beacon, to peers that announce [`super::control::Hello::PROGRESS`].
+    /// Sent after a beacon.
     Progress(Progress),
-    /// Sent between tokens, to the same peers as `Progress`.
+    /// Sent between tokens.
     Preview(Preview),
-    /// Sent once after `Accepted`, to peers that announce [`super::control::Hello::CACHES`].
+    /// Sent once after `Accepted`.
     Keeps(Keeps),
     /// Sent once after `Accepted`, by a follower whose job specifies a source.
     Copied(Copied),
-    /// Sent after `Accepted` and on each change, to peers that announce
-    /// [`super::control::Hello::SCOPES`].
+    /// Sent after `Accepted` and on each change.
     Helpers(Helpers),
-    /// Sent once after `Accepted`, to peers that announce [`super::control::Hello::PREFILL`].
+    /// Sent once after `Accepted`.
     Shares(Shares),
 }
 
@@ -327,7 +223,6 @@ impl JobReply {
             Self::Refused(refused) => refused.attempt,
             Self::Reused(reused) => reused.attempt,
             Self::Waits(waits) => waits.attempt,
-            Self::Limited(limited) => limited.attempt,
             Self::Usage(report) => report.attempt,
             Self::Progress(progress) => progress.attempt,
             Self::Preview(preview) => preview.attempt,
@@ -336,6 +231,16 @@ impl JobReply {
             Self::Helpers(helpers) => helpers.attempt,
             Self::Shares(shares) => shares.attempt,
         }
+    }
+
+    /// This reply on the stream of an attempt. A provider may reply only for its own attempt.
+    #[must_use]
+    pub fn of_attempt(self, attempt: u32) -> Option<Self> {
+        if self == Self::Refused(NOT_UNDERSTOOD) {
+            let why = Refusal::NotUnderstood;
+            return Some(Self::Refused(Refused { attempt, why }));
+        }
+        (self.attempt() == attempt).then_some(self)
     }
 
     /// Whether this is the stream's final frame.
@@ -369,21 +274,14 @@ impl JobReply {
             | Self::Progress(_)
             | Self::Keeps(_)
             | Self::Copied(_)
-            | Self::Shares(_)
-            | Self::Limited(_) => REPLY_BYTES,
+            | Self::Shares(_) => REPLY_BYTES,
         }
     }
 }
 
 frames!(JobRequest, JOB_FRAME_BYTES_MAX, {
-    1 => Open(Box<PlainJob>),
-    2 => OpenWith(Box<JobWithOptions>),
-    3 => OpenWithMedia(Box<MediaJob>),
-    4 => OpenWithControls(Box<ControlledJob>),
-    5 => OpenWithTransfer(Box<(ControlledJob, Transfer)>),
-    6 => OpenWithScope(Box<(ControlledJob, Transfer, Scope)>),
-    7 => OpenAsHelper(Box<HelperJob>),
-});
+    1 => Open(ValidJob),
+}, Unknown);
 
 frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
     1 => Accepted(Accepted),
@@ -393,7 +291,6 @@ frames!(JobReply, REPLY_FRAME_BYTES_MAX, {
     5 => Refused(Refused),
     6 => Reused(Reused),
     7 => Waits(Waits),
-    8 => Limited(Limited),
     9 => Usage(UsageReport),
     10 => Progress(Progress),
     11 => Preview(Preview),

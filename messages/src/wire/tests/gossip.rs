@@ -4,7 +4,7 @@ use super::*;
 use crate::limits::{CONTROL_FRAME_BYTES_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::peer_session::Input;
 use crate::tests::{delegated, longest_grant, place};
-use crate::wire::latest::{
+use crate::wire::{
     AUTHORS_MAX, AskId, BATCH_RECORDS_MAX, BRANCHES, ControlFrame, ENTRIES_MAX, Entry, Gossip,
     IHAVES_MAX, PLACES_MAX, Part, RootDigests, TreeMessage, batch, payload,
 };

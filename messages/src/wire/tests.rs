@@ -1,4 +1,4 @@
-//! Wire format tests for version 1. They define the protocol.
+//! Wire format tests. They define the protocol.
 
 mod actors;
 mod caches;

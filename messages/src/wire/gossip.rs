@@ -74,8 +74,7 @@ pub enum Gossip {
     Who(List<NodeId, AUTHORS_MAX>),
     /// The response to `Who`: the known authors and their credentials.
     Credentials(List<(NodeId, Credential), AUTHORS_MAX>),
-    /// A broadcast tree message for this class. Sent only to peers that announce
-    /// [`Hello::TREE`](super::control::Hello::TREE).
+    /// A broadcast tree message for this class.
     Tree(RecordClass, TreeMessage),
 }
 

@@ -1,6 +1,6 @@
 //! Tests for actor stream frames.
 
-use crate::wire::latest::actors::*;
+use crate::wire::actors::*;
 use crate::{ActorName, List};
 
 fn envelope(body: Body) -> ActorFrame {

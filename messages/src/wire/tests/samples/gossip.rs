@@ -2,7 +2,7 @@
 
 use super::{record, revocation};
 use crate::tests::place;
-use crate::wire::latest::{AskId, ControlFrame, Entry, Gossip, Part, RootDigests, TreeMessage};
+use crate::wire::{AskId, ControlFrame, Entry, Gossip, Part, RootDigests, TreeMessage};
 use crate::{Credential, Digest, Kind, Label, List, NodeId, Prefix, RecordClass, RecordKey, Stamp};
 
 /// The sample record's key.
@@ -10,7 +10,7 @@ fn register() -> RecordKey {
     RecordKey::of(Kind::CAPABILITIES, NodeId([6; 32]), "x")
 }
 
-pub(in crate::wire::v1::tests) fn entry(n: u8) -> Entry {
+pub(in crate::wire::tests) fn entry(n: u8) -> Entry {
     Entry {
         key: RecordKey([n; 32]),
         stamp: Stamp(300),
@@ -18,7 +18,7 @@ pub(in crate::wire::v1::tests) fn entry(n: u8) -> Entry {
     }
 }
 
-pub(in crate::wire::v1::tests) fn all() -> Vec<Gossip> {
+pub(in crate::wire::tests) fn all() -> Vec<Gossip> {
     let (ask, digest) = (AskId(300), Digest([9; 32]));
     let places = [(Prefix::ROOT, digest), (place(&[0xa, 0xb, 0xc]), digest)];
     let branches = (0..16).map(|n| Digest([n; 32]));

@@ -2,7 +2,7 @@
 
 use super::golden_bytes::{CONTROL, GOSSIP, HELLO, REPLIES, REQUESTS};
 use super::*;
-use crate::wire::latest::{ControlFrame, Hello, JobReply, JobRequest, Preface, Purpose};
+use crate::wire::{ControlFrame, Deny, Hello, JobReply, JobRequest, Preface, Purpose, VERSION};
 use data_encoding::HEXLOWER;
 
 /// A name and the complete frame in hex.
@@ -19,10 +19,19 @@ pub(super) fn check<F: Frame + PartialEq + Debug>(samples: &[F], goldens: &[Gold
         let read = F::decode_body(kind, body).unwrap();
         assert_eq!(read.as_ref(), Some(sample), "{name}");
         refuses_other_lengths::<F>(name, kind, body);
+        // Fields that a later release might add.
+        let with = |fields: &[u8]| F::decode_body(kind, &[body, fields].concat()).unwrap();
+        assert_eq!(
+            with(b"\x01\x03new\x7f\x00"),
+            read,
+            "{name} with optional fields"
+        );
+        let required = with(b"\x01\x00\x80\x01!");
+        assert!(required.is_none_or(|it| it != *sample && it.encoded_len() == HEADER_BYTES));
     }
 }
 
-/// Asserts that a body is rejected if it is truncated at any byte or has trailing bytes.
+/// Asserts that a body is rejected if it is truncated at any byte or ends inside a field.
 #[track_caller]
 fn refuses_other_lengths<F: Frame + Debug>(name: &str, kind: u16, body: &[u8]) {
     let malformed = FrameError::Malformed { kind };
@@ -81,24 +90,22 @@ fn hello_has_fixed_20_byte_encoding() {
 }
 
 #[test]
-fn negotiates_highest_common_version() {
-    let hello = |version_min, version_max| Hello {
-        version_min,
-        version_max,
-        features: 0,
-        boot: 0,
+fn another_version_is_refused_with_the_side_that_is_outdated() {
+    let refusal = |version| {
+        Hello {
+            version,
+            ..samples::hello()
+        }
+        .mismatch()
     };
-    for (one, other, common) in [
-        ((1, 1), (1, 1), Some(1)),
-        ((1, 3), (2, 5), Some(3)),
-        ((2, 3), (1, 2), Some(2)),
-        ((1, 1), (2, 2), None),
-        ((3, 2), (1, 9), None),
-    ] {
-        let (one, other) = (hello(one.0, one.1), hello(other.0, other.1));
-        assert_eq!(one.common_version(&other), common);
-        assert_eq!(other.common_version(&one), common);
-    }
+    assert_eq!(
+        [VERSION - 1, VERSION, VERSION + 1].map(refusal),
+        [
+            Some(Deny::ReceiverOutdated),
+            None,
+            Some(Deny::SenderOutdated)
+        ]
+    );
 }
 
 #[test]
@@ -106,18 +113,16 @@ fn prefaces_match_golden_bytes() {
     let tag = [9; 32];
     for (purpose, first) in [
         (Purpose::Control, 1),
-        (Purpose::Gossip, 2),
-        (Purpose::Job, 3),
-        (Purpose::Actors, 4),
-        (Purpose::WideActors, 5),
-        (Purpose::Lane, 6),
+        (Purpose::Job, 2),
+        (Purpose::Actors, 3),
+        (Purpose::Lane, 4),
     ] {
         let preface = Preface { purpose, tag };
         let bytes = preface.encode();
         assert_eq!(bytes, [&[first][..], &tag].concat()[..]);
         assert_eq!(Preface::decode(&bytes), Ok(preface));
     }
-    for unknown in (0..=255).filter(|byte| !(1..=6).contains(byte)) {
+    for unknown in (0..=255).filter(|byte| !(1..=4).contains(byte)) {
         let mut bytes = [9; Preface::BYTES];
         bytes[0] = unknown;
         let kind = u16::from(unknown);
@@ -126,13 +131,19 @@ fn prefaces_match_golden_bytes() {
 }
 
 #[test]
-fn skips_unknown_kinds_regardless_of_body() {
+fn unknown_kinds_are_reported_or_skipped_regardless_of_body() {
     for body in [&b""[..], &[0], &[0xff; 100]] {
-        for kind in (18..=u16::MAX).chain([0]) {
-            assert_eq!(ControlFrame::decode_body(kind, body), Ok(None));
+        for kind in (19..=u16::MAX).chain([0]) {
+            assert_eq!(
+                ControlFrame::decode_body(kind, body),
+                Ok(Some(ControlFrame::Unknown(kind)))
+            );
         }
-        for kind in [0, 8, 9, 99, u16::MAX] {
-            assert_eq!(JobRequest::decode_body(kind, body), Ok(None));
+        for kind in [0, 2, 99, u16::MAX] {
+            assert_eq!(
+                JobRequest::decode_body(kind, body),
+                Ok(Some(JobRequest::Unknown(kind)))
+            );
         }
         for kind in [0, 16, 17, 99, u16::MAX] {
             assert_eq!(JobReply::decode_body(kind, body), Ok(None));
@@ -142,7 +153,7 @@ fn skips_unknown_kinds_regardless_of_body() {
 
 #[test]
 fn wake_frame_matches_golden_bytes() {
-    let wake = crate::wire::latest::ControlFrame::Wake(crate::NodeId([1; 32]));
+    let wake = crate::wire::ControlFrame::Wake(crate::NodeId([1; 32]));
     let golden = format!("220000001000{}", "01".repeat(32));
     check(&[wake], &[("wake", golden.leak())]);
 }

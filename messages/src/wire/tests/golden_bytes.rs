@@ -3,12 +3,12 @@
 use super::goldens::Golden;
 
 /// Minimum and maximum version, features and boot, all fixed-width little-endian.
-pub(super) const HELLO: &str = "010003020b0a0908070605042c01000000000000";
+pub(super) const HELLO: &str = "030203020b0a0908070605042c01000000000000";
 
 pub(super) const CONTROL: [Golden; 24] = [
     (
         "hello",
-        "160000000100010003020b0a0908070605042c01000000000000",
+        "160000000100030203020b0a0908070605042c01000000000000",
     ),
     ("proof by owner", "0800000002000004686f6d65"),
     (

@@ -1,7 +1,7 @@
 //! Fuzz tests with random and corrupted input.
 
 use super::*;
-use crate::wire::latest::{ControlFrame, JobReply, JobRequest, Preface};
+use crate::wire::{ControlFrame, JobReply, JobRequest, Preface};
 use crate::{Capabilities, NodeId, Ticket};
 
 const CASES: usize = 20_000;

@@ -7,7 +7,7 @@ use crate::limits::{
     TOKENS_MAX,
 };
 use crate::peer_session::Input;
-use crate::wire::latest::{ControlFrame, JobReply, JobRequest};
+use crate::wire::{ControlFrame, JobReply, JobRequest};
 use crate::{
     ChatMessage, Class, Digest, Job, LinkId, List, Prompt, Role, Text, TokenBatch, TokenId,
     TokenPiece, Wall,
@@ -156,7 +156,13 @@ fn job_with(prompt: &impl Serialize, resume: &impl Serialize) -> Vec<u8> {
     let job = samples::job();
     let head = (job.id, job.trace, job.model);
     let middle = (job.template_time, job.sampling, job.max_tokens);
-    encoded(&(head, prompt, middle, resume, (job.expect, job.tenant)))
+    encoded(&(
+        head,
+        prompt,
+        middle,
+        resume,
+        (job.expect, job.tenant, job.options),
+    ))
 }
 
 #[test]
@@ -189,10 +195,10 @@ fn rejects_list_length_exceeding_frame() {
 #[test]
 fn rejects_out_of_range_values() {
     // An unknown variant, an invalid boolean and a label that is not UTF-8.
-    assert!(ControlFrame::decode_body(4, &[8]).is_err());
+    assert!(ControlFrame::decode_body(4, &[9]).is_err());
     assert!(ControlFrame::decode_body(10, &[2]).is_err());
     assert!(ControlFrame::decode_body(4, &[6, 1, 0xff]).is_err());
-    assert!(JobReply::decode_body(5, &[1, 9]).is_err());
+    assert!(JobReply::decode_body(5, &[1, 11]).is_err());
     // A job with an all-zero trace id, then one with an all-zero span id.
     let job = samples::job();
     let body = job_with(&job.prompt, &job.resume);
@@ -212,15 +218,15 @@ fn media_frame_omits_contents_and_limits_file_count() {
     use crate::{Attachment, Media, MediaKind};
     let read = |kinds: &[MediaKind]| {
         let [plain, ..] = super::samples::requests();
-        let mut job = plain.into_job();
+        let mut job = plain.into_job().unwrap();
         let file = |kind: &MediaKind| Attachment::new(*kind, vec![7; 100_000].into());
         job.options.top_k = 4;
         job.options.media = Media::of(kinds.iter().map(file));
         let frame = JobRequest::from(job.clone()).encode().unwrap();
         assert!(frame.len() < 1_000);
-        let mut read = JobRequest::decode_body(3, &frame[HEADER_BYTES..])
+        let mut read = JobRequest::decode_body(1, &frame[HEADER_BYTES..])
             .ok()??
-            .into_job();
+            .into_job()?;
         let filled = read
             .options
             .media
@@ -233,15 +239,13 @@ fn media_frame_omits_contents_and_limits_file_count() {
 }
 
 #[test]
-fn uses_controls_frame_only_when_needed() {
+fn controls_match_golden_bytes() {
     let [plain, ..] = super::samples::requests();
-    let mut job = plain.into_job();
-    // Neither setting affects the output.
+    let mut job = plain.into_job().unwrap();
     (
         job.options.controls.repeat_last_n,
         job.options.controls.xtc.threshold_e6,
     ) = (Some(1), 1);
-    assert_eq!(JobRequest::from(job.clone()).kind(), 1);
     let controls = &mut job.options.controls;
     controls.dry = Some(crate::Dry {
         multiplier_e6: 2,
@@ -254,7 +258,25 @@ fn uses_controls_frame_only_when_needed() {
     controls.find_stop_tokens(["<a>"]);
     let frame = JobRequest::from(job.clone()).encode().unwrap();
     let golden = b"\x00\x01\x01\x01\x02\x03\x04\x05\x01\x01:\x00\x01\x01\x06\x01\x03<a>\x02{}\x00";
-    assert!(frame.ends_with(golden), "{frame:?}");
-    let read = JobRequest::decode_body(4, &frame[HEADER_BYTES..]).unwrap();
-    assert_eq!(read.unwrap().into_job(), job);
+    assert!(
+        frame.windows(golden.len() - 1).any(|it| it == &golden[1..]),
+        "{frame:?}"
+    );
+    let read = JobRequest::decode_body(1, &frame[HEADER_BYTES..]).unwrap();
+    assert_eq!(read.unwrap().into_job(), Some(job));
+}
+
+#[test]
+fn rejects_job_that_names_its_person_or_helps_without_being_a_standby() {
+    let (mut named, mut helper) = (samples::job(), samples::job());
+    named.options.person = Some(Digest([1; 32]));
+    helper.options.assignment = Some(crate::wire::prefill::Assignment {
+        target: crate::NodeId([1; 32]),
+        token: crate::Token(1),
+        batch: 128,
+        depth: 1,
+    });
+    for job in [named, helper] {
+        assert!(JobRequest::decode_body(1, &encoded(&job)).is_err());
+    }
 }

@@ -3,7 +3,7 @@
 use super::goldens::check;
 use super::*;
 use crate::wire::cache::*;
-use crate::wire::latest::{ControlFrame, Copied, JobReply, JobRequest, Keeps};
+use crate::wire::{ControlFrame, Copied, JobReply, JobRequest, Keeps};
 use crate::{DeviceId, Digest, ModelId, NodeId, RequestId, Token};
 use data_encoding::HEXLOWER;
 
@@ -43,16 +43,16 @@ fn permit_and_cache_replies_match_golden_bytes() {
 }
 
 #[test]
-fn transfer_is_encoded_at_end_of_job() {
+fn transfer_is_encoded_in_job() {
     let mut job = Box::new(samples::job());
     let (follow, source) = (Some(Follow::Standby), Some(SOURCE));
     job.options.transfer = Transfer { follow, source };
     let bytes = JobRequest::from(job.clone()).encode().unwrap();
     let end = format!("010101{}02ac02", "01".repeat(32));
-    assert!(HEXLOWER.encode(&bytes).ends_with(&end));
+    assert!(HEXLOWER.encode(&bytes).contains(&end));
     let (kind, body) = split::<JobRequest>(&bytes).unwrap();
     let read = JobRequest::decode_body(kind, body).unwrap().unwrap();
-    assert_eq!((kind, read.into_job()), (5, job));
+    assert_eq!((kind, read.into_job()), (1, Some(job)));
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn cache_requests_and_responses_match_golden_bytes() {
 
 #[test]
 fn shared_prefill_frames_match_golden_bytes() {
-    use crate::wire::latest::Shares;
+    use crate::wire::Shares;
     use crate::wire::prefill::{Assignment, Link};
     let (attempt, device, batch) = (1, DeviceId(4), 128);
     let cached = 300;
@@ -123,5 +123,5 @@ fn shared_prefill_frames_match_golden_bytes() {
     assert!(HEXLOWER.encode(&bytes).ends_with(&format!("{b}ac028001c8")));
     let (kind, body) = split::<JobRequest>(&bytes).unwrap();
     let read = JobRequest::decode_body(kind, body).unwrap().unwrap();
-    assert_eq!((kind, read.into_job()), (7, job));
+    assert_eq!((kind, read.into_job()), (1, Some(job)));
 }

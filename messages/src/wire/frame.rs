@@ -1,4 +1,7 @@
-//! Framing: a length, a kind and a postcard body. The length allows unknown kinds to be skipped.
+//! Framing: a length, a kind and a body.
+//!
+//! A body is a postcard value, followed by any number of tagged fields. The protocol grows by new
+//! kinds and new fields, so that computers can be updated one at a time.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -6,6 +9,8 @@ use serde::de::DeserializeOwned;
 /// The header size: a `u32` length covering kind and body, then the `u16` kind, both little-endian.
 pub const HEADER_BYTES: usize = 6;
 const KIND_BYTES: usize = 2;
+/// A field with this tag or a greater one changes the meaning of its frame, so it cannot be skipped.
+const REQUIRED_FROM: u8 = 128;
 
 /// An error from encoding or decoding a frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +26,7 @@ pub enum FrameError {
     /// The length is too short to include the kind.
     #[error("a frame of {0} bytes is too short to name its kind")]
     Undersize(usize),
-    /// The body does not match its kind, or has trailing bytes.
+    /// The body does not match its kind.
     #[error("the body of a frame of kind {kind} is malformed")]
     Malformed { kind: u16 },
     /// An outgoing frame exceeds the limit.
@@ -77,7 +82,8 @@ pub trait Frame: Sized {
     /// The encoded size, including the header.
     fn encoded_len(&self) -> usize;
 
-    /// Decodes a body. Returns `Ok(None)` for an unknown kind, which the caller should skip.
+    /// Decodes a body. A frame that is not understood is the variant `Unknown` if its sender needs
+    /// a reply, and else `Ok(None)`, which the caller skips.
     fn decode_body(kind: u16, body: &[u8]) -> Result<Option<Self>, FrameError>;
 
     /// Encodes the header and body.
@@ -126,45 +132,67 @@ pub(super) fn len_of<T: Serialize>(value: &T) -> usize {
     postcard::experimental::serialized_size(value).unwrap_or(0)
 }
 
-/// Decodes exactly one value, rejecting trailing bytes.
-pub(super) fn take<T: DeserializeOwned>(kind: u16, body: &[u8]) -> Result<T, FrameError> {
-    crate::read_whole(body).ok_or(FrameError::Malformed { kind })
+/// Decodes a body and skips its optional fields. `None` if it is malformed or not understood.
+#[must_use]
+pub fn read_body<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
+    take(body).ok().flatten()
 }
 
-/// Implements [`Frame`] from a table of kind numbers.
+/// Decodes a body, or returns `None` if it has a required field. This version defines no fields.
+pub(super) fn take<T: DeserializeOwned>(body: &[u8]) -> postcard::Result<Option<T>> {
+    let (value, mut rest) = postcard::take_from_bytes(body)?;
+    while !rest.is_empty() {
+        let tag;
+        ((tag, _), rest) = postcard::take_from_bytes::<(u8, &[u8])>(rest)?;
+        if tag >= REQUIRED_FROM {
+            return Ok(None);
+        }
+    }
+    Ok(Some(value))
+}
+
+/// Implements [`Frame`] from a table of kind numbers, and the variant for all other kinds.
 macro_rules! frames {
-    ($family:ident, $max:expr, { $($kind:literal => $variant:ident($body:ty)),+ $(,)? }) => {
-        impl $crate::wire::v1::frame::Frame for $family {
+    (
+        $family:ident, $max:expr, { $($kind:literal => $variant:ident($body:ty)),+ $(,)? }
+        $(, $unknown:ident)?
+    ) => {
+        impl $crate::wire::frame::Frame for $family {
             const BYTES_MAX: usize = $max;
 
             fn kind(&self) -> u16 {
                 match self {
                     $(Self::$variant(_) => $kind,)+
+                    $(Self::$unknown(kind) => *kind,)?
                 }
             }
 
             fn encode_body(&self, body: &mut Vec<u8>) {
                 match self {
-                    $(Self::$variant(value) => $crate::wire::v1::frame::put(value, body),)+
+                    $(Self::$variant(value) => $crate::wire::frame::put(value, body),)+
+                    $(Self::$unknown(_) => {})?
                 }
             }
 
             fn encoded_len(&self) -> usize {
                 let body = match self {
-                    $(Self::$variant(value) => $crate::wire::v1::frame::len_of(value),)+
+                    $(Self::$variant(value) => $crate::wire::frame::len_of(value),)+
+                    $(Self::$unknown(_) => 0,)?
                 };
-                $crate::wire::v1::frame::HEADER_BYTES + body
+                $crate::wire::frame::HEADER_BYTES + body
             }
 
             fn decode_body(
                 kind: u16,
                 body: &[u8],
-            ) -> Result<Option<Self>, $crate::wire::v1::frame::FrameError> {
-                match kind {
-                    $($kind => $crate::wire::v1::frame::take::<$body>(kind, body)
-                        .map(|value| Some(Self::$variant(value))),)+
-                    _ => Ok(None),
-                }
+            ) -> Result<Option<Self>, $crate::wire::frame::FrameError> {
+                let known = match kind {
+                    $($kind => $crate::wire::frame::take::<$body>(body)
+                        .map_err(|_| $crate::wire::frame::FrameError::Malformed { kind })?
+                        .map(Self::$variant),)+
+                    _ => None,
+                };
+                Ok(known$(.or(Some(Self::$unknown(kind))))?)
             }
         }
     };

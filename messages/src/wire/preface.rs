@@ -1,5 +1,5 @@
-//! The first frame of every stream, which identifies its session and purpose. The format is the
-//! same in all versions.
+//! The first frame of every stream, which identifies its session and purpose. That of a control
+//! stream never changes.
 
 use super::frame::{FrameError, HEADER_BYTES};
 use crate::{Digest, NetworkId};
@@ -9,15 +9,12 @@ use crate::{Digest, NetworkId};
 pub enum Purpose {
     /// The session's control frames; one per session and link.
     Control,
-    /// Record broadcasts; one per session and link.
-    Gossip,
     /// One job.
     Job,
-    /// Application actor messages; one per session and link.
+    /// Application actor messages, in chunks that may be spread over lanes; one per session and
+    /// link.
     Actors,
-    /// Like `Actors`, but split into chunks that may be spread over lanes.
-    WideActors,
-    /// An additional lane for one direction of a `WideActors` stream.
+    /// An additional lane for one direction of an `Actors` stream.
     Lane,
 }
 
@@ -39,11 +36,9 @@ impl Preface {
         let mut bytes = [0; Self::BYTES];
         bytes[0] = match self.purpose {
             Purpose::Control => 1,
-            Purpose::Gossip => 2,
-            Purpose::Job => 3,
-            Purpose::Actors => 4,
-            Purpose::WideActors => 5,
-            Purpose::Lane => 6,
+            Purpose::Job => 2,
+            Purpose::Actors => 3,
+            Purpose::Lane => 4,
         };
         bytes[1..].copy_from_slice(&self.tag);
         bytes
@@ -54,11 +49,9 @@ impl Preface {
     pub fn decode(bytes: &[u8; Self::BYTES]) -> Result<Self, FrameError> {
         let purpose = match bytes[0] {
             1 => Purpose::Control,
-            2 => Purpose::Gossip,
-            3 => Purpose::Job,
-            4 => Purpose::Actors,
-            5 => Purpose::WideActors,
-            6 => Purpose::Lane,
+            2 => Purpose::Job,
+            3 => Purpose::Actors,
+            4 => Purpose::Lane,
             _ => {
                 return Err(FrameError::Malformed {
                     kind: u16::from(bytes[0]),

@@ -1,9 +1,9 @@
-//! Tests for scoped jobs (request 6), `Helpers` (reply 14) and split-model audiences.
+//! Tests for scoped jobs, `Helpers` (reply 14) and split-model audiences.
 
 use super::samples::job;
 use crate::ports::engine::{Command, Event};
 use crate::splitter::Audiences;
-use crate::wire::latest::{Frame, HEADER_BYTES, Helpers, JobReply, JobRequest};
+use crate::wire::{Frame, HEADER_BYTES, Helpers, JobReply, JobRequest};
 use crate::{Audience, Job, List, NodeId, Scope};
 
 const NODE: NodeId = NodeId([7; 32]);
@@ -23,9 +23,8 @@ fn scoped() -> Box<Job> {
 fn scope_and_helpers_match_documented_encoding() {
     let request = JobRequest::from(scoped());
     let bytes = request.encode().unwrap();
-    assert_eq!(bytes[HEADER_BYTES - 2..HEADER_BYTES], [6, 0]);
-    assert!(bytes.ends_with(&[&[1, 1][..], &NODE.0, &[0, 1, 0]].concat()));
-    assert_eq!(request.into_job(), scoped());
+    assert!(bytes.ends_with(&[&[1, 1][..], &NODE.0, &[0, 1, 0, 0, 0]].concat()));
+    assert_eq!(request.into_job(), Some(scoped()));
     let (attempt, nodes) = (3, List::truncated([NODE]));
     let bytes = JobReply::Helpers(Helpers { attempt, nodes })
         .encode()
