@@ -186,8 +186,6 @@ pub enum Input {
     Revoked(Vec<TicketKey>),
     /// From a session: both sides have admitted each other.
     Active(NodeId),
-    /// From a session, after [`Self::Active`]: the peer takes part in broadcast trees.
-    InTree(NodeId),
     /// From a session: the session ended.
     Gone(NodeId),
     /// From an active session: a gossip message from the peer.
@@ -229,7 +227,6 @@ impl Input {
             | Self::Evicted(..)
             | Self::Revoked(_)
             | Self::Active(_)
-            | Self::InTree(_)
             | Self::Gone(_)
             | Self::Publish(_)
             | Self::Offer(_)

@@ -19,7 +19,7 @@ from tunnel import FAR, NEAR, Link, connected
 ONE_WAY = 0.015
 ROUNDS = 3
 MEGABITS = (10, 50, 1000)
-# The last one has a node's packets, and the fixed window of released nodes.
+# The last one has a node's packets, and a fixed window.
 SIDES = ("mesh-node", "iroh", "iroh-bounded")
 
 

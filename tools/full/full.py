@@ -78,7 +78,7 @@ NEEDS: dict[str, tuple[str, Callable[[], bool]]] = {
     "rust-windows": ("Rust's target for Windows", can_target_windows),
     "dense": ("SmolLM3-3B from the hub or in DENSE", lambda: has_model("DENSE", DENSE)),
     "large": ("SmolLM2-1.7B from the hub or in LARGE", lambda: has_model("LARGE", LARGE)),
-    "releases": ("the released programs in RELEASED", lambda: exists("RELEASED", "released")),
+    "releases": ("the released homes in RELEASED", lambda: exists("RELEASED", "released")),
     "xquad": ("xquad.en.json in XQUAD", lambda: exists("XQUAD", "inputs/xquad.en.json")),
 }
 

@@ -55,7 +55,7 @@ impl ClassTree {
         matches!(self.part, Participation::Taken(_))
     }
 
-    /// Joins or leaves depending on the number of tree-capable neighbours. Returns whether this
+    /// Joins or leaves depending on the number of neighbours. Returns whether this
     /// node has just attached to the tree.
     fn review(&mut self, now: Mono, is_shared: bool, all: &mut Neighbours) -> bool {
         let (is_alone, able) = (self.tree.neighbours() == 0, all.able().count());
@@ -125,7 +125,7 @@ impl Trees {
         }
     }
 
-    /// Registers a tree-capable neighbour. Returns a notice for each tree that this node is not in.
+    /// Registers a neighbour. Returns a notice for each tree that this node is not in.
     pub(crate) fn add(&mut self, now: Mono, peer: NodeId, all: &mut Neighbours) -> Vec<Frame> {
         let mut frames = Vec::new();
         if let Some(neighbour) = all.get_mut(peer).filter(|_| !self.of.is_empty()) {
@@ -140,7 +140,7 @@ impl Trees {
         frames
     }
 
-    /// Notifies tree-capable neighbours that this node is in no tree, as is the case while loading.
+    /// Notifies neighbours that this node is in no tree, as is the case while loading.
     pub(crate) fn announce(all: &Neighbours) -> Vec<Frame> {
         let notices = |(peer, _): (&NodeId, _)| CLASSES.map(|class| notice(*peer, class, false));
         all.able().flat_map(notices).collect()

@@ -382,8 +382,6 @@ impl Machine for GossipStore {
                     // The peer's session may have restarted, and its store with it.
                     self.trees.gone(now.mono, peer);
                 }
-            }
-            Input::InTree(peer) => {
                 let frames = self.trees.add(now.mono, peer, &mut self.neighbours);
                 if self.loading.is_none() {
                     self.send(frames, out);

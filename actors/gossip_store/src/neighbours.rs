@@ -134,7 +134,7 @@ impl Neighbours {
         self.all.range((after, Bound::Unbounded)).chain(&self.all)
     }
 
-    /// The neighbours that support broadcast trees.
+    /// The neighbours that the broadcast trees know.
     pub(crate) fn able(&self) -> impl Iterator<Item = (&NodeId, &Neighbour)> {
         self.all.iter().filter(|(_, neighbour)| neighbour.able)
     }
@@ -253,7 +253,7 @@ pub(crate) struct Neighbour {
     since: Mono,
     update: Allowance,
     broadcasts: Allowance,
-    /// Whether the neighbour supports broadcast trees, and whether it is in each class's tree.
+    /// Whether the broadcast trees know the neighbour, and whether it is in each class's tree.
     able: bool,
     in_tree: [bool; 2],
     answers: Allowance,
@@ -306,7 +306,7 @@ impl Neighbour {
         self.behind = true;
     }
 
-    /// Marks the neighbour as tree-capable and, until it reports otherwise, participating.
+    /// Marks the neighbour as known to the trees and, until it reports otherwise, participating.
     pub(crate) const fn set_able(&mut self) {
         (self.able, self.in_tree) = (true, [true; 2]);
     }

@@ -91,7 +91,7 @@ impl PeerSession {
         } else if who == Address::Exchange {
             self.tell_exchange(out);
         } else if matches!(who, Address::GossipStore(_)) && self.is_active() {
-            self.tell_records_active(out);
+            self.tell_records(Records::Active, out);
         } else if let Address::Roster(_) = who {
             // Order matters: the roster needs the revocations before it judges the peer, and must
             // judge the peer before it learns of the session.
@@ -218,12 +218,6 @@ impl PeerSession {
     pub(crate) fn tell_records(&self, what: impl FnOnce(NodeId) -> Records, out: &mut Outbox) {
         let Seed { network, peer, .. } = self.seed;
         out.tell(Message::GossipStore(network, what(peer)));
-    }
-
-    /// Registers the peer with the gossip store as a neighbour.
-    pub(crate) fn tell_records_active(&self, out: &mut Outbox) {
-        self.tell_records(Records::Active, out);
-        self.tell_records(Records::InTree, out);
     }
 }
 

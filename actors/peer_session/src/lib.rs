@@ -510,7 +510,7 @@ impl PeerSession {
             self.state = State::Active;
             self.live.begin(now);
             self.tell_roster(roster::Input::Active { peer }, out);
-            self.tell_records_active(out);
+            self.tell_records(Records::Active, out);
             if let Some(load) = self.load {
                 self.send(ControlFrame::Load(load), out);
             }
@@ -644,7 +644,7 @@ impl Machine for PeerSession {
         self.follows(message.to())
             && matches!(
                 message,
-                Message::GossipStore(_, Records::Active(_) | Records::InTree(_))
+                Message::GossipStore(_, Records::Active(_))
                     | Message::Observer(_)
                     | Message::Exchange(_)
             )

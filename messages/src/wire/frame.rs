@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 /// The header size: a `u32` length covering kind and body, then the `u16` kind, both little-endian.
 pub const HEADER_BYTES: usize = 6;
 const KIND_BYTES: usize = 2;
-/// A field with this tag or a greater one changes the meaning of its frame, so it cannot be skipped.
+/// A field with this tag or a greater one changes its frame's meaning, so it cannot be skipped.
 const REQUIRED_FROM: u8 = 128;
 
 /// An error from encoding or decoding a frame.

@@ -546,7 +546,7 @@ fn records_hear(who: Address, network: NetworkId, input: &gossip_store::Input) -
         | Input::NotConfirmed { .. }
         | Input::Revoked(_) => who == Address::Roster(network),
         Input::Offer(_) | Input::Attach | Input::Withdraw => who == Address::Publisher(network),
-        Input::Active(peer) | Input::InTree(peer) | Input::Gone(peer) | Input::Heard(peer, _) => {
+        Input::Active(peer) | Input::Gone(peer) | Input::Heard(peer, _) => {
             who == Address::Session(network, *peer)
         }
         Input::Admin { .. } => matches!(who, Address::Gateway | Address::Control),

@@ -15,12 +15,12 @@ pub(crate) fn run(bytes: &[u8]) -> bool {
         frame::<ActorFrame>(bytes),
         decode_frames(bytes).is_ok_and(|(frames, _)| !frames.is_empty()),
         bytes.try_into().is_ok_and(|it| Preface::decode(it).is_ok()),
-        read_whole::<cache::Question>(bytes).is_some(),
-        read_whole::<cache::Answer>(bytes).is_some(),
-        read_whole::<files::FileQuestion>(bytes).is_some(),
+        messages::wire::read_body::<cache::Question>(bytes).is_some(),
+        messages::wire::read_body::<cache::Answer>(bytes).is_some(),
+        messages::wire::read_body::<files::FileQuestion>(bytes).is_some(),
         files::FileAnswer::from_bytes(&bytes.to_vec().into()).is_some(),
-        read_whole::<stage::ToHelper>(bytes).is_some(),
-        read_whole::<stage::FromHelper>(bytes).is_some(),
+        messages::wire::read_body::<stage::ToHelper>(bytes).is_some(),
+        messages::wire::read_body::<stage::FromHelper>(bytes).is_some(),
         Capabilities::decode(bytes).is_ok(),
         SharedLimit::decode(bytes).is_ok(),
         SharedUsage::decode(bytes).is_ok(),
@@ -41,7 +41,12 @@ fn frame<F: Frame + PartialEq + Debug>(bytes: &[u8]) -> bool {
     let Some(frame) = read(bytes) else {
         return false;
     };
-    if let Ok(again) = frame.encode() {
+    // `Unknown` has no body, and is never sent.
+    if let Some(again) = frame
+        .encode()
+        .ok()
+        .filter(|it| it.len() > messages::wire::HEADER_BYTES)
+    {
         assert_eq!(read(&again), Some(frame));
     }
     true

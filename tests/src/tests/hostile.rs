@@ -87,8 +87,8 @@ async fn bad_control(invitation: &str, (what, bytes): (&str, &[u8])) {
     timeout(PATIENCE, control.conn.closed()).await.expect(what);
 }
 
-/// Frames and fields of a later release are refused or skipped, and a malformed job stream ends only
-/// itself.
+/// Frames and fields of a later release are refused or skipped, and a malformed job stream ends
+/// only itself.
 async fn unknown_kinds_and_bad_jobs(invitation: &str) {
     let peer = Peer::new(invitation).await;
     let mut control = peer.join().await;

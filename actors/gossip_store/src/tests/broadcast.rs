@@ -10,19 +10,12 @@ fn network(count: u8) -> World {
     let mut world = World::new(count);
     for n in 0..count {
         for step in [1, 5, 11] {
-            join(&mut world, n, (n + step) % count);
+            world.connect(n, (n + step) % count);
         }
     }
     world.run_for(NEW_FOR + SECOND);
     world.heard.clear();
     world
-}
-
-/// Connects two tree-capable nodes.
-fn join(world: &mut World, a: u8, b: u8) {
-    world.connect(a, b);
-    world.tell(a, Input::InTree(id(b)));
-    world.tell(b, Input::InTree(id(a)));
 }
 
 /// The number of payloads sent to each node.
@@ -99,7 +92,7 @@ fn pushes_updates_directly_to_first_release_neighbour() {
 fn small_mesh_sends_each_change_once_per_neighbour() {
     let mut world = World::new(4);
     for (a, b) in [(0, 1), (0, 2), (0, 3), (1, 2), (1, 3), (2, 3)] {
-        join(&mut world, a, b);
+        world.connect(a, b);
     }
     world.run_for(SECOND);
     world.heard.clear();
@@ -180,7 +173,7 @@ fn changes_spread_promptly_in_hub_topology() {
     let mut world = World::new(36);
     for a in 0..6 {
         for b in a + 1..36 {
-            join(&mut world, a, b);
+            world.connect(a, b);
         }
     }
     world.run_for(Micros::from_secs(30));
@@ -202,16 +195,13 @@ fn relearns_non_participants_after_restart() {
     let mut world = World::new(13);
     for n in 0..12 {
         for step in [1, 5, 4] {
-            join(&mut world, n, (n + step) % 12);
+            world.connect(n, (n + step) % 12);
         }
     }
     // With only one neighbour, node 12 stays out of the tree.
-    join(&mut world, 0, 12);
+    world.connect(0, 12);
     world.run_for(NEW_FOR + SECOND);
     world.restart(0);
-    for other in world.neighbours(0) {
-        world.tell(0, Input::InTree(id(other)));
-    }
     world.run_for(NEW_FOR + SECOND);
     world.publish(5, "a", Some("1"));
     world.run_for(Micros::from_millis(1_500));

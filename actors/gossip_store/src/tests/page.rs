@@ -19,7 +19,6 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Confirmed(_) => ["Confirmed", "Confirmed, held"],
     Input::Revoked(_) => ["Revoked", "Revoked, confirmed"],
     Input::Active(_) => ["Active", "Active, later"],
-    Input::InTree(_) => ["In the tree"],
     Input::Gone(_) => ["Gone"],
     Input::Heard(..) => [
         "Update",
@@ -259,7 +258,7 @@ const CASES: &[(&str, Case)] = &[
         it.give(Input::Loaded(Vec::new()))
     }, &[TellAccepting], &[TellAccepting])),
     ("Loaded, neighbour", Case(|it| it.give(Input::Loaded(Vec::new())),
-        &[TellAccepting, SendCompare], &[TellAccepting])),
+        &[SendTree, SendTree, TellAccepting, SendCompare], &[TellAccepting])),
     ("Committed", Case(|it| it.give(Input::Committed(Token(0))), &[], &[])),
     ("Committed, own", Case(|it| {
         it.publish("more");
@@ -306,13 +305,12 @@ const CASES: &[(&str, Case)] = &[
     ("Active", Case(|it| {
         it.tell(Input::Gone(id(1)));
         it.give(Input::Active(id(2)))
-    }, &[], &[SendCompare])),
+    }, &[], &[SendTree, SendTree, SendCompare])),
     ("Active, later", Case(|it| {
         it.finish_sync();
         it.on.pass(Micros::from_secs(6));
         it.give(Input::Active(id(2)))
-    }, &[], &[])),
-    ("In the tree", Case(|it| it.give(Input::InTree(id(1))), &[], &[SendTree, SendTree])),
+    }, &[], &[SendTree, SendTree])),
     ("Gone", Case(|it| it.give(Input::Gone(id(1))), &[], &[])),
     ("Update", Case(|it| it.hear_among_two(update(1)), &[], &[SendRootDigests, Commit])),
     ("Update, known", Case(|it| {

@@ -253,7 +253,10 @@ impl Bench {
         });
         bench.ask(job, stream(1));
         bench.began(JOB);
-        check(bench.cache(Cache::Terms(JOB, Some(TERMS))), &["bound"]);
+        check(
+            bench.cache(Cache::Terms(JOB, Some(TERMS))),
+            &["shares s1", "bound"],
+        );
         let batch = messages::ports::cache::Batch {
             start: 0,
             tokens: 128,

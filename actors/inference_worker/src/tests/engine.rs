@@ -210,11 +210,10 @@ fn reports_helpers_and_enforces_job_scope() {
     check(bench.ask(only(1, ['m', 'x']), stream(1)), &["nomodel s1"]);
     check(bench.ask(only(2, ['m', 'h']), stream(2)), &["begin a2.1"]);
     assert!(bench.began(id('a', 2, 1)).contains(&"helpers s2 1".into()));
-    // An asker on an older release does not support that reply.
     bench.job(id('b', 1, 1), stream(3));
     let mut lines = bench.drew(&[id('a', 2, 1)]);
     lines.extend(bench.began(id('b', 1, 1)));
     lines.extend(bench.engine(split_with('x')));
     assert!(lines.contains(&"nomodel s2".into()) && lines.contains(&"accepted s3".into()));
-    assert!(!lines.iter().any(|it| it.starts_with("helpers")));
+    assert!(lines.contains(&"helpers s3 1".into()));
 }

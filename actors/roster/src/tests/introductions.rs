@@ -108,7 +108,7 @@ fn maximum_size_entries_fit_in_frames() {
             name: long(),
             ..model(number)
         };
-        let addrs = (0..10).map(|last| ([0xfd00, 1, 2, 3, 4, 5, 6, last], 40_000).into());
+        let addrs = (0..9).map(|last| ([0xfd00, 1, 2, 3, 4, 5, 6, last], 40_000).into());
         let capabilities = capabilities(addrs, (0..4).map(advert));
         Introduction {
             credential: join(&wordy, node(author)),

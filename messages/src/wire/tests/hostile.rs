@@ -11,6 +11,10 @@ fn feed<F: Frame + PartialEq + Debug>(kind: u16, body: &[u8]) -> bool {
     let Ok(Some(frame)) = F::decode_body(kind, body) else {
         return false;
     };
+    // `Unknown` has no body, and is never sent.
+    if frame.encoded_len() == HEADER_BYTES {
+        return false;
+    }
     let bytes = frame.encode().unwrap();
     let (kind, body) = split::<F>(&bytes).unwrap();
     assert_eq!(F::decode_body(kind, body), Ok(Some(frame)));

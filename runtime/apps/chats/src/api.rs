@@ -130,8 +130,8 @@ pub(crate) enum Ask {
     /// Move these chats here.
     Pull(Vec<ChatId>),
     Progress(u64),
-    /// The record of a chat whose newest version is on this disk, and the parts that a computer with
-    /// these leaves lacks.
+    /// The record of a chat whose newest version is on this disk, and the parts that a computer
+    /// with these leaves lacks.
     Delta(ChatId, Vec<Digest>),
     /// The record of a chat whose newest version is kept here, with what was found on the disk.
     ReadBack(ChatId),

@@ -19,7 +19,7 @@ const HEADERS: [&str; 7] = [
 ];
 
 pub(crate) fn is_forwarded(version: Version, headers: &HeaderMap) -> bool {
-    // A bare `proxy_pass` adds no header, but most installed nginx then speak HTTP/1.0, unlike SDKs.
+    // A bare `proxy_pass` adds no header, but Debian's nginx then speaks HTTP/1.0, unlike SDKs.
     let is_nginx = version == Version::HTTP_10 && headers.contains_key(header::HOST);
     let mut names = headers.keys().map(|name| name.as_str());
     is_nginx || names.any(|name| HEADERS.iter().any(|it| name.starts_with(it)))

@@ -84,14 +84,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_release_has_the_memory_that_it_names_and_a_macs_gpu_adds_none() {
+    fn a_macs_gpu_adds_no_memory() {
         let lines = ["M2, 8 threads", "16 GiB memory", "macos aarch64"].map(Label::<64>::truncated);
-        let released = computer("0.1.0", &lines, &Inventory::default());
-        assert_eq!(released.memory_bytes, Some(16 << 30));
         let mut has = Inventory::default();
         (has.condition.ram_mb, has.condition.vram_mb) = (Some(16 << 10), Some(10 << 10));
         let holds = |lines: &[_]| computer("", lines, &has).holds_bytes.unwrap();
-        assert_eq!(holds(&lines), released.holds_bytes.unwrap());
         assert!(holds(&lines) < 12 << 30 && holds(&lines[..2]) > 19 << 30);
     }
 }

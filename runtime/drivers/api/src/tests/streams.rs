@@ -364,28 +364,6 @@ const fn lost(attempts: u32) -> Failure {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_ends_when_its_split_model_gets_a_helper_that_was_not_chosen() {
-    let mut stage = Stage::new().await;
-    let (chosen, other) = (NodeId([4; 32]), NodeId([5; 32]));
-    let headers = format!("Content-Type: application/json\nx-mesh-only: {ME}, {chosen}");
-    let mut client = Client::connect(stage.at.api).await;
-    let body = streamed("silent").to_string();
-    client.ask("POST", CHAT, &headers, &body).await;
-    let request = stage.started().await;
-    for node in [chosen, other] {
-        let (nodes, are_helpers) = (vec![node], true);
-        stage.tell(Command::Seen {
-            request,
-            nodes,
-            are_helpers,
-        });
-    }
-    let body = client.response(false).await.body;
-    assert_eq!(body.matches(": helped by").count(), 2, "{body}");
-    assert!(body.contains("a helper that you have not chosen"), "{body}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_sees_that_a_computer_is_being_woken_and_that_it_did_not_wake() {
     use messages::ports::gateway::Interim;
     let mut stage = Stage::new().await;

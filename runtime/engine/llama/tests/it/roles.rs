@@ -139,17 +139,6 @@ async fn keeps_text_that_template_drops_next_to_tool_call() {
         };
         let prompt = prompt_of(&mut world, job.clone()).await;
         assert!(prompt.ends_with(expected), "{prompt}");
-        if template == CALLS_ALONE {
-            // An older release started the answer without this text.
-            let tokens = prompt
-                .replace("[assistant:I look.]", "")
-                .into_bytes()
-                .into_iter();
-            let tokens: Vec<u8> = tokens.flat_map(|it| i32::from(it).to_le_bytes()).collect();
-            let expect = Digest::of("mesh-node llama prompt v1", &[&tokens]);
-            job.expect = Some(expect);
-            assert_eq!(world.begun(&job).await.0, expect);
-        }
     }
 }
 
@@ -208,20 +197,6 @@ async fn passes_reasoning_to_template_or_keeps_it_inline() {
             prompt_of(&mut world, begun).await,
             format!("[user:a]{thought}")
         );
-        // An older release rendered the text verbatim.
-        let mut moved = world.job(chat(&[
-            (User, "a"),
-            (Assistant, "<think>b</think>c"),
-            (User, "d"),
-        ]));
-        let prompt = "[user:a][assistant:<think>b</think>c][user:d]";
-        let tokens = prompt
-            .bytes()
-            .flat_map(|byte| i32::from(byte).to_le_bytes());
-        let tokens: Vec<u8> = tokens.collect();
-        let expect = Digest::of("mesh-node llama prompt v1", &[&tokens]);
-        moved.expect = Some(expect);
-        assert_eq!(world.begun(&moved).await.0, expect);
     }
 }
 
