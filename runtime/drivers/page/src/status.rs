@@ -7,8 +7,9 @@ use driver_api::server::path_name;
 use messages::activity::{ActorWork, Page, RequestStep};
 use messages::observer::{
     ChildState, DeviceFact, ModelFact, ModelState, NetworkFact, PeerFact, RelayFact, Snapshot,
+    Unreached,
 };
-use messages::ports::transport::PathKind;
+use messages::ports::transport::{DialError, PathKind};
 use messages::waker::{Sleep, SleeperFact};
 use messages::{Accepting, Address, DeviceId, MemberFact, ModelAdvert, Names, NetworkId, NodeId};
 use serde_json::{Value, json};
@@ -90,8 +91,18 @@ driver_api::replies! {
         /// Whether members may use this node.
         accepting: Option<Accepting> = fact.accepting,
         /// The members whose last dial failed.
-        unreached: Vec<NodeReason> =
-            fact.unreached.iter().map(|it| NodeReason::new(&it.peer, &it.why)).collect(),
+        unreached: Vec<Absent> = fact.unreached.iter().map(Absent::new).collect(),
+    }
+
+    struct Absent(Unreached { peer, why }: &Unreached) {
+        node: String = peer.to_string(),
+        why: String = why.to_string(),
+        /// `older` or `newer`, if its version cannot work with this node's.
+        version: Option<&'static str> = match why {
+            DialError::PeerOutdated => Some("older"),
+            DialError::PeerNewer => Some("newer"),
+            _ => None,
+        },
     }
 
     struct NodeReason(node: &impl ToString, why: &impl ToString) {

@@ -52,10 +52,12 @@ pub(super) fn network_fact(owner: NodeId) -> Fact {
         accepting: Some(Accepting::Limited),
         addrs: List::truncated(["10.0.0.1:5".parse().expect("an address")]),
         refused: None,
-        unreached: List::truncated([Unreached {
-            peer: NodeId([9; 32]),
-            why: DialError::WrongPeer,
-        }]),
+        unreached: List::truncated(
+            [(9, DialError::WrongPeer), (8, DialError::PeerOutdated)].map(|(n, why)| Unreached {
+                peer: NodeId([n; 32]),
+                why,
+            }),
+        ),
     })
 }
 

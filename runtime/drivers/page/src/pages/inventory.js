@@ -69,13 +69,22 @@ const ABSENT = {
   out_of_reach: "No computer on its last known local network is online to wake it.",
   did_not_wake: "It did not wake. Turn it on, and check that Wake-on-LAN is set up there.",
   woken_too_often: "It was woken too often, and is left asleep for up to an hour.",
+  older: "Update mesh-node on that computer. It then connects again by itself.",
+  newer: "It has a newer mesh-node. Update this computer under Settings.",
 };
 
 /** @type {(id: string) => string} */
 const sleepOf = (id) => status().sleepers.find((it) => it.node === id)?.state ?? "";
 
+/** @type {(id: string) => string} `older` or `newer`, if that is why it cannot connect. */
+const versionOf = (id) =>
+  status()
+    .networks.flatMap((it) => it.unreached)
+    .find((it) => it.node === id)?.version ?? "";
+
 /** @type {(id: string) => string} */
-export const whyAbsent = (id) => ABSENT[sleepOf(id)] ?? "Its details appear here when it is online.";
+export const whyAbsent = (id) =>
+  ABSENT[versionOf(id) || sleepOf(id)] ?? "Its details appear here when it is online.";
 
 /** @returns {string[]} The other members that are offline. A community's relay finds its own. */
 function lost() {
@@ -106,6 +115,8 @@ export function stateOf(id) {
   }
   const peers = status().peers.filter((it) => it.node === id && it.phase === "active" && it.fresh);
   if (!peers.length) {
+    if (versionOf(id) === "older") return ["Needs an update", "quiet"];
+    if (versionOf(id) === "newer") return ["Newer: update this computer", "quiet"];
     if (sleepOf(id) === "asleep") return ["Asleep", "quiet"];
     if (sleepOf(id) === "waking") return ["Waking…", "quiet"];
     /** @type {Record<string, number>} */
@@ -151,6 +162,10 @@ export function whyNoModel() {
   if (sleeper && !file) {
     const text = `${titleOf(sleeper.node)} has a model, but is offline. ${whyAbsent(sleeper.node)}`;
     return { text, needsModel: false };
+  }
+  const apart = lost().find(versionOf);
+  if (apart && !file) {
+    return { text: `${titleOf(apart)} cannot connect. ${whyAbsent(apart)}`, needsModel: false };
   }
   if (lost().length > 0 && !file) {
     const text = `${namesOf(lost())} ${lost().length > 1 ? "are" : "is"} offline, and no other computer has a model.`;

@@ -130,7 +130,10 @@ async fn the_status_has_a_stable_schema_and_only_the_console_has_it() {
             "accepting": "limited", "name": NETWORK.short(), "computers": [],
             "unreached": [{
                 "node": NodeId([9; 32]).to_string(),
-                "why": "a different computer answers at its addresses",
+                "why": "a different computer answers at its addresses", "version": null,
+            }, {
+                "node": NodeId([8; 32]).to_string(),
+                "why": "it needs an update of mesh-node", "version": "older",
             }],
         }],
         "peers": [peer(5, "greeting"), peer(6, "active")],
