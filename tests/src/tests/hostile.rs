@@ -5,7 +5,7 @@ mod provider;
 
 use crate::{CHAT, Folder, Node, chat, get, pair, post, scripted, ticket};
 use iroh::endpoint::Connection;
-use messages::wire::{ControlFrame, Deny, Frame, Purpose};
+use messages::wire::{ControlFrame, Deny, Frame, Hello, Purpose, VERSION};
 use messages::{Label, ModelAdvert, ModelId};
 use peer::Peer;
 use provider::{Misdeed, serve};
@@ -119,6 +119,39 @@ async fn unknown_kinds_and_bad_jobs(invitation: &str) {
             assert!(reply.is_err(), "{bytes:?}: {reply:?}");
         }
     }
+}
+
+#[test]
+fn a_peer_of_another_wire_version_is_told_which_side_needs_the_update() {
+    let node = Node::serve(&Folder::new(), &[]);
+    let invitation = ticket(&node);
+    Runtime::new().unwrap().block_on(async {
+        for (version, why) in [
+            (VERSION - 1, Deny::ReceiverOutdated),
+            (VERSION + 1, Deny::SenderOutdated),
+        ] {
+            let peer = Peer::new(&invitation).await;
+            let mut control = peer.connect().await;
+            let (flags, boot) = (0, 1);
+            control
+                .send(&ControlFrame::Hello(Hello {
+                    version,
+                    flags,
+                    boot,
+                }))
+                .await;
+            let first = control
+                .hear_until(|frame| (!matches!(frame, ControlFrame::Hello(_))).then_some(frame));
+            assert_eq!(
+                timeout(PATIENCE, first).await.unwrap(),
+                Some(ControlFrame::Deny(why))
+            );
+            timeout(PATIENCE, control.conn.closed()).await.unwrap();
+            // After its update it needs no new invitation.
+            peer.join().await;
+            peer.close().await;
+        }
+    });
 }
 
 #[test]

@@ -81,14 +81,19 @@ impl Peer {
         (send, recv)
     }
 
-    /// A link to the ticket's issuer, on which both sides have admitted each other.
-    pub(super) async fn join(&self) -> Control {
+    /// A link to the ticket's issuer, on which nothing was said yet.
+    pub(super) async fn connect(&self) -> Control {
         let id = EndpointId::from_bytes(&self.ticket.issuer.0).unwrap();
         let addrs = self.ticket.addrs.iter();
         let addr = addrs.fold(EndpointAddr::new(id), |addr, at| addr.with_ip_addr(*at));
         let conn = self.endpoint.connect(addr, ALPN).await.unwrap();
         let (send, recv) = self.stream(&conn, Purpose::Control).await;
-        let mut control = Control { conn, send, recv };
+        Control { conn, send, recv }
+    }
+
+    /// A link to the ticket's issuer, on which both sides have admitted each other.
+    pub(super) async fn join(&self) -> Control {
+        let mut control = self.connect().await;
         control.send(&hello(0)).await;
         let (mut greeted, mut admitted, mut admits) = (false, false, false);
         while !(admitted && admits) {
