@@ -53,8 +53,8 @@ fn rejects_peer_messages_from_unlinked_member() {
     home.say(0, CHAT, "secret");
     home.settle();
     let target = CHATS.at(home.mesh.id(0));
-    // Hand-encoded `Sync`, `Manifest`, `Read`, `Confirm` and `Pull` messages.
-    let questions: [&[u8]; 5] = [&[2, 0, 0], &[3, 1], &[4, 1, 0, 0], &[5, 1], &[6, 1, 1]];
+    // Hand-encoded `Sync`, `Read`, `Delta`, `ReadBack` and `Pull` messages.
+    let questions: [&[u8]; 5] = [&[2, 0, 0], &[3, 1, 0, 0], &[6, 1, 0], &[7, 1], &[4, 1, 1]];
     for bytes in questions {
         let question = Message::Peer(messages::read_whole(bytes).unwrap());
         let [linked, other] =
