@@ -4,7 +4,7 @@ use data_encoding::HEXLOWER;
 use messages::wire::actors::{ActorFrame, decode_frames};
 use messages::wire::{ControlFrame, Frame, Header, JobReply, JobRequest, Preface};
 use messages::wire::{cache, files, stage};
-use messages::{Capabilities, SharedLimit, SharedPrompt, SharedUsage, ToolPermission, read_whole};
+use messages::{Capabilities, SharedLimit, SharedPrompt, SharedUsage, ToolPermission};
 use std::fmt::Debug;
 
 pub(crate) fn run(bytes: &[u8]) -> bool {

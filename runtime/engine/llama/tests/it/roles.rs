@@ -4,7 +4,7 @@ use crate::forge::Value as Field;
 use crate::home::{LONG, config, put};
 use crate::world::{World, chat};
 use messages::tools::{TOOLS_CLOSE, TOOLS_OPEN};
-use messages::{Constraint, Digest, EndReason, Job, Output, Role, Text};
+use messages::{Constraint, EndReason, Job, Output, Role, Text};
 
 /// Like Qwen 3.5: the system message must come first, and a user message is required.
 const STRICT: &str = "{% set found = namespace(question=false) %}{% for m in messages %}\
