@@ -124,6 +124,7 @@ fn revocations_on_a_full_disk_outlast_a_power_cut_as_root() {
         let laptop = joined("laptop", &link(&tower, "ben"));
         out(&tower, &["admin", "grant", &laptop.id]);
         out(&tower, &["keys", "new", "--name", "editor"]);
+        out(&tower, &["keys", "new", "--name", "lab", "--network-wide"]);
         phone(&tower);
         let filler = folder.path().join("filler");
         let mut rest = fs::File::create(&filler).unwrap();
@@ -141,6 +142,7 @@ fn revocations_on_a_full_disk_outlast_a_power_cut_as_root() {
         for command in [
             &["access", "revoke", "phone:1"][..],
             &["keys", "revoke", "editor"],
+            &["keys", "revoke", "lab"],
             &["admin", "revoke", &laptop.id],
             &["remove", "ben"],
         ] {
