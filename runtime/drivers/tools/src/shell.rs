@@ -4,6 +4,7 @@ use crate::child::{Output, Processes};
 use crate::environment::Environment;
 use std::path::{Component, Path, Prefix};
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 #[cfg(unix)]
@@ -15,13 +16,14 @@ pub(crate) const ON_NETWORK: &str =
 /// The wait for the rest of the output. A process that has detached itself may hold the pipes open.
 const OUTPUT_WAIT: Duration = Duration::from_secs(1);
 
-/// One pipe keeps output and errors in order.
+/// One pipe keeps output and errors in order. The command waits for a line of input: if the node
+/// died before the watchdog ran, nothing would end it.
 #[cfg(unix)]
 fn in_shell(line: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command
         .env_clear()
-        .args(["-c", "exec /bin/sh -c \"$1\" 2>&1", "sh", line]);
+        .args(["-c", "read _ && exec /bin/sh -c \"$1\" 2>&1", "sh", line]);
     command
 }
 
@@ -68,7 +70,9 @@ pub(crate) async fn run(
     command.current_dir(folder).envs(&variables.0);
     let failed = |error| format!("The command could not be run: {error}");
     let mut processes = Processes::spawn(command, Duration::ZERO).map_err(failed)?;
-    drop(processes.first.stdin().take());
+    if let Some(mut input) = processes.first.stdin().take().filter(|_| cfg!(unix)) {
+        input.write_all(b"\n").await.map_err(failed)?;
+    }
     let first = &mut processes.first;
     let pipes = (first.stdout().take(), first.stderr().take());
     let reading = async { tokio::join!(output.read(pipes.0, most), output.read(pipes.1, most)) };
@@ -88,5 +92,15 @@ pub(crate) async fn run(
     match status.map_err(failed)? {
         status if status.success() => Ok(text),
         status => Err(format!("{text}\n[{status}]").trim_start().to_owned()),
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    #[tokio::test]
+    async fn a_command_does_not_start_if_the_node_dies_before_it_is_watched() {
+        let mut command = super::in_shell("echo started");
+        let ended = command.stdin(std::process::Stdio::null()).output().await;
+        assert_eq!(ended.unwrap().stdout, b"");
     }
 }
