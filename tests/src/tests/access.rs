@@ -139,10 +139,14 @@ fn revocations_on_a_full_disk_outlast_a_power_cut_as_root() {
         until("they have taken their share", || {
             reserve.metadata().unwrap().len() < 600 << 10
         });
+        // A record is published only once it is stored.
+        let is_known = || out(&laptop, &["keys", "list"]).contains("lab.");
+        until("the member knows the key", is_known);
+        out(&tower, &["keys", "revoke", "lab"]);
+        until("the member knows that it is revoked", || !is_known());
         for command in [
             &["access", "revoke", "phone:1"][..],
             &["keys", "revoke", "editor"],
-            &["keys", "revoke", "lab"],
             &["admin", "revoke", &laptop.id],
             &["remove", "ben"],
         ] {

@@ -98,11 +98,8 @@ driver_api::replies! {
         node: String = peer.to_string(),
         why: String = why.to_string(),
         /// `older` or `newer`, if its version cannot work with this node's.
-        version: Option<&'static str> = match why {
-            DialError::PeerOutdated => Some("older"),
-            DialError::PeerNewer => Some("newer"),
-            _ => None,
-        },
+        version: Option<&'static str> = (*why == DialError::PeerOutdated).then_some("older")
+            .or_else(|| (*why == DialError::PeerNewer).then_some("newer")),
     }
 
     struct NodeReason(node: &impl ToString, why: &impl ToString) {
