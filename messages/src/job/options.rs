@@ -56,7 +56,7 @@ pub enum Output {
     Embedding,
     /// The prompt's token ids, one per line.
     Tokens,
-    /// The relevance score of a [`Prompt::Pair`], as one decimal number.
+    /// The relevance score of a [`crate::Prompt::Pair`], as one decimal number.
     Relevance,
     /// A transcript with word timestamps.
     Words,
