@@ -53,8 +53,8 @@ fn rejects_peer_messages_from_unlinked_member() {
     home.say(0, CHAT, "secret");
     home.settle();
     let target = CHATS.at(home.mesh.id(0));
-    // Hand-encoded `Sync`, `Read`, `Delta`, `ReadBack` and `Pull` messages.
-    let questions: [&[u8]; 5] = [&[2, 0, 0], &[3, 1, 0, 0], &[6, 1, 0], &[7, 1], &[4, 1, 1]];
+    // Hand-encoded `Sync`, `Delta`, `ReadBack` and `Pull` messages.
+    let questions: [&[u8]; 4] = [&[2, 0, 0], &[6, 1, 0], &[7, 1], &[4, 1, 1]];
     for bytes in questions {
         let question = Message::Peer(messages::read_whole(bytes).unwrap());
         let [linked, other] =
@@ -62,6 +62,11 @@ fn rejects_peer_messages_from_unlinked_member() {
         assert!(linked.is_ok(), "{question:?}: {linked:?}");
         assert_eq!(other, Err(Error::NotLinked), "{question:?}");
     }
+    // A `Read` of a picture that the chat lacks.
+    let read = Message::Peer(messages::read_whole(&[3, 1, 0, 0, 0]).unwrap());
+    let [linked, other] = [1, 2].map(|node| try_ask(&mut home.mesh, node, target, read.clone()));
+    assert_ne!(linked.unwrap(), Err(Error::NotLinked));
+    assert_eq!(other, Some(Err(Error::NotLinked)));
 }
 
 #[test]
