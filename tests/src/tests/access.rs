@@ -125,6 +125,7 @@ fn revocations_on_a_full_disk_outlast_a_power_cut_as_root() {
         out(&tower, &["admin", "grant", &laptop.id]);
         out(&tower, &["keys", "new", "--name", "editor"]);
         out(&tower, &["keys", "new", "--name", "lab", "--network-wide"]);
+        out(&laptop, &["network", "set", "entry", "on"]);
         phone(&tower);
         let filler = folder.path().join("filler");
         let mut rest = fs::File::create(&filler).unwrap();
