@@ -38,7 +38,7 @@ pub use find::{at_main_revision, downloads_folder, home_files};
 pub use find::{downloads, in_home, locate, real_path, repo_of};
 pub use ollama::with_advice_for_ollama;
 pub use ollama::{Modelfile, OllamaManifest};
-pub use open::OpenFiles;
+pub use open::{OpenFiles, Overwritten};
 pub use speakers::SpeakerModel;
 pub use speakers::{SPEAKERS_FILE, SPEAKERS_FOLDER, speaker_model};
 pub use stamp::Stamp;

@@ -3,7 +3,7 @@
 use super::failure::Failed;
 use messages::ports::processes::Cause;
 use models::ModelFile;
-use models::files::OpenFiles;
+use models::files::{OpenFiles, Overwritten};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -16,7 +16,7 @@ const CHECK_WAIT: Duration = Duration::from_secs(1);
 pub(super) struct FileGuard {
     /// The first check of any clone opens its files.
     model: Arc<(ModelFile, OnceLock<OpenFiles>)>,
-    late: Option<JoinHandle<Result<(), String>>>,
+    late: Option<JoinHandle<Result<(), Overwritten>>>,
 }
 
 impl FileGuard {
@@ -36,7 +36,7 @@ impl FileGuard {
         let check = move || model.1.get_or_init(|| model.0.open()).not_overwritten();
         let check = self.late.insert(spawn_blocking(check));
         match timeout(CHECK_WAIT, check).await {
-            Ok(Ok(Err(why))) => Err(Failed::new(Cause::Unservable, why)),
+            Ok(Ok(Err(why))) => Err(Failed::new(Cause::Unservable, why.to_string())),
             Ok(_) | Err(_) => Ok(()),
         }
     }

@@ -125,7 +125,8 @@ impl Loan {
                 let _running = self.stages.calls.count();
                 let computed = self.compute(call).await?;
                 if let Some(own) = self.own.clone() {
-                    blocking(move || own.1.not_overwritten()).await?;
+                    blocking(move || own.1.not_overwritten().map_err(|why| why.to_string()))
+                        .await?;
                 }
                 self.stages.last_call.send_replace(Some(Instant::now()));
                 Outcome::Computed(computed)

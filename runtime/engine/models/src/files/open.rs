@@ -15,6 +15,11 @@ const SAMPLE_BYTES: u64 = 4_096;
 #[derive(Debug)]
 pub struct OpenFiles(Vec<OpenFile>);
 
+/// This file was written to while it was open.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{} has changed", .0.display())]
+pub struct Overwritten(PathBuf);
+
 #[derive(Debug)]
 struct OpenFile {
     path: PathBuf,
@@ -30,9 +35,9 @@ impl OpenFiles {
     }
 
     /// Names the first file that was written to.
-    pub fn not_overwritten(&self) -> Result<(), String> {
+    pub fn not_overwritten(&self) -> Result<(), Overwritten> {
         let is_overwritten = |it: &&OpenFile| it.is_overwritten().unwrap_or(false);
-        let changed = |it: &OpenFile| Err(format!("{} has changed", it.path.display()));
+        let changed = |it: &OpenFile| Err(Overwritten(it.path.clone()));
         self.0.iter().find(is_overwritten).map_or(Ok(()), changed)
     }
 }
@@ -94,7 +99,7 @@ mod tests {
         fs::write(&moved, "two").unwrap();
         let file = File::options().write(true).open(&moved).unwrap();
         file.set_modified(old.modified().unwrap()).unwrap();
-        let why = open.not_overwritten().unwrap_err();
+        let why = open.not_overwritten().unwrap_err().to_string();
         assert!(why.ends_with("model has changed"), "{why}");
     }
 }
