@@ -411,3 +411,32 @@ fn a_network_that_was_left_leaves_no_row_of_anybody() {
         assert_eq!(records, TABLES[4..]);
     }
 }
+
+/// Members' adverts may have used up their half of the reserve when a key is revoked.
+#[test]
+fn only_records_that_can_end_access_get_the_whole_reserve() {
+    use messages::{Kind, Record, RecordClass, Signature, SignedRecord, Stamp};
+    let gets_all = |kind| {
+        let record = Record {
+            network: NetworkId([1; 32]),
+            class: RecordClass::Public,
+            kind,
+            author: NodeId([2; 32]),
+            id: Label::default(),
+            stamp: Stamp(1),
+            value: None,
+        };
+        let signed = SignedRecord::new(record, Signature::from_bytes(&[3; 64]));
+        let value = postcard::to_stdvec(&signed).unwrap().into();
+        let share = crate::database::share_of(&[(key(1, Table::Records, &[4; 32]), Some(value))]);
+        matches!(share, platform::reserve::Share::All)
+    };
+    let kinds = [
+        Kind::REVOCATION,
+        Kind::KEY,
+        Kind::LIMIT,
+        Kind::TOOL_PERMISSION,
+    ];
+    assert_eq!(kinds.map(gets_all), [true; 4]);
+    assert!(!gets_all(Kind::CAPABILITIES));
+}
