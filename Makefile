@@ -81,11 +81,9 @@ full: setup ## Every check below that this machine can run; resumes an unfinishe
 mutants: ## How soon the swarm finds each bug that PATCH plants; ONLY="3 7" for some
 	python3 -B tools/mutants/mutants.py "$(TARGET)/mutants" "$(PATCH)" --only $(ONLY)
 
-pictures: bins ## Record docs/demo.svg and docs/page.png again
-	@.ci/setup browser
+pictures: chromium ## Record docs/demo.svg and docs/page.png again
 	python3 -B tools/demo/record.py "$(TARGET)/debug" docs/demo.svg
 	tools/models/fetch.sh "$(MESH_MODELS)"
-	tools/npm/install.sh tools/browser "$(TARGET)/browser"
 	$(call STORY,picture) docs/page.png
 
 bins:
@@ -171,9 +169,11 @@ released: bins ## Open the homes, tickets and backups of all releases [releases]
 
 STORY = node tools/browser/$(1).mjs "$(TARGET)/debug/mesh-node" "$(TARGET)/browser"
 
-household: bins ## One household's story in Chromium
+chromium: bins
 	@.ci/setup browser
 	tools/npm/install.sh tools/browser "$(TARGET)/browser"
+
+household: chromium ## One household's story in Chromium
 	$(call STORY,household)
 
 MINUTES ?= 1
@@ -200,28 +200,16 @@ fuzz: setup ## Fuzz each of our parsers for MINUTES; PARSERS="wire gguf" for som
 	  cargo build --locked $(ALL),fuzz/libfuzzer --bin fuzzer
 	tools/fuzz/fuzz.sh "$(TARGET)/debug/fuzzer" "$(TARGET)/fuzz" $(MINUTES) $(PARSERS)
 
-browser: bins ## The other stories in Chromium and one in Firefox, with nodes that are killed
-	@.ci/setup browser && .ci/setup firefox
-	tools/npm/install.sh tools/browser "$(TARGET)/browser"
-	$(MODELS)
-	$(call STORY,manage)
-	$(call STORY,phone)
-	$(call STORY,follow)
-	$(call STORY,offers)
-	$(call STORY,firefox)
-	$(call STORY,chat)
-	$(call STORY,answers)
-	$(call STORY,tools)
-	$(call STORY,mine)
-	$(call STORY,inside)
-	$(call STORY,media)
-	$(call STORY,together)
-	$(call STORY,copies)
-	$(call STORY,prefill)
+STORIES ?= manage phone follow offers firefox chat answers tools mine inside media together copies \
+  prefill
 
-router: bins ## A new router and a sleeping computer, in network namespaces [root linux]
+browser: chromium ## The other stories in Chromium and one in Firefox, with nodes that are killed
+	@.ci/setup firefox
+	$(MODELS)
+	for story in $(STORIES); do $(call STORY,$$story); done
+
+router: chromium ## A new router and a sleeping computer, in network namespaces [root linux]
 	@.ci/setup router
-	tools/npm/install.sh tools/browser "$(TARGET)/browser"
 	$(call STORY,router)
 
 clients: bins ## Client libraries, coding agents and MCP servers [linux micromamba]
@@ -272,9 +260,8 @@ service: bins ## Test the node as a systemd service [root debian12]
 	@.ci/setup service
 	tools/service/systemd.sh "$(TARGET)/debug/mesh-node"
 
-servers: bins ## The guides to proxies and servers, with a rolling restart [root debian12]
-	@.ci/setup browser && .ci/setup service && .ci/setup servers
-	tools/npm/install.sh tools/browser "$(TARGET)/browser"
+servers: chromium ## The guides to proxies and servers, with a rolling restart [root debian12]
+	@.ci/setup service && .ci/setup servers
 	$(call STORY,proxies)
 	python3 -B tools/service/lab.py "$(TARGET)/debug/mesh-node"
 
@@ -347,11 +334,10 @@ try: ## Smoke-test the package on one node and on two [packaging]
 RELEASE = unshare --map-root-user --net --mount python3 -B tools/release/test_$(1).py \
   "$(TARGET)/debug/mesh-node"
 
-installer: bins ## Sign releases, install one from a local server, and update it [root linux]
-	@.ci/setup installer && .ci/setup browser
+installer: chromium ## Sign releases, install one from a local server, and update it [root linux]
+	@.ci/setup installer
 	$(call RELEASE,release)
 	$(call RELEASE,update)
-	tools/npm/install.sh tools/browser "$(TARGET)/browser"
 	$(call STORY,update)
 
 # Debian 12's podman-compose cannot use the host's network.
@@ -387,6 +373,9 @@ git-install: package granite ## `cargo install --git` and the package use our ke
 
 ##@ Checks of speed and size
 
+optimised:
+	cargo build --locked --release -p mesh-node
+
 bench: ## Measure the mesh's overhead [linux]
 	cargo build --locked --release -p mesh-node --no-default-features
 	cargo bench --locked -q -p system-tests --bench mesh
@@ -403,12 +392,10 @@ looking: ## Count the instructions that an attached console costs [linux]
 	cargo build --locked --release -p mesh-node --no-default-features
 	python3 tools/bench/looking.py "$(TARGET)/release/mesh-node"
 
-chats: ## 20,000 chats and one of 5,000 turns on two linked nodes [linux]
-	cargo build --locked --release -p mesh-node
+chats: optimised ## 20,000 chats and one of 5,000 turns on two linked nodes [linux]
 	unshare --map-root-user --net python3 -u tools/bench/chats.py "$(TARGET)/release/mesh-node"
 
-split-speed: ## Measure a split model's speed, memory and pauses [linux]
-	cargo build --locked --release -p mesh-node
+split-speed: optimised ## Measure a split model's speed, memory and pauses [linux]
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	python3 tools/bench/chain.py "$(MESH_MODELS)/smol.gguf" --node "$(TARGET)/release/mesh-node" \
 	  prompt groups stages memory pause
@@ -424,8 +411,7 @@ SERVER = python3 -m venv "$(TARGET)/speed" && "$(TARGET)/speed/bin/python" -m pi
 SPEED = "$(TARGET)/speed/bin/python" tools/bench/speed.py --node "$(TARGET)/release/mesh-node"
 DEPTH = $(subst speed.py,depth.py,$(SPEED))
 
-speed: granite ## Compare inference speed with llama.cpp's server [linux dense large]
-	cargo build --locked --release -p mesh-node
+speed: granite optimised ## Compare inference speed with llama.cpp's server [linux dense large]
 	cargo bench --locked -q -p system-tests --bench mesh -- copy send
 	$(SERVER)
 	$(SPEED) "$(MESH_MODELS)/smol.gguf" one several prompts
@@ -444,16 +430,14 @@ speed: granite ## Compare inference speed with llama.cpp's server [linux dense l
 SHAPES ?= 2b 4b a3b
 
 # OTHER_SERVER=http://HOST:PORT adds any running server. It must have the one model in SHAPES.
-recommended: setup
-	cargo build --locked --release -p mesh-node
+recommended: setup optimised
 	$(SERVER)
 	"$(TARGET)/speed/bin/python" -B tools/bench/fullsize.py "$(TARGET)/speed"
 	for shape in $(SHAPES); do \
 	  $(SPEED) "$(TARGET)/speed/qwen-$$shape.gguf" plain --tokens 32; \
 	  $(DEPTH) "$(TARGET)/speed/qwen-$$shape.gguf" sweep --contexts 4000; done
 
-prefill: ## Measure the first token when two computers share a prefill [root linux]
-	cargo build --locked --release -p mesh-node
+prefill: optimised ## Measure the first token when two computers share a prefill [root linux]
 	tools/models/long/fetch.sh "$(MESH_MODELS)/long" granite
 	mkdir -p "$(TARGET)/speed"
 	"$(MESH_MODELS)/long/venv/bin/python" -B tools/bench/fullsize.py "$(TARGET)/speed" 2b
@@ -465,8 +449,7 @@ PREFILL = unshare --map-root-user --net python3 -uB tools/bench/prefill.py \
 
 PARTS ?= moves providers granite hybrid window
 
-long: ## Compare long conversations with llama.cpp's server, and test agents' timeouts [linux]
-	cargo build --locked --release -p mesh-node
+long: optimised ## Compare long chats with llama.cpp's server, and test agents' timeouts [linux]
 	tools/models/fetch.sh "$(MESH_MODELS)"
 	tools/models/long/fetch.sh "$(MESH_MODELS)/long" granite
 	$(SERVER)

@@ -17,6 +17,7 @@ import itertools
 import re
 import signal
 import statistics
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable
@@ -24,8 +25,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import serving
-import split
-from sides import Answer, Side
+from running import Node
+from sides import Answer, Side, until_ready
 from speed import prose, spread
 
 words: Callable[[int, int], str] = serving.words
@@ -40,31 +41,47 @@ def mebibytes(size: str) -> float:
 
 class Run:
     def __init__(self, given: argparse.Namespace, folder: str) -> None:
-        self.given, self.lab = given, split.Lab(given, folder)
+        self.given, self.folder = given, Path(folder)
         self.model = Path(given.model).stem
+        self.nodes: dict[str, Node] = {}
+        self.ticket: list[str] = []
 
     def network(self) -> None:
         """The next nodes are in a network of their own."""
-        self.lab.ticket = []
+        self.ticket = []
+
+    def start(self, name: str, *flags: str) -> Node:
+        program, home = self.given.node, self.folder / name
+        subprocess.check_output([program, "--home", home, "config", "set", "name", name])
+        node = self.nodes[name] = Node(program, home, "--threads", "1", *self.ticket, *flags)
+        self.ticket = self.ticket or ["--join", node.run("ticket", "new").strip()]
+        return node
 
     def helper(self, name: str, room: float) -> None:
-        self.lab.start(name, "--threads", "1")
-        self.lab.run(name, "lend-memory", f"{room:.0f}MiB")
+        self.start(name).run("lend-memory", f"{room:.0f}MiB")
 
     def serve(self, name: str, *flags: str) -> Side:
-        target = self.lab.serve(name, "--threads", "1", "--speculation", "off", *flags)
-        return Side(name, target.port, self.model)
+        node = self.start(name, "--model", self.given.model, "--speculation", "off", *flags)
+        node.wait("on the processor, context")
+        until_ready(node.port, "/v1/models", self.model.encode())
+        return Side(name, node.port, self.model)
+
+    def peak(self, name: str) -> float:
+        """The most memory that a node's engine has used, in MiB."""
+        tasks = Path(f"/proc/{self.nodes[name].process.pid}/task").iterdir()
+        engine = next(it for task in tasks for it in (task / "children").read_text().split())
+        return int(Path(f"/proc/{engine}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
 
     def rooms(self, count: int, flags: list[str]) -> tuple[float, float]:
         """The memory of a helper and of the owner with which the model takes so many computers."""
         self.network()
-        probe, prober = f"probe{len(self.lab.nodes)}", f"prober{len(self.lab.nodes)}"
+        probe, prober = f"probe{len(self.nodes)}", f"prober{len(self.nodes)}"
         self.helper(probe, 1)
-        model = ["--model", self.given.model, "--threads", "1", "--speculation", "off"]
-        self.lab.start(prober, *model, "--with", probe, *flags)
-        found = self.lab.wait(prober, f"part (?:takes|needs) {SIZE}")
-        self.lab.run(probe, "lend-memory", "1000GiB")
-        plan = self.lab.wait(prober, rf"to (\d+) on {probe} \({SIZE}.* to (\d+) here \({SIZE}")
+        model = ["--model", self.given.model, "--speculation", "off"]
+        self.start(prober, *model, "--with", probe, *flags)
+        found = self.nodes[prober].wait(f"part (?:takes|needs) {SIZE}")
+        self.nodes[probe].run("lend-memory", "1000GiB")
+        plan = self.nodes[prober].wait(rf"to (\d+) on {probe} \({SIZE}.* to (\d+) here \({SIZE}")
         self.stop()
         cut, layers, first = int(plan[1]), int(plan[3]), mebibytes(found[1])
         period = self.given.period
@@ -81,7 +98,7 @@ class Run:
             self.helper(name, rooms[0])
         more = ["--with", ",".join(names), "--memory", f"{rooms[1]:.0f}MiB"]
         side = self.serve(f"owner{tag}", *flags, *more)
-        print(self.lab.wait(side.name, "layers 1 to .*")[0], flush=True)
+        print(self.nodes[side.name].wait("layers 1 to .*")[0], flush=True)
         return side
 
     def pair(self, count: int, flags: list[str]) -> list[Side]:
@@ -127,13 +144,13 @@ class Run:
     def memory(self) -> None:
         flags = ["--context", "2048", "--parallel", "4"]
         side = self.chain(3, flags, self.rooms(3, flags))
-        plan = self.lab.wait("owner", "layers 1 to .*")[0]
+        plan = self.nodes["owner"].wait("layers 1 to .*")[0]
         peaks: dict[str, float] = {}
 
         def note_peaks(_: Answer) -> bool:
             # The state of an ended request comes on top, and has room of its own.
             for name in ("helper1", "helper2", "owner"):
-                peaks[name] = split.field(self.lab.engines(name)[0], "status", "VmHWM") / 1024
+                peaks[name] = self.peak(name)
             return True
 
         side.ask(words(1880, 1), 64, is_enough=lambda it: bool(it.times) and note_peaks(it))
@@ -156,26 +173,25 @@ class Run:
         """The pause of an answer, and what loading the stages and reading its prompt have taken."""
         tag = f"{how.name.lower()}{turn}"
         side = self.chain(3, flags, rooms, tag)
-        log = (self.lab.folder / f"{side.name}.log").read_text()
+        log = self.nodes[side.name].log.read_text()
         planned, loaded = (clock(log, it) for it in ("layers 1 to .*expect", " helps with"))
         self.helper(f"spare{tag}", rooms[0])
         time.sleep(2)
 
         def strike_once(answer: Answer) -> bool:
             if len(answer.times) == 10:
-                self.lab.nodes[f"helper{1 + turn % 2}{tag}"].send_signal(how)
+                self.nodes[f"helper{1 + turn % 2}{tag}"].process.send_signal(how)
             return False
 
         answer = side.ask(f"{words(100, turn)}. {prose(turn)}", 64, is_enough=strike_once)
-        self.lab.wait(side.name, f"spare{tag} helps")
+        self.nodes[side.name].wait(f"spare{tag} helps")
         self.stop()
         pause = max(after - before for before, after in itertools.pairwise(answer.times))
         return pause, loaded - planned + answer.times[0]
 
     def stop(self) -> None:
-        for node in self.lab.nodes.values():
-            node.kill()
-            node.wait()
+        for node in self.nodes.values():
+            node.close()
 
 
 def clock(log: str, pattern: str) -> float:

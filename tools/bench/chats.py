@@ -16,31 +16,23 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import running
+
 CHATS = "/console/chat/conversations"
 TURN = [{"role": "user", "content": "why " * 50}, {"role": "assistant", "content": "so. " * 1000}]
 
 
-class Node:
+class Node(running.Node):
     """A running node, and its user's page."""
 
-    def __init__(self, program: str, home: Path, port: int) -> None:
-        self.command = [program, "--home", str(home), "--json"]
-        self.address, self.key = f"127.0.0.1:{port}", ""
-        ports = ["--api", "127.0.0.1:0", "--console", self.address, "--listen", self.address]
-        self.process = subprocess.Popen(
-            [*self.command, "serve", *ports], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
-        )
-        assert self.process.stdout
-        self.process.stdout.readline()
-        link = self.run("console", "--open")["link"].split("#")[1]
+    def __init__(self, program: str, home: Path) -> None:
+        super().__init__(program, home)
+        self.address, self.key = self.page.removeprefix("http://"), ""
+        link = self.query("console", "--open")["link"].split("#")[1]
         self.key = self.ask("POST", "/api/login", {"link": link})["key"]
 
-    def close(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def run(self, *arguments: str) -> dict[str, Any]:
-        return dict(json.loads(subprocess.check_output([*self.command, *arguments])))
+    def query(self, *words: str) -> dict[str, Any]:
+        return dict(json.loads(self.run("--json", *words)))
 
     def ask(self, method: str, path: str, body: object = None) -> dict[str, Any]:
         headers = {
@@ -72,9 +64,9 @@ def traffic() -> int:
 def measure_copies(tower: Node, laptop: Node, count: int) -> None:
     for chat in range(count):
         (tower, laptop)[chat % 2].add(1 << 32 | chat)
-    laptop.run("join", tower.run("invite", "anna")["link"])
-    laptop.run("conversations", "link", tower.run("conversations", "link")["code"])
-    tower.run("conversations", "copies", "on")
+    laptop.query("join", tower.query("invite", "anna")["link"])
+    laptop.query("conversations", "link", tower.query("conversations", "link")["code"])
+    tower.query("conversations", "copies", "on")
     begin = time.monotonic()
     for node in tower, laptop:
         while sum("computer" not in it for it in node.ask("GET", CHATS)["conversations"]) < count:
@@ -111,8 +103,8 @@ def main() -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     with (
         tempfile.TemporaryDirectory() as folder,
-        closing(Node(arguments.node, Path(folder, "tower"), 18401)) as tower,
-        closing(Node(arguments.node, Path(folder, "laptop"), 18402)) as laptop,
+        closing(Node(arguments.node, Path(folder, "tower"))) as tower,
+        closing(Node(arguments.node, Path(folder, "laptop"))) as laptop,
     ):
         measure_copies(tower, laptop, arguments.chats)
         measure_turns(tower)

@@ -8,15 +8,16 @@ question about another subject. The answers in between say nothing.
 """
 
 import json
-import re
-import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.request import Request, urlopen
+
+from running import Node
 
 FOLLOW_UPS = [
     "Can you quote the exact sentence that says so?",
@@ -90,22 +91,16 @@ def measure(api: str, model: str, paragraphs: list[Any], has_vectors: bool, case
 def main(program: str, xquad: str, models: list[str]) -> bool:
     articles = json.loads(Path(xquad).read_text(encoding="utf-8"))["data"]
     paragraphs = [it for article in articles for it in article["paragraphs"]]
-    with tempfile.TemporaryDirectory() as home:
-        ports = ["--api", "127.0.0.1:0", "--console", "127.0.0.1:0", "--listen", "127.0.0.1:0"]
-        served = [word for it in models for word in ("--model", it)]
-        command = [program, "--home", home, "serve", *ports, *served]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
-            try:
-                lines = iter(node.stdout or [])
-                api = next(it for it in lines if it.startswith("api ")).split()[1]
-                while len(listed := json.load(urlopen(f"{api}/models"))["data"]) < len(models):
-                    time.sleep(0.2)
-                model = next(it["id"] for it in listed if not it["mesh"].get("embeds"))
-                api = re.sub("/v1$", "", api)
-                met = [measure(api, model, paragraphs, len(models) > 1, it) for it in AIMS]
-                return all(met)
-            finally:
-                node.terminate()
+    served = [word for it in models for word in ("--model", it)]
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        closing(Node(program, Path(folder, "home"), *served)) as node,
+    ):
+        while len(listed := json.load(urlopen(f"{node.api}/v1/models"))["data"]) < len(models):
+            time.sleep(0.2)
+        model = next(it["id"] for it in listed if not it["mesh"].get("embeds"))
+        met = [measure(node.api, model, paragraphs, len(models) > 1, it) for it in AIMS]
+        return all(met)
 
 
 if __name__ == "__main__":

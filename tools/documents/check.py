@@ -14,11 +14,14 @@ import sys
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing
 from pathlib import Path
 from urllib.request import Request, urlopen
 
 from documents import Document, Table, generate, html, sheet
+
+sys.path.insert(0, str(Path(__file__).parent.parent / "bench"))
+from running import Node
 
 # Where a value was found: the name of its row, and its heading.
 Places = dict[str, list[tuple[str, str]]]
@@ -122,28 +125,16 @@ def check(read: Callable[[Path], str], seeds: range, folder: Path) -> bool:
     return not any(it["node"] for it in counts.values())
 
 
-@contextmanager
-def node(program: str, home: Path) -> Iterator[Callable[[Path], str]]:
-    ports = ["--api", "127.0.0.1:0", "--console", "127.0.0.1:0", "--listen", "127.0.0.1:0"]
-    command = [program, "--home", str(home), "serve", *ports]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            api = next(it for it in process.stdout or [] if it.startswith("api ")).split()[1]
-
-            def read(file: Path) -> str:
-                headers = {"Content-Type": "application/octet-stream"}
-                url = api.removesuffix("/v1") + "/chat/documents"
-                with urlopen(Request(url, file.read_bytes(), headers)) as answer:
-                    return str(json.load(answer)["text"])
-
-            yield read
-        finally:
-            process.terminate()
+def read_by(node: Node, file: Path) -> str:
+    headers = {"Content-Type": "application/octet-stream"}
+    with urlopen(Request(f"{node.api}/chat/documents", file.read_bytes(), headers)) as answer:
+        return str(json.load(answer)["text"])
 
 
 def main(program: str, first: str = "0", count: str = "40") -> bool:
-    with tempfile.TemporaryDirectory() as name, node(program, Path(name) / "home") as read:
-        return check(read, range(int(first), int(first) + int(count)), Path(name))
+    seeds = range(int(first), int(first) + int(count))
+    with tempfile.TemporaryDirectory() as name, closing(Node(program, Path(name, "home"))) as node:
+        return check(lambda file: read_by(node, file), seeds, Path(name))
 
 
 if __name__ == "__main__":
