@@ -5,12 +5,13 @@
 //! owner signs a name that a member chose. Empty fields at the end are left out.
 
 use crate::limits::GRANT_NAME_BYTES_MAX;
-use crate::{Credential, Digest, Grant, Label, Name, NodeId, TicketKey, base32};
+use crate::{Credential, Digest, Grant, Label, Name, NodeId, TicketKey, Wall, base32};
 use serde::{Deserialize, Serialize};
 
 const SEPARATOR: char = '\u{1f}';
 /// The prefix of a controller's ticket key stored in an origin. Long enough to resist forgery.
 const HOST_BYTES: usize = 12;
+const WEEK_SECS: u64 = 7 * 24 * 3_600;
 
 /// How a ticket was created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub enum Mark {
     Plain,
     /// By `invite`. An owner issues a successor to a guest with such a ticket.
     Invited,
+    /// The same, but it admits new computers only until this second. Those that joined stay.
+    InvitedUntil(u64),
     /// By an owner, for a controller's guest, who can then invite others.
     Successor(Origin),
     /// For a holder that also has the network's key.
@@ -83,7 +86,23 @@ impl Mark {
     /// Whether the ticket came from `invite`, which gives more rights than `ticket new`.
     #[must_use]
     pub const fn is_invited(self) -> bool {
-        matches!(self, Self::Invited | Self::Successor(_))
+        matches!(
+            self,
+            Self::Invited | Self::InvitedUntil(_) | Self::Successor(_)
+        )
+    }
+
+    /// The mark of an invitation that is made now. A grant's `issued` would not do: it never goes
+    /// back after a clock was ahead.
+    #[must_use]
+    pub const fn invited_for_a_week(now: Wall) -> Self {
+        Self::InvitedUntil(now.as_secs() + WEEK_SECS)
+    }
+
+    /// Whether the ticket admits no new computers, although those that joined stay.
+    #[must_use]
+    pub const fn is_closed(self, now: Wall) -> bool {
+        matches!(self, Self::InvitedUntil(end) if end <= now.as_secs())
     }
 
     /// Builds a grant name with this mark.
@@ -93,6 +112,7 @@ impl Mark {
         let mark = match self {
             Self::Plain => return Label::truncated(person),
             Self::Invited => "i".to_owned(),
+            Self::InvitedUntil(end) => format!("w{end}"),
             Self::CoOwner => "c".to_owned(),
             Self::Founder => "f".to_owned(),
             Self::Successor(Origin { guest, host }) => {
@@ -130,12 +150,15 @@ impl Mark {
             let (guest, host) = (TicketKey(*guest), host.try_into().ok()?);
             Some(Self::Successor(Origin { guest, host }))
         };
+        let until = |text: &str| Some(Self::InvitedUntil(text.strip_prefix('w')?.parse().ok()?));
         match name.split(SEPARATOR).nth(1) {
             None => Self::Plain,
             Some("i") => Self::Invited,
             Some("c") => Self::CoOwner,
             Some("f") => Self::Founder,
-            Some(other) => origin(other).unwrap_or(Self::Plain),
+            Some(other) => origin(other)
+                .or_else(|| until(other))
+                .unwrap_or(Self::Plain),
         }
     }
 
@@ -144,7 +167,9 @@ impl Mark {
     pub const fn origin(self) -> Option<Origin> {
         match self {
             Self::Successor(origin) => Some(origin),
-            Self::Plain | Self::Invited | Self::CoOwner | Self::Founder => None,
+            Self::Plain | Self::Invited | Self::InvitedUntil(_) | Self::CoOwner | Self::Founder => {
+                None
+            }
         }
     }
 }
@@ -263,11 +288,14 @@ impl Credential {
         self.joined()?.grant.grant.predecessor()
     }
 
-    /// How the ticket was created. Controllers can write any mark, so only their `Invited` counts.
+    /// How the ticket was created. Controllers can write any mark, so only those of `invite` count.
     #[must_use]
     pub fn mark(&self) -> Mark {
         let mark = self.joined().map(|joined| joined.grant.grant.mark());
-        let counts = |mark: &Mark| *mark == Mark::Invited || matches!(self, Self::Controller(_));
+        let counts = |mark: &Mark| {
+            matches!(mark, Mark::Invited | Mark::InvitedUntil(_))
+                || matches!(self, Self::Controller(_))
+        };
         mark.filter(counts).unwrap_or(Mark::Plain)
     }
 
@@ -280,6 +308,12 @@ impl Credential {
             (Self::Ticket(_), _) => Rank::Member,
             (Self::Delegated(_), _) => Rank::Guest,
         }
+    }
+
+    /// Whether the holder's own ticket admits no new computers.
+    #[must_use]
+    pub fn is_closed(&self, now: Wall) -> bool {
+        self.mark().is_closed(now)
     }
 
     /// The origin of the underlying owner-signed ticket, if it is a successor.
@@ -313,6 +347,7 @@ mod tests {
         for mark in [
             Mark::Plain,
             Mark::Invited,
+            Mark::InvitedUntil(u64::MAX),
             Mark::Successor(origin),
             Mark::CoOwner,
             Mark::Founder,

@@ -30,6 +30,7 @@ mod name;
 mod neighbourhood;
 mod network_view;
 mod pace;
+mod proof;
 mod record;
 mod relay;
 mod schema;
@@ -109,6 +110,7 @@ pub use name::Name;
 pub use neighbourhood::{HIGH_WATERMARK_MAX, Neighbourhood, NeighbourhoodFault};
 pub use network_view::{Follower, NetworkView, Sharing, Standing, Suspended};
 pub use pace::{Pace, Paces};
+pub use proof::{COUNTERSIGNATURES_MAX, Countersignature, Countersignatures, Proof};
 pub use record::{
     Abilities, Accepting, BadAccepting, BadPrefix, Budget, Capabilities, Condition, CopyState,
     Hold, Holding, Holdings, Kind, Lineage, ModelAdvert, ModelDetails, Prefix, PromptTools, Record,

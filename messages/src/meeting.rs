@@ -5,7 +5,7 @@
 
 use crate::bounded::{Label, List};
 use crate::relay::{from_text, to_text};
-use crate::{Credential, NodeId};
+use crate::{NodeId, Proof};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -30,7 +30,7 @@ pub enum Meeting {
         digits: Label<PUBLIC_DIGITS>,
         node: NodeId,
         /// The member's proof of membership.
-        credential: Credential,
+        proof: Proof,
     },
     /// A joining node looks up the offering member in order to connect to it.
     Seek {

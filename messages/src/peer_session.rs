@@ -5,8 +5,8 @@ use crate::limits::{INTRODUCTIONS_MAX, MODELS_MAX, REASON_BYTES_MAX};
 use crate::ports::transport::{PathInfo, Traffic};
 use crate::wire::{ControlFrame, Deny, Gossip, Introduction, Load, SpareCapacity};
 use crate::{
-    Accepting, Class, Coalesce, Credential, DeviceId, Job, LinkId, ModelAdvert, ModelId, NetworkId,
-    NodeId, RequestId, SignedRecord, StreamId, Wall,
+    Accepting, Class, Coalesce, Countersignatures, Credential, DeviceId, Job, LinkId, ModelAdvert,
+    ModelId, NetworkId, NodeId, Proof, RequestId, SignedRecord, StreamId, Wall,
 };
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ pub struct Seed {
     /// The peer, authenticated by TLS.
     pub peer: NodeId,
     /// This node's proof of membership.
-    pub credential: Credential,
+    pub proof: Proof,
     /// The initial connection.
     pub link: LinkId,
     /// Whether this side dialled the connection.
@@ -88,10 +88,12 @@ pub enum Input {
     Introduce(List<Introduction, INTRODUCTIONS_MAX>),
     /// From the roster: a revocation to forward.
     Revoke(Box<SignedRecord>),
-    /// From the roster: this node's credential. It is sent to the peer if it has changed.
-    Credential(Box<Credential>),
+    /// From the roster: this node's proof. It is sent to the peer if that has yet to judge it.
+    Credential(Box<Proof>),
     /// From the roster: a replacement credential for the peer.
     Renew(Box<Credential>),
+    /// From the roster: countersignatures for the peer.
+    Countersign(Countersignatures),
     /// From the roster: this node's load.
     Load(Load),
     /// From the roster: this node's models with their devices, and whether members may use them.
@@ -186,6 +188,7 @@ impl Input {
             | Self::Revoke(_)
             | Self::Credential(_)
             | Self::Renew(_)
+            | Self::Countersign(_)
             | Self::Serves(..)
             | Self::Offers(_)
             | Self::Cut(_)

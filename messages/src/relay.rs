@@ -8,7 +8,7 @@
 use crate::base32;
 use crate::bounded::{Label, List};
 use crate::limits::{PASS_MEMBERS_MAX, PASS_REVOCATIONS_MAX, RELAY_URL_BYTES_MAX};
-use crate::{Credential, Digest, NodeId, NostrKey, SignedRecord, Wall, read_whole};
+use crate::{Digest, NodeId, NostrKey, Proof, SignedRecord, Wall, read_whole};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -22,9 +22,8 @@ mod tests;
 const KEY_VERSION: u8 = 1;
 /// The version byte of a pass.
 const PASS_VERSION: u8 = 1;
-/// The maximum length of the text that a client sends a relay in one header. The largest pass,
-/// credentials and revocations in base32, is 90,000 characters.
-const TEXT_CHARS_MAX: usize = 96 * 1024;
+/// The maximum length of the text that a client sends a relay in one header. The largest pass fits.
+const TEXT_CHARS_MAX: usize = 192 * 1024;
 
 /// The prefix of the relay's reply to a pass.
 const READ: &str = "the pass was read at ";
@@ -302,7 +301,7 @@ pub struct Pass {
     pub secret: Option<[u8; 16]>,
     /// Nodes and their membership proofs. A credential is bound to its holder, so any client may
     /// present it.
-    pub members: List<(NodeId, Credential), PASS_MEMBERS_MAX>,
+    pub members: List<(NodeId, Proof), PASS_MEMBERS_MAX>,
     pub revocations: List<SignedRecord, PASS_REVOCATIONS_MAX>,
 }
 

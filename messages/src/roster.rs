@@ -8,9 +8,9 @@ use crate::ports::transport::DialError;
 use crate::router::NodeFilter;
 use crate::wire::{AUTHORS_MAX, Introduction, Load, ROOM_MAX};
 use crate::{
-    Accepting, Attempt, Class, Coalesce, Credential, DeviceId, LinkId, ModelId, Name,
-    Neighbourhood, NetworkId, NodeId, NostrKey, QueryId, Relay, SignedRecord, TicketKey, Token,
-    Wall,
+    Accepting, Attempt, Class, Coalesce, Countersignatures, Credential, DeviceId, LinkId, ModelId,
+    Name, Neighbourhood, NetworkId, NodeId, NostrKey, Proof, QueryId, Relay, SignedRecord,
+    TicketKey, Token, Wall,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -82,8 +82,8 @@ pub enum Input {
     Judge {
         /// The peer, as authenticated by TLS.
         peer: NodeId,
-        /// The credential that the peer presented.
-        credential: Box<Credential>,
+        /// What the peer presented.
+        proof: Box<Proof>,
     },
     /// From a session: both sides have admitted each other.
     Active { peer: NodeId },
@@ -123,6 +123,11 @@ pub enum Input {
     Renewed {
         from: NodeId,
         credential: Box<Credential>,
+    },
+    /// From a session: the peer countersigned this node's credential.
+    Countersigned {
+        from: NodeId,
+        chain: Countersignatures,
     },
     /// From the gossip store: verify credentials received from a peer.
     Confirm {
@@ -242,6 +247,7 @@ impl Input {
             Self::Load(_) => Class::Coalesce(Coalesce::Load),
             Self::Wanted { model, .. } => Class::Coalesce(Coalesce::Wanted(*model)),
             Self::Introduced { entries, .. } => Class::Data(entries.len() * 1_792),
+            Self::Countersigned { chain, .. } => Class::Data(chain.len() * 1_280),
             Self::Confirm { shown, .. } => Class::Data(shown.len() * 1_280),
             Self::Who { .. } | Self::Called { .. } | Self::Renewed { .. } | Self::Seek { .. } => {
                 Class::Data(1024)

@@ -25,13 +25,10 @@ impl PeerSession {
                 Action::Send(link, frame) => self.send_on(link, frame, out),
                 Action::Close(link, why) => self.close(link, &why, out),
                 Action::Prove => {
-                    self.send(
-                        ControlFrame::Proof(self.seed.credential.clone().into()),
-                        out,
-                    );
+                    self.send(ControlFrame::Proof(self.seed.proof.clone().into()), out);
                 }
-                Action::Judge(credential) => {
-                    self.tell_roster(roster::Input::Judge { peer, credential }, out);
+                Action::Judge(proof) => {
+                    self.tell_roster(roster::Input::Judge { peer, proof }, out);
                 }
                 Action::Ping => self.ping(now, out),
                 Action::Switched => self.live.heard(now),
@@ -99,8 +96,8 @@ impl PeerSession {
                 kernel::sometimes!(true, "session: a roster is told of revocations again");
                 self.tell_revoked(record.clone().into(), out);
             }
-            if let Some(credential) = self.links.handshake_mut().ask(now) {
-                self.tell_roster(roster::Input::Judge { peer, credential }, out);
+            if let Some(proof) = self.links.handshake_mut().ask(now) {
+                self.tell_roster(roster::Input::Judge { peer, proof }, out);
             }
             if self.is_active() {
                 self.tell_roster(roster::Input::Active { peer }, out);

@@ -7,7 +7,7 @@
 use messages::observer::PeerFact;
 use messages::peer_session::Verdict;
 use messages::wire::{Deny, Hello, VERSION};
-use messages::{Credential, Micros, Mono, Name, Now, Wall};
+use messages::{Micros, Mono, Name, Now, Proof, Wall};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ struct Greeted {
     at: Mono,
     proof_sent: bool,
     /// The peer's Proof and its verification stage.
-    proof: Option<(Box<Credential>, Stage)>,
+    proof: Option<(Box<Proof>, Stage)>,
     /// When to retry the verdict request.
     ask_at: Option<Mono>,
     /// Whether the peer admits this side.
@@ -132,7 +132,7 @@ impl Handshake {
 
     /// Returns false if the Proof is dropped because it precedes the peer's Hello or differs from
     /// the admitted one.
-    pub(crate) fn on_proof(&mut self, proof: Box<Credential>) -> bool {
+    pub(crate) fn on_proof(&mut self, proof: Box<Proof>) -> bool {
         match self.greeted.as_mut().map(|greeted| &mut greeted.proof) {
             None => false,
             Some(Some((admitted, Stage::Admitted))) => *admitted == proof,
@@ -163,14 +163,14 @@ impl Handshake {
     }
 
     /// Returns the peer's credential to send to the roster, unless it was already sent.
-    pub(crate) fn ask_first(&mut self, now: Mono) -> Option<Box<Credential>> {
+    pub(crate) fn ask_first(&mut self, now: Mono) -> Option<Box<Proof>> {
         let proof = self.greeted.as_mut()?.proof.as_mut();
         proof.filter(|(_, stage)| *stage == Stage::Received)?.1 = Stage::Asked;
         self.ask(now)
     }
 
     /// Returns the peer's credential to send to the roster, regardless of earlier verdicts.
-    pub(crate) fn ask(&mut self, now: Mono) -> Option<Box<Credential>> {
+    pub(crate) fn ask(&mut self, now: Mono) -> Option<Box<Proof>> {
         let greeted = self.greeted.as_mut()?;
         let (credential, _) = greeted.proof.as_ref()?;
         greeted.ask_at = Some(now + VERDICT_RETRY);
@@ -241,7 +241,9 @@ impl Handshake {
     /// The person named in the peer's ticket.
     pub(crate) fn peer_person(&self) -> Name {
         let proof = self.greeted.as_ref().and_then(|it| it.proof.as_ref());
-        proof.map(|(shown, _)| shown.person()).unwrap_or_default()
+        proof
+            .map(|(shown, _)| shown.credential.person())
+            .unwrap_or_default()
     }
 
     /// Checks that only the primary link is judged.

@@ -96,8 +96,8 @@ use messages::request_proxy::{self, NotOpened};
 use messages::wire::cache::Permit;
 use messages::wire::{ControlFrame, Deny, Load};
 use messages::{
-    Address, Credential, Digest, Job, Label, LinkId, Message, Mono, NetworkId, Now, Refusal,
-    StreamId, Wall, roster, router,
+    Address, Digest, Job, Label, LinkId, Message, Mono, NetworkId, Now, Proof, Refusal, StreamId,
+    Wall, roster, router,
 };
 use report::{Advertised, Report};
 use serde::{Deserialize, Serialize};
@@ -284,6 +284,9 @@ impl PeerSession {
                 let from = peer;
                 self.tell_roster(roster::Input::Renewed { from, credential }, out);
             }
+            ControlFrame::Countersign(chain) => {
+                self.tell_roster(roster::Input::Countersigned { from: peer, chain }, out);
+            }
             ControlFrame::Permit(permit) => self.on_permit(permit, out),
             // A member may choose helpers only for its own jobs.
             ControlFrame::Link(link) if link.job.origin == peer => {
@@ -317,12 +320,14 @@ impl PeerSession {
         }
     }
 
-    /// Presents a changed credential through a new handshake. Running jobs continue.
-    fn on_credential(&mut self, now: Mono, credential: Credential) -> Vec<Action> {
-        if self.seed.credential == credential {
+    /// Presents a changed proof through a new handshake. Running jobs continue. A peer that has
+    /// admitted this node needs no countersignatures.
+    fn on_credential(&mut self, now: Mono, proof: Proof) -> Vec<Action> {
+        let before = std::mem::replace(&mut self.seed.proof, proof);
+        let is_admitted = self.is_active() && before.credential == self.seed.proof.credential;
+        if is_admitted || before == self.seed.proof {
             return Vec::new();
         }
-        self.seed.credential = credential;
         Vec::from_iter(self.links.start_over(now))
     }
 
@@ -582,7 +587,8 @@ impl Machine for PeerSession {
             }
             Input::Revoke(record) => self.pass_on(ControlFrame::Revoke(record), out),
             Input::Renew(credential) => self.pass_on(ControlFrame::Renew(credential), out),
-            Input::Credential(credential) => actions = self.on_credential(now.mono, *credential),
+            Input::Countersign(chain) => self.pass_on(ControlFrame::Countersign(chain), out),
+            Input::Credential(proof) => actions = self.on_credential(now.mono, *proof),
             Input::Gossip(gossip) => self.pass_on(ControlFrame::Gossip(gossip), out),
             Input::Load(load) => {
                 if self.load.replace(load) != Some(load) {
@@ -748,6 +754,7 @@ const fn may_be_lost(frame: &ControlFrame) -> bool {
             | Duplicate(())
             | Room(_)
             | Renew(_)
+            | ControlFrame::Countersign(_)
             | Permit(_)
             | Link(_)
             | Wake(_)

@@ -9,7 +9,7 @@ use messages::limits::REASON_BYTES_MAX;
 use messages::peer_session::{Ended, LinkLoss, Seed};
 use messages::ports::transport::{PathInfo, Traffic};
 use messages::wire::{ControlFrame, Deny, Hello};
-use messages::{Credential, Label, LinkId, Micros, Mono};
+use messages::{Label, LinkId, Micros, Mono, Proof};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -21,7 +21,7 @@ pub(crate) enum Action {
     /// Send this node's credential on the primary link.
     Prove,
     /// Ask the roster for a verdict on the peer's credential.
-    Judge(Box<Credential>),
+    Judge(Box<Proof>),
     /// Ping on the primary link, which is kept only if it is still alive.
     Ping,
     /// The primary link has changed.
@@ -215,7 +215,7 @@ impl Links {
         actions
     }
 
-    pub(crate) fn on_proof(&mut self, now: Mono, id: LinkId, of: Box<Credential>) -> Vec<Action> {
+    pub(crate) fn on_proof(&mut self, now: Mono, id: LinkId, of: Box<Proof>) -> Vec<Action> {
         let Some(Link { handshake, .. }) = self.get_mut(id) else {
             return Vec::new();
         };

@@ -1,11 +1,11 @@
-//! The user's settings for the network, and any renewed credential received since joining. Stored
-//! together in one database row.
+//! The user's settings for the network, and what members gave this node since it joined: a renewed
+//! credential and countersignatures. Stored together in one database row.
 
 use crate::identity::Identity;
 use crate::relays::RelayList;
 use crate::tickets::Refusal;
 use messages::roster::Choice;
-use messages::{Credential, Relay, Serves, Stamp, TicketKey, Title, Wall};
+use messages::{Countersignatures, Credential, Relay, Serves, Stamp, TicketKey, Title, Wall};
 use serde::{Deserialize, Serialize};
 
 /// The order of the fields is part of the stored format.
@@ -17,6 +17,7 @@ pub(crate) struct Choices {
     relays: RelayList,
     /// The ticket that this node joined with, and the credential that replaces it.
     renewed: Option<(Option<TicketKey>, Credential)>,
+    countersignatures: Countersignatures,
 }
 
 impl Choices {
@@ -46,6 +47,18 @@ impl Choices {
     pub(crate) fn renewed(&self, now: Wall, joined_by: Option<TicketKey>, to: Credential) -> Self {
         Self {
             renewed: Some((joined_by, to)),
+            ..self.changed_at(now)
+        }
+    }
+
+    pub(crate) const fn countersignatures(&self) -> &Countersignatures {
+        &self.countersignatures
+    }
+
+    /// Returns a copy with other countersignatures.
+    pub(crate) fn countersigned(&self, now: Wall, countersignatures: Countersignatures) -> Self {
+        Self {
+            countersignatures,
             ..self.changed_at(now)
         }
     }

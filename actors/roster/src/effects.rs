@@ -9,8 +9,8 @@ use messages::ports::{store, transport};
 use messages::steward::{self, RosterAnswer};
 use messages::wire::Deny;
 use messages::{
-    Address, Label, Message, Mono, NetworkId, NodeId, Now, QueryId, Seed, SignedRecord, Wall,
-    gossip_store, peer_session, relay_signaler, roster,
+    Address, Label, Message, Mono, NetworkId, NodeId, Now, Proof, QueryId, Seed, SignedRecord,
+    Wall, gossip_store, peer_session, relay_signaler, roster,
 };
 
 #[derive(Debug)]
@@ -35,13 +35,19 @@ impl<'a> Step<'a> {
         self.outbox.tell(message);
     }
 
-    pub(crate) fn start_session(&mut self, seed: &roster::Seed, peer: NodeId, link: Link) {
+    pub(crate) fn start_session(
+        &mut self,
+        seed: &roster::Seed,
+        proof: Proof,
+        peer: NodeId,
+        link: Link,
+    ) {
         let seed = Seed::Session(peer_session::Seed {
             network: self.network,
             me: seed.me,
             boot: seed.boot,
             peer,
-            credential: seed.credential.clone(),
+            proof,
             link: link.id,
             dialled: link.dialled,
             has_actors: seed.has_actors,

@@ -76,6 +76,8 @@ pub(crate) enum Skipped {
     Call,
     #[error("a member gives a credential that it may not give")]
     Renewal,
+    #[error("a member gives countersignatures that do not count")]
+    Countersignature,
     #[error("a row of the database cannot be read")]
     Row,
 }

@@ -21,8 +21,8 @@ use messages::ports::control::{self, Answer};
 use messages::ports::{store, transport};
 use messages::wire::{AUTHORS_MAX, Deny, Gossip, Introduction};
 use messages::{
-    Address, Attempt, Credential, Label, List, Message, Micros, Mono, NodeId, NostrKey, Rank, Seed,
-    SignedRecord, TicketKey, Token, catalog_publisher, relay_signaler, router,
+    Address, Attempt, Credential, Label, List, Message, Micros, Mono, NodeId, NostrKey, Proof,
+    Rank, Seed, SignedRecord, TicketKey, Token, catalog_publisher, relay_signaler, router,
 };
 use std::net::SocketAddr;
 
@@ -66,7 +66,9 @@ impl Roster {
                 }
             }
             Decision::Close(link, why) => step.close(link, why),
-            Decision::Start(peer, link) => step.start_session(&self.node.seed, peer, link),
+            Decision::Start(peer, link) => {
+                step.start_session(&self.node.seed, self.proof(), peer, link)
+            }
             Decision::Link(peer, Link { id: link, dialled }) => {
                 step.session(peer, [ToSession::Link { link, dialled }]);
             }
@@ -95,13 +97,14 @@ impl Roster {
     }
 
     /// Handles a session's request to verify its peer's membership.
-    pub(crate) fn on_judge(&mut self, peer: NodeId, shown: &Credential, step: &mut Step<'_>) {
+    pub(crate) fn on_judge(&mut self, peer: NodeId, proof: &Proof, step: &mut Step<'_>) {
+        let shown = &proof.credential;
         self.decide(step, |it, cx| it.adopt(cx, peer));
         let verdict = if self.durable.is_loading() {
             self.gate.judge_early(shown)
         } else {
             self.revoke_unknown(peer, shown, step);
-            let admission = self.admit(peer, shown, step);
+            let admission = self.admit(peer, proof, step);
             if admission.is_ok() {
                 self.note_member(peer, shown, step);
             }
@@ -111,8 +114,12 @@ impl Roster {
     }
 
     /// Admits a peer if it is a member and fits in the table.
-    fn admit(&mut self, peer: NodeId, shown: &Credential, step: &Step<'_>) -> Admission {
+    fn admit(&mut self, peer: NodeId, proof: &Proof, step: &Step<'_>) -> Admission {
+        let shown = &proof.credential;
         let until = self.gate.judge(&self.node, peer, shown, step.wall)?;
+        if !self.joined_in_time(peer, proof, step.wall) {
+            return Err(Deny::Expired);
+        }
         // Only admission by the founder can restore this node's membership.
         if self.gate.is_out() && peer != self.node.founder {
             return Err(no_longer_a_member());
@@ -144,6 +151,7 @@ impl Roster {
         } else {
             self.send_page(peer, step);
             self.promote(peer, step);
+            self.countersign(vec![peer], step);
         }
         if self.members.is_back(peer) {
             self.introductions.came_back(step.now, peer);
@@ -204,6 +212,12 @@ impl Roster {
             let (author, stamp) = (entry.record.record.author, entry.record.record.stamp);
             // Skip verification of known records.
             if author == self.node.seed.me || !self.members.is_new(&entry.record) {
+                continue;
+            }
+            // A member vouches for those it introduces, but a caller at a relay is none yet.
+            let proof = || entry.credential.clone().into();
+            if author == from && !self.joined_in_time(author, &proof(), step.wall) {
+                self.skipped.add(Skipped::NotAMember(Deny::Expired));
                 continue;
             }
             if !self.durable.is_loading() {
@@ -431,8 +445,9 @@ impl Roster {
         expired.retain(|peer| !self.neighbours.sessions().contains(*peer));
         self.drop_members(expired, step);
         self.relays.keep_calls_of(|peer| self.members.knows(peer));
-        // A renewal may have been lost.
+        // A renewal may have been lost, or a countersigner removed.
         self.promote_all(step);
+        self.countersign(self.neighbours.sessions().active_peers(), step);
         self.plan_members(step.now);
         let lost = self.offers.take_lost(step.now);
         if !lost.is_empty() {
@@ -540,10 +555,13 @@ impl Roster {
                     };
                     step.tell(Message::Publisher(network, reached));
                 }
+                // The endpoint shows relays its first pass for as long as it runs.
+                (Notify::Transport, _)
+                    if self.durable.is_loading() && seed.credential.needs_countersignature() => {}
                 (Notify::Transport, _) => step.transport(transport::Command::Relays {
                     network,
                     relays: relays.carriers(),
-                    credential: Box::new(seed.credential.clone()),
+                    proof: self.proof().into(),
                     is_public_by_choice: relays.is_public_by_choice(),
                 }),
                 (Notify::Carriers, _) => {
@@ -849,7 +867,9 @@ impl Roster {
         let seed = &self.node.seed;
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let duplicate = self.duplicate_until.map(|_| DUPLICATE.to_owned());
-        let refused = self.gate.why_refused(seed).or(duplicate);
+        let unreached = self.neighbours.unreached(&self.members);
+        let late = (!unreached.is_empty() && self.is_late(step.wall)).then(|| LATE.to_owned());
+        let refused = self.gate.why_refused(seed).or(late).or(duplicate);
         let label = if seed.name.is_empty() {
             &seed.label
         } else {
@@ -863,7 +883,7 @@ impl Roster {
             accepting: self.advert.accepting(),
             addrs: self.advert.addrs().unwrap_or_default(),
             refused: refused.map(|why| Label::truncated(&why)),
-            unreached: self.neighbours.unreached(&self.members),
+            unreached,
         };
         if self.fact.as_ref() != Some(&fact) {
             self.fact = Some(fact.clone());
@@ -879,6 +899,8 @@ impl Roster {
     }
 }
 
+const LATE: &str = "by this computer's clock, the invitation has expired. Check the clock, or ask \
+                    for a new invitation.";
 /// Retry delay for offers when the router's mailbox is full.
 const TELL_AGAIN: Micros = Micros::from_secs(1);
 /// How many recent revocations are sent to relays at startup. Relays keep revocations from every

@@ -5,8 +5,8 @@
 //! network. It is the only actor that dials, verifies credentials or writes the network's database
 //! rows. It never sees jobs.
 //!
-//! Each component keeps its fields private and returns decisions. This file, `handlers.rs` and
-//! `users.rs` call the components, and `effects.rs` sends the messages.
+//! Each component keeps its fields private and returns decisions. This file, `handlers.rs`,
+//! `users.rs` and `countersigning.rs` call the components, and `effects.rs` sends the messages.
 //! - `Members`: known members, their addresses, and eviction.
 //! - `Neighbours`: sessions, dials, and the plan that keeps their number between the watermarks.
 //! - `Introductions`: the pages of revocations and members still to be sent to each session.
@@ -14,7 +14,7 @@
 //! - `Advert`: this node's models and its own record.
 //! - `Offers`: other members' models, for the router.
 //! - `Relays`: the network's relays, and calls through Nostr relays.
-//! - `Choices`: the user's network settings, and any renewed credential.
+//! - `Choices`: the user's network settings, any renewed credential, and countersignatures.
 //! - `Naming`: display names of the members and the network.
 //! - `Durable`: store requests and their pending actions.
 //!
@@ -39,6 +39,9 @@
 //! invite others. It is durable before it is sent, and it ends with the guest's ticket or the
 //! controller's. A node that accepts a new credential writes it and presents it on every session.
 //!
+//! An invitation's link closes after a week. A neighbour that joined by one is sent this node's
+//! countersignature when its session is active, and each minute. It prefers an owner's chain.
+//!
 //! A roster is *loading* until the store replies. If told to leave while loading, it starts
 //! *leaving* once loaded. `tests/table.rs` lists the effects of every input in every phase.
 //!
@@ -53,7 +56,8 @@
 //! 8 dials and `HANDSHAKES_MAX` handshakes run at once, with a quarter of the handshakes reserved
 //! for known peers. Packets go only to addresses supplied by a user or a member. This node re-signs
 //! its record only when the content changes, with a stamp above every durable one. A credential
-//! relayed by others never replaces one that the member presented itself.
+//! relayed by others never replaces one that the member presented itself. A closed link admits only
+//! a known member, or a node that a member has introduced or countersigned.
 //!
 //! A ticket holder can sign any number of ids into the network. So trust is earned only by a
 //! session that stays active for 10 s, and it survives restarts. All other members are *known
@@ -81,6 +85,7 @@
 
 mod advert;
 mod choices;
+mod countersigning;
 mod durable;
 mod effects;
 mod eviction;
@@ -198,13 +203,14 @@ impl Machine for Roster {
                 self.neighbours.show_away(&self.members, peer, why);
                 self.decide(step, |it, cx| [it.dial_failed(cx, peer)]);
             }
-            Input::Judge { peer, credential } => self.on_judge(peer, &credential, step),
+            Input::Judge { peer, proof } => self.on_judge(peer, &proof, step),
             Input::Active { peer } => self.on_active(peer, step),
             Input::Ended { peer, why } => {
                 let why = self.unless_renewed(peer, why, step.now);
                 self.decide(step, |it, cx| it.ended(cx.now, peer, why));
             }
             Input::Renewed { from, credential } => self.on_renewed(from, *credential, step),
+            Input::Countersigned { chain, .. } => self.on_countersigned(chain, step),
             Input::Duplicate { .. } => self.duplicate_until = Some(now.mono + DUPLICATE_SHOWN),
             Input::InUse { peer } => self.decide(step, |it, cx| it.in_use(cx, peer)),
             Input::Wanted {

@@ -56,7 +56,10 @@ impl Row {
             Table::Revoked => Self::Revoked(TicketKey(id?), from_bytes(value).ok()?),
             Table::Members => Self::Member(NodeId(id?), Some(from_bytes(value).ok()?)),
             Table::Stamps if *key.row == STAMP_ROW => Self::Stamp(from_bytes(value).ok()?),
-            Table::Choices if key.row == CHOICES_ROW => Self::Choices(from_bytes(value).ok()?),
+            Table::Choices if key.row == CHOICES_ROW => {
+                // A row without the last field has no countersignatures.
+                Self::Choices(from_bytes(&[value, &[0]].concat()).ok()?)
+            }
             Table::Stamps
             | Table::Records
             | Table::Authors

@@ -107,13 +107,14 @@ impl Tickets {
         ticket.is_some_and(|ticket| !self.0.contains_key(&ticket))
     }
 
-    pub(crate) fn list(&self, node: &Identity, revoked: &Revocations) -> Vec<TicketRow> {
+    pub(crate) fn list(&self, node: &Identity, revoked: &Revocations, now: Wall) -> Vec<TicketRow> {
         let row = |(ticket, issued): (&TicketKey, &Issued)| TicketRow {
             ticket: key_of(node, *ticket, issued),
             name: Label::truncated(plain_name(&issued.name)),
             issued: issued.made,
             expires: issued.expires,
             controls: issued.controls,
+            closed: issued.is_closed(now),
             revoked: revoked.contains(&key_of(node, *ticket, issued)) || is_void(issued, revoked),
         };
         self.0.iter().map(row).collect()
@@ -242,8 +243,7 @@ impl Tickets {
         all.filter_map(|(ticket, issued)| Some((*ticket, Mark::of(&issued.name).origin()?)))
     }
 
-    /// The tickets to revoke so that a successor and its guest's ticket end together. Released
-    /// nodes do not infer this themselves.
+    /// The tickets to revoke so that a successor and its guest's ticket end together.
     pub(crate) fn to_revoke(&self, revoked: &Revocations) -> Vec<TicketKey> {
         let other = |(ticket, origin): (TicketKey, Origin)| {
             if revoked.contains(&ticket) {

@@ -76,10 +76,13 @@ impl Roster {
                 expires,
                 offer,
             } => {
-                self.issue(query, self.terms(&person, expires, offer)?, step)?;
+                self.issue(query, self.terms(&person, expires, offer, step.wall)?, step)?;
             }
             AdminRequest::TicketList => {
-                let rows = self.gate.tickets().list(&self.node, self.gate.revoked());
+                let rows = self
+                    .gate
+                    .tickets()
+                    .list(&self.node, self.gate.revoked(), step.wall);
                 step.answer(query, Answer::Tickets(rows));
             }
             AdminRequest::TicketRevoke { ticket } => self.withdraw(query, ticket, step)?,
@@ -124,9 +127,16 @@ impl Roster {
         person: &Name,
         expires: Option<Wall>,
         offer: Offer,
+        now: Wall,
     ) -> Result<NewTicket, Refusal> {
         let (mark, controls) = match offer {
-            Offer::Usual => (Mark::Invited, self.node.is_owner() && self.members_invite()),
+            Offer::Usual => {
+                let mark = match expires {
+                    Some(_) => Mark::Invited,
+                    None => Mark::invited_for_a_week(now),
+                };
+                (mark, self.node.is_owner() && self.members_invite())
+            }
             Offer::Controller => (Mark::Invited, true),
             Offer::CoOwner if self.node.seed.me == self.node.seed.owner => {
                 return Err(Refusal::NoCoOwners);
@@ -166,6 +176,9 @@ impl Roster {
         mut new: NewTicket,
         step: &mut Step<'_>,
     ) -> Result<(), Refusal> {
+        if self.is_late(step.wall) {
+            return Err(Refusal::NoMember);
+        }
         new.addrs = self.advert.addrs().unwrap_or_default();
         new.relays = self.relays.for_tickets();
         let (tickets, revoked) = (self.gate.tickets(), self.gate.revoked());
@@ -205,7 +218,7 @@ impl Roster {
 impl Roster {
     /// Sends a successor ticket to an active peer, if it is a controller's guest.
     pub(crate) fn promote(&mut self, peer: NodeId, step: &mut Step<'_>) {
-        let is_guest = |of: &&Credential| of.rank() == Rank::Guest && of.mark() == Mark::Invited;
+        let is_guest = |of: &&Credential| of.rank() == Rank::Guest && of.mark().is_invited();
         let may = self.node.is_owner() && self.members_invite();
         let guest = self
             .members
@@ -265,24 +278,23 @@ impl Roster {
         self.choose(choices, None, step);
     }
 
-    fn choose(&mut self, choices: Choices, query: Option<QueryId>, step: &mut Step<'_>) {
+    pub(crate) fn choose(&mut self, choices: Choices, query: Option<QueryId>, step: &mut Step<'_>) {
         let row = Row::Choices(Box::new(choices.clone()));
         step.store([self.durable.commit_choices(query, row)]);
         self.set_choices(choices, step);
         self.notify(self.relays.resync(), step);
         self.notify([Notify::Publisher], step);
         self.promote_all(step);
+        self.countersign(self.neighbours.sessions().active_peers(), step);
     }
 
     pub(crate) fn set_choices(&mut self, choices: Choices, step: &mut Step<'_>) {
-        let renewed = choices.in_place_of(self.joined_by);
-        if let Some(credential) = renewed.filter(|it| **it != self.node.seed.credential) {
+        let before = self.proof();
+        self.choices = choices;
+        let renewed = self.choices.in_place_of(self.joined_by);
+        if let Some(credential) = renewed.filter(|it| **it != before.credential) {
             self.node.seed.credential = credential.clone();
-            self.renewed_at = Some(step.now);
             self.offers.follow(step.now, self.gate.renewed());
-            for peer in self.neighbours.sessions().live_peers() {
-                self.tell_credential(peer, step);
-            }
             for peer in self
                 .members
                 .all()
@@ -292,11 +304,16 @@ impl Roster {
                 self.neighbours.reopen(peer);
             }
         }
+        if self.proof() != before {
+            self.renewed_at = Some(step.now);
+            for peer in self.neighbours.sessions().live_peers() {
+                self.tell_credential(peer, step);
+            }
+        }
         let (me, is_owner) = (self.node.seed.me, self.node.is_owner());
         let whom = self
             .relays
-            .set_added(me, is_owner, choices.relays().clone());
-        self.choices = choices;
+            .set_added(me, is_owner, self.choices.relays().clone());
         self.notify(whom, step);
         self.naming.touch();
     }
@@ -306,8 +323,7 @@ impl Roster {
     pub(crate) fn tell_credential(&self, peer: NodeId, step: &mut Step<'_>) {
         let is_known = self.node.is_named() && !self.durable.is_loading();
         if self.renewed_at.is_some() || is_known {
-            let credential = Box::new(self.node.seed.credential.clone());
-            step.session(peer, [ToSession::Credential(credential)]);
+            step.session(peer, [ToSession::Credential(self.proof().into())]);
         }
     }
 
@@ -315,7 +331,7 @@ impl Roster {
     /// credential.
     pub(crate) fn unless_renewed(&mut self, peer: NodeId, why: Ended, now: Mono) -> Ended {
         let is_recent = self.renewed_at.is_some_and(|at| now.since(at) < RENEWING);
-        let is_refusal = why == Ended::DeniedByPeer(Deny::Revoked);
+        let is_refusal = matches!(why, Ended::DeniedByPeer(Deny::Revoked | Deny::Expired));
         if is_refusal && (is_recent || self.rejoining.doubts(peer, now)) {
             return Ended::LinkLost(LinkLoss::ClosedByPeer);
         }

@@ -62,7 +62,7 @@ impl Admission {
         self.cut(cut);
         let denied = denied.into_iter().find(|(of, _)| *of == node);
         verdict.map_err(|why| match denied {
-            Some((_, fault)) if why == NotServed::NoMember => NotServed::Denied(fault),
+            Some((_, fault)) if why == NotServed::NoMember => fault,
             Some(_) | None => why,
         })
     }
@@ -136,9 +136,12 @@ impl AccessControl for Admission {
         let verdict = self.judge(node, pass.as_ref());
         // A write to the disk may take a while.
         let durable = tokio::task::block_in_place(|| self.write());
-        let Err(refused) = verdict else {
+        let Err(mut refused) = verdict else {
             return Access::Allow;
         };
+        if shown.is_some() && pass.is_none() {
+            refused = NotServed::OtherVersion;
+        }
         let is_for_others = pass.is_some_and(|pass| pass.members.iter().all(|(of, _)| *of != node));
         denied(match durable {
             // A pass for another node is shown with a temporary id, which is never admitted.
@@ -187,7 +190,9 @@ mod tests {
         let why = relay.judge(node(2), Some(&pass(None, expired())));
         assert_eq!(why, Err(NotServed::Denied(Deny::Expired)));
         let both = Pass {
-            members: List::truncated([expired(), member(1, 101, 2, None)]),
+            members: List::truncated(
+                [expired(), member(1, 101, 2, None)].map(|it| (it.0, it.1.into())),
+            ),
             ..Pass::default()
         };
         // A node has a few connections at most.

@@ -3,11 +3,13 @@
 //! This module is pure: [`crate::admission`] writes what must be durable.
 
 use crate::meetings::Meetings;
-use membership::{Revocations, ed25519, verify_credential, verify_revocation};
+use membership::{
+    Revocations, ed25519, is_countersigned, is_open_or_known, verify_credential, verify_revocation,
+};
 use messages::wire::Deny;
 use messages::{
-    Credential, Digest, Grant, Meeting, Micros, NetworkId, NodeId, Pass, SignedRecord, TicketKey,
-    Wall, network_of,
+    Credential, Digest, Grant, Meeting, Micros, NetworkId, NodeId, Pass, Proof, SignedRecord,
+    TicketKey, Wall, network_of,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -24,7 +26,7 @@ const CONNECTED_MAX: usize = 4_096;
 const CONNECTIONS_MAX: u32 = 3;
 /// Anybody who reaches the relay can cause refusals, so they have one line an hour.
 const LOGGED_EVERY: Micros = Micros::from_secs(3_600);
-/// Nodes whose proofs are remembered: those that are connected, and others that are about to be.
+/// Nodes whose proofs are remembered: those that are connected, and others while there is room.
 const NODES_MAX: usize = 4 * CONNECTED_MAX;
 
 /// Why a node is not served, or gets no answer about a code: what its user reads.
@@ -35,9 +37,13 @@ pub(crate) enum NotServed {
          address, with the part after #"
     )]
     NoMember,
+    #[error("the relay and this computer run incompatible versions: update the older one")]
+    OtherVersion,
     /// The node has no valid proof, and this is wrong with one that it showed.
     #[error("{0}")]
     Denied(Deny),
+    #[error("the inviting computer is not connected to the relay: start mesh-node there")]
+    NoHost,
     #[error("the relay serves as many nodes as it can: try later")]
     Full,
     #[error("this node is connected several times already")]
@@ -90,7 +96,7 @@ pub(crate) struct Read {
     /// The nodes whose connections end.
     pub(crate) cut: Vec<NodeId>,
     /// The nodes that are no members of a network that the relay knows, and why.
-    pub(crate) denied: Vec<(NodeId, Deny)>,
+    pub(crate) denied: Vec<(NodeId, NotServed)>,
 }
 
 fn digest(secret: [u8; 16]) -> Digest {
@@ -126,8 +132,8 @@ impl Gate {
         let mut read = Read::default();
         // Digests are compared, so that the time taken reveals nothing about the secret.
         let may_bring = pass.secret.is_some_and(|it| digest(it) == self.secret);
-        for (node, credential) in &pass.members {
-            match self.take(*node, credential, may_bring, now) {
+        for (node, proof) in &pass.members {
+            match self.take(*node, proof, may_bring, now) {
                 Ok(is_new) => read.changed |= is_new,
                 Err(why) => read.denied.push((*node, why)),
             }
@@ -152,12 +158,11 @@ impl Gate {
             Meeting::Offer {
                 digits,
                 node: member,
-                credential,
+                proof,
             } => {
-                let (network, _) = network_and_owner(member, &credential);
-                let known = self.networks.0.get(&network);
-                let is_valid = known.is_some_and(|known| !known.revoked.voids(&credential))
-                    && verify_credential(&ed25519, network, member, &credential, now).is_ok();
+                let (network, _) = network_and_owner(member, &proof.credential);
+                let is_valid = self.networks.0.contains_key(&network)
+                    && self.verify(network, member, &proof, now).is_ok();
                 if !is_valid {
                     return Err(NotServed::NoMember);
                 }
@@ -174,6 +179,29 @@ impl Gate {
         }
     }
 
+    fn verify(
+        &self,
+        network: NetworkId,
+        node: NodeId,
+        proof: &Proof,
+        now: Wall,
+    ) -> Result<(), NotServed> {
+        let of = &proof.credential;
+        if (self.networks.0.get(&network)).is_some_and(|known| known.revoked.voids(of)) {
+            return Err(NotServed::Denied(Deny::Revoked));
+        }
+        verify_credential(&ed25519, network, node, of, now).map_err(NotServed::Denied)?;
+        let known = |node| self.proofs.get(&node)?.get(&network);
+        // A removed countersigner counts here: the holder needs the relay to find another.
+        let is_in_time = is_open_or_known(node, of, now, known)
+            || is_countersigned(&ed25519, network, (node, proof), |_| true);
+        match (is_in_time, of.is_closed(now)) {
+            (true, _) => Ok(()),
+            (false, true) => Err(NotServed::Denied(Deny::Expired)),
+            (false, false) => Err(NotServed::NoHost),
+        }
+    }
+
     /// Accepts a credential if it is valid. Returns whether its network is new.
     ///
     /// # Errors
@@ -181,20 +209,17 @@ impl Gate {
     fn take(
         &mut self,
         node: NodeId,
-        of: &Credential,
+        proof: &Proof,
         may_bring: bool,
         now: Wall,
-    ) -> Result<bool, Deny> {
+    ) -> Result<bool, NotServed> {
+        let of = &proof.credential;
         let (network, owner) = network_and_owner(node, of);
-        let known = self.networks.0.get(&network);
-        let is_new = known.is_none();
+        let is_new = !self.networks.0.contains_key(&network);
         if is_new && (!may_bring || self.networks.0.len() >= NETWORKS_MAX) {
             return Ok(false);
         }
-        if known.is_some_and(|known| known.revoked.voids(of)) {
-            return Err(Deny::Revoked);
-        }
-        verify_credential(&ed25519, network, node, of, now)?;
+        self.verify(network, node, proof, now)?;
         if is_new {
             let revoked = Revocations::default();
             self.networks.0.insert(network, Network { owner, revoked });
@@ -301,7 +326,7 @@ impl Gate {
             *left -= 1;
             if *left == 0 {
                 self.connected.remove(&node);
-                self.proofs.remove(&node);
+                // Its proofs stay: it may return with an earlier pass, and its guests need them.
                 self.meetings.leave(node);
             }
         }

@@ -1,14 +1,14 @@
 use super::*;
-use crate::Pass;
+use crate::{Credential, Pass};
 
 fn questions() -> [Meeting; 2] {
     let digits = Label::truncated("48");
     let offer = Meeting::Offer {
         digits: digits.clone(),
         node: NodeId([7; 32]),
-        credential: Credential::Owner {
+        proof: Proof::from(Credential::Owner {
             label: Label::truncated("home"),
-        },
+        }),
     };
     [offer, Meeting::Seek { digits }]
 }

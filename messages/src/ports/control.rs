@@ -93,5 +93,7 @@ pub struct TicketRow {
     pub expires: Option<Wall>,
     /// Whether its holders become controllers.
     pub controls: bool,
+    /// Whether it admits no new computers, because its week is over.
+    pub closed: bool,
     pub revoked: bool,
 }

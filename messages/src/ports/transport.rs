@@ -8,7 +8,7 @@ use crate::wire::cache;
 use crate::wire::files::FileQuestion;
 use crate::wire::{ControlFrame, Deny};
 use crate::{
-    Class, Credential, DeviceId, Job, LinkId, Micros, NetworkId, NodeId, QueryId, Relay, RequestId,
+    Class, DeviceId, Job, LinkId, Micros, NetworkId, NodeId, Proof, QueryId, Relay, RequestId,
     SignedRecord,
 };
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub enum Command {
         network: NetworkId,
         relays: List<Relay, RELAYS_MAX>,
         /// This node's proof of membership, for members-only relays.
-        credential: Box<Credential>,
+        proof: Box<Proof>,
         /// Whether the user explicitly chose public relays.
         is_public_by_choice: bool,
     },

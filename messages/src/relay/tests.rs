@@ -122,9 +122,18 @@ fn longest() -> Pass {
         ..record()
     };
     let record = SignedRecord::new(record, proof.signature);
+    let countersignature = crate::Countersignature {
+        signer: NodeId([5; 32]),
+        credential: credential.clone(),
+        signature: proof.signature,
+    };
+    let proof = Proof {
+        credential,
+        countersignatures: List::truncated(std::iter::repeat(countersignature)),
+    };
     Pass {
         secret: Some([9; 16]),
-        members: List::truncated(vec![(NodeId([4; 32]), credential); PASS_MEMBERS_MAX]),
+        members: List::truncated(vec![(NodeId([4; 32]), proof); PASS_MEMBERS_MAX]),
         revocations: List::truncated(vec![record; PASS_REVOCATIONS_MAX]),
     }
 }

@@ -6,7 +6,7 @@ use crate::bounded::{Label, List};
 use crate::limits::{CONTROL_FRAME_BYTES_MAX, INTRODUCTIONS_MAX, REASON_BYTES_MAX};
 use crate::wire::cache::Permit;
 use crate::wire::prefill::Link;
-use crate::{Credential, ModelId, NodeId, SignedRecord};
+use crate::{Countersignatures, Credential, ModelId, NodeId, Proof, SignedRecord};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;
@@ -154,7 +154,7 @@ pub enum ControlFrame {
     /// The first frame on each side.
     Hello(Hello),
     /// The second frame: the sender's proof of membership.
-    Proof(Box<Credential>),
+    Proof(Box<Proof>),
     /// The sender admits the receiver.
     Admit(()),
     /// The sender denies or ends the receiver's admission. This is the final frame.
@@ -186,6 +186,8 @@ pub enum ControlFrame {
     Wake(NodeId),
     /// Names the helper that prefills the first layers of one of the sender's jobs.
     Link(Box<Link>),
+    /// The sender's countersignature of the receiver's credential, followed by its own.
+    Countersign(Countersignatures),
     /// The sender has ignored a frame of this kind.
     NotUnderstood(u16),
     /// Stands for a received frame of this kind that this version does not understand.
@@ -207,8 +209,9 @@ impl ControlFrame {
             }
             Self::Revoke(record) => FRAME_BYTES + value(record),
             Self::Gossip(gossip) => FRAME_BYTES + gossip.weight(),
+            Self::Proof(proof) => FRAME_BYTES + ENTRY_BYTES * proof.countersignatures.len(),
+            Self::Countersign(chain) => FRAME_BYTES + ENTRY_BYTES * chain.len(),
             Self::Hello(_)
-            | Self::Proof(_)
             | Self::Admit(())
             | Self::Deny(_)
             | Self::Ping(_)
@@ -229,7 +232,7 @@ impl ControlFrame {
 
 frames!(ControlFrame, CONTROL_FRAME_BYTES_MAX, {
     1 => Hello(Hello),
-    2 => Proof(Box<Credential>),
+    2 => Proof(Box<Proof>),
     3 => Admit(()),
     4 => Deny(Deny),
     5 => Ping(u64),
@@ -246,4 +249,5 @@ frames!(ControlFrame, CONTROL_FRAME_BYTES_MAX, {
     16 => Wake(NodeId),
     17 => Link(Box<Link>),
     18 => NotUnderstood(u16),
+    19 => Countersign(Countersignatures),
 }, Unknown);

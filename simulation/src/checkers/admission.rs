@@ -1,7 +1,8 @@
 //! No peer is served before its admission or after its revocation.
 //!
 //! The checker verifies credentials independently. Once a node receives the owner's signed
-//! revocation, it has [`REVOKED_WITHIN_US`] to stop serving the peer.
+//! revocation, it has [`REVOKED_WITHIN_US`] to stop serving the peer. A link that has closed admits
+//! only those that some node admitted in time.
 
 use super::deadlines::Deadlines;
 use super::{Checker, EventContext, Findings, Seen};
@@ -43,6 +44,8 @@ pub(super) struct Admission {
     shown: BTreeMap<Pair, Credential>,
     /// Cached verification results: the expiry of each valid credential.
     verified: BTreeMap<(NetworkId, NodeId, Option<TicketKey>), Option<Wall>>,
+    /// The memberships that some node has admitted.
+    joined: BTreeSet<(NetworkId, NodeId, Option<TicketKey>)>,
     /// The peer that opened each stream.
     streams: BTreeMap<(NodeIndex, StreamId), (NetworkId, NodeId)>,
     /// The time at which each node learned of each revocation.
@@ -194,9 +197,9 @@ impl Admission {
 
     /// Observes a message being sent.
     fn told(&mut self, at: &EventContext, message: &Message, found: &mut Findings) {
-        if let Message::Roster(network, Roster::Judge { peer, credential }) = message {
+        if let Message::Roster(network, Roster::Judge { peer, proof }) = message {
             let pair = (at.node, *network, *peer);
-            self.shown.insert(pair, *credential.clone());
+            self.shown.insert(pair, proof.credential.clone());
         } else if let Message::Session(network, peer, input) = message {
             if let Session::Verdict(Verdict::Admit { .. }) = input {
                 self.judged(at, (at.node, *network, *peer), found);
@@ -232,7 +235,12 @@ impl Admission {
         let verified = self.verified.entry((network, peer, ticket));
         let until = *verified.or_insert_with(|| verify(network, peer, shown));
         let known = self.revoked_since(node, network, shown);
-        if until.is_none_or(|until| until <= at.now.wall) {
+        let is_new = self.joined.insert((network, peer, ticket));
+        let is_closed = |it: &Joined| it.grant.grant.mark().is_closed(at.now.wall);
+        if is_new && shown.joined().is_some_and(is_closed) {
+            let peer = found.name(peer);
+            found.report(node, format!("it admits {peer}, whose link had closed"));
+        } else if until.is_none_or(|until| until <= at.now.wall) {
             let peer = found.name(peer);
             found.report(node, format!("it admits {peer}, whose credential is void"));
         } else if known.is_some_and(|since| since < at.time) {

@@ -504,6 +504,7 @@ fn roster_hears(who: Address, network: NetworkId, input: &roster::Input) -> bool
         | Input::InUse { peer }
         | Input::Introduced { from: peer, .. }
         | Input::Renewed { from: peer, .. }
+        | Input::Countersigned { from: peer, .. }
         | Input::Revoked { from: peer, .. } => Address::Session(network, *peer),
         Input::Serves(..) | Input::Load(_) | Input::Own(_) => Address::Publisher(network),
         Input::Confirm { .. } | Input::Who { .. } | Input::Offers(_) => {
@@ -571,6 +572,7 @@ fn session_hears(who: Address, network: NetworkId, input: &peer_session::Input) 
         | Input::Revoke(_)
         | Input::Credential(_)
         | Input::Renew(_)
+        | Input::Countersign(_)
         | Input::Load(_)
         | Input::Serves(..)
         | Input::Offers(_)

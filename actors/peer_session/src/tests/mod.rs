@@ -146,7 +146,7 @@ fn seed(me: NodeId, peer: NodeId, link: LinkId, dialled: bool) -> Seed {
         me,
         boot: 1,
         peer,
-        credential,
+        proof: credential.into(),
         link,
         dialled,
         has_actors: false,

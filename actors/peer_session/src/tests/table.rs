@@ -31,6 +31,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Frame { frame: ControlFrame::Room(_), .. } => ["Room of peer"],
     Input::Frame { frame: ControlFrame::Wake(_), .. } => ["Wake of peer"],
     Input::Frame { frame: ControlFrame::Renew(_), .. } => ["Renew of peer"],
+    Input::Frame { frame: ControlFrame::Countersign(_), .. } => ["Countersign of peer"],
     Input::Frame { frame: ControlFrame::Permit(_) | ControlFrame::Link(_), .. } => [
         "Permit of peer",
     ],
@@ -49,6 +50,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Introduce(_) => ["Introduce"],
     Input::Revoke(_) => ["Revoke"],
     Input::Renew(_) => ["Renew"],
+    Input::Countersign(_) => ["Countersign"],
     Input::Credential(_) => ["Credential", "Credential, same"],
     Input::Gossip(_) => ["Gossip"],
     Input::Load(_) => ["Load"],
@@ -306,7 +308,21 @@ fn renewal_rows() -> Vec<Row> {
     vec![
         tell("Renew", Input::Renew(other()), if_active(&[SendRenew])),
         hear("Renew of peer", given, if_active(&[RosterRenewed])),
-        tell("Credential", Input::Credential(other()), begins_again),
+        tell(
+            "Countersign",
+            Input::Countersign(List::new()),
+            if_active(&[SendRenew]),
+        ),
+        hear(
+            "Countersign of peer",
+            ControlFrame::Countersign(List::new()),
+            if_active(&[RosterRenewed]),
+        ),
+        tell(
+            "Credential",
+            Input::Credential(credential("other").into()),
+            begins_again,
+        ),
         tell("Credential, same", same, nothing()),
     ]
 }
@@ -378,8 +394,8 @@ fn signal_rows() -> Vec<Row> {
     let judged = except(judged, Phase::Active, &[Watch, RosterJudge, RosterActive]);
     let (store, stream) = (Address::GossipStore(NETWORK), Address::Stream(StreamId(1)));
     let to_roster = |input| Message::Roster(NETWORK, input);
-    let credential = credential("peer").into();
-    let judge = to_roster(roster::Input::Judge { peer, credential });
+    let proof = credential("peer").into();
+    let judge = to_roster(roster::Input::Judge { peer, proof });
     let is_active = to_roster(roster::Input::Active { peer });
     let revoked = to_roster(roster::Input::Revoked { from, record });
     let gone = Message::Router(router::Input::PeerGone {

@@ -76,7 +76,7 @@ impl Did {
                     peer_session::Input::Moved => Moved,
                     peer_session::Input::Release => Release,
                     peer_session::Input::Gossip(_) => Prove,
-                    peer_session::Input::Renew(_) => Renew,
+                    peer_session::Input::Renew(_) | peer_session::Input::Countersign(_) => Renew,
                     peer_session::Input::Credential(_) => TellCredential,
                     other => panic!("a message that no roster sends: {other:?}"),
                 },

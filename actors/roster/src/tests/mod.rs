@@ -2,6 +2,7 @@
 
 mod advert;
 mod authors;
+mod countersigning;
 mod dial;
 mod did;
 mod durable;
@@ -435,7 +436,7 @@ impl Fixture {
 fn judge(peer: u8, credential: Credential) -> Input {
     Input::Judge {
         peer: node(peer),
-        credential: credential.into(),
+        proof: credential.into(),
     }
 }
 

@@ -10,7 +10,7 @@ fn relay(name: &str) -> Relay {
     }
 }
 
-fn relays(names: &[&str]) -> List<Relay, 4> {
+pub(super) fn relays(names: &[&str]) -> List<Relay, 4> {
     List::truncated(names.iter().map(|name| relay(name)))
 }
 

@@ -20,7 +20,7 @@ fn session_seed_contains_link_and_own_credential() {
         me: node(ME),
         boot: 1,
         peer,
-        credential: credential(ME),
+        proof: credential(ME).into(),
         link: LinkId(7),
         dialled: false,
         has_actors: false,

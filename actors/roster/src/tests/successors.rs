@@ -16,7 +16,7 @@ pub(super) fn renewed(from: u8, credential: Credential) -> Input {
     Input::Renewed { from, credential }
 }
 
-fn invite(bench: &mut Fixture, person: &str) -> Ticket {
+pub(super) fn invite(bench: &mut Fixture, person: &str) -> Ticket {
     let request = AdminRequest::Invite {
         person: person.into(),
         expires: None,
@@ -62,7 +62,7 @@ impl Household {
 }
 
 /// A roster for `ME`, joined with this ticket.
-fn member(ticket: &Ticket) -> Fixture {
+pub(super) fn member(ticket: &Ticket) -> Fixture {
     listening(Seed {
         credential: join(ticket, node(ME)),
         ..seed(ME)

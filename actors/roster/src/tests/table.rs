@@ -82,6 +82,7 @@ fn messages() -> Vec<Row> {
         always("Revoked", now([Write])),
         always("Revoked, bad", NOTHING),
         always("Renewed, bad", NOTHING),
+        always("Countersigned, needless", NOTHING),
         once_loaded("Confirm, member", NOTHING, now([Confirm])),
         once_loaded("Confirm, other", NOTHING, now([NoProof])),
         once_loaded("Who", NOTHING, now([Prove])),
@@ -200,6 +201,7 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Introduced { .. } => ["Introduced", "Introduced, bad"],
     Input::Revoked { .. } => ["Revoked", "Revoked, bad"],
     Input::Renewed { .. } => ["Renewed, bad"],
+    Input::Countersigned { .. } => ["Countersigned, needless"],
     Input::Confirm { .. } => ["Confirm, member", "Confirm, other"],
     Input::Who { .. } => ["Who", "Who, unknown"],
     Input::Offers(_) => ["Offers"],
@@ -377,6 +379,7 @@ fn happen(bench: &mut Fixture, row: &str) -> Cell {
             record.record.stamp = Stamp(2);
             Input::Revoked { from, record }
         }
+        "Countersigned, needless" => countersigning::countersigned(List::new()),
         "Renewed, bad" => successors::renewed(PEER, joined(101, ME)),
         "Confirm, member" => confirm(credential(9)),
         "Confirm, other" => confirm(credential(8)),

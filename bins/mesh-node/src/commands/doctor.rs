@@ -582,9 +582,11 @@ fn of_relay(fact: &RelayFact, is_refused: bool) -> Finding {
         } else if fact.has_bad_certificate() {
             "Renew the relay's certificate, or start mesh-relay without `--certificate`. Members \
              trust the certificate that the relay creates itself."
-        } else {
+        } else if why.contains("part after #") {
             "Check that the network's owner entered the relay's full address, including the part \
              after #."
+        } else {
+            "If that does not explain it, ask whoever runs the relay."
         };
         let text = format!("{url} refused this computer: {}", &**why);
         return fault(about, text, next);

@@ -65,7 +65,7 @@ pub(super) fn invite(home: &Path, arguments: &Arguments, as_json: bool) -> Resul
             "{place} (works once, for ten minutes): mesh-node join {code}"
         ))
     }));
-    let until = until(&made.ticket, made.person.as_deref());
+    let until = until(&made.ticket);
     lines.push(format!(
         "For anyone who has the link, {until}: mesh-node join {link}"
     ));
@@ -78,23 +78,22 @@ pub(super) fn invite(home: &Path, arguments: &Arguments, as_json: bool) -> Resul
     Ok(Output::of(&outcome, lines))
 }
 
-fn until(ticket: &Ticket, person: Option<&str>) -> String {
+fn until(ticket: &Ticket) -> String {
+    let grant = &ticket.grant.grant;
     let above = match &ticket.right {
         Right::Delegated(by) => by.by.grant.grant.expires,
         Right::Member | Right::Controller => None,
     };
-    match (
-        ticket.grant.grant.expires.into_iter().chain(above).min(),
-        person,
-    ) {
-        (Some(end), _) => {
-            let minutes = end.as_secs() % Day::SECS / 60;
-            let (date, hour, minute) = (node::date_of(Day::of(end)), minutes / 60, minutes % 60);
-            format!("until the membership ends on {date} at {hour:02}:{minute:02} UTC")
-        }
-        (None, None) => "until you revoke it".to_owned(),
-        (None, Some(person)) => format!("until you remove {person}"),
-    }
+    let Some(end) = grant.expires.into_iter().chain(above).min() else {
+        return "for a week (those who join stay)".to_owned();
+    };
+    let minutes = end.as_secs() % Day::SECS / 60;
+    let (date, hour, minute) = (node::date_of(Day::of(end)), minutes / 60, minutes % 60);
+    let week = match grant.mark().is_closed(end) {
+        true => "for a week; those who join stay ",
+        false => "",
+    };
+    format!("{week}until the membership ends on {date} at {hour:02}:{minute:02} UTC")
 }
 
 pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output> {

@@ -62,7 +62,11 @@ pub(super) fn run(
 }
 
 fn line(info: &TicketInfo) -> String {
-    let state = if info.revoked { "revoked" } else { "valid" };
+    let state = match (info.revoked, info.closed) {
+        (true, _) => "revoked",
+        (false, true) => "closed",
+        (false, false) => "valid",
+    };
     let sort = if info.controller { "controller " } else { "" };
     let line = format!("{} {state} {sort}{}", info.ticket, info.name);
     line.trim_end().to_owned()

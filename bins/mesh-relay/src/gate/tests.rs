@@ -57,7 +57,7 @@ pub(crate) fn owner(of: u8) -> (NodeId, Credential) {
 pub(crate) fn pass(secret: Option<[u8; 16]>, member: (NodeId, Credential)) -> Pass {
     Pass {
         secret,
-        members: List::truncated([member]),
+        members: List::truncated([(member.0, member.1.into())]),
         revocations: List::new(),
     }
 }
@@ -128,7 +128,7 @@ fn whose_ticket_is_revoked_is_cut_and_stays_out() {
         "it is known"
     );
     let read = gate.read(&pass(None, member(1, 100, 2, None)), NOW);
-    assert_eq!(read.denied, [(node(2), Deny::Revoked)]);
+    assert_eq!(read.denied, [(node(2), NotServed::Denied(Deny::Revoked))]);
     assert!(!gate.serves(node(2), NOW) && gate.serves(node(3), NOW));
 
     let stored = postcard::to_stdvec(&gate.networks).unwrap();
@@ -187,7 +187,7 @@ fn a_membership_ends_at_its_time_unless_it_was_renewed() {
 }
 
 #[test]
-fn a_node_has_a_few_connections_and_shows_its_pass_again_after_the_last() {
+fn a_node_has_a_few_connections_and_its_proof_outlasts_them() {
     let mut gate = gate();
     assert!(gate.enter(node(2), NOW).is_err());
     gate.read(&pass(None, member(1, 100, 2, None)), NOW);
@@ -197,9 +197,11 @@ fn a_node_has_a_few_connections_and_shows_its_pass_again_after_the_last() {
     assert_eq!(gate.enter(node(2), NOW), Err(NotServed::ConnectedTooOften));
     for left in (0..CONNECTIONS_MAX).rev() {
         gate.leave(node(2));
-        let is_there = gate.connected() == 1;
-        assert_eq!((is_there, gate.serves(node(2), NOW)), (left > 0, left > 0));
+        assert_eq!(gate.connected() == 1, left > 0);
     }
+    // Its proof outlasts its connections, but not a revocation.
+    assert!(gate.serves(node(2), NOW));
+    gate.read(&withdrawn(1, 100, 1), NOW);
     assert!(gate.enter(node(2), NOW).is_err());
     gate.leave(node(2));
 }
@@ -225,10 +227,10 @@ fn proofs_of_nodes_that_never_come_take_no_place() {
 #[test]
 fn a_member_that_offers_a_code_is_met_there() {
     let digits = || messages::Label::truncated("48");
-    let offer = |(node, credential)| Meeting::Offer {
+    let offer = |(node, credential): (_, Credential)| Meeting::Offer {
         digits: digits(),
         node,
-        credential,
+        proof: credential.into(),
     };
     let mut gate = gate();
     let seek = || Meeting::Seek { digits: digits() };
@@ -279,4 +281,41 @@ fn refused_nodes_have_a_line_an_hour_with_the_reason() {
     assert_eq!(gate.refusals(NOW + (hour - Micros(1))), None);
     let line = gate.refusals(NOW + hour).unwrap();
     assert!(line.contains("refused: 1; "), "{line}");
+}
+
+#[test]
+fn closed_link_serves_only_those_who_joined_in_time() {
+    let mut link = ticket(1, 100, None);
+    link.grant.grant.name = messages::Mark::InvitedUntil(1).name("ben");
+    link.grant.signature = sign(1, &link.grant.grant.signing_bytes());
+    let late = Wall(1_000_000);
+    let shown = |of| pass(None, (node(of), membership::join(&link, node(of))));
+    let mut gate = gate();
+    assert_eq!(gate.read(&shown(2), NOW).denied, []);
+    gate.enter(node(2), NOW).unwrap();
+    gate.leave(node(2));
+    assert_eq!(gate.read(&shown(2), late).denied, []);
+    assert_eq!(
+        gate.read(&shown(3), late).denied,
+        [(node(3), NotServed::Denied(Deny::Expired))]
+    );
+
+    let (holder, mut proof) = shown(3).members[0].clone();
+    let bytes = proof
+        .credential
+        .countersigned_bytes(link.grant.grant.network(), holder);
+    proof.countersignatures = List::truncated([messages::Countersignature {
+        signer: node(1),
+        credential: owner(1).1,
+        signature: sign(1, &bytes),
+    }]);
+    let members = List::truncated([(holder, proof)]);
+    gate.read(
+        &Pass {
+            members,
+            ..Pass::default()
+        },
+        late,
+    );
+    assert!(gate.serves(node(3), late));
 }

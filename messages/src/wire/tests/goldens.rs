@@ -133,7 +133,7 @@ fn prefaces_match_golden_bytes() {
 #[test]
 fn unknown_kinds_are_reported_or_skipped_regardless_of_body() {
     for body in [&b""[..], &[0], &[0xff; 100]] {
-        for kind in (19..=u16::MAX).chain([0]) {
+        for kind in (20..=u16::MAX).chain([0]) {
             assert_eq!(
                 ControlFrame::decode_body(kind, body),
                 Ok(Some(ControlFrame::Unknown(kind)))

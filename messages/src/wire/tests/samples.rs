@@ -89,6 +89,11 @@ pub(super) fn control() -> Vec<ControlFrame> {
             model: ModelId([4; 32]),
             nodes: List::truncated([NodeId([1; 32]), NodeId([2; 32])]),
         }),
+        ControlFrame::Countersign(List::truncated([crate::Countersignature {
+            signer: NodeId([1; 32]),
+            credential: owner(),
+            signature: joined(grant()).signature,
+        }])),
     ];
     frames.into_iter().chain(gossip::frames()).collect()
 }

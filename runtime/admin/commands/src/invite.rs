@@ -38,7 +38,7 @@ pub struct Invitation {
     /// Why there is no code.
     #[serde(skip)]
     pub why_no_code: Option<String>,
-    /// For anybody who has it.
+    /// For anybody who has it, for a week or until `expires`.
     pub link: String,
     /// The ticket behind the code and the link.
     #[serde(serialize_with = "as_text")]

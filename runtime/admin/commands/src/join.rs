@@ -110,7 +110,7 @@ impl Client {
                 let joined = membership_of(ticket, signer.node(), now())?;
                 let database = Database::open(&home)?;
                 refuse_own(&signer, &database, joined.network())?;
-                match store_membership(&database, ticket, &joined) {
+                match store_membership(&database, ticket, &joined, now()) {
                     Ok(()) => Ok(joined.network()),
                     Err(NotJoined::Home(why)) => Err(why.into()),
                     Err(why) => Err(Error::Refused(why.to_string())),

@@ -82,12 +82,16 @@ impl Stored {
         let tickets = self.rows(Table::Issued).filter_map(|(key, value)| {
             let (issued, key) = (read_whole::<Issued>(value)?, TicketKey(key));
             let is_valid = issued.expires.is_none_or(|it| it > now()) && !revoked.contains(&key);
+            let rights = match issued.is_closed(now()) {
+                true => "staying, for those who joined",
+                false => "joining",
+            };
             let who = format!("The invitation for {}", plain_name(&issued.name));
             is_valid.then(|| {
                 row(
                     format!("ticket:{key}"),
                     &who,
-                    "joining",
+                    rights,
                     "`mesh-node ticket revoke`",
                 )
             })

@@ -34,6 +34,8 @@ pub struct TicketInfo {
     pub controller: bool,
     /// Whether it was withdrawn.
     pub revoked: bool,
+    /// Whether it admits no new computers, because its week is over.
+    pub closed: bool,
     /// The ids of the computers whose membership ends with it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub computers: Vec<String>,
@@ -79,6 +81,7 @@ impl Client {
             issued: row.issued.as_secs(),
             expires: row.expires.map(Wall::as_secs),
             controller: row.controls,
+            closed: row.closed,
             revoked: row.revoked,
             computers: computers(row.ticket),
         };

@@ -93,13 +93,17 @@ fn welcomed(welcome: Welcome, me: NodeId, now: Wall) -> Result<Membership, JoinE
 /// Stores the membership that `text` gives, in place of an earlier one in that network.
 ///
 /// # Errors
-/// The ticket is known to be revoked, and would only replace a working one. Or the home cannot be
-/// read or written.
+/// The ticket is closed or known to be revoked, and would only replace a working one. Or the home
+/// cannot be read or written.
 pub fn store_membership(
     database: &Database,
     text: &str,
     membership: &Membership,
+    now: Wall,
 ) -> Result<(), NotJoined> {
+    if is_too_late(membership, &database.memberships()?, now) {
+        return Err(NotJoined::Closed);
+    }
     let credential = &membership.credential;
     for ticket in credential
         .ticket()
@@ -165,6 +169,9 @@ pub fn opened_by(
     let mut opened = Vec::new();
     for text in tickets {
         match membership_of(text, me, now) {
+            Ok(membership) if is_too_late(&membership, stored, now) => {
+                tracing::warn!("{}", NotJoined::Closed);
+            }
             Ok(membership) => opened.push(membership),
             Err(JoinError::Fault(TicketFault::Expired)) if is_known(text, stored) => {
                 tracing::warn!(
@@ -176,6 +183,15 @@ pub fn opened_by(
         }
     }
     Ok(not_older(opened, stored))
+}
+
+/// Whether a closed link would take the place of another ticket. Members would refuse it.
+fn is_too_late(new: &Membership, stored: &[Membership], now: Wall) -> bool {
+    let is_other = |known: &Membership| {
+        known.network() == new.network()
+            && known.credential.own_ticket() != new.credential.own_ticket()
+    };
+    new.credential.is_closed(now) && stored.iter().any(is_other)
 }
 
 fn is_known(ticket: &str, stored: &[Membership]) -> bool {
@@ -192,4 +208,44 @@ fn not_older(joined: Vec<Membership>, stored: &[Membership]) -> Vec<Membership> 
         known.is_some_and(|known| issued(known) > issued(new))
     };
     joined.into_iter().filter(|new| !is_older(new)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use messages::{Credential, List, Mark, Signature, SignedGrant, TicketKey};
+
+    fn by_link(ticket: u8) -> Membership {
+        let (owner, signature) = (NodeId([1; 32]), Signature::from_bytes(&[0; 64]));
+        let grant = Grant {
+            owner,
+            label: Label::default(),
+            ticket: TicketKey([ticket; 32]),
+            name: Mark::invited_for_a_week(Wall(0)).name("carla"),
+            issued: Wall(0),
+            expires: None,
+        };
+        Membership {
+            owner,
+            label: Label::default(),
+            credential: Credential::by_ticket(SignedGrant { grant, signature }, signature),
+            contacts: Vec::new(),
+            relays: List::new(),
+            name: Label::default(),
+        }
+    }
+
+    #[test]
+    fn closed_link_does_not_replace_a_membership() {
+        let folder = std::env::temp_dir().join(format!("mesh-closed-{}", std::process::id()));
+        let home = Home::open(&folder).unwrap();
+        let (database, late) = (Database::open(&home).unwrap(), Wall(u64::MAX));
+        let store = |ticket, now| store_membership(&database, "", &by_link(ticket), now);
+        store(2, Wall(0)).unwrap();
+        assert!(matches!(store(3, late), Err(NotJoined::Closed)));
+        store(2, late).unwrap();
+        assert_eq!(database.memberships().unwrap(), [by_link(2)]);
+        store(3, Wall(0)).unwrap();
+        std::fs::remove_dir_all(folder).unwrap();
+    }
 }

@@ -29,6 +29,9 @@ pub enum NotJoined {
     /// This home holds a revocation of the ticket.
     #[error("This invitation was revoked, so nothing was changed. Ask a member for a new one.")]
     Revoked,
+    /// The link has closed, and this home has another ticket for its network.
+    #[error("This invitation is more than a week old, so nothing was changed.")]
+    Closed,
     /// The membership cannot be stored.
     #[error(transparent)]
     Home(#[from] HomeError),
@@ -115,7 +118,7 @@ impl Networks {
         if membership.network() == self.config.own.id() {
             return Err(JoinError::Own.into());
         }
-        store_membership(database, ticket, &membership)?;
+        store_membership(database, ticket, &membership, now)?;
         Ok(self.seed(membership))
     }
 

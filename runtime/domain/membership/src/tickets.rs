@@ -89,6 +89,12 @@ impl Issued {
             right: None,
         }
     }
+
+    /// Whether the ticket admits no new computers, although those that joined stay.
+    #[must_use]
+    pub fn is_closed(&self, now: Wall) -> bool {
+        Mark::of(&self.name).is_closed(now)
+    }
 }
 
 /// The row by which the owner of a network knows a ticket for members, for programs that prepare a

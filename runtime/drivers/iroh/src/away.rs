@@ -151,7 +151,7 @@ mod tests {
         relays.name(
             network,
             List::truncated(named),
-            Credential::Owner { label },
+            Credential::Owner { label }.into(),
             false,
         );
         let see = |serving: [bool; 2]| {

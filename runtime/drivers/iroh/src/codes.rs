@@ -174,13 +174,13 @@ impl Shared {
         let Ok(ticket) = Ticket::parse(&offer.ticket) else {
             return List::new();
         };
-        let Some(credential) = self.relays.credential(ticket.grant.grant.network()) else {
+        let Some(proof) = self.relays.proof(ticket.grant.grant.network()) else {
             return List::new();
         };
         let offer = Meeting::Offer {
             digits: Label::truncated(digits),
             node: self.me,
-            credential,
+            proof,
         };
         let mut asked = JoinSet::new();
         // Relays that serve anybody are not run by `mesh-relay`, and do not support codes.

@@ -118,9 +118,9 @@ impl Shared {
             Command::Relays {
                 network,
                 relays,
-                credential,
+                proof,
                 is_public_by_choice,
-            } => (self.relays).name(network, relays, *credential, is_public_by_choice),
+            } => (self.relays).name(network, relays, *proof, is_public_by_choice),
             Command::Held(is_held) => {
                 (self.is_held).store(is_held, std::sync::atomic::Ordering::Relaxed)
             }

@@ -21,8 +21,7 @@ use messages::limits::{NETWORKS_MAX, REASON_BYTES_MAX, RELAYS_MAX};
 use messages::observer::{self, Fact, FactKey, RelayFact};
 use messages::wire::ALPN;
 use messages::{
-    Credential, Digest, Label, List, Message, Micros, Mono, NetworkId, Pass, Relay, Serves,
-    SignedRecord,
+    Digest, Label, List, Message, Micros, Mono, NetworkId, Pass, Proof, Relay, Serves, SignedRecord,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -55,11 +54,11 @@ struct State {
 /// Whether a relay completed a whole handshake, and when; `None` if it takes no connection.
 pub(crate) type Served = Option<(bool, Mono)>;
 
-/// The relays of one network, and this node's credential there.
+/// The relays of one network, and this node's proof there.
 #[derive(Debug)]
 struct Named {
     relays: Vec<(RelayUrl, Relay)>,
-    credential: Credential,
+    proof: Proof,
     is_public_by_choice: bool,
 }
 
@@ -176,10 +175,10 @@ impl Relays {
         (!urls.is_empty()).then(|| Label::truncated(&urls.join(", ")))
     }
 
-    /// This node's credential in a network that has relays.
-    pub(crate) fn credential(&self, network: NetworkId) -> Option<Credential> {
+    /// This node's proof in a network that has relays.
+    pub(crate) fn proof(&self, network: NetworkId) -> Option<Proof> {
         let state = self.state.locked();
-        Some(state.networks.get(&network)?.credential.clone())
+        Some(state.networks.get(&network)?.proof.clone())
     }
 
     /// Whether this node's user chose relays that anybody may use, in any network.
@@ -192,7 +191,7 @@ impl Relays {
         &self,
         network: NetworkId,
         relays: List<Relay, RELAYS_MAX>,
-        credential: Credential,
+        proof: Proof,
         is_public_by_choice: bool,
     ) {
         let parsed = |relay: Relay| Some((relay.url.parse().ok()?, relay));
@@ -204,7 +203,7 @@ impl Relays {
         } else if networks.len() < NETWORKS_MAX || networks.contains_key(&network) {
             let named = Named {
                 relays,
-                credential,
+                proof,
                 is_public_by_choice,
             };
             networks.insert(network, named);
@@ -257,7 +256,7 @@ impl Shared {
         let endpoint = self.endpoint.wait().await;
         let mut known = BTreeMap::new();
         let (mut kept, mut shown) = (Mono::default(), self.port.now().mono);
-        let mut said = None;
+        let mut said = (None, None);
         loop {
             let mut told = self.relays.all();
             let mut wanted = self.wanted_relays();
@@ -318,7 +317,7 @@ impl Shared {
                     found.pass.secret = Some(*secret);
                 }
                 let shown = std::mem::take(&mut found.pass.members).into_vec();
-                let own = (self.me, named.credential.clone());
+                let own = (self.me, named.proof.clone());
                 found.pass.members = List::truncated(shown.into_iter().chain([own]));
             }
         }
@@ -353,13 +352,25 @@ impl Shared {
         self: &Arc<Self>,
         endpoint: &Endpoint,
         known: &BTreeMap<RelayUrl, Wanted>,
-        said: &mut Option<RelayFact>,
+        (said, refused_at): &mut (Option<RelayFact>, Option<Mono>),
         again: bool,
     ) -> Option<RelayUrl> {
         let home = home_relay(endpoint).filter(|home| known.contains_key(home.url()));
-        let fact = self.reached(endpoint, known, home.as_ref());
+        let mut fact = self.reached(endpoint, known, home.as_ref());
         let refusing = fact.as_ref().filter(|fact| !fact.connected);
-        let refused = refusing.and_then(|fact| fact.refused.clone());
+        let mut refused = refusing.and_then(|fact| fact.refused.clone());
+        let url = refused.as_ref().and(home).map(|it| it.url().clone());
+        let now = self.port.now().mono;
+        *refused_at = url.as_ref().map(|_| refused_at.unwrap_or(now));
+        // It has refused the endpoint's first pass, and may yet accept the current one.
+        let is_renewed = |url: &RelayUrl| self.relays.state.locked().update(url).is_renewed;
+        let is_early = refused_at.is_some_and(|at| now.since(at) < SHOW_AGAIN);
+        if let Some(fact) = &mut fact
+            && is_early
+            && url.as_ref().is_some_and(is_renewed)
+        {
+            (fact.refused, refused) = (None, None);
+        }
         if *said != fact || (again && fact.is_some()) {
             let before = said.as_ref().and_then(|fact| fact.refused.as_ref());
             if let Some(why) = refused.as_ref().filter(|why| Some(*why) != before) {
@@ -372,7 +383,7 @@ impl Shared {
             self.port.tell(Message::Observer(input));
             *said = fact;
         }
-        refused.and_then(|_| Some(home?.url().clone()))
+        url
     }
 
     /// How this node is reachable; nothing if it has no relay.

@@ -152,8 +152,8 @@ fn catches_admission_with_invalid_credential() {
     let stolen = mesh.credential(mesh.id(1));
     intercept(&mut mesh, move |node, _, message| {
         if node == 0 {
-            if let Message::Roster(_, Roster::Judge { credential, .. }) = message {
-                *credential = stolen.clone().into();
+            if let Message::Roster(_, Roster::Judge { proof, .. }) = message {
+                *proof = stolen.clone().into();
             }
             admit(message);
         }

@@ -120,6 +120,7 @@ impl Peer {
                 | ControlFrame::Load(_)
                 | ControlFrame::Revoke(_)
                 | ControlFrame::Renew(_)
+                | ControlFrame::Countersign(_)
                 | ControlFrame::Leave(_)
                 | ControlFrame::Gossip(_)
                 | ControlFrame::Duplicate(())

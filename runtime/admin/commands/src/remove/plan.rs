@@ -146,6 +146,7 @@ mod tests {
 
     fn row(ticket: u8, name: &str) -> TicketRow {
         TicketRow {
+            closed: false,
             ticket: key(ticket),
             name: Label::truncated(name),
             issued: Wall(0),

@@ -26,6 +26,7 @@ fn row(ticket: &TicketRow, now: Wall) -> Row {
     let state = match (ticket.revoked, is_over) {
         (true, _) => "revoked",
         (false, true) => "expired",
+        (false, false) if ticket.closed => "closed",
         (false, false) => "valid",
     };
     let made = format!("{} ago", span(now.since(ticket.issued)));

@@ -58,7 +58,7 @@ function showInvitation({ network, person, code, elsewhere, link, qr, begins_loc
       note(`Enter this code there. It works once, ${place}, for ten minutes.`),
       make("p", { class: "digits", text }),
     ]),
-    note(`${codes.length ? "Or send" : "Send"} this link. Anyone who has it can join, until you revoke it under People.`),
+    note(`${codes.length ? "Or send" : "Send"} this link. Anyone who has it can join within a week, unless you revoke it under People.`),
     shared(link, qr),
     ...installSteps(link),
     ...own,
