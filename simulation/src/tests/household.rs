@@ -11,6 +11,7 @@ use messages::{
     Counted, Credential, Label, List, Message, Neighbourhood, QueryId, Ticket, network_of,
 };
 
+mod links;
 mod network_wide;
 
 const ANNA: usize = 0;
@@ -22,8 +23,12 @@ const EMIL: usize = 5;
 
 /// Builds a mesh in which Anna and Ben have the model. Only Anna's computer is started.
 fn begun(seed: u64) -> Mesh {
+    built(Mesh::seed(seed))
+}
+
+fn built(builder: crate::builder::MeshBuilder) -> Mesh {
     let all = Vec::from_iter(ANNA..=EMIL);
-    let builder = Mesh::seed(seed).nodes(all.len()).engines(&[ANNA, BEN]);
+    let builder = builder.nodes(all.len()).engines(&[ANNA, BEN]);
     let mut mesh = builder.absent(&all).untraced().build();
     mesh.hear_reasons();
     let credential = membership::founder(&HOUSEHOLD_SECRET, mesh.id(ANNA), "anna");
