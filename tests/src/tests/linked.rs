@@ -351,3 +351,31 @@ fn a_new_invitation_ends_a_link_and_a_new_link_holds_on_a_computer_that_was_off(
     until("the laptop lists it", || listed(&laptop).len() == 1);
     assert!(links(&tower) && links(&desk));
 }
+
+#[test]
+fn a_link_outlasts_a_replaced_ticket_on_a_computer_that_was_off() {
+    let tower = anna();
+    let bens = link(&tower, "ben");
+    let [desk, mut away, _laptop] = ["desk", "away", "laptop"].map(|it| joined(it, &bens));
+    link_chats(&desk, &away);
+    let has_link = |node: &Node, id: &str| {
+        let access = json_of(node, &["access"]).to_string();
+        access.contains(&format!("link:{id}"))
+    };
+    let id = away.id.clone();
+    let start = power_cut(&mut away);
+    let removal = json_of(&tower, &["remove", "ben/laptop"]);
+    until("the desk misses it", || {
+        !out(&desk, &["members"]).contains("ben/away")
+    });
+
+    let away = start();
+    wait_for_refusal(&away);
+    out(
+        &away,
+        &["join", removal["codes"][0]["code"].as_str().unwrap()],
+    );
+    assert_eq!(Client::page(&desk).store("/console", 2, SECRET).status, 200);
+    until("it lists the chat", || listed(&away).len() == 1);
+    assert!(has_link(&desk, &id) && has_link(&away, &desk.id));
+}

@@ -144,6 +144,10 @@ impl Group {
             let is_valid =
                 (*node != from || standing.is_removed) && standing.sponsors.len() <= COMPUTERS_MAX;
             if (is_known || has_room) && is_valid && standing > self.standing(*node) {
+                // What was seen under a link that has ended would end the new one.
+                if standing.count / REMOVAL_STEP > self.removals(*node) {
+                    self.seen.remove(node);
+                }
                 self.shared.standings.insert(*node, standing.clone());
             }
         }
@@ -277,8 +281,8 @@ impl Group {
     }
 
     /// Ends the link of a computer, this one too, that returns with a new invitation: it may
-    /// have another user. A ticket that is only renewed keeps its name, and leaves no gap. Returns
-    /// whether this computer is the removed one.
+    /// have another user. A renewed ticket leaves no gap, and a replacement names the old one.
+    /// Returns whether this computer is the removed one.
     pub(crate) fn follow(&mut self, me: NodeId, members: &Members) -> bool {
         let mut was_removed = false;
         let linked = Vec::from_iter(self.links(me));
@@ -290,7 +294,7 @@ impl Group {
                 };
                 seen.is_absent = true;
                 // Until the two met again, a chat would seem to be deleted on both.
-                if seen.own_memberships.is_disjoint(&members.own_memberships()) {
+                if seen.own_memberships.is_disjoint(&members.own_lineage()) {
                     self.drop_link(me, node);
                     // Deletions that wait for another linked computer still go there.
                     was_removed |= self.links(me).next().is_none();
@@ -299,8 +303,8 @@ impl Group {
             };
             let now = Seen {
                 person: member.person,
-                memberships: member.memberships,
-                own_memberships: member.own_memberships,
+                memberships: member.lineage,
+                own_memberships: member.own_lineage,
                 is_absent: false,
             };
             let is_new = |before: &Seen| {
@@ -345,6 +349,27 @@ mod tests {
         other.merge(a, b, &forged);
         assert!(!other.has_link(c));
         assert!(group.remove(c).sponsors.is_empty());
+    }
+
+    #[test]
+    fn an_absence_under_an_ended_link_does_not_end_the_next() {
+        let [a, b, c] = NODES;
+        let [mut at_a, mut at_b] = [(); 2].map(|()| Group::default());
+        at_a.link((a, c), &Shared::default(), true);
+        at_b.merge(b, a, &at_a.export(a));
+        let absent = Seen {
+            person: "ben".to_owned(),
+            memberships: [1].into(),
+            own_memberships: [2].into(),
+            is_absent: true,
+        };
+        at_b.seen.insert(c, absent);
+        at_b.merge(b, a, &at_a.export(a));
+        assert!(!at_b.is_own(c));
+        at_a.remove(c);
+        at_a.link((a, c), &Shared::default(), true);
+        at_b.merge(b, a, &at_a.export(a));
+        assert!(at_b.is_own(c));
     }
 
     #[test]

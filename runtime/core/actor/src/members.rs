@@ -1,7 +1,7 @@
 //! The members of an actor's networks, as reported by the observer.
 
 use messages::limits::NAMED_MAX;
-use messages::{Digest, MemberFact, NetworkId, NetworkView, NodeId, app};
+use messages::{Digest, MemberFact, NetworkId, NetworkView, NodeId, Predecessor, app};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,6 +22,11 @@ pub struct Member {
     pub memberships: BTreeSet<u64>,
     /// This node's membership ids in the networks shared with the member.
     pub own_memberships: BTreeSet<u64>,
+    /// `memberships`, and ids that a ticket shares with the one that it claims to replace.
+    /// [`Members::follow`] checks that claim.
+    pub lineage: BTreeSet<u64>,
+    /// The same for `own_memberships`.
+    pub own_lineage: BTreeSet<u64>,
 }
 
 /// The tickets under which a computer was given a right. See [`Members::follow`].
@@ -60,6 +65,21 @@ fn number(view: &NetworkView, member: &MemberFact) -> u64 {
 
 fn own_number(view: &NetworkView) -> Option<u64> {
     Some(number(view, view.members.members.first()?))
+}
+
+fn lineage(view: &NetworkView, member: &MemberFact) -> Vec<u64> {
+    let own = member.basis.own.map(|it| Predecessor::new(member.node, it));
+    let id = |it: Predecessor| {
+        let bytes = postcard::to_stdvec(&it).unwrap_or_default();
+        Digest::of("mesh-node lineage", &[&view.id.0, &bytes]).short()
+    };
+    let ids = own.into_iter().chain(member.predecessor).map(id);
+    ids.chain([number(view, member)]).collect()
+}
+
+fn own_lineage(view: &NetworkView) -> Vec<u64> {
+    let own = view.members.members.first();
+    own.map(|it| lineage(view, it)).unwrap_or_default()
 }
 
 impl Members {
@@ -110,12 +130,16 @@ impl Members {
                 is_suspended: true,
                 memberships: BTreeSet::new(),
                 own_memberships: BTreeSet::new(),
+                lineage: BTreeSet::new(),
+                own_lineage: BTreeSet::new(),
             });
             let is_suspended = view.sharing.suspended != messages::Suspended::Nothing;
             member.is_suspended &= is_suspended;
             member.is_isolated &= !view.sharing.gossips || is_suspended;
             member.memberships.insert(number(view, fact));
             member.own_memberships.extend(own_number(view));
+            member.lineage.extend(lineage(view, fact));
+            member.own_lineage.extend(own_lineage(view));
         }
         found
     }
@@ -124,6 +148,12 @@ impl Members {
     #[must_use]
     pub fn own_memberships(&self) -> BTreeSet<u64> {
         self.views.values().filter_map(own_number).collect()
+    }
+
+    /// [`Self::own_memberships`], and ids that a ticket shares with the one that it replaces.
+    #[must_use]
+    pub fn own_lineage(&self) -> BTreeSet<u64> {
+        self.views.values().flat_map(own_lineage).collect()
     }
 
     /// Follows a right that a node was given under these tickets. Binds it to the node's other
