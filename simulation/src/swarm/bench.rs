@@ -275,10 +275,11 @@ fn spread(builder: MeshBuilder) -> (Figures, Report) {
     published_by_all(grown(builder), 1)
 }
 
-/// One node updates a record eight times. Measures the worst propagation time and the bytes per
+/// One node updates a record twelve times. Measures the worst propagation time and the bytes per
 /// update.
 fn change(builder: MeshBuilder) -> (Figures, Report) {
-    const CHANGES: u64 = 8;
+    // A whole minute, so that both halves have the same periodic traffic.
+    const CHANGES: u64 = 12;
     let mut mesh = grown(builder);
     let all: Vec<_> = (0..mesh.world.nodes.len()).collect();
     let idle = bytes_of(&mut mesh, CHANGES, |mesh, _| mesh.run_for(secs(5)));
