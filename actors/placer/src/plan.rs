@@ -145,7 +145,7 @@ fn count((model, target): &(ModelId, Target), computers: &[Computer<'_>]) -> Ass
     let involved = involved.filter(|it| it.copies.contains_key(model) || is_fetching(it));
     let mut involved = Vec::from_iter(involved);
     involved.sort_by_cached_key(|it| it.rank(*model));
-    // A copy can only leave if enough computers promise, and a released one cannot.
+    // A copy can only leave if enough computers promise, and one without a state cannot.
     let is_one_leaving =
         (involved.iter()).any(|it| it.state_of(*model) == Some(CopyState::Leaving));
     let (mut it, mut counted, mut leaving) = (Assignment::default(), 0, Vec::new());
