@@ -281,7 +281,7 @@ impl Group {
     }
 
     /// Ends the link of a computer, this one too, that returns with a new invitation: it may
-    /// have another user. A renewed ticket leaves no gap, and a replacement names the old one.
+    /// have another user. A renewed ticket keeps its name, and leaves no gap or names the old one.
     /// Returns whether this computer is the removed one.
     pub(crate) fn follow(&mut self, me: NodeId, members: &Members) -> bool {
         let mut was_removed = false;
@@ -308,8 +308,9 @@ impl Group {
                 is_absent: false,
             };
             let is_new = |before: &Seen| {
-                let has_new_ticket = before.memberships.is_disjoint(&now.memberships);
-                has_new_ticket && (before.is_absent || before.person != now.person)
+                before.is_absent && before.memberships.is_disjoint(&now.memberships)
+                    || before.person != now.person
+                        && before.memberships.is_disjoint(&member.memberships)
             };
             let was_invited_again = |before: &Seen| {
                 before.is_absent && before.own_memberships.is_disjoint(&now.own_memberships)
