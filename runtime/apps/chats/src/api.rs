@@ -147,6 +147,7 @@ pub(crate) enum Tell {
     Unlinked(Ended),
     Changes {
         group: Shared,
+        tenures: crate::LinkTenures,
         records: Vec<(ChatId, Entry)>,
         cursor: u64,
         has_more: bool,

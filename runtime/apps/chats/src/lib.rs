@@ -84,6 +84,9 @@ pub const GROUP: &str = "group";
 pub const NAMES: &str = "names";
 const TENURES: &str = "tenures";
 
+/// The memberships that each link is bound to, with the count of its earlier removals.
+type LinkTenures = BTreeMap<NodeId, (u64, actor::Tenures)>;
+
 type Ctx = Context<Chats>;
 type Answered = Result<Answer, Error>;
 type Asker = Sender<Answered>;
@@ -96,8 +99,7 @@ pub struct Chats {
     saved: Group,
     /// The last name of each linked computer, by which it can be unlinked after its removal.
     names: BTreeMap<NodeId, String>,
-    /// The memberships that each link is bound to, with the count of its earlier removals.
-    tenures: BTreeMap<NodeId, (u64, actor::Tenures)>,
+    tenures: LinkTenures,
     code: Option<Code>,
     /// The linked computers that can be reached and are not isolated here.
     peers: BTreeMap<NodeId, Peer>,
@@ -185,6 +187,22 @@ impl Chats {
         if tenures != self.tenures {
             self.tenures = tenures;
             ctx.save(TENURES, &self.tenures)?;
+        }
+        Ok(())
+    }
+
+    /// Binds the links that were made elsewhere as they are bound there. This computer may first
+    /// meet the other one after that was removed and invited again.
+    fn adopt_tenures(&mut self, ctx: &mut Ctx, theirs: LinkTenures) -> Outcome {
+        for (node, told) in theirs {
+            let is_bound = |it: &(u64, actor::Tenures)| {
+                it.0 == self.group.removals(node) && it.1 != actor::Tenures::default()
+            };
+            let is_linked = node != ctx.node() && self.group.has_link(node);
+            if is_linked && is_bound(&told) && !self.tenures.get(&node).is_some_and(is_bound) {
+                self.tenures.insert(node, told);
+                ctx.save(TENURES, &self.tenures)?;
+            }
         }
         Ok(())
     }

@@ -162,12 +162,14 @@ impl Chats {
                 .and_modify(|it| it.has_refused = true);
         } else if let Tell::Changes {
             group,
+            tenures,
             records,
             cursor,
             has_more,
         } = told
         {
             self.group.merge(me, node, &group);
+            self.adopt_tenures(ctx, tenures)?;
             self.received += records.len() as u64;
             for (id, entry) in records {
                 self.catalog.merge(ctx, id, &entry)?;
@@ -253,6 +255,7 @@ impl Chats {
         self.catalog.mark_shared(ctx, &records, cursor)?;
         Ok(Tell::Changes {
             group: self.group.export(ctx.node()),
+            tenures: self.tenures.clone(),
             records,
             cursor,
             has_more,
