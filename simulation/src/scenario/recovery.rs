@@ -230,9 +230,9 @@ impl<'a> Recovery<'a> {
             };
             // Each computer holds five layers.
             let needed = split.layers.div_ceil(5) as usize - 1;
+            // Only those that are named may help.
             let named = split.with.iter().find(can_help);
-            let others = all.iter().filter(|it| **it != owner && Some(*it) != named);
-            let helpers = named.into_iter().chain(others.filter(can_help));
+            let helpers = split.with.iter().filter(can_help);
             let helpers = Vec::from_iter(helpers.copied().take(needed.max(1)));
             if let Some(helper) = named.filter(|_| !self.core.is_bounded && helpers.len() >= needed)
             {
