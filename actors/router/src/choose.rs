@@ -428,6 +428,7 @@ fn best_of<'a>(
                 if query.waits_at.is_some_and(|(at, _)| it.is_at(at)) {
                     // Do not count the request's own queued job.
                     it.jobs = it.jobs.saturating_sub(1);
+                    it.sent = it.sent.min(it.jobs);
                 }
                 fit.push(it);
                 continue;

@@ -534,6 +534,17 @@ fn passes_referrals_to_roster_until_expiry() {
 }
 
 #[test]
+fn queued_job_that_no_report_has_counted_stays() {
+    let mut rig = knowing([peer(1, &m())]);
+    rig.route(query(1, "m")).unwrap();
+    let waiting = Query {
+        waits_at: Some((peer_via(1), Micros::from_millis(400))),
+        ..query(2, "m")
+    };
+    assert!(matches!(rig.route(waiting), Err(NoRoute::Busy { .. })));
+}
+
+#[test]
 fn queued_job_moves_only_to_better_free_slot() {
     let for_millis = |at, millis| Query {
         waits_at: Some((at, Micros::from_millis(millis))),
