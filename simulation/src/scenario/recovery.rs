@@ -226,7 +226,9 @@ impl<'a> Recovery<'a> {
         for (owner, split) in self.mesh.world.plan.splits.clone() {
             let is_in = |node: &NodeIndex| self.core.members.contains(node);
             let can_help = |helper: &&NodeIndex| {
-                is_in(&owner) && is_in(helper) && self.core.must_meet(owner, **helper)
+                // A new invitation ends the role.
+                let is_same = !self.mesh.forgot.contains_key(&self.mesh.id(**helper));
+                is_same && is_in(&owner) && is_in(helper) && self.core.must_meet(owner, **helper)
             };
             // Each computer holds five layers.
             let needed = split.layers.div_ceil(5) as usize - 1;

@@ -33,7 +33,9 @@ impl Accounts {
                 _ if since.askers.contains_key(&node) => before + asked,
                 Some(it) if mesh.time() < it.at + STORED_US || !mesh.runs(node) => before,
                 // Earlier requests on disk may have been mistaken for the latest ones.
-                Some(_) | None => before.min(asked),
+                Some(_) => before.min(asked),
+                // Nor does it wait the first time.
+                None => asked,
             },
         }
     }
