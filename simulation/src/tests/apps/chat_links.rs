@@ -222,7 +222,6 @@ fn reinvite_ends_link_on_a_computer_that_knew_it_only_from_another() {
     home.mesh.remove(3, &[]);
     home.heal();
     home.mesh.forget(3);
-    home.only(&[0, 3]);
     // The two meet before node 2 hears of the removal, so it sees no absence.
     home.only(&[2, 3]);
     home.only(&[0, 2, 3]);
