@@ -379,3 +379,31 @@ fn a_link_outlasts_a_replaced_ticket_on_a_computer_that_was_off() {
     until("it lists the chat", || listed(&away).len() == 1);
     assert!(has_link(&desk, &id) && has_link(&away, &desk.id));
 }
+
+#[test]
+fn a_new_invitation_ends_a_link_on_a_computer_that_knew_it_only_from_another() {
+    let mut tower = anna();
+    let annas = link(&tower, "anna");
+    let [mut first, mut second] = ["first", "second"].map(|it| joined(it, &annas));
+    let mut laptop = joined("laptop", &link(&tower, "ben"));
+    let id = format!("link:{}", laptop.id);
+    let has_link = |node: &Node| json_of(node, &["access"]).to_string().contains(&id);
+    link_chats(&first, &second);
+    second.wait_for_peers(3);
+    let start_second = power_cut(&mut second);
+    link_chats(&first, &laptop);
+    let start_laptop = power_cut(&mut laptop);
+    let mut second = start_second();
+    until("it hears of the link", || has_link(&second));
+    let (start_second, _) = (power_cut(&mut second), power_cut(&mut first));
+
+    out(&tower, &["remove", "ben"]);
+    let laptop = start_laptop();
+    wait_for_refusal(&laptop);
+    out(&laptop, &["join", &link(&tower, "ben")]);
+    let start_tower = power_cut(&mut tower);
+    let second = start_second();
+    second.wait_for_peers(1);
+    let _tower = start_tower();
+    until("the link ends", || !has_link(&second));
+}

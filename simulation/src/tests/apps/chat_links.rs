@@ -209,29 +209,6 @@ fn removal_from_one_network_keeps_link_without_packet_storm() {
 }
 
 #[test]
-fn reinvite_ends_link_on_a_computer_that_knew_it_only_from_another() {
-    let mut builder = Mesh::seed(29).nodes(4);
-    builder.steward = true;
-    let mut home = Home::of(builder, 1);
-    home.link(1, 2);
-    home.only(&[0, 1, 3]);
-    home.link(1, 3);
-    home.only(&[0, 1, 2]);
-    assert_eq!(home.computers(2).len(), 2);
-    home.only(&[0]);
-    home.mesh.remove(3, &[]);
-    home.heal();
-    home.mesh.forget(3);
-    // The two meet before node 2 hears of the removal, so it sees no absence.
-    home.only(&[2, 3]);
-    home.only(&[0, 2, 3]);
-    assert!(home.mesh.is_active(2, 3));
-    home.say(2, CHAT, "after");
-    home.heal();
-    assert_eq!(home.fact(3, "records"), 0);
-}
-
-#[test]
 fn ticket_under_different_name_ends_link() {
     let mut builder = Mesh::seed(28).nodes(3);
     builder.steward = true;
