@@ -53,6 +53,8 @@ pub(crate) struct Reference {
     promises: Promises,
     /// When the last episode with a fault ended.
     struck: Time,
+    /// The number of requests before the mesh first settled.
+    early: u64,
     /// The number of requests that were required to succeed.
     pub(crate) covered: u64,
 }
@@ -70,6 +72,8 @@ impl Reference {
     pub(super) fn note_request(&mut self, client: ClientId, part: &AskPart, mesh: &Mesh) {
         if self.rest.is_some() {
             self.since.requests.push(Request::new(client, part, mesh));
+        } else {
+            self.early += 1;
         }
     }
 }

@@ -29,13 +29,12 @@ impl Accounts {
             rules: mesh.rules(node).clone(),
             stored: mesh.stored_usage(node),
             unstored: match rest {
-                // After a crash, settling does not wait for the latest usage to be persisted.
+                // The first time, and after a crash, settling does not wait for usage to be stored.
+                None => reference.early,
                 _ if since.askers.contains_key(&node) => before + asked,
                 Some(it) if mesh.time() < it.at + STORED_US || !mesh.runs(node) => before,
                 // Earlier requests on disk may have been mistaken for the latest ones.
                 Some(_) => before.min(asked),
-                // Nor does it wait the first time.
-                None => asked,
             },
         }
     }
