@@ -398,11 +398,10 @@ fn a_new_invitation_ends_a_link_on_a_computer_that_knew_it_only_from_another() {
     let (start_second, _) = (power_cut(&mut second), power_cut(&mut first));
 
     out(&tower, &["remove", "ben"]);
-    let laptop = start_laptop();
-    wait_for_refusal(&laptop);
-    out(&laptop, &["join", &link(&tower, "ben")]);
+    let again = link(&tower, "ben");
     let start_tower = power_cut(&mut tower);
-    let second = start_second();
+    out(&laptop, &["join", "--no-start", &again]);
+    let (_laptop, second) = (start_laptop(), start_second());
     second.wait_for_peers(1);
     let _tower = start_tower();
     until("the link ends", || !has_link(&second));

@@ -192,7 +192,7 @@ impl Chats {
     }
 
     /// Binds the links that were made elsewhere as they are bound there. This computer may first
-    /// meet the other one after that was removed and invited again.
+    /// meet the other one under a new invitation.
     fn adopt_tenures(&mut self, ctx: &mut Ctx, theirs: LinkTenures) -> Outcome {
         for (node, told) in theirs {
             let is_bound = |it: &(u64, actor::Tenures)| {
