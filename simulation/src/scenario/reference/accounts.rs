@@ -32,6 +32,8 @@ impl Accounts {
                 // The first time, and after a crash, settling does not wait for usage to be stored.
                 None => reference.early,
                 _ if since.askers.contains_key(&node) => before + asked,
+                // Nor for an answer that began on another provider.
+                _ if !since.providers.is_empty() => before + asked,
                 Some(it) if mesh.time() < it.at + STORED_US || !mesh.runs(node) => before,
                 // Earlier requests on disk may have been mistaken for the latest ones.
                 Some(_) => before.min(asked),
