@@ -380,6 +380,15 @@ fn a_link_outlasts_a_replaced_ticket_on_a_computer_that_was_off() {
     assert!(has_link(&desk, &id) && has_link(&away, &desk.id));
 }
 
+/// Like `power_cut`, but the node first stores the members that it knows.
+fn shut_down(node: &mut Node) -> impl FnOnce() -> Node + use<> {
+    let address = node.status()["networks"][0]["addrs"][0].take();
+    let home = node.home.clone();
+    out(&*node, &["stop"]);
+    node.kill();
+    move || Node::serve(&home, &["--listen", address.as_str().unwrap()])
+}
+
 #[test]
 fn a_new_invitation_ends_a_link_on_a_computer_that_knew_it_only_from_another() {
     let mut tower = anna();
@@ -390,16 +399,16 @@ fn a_new_invitation_ends_a_link_on_a_computer_that_knew_it_only_from_another() {
     let has_link = |node: &Node| json_of(node, &["access"]).to_string().contains(&id);
     link_chats(&first, &second);
     second.wait_for_peers(3);
-    let start_second = power_cut(&mut second);
+    let start_second = shut_down(&mut second);
     link_chats(&first, &laptop);
-    let start_laptop = power_cut(&mut laptop);
+    let start_laptop = shut_down(&mut laptop);
     let mut second = start_second();
     until("it hears of the link", || has_link(&second));
-    let (start_second, _) = (power_cut(&mut second), power_cut(&mut first));
+    let (start_second, _) = (shut_down(&mut second), shut_down(&mut first));
 
     out(&tower, &["remove", "ben"]);
     let again = link(&tower, "ben");
-    let start_tower = power_cut(&mut tower);
+    let start_tower = shut_down(&mut tower);
     out(&laptop, &["join", "--no-start", &again]);
     let (_laptop, second) = (start_laptop(), start_second());
     second.wait_for_peers(1);
