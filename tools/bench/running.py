@@ -35,7 +35,7 @@ class Node:
         return found
 
     def run(self, *words: str) -> str:
-        return subprocess.check_output([*self.command, *words], text=True)
+        return subprocess.check_output([*self.command, *words], stderr=subprocess.PIPE, text=True)
 
     def close(self) -> None:
         self.process.kill()
