@@ -69,9 +69,9 @@ struct Split {
     /// The marks of the in-flight pass, and the jobs waiting for it.
     pass: (Vec<Nodes>, Vec<JobId>),
     links: BTreeMap<Token, NodeId>,
-    /// The newest link at the time that one of those jobs ended.
-    ended_at: Option<Token>,
-    /// The helpers that the engine knew of until then.
+    /// The newest link and the helpers at the time that one of those jobs ended.
+    ended_at: Option<(Token, Vec<NodeId>)>,
+    /// The helpers that the engine knows of.
     helpers: Vec<NodeId>,
 }
 
@@ -251,8 +251,9 @@ impl Audiences {
                 if (split.pass.0.iter()).any(|it| index.is_none_or(|at| !it.contains(&at))) {
                     found.report(node, "marked text goes to a helper outside its audience");
                 }
-                let is_new = split.ended_at.is_some_and(|it| it < *link);
-                if is_new && !split.helpers.contains(helper) {
+                let is_new =
+                    |(last, known): &(Token, Vec<_>)| last < link && !known.contains(helper);
+                if split.ended_at.as_ref().is_some_and(is_new) {
                     found.report(node, "an ended job goes to a new helper");
                 }
                 for job in &split.pass.1 {
@@ -275,14 +276,13 @@ impl Split {
         } else if let engine::Command::End(job) = command {
             self.marks.remove(job);
             if self.pass.1.contains(job) && self.ended_at.is_none() {
-                self.ended_at = self.links.keys().next_back().copied();
+                let newest = self.links.keys().next_back();
+                self.ended_at = newest.map(|it| (*it, self.helpers.clone()));
             }
             (self.steps.entry(device).or_default()).retain(|it| it != job);
         } else if let engine::Command::Split(_, splitter::Update::Helped { helpers, .. }) = command
         {
-            if self.ended_at.is_none() {
-                self.helpers = helpers.iter().map(|it| it.node).collect();
-            }
+            self.helpers = helpers.iter().map(|it| it.node).collect();
         } else if *command == engine::Command::Attach {
             self.steps.remove(&device);
         }

@@ -123,6 +123,32 @@ fn catches_replacement_helper_after_the_audience_narrows() {
 }
 
 #[test]
+fn lets_an_ended_job_return_to_a_helper_that_came_after_an_earlier_end() {
+    let mut mesh = super::splits::split();
+    mesh.run_for(secs(8));
+    mesh.lend_memory(2, 0);
+    for helper in [1, 2] {
+        let client = mesh.ask(0, Ask::new(7).max_tokens(100));
+        mesh.run_for(secs(1));
+        mesh.kill(helper);
+        mesh.run_for(secs(1));
+        let narrow = messages::request_proxy::Input::Narrow(Audience::only([mesh.id(0)]));
+        mesh.tell(0, Message::Proxy(client.request(), narrow));
+        mesh.run_for(secs(1));
+        if helper == 1 {
+            mesh.run_for(secs(20));
+        } else {
+            mesh.start(2);
+            mesh.run_for(secs(1));
+        }
+        mesh.lend_memory(2, 6);
+        mesh.run_for(secs(60));
+        assert!(mesh.is_helped(0));
+    }
+    mesh.assert_clean();
+}
+
+#[test]
 fn catches_unreported_replacement_helper() {
     with_a_lost_helper(&[0, 1, 2], "does not name node 2", |message| {
         if let Message::Gateway(gateway::Command::Seen { nodes, .. }) = message {
