@@ -160,7 +160,10 @@ impl Run<'_> {
         if let Fault::Forget(node) = fault
             && let Some(node) = self.find(node).filter(|node| !self.mesh.is_up(*node))
         {
-            self.fault_history.revoked.remove(&node);
+            let has_expiry = self.mesh.world.plan.expires.contains_key(&node);
+            if self.fault_history.revoked.remove(&node) || has_expiry {
+                self.fault_history.invited_again.insert(node);
+            }
         }
         self.fault_history.engines_stood |= makes_engines_stand(fault);
         self.fault_history.has_rules |= matches!(

@@ -73,6 +73,8 @@ pub(crate) struct FaultHistory {
     /// The nodes whose address changed.
     pub(crate) moved: BTreeSet<NodeIndex>,
     pub(crate) revoked: BTreeSet<NodeIndex>,
+    /// The nodes that took a new ticket after theirs was revoked or could expire. Their roles end.
+    pub(super) invited_again: BTreeSet<NodeIndex>,
     /// Whether an engine has stalled.
     pub(super) engines_stood: bool,
     /// Whether a member opened job streams that bypass its own request actors.
@@ -226,8 +228,7 @@ impl<'a> Recovery<'a> {
         for (owner, split) in self.mesh.world.plan.splits.clone() {
             let is_in = |node: &NodeIndex| self.core.members.contains(node);
             let can_help = |helper: &&NodeIndex| {
-                // A new invitation ends the role.
-                let is_same = !self.mesh.forgot.contains_key(&self.mesh.id(**helper));
+                let is_same = !self.fault_history.invited_again.contains(helper);
                 is_same && is_in(&owner) && is_in(helper) && self.core.must_meet(owner, **helper)
             };
             // Each computer holds five layers.
