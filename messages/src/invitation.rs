@@ -1,17 +1,23 @@
 //! Metadata encoded in a grant's name: the ticket's holder and their role in the network.
 //!
 //! All of it is in the signed name, as fields that U+001F separates: the person; a letter, and for
-//! a successor its [`Origin`] in base32; a replacement's [`Predecessor`]; and the account, if an
+//! a successor its [`Origin`] in base32; a [`Replacement`]'s terms; and the account, if an
 //! owner signs a name that a member chose. Empty fields at the end are left out.
 
 use crate::limits::GRANT_NAME_BYTES_MAX;
-use crate::{Credential, Digest, Grant, Label, Name, NodeId, TicketKey, Wall, base32};
+use crate::{Credential, Grant, Label, Name, Replacement, TicketKey, Wall, base32};
 use serde::{Deserialize, Serialize};
 
-const SEPARATOR: char = '\u{1f}';
-/// The prefix of a controller's ticket key stored in an origin. Long enough to resist forgery.
+pub(crate) const SEPARATOR: char = '\u{1f}';
 const HOST_BYTES: usize = 12;
 const WEEK_SECS: u64 = 7 * 24 * 3_600;
+
+/// The prefix of a controller's ticket key. Long enough to resist forgery.
+pub(crate) type Host = [u8; HOST_BYTES];
+
+pub(crate) fn host_of(ticket: TicketKey) -> Host {
+    std::array::from_fn(|at| ticket.0[at])
+}
 
 /// How a ticket was created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +41,8 @@ pub enum Mark {
 pub struct Origin {
     /// The key that identifies the guest's ticket in a revocation.
     pub guest: TicketKey,
-    /// A prefix of the inviting controller's ticket key.
-    host: [u8; HOST_BYTES],
+    /// The inviting controller.
+    pub(crate) host: Host,
 }
 
 impl Origin {
@@ -45,7 +51,7 @@ impl Origin {
     pub fn of(guest: &Credential) -> Option<Self> {
         Some(Self {
             guest: guest.own_ticket()?,
-            host: *guest.ticket()?.0.first_chunk()?,
+            host: host_of(guest.ticket()?),
         })
     }
 
@@ -63,22 +69,6 @@ impl Origin {
     #[must_use]
     pub fn depends_on(&self, ticket: TicketKey) -> bool {
         self.guest == ticket || ticket.0.starts_with(&self.host)
-    }
-}
-
-/// The membership that a replacement ticket continues: a digest of the node id and its old ticket.
-/// This stops a removed computer with the same ticket from impersonating the remaining one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Predecessor(Digest);
-
-impl Predecessor {
-    /// Identifies this node's membership under this ticket.
-    #[must_use]
-    pub fn new(node: NodeId, ticket: TicketKey) -> Self {
-        Self(Digest::of(
-            "mesh-node predecessor v1",
-            &[&node.0, &ticket.0],
-        ))
     }
 }
 
@@ -128,13 +118,12 @@ impl Mark {
     pub fn continued(
         self,
         person: &str,
-        predecessor: Option<Predecessor>,
+        replacement: &Replacement,
         account: &Name,
     ) -> Label<GRANT_NAME_BYTES_MAX> {
         let name = self.name(&Name::new(plain_name(person)));
         let (person, mark) = name.split_once(SEPARATOR).unwrap_or((&name, ""));
-        let predecessor = predecessor.map(|it| base32::encode(&it.0.0));
-        let mut name = [person, mark, &predecessor.unwrap_or_default()].join("\u{1f}");
+        let mut name = [person, mark, &replacement.to_string()].join("\u{1f}");
         if self.origin().is_some() || **account != *person {
             name.extend([SEPARATOR].into_iter().chain(account.chars()));
         }
@@ -187,11 +176,10 @@ impl Grant {
         Mark::of(&self.name)
     }
 
-    /// The membership that the ticket replaces, according to its issuer.
+    /// What the ticket replaces, according to its issuer.
     #[must_use]
-    pub fn predecessor(&self) -> Option<Predecessor> {
-        let bytes = base32::decode(self.name.split(SEPARATOR).nth(2)?)?;
-        Some(Predecessor(Digest(bytes.try_into().ok()?)))
+    pub fn replacement(&self) -> Replacement {
+        Replacement::in_name(&self.name)
     }
 }
 
@@ -282,10 +270,10 @@ impl Credential {
         }
     }
 
-    /// The membership that the ticket replaces, according to its issuer.
+    /// What the ticket replaces, according to its issuer.
     #[must_use]
-    pub fn predecessor(&self) -> Option<Predecessor> {
-        self.joined()?.grant.grant.predecessor()
+    pub fn replacement(&self) -> Replacement {
+        Replacement::in_name(self.joined().map_or("", |it| &it.grant.grant.name))
     }
 
     /// How the ticket was created. Controllers can write any mark, so only those of `invite` count.

@@ -33,6 +33,7 @@ mod pace;
 mod proof;
 mod record;
 mod relay;
+mod replacement;
 mod schema;
 mod seed;
 mod tenure;
@@ -97,7 +98,7 @@ pub use ids::{
     DeviceId, IdError, JobId, LinkId, ModelId, NetworkId, NodeId, NostrKey, QueryId, RequestId,
     StreamId, TicketKey, Token,
 };
-pub use invitation::{Basis, Mark, Origin, Predecessor, Rank, plain_name};
+pub use invitation::{Basis, Mark, Origin, Rank, plain_name};
 pub use job::{
     Attachment, ChatMessage, Compute, Constraint, Controls, Counted, DailyLimit, Dry, EndReason,
     Infill, Job, Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal, Role,
@@ -120,6 +121,7 @@ pub use record::{
 pub use relay::{
     Pass, Relay, RelayAccess, RelayError, SecondPort, Serves, pin_of, url_of as relay_url,
 };
+pub use replacement::{Holder, Predecessor, Replacement};
 pub use seed::Seed;
 pub use tenure::{Tenure, Tenures};
 pub use text::Text;

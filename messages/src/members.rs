@@ -47,9 +47,9 @@ pub struct MemberFact {
     pub is_here: bool,
     /// The person whom an owner invited: this one, or one who invited it in turn.
     pub account: Name,
-    /// The membership that its ticket replaces, according to the issuer. Not serialised.
+    /// The memberships that its ticket continues, according to the issuer. Not serialised.
     #[serde(skip)]
-    pub predecessor: Option<Predecessor>,
+    pub predecessors: Vec<Predecessor>,
     /// When this node first saw it connected under its ticket, in this run. Not serialised.
     #[serde(skip)]
     pub since: Option<Wall>,
@@ -228,7 +228,7 @@ mod tests {
     fn names(members: &[(u8, &str, &str)]) -> Names {
         let member = |(byte, person, computer): &(u8, &str, &str)| MemberFact {
             account: Default::default(),
-            predecessor: None,
+            predecessors: Vec::new(),
             since: None,
             node: NodeId([*byte; 32]),
             person: Name::new(person),

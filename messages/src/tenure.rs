@@ -1,10 +1,10 @@
 //! Ties a role, such as that of a helper or a linked computer, to an unbroken membership.
 //!
-//! A member keeps its roles under a new ticket if that names the old one as its predecessor, or if
+//! A member keeps its roles under a new ticket if that names the old one as a predecessor, or if
 //! this node has seen it with the new one while the old one still held. A computer that is invited
 //! again after its removal has neither.
 
-use crate::{Basis, MemberFact, MembersFact, Name, NodeId, Predecessor, Wall};
+use crate::{Basis, MemberFact, MembersFact, Name, NodeId, Wall};
 use serde::{Deserialize, Serialize};
 
 /// How many earlier tickets a tenure remembers. A member that may invite could present any number.
@@ -146,21 +146,21 @@ impl MemberFact {
         };
         let may_replace = match new.origin.filter(|_| new.own == new.by_owner) {
             Some(origin) if origin.guest == own => return true,
-            // A successor's predecessor is copied from the ticket that the controller issued.
+            // A successor's predecessors are copied from the ticket that the controller issued.
             Some(origin) => {
                 old.by_owner.is_some_and(|it| origin.depends_on(it))
                     || old.origin.is_some_and(|it| it.hosts() == origin.hosts())
             }
             None => new.own == new.by_owner || new.by_owner.is_some_and(|it| old.depends_on(it)),
         };
-        may_replace && self.predecessor == Some(Predecessor::new(self.node, own))
+        may_replace && (old.as_predecessor(self.node)).any(|it| self.predecessors.contains(&it))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Rank, TicketKey};
+    use crate::{Predecessor, Rank, TicketKey};
 
     fn member(ticket: u8, since: u64) -> MemberFact {
         let own = Some(TicketKey([ticket; 32]));
@@ -177,7 +177,7 @@ mod tests {
             expires: None,
             is_here: true,
             account: Name::default(),
-            predecessor: None,
+            predecessors: Vec::new(),
             since: Some(Wall(since)),
         }
     }
@@ -199,7 +199,7 @@ mod tests {
             );
         }
         let mut renewed = member(2, 101);
-        renewed.predecessor = Some(Predecessor::new(renewed.node, TicketKey([1; 32])));
+        renewed.predecessors = vec![Predecessor::new(renewed.node, TicketKey([1; 32]))];
         assert!(first.follow(&renewed, &aware).is_some());
     }
 

@@ -116,8 +116,9 @@ mod tests {
         let member = MemberFact {
             account: Default::default(),
             since: Some(messages::Wall(if ticket == 4 { 99 } else { 101 })),
-            predecessor: ([3, 99].contains(&ticket))
-                .then(|| Predecessor::new(NODE, TicketKey([1; 32]))),
+            predecessors: Vec::from_iter(
+                ([3, 99].contains(&ticket)).then(|| Predecessor::new(NODE, TicketKey([1; 32]))),
+            ),
             node: NODE,
             person: Name::new(person),
             computer: Name::default(),
@@ -176,7 +177,7 @@ mod tests {
             review(NODE, &mut held, &now)
         };
         let of_sibling = after(99, |it| {
-            it.predecessor = Some(Predecessor::new(NodeId([9; 32]), TicketKey([1; 32])))
+            it.predecessors = vec![Predecessor::new(NodeId([9; 32]), TicketKey([1; 32]))]
         });
         let by_stranger = after(99, |it| it.basis.by_owner = Some(TicketKey([7; 32])));
         assert_eq!([of_sibling, by_stranger], [State::Ended; 2]);

@@ -158,7 +158,12 @@ pub(crate) fn account_of(shown: &Credential, node: &Identity, members: &Members)
     hosts.last().map(Credential::account).unwrap_or_default()
 }
 
-fn fact(node: NodeId, credential: &Credential, computer: Name, is_here: bool) -> MemberFact {
+pub(crate) fn fact(
+    node: NodeId,
+    credential: &Credential,
+    computer: Name,
+    is_here: bool,
+) -> MemberFact {
     MemberFact {
         node,
         person: credential.person(),
@@ -167,7 +172,7 @@ fn fact(node: NodeId, credential: &Credential, computer: Name, is_here: bool) ->
         basis: credential.basis(),
         account: Name::default(),
         since: None,
-        predecessor: credential.predecessor(),
+        predecessors: credential.replacement().predecessors.to_vec(),
         expires: credential.expires(),
         is_here,
     }

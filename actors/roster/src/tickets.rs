@@ -115,6 +115,7 @@ impl Tickets {
             expires: issued.expires,
             controls: issued.controls,
             closed: issued.is_closed(now),
+            holder: messages::Replacement::in_name(&issued.name).holder,
             revoked: revoked.contains(&key_of(node, *ticket, issued)) || is_void(issued, revoked),
         };
         self.0.iter().map(row).collect()
@@ -218,7 +219,7 @@ impl Tickets {
             ticket: TicketKey(SigningKey::from_bytes(&secret).verifying_key().to_bytes()),
             name: Mark::Successor(origin).continued(
                 &before.name,
-                guest.predecessor(),
+                &guest.replacement(),
                 &guest.account(),
             ),
             expires: guest.expires(),

@@ -19,7 +19,7 @@ use messages::roster::{AdminRequest, Offer};
 use messages::wire::Deny;
 use messages::{
     Capabilities, Credential, List, Mark, MembersFact, Message, Micros, Mono, Name, NodeId,
-    Predecessor, QueryId, Rank, Stamp, Ticket, TicketKey, Title, Wall, catalog_publisher,
+    QueryId, Rank, Replacement, Stamp, Ticket, TicketKey, Title, Wall, catalog_publisher,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -159,12 +159,12 @@ impl Roster {
         } else {
             Mark::Plain
         };
-        let predecessor = Predecessor::new(peer, held.own_ticket()?);
+        let replacement = Replacement::of(peer, held, self.node.is_owner());
         // Only a name that a member chose is not an account.
         let account = Some(self.account_of(held)).filter(|it| *it != held.person());
         let account = account.unwrap_or_else(|| person.clone());
         Some(NewTicket::new(
-            mark.continued(person, Some(predecessor), &account),
+            mark.continued(person, &replacement, &account),
             expires.into_iter().chain(held.expires()).min(),
             self.node.is_owner() && held.rank() >= Rank::Controller,
         ))

@@ -146,7 +146,8 @@ mod tests {
         for is_replacement in [false, true] {
             let mut ben = member(3, "ben", "");
             (ben.basis.own, ben.basis.by_owner) = (Some(new), Some(new));
-            ben.predecessor = is_replacement.then(|| messages::Predecessor::new(ben.node, old));
+            (ben.predecessors)
+                .extend(is_replacement.then(|| messages::Predecessor::new(ben.node, old)));
             all = networks(&[ben], &[]);
             all[0].members.revoked.push((old, messages::Wall(0)));
             let found = lookup(&pins, &all, &Names::default());

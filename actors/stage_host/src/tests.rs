@@ -52,7 +52,7 @@ impl Harness for Rig {
 fn view(is_open: bool, has_anna: bool) -> Input {
     let member = |node| MemberFact {
         account: Default::default(),
-        predecessor: None,
+        predecessors: Vec::new(),
         since: None,
         node,
         person: Name::default(),

@@ -198,7 +198,7 @@ fn made() -> RosterAnswer {
 fn view(own: TicketKey, standing: Standing) -> Input {
     let member = |node| MemberFact {
         account: Default::default(),
-        predecessor: None,
+        predecessors: Vec::new(),
         since: None,
         node,
         person: Name::default(),

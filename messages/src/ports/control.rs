@@ -95,5 +95,7 @@ pub struct TicketRow {
     pub controls: bool,
     /// Whether it admits no new computers, because its week is over.
     pub closed: bool,
+    /// The only computer that may use it, if it is a replacement.
+    pub holder: Option<crate::Holder>,
     pub revoked: bool,
 }

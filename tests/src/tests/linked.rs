@@ -1,6 +1,6 @@
 //! A person's chats on that person's computers, and on nobody else's.
 
-use super::household::{anna, ask, joined, link, power_cut, wait_for_refusal};
+use super::household::{anna, ask, joined, link, power_cut, wait_for_refusal, wait_for_role};
 use super::rules::Client;
 use crate::{Node, json_of, out, refused_with, until};
 use serde_json::{Value, json};
@@ -378,6 +378,50 @@ fn a_link_outlasts_a_replaced_ticket_on_a_computer_that_was_off() {
     assert_eq!(Client::page(&desk).store("/console", 2, SECRET).status, 200);
     until("it lists the chat", || listed(&away).len() == 1);
     assert!(has_link(&desk, &id) && has_link(&away, &desk.id));
+}
+
+#[test]
+fn a_printed_replacement_outlasts_another_removal_and_admits_no_other_computer() {
+    let tower = anna();
+    let mut away = {
+        let bens = link(&tower, "ben");
+        let [away, _laptop] = ["away", "laptop"].map(|it| joined(it, &bens));
+        away
+    };
+    let desk = joined("desk", &link(&tower, "ben"));
+    let start = power_cut(&mut away);
+    let removal = json_of(&tower, &["remove", "ben/laptop"]);
+    let code = removal["codes"][0]["code"].as_str().unwrap();
+    out(&tower, &["remove", "ben/desk"]);
+    refused_with(&desk, &["join", code], "for another computer");
+
+    let away = start();
+    wait_for_refusal(&away);
+    out(&away, &["join", code]);
+    until("it is served", || ask(&away).status == 200);
+}
+
+#[test]
+fn a_link_outlasts_a_successor_and_a_replacement_that_the_other_computer_missed() {
+    let tower = anna();
+    let mut desk = joined("desk", &link(&tower, "anna"));
+    let ben = joined("pc", &link(&tower, "ben"));
+    out(&tower, &["network", "set", "members-invite", "off"]);
+    let laptop = joined("laptop", &link(&ben, "dora"));
+    desk.wait_for_peers(3);
+    link_chats(&desk, &laptop);
+    let start = shut_down(&mut desk);
+    out(&tower, &["network", "set", "members-invite", "on"]);
+    wait_for_role(&tower, "dora/laptop", "controller");
+    out(&tower, &["remove", "ben", "--keep-guests"]);
+
+    let desk = start();
+    until("the desk has heard of the removal", || {
+        let members = out(&desk, &["members"]);
+        !members.contains("ben/pc") && members.contains("dora/laptop")
+    });
+    assert_eq!(Client::page(&desk).store("/console", 2, SECRET).status, 200);
+    until("the laptop lists it", || listed(&laptop).len() == 1);
 }
 
 /// Like `power_cut`, but the node first stores the members that it knows.

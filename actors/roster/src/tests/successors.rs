@@ -238,11 +238,61 @@ fn replacement_ticket_keeps_terms_and_names_predecessor() {
         };
         assert_eq!(terms(&new), terms(&old));
         let predecessor = messages::Predecessor::new(node(GUEST), old.key());
-        assert_eq!(new.grant.grant.predecessor(), Some(predecessor));
+        assert_eq!(*new.grant.grant.replacement().predecessors, [predecessor]);
     }
     let unknown = issue_by(
         &mut owner(),
         admin(invitation(None, Offer::Replacement(node(GUEST)))),
     );
     assert_eq!(join(&unknown, node(GUEST)).rank(), Rank::Member);
+}
+
+/// The ticket that an issuer gives `GUEST` in place of this credential.
+fn replace(issuer: &mut Fixture, held: &Credential) -> Ticket {
+    issuer.admit(GUEST, held.clone());
+    if !issuer.writes().is_empty() {
+        issuer.commit(true);
+    }
+    let request = AdminRequest::Invite {
+        person: held.person(),
+        expires: None,
+        offer: Offer::Replacement(node(GUEST)),
+    };
+    issue_by(issuer, admin(request))
+}
+
+fn continues(new: &Credential, old: &Credential) -> bool {
+    let fact = crate::naming::fact(node(GUEST), new, "".into(), true);
+    fact.replaces(&old.basis())
+}
+
+#[test]
+fn replacement_continues_tickets_that_a_computer_may_have_missed() {
+    let mut household = Household::new();
+    let first = join(&household.dora, node(GUEST));
+    let mut all = vec![first, household.meet(GUEST).unwrap()];
+    for mut issuer in [member(&household.ben), owner(), owner()] {
+        let new = join(&replace(&mut issuer, all.last().unwrap()), node(GUEST));
+        assert!(all.iter().all(|old| continues(&new, old)), "{}", all.len());
+        all.push(new);
+    }
+}
+
+#[test]
+fn owner_does_not_vouch_for_what_a_controller_claims_of_others() {
+    let mut household = Household::new();
+    let removed = join(&invite(&mut household.owner, "dora"), node(GUEST));
+    let by_ben = join(&replace(&mut member(&household.ben), &removed), node(GUEST));
+    let by_owner = join(&replace(&mut owner(), &by_ben), node(GUEST));
+    assert!(continues(&by_owner, &by_ben));
+    assert!(!continues(&by_ben, &removed) && !continues(&by_owner, &removed));
+}
+
+#[test]
+fn replacement_admits_no_other_computer() {
+    let mut issuer = owner();
+    let held = join(&invite(&mut issuer, "carla"), node(GUEST));
+    let new = replace(&mut issuer, &held);
+    issuer.tell(link_up(PEER, 99));
+    assert_eq!(issuer.verdict(PEER, join(&new, node(PEER))), UNFIT);
 }

@@ -158,6 +158,7 @@ fn a_later_ticket_that_is_revoked_ends_a_membership_too() {
     let issued = ticket.grant.grant.issued;
     let row = |ticket, name: &PublicKey, issued| TicketRow {
         closed: false,
+        holder: None,
         ticket,
         name: Label::truncated(&npub(name)),
         issued,

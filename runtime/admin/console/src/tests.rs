@@ -394,6 +394,7 @@ fn tickets_are_asked_for_and_revoked_and_a_node_is_stopped_after_a_question() {
     model.snapshot.wall = Wall(10_000_000_000);
     let ticket = |n: u8, name: &str, revoked| TicketRow {
         closed: false,
+        holder: None,
         ticket: TicketKey([n; 32]),
         name: Label::truncated(name),
         issued: Wall(u64::from(n) * 1_000_000),

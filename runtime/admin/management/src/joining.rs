@@ -28,6 +28,9 @@ pub enum JoinError {
     /// This node issued it, as a controller.
     #[error("This computer created this invitation. Use it on another computer.")]
     Issued,
+    /// It replaces the ticket of another node.
+    #[error("This invitation is for another computer. Use it there, or ask for a new invitation.")]
+    OtherHolder,
 }
 
 /// The membership that a ticket gives this node, or the relay of its community.
@@ -43,6 +46,9 @@ pub fn membership_of(text: &str, me: NodeId, now: Wall) -> Result<Membership, Jo
     }
     if matches!(&ticket.right, Right::Delegated(delegate) if delegate.controller == me) {
         return Err(JoinError::Issued);
+    }
+    if !ticket.grant.grant.replacement().admits(me) {
+        return Err(JoinError::OtherHolder);
     }
     // An owner has signed it, with the key of its network.
     if ticket.issuer == me {

@@ -22,7 +22,7 @@ pub struct Member {
     pub memberships: BTreeSet<u64>,
     /// This node's membership ids in the networks shared with the member.
     pub own_memberships: BTreeSet<u64>,
-    /// `memberships`, and ids that a ticket shares with the one that it claims to replace.
+    /// `memberships`, and ids that a ticket shares with those that it claims to continue.
     /// [`Members::follow`] checks that claim.
     pub lineage: BTreeSet<u64>,
     /// The same for `own_memberships`.
@@ -68,12 +68,12 @@ fn own_number(view: &NetworkView) -> Option<u64> {
 }
 
 fn lineage(view: &NetworkView, member: &MemberFact) -> Vec<u64> {
-    let own = member.basis.own.map(|it| Predecessor::new(member.node, it));
+    let own = member.basis.as_predecessor(member.node);
     let id = |it: Predecessor| {
         let bytes = postcard::to_stdvec(&it).unwrap_or_default();
         Digest::of("mesh-node lineage", &[&view.id.0, &bytes]).short()
     };
-    let ids = own.into_iter().chain(member.predecessor).map(id);
+    let ids = own.chain(member.predecessors.iter().copied()).map(id);
     ids.chain([number(view, member)]).collect()
 }
 
@@ -150,7 +150,7 @@ impl Members {
         self.views.values().filter_map(own_number).collect()
     }
 
-    /// [`Self::own_memberships`], and ids that a ticket shares with the one that it replaces.
+    /// [`Self::own_memberships`], and ids that a ticket shares with those that it continues.
     #[must_use]
     pub fn own_lineage(&self) -> BTreeSet<u64> {
         self.views.values().flat_map(own_lineage).collect()
@@ -207,7 +207,7 @@ mod tests {
     fn view(network: u8, others: Range<usize>) -> NetworkView {
         let member = |number| MemberFact {
             account: Default::default(),
-            predecessor: None,
+            predecessors: Vec::new(),
             since: None,
             node: node(number),
             person: Name::default(),

@@ -62,11 +62,11 @@ fn lets_in(check: Check<'_>, delegate: &Delegate, signed: &SignedGrant) -> bool 
     is_signed(check, &delegate.controller.0, &bytes, &signed.signature)
 }
 
-/// Whether a peer held the ticket that it claims to have joined by.
+/// Whether a peer held the ticket that it claims to have joined by, and was allowed to use it.
 fn was_held_by(check: Check<'_>, peer: NodeId, joined: &Joined) -> bool {
     let grant = &joined.grant.grant;
     let bytes = grant.joining_bytes(peer);
-    is_signed(check, &grant.ticket.0, &bytes, &joined.signature)
+    grant.replacement().admits(peer) && is_signed(check, &grant.ticket.0, &bytes, &joined.signature)
 }
 
 /// Whether the owner of a network made this node a controller of it. Expiry and revocation are

@@ -76,7 +76,11 @@ impl<'a> RemovalPlan<'a> {
                 .any(|it| it.basis.depends_on(key))
         };
         let is_person = matches!(whom, Whom::Person(_));
-        let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || !is_used(row.ticket));
+        let is_open_to_it = |row: &TicketRow| match row.holder {
+            Some(holder) => removed.iter().any(|it| holder == it.node.into()),
+            None => !is_used(row.ticket),
+        };
+        let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || is_open_to_it(row));
         tickets.extend(valid().filter(ends).map(|row| row.ticket));
         // Guests of guests go too, as soon as an owner's computer hears of it.
         let (mut ended, mut affected) = (tickets.clone(), Vec::new());
@@ -128,7 +132,7 @@ mod tests {
     fn member(node: u8, person: &str, rank: Rank, [own, by_owner]: [u8; 2]) -> MemberFact {
         MemberFact {
             account: Default::default(),
-            predecessor: None,
+            predecessors: Vec::new(),
             since: None,
             node: NodeId([node; 32]),
             person: Name::new(person),
@@ -147,6 +151,7 @@ mod tests {
     fn row(ticket: u8, name: &str) -> TicketRow {
         TicketRow {
             closed: false,
+            holder: None,
             ticket: key(ticket),
             name: Label::truncated(name),
             issued: Wall(0),
@@ -174,6 +179,15 @@ mod tests {
             row(14, "carla"),
             row(19, "CARLA"),
             row(18, "ben"),
+            // Replacements that were not used yet: for a computer that is away, and for this one.
+            TicketRow {
+                holder: Some(NodeId([8; 32]).into()),
+                ..row(20, "carla")
+            },
+            TicketRow {
+                holder: Some(all[2].node.into()),
+                ..row(21, "carla")
+            },
         ];
         let plan = |me: usize, issued: &[TicketRow], whom| {
             let mut others = all.to_vec();
@@ -189,9 +203,14 @@ mod tests {
             ])
         };
         let person = |name| Whom::Person(Name::new(name));
-        let all_hers = [vec![12, 14, 16, 19], vec![2, 3, 4, 6], vec![], vec![]];
+        let all_hers = [
+            vec![12, 14, 16, 19, 20, 21],
+            vec![2, 3, 4, 6],
+            vec![],
+            vec![],
+        ];
         assert_eq!(plan(0, &annas, person("carla")), Ok(all_hers));
-        let one = [vec![12, 19], vec![2], vec![3], vec![6]];
+        let one = [vec![12, 19, 21], vec![2], vec![3], vec![6]];
         assert_eq!(plan(0, &annas, Whom::Computer(all[2].node)), Ok(one));
         let with_guest = [vec![11, 18], vec![1], vec![], vec![5, 7]];
         assert_eq!(plan(0, &annas, person("ben")), Ok(with_guest));
