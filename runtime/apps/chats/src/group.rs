@@ -69,6 +69,7 @@ pub(crate) enum Ended {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Seen {
     person: String,
+    /// Empty until the two have met under this link.
     memberships: BTreeSet<u64>,
     own_memberships: BTreeSet<u64>,
     is_absent: bool,
@@ -232,6 +233,8 @@ impl Group {
 
     /// Ends a computer's link for all.
     fn remove(&mut self, node: NodeId) -> &mut Standing {
+        // It would end the next link too.
+        self.seen.remove(&node);
         let standing = self.shared.standings.entry(node).or_default();
         standing.count = standing.count.saturating_add(REMOVAL_STEP);
         standing.is_removed = true;
@@ -301,9 +304,12 @@ impl Group {
                 }
                 continue;
             };
+            // A link that was made elsewhere may be newer than the ticket that is known here.
+            let has_met = (self.seen.get(&node)).is_some_and(|it| !it.memberships.is_empty());
+            let is_current = has_met || member.is_connected;
             let now = Seen {
                 person: member.person,
-                memberships: member.lineage,
+                memberships: BTreeSet::from_iter(member.lineage.into_iter().filter(|_| is_current)),
                 own_memberships: member.own_lineage,
                 is_absent: false,
             };
@@ -315,7 +321,7 @@ impl Group {
             let was_invited_again = |before: &Seen| {
                 before.is_absent && before.own_memberships.is_disjoint(&now.own_memberships)
             };
-            if self.seen.get(&node).is_some_and(is_new) {
+            if has_met && self.seen.get(&node).is_some_and(is_new) {
                 // A computer that was off has seen no gap, and has to be told.
                 self.remove(node);
             } else if self.seen.get(&node).is_some_and(was_invited_again) {

@@ -18,6 +18,8 @@ pub struct Member {
     pub is_isolated: bool,
     /// Whether this node was restored from a backup whose access its user has yet to confirm.
     pub is_suspended: bool,
+    /// Whether it is connected in any shared network. Otherwise its tickets may be outdated.
+    pub is_connected: bool,
     /// An id for each of the member's memberships. A new ticket yields a new id.
     pub memberships: BTreeSet<u64>,
     /// This node's membership ids in the networks shared with the member.
@@ -128,6 +130,7 @@ impl Members {
                 computer: fact.computer.to_string(),
                 is_isolated: true,
                 is_suspended: true,
+                is_connected: false,
                 memberships: BTreeSet::new(),
                 own_memberships: BTreeSet::new(),
                 lineage: BTreeSet::new(),
@@ -135,6 +138,7 @@ impl Members {
             });
             let is_suspended = view.sharing.suspended != messages::Suspended::Nothing;
             member.is_suspended &= is_suspended;
+            member.is_connected |= fact.is_here;
             member.is_isolated &= !view.sharing.gossips || is_suspended;
             member.memberships.insert(number(view, fact));
             member.own_memberships.extend(own_number(view));

@@ -144,6 +144,32 @@ fn offline_computer_learns_of_removal_and_reinvite() {
 }
 
 #[test]
+fn new_link_holds_on_a_computer_that_hears_of_it_before_the_removal() {
+    for seed in 0..12 {
+        let mut builder = Mesh::seed(seed).nodes(3);
+        builder.steward = true;
+        let mut home = Home::of(builder, 3);
+        home.mesh.run_for(secs(30));
+        home.mesh.kill(1);
+        home.mesh.remove(2, &[]);
+        home.heal();
+        home.mesh.kill(2);
+        home.mesh.forget(2);
+        home.mesh.start(2);
+        home.heal();
+        home.link(0, 2);
+        home.mesh.cut(&[1], &[2]);
+        home.mesh.start(1);
+        home.mesh.run_for(secs(seed % 3 * 10));
+        home.heal();
+        let both = [(0, Reach::Online), (2, Reach::Online)];
+        let mut linked = home.computers(1);
+        linked.sort_by_key(|it| it.0);
+        assert_eq!(linked, both, "seed {seed}");
+    }
+}
+
+#[test]
 fn can_unlink_computer_after_removal_from_network() {
     let mut builder = Mesh::seed(18).nodes(3);
     builder.steward = true;
