@@ -5,7 +5,7 @@
 //! owner signs a name that a member chose. Empty fields at the end are left out.
 
 use crate::limits::GRANT_NAME_BYTES_MAX;
-use crate::{Credential, Grant, Label, Name, Replacement, TicketKey, Wall, base32};
+use crate::{Credential, Digest, Grant, Label, Name, Replacement, TicketKey, Wall, base32};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const SEPARATOR: char = '\u{1f}';
@@ -160,6 +160,30 @@ impl Mark {
                 None
             }
         }
+    }
+}
+
+/// A revocation of such a key stands for all earlier invitations of a person.
+impl TicketKey {
+    const PERSON: &[u8] = b"a person";
+
+    /// A key that stands for a person. `random` sets it apart from that of an earlier removal.
+    #[must_use]
+    pub fn of_person(person: &Name, random: [u8; 32]) -> Self {
+        let digest = Digest::of("mesh-node person v1", &[person.folded().as_bytes()]).0;
+        let bytes = [Self::PERSON, &digest[..12], &random].concat();
+        Self(std::array::from_fn(|at| bytes[at]))
+    }
+
+    #[must_use]
+    pub fn is_of_a_person(&self) -> bool {
+        self.0.starts_with(Self::PERSON)
+    }
+
+    /// Whether it stands for this person.
+    #[must_use]
+    pub fn is_of(&self, person: &Name) -> bool {
+        self.0[..20] == Self::of_person(person, [0; 32]).0[..20]
     }
 }
 

@@ -36,9 +36,16 @@ impl Predecessor {
 impl Basis {
     /// The ways in which a later ticket can name this membership of a node.
     pub fn as_predecessor(&self, node: NodeId) -> impl Iterator<Item = Predecessor> {
-        let own = self.own.map(|it| Predecessor::new(node, it));
-        let claimed = own.zip(self.host()).map(|(it, host)| it.claimed_by(&host));
-        own.into_iter().chain(claimed)
+        let host = self.host();
+        let both = move |it: Predecessor| [Some(it), host.map(|host| it.claimed_by(&host))];
+        self.own_predecessors(node).flat_map(both).flatten()
+    }
+
+    /// Its ticket, and the one that a successor stands for.
+    fn own_predecessors(&self, node: NodeId) -> impl Iterator<Item = Predecessor> + use<> {
+        let before = self.invitation().filter(|it| Some(*it) != self.own);
+        let tickets = self.own.into_iter().chain(before);
+        tickets.map(move |it| Predecessor::new(node, it))
     }
 
     /// The controller who invited the member, unless an owner did.
@@ -73,15 +80,12 @@ impl Replacement {
     #[must_use]
     pub fn of(node: NodeId, held: &Credential, is_by_owner: bool) -> Self {
         let basis = held.basis();
-        let before = basis.invitation().filter(|it| Some(*it) != basis.own);
-        let own = basis.own.into_iter().chain(before);
-        let own = own.map(|it| Predecessor::new(node, it));
         let host = basis.host().filter(|_| is_by_owner);
         let earlier = held.replacement().predecessors.to_vec().into_iter();
         let earlier = earlier.map(|it| host.map_or(it, |host| it.claimed_by(&host)));
         Self {
             holder: Some(node.into()),
-            predecessors: List::truncated(own.chain(earlier)),
+            predecessors: List::truncated(basis.own_predecessors(node).chain(earlier)),
         }
     }
 

@@ -208,6 +208,8 @@ pub enum AdminRequest {
         expires: Option<Wall>,
         /// The role to grant.
         offer: Offer,
+        /// The member whose ticket a promotion continues.
+        holder: Option<NodeId>,
     },
     /// Replace a connected member's credential with one derived from a ticket.
     Renew {

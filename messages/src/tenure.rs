@@ -46,10 +46,6 @@ impl Tenure {
     #[must_use]
     pub fn follow(&self, member: &MemberFact, fact: &MembersFact) -> Option<Self> {
         let mut next = Self::of(member);
-        // An owner cannot be removed, and could sign any predecessor.
-        if member.rank.is_owner() {
-            return Some(next);
-        }
         next.earlier.clone_from(&self.earlier);
         if member.basis != self.basis && !member.replaces(&self.basis) {
             let is_in_time = |since: &Wall| self.expires.is_none_or(|end| *since < end);
@@ -201,6 +197,14 @@ mod tests {
         let mut renewed = member(2, 101);
         renewed.predecessors = vec![Predecessor::new(renewed.node, TicketKey([1; 32]))];
         assert!(first.follow(&renewed, &aware).is_some());
+    }
+
+    #[test]
+    fn becoming_an_owner_revives_no_role() {
+        let (mut again, mut fact) = (member(2, 200), MembersFact::default());
+        again.rank = Rank::CoOwner;
+        fact.revoked.push((TicketKey([1; 32]), Wall(100)));
+        assert_eq!(Tenure::of(&member(1, 0)).follow(&again, &fact), None);
     }
 
     #[test]

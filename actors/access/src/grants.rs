@@ -66,12 +66,11 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
         };
         let now = (*network, member.person.clone(), member.basis);
         let earlier = || held.iter().filter(|(of, ..)| of == network);
+        let replaces = |it: &Membership| it.1 == member.person && member.replaces(&it.2);
         let mut is_kept = false;
         if earlier().all(|it| fact.revoked_at(&it.2).is_none()) {
-            // A different ticket counts as a renewal only once the old one is revoked.
-            let is_successor =
-                |it: &Membership| member.basis.origin.is_some() && member.replaces(&it.2);
-            is_kept = earlier().any(|it| it.2 == member.basis || is_successor(it));
+            // A ticket that does not name the old one counts only once that is revoked.
+            is_kept = earlier().any(|it| it.2 == member.basis || replaces(it));
         } else if member.is_here {
             let was_seen_before = |it: &Membership| {
                 let end = fact.revoked_at(&it.2).filter(|_| it.1 == member.person);
@@ -80,7 +79,6 @@ fn review(node: NodeId, held: &mut Vec<Membership>, reports: &Reports) -> State 
                     .zip(end)
                     .is_some_and(|(since, end)| since < end)
             };
-            let replaces = |it: &Membership| it.1 == member.person && member.replaces(&it.2);
             let holds = |it: &Membership| it.2 == member.basis && fact.revoked_at(&it.2).is_none();
             is_kept = earlier().any(|it| replaces(it) || was_seen_before(it) || holds(it));
             held.retain(|(of, ..)| of != network);

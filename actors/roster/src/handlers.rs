@@ -425,6 +425,7 @@ impl Roster {
             self.gate.note_ended(&self.node, member);
         }
         self.drop_members(ended, step);
+        self.revoke_person(ticket, messages::Wall(record.record.stamp.0), step);
     }
 
     fn drop_members(&mut self, peers: Vec<NodeId>, step: &mut Step<'_>) {

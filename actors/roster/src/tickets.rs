@@ -13,7 +13,7 @@ use messages::limits::GRANT_NAME_BYTES_MAX;
 use messages::ports::control::TicketRow;
 use messages::roster::Seed;
 use messages::{
-    Credential, Delegate, Digest, Grant, Label, List, Mark, Micros, NodeId, Origin, Right,
+    Credential, Delegate, Digest, Grant, Label, List, Mark, Micros, Name, NodeId, Origin, Right,
     SignedGrant, Ticket, TicketKey, Wall, key_under, plain_name,
 };
 use serde::{Deserialize, Serialize};
@@ -253,6 +253,18 @@ impl Tickets {
             revoked.ends(&origin).then_some(ticket)
         };
         self.successors().filter_map(other).collect()
+    }
+
+    /// The tickets that were made before `at` for the person whom `key` stands for.
+    pub(crate) fn of_person(&self, node: &Identity, key: TicketKey, at: Wall) -> Vec<TicketKey> {
+        let is_theirs = |it: &Issued| {
+            let is_owner = Mark::of(&it.name) == Mark::CoOwner;
+            it.made <= at && !is_owner && key.is_of(&Name::new(plain_name(&it.name)))
+        };
+        let theirs = self.0.iter().filter(|(_, it)| is_theirs(it));
+        theirs
+            .map(|(ticket, it)| key_of(node, *ticket, it))
+            .collect()
     }
 
     pub(crate) fn invariants(&self) {

@@ -75,8 +75,10 @@ impl Roster {
                 person,
                 expires,
                 offer,
+                holder,
             } => {
-                self.issue(query, self.terms(&person, expires, offer, step.wall)?, step)?;
+                let terms = self.terms(&person, expires, (offer, holder), step.wall)?;
+                self.issue(query, terms, step)?;
             }
             AdminRequest::TicketList => {
                 let rows = self
@@ -126,7 +128,7 @@ impl Roster {
         &self,
         person: &Name,
         expires: Option<Wall>,
-        offer: Offer,
+        (offer, holder): (Offer, Option<NodeId>),
         now: Wall,
     ) -> Result<NewTicket, Refusal> {
         let (mark, controls) = match offer {
@@ -148,7 +150,15 @@ impl Roster {
                 None => (Mark::Plain, false),
             },
         };
-        Ok(NewTicket::new(mark.name(person), expires, controls))
+        let held = holder.and_then(|it| Some((it, self.members.credential(it)?)));
+        let name = match held {
+            Some((peer, held)) => {
+                let replacement = Replacement::of(peer, held, self.node.is_owner());
+                mark.continued(person, &replacement, person)
+            }
+            None => mark.name(person),
+        };
+        Ok(NewTicket::new(name, expires, controls))
     }
 
     /// A ticket with no more rights and no later expiry than the member's current one.
@@ -243,6 +253,24 @@ impl Roster {
         if self.node.is_owner() && !self.durable.is_loading() {
             for peer in self.neighbours.sessions().active_peers() {
                 self.promote(peer, step);
+            }
+        }
+    }
+
+    /// If a new revocation stands for a removed person, revokes this node's earlier tickets for
+    /// that person. The owner who removed them cannot know those that are unused.
+    pub(crate) fn revoke_person(&mut self, key: TicketKey, at: Wall, step: &mut Step<'_>) {
+        if self.durable.is_loading() || !key.is_of_a_person() {
+            return;
+        }
+        for ticket in self.gate.tickets().of_person(&self.node, key, at) {
+            let value = (self.gate.tickets()).revocation_value(&self.node, ticket, false);
+            let record = value.and_then(|it| self.node.revocation(step.wall, ticket, it));
+            let revoked = self.gate.revoked();
+            if let Some(record) =
+                record.filter(|it| !revoked.contains(&ticket) && revoked.has_room_for(it))
+            {
+                self.revoke(ticket, &record, None, step);
             }
         }
     }

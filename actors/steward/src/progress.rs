@@ -344,6 +344,7 @@ impl Progress {
             (Phase::Inviting, Some(renewal), _) => AdminRequest::Invite {
                 person: renewal.person.clone(),
                 expires: renewal.expires,
+                holder: Some(renewal.node),
                 offer: match renewal.offer {
                     // Stored rows may have this for a removal.
                     Offer::Usual => Offer::Replacement(renewal.node),

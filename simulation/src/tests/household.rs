@@ -87,6 +87,7 @@ fn command(mesh: &mut Mesh, node: usize, request: AdminRequest) -> Answer {
 
 fn invite(mesh: &mut Mesh, node: usize, person: &str, offer: Offer) -> Option<Ticket> {
     let request = AdminRequest::Invite {
+        holder: None,
         person: person.into(),
         expires: None,
         offer,

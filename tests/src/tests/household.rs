@@ -602,3 +602,59 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
     assert_eq!(code(&stopped, &["remove", "ben"]), "not_running");
     assert_eq!(code(&running.home, &["remove", "ben"]), "member_not_found");
 }
+
+#[test]
+fn a_computer_that_is_away_with_a_command_is_not_mistaken_and_goes_with_its_person() {
+    let anna = anna();
+    let carla = joined("pc", &link(&anna, "carla"));
+    out(&anna, &["co-owner", "carla", "--yes"]);
+    let bens = link(&anna, "ben");
+    let [mut mac, _macbook, _phone] = ["mac", "macbook", "phone"].map(|it| joined(it, &bens));
+    let start = power_cut(&mut mac);
+    let removal = json_of(&anna, &["remove", "ben/phone"]);
+    refused_with(
+        &anna,
+        &["remove", "ben/mac"],
+        "has not run its printed command",
+    );
+
+    until("Carla has heard of it", || {
+        let members = out(&carla, &["members"]);
+        members.contains("ben/macbook") && !members.contains("ben/phone")
+    });
+    out(&carla, &["remove", "ben"]);
+    until("Anna has revoked the command", || {
+        let list = json_of(&anna, &["ticket", "list"]);
+        let mut all = list["tickets"].as_array().unwrap().iter();
+        all.all(|it| it["name"] != "ben" || it["revoked"] == true)
+    });
+    let mac = start();
+    let code = removal["codes"][0]["code"].as_str().unwrap();
+    assert!(!crate::run(&mac, &["join", code]).status.success());
+    is_served(&joined("new", &link(&anna, "ben")));
+}
+
+#[test]
+fn a_new_co_owner_keeps_its_grant_even_on_a_computer_that_missed_a_replacement() {
+    let anna = anna();
+    let mut lab = joined("lab", &link(&anna, "anna"));
+    let bens = link(&anna, "ben");
+    let [desk, _phone] = ["desk", "phone"].map(|it| joined(it, &bens));
+    lab.wait_for_peers(3);
+    let may_look = |at: &Node| {
+        crate::run(&desk, &["console", "--once", "--node", &at.id])
+            .status
+            .success()
+    };
+    for node in [&anna, &lab] {
+        out(node, &["admin", "grant", &desk.id]);
+        until("it may look", || may_look(node));
+    }
+    let start = power_cut(&mut lab);
+    out(&anna, &["remove", "ben/phone"]);
+    out(&anna, &["co-owner", "ben/desk", "--yes"]);
+    let lab = start();
+    wait_for_role(&lab, "ben/desk", "co-owner");
+    wait_for_role(&anna, "ben/desk", "co-owner");
+    until("it may still look", || may_look(&anna) && may_look(&lab));
+}

@@ -96,6 +96,7 @@ fn plain_tickets_and_links_with_an_expiry_do_not_close() {
     let until = Some(owner.on.now.wall + Micros(30 * DAY.0));
     let (person, expires, offer) = ("ben".into(), until, Offer::Usual);
     let request = AdminRequest::Invite {
+        holder: None,
         person,
         expires,
         offer,
@@ -226,6 +227,7 @@ fn signature_of_a_removed_co_owner_still_counts() {
     let mut key = issue_by(
         &mut owner,
         admin(AdminRequest::Invite {
+            holder: None,
             person,
             expires,
             offer,

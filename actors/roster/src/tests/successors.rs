@@ -18,6 +18,7 @@ pub(super) fn renewed(from: u8, credential: Credential) -> Input {
 
 pub(super) fn invite(bench: &mut Fixture, person: &str) -> Ticket {
     let request = AdminRequest::Invite {
+        holder: None,
         person: person.into(),
         expires: None,
         offer: Offer::Usual,
@@ -209,6 +210,7 @@ fn replacement_ticket_keeps_terms_and_names_predecessor() {
         Some(messages::Wall(u64::MAX / 2)),
     );
     let invitation = |expires, offer| AdminRequest::Invite {
+        holder: None,
         person: person.clone(),
         expires,
         offer,
@@ -254,6 +256,7 @@ fn replace(issuer: &mut Fixture, held: &Credential) -> Ticket {
         issuer.commit(true);
     }
     let request = AdminRequest::Invite {
+        holder: None,
         person: held.person(),
         expires: None,
         offer: Offer::Replacement(node(GUEST)),
@@ -276,6 +279,17 @@ fn replacement_continues_tickets_that_a_computer_may_have_missed() {
         assert!(all.iter().all(|old| continues(&new, old)), "{}", all.len());
         all.push(new);
     }
+}
+
+#[test]
+fn successor_is_known_by_its_guest_ticket_too() {
+    let mut household = Household::new();
+    let [guest, successor] = [
+        join(&household.dora, node(GUEST)),
+        household.meet(GUEST).unwrap(),
+    ];
+    let ids = |it: &Credential| Vec::from_iter(it.basis().as_predecessor(node(GUEST)));
+    assert!(ids(&guest).iter().all(|it| ids(&successor).contains(it)));
 }
 
 #[test]

@@ -193,7 +193,8 @@ fn computers(linked: &Outcome<Linked>) -> Output {
         fault,
     } = &linked.value;
     if computers.is_empty() {
-        let none = "No other computer has your chats. `mesh-node conversations link` links one.";
+        let none = "No other computer is linked and in your networks. `mesh-node conversations \
+                    link` links one.";
         return Output::of(linked, [none]);
     }
     let mut lines = vec!["Your chats are shared with:".to_owned()];

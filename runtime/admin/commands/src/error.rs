@@ -132,6 +132,14 @@ pub enum Error {
     #[error("Several invitations match. Use the key of one, as shown by `mesh-node ticket list`.")]
     AmbiguousTicket,
 
+    #[error(
+        "A computer of {person} has not run its printed command yet, so it is not listed. To \
+         remove that one, run `mesh-node ticket revoke {ticket}`. For another, enter its full name."
+    )]
+    Away {
+        person: String,
+        ticket: messages::TicketKey,
+    },
     #[error("{name} cannot be removed: {why}")]
     MayNotRemove { name: String, why: Obstacle },
     #[error(
@@ -304,6 +312,7 @@ impl Error {
                 ..
             }
             | Self::AmbiguousTicket
+            | Self::Away { .. }
             | Self::SharedName(_)
             | Self::AmbiguousLender { .. }
             | Self::AmbiguousGuest { .. }

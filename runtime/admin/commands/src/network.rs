@@ -129,6 +129,7 @@ impl Client {
         offer: Offer,
     ) -> Result<Ticket, Error> {
         let request = AdminRequest::Invite {
+            holder: None,
             person,
             expires,
             offer,

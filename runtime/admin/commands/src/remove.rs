@@ -8,9 +8,10 @@ use crate::inputs::Remove;
 use crate::names::composed;
 use crate::network::Network;
 use crate::outcome::Outcome;
+use messages::ports::control::TicketRow;
 use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
-use messages::{MemberFact, Name, NodeId, Rank};
+use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
 pub use plan::Obstacle;
 use plan::{RemovalPlan, Whom};
 use schemars::JsonSchema;
@@ -93,7 +94,9 @@ impl Client {
         let persons = network.others().iter().map(|it| it.person.clone());
         let invited = issued.iter().filter(|it| !it.revoked);
         let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
-        let whom = whom(&network, &asked.name, persons.collect())?;
+        let whom = whom(&network, &asked.name, persons.collect());
+        check_away(&network, &issued, &asked.name, whom.as_ref().ok())?;
+        let whom = whom?;
         let plan = RemovalPlan::new(&network.me, network.others(), &issued, &whom);
         let name = asked.name.clone();
         let plan = plan.map_err(|why| Error::MayNotRemove { name, why })?;
@@ -106,7 +109,9 @@ impl Client {
         let staying = [plan.siblings, staying].concat();
         let renewal = |it: &&MemberFact| Renewal::of(it, Offer::Replacement(it.node));
         let renewals = Vec::from_iter(staying.iter().map(renewal));
-        let report = self.change_members(network.id, &renewals, &Vec::from_iter(plan.tickets))?;
+        let mut tickets = Vec::from_iter(plan.tickets);
+        tickets.extend(key_of_person(&network, &whom)?);
+        let report = self.change_members(network.id, &renewals, &tickets)?;
         let name = |member: &&MemberFact| network.names.node(member.node);
         let mut removal = Removal {
             network: network.name(),
@@ -149,6 +154,53 @@ fn whom(network: &Network, text: &str, persons: Vec<Name>) -> Result<Whom, Error
         }
         Some(_) | None => Ok(Whom::Computer(network.computer(text)?.node)),
     }
+}
+
+/// A computer that has yet to use its replacement is not listed, so its name must not be taken for
+/// the start of another's.
+fn check_away(
+    network: &Network,
+    issued: &[TicketRow],
+    text: &str,
+    whom: Option<&Whom>,
+) -> Result<(), Error> {
+    let lower = composed(text.trim()).to_lowercase();
+    let is_whole = |it: &MemberFact| {
+        let names = [network.names.node(it.node), it.computer.to_string()];
+        names.iter().any(|name| name.to_lowercase() == lower)
+            || it.node.to_string().starts_with(&lower)
+    };
+    let is_certain = whom.is_some_and(|whom| match whom {
+        Whom::Person(_) => true,
+        Whom::Computer(node) => {
+            (network.others().iter()).any(|it| it.node == *node && is_whole(it))
+        }
+    });
+    let may_be_meant = |row: &&TicketRow| {
+        let is_listed = |holder| network.others().iter().any(|it| holder == it.node.into());
+        let is_theirs =
+            (lower.split_once('/')).is_none_or(|it| *Name::new(&row.name).folded() == *it.0);
+        !row.revoked && row.holder.is_some_and(|it| !is_listed(it)) && is_theirs
+    };
+    match issued.iter().find(may_be_meant).filter(|_| !is_certain) {
+        Some(row) => Err(Error::Away {
+            person: row.name.to_string(),
+            ticket: row.ticket,
+        }),
+        None => Ok(()),
+    }
+}
+
+/// What an owner revokes so that the others who may invite revoke their tickets for a person.
+fn key_of_person(network: &Network, whom: &Whom) -> Result<Option<TicketKey>, Error> {
+    let Whom::Person(person) = whom else {
+        return Ok(None);
+    };
+    let stays_and_invites =
+        |it: &MemberFact| it.rank >= Rank::Controller && it.person.folded() != *person;
+    let is_needed = network.me.rank.is_owner() && network.others().iter().any(stays_and_invites);
+    let random = driver_store::random_bytes().map_err(|error| Error::System(error.to_string()))?;
+    Ok(is_needed.then(|| TicketKey::of_person(person, random)))
 }
 
 fn means(network: &Network, text: &str, guest: &MemberFact) -> bool {

@@ -270,7 +270,10 @@ pub enum Error {
     Offline,
     #[error("That computer is not linked to this one.")]
     NotLinked,
-    #[error("No other computer is linked to this one. `mesh-node conversations link` links one.")]
+    #[error(
+        "No other computer is linked and in your networks. `mesh-node conversations link` links \
+         one."
+    )]
     NoLinks,
     #[error(
         "Chats do not travel between the two computers, because auto-gossip is off on one of them."
