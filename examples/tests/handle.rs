@@ -2,7 +2,6 @@
 
 use crate::Folder;
 use node::actor::{Actor, Context, Error, Name, Outcome, Registration, Sender};
-use node::control::{Request, Response};
 use node::{Builder, Chat, Delta, Event, Events, Handle, Node};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -203,16 +202,9 @@ async fn the_console_shows_restarts_and_records_an_actor_and_its_recording_repla
         Ok(4)
     );
     let commands = node.node().commands();
-    let (new, released) = tokio::task::spawn_blocking(move || {
-        let Ok(Response::Status(_, released)) = commands.ask(&Request::Status) else {
-            panic!("no status")
-        };
-        (commands.snapshot().unwrap().snapshot, *released)
-    })
-    .await
-    .unwrap();
-    let shown = [new, released].map(|it| it.children.iter().any(|(who, _)| *who == tally_at));
-    assert_eq!(shown, [true, false]);
+    let status = tokio::task::spawn_blocking(move || commands.snapshot().unwrap());
+    let children = status.await.unwrap().snapshot.children;
+    assert!(children.iter().any(|(who, _)| *who == tally_at));
     let file = directory.recorder().file(tally_at).unwrap();
     assert!(
         simulation::Rewound::open(&file)

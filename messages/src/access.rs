@@ -58,7 +58,7 @@ impl Right {
 /// The memberships that a grant is tied to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Binding {
-    /// The grant was written by an earlier release, or by hand.
+    /// The grant was written by hand, or before grants were tied to memberships.
     Unknown,
     /// Tied to these memberships. If empty, the grant waits for the computer's first one.
     Memberships(Vec<Membership>),

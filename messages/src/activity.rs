@@ -2,8 +2,8 @@
 
 use crate::bounded::{Label, List};
 use crate::limits::{LOG_LINE_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX};
-use crate::request_proxy::{Failure, GaveUp};
-use crate::router::{Because, Loss, NoRoute, OTHERS_MAX, Other, Why, WhyNot};
+use crate::request_proxy::Failure;
+use crate::router::{Because, Loss, NoRoute, OTHERS_MAX, Other, Why};
 use crate::shared_prefill::NoHelper;
 use crate::{Address, DeviceId, EndReason, Micros, NodeId, Refusal, RequestId, Wall};
 use serde::{Deserialize, Serialize};
@@ -79,6 +79,8 @@ pub enum Step {
         attempt: u32,
         provider: NodeId,
         why: Why,
+        /// How long the whole answer is expected to take. Zero if no speed is measured.
+        time: Micros,
         /// Providers that were not chosen.
         others: List<Other, OTHERS_MAX>,
     },
@@ -121,24 +123,14 @@ pub enum Step {
     Refused { why: Refusal },
     /// The request was cancelled because its output is not needed.
     Abandoned,
-    /// Like [`Self::Routed`], with a time estimate from measured provider speeds.
-    RoutedWithTime {
-        attempt: u32,
-        provider: NodeId,
-        why: Why,
-        /// How long the whole answer is expected to take.
-        time: Micros,
-        /// Providers that were not chosen.
-        others: List<Other, OTHERS_MAX>,
-    },
-    /// Some request fields were ignored. Consoles before version 0.5 cannot decode this step.
+    /// Some request fields were ignored.
     Ignored {
         /// The field names.
         names: Label<REASON_BYTES_MAX>,
     },
-    /// The key's name and the client's own request id. Released consoles cannot decode it.
+    /// The key's name and the client's own request id.
     Client(Label<REASON_BYTES_MAX>),
-    /// A helper prefills some of the layers. Released consoles cannot decode it, or the next one.
+    /// A helper prefills some of the layers.
     Helped {
         helper: NodeId,
         /// Its share of the layers.
@@ -149,19 +141,6 @@ pub enum Step {
     },
     /// The provider prefills a long prompt alone.
     NotHelped(NoHelper),
-}
-
-impl Activity {
-    /// Downgrades for consoles of release `d298d8a`, which cannot decode a response that contains
-    /// an unknown reason.
-    #[must_use]
-    pub fn in_first_words(&self) -> Self {
-        let mut activity = self.clone();
-        for step in &mut activity.steps.events {
-            step.step.use_first_words();
-        }
-        activity
-    }
 }
 
 /// One line of the node's log.
@@ -193,7 +172,7 @@ impl Step {
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Received { .. } => "received",
-            Self::Routed { .. } | Self::RoutedWithTime { .. } => "routed",
+            Self::Routed { .. } => "routed",
             Self::NotRouted { .. } => "not routed",
             Self::Sent { tokens: 0, .. } => "sent",
             Self::Sent { .. } => "resumed",
@@ -214,85 +193,10 @@ impl Step {
         }
     }
 
-    /// Maps sleep-related reasons to equivalents for consoles that predate the waker.
-    pub fn forget_sleep(&mut self) {
-        if let Self::NotRouted {
-            why: why @ NoRoute::Asleep(_),
-            ..
-        } = self
-        {
-            *why = NoRoute::NoneLeft;
-        } else if let Self::Failed {
-            why: why @ Failure::NotWoken(_),
-        } = self
-        {
-            *why = Failure::DeadlineExceeded;
-        }
-    }
-
-    /// Maps reasons added after release `d298d8a` to older ones, and drops providers whose reason
-    /// has no equivalent.
-    fn use_first_words(&mut self) {
-        self.forget_sleep();
-        if let Self::RoutedWithTime {
-            attempt,
-            provider,
-            why,
-            others,
-            ..
-        } = self
-        {
-            *self = Self::Routed {
-                attempt: *attempt,
-                provider: *provider,
-                why: *why,
-                others: others.clone(),
-            };
-        }
-        match self {
-            Self::Routed { why, others, .. } => {
-                if let Because::HasRead | Because::Fast(_) | Because::FewestOwn(_) = why.because {
-                    why.because = Because::NoFailure;
-                }
-                *others = known_at_first(others);
-            }
-            Self::NotRouted { why, others, .. } => {
-                if *why == NoRoute::Removed {
-                    *why = NoRoute::UnknownModel;
-                } else if *why == NoRoute::Unwanted {
-                    *why = NoRoute::NoneLeft;
-                }
-                *others = known_at_first(others);
-            }
-            Self::Lost { why, .. } if *why == Loss::Queued => *why = Loss::Busy(0),
-            Self::Failed {
-                why: Failure::ProvidersLost { why, .. },
-            } if *why == GaveUp::Removed => *why = GaveUp::NoneLeft,
-            Self::Failed {
-                why: why @ Failure::Limited(_),
-            } => *why = Failure::Busy { retry_after_ms: 0 },
-            Self::Received { .. }
-            | Self::Sent { .. }
-            | Self::Computed { .. }
-            | Self::Lost { .. }
-            | Self::FirstText
-            | Self::Finished { .. }
-            | Self::Failed { .. }
-            | Self::Refused { .. }
-            | Self::RoutedWithTime { .. }
-            | Self::Ignored { .. }
-            | Self::Client(_)
-            | Self::Helped { .. }
-            | Self::NotHelped(_)
-            | Self::Abandoned => {}
-        }
-    }
-
     #[must_use]
     pub const fn node(&self) -> Option<NodeId> {
         match self {
             Self::Routed { provider, .. }
-            | Self::RoutedWithTime { provider, .. }
             | Self::Sent { provider, .. }
             | Self::Lost { provider, .. } => Some(*provider),
             Self::Helped { helper, .. } => Some(*helper),
@@ -313,10 +217,7 @@ impl Step {
     /// The providers that the router did not choose.
     #[must_use]
     pub fn others(&self) -> &[Other] {
-        if let Self::Routed { others, .. }
-        | Self::RoutedWithTime { others, .. }
-        | Self::NotRouted { others, .. } = self
-        {
+        if let Self::Routed { others, .. } | Self::NotRouted { others, .. } = self {
             return others;
         }
         &[]
@@ -332,7 +233,6 @@ impl Step {
             | Self::Abandoned => true,
             Self::Received { .. }
             | Self::Routed { .. }
-            | Self::RoutedWithTime { .. }
             | Self::NotRouted { .. }
             | Self::Sent { .. }
             | Self::Computed { .. }
@@ -352,11 +252,10 @@ impl fmt::Display for Step {
         match self {
             Self::Received { model } => f.write_str(model),
             Self::Ignored { names } | Self::Client(names) => f.write_str(names),
-            Self::Routed { why, .. } => write!(f, "{why}"),
-            Self::RoutedWithTime { why, time, .. } => {
+            Self::Routed { why, time, .. } => {
                 write!(f, "{why}")?;
-                if let Because::Fast(_) = why.because {
-                    // This reason already includes the time.
+                // `Fast` already includes the time.
+                if *time == Micros(0) || matches!(why.because, Because::Fast(_)) {
                     return Ok(());
                 }
                 write!(f, "; an answer in about {} ms", time.0 / 1_000)
@@ -403,37 +302,11 @@ impl fmt::Display for Step {
     }
 }
 
-/// Keeps only the providers whose rejection reason release `d298d8a` can decode.
-fn known_at_first(others: &List<Other, OTHERS_MAX>) -> List<Other, OTHERS_MAX> {
-    let is_known = |other: &&Other| {
-        !matches!(
-            other.why,
-            WhyNot::Unwanted | WhyNot::Unread | WhyNot::Slower | WhyNot::MoreOwn | WhyNot::TextOnly
-        )
-    };
-    List::truncated(others.iter().filter(is_known).copied())
-}
-
 #[cfg(test)]
 mod tests {
     use super::Step;
-    use crate::request_proxy::{Failure, GaveUp};
-    use crate::router::{Because, Loss, NoRoute, Other, Why, WhyNot};
+    use crate::router::{Because, Why};
     use crate::{List, Micros, NodeId};
-    use serde::Serialize;
-    use serde::de::DeserializeOwned;
-
-    /// One value of each variant, in discriminant order.
-    fn each<T: DeserializeOwned>() -> Vec<T> {
-        let value = |number| postcard::from_bytes(&[number, 0, 0, 0]).ok();
-        (0..=u8::MAX).map_while(value).collect()
-    }
-
-    #[track_caller]
-    fn is_known<T: Serialize>(value: &T, count: u8) {
-        let number = postcard::to_allocvec(value).unwrap()[0];
-        assert!(number < count, "reason {number} of {count}");
-    }
 
     #[test]
     fn routed_step_shows_expected_time_once() {
@@ -443,7 +316,7 @@ mod tests {
                 because,
                 left_out: 0,
             };
-            let step = Step::RoutedWithTime {
+            let step = Step::Routed {
                 attempt: 1,
                 provider: NodeId([1; 32]),
                 why,
@@ -459,70 +332,5 @@ mod tests {
                 .count(),
             1
         );
-    }
-
-    /// Release `d298d8a` has 9 `Because`, 18 `WhyNot`, 5 `NoRoute`, 15 `Loss` and 4 `GaveUp`
-    /// variants.
-    #[test]
-    fn oldest_consoles_receive_only_known_reasons() {
-        let provider = NodeId([1; 32]);
-        let others = |why| List::truncated([Other { provider, why }]);
-        let told = |mut step: Step| {
-            step.use_first_words();
-            step
-        };
-        let (because, against) = (each::<Because>(), each::<WhyNot>());
-        assert!(because.len() > 9 && against.len() > 18);
-        for (because, against) in because.into_iter().cycle().zip(against) {
-            let why = Why {
-                is_peer: true,
-                because,
-                left_out: 0,
-            };
-            let (attempt, others) = (1, others(against));
-            let Step::Routed { why, others, .. } = told(Step::RoutedWithTime {
-                attempt,
-                provider,
-                why,
-                time: Micros(5),
-                others,
-            }) else {
-                panic!("another step")
-            };
-            is_known(&why.because, 9);
-            others.iter().for_each(|other| is_known(&other.why, 18));
-        }
-        for why in each::<NoRoute>() {
-            let others = others(WhyNot::Unwanted);
-            let Step::NotRouted { why, others, .. } = told(Step::NotRouted {
-                attempt: 1,
-                why,
-                others,
-            }) else {
-                panic!("another step")
-            };
-            is_known(&why, 5);
-            assert!(others.is_empty());
-        }
-        for why in each::<Loss>() {
-            let Step::Lost { why, .. } = told(Step::Lost { provider, why }) else {
-                panic!("another step")
-            };
-            is_known(&why, 15);
-        }
-        for why in each::<GaveUp>() {
-            let why = Failure::ProvidersLost {
-                attempts: 1,
-                why,
-                engine_error: None,
-            };
-            let Step::Failed {
-                why: Failure::ProvidersLost { why, .. },
-            } = told(Step::Failed { why })
-            else {
-                panic!("another step")
-            };
-            is_known(&why, 4);
-        }
     }
 }

@@ -187,11 +187,6 @@ actors! {
 }
 
 impl Address {
-    /// The number of address types in version 0.3. Earlier releases use no others.
-    pub const RELEASED_TYPES: u8 = 16;
-    /// Older releases cannot decode child names, so children count as a separate address type.
-    pub const CHILD_TYPE: u8 = AddressType::Lan as u8 + 1;
-
     /// The actor's name, if it was spawned by an application actor.
     #[must_use]
     pub const fn as_child(self) -> Option<ActorName> {

@@ -4,8 +4,7 @@ use crate::Label;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Remote management actions. Models are identified by name, never by path. This is a wire type, so
-/// append new variants at the end.
+/// Remote management actions. Models are identified by name, never by path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Manage {

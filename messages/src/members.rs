@@ -16,8 +16,7 @@ pub struct MembersFact {
     pub relays: List<Relay, RELAYS_MAX>,
     /// This node first, then connected members, then the rest.
     pub members: List<MemberFact, NAMED_MAX>,
-    /// Owners that have left. Not serialised, because released programs decode this type.
-    #[serde(skip)]
+    /// Owners that have left.
     pub departed: Vec<NodeId>,
     /// Whether this node's membership has provably ended. Not serialised.
     #[serde(skip)]

@@ -87,13 +87,13 @@ pub enum Fact {
     Relay(RelayFact),
     /// From an engine.
     Engine(List<ModelFact, ENGINE_MODELS_MAX>),
-    /// From a roster. Released programs cannot decode a snapshot that contains this variant.
+    /// From a roster.
     Members(MembersFact),
-    /// From the waker. Released programs cannot decode this variant or the next.
+    /// From the waker.
     Sleepers(Vec<crate::waker::SleeperFact>),
     /// From the locator, if a network has a STUN server.
     Mapping(crate::locator::Mapping),
-    /// From the placer. Released programs cannot decode this variant or the next.
+    /// From the placer.
     Placement(PlacementFact),
     Copies(Vec<ModelCopies>),
 }
@@ -148,11 +148,8 @@ pub struct PeerFact {
     pub streams: u32,
     /// Frames dropped because they arrived before admission.
     pub dropped: u64,
-    /// The peer's inventory. Not serialised, because released programs decode this type.
-    #[serde(skip)]
     pub inventory: Box<Inventory>,
-    /// Whether the peer has received this node's record. Not serialised.
-    #[serde(skip)]
+    /// Whether the peer has received this node's record.
     pub is_introduced: bool,
 }
 
@@ -244,9 +241,7 @@ pub struct ModelFact {
     pub state: ModelState,
     /// Load progress, placement, or the reason that the model is not served.
     pub text: Label<REASON_BYTES_MAX>,
-    /// When the model will be unloaded if it stays idle, or `None` if never. Not serialised,
-    /// because released programs decode this type.
-    #[serde(skip)]
+    /// When the model will be unloaded if it stays idle, or `None` if never.
     pub unloads_at: Option<crate::Wall>,
 }
 
@@ -382,31 +377,6 @@ impl Snapshot {
     #[must_use]
     pub fn names(&self) -> Names {
         Names::of(self.members())
-    }
-
-    /// Removes facts that released programs cannot decode.
-    pub fn drop_members(&mut self) {
-        let is_members = |fact: &Fact| matches!(fact, Fact::Members(_));
-        self.facts.retain(|(_, fact)| !is_members(fact));
-        self.drop_lan();
-    }
-
-    /// Removes data that releases without a waker and locator cannot decode, or would misread.
-    pub fn drop_lan(&mut self) {
-        self.drop_placement();
-        self.facts
-            .retain(|(key, _)| !matches!(key, FactKey::Sleepers | FactKey::Mapping));
-        for (_, fact) in &mut self.facts {
-            if let Fact::Models(models) = fact {
-                let awake = std::mem::take(models).into_iter();
-                *models = List::truncated(awake.filter(|it| !it.compute.is_asleep()));
-            }
-        }
-    }
-
-    /// Removes facts that releases without a placer cannot decode.
-    pub fn drop_placement(&mut self) {
-        (self.facts).retain(|(key, _)| !matches!(key, FactKey::Placement(_) | FactKey::Copies));
     }
 
     /// The networks that have a target or a disk budget.

@@ -149,8 +149,8 @@ pub enum Failure {
         attempts: u32,
         /// Why no further provider was tried.
         why: GaveUp,
-        /// The last provider's engine error, if any. Only the client sees it, because released
-        /// consoles decode this type and the error may quote the prompt.
+        /// The last provider's engine error, if any. Only the client sees it, because it may
+        /// quote the prompt.
         #[serde(skip)]
         engine_error: Option<Label<REASON_BYTES_MAX>>,
     },

@@ -646,8 +646,7 @@ pub enum WhyNot {
     TextOnly,
 }
 
-/// Why no provider can serve a request now, worded for logs and consoles. Append new variants at
-/// the end, because consoles of other releases decode them by index.
+/// Why no provider can serve a request now, worded for logs and consoles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NoRoute {
     /// No live node advertises the model.

@@ -57,8 +57,7 @@ pub struct SleeperFact {
     pub state: Sleep,
     /// The names of the member's models.
     pub models: Vec<String>,
-    /// The same with their digests. Not serialised, because released programs decode this type.
-    #[serde(skip)]
+    /// The same with their digests.
     pub files: Vec<crate::observer::ModelUse>,
 }
 

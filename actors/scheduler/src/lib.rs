@@ -65,7 +65,7 @@ use messages::observer::{self, Fact, FactKey, ModelFact};
 use messages::ports::{engine, processes};
 use messages::scheduler::{Input, Order, Seed};
 use messages::{
-    Address, DeviceId, Label, List, Message, Micros, Mono, Now, Token, Wall, inference_worker,
+    Address, DeviceId, Label, List, Message, Micros, Mono, Now, Token, inference_worker,
 };
 use models::Models;
 use offer::{Offer, Phase};
@@ -83,8 +83,6 @@ pub struct Scheduler {
     offer: Offer,
     /// The last model facts sent to the observer and job count sent to the driver.
     reported: (Vec<ModelFact>, usize),
-    /// The `unloads_at` of those facts. Their encoding omits it, so a recording would lose it.
-    unloads: Vec<Option<Wall>>,
     /// Until this time, token events skip the model review.
     reviewed_until: Mono,
     /// Orders that no plan has shown yet. A new driver gets them again.
@@ -112,7 +110,6 @@ impl Scheduler {
             jobs: Jobs::default(),
             offer: Offer::default(),
             reported: (Vec::new(), 0),
-            unloads: Vec::new(),
             unconfirmed: Vec::new(),
             reviewed_until: Mono::default(),
         }
@@ -135,9 +132,7 @@ impl Scheduler {
     }
 
     fn tell_observer(&self, out: &mut Outbox) {
-        let all = self.reported.0.iter().cloned().zip(&self.unloads);
-        let all = all.map(|(fact, &unloads_at)| ModelFact { unloads_at, ..fact });
-        let fact = Box::new(Fact::Engine(List::truncated(all)));
+        let fact = Box::new(Fact::Engine(List::truncated(self.reported.0.clone())));
         out.tell(Message::Observer(observer::Input::Fact(
             FactKey::Engine(self.device),
             fact,
@@ -192,10 +187,9 @@ impl Scheduler {
             let news = self.offer.update(&self.models);
             self.tell_worker(news, out);
         }
-        let mut facts = self.models.facts();
-        let unloads = Vec::from_iter(facts.iter_mut().map(|it| it.unloads_at.take()));
-        if facts != self.reported.0 || unloads != self.unloads {
-            (self.reported.0, self.unloads) = (facts, unloads);
+        let facts = self.models.facts();
+        if facts != self.reported.0 {
+            self.reported.0 = facts;
             self.tell_observer(out);
         }
         if std::mem::replace(&mut self.reported.1, self.jobs.len()) != self.jobs.len() {

@@ -228,7 +228,6 @@ pub(crate) fn client(home: &Path) -> Client {
         .with_config_file(Some(config))
 }
 
-/// A node of another release may misread a question.
 fn other_answer() -> Error {
     node::commands::Error::OtherAnswer.into()
 }
@@ -267,9 +266,8 @@ fn stop(home: &Path) -> Result<Output> {
 }
 
 fn identity(path: &Path) -> Result<Output> {
-    let node = match client(path).ask_if_running(&Request::Status)? {
-        Some(Response::Status(about, _)) => about.node,
-        Some(_) => return Err(other_answer()),
+    let node = match client(path).running()? {
+        Some(status) => status.about.node,
         None => node::id_of(&load_or_create(&Home::open(path)?)?),
     };
     let node = node.to_string();

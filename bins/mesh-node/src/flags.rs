@@ -30,7 +30,7 @@ pub(crate) fn remember(home: &Path) -> Result<()> {
 
 /// The flags with which the home's node was started; the caller knows that it runs.
 pub(crate) fn of_running(home: &Path) -> Vec<String> {
-    // A node of an earlier version writes none.
+    // An embedded node writes none.
     let text = fs::read(home.join(FLAGS)).unwrap_or_default();
     serde_json::from_slice(&text).unwrap_or_default()
 }

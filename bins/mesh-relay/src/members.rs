@@ -336,7 +336,7 @@ impl Members {
     pub(crate) fn remove(&self, key: PublicKey) -> Result<bool> {
         let _lock = self.lock()?;
         // A removal that begins is finished, even by a later start of the relay.
-        self.order(&Request::Status)?;
+        self.order(&Request::Inspect(None))?;
         self.take_out(self.read()?, key)
     }
 
@@ -388,7 +388,7 @@ impl Members {
 
     /// The network of the community, as its owner sees it.
     pub(crate) fn own_network(&self) -> Option<(NetworkId, NetworkFact)> {
-        let Ok(Response::Status(about, snapshot)) = self.order(&Request::Status) else {
+        let Ok(Response::Status(about, snapshot)) = self.order(&Request::Inspect(None)) else {
             return None;
         };
         let mut networks = snapshot.networks();

@@ -74,27 +74,7 @@ macro_rules! actors {
             $($(#[$doc])* $actor($($($of,)+)? $told),)+
         }
 
-        /// Address types, in wire order.
-        enum AddressType {
-            $($actor,)+
-        }
-
         impl Address {
-            /// The number of address types in this release.
-            pub const TYPES: u8 = [$($name),+].len() as u8 + 1;
-
-            /// Whether a release that supports only the first `types` can decode this address.
-            #[must_use]
-            pub const fn is_among(self, types: u8) -> bool {
-                let own = match self {
-                    $(Self::$actor { .. } => AddressType::$actor,)+
-                } as u8;
-                match self.as_child() {
-                    Some(_) => Self::CHILD_TYPE < types,
-                    None => own + ((own >= Self::CHILD_TYPE) as u8) < types,
-                }
-            }
-
             #[must_use]
             pub const fn profile(self) -> Profile {
                 match self {

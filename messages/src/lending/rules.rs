@@ -236,7 +236,6 @@ pub enum Change {
     Wake(bool),
     LocalSearch(Option<bool>),
     ProxyKeys(Option<bool>),
-    /// Sent with the key, so that a node of an earlier release rejects both.
     KeyKind(Name, Option<KeyKind>),
     Entry(Option<NetworkId>),
     Invitees(Name, Option<Invitees>),

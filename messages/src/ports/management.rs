@@ -17,8 +17,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The protocol version, which must match at both ends. Consoles also use it to query nodes of
-/// other releases, so existing variants keep their numbers and new ones are appended.
+/// The protocol version, which must match at both ends.
 pub const VERSION: u16 = 6;
 /// Maximum request size: enough for several shared record values.
 pub const REQUEST_BYTES_MAX: usize = 64 * 1024;
@@ -48,8 +47,8 @@ pub enum ProtocolError {
 /// A management request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Get the node's state, without network members.
-    Status,
+    /// Get the node's state. With a console's read position, also its activity since then.
+    Inspect(Option<Cursor>),
     TicketNew {
         /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
@@ -90,11 +89,6 @@ pub enum Request {
     RelaysNew {
         relays: List<Relay, RELAYS_MAX>,
     },
-    /// Like `Follow`, for older consoles that may not know all routing reasons.
-    Watch {
-        /// The console's read position.
-        after: Cursor,
-    },
     /// Terminate an actor as if it had crashed, so that its supervisor restarts it.
     Restart {
         actor: Address,
@@ -132,17 +126,6 @@ pub enum Request {
     Conversations(Kept),
     /// Create a browser login link for the management port.
     Login,
-    /// Offer a model from this node's home directory, to be loaded on its first request. Also drops
-    /// such models whose files were deleted.
-    Want {
-        model: String,
-    },
-    /// Keep a local model loaded after its last request.
-    KeepLoaded {
-        model: String,
-        /// The idle timeout in seconds. Zero applies only once.
-        secs: u64,
-    },
     /// Query a member for the files of a model that it serves.
     Fetch {
         node: NodeId,
@@ -153,20 +136,13 @@ pub enum Request {
         /// The network. Defaults to the node's own.
         network: Option<NetworkId>,
     },
-    /// Get the node's state and its activity since the console's last poll.
-    Follow {
-        /// The console's read position.
-        after: Cursor,
-    },
-    /// Get the node's state.
-    Look,
     /// Send a request to a network's roster.
     Roster {
         network: NetworkId,
         request: roster::AdminRequest,
     },
-    /// Reload the lending rules and persist usage.
-    Rules,
+    /// Write the usage that has been counted.
+    SaveUsage,
     /// Rename this computer and the founder of its own network.
     Rename {
         /// The computer's name, or empty for the host name.
@@ -183,17 +159,8 @@ pub enum Request {
     TakeKey(Secret),
     /// Get the lending rules and their current effect.
     RulesInForce,
-    /// Change the rules. Takes a JSON array of the `lending` crate's changes.
-    ChangeRules(String),
-    /// Get the node's state with every actor that the caller can decode. Older requests return only
-    /// those within [`Address::RELEASED_TYPES`].
-    Inspect {
-        /// The caller's [`Address::TYPES`].
-        types: u8,
-        /// A console's read position. If set, the response also includes the node's activity.
-        after: Option<Cursor>,
-    },
-    /// A library request. Unlike `Load` and `Want`, it returns typed errors.
+    ChangeRules(Vec<crate::lending::Change>),
+    /// A library request. Unlike `Load`, it is only for the local user, and returns typed errors.
     Library(library::Request),
     /// Export the database to `state-NUMBER` in the home's cache, since it may exceed the response
     /// size limit.
@@ -210,16 +177,10 @@ pub enum Request {
     AutoNetworks,
     /// Send an ask to one of this node's application actors.
     Actor(ActorName, Payload),
-    /// List the networks that have active peers, all of which have received this node's name.
-    Introduced,
     /// List who has access to this computer.
     Access,
     /// Revoke the access entry with this id.
     RevokeAccess(String),
-    /// List the networks in which this node's requests may have a standby.
-    StandbyNetworks,
-    /// List the connected members that are not lending, with their reasons.
-    Holds,
     /// List the networks that have a STUN server.
     StunNetworks,
     /// List the networks in which the user has chosen this value of a setting.
@@ -244,11 +205,7 @@ impl Request {
     #[expect(clippy::too_many_lines, reason = "an arm for each request")]
     pub fn meaning(&self) -> (Option<Role>, Option<String>) {
         let (role, in_words) = match self {
-            Self::Status
-            | Self::Look
-            | Self::Watch { .. }
-            | Self::Follow { .. }
-            | Self::Inspect { .. }
+            Self::Inspect(_)
             | Self::Records {
                 request: AdminRequest::Read(_),
                 ..
@@ -313,14 +270,11 @@ impl Request {
             Self::At { .. }
             | Self::Depart(_)
             | Self::AutoNetworks
-            | Self::StandbyNetworks
-            | Self::Holds
             | Self::StunNetworks
             | Self::NetworksWith(_)
-            | Self::Introduced
             | Self::Actor(..)
             | Self::Roster { .. }
-            | Self::Rules
+            | Self::SaveUsage
             | Self::RulesInForce
             | Self::ChangeRules(_)
             | Self::Rename { .. }
@@ -341,12 +295,10 @@ impl Request {
             | Self::Access
             | Self::RevokeAccess(_)
             | Self::Login
-            | Self::Want { .. }
             | Self::Library(_)
             | Self::ExportState(_)
             | Self::ChangeMembers(_)
             | Self::Group(_)
-            | Self::KeepLoaded { .. }
             | Self::Fetch { .. }
             | Self::SharesFiles { .. } => return (None, None),
         };
@@ -469,25 +421,23 @@ pub enum Response {
     SharesFiles(bool),
     /// Applied but not yet durable: the write failed and will be retried.
     Unsaved,
-    /// The current rules, as JSON so that later releases can add fields.
+    /// The current rules, as JSON.
     RulesInForce(String),
     Library(library::Answer),
     /// The steward's response.
     MembersChanged(steward::Answer),
     /// The node's view of split models.
     Group(Box<crate::group::Overview>),
-    /// The response to a manager, as JSON so that later releases can add fields.
+    /// The response to a manager, as JSON.
     Managed(String),
     /// The caller may not manage this node.
     NotManager,
     Networks(Vec<NetworkId>),
     /// An application actor's reply.
     Actor(Payload),
-    /// The response to [`Kept::Overview`], as JSON so that later releases can add fields.
+    /// The response to [`Kept::Overview`], as JSON.
     Overview(String),
     Access(Vec<crate::access::Row>),
-    /// The connected members that are not lending, with their reasons.
-    Holds(Vec<(NodeId, crate::Hold)>),
 }
 
 /// Encodes a message, prefixed with its length and the protocol version.

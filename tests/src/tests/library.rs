@@ -177,8 +177,7 @@ fn the_library_and_its_store_recover_from_a_kill_and_no_model_leaves_memory() {
         let engine = children(&node);
         assert_eq!(order(Request::Restart { actor }), Response::Done);
         until("the actor has restarted", || {
-            let (types, after) = (Address::TYPES, None);
-            let Response::Status(_, snapshot) = order(Request::Inspect { types, after }) else {
+            let Response::Status(_, snapshot) = order(Request::Inspect(None)) else {
                 return false;
             };
             (snapshot.children).contains(&(actor, ChildState::Running { starts: 2 }))

@@ -396,24 +396,19 @@ fn the_lender_and_its_drivers_recover_from_a_kill_with_their_rules_and_usage() {
         let running = activity.actors.into_iter().map(|work| work.address);
         Vec::from_iter(running.chain(snapshot.children.into_iter().map(|(who, _)| who)))
     };
-    let (types, after) = (Address::TYPES, Some(Default::default()));
     for actor in [Address::Lender, Address::LendingStore, Address::IdleProbe] {
         assert_eq!(key.ask(4).status, 200);
         out(&anna, &["usage"]);
         out(&anna, &["pause"]);
         assert_eq!(order(Request::Restart { actor }), Response::Done);
         until("the actor has restarted", || {
-            let Response::Status(_, snapshot) = order(Request::Inspect { types, after: None })
-            else {
+            let Response::Status(_, snapshot) = order(Request::Inspect(None)) else {
                 return false;
             };
             let restarted = messages::observer::ChildState::Running { starts: 2 };
             snapshot.children.contains(&(actor, restarted))
         });
-        assert!(shown(Request::Inspect { types, after }).contains(&actor));
-        let after = Default::default();
-        let for_released = shown(Request::Follow { after });
-        assert!(!for_released.contains(&actor) && for_released.contains(&Address::Router));
+        assert!(shown(Request::Inspect(Some(Default::default()))).contains(&actor));
         assert_ne!(ask(&carla).status, 200);
         out(&anna, &["resume"]);
         until("the member is served again", || ask(&carla).status == 200);

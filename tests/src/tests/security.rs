@@ -149,7 +149,7 @@ impl World {
 
 /// Whether the other node accepts a change of its rules from this one. No command sends that.
 fn changes_rules(node: &Node, other: &str) -> bool {
-    let question = Question::new(&Request::ChangeRules("[]".to_owned())).unwrap();
+    let question = Question::new(&Request::ChangeRules(Vec::new())).unwrap();
     let mut socket = UnixStream::connect(node.home.path().join("control.sock")).unwrap();
     let node = other.parse().unwrap();
     let request = encode(&Request::At { node, question }, usize::MAX).unwrap();

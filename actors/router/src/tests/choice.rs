@@ -687,7 +687,7 @@ fn time_estimate_includes_queue_and_prefill() {
         // It has no free slot but is still faster.
         (fast(load(4, 0)), paced(2, 200, 0, load(0, 0)), 1, "fastest"),
         (fast(load(4, 3)), paced(2, 40, 0, load(0, 0)), 2, "fastest"),
-        // An older release reports no speed and is treated as fast.
+        // One that reports no speed is treated as fast.
         (fast(load(1, 0)), busy(2, load(0, 0)), 2, "fastest"),
         // A 10 % difference is ignored.
         (fast(load(0, 0)), paced(2, 11, 5, load(1, 0)), 1, "fastest"),

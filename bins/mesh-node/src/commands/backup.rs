@@ -95,7 +95,7 @@ fn exported_state(home: &Path, signer: &NodeSigner) -> Result<Vec<u8>> {
         }
     }
     // The node writes the usage that it has counted since its last write.
-    client(home).ask_if_running(&Request::Rules)?;
+    client(home).ask_if_running(&Request::SaveUsage)?;
     let random = random_bytes()?;
     let number = u64::from_le_bytes(
         *random

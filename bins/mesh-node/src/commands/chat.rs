@@ -72,16 +72,9 @@ impl Chat {
             if let Some(tool) = options.tools_off.iter().find(|it| !is_of_server(it)) {
                 bail!("`--tools-off {tool}`: write it as SERVER/TOOL, with a server of `--tools`");
             }
-            chat.tools =
-                Some(json!({ "names": options.tools, "folder": folder.unwrap_or_default() }));
-            // A node of version 0.5 refuses the field.
-            if let Some(tools) = chat
-                .tools
-                .as_mut()
-                .filter(|_| !options.tools_off.is_empty())
-            {
-                tools["off"] = options.tools_off.into();
-            }
+            let (names, off) = (options.tools, options.tools_off);
+            let folder = folder.unwrap_or_default();
+            chat.tools = Some(json!({ "names": names, "off": off, "folder": folder }));
             chat.log_in(home)?;
         }
         Ok(chat)

@@ -5,7 +5,7 @@ use crate::cli::{ConversationsCommand, Selection};
 use crate::print::Output;
 use anyhow::{Result, bail};
 use messages::{NodeId, Speaker, Turn};
-use node::commands::{Error, Linked, Outcome, composed};
+use node::commands::{Linked, Outcome, composed};
 use node::control::{Kept, Request, Response};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -92,14 +92,13 @@ fn read_branch(home: &Path, id: &str, others: bool) -> Result<Vec<Value>> {
         skip,
         others,
     })?;
-    // A node of version 0.5 does not know this request.
     let calls = read_all(home, |skip| Kept::CallsFrom {
         id: id(),
         skip,
         others,
-    });
+    })?;
     let mut messages = Vec::from_iter(turns.iter().map(|it| json!(it)));
-    for (message, calls) in messages.iter_mut().zip(calls.unwrap_or_default()) {
+    for (message, calls) in messages.iter_mut().zip(calls) {
         if let Ok(rounds) = serde_json::from_str(&calls.content) {
             message["rounds"] = rounds;
         }
@@ -108,10 +107,7 @@ fn read_branch(home: &Path, id: &str, others: bool) -> Result<Vec<Value>> {
 }
 
 fn show(home: &Path, id: String) -> Result<Output> {
-    // A node of an earlier release knows only the plain request.
-    let Ok(messages) = read_branch(home, &id, false) else {
-        return ask(home, None, Kept::Read(id));
-    };
+    let messages = read_branch(home, &id, false)?;
     let (others, mut lines) = (read_branch(home, &id, true)?, lines_of(&messages));
     let mut json = json!({ "messages": messages });
     if !others.is_empty() {
@@ -155,13 +151,7 @@ pub(super) fn overview(home: &Path) -> Result<Vec<Value>> {
 }
 
 fn list(home: &Path) -> Result<Output> {
-    let all = match overview(home) {
-        // A node of an earlier release knows only the plain list.
-        Err(why) if matches!(why.downcast_ref(), Some(Error::Refused(_))) => {
-            return ask(home, None, Kept::List);
-        }
-        all => all?,
-    };
+    let all = overview(home)?;
     let names = client(home).snapshot()?.snapshot.names();
     let line = |entry: &Value| {
         let text = |key: &str| entry[key].as_str();

@@ -12,7 +12,6 @@ use crate::file::variable;
 use crate::print::{self, Output};
 use agents::{Endpoint, Setup};
 use anyhow::{Context, Result, bail, ensure};
-use node::control::Request;
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,7 +29,7 @@ pub(super) fn run(home: &Path, launch: &Launch, as_json: bool) -> Result<Output>
         "`--json` works only together with `--print`."
     );
     let program = (!launch.print).then(|| find(agent)).transpose()?;
-    if client(home).ask_if_running(&Request::Status)?.is_none() {
+    if client(home).running()?.is_none() {
         ensure!(
             !launch.print,
             "mesh-node is not running. Start it with `mesh-node open`, and try again."

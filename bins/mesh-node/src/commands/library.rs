@@ -1,13 +1,12 @@
 //! `mesh-node list`, `show`, `rm` and `models find`: the models on this disk.
 
-use super::{client, other_answer};
+use super::client;
 use crate::library::endpoint;
 use crate::print::Output;
 use anyhow::{Context, Result, anyhow};
 use hub::{LocalModel, LocalModels, Owner, gigabytes};
 use messages::observer::ModelState;
 use node::commands::{Deleted, ModelRow};
-use node::control::{Request, Response};
 use node::gguf;
 use serde_json::{Value, json};
 use std::fs::File;
@@ -87,13 +86,9 @@ pub(super) fn find(home: &Path) -> Output {
 
 /// `mesh-node ps`: what the running node has in memory.
 pub(super) fn running(home: &Path) -> Result<Output> {
-    let snapshot = match client(home).ask_if_running(&Request::Status)? {
-        Some(Response::Status(_, snapshot)) => snapshot,
-        Some(_) => return Err(other_answer()),
-        None => {
-            let output = Output::new(json!({ "models": [] }), [""; 0]);
-            return Ok(output.note("mesh-node is not running, so no model is in memory."));
-        }
+    let Some(node::commands::NodeStatus { snapshot, .. }) = client(home).running()? else {
+        let output = Output::new(json!({ "models": [] }), [""; 0]);
+        return Ok(output.note("mesh-node is not running, so no model is in memory."));
     };
     let devices = snapshot
         .devices()

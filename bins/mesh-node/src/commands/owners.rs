@@ -10,7 +10,7 @@ use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
 use messages::{Hold, NetworkId, NodeId, Rank};
 use node::commands::{Network, Rejoin, composed, now};
-use node::control::{Request, Response};
+use node::control::Request;
 use node::store::{Database, Home, read_key};
 use node::{OwnNetwork, id_of};
 use serde_json::{Value, json};
@@ -55,12 +55,13 @@ pub(super) fn members(home: &Path, named: Option<&str>) -> Result<Output> {
     Ok(Output::new(json, lines))
 }
 
-/// The computers that lend nothing. A node of an earlier release does not say that of others.
+/// The computers that lend nothing.
 fn holds(home: &Path, me: NodeId) -> Vec<(NodeId, Hold)> {
     let is_paused = client(home).rules().is_ok_and(|it| it.rules.is_paused);
     let mut holds = Vec::from_iter(is_paused.then_some((me, Hold::Paused)));
-    if let Ok(Response::Holds(others)) = client(home).ask(&Request::Holds) {
-        holds.extend(others);
+    if let Ok(status) = client(home).snapshot() {
+        let peers = status.snapshot.peers();
+        holds.extend(peers.filter_map(|(_, node, it)| Some((node, it.inventory.condition.hold?))));
     }
     holds
 }
@@ -188,7 +189,6 @@ pub(super) fn finish_leaving(home: &Path, id: NetworkId) -> Result<()> {
 
 /// Nobody can remove an owner, so members list one until it says that it has left.
 fn announce_departure(home: &Path, network: &Network) {
-    // A node of an earlier release refuses this, and leaves all the same.
     if client(home).order(&Request::Depart(network.id)).is_ok() {
         std::thread::sleep(DEPARTURE);
     }

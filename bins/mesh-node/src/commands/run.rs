@@ -14,7 +14,6 @@ use hub::HubName;
 use messages::model_name::{is_spelling_of, with_id};
 use messages::observer::ModelState;
 use messages::router::Auto;
-use node::control::Request;
 use reqwest::blocking::ClientBuilder;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
@@ -34,7 +33,7 @@ pub(super) fn run(
     );
     let question = question(words)?;
     let session = Session::open(home)?;
-    let is_running = client(home).ask_if_running(&Request::Status)?.is_some();
+    let is_running = client(home).running()?.is_some();
     // Somebody in the network may serve it already.
     let is_served = is_running && serves(home, named)?;
     let own = if is_served {

@@ -33,7 +33,6 @@ use crate::file::{self, File};
 use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
 use messages::Digest;
-use node::control::Request;
 use node::store::{Home, HomeError, KEY_FILE};
 use platform::home::{ENTRIES, Kind, UNFINISHED};
 use serde_json::json;
@@ -180,7 +179,7 @@ fn status(service: &Service) -> Result<Output> {
 }
 
 fn runs(home: &Path) -> Result<bool> {
-    match client(home).ask_if_running(&Request::Status) {
+    match client(home).running() {
         Err(error) if error.is_other_version() => Ok(true),
         answer => Ok(answer?.is_some()),
     }

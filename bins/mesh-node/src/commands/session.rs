@@ -5,7 +5,6 @@ use super::status::snapshot_of;
 use crate::print;
 use crate::serve::{NOT_READY, READY};
 use anyhow::{Context, Result, bail};
-use node::control::Request;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -38,10 +37,7 @@ impl<'a> Session<'a> {
 
     /// Starts a node, unless one runs.
     pub(super) fn start_node(&self) -> Result<()> {
-        if client(self.home)
-            .ask_if_running(&Request::Status)?
-            .is_some()
-        {
+        if client(self.home).running()?.is_some() {
             return Ok(());
         }
         if start(self.home, &mut serve(self.home)?)? {
@@ -108,7 +104,7 @@ fn start(home: &Path, command: &mut Command) -> Result<bool> {
     }
     let _ = node.wait();
     // Another command may have started one at the same moment.
-    if client(home).ask_if_running(&Request::Status)?.is_some() {
+    if client(home).running()?.is_some() {
         return Ok(false);
     }
     let text = fs::read_to_string(&log).unwrap_or_default();

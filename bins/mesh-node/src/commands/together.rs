@@ -110,7 +110,7 @@ pub(super) fn offer(home: &Path, (name, named): (&str, &str), bytes: u64) -> Res
     let is_it = |it: Agreed| {
         it.model == name || it.model.contains('/') && path.contains(&it.model.to_lowercase())
     };
-    // A node that is stopped, or of an earlier release, has no offer.
+    // A node that is stopped has no offer.
     if !client(home)
         .together(false)
         .is_ok_and(|it| !it.value.group.is_some_and(is_it))

@@ -7,7 +7,7 @@ use super::client;
 use crate::file::own_program;
 use crate::print::{self, Output};
 use anyhow::{Context, Result, bail};
-use node::control::{About, Request, Response};
+use node::control::About;
 use node::store::Home;
 use node::updater::{self, Phase, Status};
 use serde_json::json;
@@ -128,11 +128,7 @@ fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<Opt
 }
 
 fn running(home: &Path) -> Result<Option<About>> {
-    match client(home).ask_if_running(&Request::Status)? {
-        Some(Response::Status(about, _)) => Ok(Some(about)),
-        Some(_) => Err(super::other_answer()),
-        None => Ok(None),
-    }
+    Ok(client(home).running()?.map(|it| it.about))
 }
 
 /// What `mesh-node status` says about updates, if anything.

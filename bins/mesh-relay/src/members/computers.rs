@@ -74,7 +74,7 @@ impl Members {
     }
 
     fn look(&self) -> Result<Box<Snapshot>> {
-        let Response::Status(_, snapshot) = self.order(&Request::Look)? else {
+        let Response::Status(_, snapshot) = self.order(&Request::Inspect(None))? else {
             bail!("the relay's answer does not fit the request");
         };
         Ok(snapshot)

@@ -7,7 +7,6 @@ pub use report::{Agreement, BenchReport};
 use crate::client::{Client, POLL};
 use crate::error::Error;
 use crate::outcome::Outcome;
-use driver_control::Request;
 use driver_engine::bench::{self, Measured};
 use messages::observer::ModelState;
 use models::ipc::bench::{Task, distance};
@@ -216,7 +215,8 @@ impl Client {
     fn unload_once(&self) {
         for model in self.in_memory() {
             // A model that stays is named in the report.
-            let _ = self.ask(&Request::KeepLoaded { model, secs: 0 });
+            let time = messages::Micros(0);
+            let _ = self.ask_library(messages::library::Request::KeepLoaded { model, time });
         }
     }
 

@@ -11,7 +11,7 @@ use driver_store::Home;
 use hub::Places;
 use management::Called;
 use messages::observer::Snapshot;
-use messages::{Address, NodeId, Wall};
+use messages::{NodeId, Wall};
 use std::fmt;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -170,22 +170,19 @@ impl Client {
 
     /// The running node as it is.
     pub fn snapshot(&self) -> Result<NodeStatus, Error> {
-        let inspect = Request::Inspect {
-            types: Address::TYPES,
-            after: None,
-        };
-        let mut answer = self.ask(&inspect);
-        // Nodes of earlier releases know only these requests.
-        for earlier in [Request::Look, Request::Status] {
-            if matches!(answer, Err(Error::Refused(_))) {
-                answer = self.ask(&earlier);
-            }
-        }
-        let Response::Status(about, snapshot) = answer? else {
+        let Response::Status(about, snapshot) = self.ask(&Request::Inspect(None))? else {
             return Err(Error::OtherAnswer);
         };
         let snapshot = *snapshot;
         Ok(NodeStatus { about, snapshot })
+    }
+
+    /// Like [`Self::snapshot`]; nothing where no node runs.
+    pub fn running(&self) -> Result<Option<NodeStatus>, Error> {
+        match self.snapshot() {
+            Err(error) if error.is_not_running() => Ok(None),
+            status => status.map(Some),
+        }
     }
 
     /// Looks at the running node until something is found, for so long at most.

@@ -68,10 +68,7 @@ pub enum Error {
     #[error("{text} matches several computers: {}. Name each one separately.", fitting.join(", "))]
     AmbiguousLender { text: String, fitting: Vec<String> },
 
-    #[error(
-        "This computer is not in that network. If you have just updated mesh-node, restart it. \
-         `mesh-node status` lists the networks."
-    )]
+    #[error("This computer is not in that network. `mesh-node status` lists the networks.")]
     NoNetwork,
     #[error("The network {text} could not be looked up by name. {why}")]
     NoNetworkId { text: String, why: Box<Self> },

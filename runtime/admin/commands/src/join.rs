@@ -129,13 +129,6 @@ impl Client {
         joined.is_some_and(|all| all.is_ok_and(|all| all.iter().any(|it| it.network() == network)))
     }
 
-    /// Whether a connected member has yet to receive this computer's name. A running node of an
-    /// earlier release refuses the request, so there is nothing to wait for.
-    fn is_introducing(&self, id: NetworkId) -> bool {
-        let answer = self.ask(&Request::Introduced);
-        matches!(answer, Ok(Response::Networks(done)) if !done.contains(&id))
-    }
-
     /// Waits until the running node has met the members of a network, for 14 seconds at most.
     pub fn meet(&self, id: NetworkId) -> Result<Meeting, Error> {
         self.meet_members(id, true)
@@ -158,8 +151,9 @@ impl Client {
                 let is_named = facts.any(|(of, fact)| of == id && !fact.name.is_empty());
                 (is_named && !models_in(it).is_empty()).then_some(())
             })?;
-            self.wait(INTRODUCTION, |_, _| {
-                (!self.is_introducing(id)).then_some(())
+            self.wait(INTRODUCTION, |_, it| {
+                let mut peers = it.peers().filter(|(of, _, it)| *of == id && it.is_active());
+                peers.all(|(.., it)| it.is_introduced).then_some(())
             })?;
         }
         let (network, snapshot) = (self.network(id)?, self.snapshot()?.snapshot);

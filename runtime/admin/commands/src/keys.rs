@@ -54,11 +54,7 @@ impl Client {
         key: NamedKey,
         limit: Limit,
     ) -> Result<Outcome<Done>, Error> {
-        let (NamedKey { digest, kind }, mut limit) = (key, limit);
-        if kind == KeyKind::Metrics {
-            // An earlier release would take it for a standard key.
-            limit.requests_per_day = Some(0);
-        }
+        let NamedKey { digest, kind } = key;
         let edited = self.edit_rules(|rules| {
             if rules
                 .keys

@@ -179,16 +179,8 @@ impl Client {
 
     /// This computer or a linked one, by its name or id.
     pub fn linked_computer(&self, text: &str) -> Result<NodeId, Error> {
-        let linked = match self.ask_chats(Request::Names) {
-            Ok(Answer::Names(all)) => all,
-            // Version 0.4 knows only those that are members.
-            Ok(_) | Err(_) => self
-                .linked()?
-                .value
-                .computers
-                .into_iter()
-                .map(|it| (it.id, it.name))
-                .collect(),
+        let Answer::Names(linked) = self.ask_chats(Request::Names)? else {
+            return Err(Error::OtherAnswer);
         };
         if linked.is_empty() {
             return Err(chats::Error::NoLinks.into());

@@ -198,7 +198,7 @@ impl Client {
             self.stop_together()?;
         }
         // A node that has it in memory lets it go first.
-        let has_library = self.release(&name, &model.path)?;
+        let has_library = self.release(&model.path)?;
         for file in model.files() {
             delete_file(&file).map_err(Error::file(&file))?;
         }

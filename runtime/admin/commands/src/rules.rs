@@ -14,7 +14,6 @@ use messages::lender::RulesInForce;
 use messages::lending::{AT_ONCE_MAX, Account, Limit, PERSONS_MAX, Rules};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::json;
 use std::collections::BTreeMap;
 
 /// Whether a node lends.
@@ -78,7 +77,7 @@ impl From<RulesInForce> for Limits {
 }
 
 impl Client {
-    /// The rules of the running node; `None` if there is none, or it is of an earlier release.
+    /// The rules of the running node; `None` if there is none.
     fn rules_of_node(&self) -> Result<Option<RulesInForce>, Error> {
         match self.ask(&Request::RulesInForce) {
             Ok(Response::RulesInForce(json)) => {
@@ -86,16 +85,9 @@ impl Client {
             }
             Ok(_) => Err(Error::OtherAnswer),
             Err(error) if error.is_not_running() => Ok(None),
-            Err(Error::Refused(_)) if self.is_earlier_release() => Ok(None),
             // This node has a lender, which is the file's only writer.
             Err(error) => Err(error),
         }
-    }
-
-    /// Whether the running node refuses a request that every node with a lender answers.
-    fn is_earlier_release(&self) -> bool {
-        let list = Request::Library(messages::library::Request::List);
-        matches!(self.ask(&list), Err(Error::Refused(_)))
     }
 
     fn rules_of_file(&self) -> Result<RulesInForce, Error> {
@@ -129,11 +121,11 @@ impl Client {
             return Ok(after);
         }
         if is_running {
-            let changes = json!(after.rules.changes_since(&before)).to_string();
+            let changes = after.rules.changes_since(&before);
             after.is_unsaved = !self.store(&Request::ChangeRules(changes))?;
         } else {
             write_rules(&self.home, &after.rules).map_err(Error::Storage)?;
-            let told = self.ask_if_running(&Request::Rules);
+            let told = self.ask_if_running(&Request::SaveUsage);
             told.map_err(|why| Error::NotApplied(Box::new(why)))?;
         }
         Ok(after)

@@ -118,7 +118,7 @@ pub const SETTINGS: &[Setting] = &[
         help: "Whether your requests for the model `auto` may go to this network. It begins off in \
                a community, and on elsewhere.",
         switch: None,
-        get: |it| Ok(it.is_among(&Request::AutoNetworks)),
+        get: |it| Ok(word(it.is_among(&Request::AutoNetworks)?)),
         set: |it, value| it.store(Stored::Auto(is_on(value)?)),
     },
     Setting {
@@ -127,7 +127,7 @@ pub const SETTINGS: &[Setting] = &[
         help: "Whether an idle member keeps up with your long conversations, so that it can take \
                over at once. It can read them too. It begins off.",
         switch: None,
-        get: |it| Ok(it.is_among(&Request::StandbyNetworks)),
+        get: |it| Ok(word(it.has(Stored::Standby(true))?)),
         set: |it, value| {
             let note = "An idle computer in this network now keeps up with your long \
                         conversations, so it can read them too.";
@@ -142,11 +142,11 @@ pub const SETTINGS: &[Setting] = &[
                It begins at `own`: only this computer and your linked ones.",
         switch: None,
         get: |it| {
-            let chosen = |who| it.is_among(&Request::NetworksWith(Stored::SharedPrefill(who)));
-            let is_chosen = |who| chosen(who) == word(true);
-            let all = [(SharedPrefill::On, "on"), (SharedPrefill::Off, "off")];
-            let found = all.into_iter().find(|it| is_chosen(it.0));
-            Ok(Some(found.map_or("own", |it| it.1).to_owned()))
+            let has = |who| it.has(Stored::SharedPrefill(who));
+            Ok(match (has(SharedPrefill::On)?, has(SharedPrefill::Off)?) {
+                (false, false) => Some("own".to_owned()),
+                (is_on, _) => word(is_on),
+            })
         },
         set: |it, value| {
             let who = match value {
@@ -394,12 +394,15 @@ impl Scope<'_> {
         Ok(applied(Outcome::done()))
     }
 
-    /// Nothing if the running node is of a release that lacks the setting.
-    fn is_among(&self, networks: &Request) -> Option<String> {
-        let Ok(Response::Networks(all)) = self.client.ask(networks) else {
-            return None;
+    fn has(&self, value: Stored) -> Result<bool, Error> {
+        self.is_among(&Request::NetworksWith(value))
+    }
+
+    fn is_among(&self, networks: &Request) -> Result<bool, Error> {
+        let Response::Networks(all) = self.client.ask(networks)? else {
+            return Err(Error::OtherAnswer);
         };
-        word(all.contains(&self.network?))
+        Ok(all.contains(&self.id()?))
     }
 }
 

@@ -75,7 +75,7 @@ impl Client {
     /// Sums the usage of so many days, today included.
     pub fn usage(&self, days: u64, by: &[Column]) -> Result<Outcome<Usage>, Error> {
         // A running node writes what it has counted.
-        self.ask_if_running(&Request::Rules)?;
+        self.ask_if_running(&Request::SaveUsage)?;
         let today = Day::of(now()).0;
         let mut sums: BTreeMap<Vec<String>, UsageSum> = BTreeMap::new();
         for day in ((today + 1).saturating_sub(days.min(USAGE_DAYS))..=today).map(Day) {

@@ -17,9 +17,9 @@ mod views;
 #[cfg(test)]
 mod tests;
 
-use driver_control::{ClientError, Request, Response, ask, ask_at};
+use driver_control::{ClientError, Request, Response, ask_at};
 use driver_page::{activity_json, status_json};
-use link::{Link, follow};
+use link::Link;
 use messages::activity::Cursor;
 use messages::gossip_store::{AdminRequest, Shared};
 use messages::{NetworkId, NodeId};
@@ -125,7 +125,7 @@ fn watch(
         for ((node, request), answer) in link.answers(model.cursor()) {
             has_changed = true;
             match (&request, answer) {
-                (Request::Follow { .. }, answer) => {
+                (Request::Inspect(_), answer) => {
                     model.take(link.elapsed(), answer);
                     // Others make tickets too.
                     if screen.view == View::Tickets && !screen.is_remote {
@@ -174,32 +174,12 @@ fn read_records(link: &Link, network: Option<NetworkId>, peer: Option<NodeId>) {
     }
 }
 
-const OLDER: &str = "An earlier release of mesh-node is running. Stop it and start it again.";
-
 fn view(place: &Place, after: Cursor) -> Result<Response, ConsoleError> {
-    let answer = follow(&place.home, place.node, after)?;
-    let Response::Refused(why) = answer else {
-        return Ok(answer);
-    };
-    // The node of this computer may be of an earlier release, which answers others, but neither
-    // knows this question nor passes one on. A busy one only had no time for it.
-    let answers = match ask(&place.home, &Request::Status) {
-        Ok(status) => !matches!(status, Response::Refused(_)),
-        // Its status has another form.
-        Err(error) => matches!(error, ClientError::Protocol(_)),
-    };
-    let own = follow(&place.home, None, after)?;
-    if !matches!(own, Response::Refused(_)) {
-        return match place.node {
-            None => Ok(own),
-            Some(_) => Err(ConsoleError::Refused(why)),
-        };
+    let answer = ask_at(&place.home, place.node, &Request::Inspect(Some(after)))?;
+    if let Response::Refused(why) = answer {
+        return Err(ConsoleError::Refused(why));
     }
-    Err(ConsoleError::Refused(if answers {
-        OLDER.to_owned()
-    } else {
-        why
-    }))
+    Ok(answer)
 }
 
 /// The supervision tree as lines of text: each actor, its state and its restarts.

@@ -4,7 +4,6 @@ use crate::Place;
 use driver_control::{ClientError, Request, Response, ask_at};
 use messages::NodeId;
 use messages::activity::Cursor;
-use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -44,11 +43,7 @@ impl Link {
         thread::spawn(move || {
             for (node, request) in requests {
                 let of = node.or(place.node);
-                let answered = if let Request::Follow { after } = request {
-                    follow(&place.home, of, after)
-                } else {
-                    ask_at(&place.home, of, &request)
-                };
+                let answered = ask_at(&place.home, of, &request);
                 if answer.send(((node, request), answered)).is_err() {
                     return;
                 }
@@ -91,35 +86,16 @@ impl Link {
     /// What was answered. Asks what is new after the cursor when it is time.
     pub(crate) fn answers(&mut self, after: Cursor) -> Vec<Answered> {
         let answers: Vec<Answered> = self.answers.try_iter().collect();
-        let is_view = |((_, request), _): &Answered| matches!(request, Request::Follow { .. });
+        let is_view = |((_, request), _): &Answered| matches!(request, Request::Inspect(_));
         if answers.iter().any(is_view) {
             self.waits = false;
         } else if !self.waits && now() - self.asked >= self.every {
             self.waits = true;
             self.asked = now();
-            self.order(Request::Follow { after });
+            self.order(Request::Inspect(Some(after)));
         }
         answers
     }
-}
-
-/// What is new on a node. A node of an earlier release refuses the newer questions.
-pub(crate) fn follow(
-    home: &Path,
-    node: Option<NodeId>,
-    after: Cursor,
-) -> Result<Response, ClientError> {
-    let inspect = Request::Inspect {
-        types: messages::Address::TYPES,
-        after: Some(after),
-    };
-    for request in [inspect, Request::Follow { after }] {
-        let answer = ask_at(home, node, &request)?;
-        if !matches!(answer, Response::Refused(_)) {
-            return Ok(answer);
-        }
-    }
-    ask_at(home, node, &Request::Watch { after })
 }
 
 #[expect(clippy::disallowed_methods, reason = "a console shows real time")]

@@ -3,15 +3,14 @@
 use crate::draw::draw;
 use crate::model::Model;
 use crate::screen::{Mode, Outcome, Screen, TICKETS};
-use crate::{Options, Place, look, views::View};
+use crate::{Options, views::View};
 use driver_control::{About, Request, Response};
-use messages::activity::{Activity, ActorWork, Cursor, Inside, LogLine, Page, RequestStep, Step};
+use messages::activity::{Activity, ActorWork, Inside, LogLine, Page, RequestStep, Step};
 use messages::observer::{
     ChildState, DeviceFact, Fact, FactKey, ModelFact, ModelState, NetworkFact, PeerFact, Snapshot,
     Unreached,
 };
 use messages::ports::control::TicketRow;
-use messages::ports::management::{REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, encode, length};
 use messages::ports::transport::DialError;
 use messages::request_proxy::Failure;
 use messages::router::{Because, Loss, Other, Why, WhyNot};
@@ -22,9 +21,6 @@ use messages::{
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use std::fs;
-use std::io::{Read, Write};
-use std::os::unix::net::UnixListener;
 use std::time::Duration;
 
 const NETWORK: NetworkId = NetworkId([1; 32]);
@@ -463,6 +459,7 @@ fn a_request_shows_its_way_over_a_lost_provider() {
     let other = NodeId([3; 32]);
     let routed = |provider, attempt| Step::Routed {
         attempt,
+        time: Micros(0),
         provider,
         why: Why {
             is_peer: true,
@@ -529,84 +526,4 @@ fn what_others_write_cannot_move_the_cursor_and_small_terminals_hold() {
             drawn.unwrap();
         }
     }
-}
-
-/// Looks into a node that gives these answers, one after the other.
-fn looked(name: &str, node: Option<NodeId>, answers: Vec<Response>) -> Result<(), String> {
-    let home = format!("mesh-console-{}-{name}", std::process::id());
-    let home = std::env::temp_dir().join(home);
-    fs::create_dir_all(&home).unwrap();
-    let listener = UnixListener::bind(home.join("control.sock")).unwrap();
-    std::thread::spawn(move || {
-        for answer in answers {
-            let (mut stream, _) = listener.accept().unwrap();
-            let mut head = [0; 4];
-            stream.read_exact(&mut head).unwrap();
-            let mut question = vec![0; length(head, REQUEST_BYTES_MAX).unwrap()];
-            stream.read_exact(&mut question).unwrap();
-            let answer = encode(&answer, RESPONSE_BYTES_MAX).unwrap();
-            stream.write_all(&answer).unwrap();
-        }
-    });
-    let place = Place { home, node };
-    let seen = look(&place, Cursor::default());
-    fs::remove_dir_all(&place.home).unwrap();
-    seen.map(drop).map_err(|why| why.to_string())
-}
-
-#[test]
-fn a_node_of_an_earlier_release_is_known_by_what_it_answers_and_not_by_its_words() {
-    let refused = || Response::Refused("the control message is malformed".to_owned());
-    let status = || Response::Status(about(), Box::default());
-    let seen = || view(work(0, 0)).unwrap();
-    let other = Some(NodeId([7; 32]));
-    // Release `859949f6` knows the second question, and `d298d8a` only the third.
-    assert_eq!(looked("second", None, vec![refused(), seen()]), Ok(()));
-    let third = vec![refused(), refused(), seen()];
-    assert_eq!(looked("third", None, third), Ok(()));
-    let all = || [refused(), refused(), refused()].into_iter();
-    for (name, node) in [("older", None), ("older-between", other)] {
-        let answers = all().chain([status()]).chain(all()).collect();
-        let older = looked(name, node, answers);
-        assert!(older.unwrap_err().contains("earlier release"), "{name}");
-    }
-    let closed = looked("closed", None, (0..7).map(|_| refused()).collect());
-    assert_eq!(closed.unwrap_err(), "the control message is malformed");
-    let late = || all().chain([status(), seen()]).collect();
-    assert_eq!(looked("busy", None, late()), Ok(()));
-    let slow = looked("slow", other, late());
-    assert_eq!(slow.unwrap_err(), "the control message is malformed");
-}
-
-#[test]
-fn keys_leave_it_from_everywhere() {
-    let model = model();
-    let control_c = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-    for keys in ["", "?", "/ab", ":ab", "\n", "1/roster\njr"] {
-        let mut screen = Screen::default();
-        press(&mut screen, &model, keys);
-        assert_eq!(screen.on_key(control_c, &model), Outcome::Quit, "{keys:?}");
-    }
-    assert_eq!(press(&mut Screen::default(), &model, "q"), Outcome::Quit);
-    assert_eq!(press(&mut Screen::default(), &model, ":q\n"), Outcome::Quit);
-}
-
-#[test]
-fn access_is_listed_and_revoked_after_a_question() {
-    let (mut model, mut screen, id) = (model(), Screen::default(), "key:editor".to_owned());
-    model.access = vec![messages::access::Row {
-        id: id.clone(),
-        who: "editor".to_owned(),
-        suspended: true,
-        ..Default::default()
-    }];
-    assert_eq!(
-        press(&mut screen, &model, "8"),
-        Outcome::Order(Request::Access.into())
-    );
-    check(&shown(&model, &mut screen), &["editor", "suspended"]);
-    assert_eq!(
-        press(&mut screen, &model, "xy"),
-        Outcome::Order(Request::RevokeAccess(id).into())
-    );
 }

@@ -55,7 +55,7 @@ impl Known {
 }
 
 fn ask(client: &LocalClient, node: NodeId) -> Option<Links> {
-    let question = Question::new(&Request::Status).ok()?;
+    let question = Question::new(&Request::Inspect(None)).ok()?;
     let Ok(Response::Status(_, snapshot)) = client.ask(&Request::At { node, question }) else {
         return None;
     };

@@ -13,12 +13,11 @@ use messages::activity::{Page, RequestStep, Step};
 use messages::inference_worker::Sink;
 use messages::ports::gateway::Command;
 use messages::ports::stream::Command as Reply;
-use messages::request_proxy::Failure;
 use messages::router::{self, Other, Outcome};
 use messages::shared_prefill::Chain;
 use messages::wire::JobReply;
 use messages::{
-    Address, JobId, Message, Micros, RequestId, Seed, StreamId, inference_worker, peer_session,
+    Address, JobId, Message, RequestId, Seed, StreamId, inference_worker, peer_session,
     request_proxy,
 };
 use platform::Locked;
@@ -279,13 +278,7 @@ fn routed(input: &request_proxy::Input) -> Option<Step> {
     };
     let (attempt, others) = (*attempt, others.clone());
     Some(match choice {
-        Ok(choice) if choice.time == Micros(0) => Step::Routed {
-            attempt,
-            provider: choice.via.node(),
-            why: choice.why,
-            others,
-        },
-        Ok(choice) => Step::RoutedWithTime {
+        Ok(choice) => Step::Routed {
             attempt,
             provider: choice.via.node(),
             why: choice.why,
@@ -338,12 +331,7 @@ fn answered(command: &Command) -> Option<(RequestId, Step)> {
         let names = names.clone();
         Some((*request, Step::Ignored { names }))
     } else if let Command::Failed { request, why } = command {
-        // Released consoles cannot decode this newer variant.
-        let why = if let Failure::LimitedOrPaused(_) = why {
-            Failure::Busy { retry_after_ms: 0 }
-        } else {
-            why.clone()
-        };
+        let why = why.clone();
         Some((*request, Step::Failed { why }))
     } else {
         None
@@ -363,15 +351,6 @@ fn write(request: RequestId, step: &Step) {
     match step {
         Step::Received { model } => debug!(target: REQUEST, %request, model = &**model, "received"),
         Step::Routed {
-            attempt,
-            provider,
-            why,
-            others,
-        } => {
-            let (provider, others) = (provider.short(), listed(others));
-            debug!(target: REQUEST, %request, attempt, %provider, %why, others, "routed");
-        }
-        Step::RoutedWithTime {
             attempt,
             provider,
             why,
@@ -470,7 +449,7 @@ mod tests {
                     because: Because::Only,
                     left_out: 0,
                 },
-                time: Micros(time),
+                time: messages::Micros(time),
                 prompt_pace: 0,
                 kept: None,
             };
@@ -479,14 +458,9 @@ mod tests {
                 choice: Ok(Box::new(choice)),
                 others: List::new(),
             });
-            let has_time = matches!(
-                step,
-                Some(Step::RoutedWithTime {
-                    time: Micros(7_000),
-                    ..
-                })
+            assert!(
+                matches!(step, Some(Step::Routed { time: it, .. }) if it == messages::Micros(time))
             );
-            assert_eq!(has_time, time > 0);
         }
     }
 }

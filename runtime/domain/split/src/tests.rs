@@ -50,11 +50,11 @@ fn cut(
     owner: Offer,
     helper: Offer,
 ) -> Result<(u32, u32), Shortage> {
-    let released = Helper {
+    let only = Helper {
         offer: helper,
         ..Helper::default()
     };
-    let (plan, shares) = Planner(costs).plan(wanted, owner, &[released])?;
+    let (plan, shares) = Planner(costs).plan(wanted, owner, &[only])?;
     assert!(plan.owner <= owner.room && shares[0].bytes <= helper.room);
     Ok((plan.stage.span.layers, plan.stage.context))
 }

@@ -8,7 +8,7 @@ use crate::place::{Listener, Socket, Stream, finish, is_ours};
 use bytes::Buf;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput};
-use messages::activity::{Activity, Cursor, Step};
+use messages::activity::{Activity, Cursor};
 use messages::gossip_store::{Input as Records, Setting};
 use messages::library;
 use messages::observer::Asker;
@@ -54,8 +54,6 @@ pub struct ControlConfig {
     /// What it cannot do by messages.
     pub duties: Arc<dyn Duties>,
 }
-
-const RELEASED: u8 = Address::RELEASED_TYPES;
 
 const RESTARTS: &str = "Part of mesh-node is restarting. Try again in a moment.";
 const NOT_HERE: &str = "This computer is not in that network, or part of mesh-node is restarting. \
@@ -288,14 +286,12 @@ impl Handler {
     async fn answer(&self, request: Request) -> Result<Response, String> {
         let duties = &self.config.duties;
         match request {
-            Request::Status => self.inspect(RELEASED, None).await.map(for_released),
-            Request::Look => self.inspect(RELEASED, None).await,
-            Request::Inspect { types, after } => self.inspect(types, after).await,
+            Request::Inspect(after) => self.inspect(after).await,
             Request::Roster { network, request } => self.admin(Some(network), request).await,
-            Request::Rules => self.save_usage().await,
+            Request::SaveUsage => self.save_usage().await,
             Request::Group(request) => self.group(request).await,
             Request::RulesInForce => self.rules_in_force().await,
-            Request::ChangeRules(changes) => self.change_rules(&changes).await,
+            Request::ChangeRules(changes) => self.change_rules(changes).await,
             Request::Rename { computer, person } => {
                 self.start_again(duties.rename(computer, person)?);
                 Ok(Response::Done)
@@ -303,8 +299,6 @@ impl Handler {
             Request::GiveKey { network, node } => self.give_key(network, node).await,
             Request::TakeKey(key) => self.on_disk(move |it| it.take_key(&key)).await,
             Request::ExportState(number) => self.on_disk(move |it| it.export_state(number)).await,
-            Request::Follow { after } => self.inspect(RELEASED, Some(after)).await,
-            Request::Watch { after } => self.watch(after).await,
             Request::Rewind { actor, recording } => self.rewind(&actor, recording),
             Request::Guests { valid_secs } => {
                 let valid = Duration::from_secs(valid_secs);
@@ -320,23 +314,18 @@ impl Handler {
             }
             Request::Restart { actor } => self.restart(actor),
             Request::Load { model, is_loaded } => self.load(model, is_loaded).await,
-            Request::Want { model } => self.want(model).await,
-            Request::KeepLoaded { model, secs } => self.keep_loaded(model, secs).await,
             Request::Library(request) => Ok(Response::Library(self.ask_library(request).await)),
             Request::ChangeMembers(change) => {
                 Ok(Response::MembersChanged(self.change_members(change).await))
             }
             Request::Fetch { node, question } => self.fetch(node, question).await,
             Request::SharesFiles { network } => self.shares_files(network),
-            Request::StandbyNetworks => self.networks_with(&Setting::Standby(true)),
             Request::NetworksWith(it) => self.networks_with(&it),
             Request::AutoNetworks => self.config.duties.auto_networks().map(Response::Networks),
             Request::Conversations(what) => self.blocking(move |it| it.conversations(&what)).await,
             Request::Actor(name, message) => {
                 duties.ask_actor(name, message).await.map(Response::Actor)
             }
-            Request::Introduced => self.introduced().await,
-            Request::Holds => self.holds().await,
             Request::StunNetworks => self.stun_networks().await,
             Request::Login => {
                 self.blocking(|it| it.login_link().map(Response::Link))
@@ -454,61 +443,18 @@ impl Handler {
             .await
     }
 
-    /// The node as it is, without the actors whose address the asker cannot decode.
-    async fn inspect(&self, types: u8, after: Option<Cursor>) -> Result<Response, String> {
-        let answer = self.status().await?;
-        let Response::Status(about, mut snapshot) = answer else {
-            return Ok(answer);
-        };
-        snapshot.children.retain(|(who, _)| who.is_among(types));
-        let knows_lan = Address::Waker.is_among(types);
-        if !knows_lan {
-            snapshot.drop_lan();
-        } else if !Address::Placer.is_among(types) {
-            snapshot.drop_placement();
-        }
-        let Some(after) = after else {
-            return Ok(Response::Status(about, snapshot));
+    async fn inspect(&self, after: Option<Cursor>) -> Result<Response, String> {
+        let (about, snapshot, after) = match (self.status().await?, after) {
+            (Response::Status(about, snapshot), Some(after)) => (about, snapshot, after),
+            (answer, _) => return Ok(answer),
         };
         let directory = self.port.directory();
-        let mut actors = directory.work(true);
-        actors.retain(|work| work.address.is_among(types));
-        let mut steps = directory.request_steps(after.steps);
-        // This step came with the same version as that address.
-        if !Address::Access.is_among(types) {
-            (steps.events).retain(|it| !matches!(it.step, Step::Ignored { .. }));
-        }
-        if types <= Address::CHILD_TYPE {
-            (steps.events).retain(|it| {
-                !matches!(
-                    it.step,
-                    Step::Client(_) | Step::Helped { .. } | Step::NotHelped(_)
-                )
-            });
-        }
-        if !knows_lan {
-            steps
-                .events
-                .iter_mut()
-                .for_each(|it| it.step.forget_sleep());
-        }
         let activity = Activity {
-            actors,
-            steps,
+            actors: directory.work(true),
+            steps: directory.request_steps(after.steps),
             log: self.config.duties.log(after.lines),
         };
         Ok(Response::View(about, snapshot, Box::new(activity)))
-    }
-
-    /// The same for a console of release `d298d8a`.
-    async fn watch(&self, after: Cursor) -> Result<Response, String> {
-        let answer = self.inspect(RELEASED, Some(after)).await?;
-        let Response::View(about, mut snapshot, activity) = answer else {
-            return Ok(answer);
-        };
-        snapshot.drop_members();
-        let activity = Box::new(activity.in_first_words());
-        Ok(Response::View(about, snapshot, activity))
     }
 
     fn disconnect(&self, network: NetworkId, peer: NodeId) -> Result<Response, String> {
@@ -592,14 +538,6 @@ impl Handler {
             Answer::Refused(why) => return Err(why.to_string()),
         })
     }
-}
-
-/// A status as released programs can read it.
-fn for_released(mut response: Response) -> Response {
-    if let Response::Status(_, snapshot) = &mut response {
-        snapshot.drop_members();
-    }
-    response
 }
 
 fn lost(error: &io::Error) -> String {

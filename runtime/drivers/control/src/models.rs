@@ -1,12 +1,12 @@
 //! The requests that the library answers.
 
 use crate::driver::Handler;
+use messages::Message;
 use messages::library::{self, Error, Input, Reply, Request};
 use messages::model_name::with_id;
 use messages::observer::Asker;
 use messages::ports::control::Answer;
 use messages::ports::management::Response;
-use messages::{Message, Micros};
 
 impl Handler {
     pub(crate) async fn ask_library(&self, request: Request) -> library::Answer {
@@ -22,7 +22,7 @@ impl Handler {
         *answer
     }
 
-    /// For consoles and released programs, which know only `Done` and a refusal.
+    /// For consoles, which show `Done` or a refusal.
     pub(crate) async fn load(&self, model: String, is_loaded: bool) -> Result<Response, String> {
         let request = if is_loaded {
             Request::Load(model)
@@ -32,24 +32,6 @@ impl Handler {
         match self.ask_library(request).await {
             Ok(Reply::Unsaved) => Err(UNSAVED.to_owned()),
             Ok(_) => Ok(Response::Done),
-            Err(error) => Err(error.to_string()),
-        }
-    }
-
-    /// For released programs. `Done` tells them that the model is new.
-    pub(crate) async fn want(&self, model: String) -> Result<Response, String> {
-        match self.ask_library(Request::Offer(model.clone())).await {
-            Ok(Reply::Offered) => Ok(Response::Done),
-            Ok(_) => Err(format!("This computer already has {model}.")),
-            Err(error) => Err(error.to_string()),
-        }
-    }
-
-    /// For released programs, which send this for the models of other nodes too.
-    pub(crate) async fn keep_loaded(&self, model: String, secs: u64) -> Result<Response, String> {
-        let time = Micros(secs.saturating_mul(1_000_000));
-        match self.ask_library(Request::KeepLoaded { model, time }).await {
-            Ok(_) | Err(Error::NotFound(_) | Error::NoEngine) => Ok(Response::Done),
             Err(error) => Err(error.to_string()),
         }
     }

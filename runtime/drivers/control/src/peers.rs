@@ -8,7 +8,6 @@ use messages::ports::management::{
 };
 use messages::ports::transport::Command as Transport;
 use messages::{Message, NetworkId, NodeId, Signature, SignedRecord};
-use std::collections::BTreeMap;
 
 impl Handler {
     /// Answers a question of a peer, as far as this node's owner has granted it.
@@ -97,30 +96,6 @@ impl Handler {
         None
     }
 
-    /// The networks that have active peers, all of which have received this node's name.
-    pub(crate) async fn introduced(&self) -> Result<Response, String> {
-        let answer = self.status().await?;
-        let Response::Status(_, snapshot) = answer else {
-            return Ok(answer);
-        };
-        let mut networks: BTreeMap<NetworkId, bool> = BTreeMap::new();
-        for (network, _, peer) in snapshot.peers().filter(|(.., it)| it.is_active()) {
-            *networks.entry(network).or_insert(true) &= peer.is_introduced;
-        }
-        networks.retain(|_, is_introduced| *is_introduced);
-        Ok(Response::Networks(networks.into_keys().collect()))
-    }
-
-    pub(crate) async fn holds(&self) -> Result<Response, String> {
-        let answer = self.status().await?;
-        let Response::Status(_, snapshot) = answer else {
-            return Ok(answer);
-        };
-        let peers = snapshot.peers();
-        let holds = peers.filter_map(|(_, node, it)| Some((node, it.inventory.condition.hold?)));
-        Ok(Response::Holds(holds.collect()))
-    }
-
     pub(crate) async fn stun_networks(&self) -> Result<Response, String> {
         let answer = self.status().await?;
         let Response::Status(_, snapshot) = answer else {
@@ -187,67 +162,55 @@ mod tests {
         SignedRecord, Stamp, TicketKey,
     };
 
-    /// The number comes behind the length and the version: nodes of other releases know a request
-    /// by it.
     #[track_caller]
-    fn check(number: u8, request: &Request, role: Option<Role>, in_words: &str) {
+    fn check(request: &Request, role: Option<Role>, in_words: &str) {
         let in_words = (!in_words.is_empty()).then(|| in_words.to_owned());
         assert_eq!(request.meaning(), (role, in_words), "{request:?}");
-        assert_eq!(encode(request, 256).unwrap()[5], number, "{request:?}");
     }
 
     #[test]
-    fn each_request_has_its_number_its_role_and_its_words_for_the_log() {
+    fn each_request_has_its_role_and_its_words_for_the_log() {
         let (viewer, operator) = (Some(Role::Viewer), Some(Role::Operator));
         assert!(viewer < operator);
-        check(0, &Request::Status, viewer, "");
-        let after = Default::default();
-        check(9, &Request::Watch { after }, viewer, "");
-        check(22, &Request::Follow { after }, viewer, "");
+        check(&Request::Inspect(None), viewer, "");
         let of_records = |request| Request::Records {
             network: None,
             request,
         };
         let read = of_records(AdminRequest::Read(Kind::PROMPT));
-        check(4, &read, viewer, "");
+        check(&read, viewer, "");
         let accepting = Setting::Accepting(Accepting::Busy);
         let set = of_records(AdminRequest::Set(vec![accepting.clone()]));
-        check(4, &set, operator, "sets accepting busy");
+        check(&set, operator, "sets accepting busy");
         let others = vec![accepting, Setting::AutoGossip(true)];
         let set = of_records(AdminRequest::Set(others));
-        check(4, &set, None, "sets accepting busy, auto_gossip");
-        check(4, &of_records(AdminRequest::Set(Vec::new())), None, "");
+        check(&set, None, "sets accepting busy, auto_gossip");
+        check(&of_records(AdminRequest::Set(Vec::new())), None, "");
         let actor = Address::Router;
-        check(10, &Request::Restart { actor }, operator, "restarts router");
+        check(&Request::Restart { actor }, operator, "restarts router");
         let (network, peer) = (NetworkId([2; 32]), NodeId([1; 32]));
         let ends = format!("ends the session with {}", peer.short());
-        check(12, &Request::Disconnect { network, peer }, operator, &ends);
+        check(&Request::Disconnect { network, peer }, operator, &ends);
         let (model, is_loaded) = ("smol".to_owned(), false);
         check(
-            15,
             &Request::Load { model, is_loaded },
             operator,
             "unloads smol",
         );
         let read = Request::Conversations(Kept::Read("00".to_owned()));
-        check(16, &read, operator, "");
+        check(&read, operator, "");
         let delete = Request::Conversations(Kept::Delete("00".to_owned()));
-        check(16, &delete, None, "");
+        check(&delete, None, "");
         let (network, ticket) = (None, TicketKey([3; 32]));
         let revokes = format!("revokes the invitation {ticket}");
-        check(
-            3,
-            &Request::TicketRevoke { network, ticket },
-            None,
-            &revokes,
-        );
+        check(&Request::TicketRevoke { network, ticket }, None, &revokes);
         let lets = "lets guests chat for 60 min";
-        check(14, &Request::Guests { valid_secs: 3_600 }, None, lets);
+        check(&Request::Guests { valid_secs: 3_600 }, None, lets);
         let ends = "ends the guests' links";
-        check(14, &Request::Guests { valid_secs: 0 }, None, ends);
-        let (node, question) = (peer, Question::new(&Request::Status).unwrap());
-        check(11, &Request::At { node, question }, None, "");
-        check(6, &Request::Stop, None, "stops mesh-node");
+        check(&Request::Guests { valid_secs: 0 }, None, ends);
+        let (node, question) = (peer, Question::new(&Request::Inspect(None)).unwrap());
+        check(&Request::At { node, question }, None, "");
+        check(&Request::Stop, None, "stops mesh-node");
     }
 
     #[test]

@@ -47,10 +47,7 @@ impl Handler {
         Ok(response)
     }
 
-    /// `changes` is JSON, so that a node can name a rule that it does not know.
-    pub(crate) async fn change_rules(&self, changes: &str) -> Result<Response, String> {
-        let unknown = |error| format!("The running mesh-node does not support this rule: {error}");
-        let changes = serde_json::from_str(changes).map_err(unknown)?;
+    pub(crate) async fn change_rules(&self, changes: Vec<Change>) -> Result<Response, String> {
         let status = self.ask_lender(changes, false).await?;
         Ok(if status.is_unsaved {
             Response::Unsaved

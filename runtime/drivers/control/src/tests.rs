@@ -66,7 +66,7 @@ fn a_dead_socket_is_replaced() {
 
 #[test]
 fn a_home_without_a_node_says_what_to_do() {
-    let error = ask(&folder("empty"), &Request::Status).unwrap_err();
+    let error = ask(&folder("empty"), &Request::Inspect(None)).unwrap_err();
     assert!(matches!(error, ClientError::NotRunning(_)));
     assert!(error.to_string().contains("mesh-node serve"));
 }

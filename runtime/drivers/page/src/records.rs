@@ -296,7 +296,10 @@ async fn show_settings(records: Records) -> Result<Response, ApiError> {
     let mut settings = NetworkSettings::new(&shared, shares_files);
     for (is_on, asked) in [
         (&mut settings.auto, Request::AutoNetworks),
-        (&mut settings.standby, Request::StandbyNetworks),
+        (
+            &mut settings.standby,
+            Request::NetworksWith(Setting::Standby(true)),
+        ),
     ] {
         if let Ok(Answer::Networks(chosen)) = crate::management::ask(&records.gate, asked).await {
             *is_on = Some(chosen.contains(&records.network));

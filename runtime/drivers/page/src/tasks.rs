@@ -58,7 +58,7 @@ pub(crate) async fn run(
     Ok(ok(&answer))
 }
 
-/// Released clients know every failed task by the code `refused`, so its own code is the reason.
+/// Every failed task has the code `refused`, and its own code as the reason.
 pub(crate) fn refused(code: &'static str, message: &str) -> ApiError {
     ApiError::new(409, "refused", message).because(code)
 }

@@ -36,7 +36,7 @@ async fn ticket(home: PathBuf) -> String {
 
 /// How many networks the node that runs on this home is in.
 async fn networks(home: PathBuf) -> usize {
-    let answer = answer(home, Request::Status).await;
+    let answer = answer(home, Request::Inspect(None)).await;
     let Response::Status(_, snapshot) = answer else {
         panic!("{answer:?}")
     };

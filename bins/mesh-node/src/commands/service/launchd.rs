@@ -26,7 +26,7 @@ pub(super) fn enable(service: &Service) -> Result<()> {
 }
 
 pub(super) fn install(service: &Service, _before_login: bool) -> Result<()> {
-    // One of an older release may be loaded.
+    // One with other settings may be loaded.
     let _ = ask("launchctl", &["bootout", &target(service)?]);
     enable(service)?;
     let path = path(service)?;

@@ -41,7 +41,7 @@ fn id_depends_on_weights_and_context_not_name() {
     home.put("two.gguf", 1);
     let [one, two] = ["one", "two"].map(|name| resolve(name, &home.0).unwrap());
     assert_eq!(one.id(), two.id());
-    // The id as computed by released nodes, which cap the context at 8,192 tokens.
+    // Stored ids count a context of at most 8,192 tokens.
     let id = |context: u32| {
         let (digest, context) = (&one.digest.0[..], context.to_le_bytes());
         let parts = [digest, b"template of the file", &context];
@@ -181,7 +181,7 @@ impl Drop for WorkingDirFile {
     }
 }
 
-/// Released nodes compare these digests to recognise identical models.
+/// Users pin models by these digests.
 #[test]
 fn single_file_digest_is_stable() {
     let home = Home::new("digest");
