@@ -211,7 +211,7 @@ fn init(path: &Path) -> Result<Output> {
 fn answer_of(home: &Path, node: Option<NodeId>, request: &Request) -> Result<Response> {
     let answer = ask_at(home, node, request)?;
     if let Response::Refused(why) = answer {
-        bail!("{why}");
+        bail!(node::commands::Error::Refused(why));
     }
     Ok(answer)
 }

@@ -146,17 +146,14 @@ pub(crate) fn ask(question: &str) -> io::Result<String> {
     Ok(answer)
 }
 
-/// The code of an error that has one, as a line of JSON. It goes to the standard error, because
-/// scripts take an empty output for a failure.
-pub(crate) fn error_code(error: &anyhow::Error) {
-    if let Some(known) = error.downcast_ref::<node::commands::Error>() {
-        let error = serde_json::json!({ "code": known.code(), "message": sentence(error) });
-        let _ = writeln!(
-            io::stderr().lock(),
-            "{}",
-            serde_json::json!({ "error": error })
-        );
+/// Reports why a command failed. For scripts that is one JSON object. It goes to the standard
+/// error too, because they take an empty output for a failure.
+pub(crate) fn failure(code: &str, message: &str, as_json: bool) {
+    if !as_json {
+        return error(message);
     }
+    let object = serde_json::json!({ "error": { "code": code, "message": message } });
+    let _ = writeln!(io::stderr().lock(), "{object}");
 }
 
 /// One line on what went wrong. Another node's words may be part of it.

@@ -590,16 +590,36 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
         let output = crate::run(home, &[&["--json"], words].concat());
         assert!(!output.status.success() && output.stdout.is_empty());
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        let first: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
-        first["error"]["code"].clone()
+        let object: Value = serde_json::from_str(&said).expect(&said);
+        let is_usage = object["error"]["code"] == "usage";
+        assert_eq!(output.status.code(), Some(if is_usage { 2 } else { 1 }));
+        assert!(object["error"]["message"].is_string());
+        object["error"]["code"].clone()
     };
     let (stopped, running) = (home(None, "pc"), anna());
     for home in [&stopped, &running.home] {
         assert_eq!(code(home, &["join", "abc"]), "invalid_ticket");
         assert_eq!(code(home, &["rm", "nope"]), "model_not_found");
+        assert_eq!(
+            code(home, &["config", "set", "api", "banana"]),
+            "invalid_value"
+        );
+        assert_eq!(
+            code(home, &["config", "set", "banana", "1"]),
+            "invalid_value"
+        );
+        assert_eq!(code(home, &["banana"]), "usage");
+        assert_eq!(code(home, &["restore", "no-such-file"]), "failed");
         assert_eq!(code(home, &["limit", "--unset", "ben"]), "limit_not_found");
     }
-    assert_eq!(code(&stopped, &["remove", "ben"]), "not_running");
+    for words in [
+        &["remove", "ben"][..],
+        &["console", "--once"],
+        &["conversations", "list"],
+    ] {
+        assert_eq!(code(&stopped, words), "not_running");
+    }
+    assert_eq!(code(&running.home, &["init"]), "running");
     assert_eq!(code(&running.home, &["remove", "ben"]), "member_not_found");
 }
 

@@ -29,13 +29,17 @@ fn a_node_moves_to_a_fresh_home_with_its_id_its_tickets_and_its_prompts() {
     };
     let before = known(&old);
     assert_eq!(before[2]["auto_gossip"], false, "{before:?}");
+    let checked = json_of(&old, &["state", "check"]);
+    assert!(
+        checked["ok"] == true && checked["networks"][0]["settings"] != 0,
+        "{checked}"
+    );
     // The key of a running node can be copied; the state that it writes cannot.
     let exported = run(&old, &["identity", "export", &key]);
     let warning = String::from_utf8(exported.stderr).unwrap();
     assert!(warning.contains("Anyone who has this"), "{warning}");
     for arguments in [
-        &["state", "check"][..],
-        &["state", "export", &state],
+        &["state", "export", &state][..],
         &["state", "import", &state],
         &["identity", "import", &key],
     ] {

@@ -24,7 +24,14 @@ pub(crate) fn parse() -> Cli {
         grouped().try_get_matches_from(&words).map_err(|_| error)
     });
     let cli = matches.and_then(|matches| Cli::from_arg_matches(&matches));
-    cli.unwrap_or_else(|error| error.exit())
+    cli.unwrap_or_else(|error| {
+        let mut options = words.iter().take_while(|it| *it != "--");
+        if error.use_stderr() && options.any(|it| it == "--json") {
+            crate::print::failure(crate::error_code::USAGE, error.to_string().trim(), true);
+            std::process::exit(error.exit_code());
+        }
+        error.exit()
+    })
 }
 
 fn grouped() -> Command {

@@ -94,6 +94,13 @@ fn exported_state(home: &Path, signer: &NodeSigner) -> Result<Vec<u8>> {
             return Ok(state.seal(signer)?);
         }
     }
+    let state = export_running(home)?;
+    State::open(&state, id_of(signer))?;
+    Ok(state)
+}
+
+/// The export of a running node's database.
+pub(super) fn export_running(home: &Path) -> Result<Vec<u8>> {
     // The node writes the usage that it has counted since its last write.
     client(home).ask_if_running(&Request::SaveUsage)?;
     let random = random_bytes()?;
@@ -113,9 +120,7 @@ fn exported_state(home: &Path, signer: &NodeSigner) -> Result<Vec<u8>> {
     let path = backup::export_path(home, number);
     let state = fs::read(&path).with_context(|| path.display().to_string());
     let _ = fs::remove_file(path);
-    let state = state?;
-    State::open(&state, id_of(signer))?;
-    Ok(state)
+    state
 }
 
 /// The files with API keys that the settings name.

@@ -81,6 +81,10 @@ pub(super) fn check_state(home: &Path) -> Result<Output> {
     ensure!(home.join(BEGUN).exists(), no_home(home));
     let state = match Home::open(home).and_then(|home| State::of(&home)) {
         Ok(state) => state,
+        Err(node::store::HomeError::Taken { .. }) => {
+            let sealed = super::backup::export_running(home)?;
+            State::open(&sealed, id_of(&identity_of(home)?))?
+        }
         Err(error) => {
             return Ok(Output {
                 json: json!({ "ok": false, "errors": [error.to_string()] }),

@@ -271,21 +271,20 @@ impl Error {
         use steward::Error as Steward;
         use transfers::Error as Transfer;
         match self {
-            Self::Socket(ClientError::NotRunning(_)) => "not_running",
+            Self::Socket(why) => why.code(),
+            Self::Home(why) => why.code(),
             Self::Local(LocalError::Closed)
             | Self::Measuring
             | Self::Steward(Steward::Busy)
             | Self::Library(Library::Busy) => "busy",
-            Self::Socket(ClientError::Io { .. })
-            | Self::Local(LocalError::Lost)
+            Self::Local(LocalError::Lost)
             | Self::Steward(Steward::Timeout)
             | Self::Library(Library::Pending(_)) => "timeout",
-            Self::Socket(ClientError::Protocol(_)) | Self::OtherAnswer => "protocol_error",
+            Self::OtherAnswer => "protocol_error",
             Self::Refused(_) | Self::SplitByFlag(_) | Self::Steward(Steward::Refused(_)) => {
                 "refused"
             }
-            Self::Home(_)
-            | Self::File { .. }
+            Self::File { .. }
             | Self::Storage(_)
             | Self::Admins(_)
             | Self::Steward(Steward::NotWritten | Steward::NotDeleted(_)) => "storage_error",

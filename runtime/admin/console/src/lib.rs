@@ -67,6 +67,18 @@ pub enum ConsoleError {
     Terminal(#[from] io::Error),
 }
 
+impl ConsoleError {
+    /// The kind of error, for scripts.
+    #[must_use]
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Node(why) => why.code(),
+            Self::Refused(_) => "refused",
+            Self::Terminal(_) => "system_error",
+        }
+    }
+}
+
 /// How long the console waits for a key before it looks for an answer of the node.
 const KEY_WAIT: Duration = Duration::from_millis(50);
 

@@ -35,6 +35,18 @@ pub enum ClientError {
     Protocol(#[from] ProtocolError),
 }
 
+impl ClientError {
+    /// The kind of error, for scripts.
+    #[must_use]
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::NotRunning(_) => "not_running",
+            Self::Io { .. } => "timeout",
+            Self::Protocol(_) => "protocol_error",
+        }
+    }
+}
+
 /// Asks another node, by way of the one that runs on this home; no node: that one itself.
 pub fn ask_at(
     home: &Path,

@@ -1,0 +1,22 @@
+//! The stable code by which a script tells errors apart.
+
+use node::commands::Error;
+use node::control::ClientError;
+use node::store::HomeError;
+
+/// The code of a command line that cannot be parsed.
+pub(crate) const USAGE: &str = "usage";
+/// The code of any error without a more exact one.
+pub(crate) const FAILED: &str = "failed";
+
+/// The code of the outermost cause that has one.
+pub(crate) fn of(error: &anyhow::Error) -> &'static str {
+    let code = |cause: &(dyn std::error::Error + 'static)| {
+        let of_console = cause.downcast_ref().map(console::ConsoleError::code);
+        (cause.downcast_ref().map(Error::code))
+            .or_else(|| cause.downcast_ref().map(ClientError::code))
+            .or_else(|| cause.downcast_ref().map(HomeError::code))
+            .or(of_console)
+    };
+    error.chain().find_map(code).unwrap_or(FAILED)
+}
