@@ -221,11 +221,13 @@ mod tests {
     }
 
     #[test]
-    fn early_renewal_is_suspended_until_revocation() {
-        let mut held = Vec::new();
-        let states = [(1, false), (99, false), (99, true)]
-            .map(|(it, is_revoked)| review(NODE, &mut held, &reports("ben", it, is_revoked)));
-        assert_eq!(states, [State::Valid, State::Suspended, State::Valid]);
+    fn early_renewal_is_suspended_until_revocation_unless_it_names_the_old_ticket() {
+        for (ticket, early) in [(4, State::Suspended), (99, State::Valid)] {
+            let mut held = Vec::new();
+            let states = [(1, false), (ticket, false), (ticket, true)]
+                .map(|(it, is_revoked)| review(NODE, &mut held, &reports("ben", it, is_revoked)));
+            assert_eq!(states, [State::Valid, early, State::Valid]);
+        }
     }
 
     #[test]

@@ -78,7 +78,7 @@ fn another_version_and_bad_bytes_are_refused_with_a_sentence() {
     assert_eq!(decode::<Request>(&other), Err(newer));
     assert_eq!(decode::<Request>(&[]), Err(ProtocolError::Malformed));
     let own = VERSION.to_le_bytes()[0];
-    for rest in [&[200][..], &[0, 0]] {
+    for rest in [&[200][..], &[0, 0, 0]] {
         let body = [&[own], rest].concat();
         assert_eq!(decode::<Request>(&body), Err(ProtocolError::Malformed));
     }
