@@ -74,6 +74,7 @@ fn line(info: &TicketInfo) -> String {
 
 fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) -> Result<Output> {
     let code = new.code.then(random_digits).transpose()?;
+    client(home).await_roster(network)?;
     let request = Request::TicketNew {
         network,
         // Users who made several codes tell their tickets apart by the first digits, which are no

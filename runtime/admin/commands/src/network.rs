@@ -89,6 +89,18 @@ impl Client {
         found?.ok_or(Error::NoNetwork)
     }
 
+    /// Waits until a network's roster has read its rows, as just after the node's start. Without an
+    /// id it is the node's own. The request that follows says why if it never does.
+    pub fn await_roster(&self, id: Option<NetworkId>) -> Result<(), Error> {
+        let loaded = self.wait(START_WAIT, |me, snapshot| {
+            let is_meant = |of, owner| id.map_or(owner == me, |id| id == of);
+            let found = snapshot.networks().find(|(of, it)| is_meant(*of, it.owner));
+            let is_loaded = |(id, _)| snapshot.members().any(|(of, _)| of == id);
+            found.is_some_and(is_loaded).then_some(())
+        });
+        loaded.map(drop)
+    }
+
     /// The network that an id names, or a name or the beginning of either.
     pub fn network_id(&self, text: &str) -> Result<NetworkId, Error> {
         if let Ok(id) = text.parse() {

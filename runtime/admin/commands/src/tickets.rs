@@ -68,6 +68,7 @@ impl Client {
     /// Lists the tickets of a network; without a name, those of the node's own.
     pub fn tickets(&self, network: Option<&str>) -> Result<Outcome<Tickets>, Error> {
         let network = network.map(|text| self.network_id(text)).transpose()?;
+        self.await_roster(network)?;
         let status = self.snapshot().ok();
         let computers = |ticket| {
             let networks = status.iter().flat_map(|it| it.snapshot.members());
@@ -102,6 +103,7 @@ impl Client {
             ),
             (Err(_), Err(_)) => (network, self.listed(network, ticket)?),
         };
+        self.await_roster(network)?;
         let is_stored = self.store(&Request::TicketRevoke { network, ticket })?;
         Ok(Outcome::done().unsaved(!is_stored))
     }
