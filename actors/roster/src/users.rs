@@ -257,13 +257,20 @@ impl Roster {
         }
     }
 
-    /// If a new revocation stands for a removed person, revokes this node's earlier tickets for
-    /// that person. The owner who removed them cannot know those that are unused.
+    /// If a new revocation stands for a removed person, revokes this node's unused tickets for
+    /// that person, which the owner who removed them cannot know. The owner decides on the others.
     pub(crate) fn revoke_person(&mut self, key: TicketKey, at: Wall, step: &mut Step<'_>) {
         if self.durable.is_loading() || !key.is_of_a_person() {
             return;
         }
         for ticket in self.gate.tickets().of_person(&self.node, key, at) {
+            if !self
+                .members
+                .with_credential(|of| of.depends_on(ticket))
+                .is_empty()
+            {
+                continue;
+            }
             let value = (self.gate.tickets()).revocation_value(&self.node, ticket, false);
             let record = value.and_then(|it| self.node.revocation(step.wall, ticket, it));
             let revoked = self.gate.revoked();

@@ -249,7 +249,8 @@ fn node_of(home: &Path, text: &str) -> Result<NodeId> {
     let peers = snapshot.peers().map(|(_, peer, _)| peer);
     let all = peers.chain(members.map(|it| it.node));
     let found = snapshot.names().find_node(&composed(text), all);
-    found.with_context(|| text.to_owned())
+    let text = text.to_owned();
+    Ok(found.map_err(|why| node::commands::Error::UnknownMember { text, why })?)
 }
 
 fn stop(home: &Path) -> Result<Output> {

@@ -13,6 +13,10 @@ pub(crate) const FAILED: &str = "failed";
 pub(crate) fn of(error: &anyhow::Error) -> &'static str {
     let code = |cause: &(dyn std::error::Error + 'static)| {
         let of_console = cause.downcast_ref().map(console::ConsoleError::code);
+        // A transparent variant hides its error from the chain.
+        if let Some(node::StartError::Home(why)) = cause.downcast_ref() {
+            return Some(why.code());
+        }
         (cause.downcast_ref().map(Error::code))
             .or_else(|| cause.downcast_ref().map(ClientError::code))
             .or_else(|| cause.downcast_ref().map(HomeError::code))

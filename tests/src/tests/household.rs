@@ -620,6 +620,11 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
         assert_eq!(code(&stopped, words), "not_running");
     }
     assert_eq!(code(&running.home, &["init"]), "running");
+    assert_eq!(code(&running.home, &["serve"]), "running");
+    assert_eq!(
+        code(&running.home, &["console", "--once", "--node", "nobody"]),
+        "member_not_found"
+    );
     assert_eq!(code(&running.home, &["remove", "ben"]), "member_not_found");
 }
 
@@ -637,6 +642,8 @@ fn a_computer_that_is_away_with_a_command_is_not_mistaken_and_goes_with_its_pers
         &["remove", "ben/mac"],
         "has not run its printed command",
     );
+
+    refused_with(&anna, &["remove", "nobody"], "no name or id");
 
     until("Carla has heard of it", || {
         let members = out(&carla, &["members"]);
@@ -677,4 +684,25 @@ fn a_new_co_owner_keeps_its_grant_even_on_a_computer_that_missed_a_replacement()
     wait_for_role(&lab, "ben/desk", "co-owner");
     wait_for_role(&anna, "ben/desk", "co-owner");
     until("it may still look", || may_look(&anna) && may_look(&lab));
+}
+
+#[test]
+fn a_co_owner_who_removes_their_other_computers_keeps_their_guests() {
+    let anna = anna();
+    let ben = joined("pc", &link(&anna, "ben"));
+    let dora = joined("mac", &link(&ben, "dora"));
+    let laptop = joined("laptop", &link(&anna, "ben"));
+    out(&anna, &["co-owner", "ben/pc", "--yes"]);
+    wait_for_role(&ben, "ben/pc", "co-owner");
+    wait_for_role(&ben, "ben/laptop", "controller");
+    let unused = link(&anna, "ben");
+    out(&ben, &["remove", "ben"]);
+    wait_for_refusal(&laptop);
+    let key = messages::Ticket::parse(&unused).unwrap().key().to_string();
+    until("Anna has revoked the unused link", || {
+        let list = json_of(&anna, &["ticket", "list"]);
+        let mut all = list["tickets"].as_array().unwrap().iter();
+        all.any(|it| it["ticket"] == key && it["revoked"] == true)
+    });
+    is_served(&dora);
 }

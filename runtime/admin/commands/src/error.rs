@@ -130,13 +130,10 @@ pub enum Error {
     AmbiguousTicket,
 
     #[error(
-        "A computer of {person} has not run its printed command yet, so it is not listed. To \
-         remove that one, run `mesh-node ticket revoke {ticket}`. For another, enter its full name."
+        "Enter the full name if you mean {0}. A computer that has not run its printed command is \
+         not listed. To remove that one, give the command's code to `mesh-node ticket revoke`."
     )]
-    Away {
-        person: String,
-        ticket: messages::TicketKey,
-    },
+    MayBeAway(String),
     #[error("{name} cannot be removed: {why}")]
     MayNotRemove { name: String, why: Obstacle },
     #[error(
@@ -308,7 +305,7 @@ impl Error {
                 ..
             }
             | Self::AmbiguousTicket
-            | Self::Away { .. }
+            | Self::MayBeAway(_)
             | Self::SharedName(_)
             | Self::AmbiguousLender { .. }
             | Self::AmbiguousGuest { .. }

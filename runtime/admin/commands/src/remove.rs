@@ -94,9 +94,8 @@ impl Client {
         let persons = network.others().iter().map(|it| it.person.clone());
         let invited = issued.iter().filter(|it| !it.revoked);
         let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
-        let whom = whom(&network, &asked.name, persons.collect());
-        check_away(&network, &issued, &asked.name, whom.as_ref().ok())?;
-        let whom = whom?;
+        let whom = whom(&network, &asked.name, persons.collect())?;
+        check_away(&network, &issued, &asked.name, &whom)?;
         let plan = RemovalPlan::new(&network.me, network.others(), &issued, &whom);
         let name = asked.name.clone();
         let plan = plan.map_err(|why| Error::MayNotRemove { name, why })?;
@@ -162,32 +161,32 @@ fn check_away(
     network: &Network,
     issued: &[TicketRow],
     text: &str,
-    whom: Option<&Whom>,
+    whom: &Whom,
 ) -> Result<(), Error> {
-    let lower = composed(text.trim()).to_lowercase();
-    let is_whole = |it: &MemberFact| {
-        let names = [network.names.node(it.node), it.computer.to_string()];
-        names.iter().any(|name| name.to_lowercase() == lower)
-            || it.node.to_string().starts_with(&lower)
+    let is_meant = |it: &&MemberFact| *whom == Whom::Computer(it.node);
+    let Some(meant) = network.others().iter().find(is_meant) else {
+        return Ok(());
     };
-    let is_certain = whom.is_some_and(|whom| match whom {
-        Whom::Person(_) => true,
-        Whom::Computer(node) => {
-            (network.others().iter()).any(|it| it.node == *node && is_whole(it))
-        }
-    });
-    let may_be_meant = |row: &&TicketRow| {
-        let is_listed = |holder| network.others().iter().any(|it| holder == it.node.into());
-        let is_theirs =
-            (lower.split_once('/')).is_none_or(|it| *Name::new(&row.name).folded() == *it.0);
-        !row.revoked && row.holder.is_some_and(|it| !is_listed(it)) && is_theirs
-    };
-    match issued.iter().find(may_be_meant).filter(|_| !is_certain) {
-        Some(row) => Err(Error::Away {
-            person: row.name.to_string(),
-            ticket: row.ticket,
-        }),
-        None => Ok(()),
+    let (lower, name) = (
+        composed(text.trim()).to_lowercase(),
+        network.names.node(meant.node),
+    );
+    let is_certain = [&*name, &*meant.computer]
+        .iter()
+        .any(|it| it.to_lowercase() == lower)
+        || meant.node.to_string().starts_with(&lower);
+    let known = network
+        .others()
+        .iter()
+        .map(|it| &it.node)
+        .chain(&network.fact.departed);
+    let is_away = |holder| known.clone().all(|it| holder != (*it).into());
+    let has_away = issued
+        .iter()
+        .any(|it| !it.revoked && it.holder.is_some_and(is_away));
+    match has_away && !is_certain {
+        true => Err(Error::MayBeAway(name)),
+        false => Ok(()),
     }
 }
 
