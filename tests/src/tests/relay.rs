@@ -37,6 +37,15 @@ fn members_whose_addresses_all_changed_meet_at_the_relay() {
 }
 
 #[test]
+fn a_pass_of_another_version_is_refused_with_that_reason() {
+    let relay = Relay::serve(&Folder::new(), 0, &[]);
+    let access: RelayAccess = relay.url.parse().unwrap();
+    let asked = node::ask_to_enter(&access.relay, [7; 32], "a later pass".to_owned());
+    let answer = tokio::runtime::Runtime::new().unwrap().block_on(asked);
+    assert!(answer.unwrap().contains("update the older one"));
+}
+
+#[test]
 fn with_one_relay_gone_members_meet_at_the_other() {
     let (home_a, home_b) = (Folder::new(), Folder::new());
     let [gone, stays] = [(); 2].map(|()| Relay::serve(&Folder::new(), 0, &[]));

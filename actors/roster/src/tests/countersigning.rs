@@ -241,3 +241,15 @@ fn signature_of_a_removed_co_owner_still_counts() {
     let shown = proof(holder(&link, JOINER), &[holder(&key, SIGNER)]);
     assert_eq!(verdict(&mut after(7, owner), JOINER, shown), ADMITTED);
 }
+
+#[test]
+fn latecomer_that_reaches_nobody_is_told_that_its_link_has_closed() {
+    let link = invite(&mut owner(), "ben");
+    for (days, is_told) in [(6, false), (7, true)] {
+        let mut joiner = after(days, member(&link));
+        joiner.tell(introduced(OWNER, [advert(PEER, 1)]));
+        joiner.tell(failed(OWNER));
+        let why = joiner.on.actor.fact.clone().and_then(|fact| fact.refused);
+        assert_eq!(why.is_some_and(|it| it.contains("expired")), is_told);
+    }
+}

@@ -319,3 +319,23 @@ fn closed_link_serves_only_those_who_joined_in_time() {
     );
     assert!(gate.serves(node(3), late));
 }
+
+#[test]
+fn guest_of_a_closed_link_is_served_once_its_host_is_known() {
+    let mut link = ticket(1, 100, None);
+    link.grant.grant.name = messages::Mark::InvitedUntil(1).name("ben");
+    link.grant.signature = sign(1, &link.grant.grant.controller_bytes());
+    link.right = Right::Controller;
+    let host = membership::join(&link, node(2));
+    let mut invitation = ticket(1, 101, None);
+    invitation.grant.signature = sign(2, &invitation.grant.grant.guest_bytes(link.key()));
+    let (controller, by) = (node(2), host.joined().unwrap().clone());
+    invitation.right = Right::Delegated(messages::Delegate { controller, by }.into());
+    let guest = pass(None, (node(3), membership::join(&invitation, node(3))));
+
+    let (mut gate, late) = (gate(), Wall(1_000_000));
+    let denied = gate.read(&guest, late).denied;
+    assert_eq!(denied, [(node(3), NotServed::NoHost)]);
+    gate.read(&pass(None, (controller, host)), NOW);
+    assert_eq!(gate.read(&guest, late).denied, []);
+}

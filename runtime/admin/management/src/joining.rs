@@ -219,6 +219,7 @@ fn not_older(joined: Vec<Membership>, stored: &[Membership]) -> Vec<Membership> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures::Folder;
     use messages::{Credential, List, Mark, Signature, SignedGrant, TicketKey};
 
     fn by_link(ticket: u8) -> Membership {
@@ -243,8 +244,8 @@ mod tests {
 
     #[test]
     fn closed_link_does_not_replace_a_membership() {
-        let folder = std::env::temp_dir().join(format!("mesh-closed-{}", std::process::id()));
-        let home = Home::open(&folder).unwrap();
+        let folder = Folder::new("closed");
+        let home = Home::open(&folder.0).unwrap();
         let (database, late) = (Database::open(&home).unwrap(), Wall(u64::MAX));
         let store = |ticket, now| store_membership(&database, "", &by_link(ticket), now);
         store(2, Wall(0)).unwrap();
@@ -252,6 +253,31 @@ mod tests {
         store(2, late).unwrap();
         assert_eq!(database.memberships().unwrap(), [by_link(2)]);
         store(3, Wall(0)).unwrap();
-        std::fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
+    fn start_with_a_closed_link_keeps_the_stored_membership() {
+        let [owner, key] = ["owner", "key"]
+            .map(|name| load_or_create(&Home::open(&Folder::new(name).0).unwrap()).unwrap());
+        let mut stored = by_link(2);
+        stored.owner = owner.node();
+        let grant = Grant {
+            owner: owner.node(),
+            ticket: TicketKey(key.node().0),
+            ..stored.credential.joined().unwrap().grant.grant.clone()
+        };
+        let signature = owner.sign(&grant.signing_bytes());
+        let link = Ticket {
+            grant: SignedGrant { grant, signature },
+            secret: key.secret(),
+            issuer: owner.node(),
+            addrs: List::new(),
+            right: Right::Member,
+            relays: List::new(),
+        };
+        let (links, stored) = ([link.link()], [stored]);
+        let opened = |now| opened_by(&links, NodeId([9; 32]), now, &stored).unwrap();
+        assert_eq!(opened(Wall(0)).len(), 1);
+        assert_eq!(opened(Wall(u64::MAX)), []);
     }
 }
