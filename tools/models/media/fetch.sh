@@ -10,8 +10,10 @@ stamp=$folder/.made-$(cat "$here"/*.py "$here"/*.sh | cksum | cut -d ' ' -f 1)
 rm -rf "$folder"
 mkdir -p "$folder"
 python3 -m venv "$folder/venv"
+# httpx2 2.19 overflows on a long HF_HUB_ETAG_TIMEOUT.
 "$folder/venv/bin/python" -m pip --quiet --disable-pip-version-check install \
-  gguf==0.19.0 numpy==2.4.6 ml_dtypes==0.7.0 safetensors==0.8.0 huggingface_hub==2.8.0
+  gguf==0.19.0 numpy==2.4.6 ml_dtypes==0.7.0 safetensors==0.8.0 \
+  huggingface_hub==2.8.0 httpx2==2.18.5
 "$folder/venv/bin/python" "$here/convert.py" "$folder"
 rm -rf "$folder/venv" "$folder/hub"
 touch "$stamp"
