@@ -167,12 +167,21 @@ impl Mark {
 impl TicketKey {
     const PERSON: &[u8] = b"a person";
 
-    /// A key that stands for a person. `random` sets it apart from that of an earlier removal.
+    /// A key that stands for a person. If they `stay`, it ends only their unused invitations.
+    /// `random` sets it apart from that of an earlier removal.
     #[must_use]
-    pub fn of_person(person: &Name, random: [u8; 32]) -> Self {
+    pub fn of_person(person: &Name, stay: bool, random: [u8; 32]) -> Self {
         let digest = Digest::of("mesh-node person v1", &[person.folded().as_bytes()]).0;
-        let bytes = [Self::PERSON, &digest[..12], &random].concat();
+        let bytes = [Self::PERSON, &digest[..12], &[stay.into()], &random].concat();
         Self(std::array::from_fn(|at| bytes[at]))
+    }
+
+    /// The first key that can stand for a person.
+    #[must_use]
+    pub fn first_of_persons() -> Self {
+        Self(std::array::from_fn(|at| {
+            Self::PERSON.get(at).copied().unwrap_or_default()
+        }))
     }
 
     #[must_use]
@@ -183,7 +192,13 @@ impl TicketKey {
     /// Whether it stands for this person.
     #[must_use]
     pub fn is_of(&self, person: &Name) -> bool {
-        self.0[..20] == Self::of_person(person, [0; 32]).0[..20]
+        self.0[..20] == Self::of_person(person, false, [0; 32]).0[..20]
+    }
+
+    /// Whether the person whom it stands for stays a member.
+    #[must_use]
+    pub const fn person_stays(&self) -> bool {
+        self.0[20] == 1
     }
 }
 

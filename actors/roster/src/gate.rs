@@ -250,7 +250,8 @@ impl Gate {
             "only what was verified takes effect"
         );
         self.restore(ticket, record);
-        if node.seed.credential.depends_on(ticket) {
+        let own = &node.seed.credential;
+        if own.depends_on(ticket) || ticket.is_of_a_person() && self.revoked.ends_person(own) {
             return self.end(Deny::Revoked);
         }
         OwnMembership::Unchanged

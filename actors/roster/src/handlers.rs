@@ -173,7 +173,7 @@ impl Roster {
             let own = self.gate.denied(&self.node, step.wall, peer, deny.clone());
             let mut cut = Vec::new();
             if let (Deny::Revoked, Some(ticket)) = (deny, self.gate.own_revoked_ticket(seed)) {
-                cut = self.neighbours.sessions().by_ticket(ticket);
+                cut = self.neighbours.sessions().by_tickets(&[ticket]);
                 step.cut(cut.clone());
             }
             self.follow_own(own, &cut, step);
@@ -406,8 +406,9 @@ impl Roster {
             return;
         }
         let own = self.gate.revoke(&self.node, ticket, record);
+        let tickets = self.ended_with(ticket);
         if !self.durable.is_loading() {
-            step.gossip_store(ToGossipStore::Revoked(vec![ticket]));
+            step.gossip_store(ToGossipStore::Revoked(tickets.clone()));
         }
         self.naming.touch();
         if self.relays.has_carriers() {
@@ -417,15 +418,28 @@ impl Roster {
         let mut peers = self.neighbours.sessions().active_peers();
         peers.retain(|peer| Some(*peer) != from);
         step.sessions(peers, &ToSession::Revoke(record.clone().into()));
-        let cut = self.neighbours.sessions().by_ticket(ticket);
+        let cut = self.neighbours.sessions().by_tickets(&tickets);
         step.cut(cut.clone());
         self.follow_own(own, &cut, step);
-        let ended = self.members.with_credential(|of| of.depends_on(ticket));
+        let has_ended = |of: &Credential| tickets.iter().any(|it| of.depends_on(*it));
+        let ended = self.members.with_credential(has_ended);
         for member in ended.iter().filter_map(|it| self.members.credential(*it)) {
             self.gate.note_ended(&self.node, member);
         }
         self.drop_members(ended, step);
-        self.revoke_person(ticket, messages::Wall(record.record.stamp.0), step);
+        self.revoke_person(ticket, step);
+    }
+
+    /// A revoked key, and if it stands for a person, the tickets of the members that it ends.
+    fn ended_with(&self, key: TicketKey) -> Vec<TicketKey> {
+        let mut tickets = vec![key];
+        if key.is_of_a_person() {
+            let revoked = self.gate.revoked();
+            let ended = self.members.with_credential(|of| revoked.ends_person(of));
+            let own = |peer| self.members.credential(peer)?.own_ticket();
+            tickets.extend(ended.into_iter().filter_map(own));
+        }
+        tickets
     }
 
     fn drop_members(&mut self, peers: Vec<NodeId>, step: &mut Step<'_>) {

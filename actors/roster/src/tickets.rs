@@ -148,18 +148,19 @@ impl Tickets {
             kernel::sometimes!(true, "roster: too many tickets are issued");
             return Err(Refusal::TooMany);
         }
-        // Issue times increase per name, even if the clock goes backwards.
+        // Issue times increase per name, and follow its removal, even if the clock is behind.
         let same = self
             .0
             .values()
             .filter(|it| plain_name(&it.name) == plain_name(&new.name));
+        let earlier = same.map(|of| of.made).chain(revoked.removal_of(&new.name));
         let secret = entropy.bytes();
         let grant = Grant {
             owner: node.seed.owner,
             label: node.seed.label.clone(),
             ticket: TicketKey(SigningKey::from_bytes(&secret).verifying_key().to_bytes()),
             name: new.name.clone(),
-            issued: same.map(|of| of.made + Micros(1)).fold(now, Wall::max),
+            issued: earlier.map(|at| at + Micros(1)).fold(now, Wall::max),
             expires: new.expires,
         };
         let mut issued = Issued::of(&grant);
@@ -205,7 +206,7 @@ impl Tickets {
         let has_others = node.seed.revokes_unknown
             || node.founder != node.seed.me
             || self.0.values().any(|of| of.controls);
-        (issued.is_some() || has_others && !is_node).then(Bytes::new)
+        (issued.is_some() || has_others && !is_node || named.is_of_a_person()).then(Bytes::new)
     }
 
     /// A guest's successor ticket, and whether it is durable yet. It is deterministic: every owner
@@ -255,11 +256,11 @@ impl Tickets {
         self.successors().filter_map(other).collect()
     }
 
-    /// The tickets that were made before `at` for the person whom `key` stands for.
-    pub(crate) fn of_person(&self, node: &Identity, key: TicketKey, at: Wall) -> Vec<TicketKey> {
+    /// The tickets for the person whom `key` stands for.
+    pub(crate) fn of_person(&self, node: &Identity, key: TicketKey) -> Vec<TicketKey> {
         let is_theirs = |it: &Issued| {
             let is_owner = Mark::of(&it.name) == Mark::CoOwner;
-            it.made <= at && !is_owner && key.is_of(&Name::new(plain_name(&it.name)))
+            !is_owner && key.is_of(&Name::new(plain_name(&it.name)))
         };
         let theirs = self.0.iter().filter(|(_, it)| is_theirs(it));
         theirs

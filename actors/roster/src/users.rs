@@ -257,18 +257,15 @@ impl Roster {
         }
     }
 
-    /// If a new revocation stands for a removed person, revokes this node's unused tickets for
-    /// that person, which the owner who removed them cannot know. The owner decides on the others.
-    pub(crate) fn revoke_person(&mut self, key: TicketKey, at: Wall, step: &mut Step<'_>) {
+    /// If a new revocation stands for a person, revokes this node's tickets for them, which the
+    /// owner may not know. All were made without knowledge of the removal, whatever the clocks say.
+    pub(crate) fn revoke_person(&mut self, key: TicketKey, step: &mut Step<'_>) {
         if self.durable.is_loading() || !key.is_of_a_person() {
             return;
         }
-        for ticket in self.gate.tickets().of_person(&self.node, key, at) {
-            if !self
-                .members
-                .with_credential(|of| of.depends_on(ticket))
-                .is_empty()
-            {
+        for ticket in self.gate.tickets().of_person(&self.node, key) {
+            let users = self.members.with_credential(|of| of.depends_on(ticket));
+            if key.person_stays() && !users.is_empty() {
                 continue;
             }
             let value = (self.gate.tickets()).revocation_value(&self.node, ticket, false);

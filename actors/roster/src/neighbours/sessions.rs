@@ -106,8 +106,8 @@ impl Sessions {
     }
 
     /// Peers whose membership depends on this ticket.
-    pub(crate) fn by_ticket(&self, ticket: TicketKey) -> Vec<NodeId> {
-        self.peers(|session| session.basis.depends_on(ticket))
+    pub(crate) fn by_tickets(&self, tickets: &[TicketKey]) -> Vec<NodeId> {
+        self.peers(|session| tickets.iter().any(|it| session.basis.depends_on(*it)))
     }
 
     /// Whether another handshake may start. Unauthenticated peers never get all the slots:

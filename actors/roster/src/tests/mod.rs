@@ -12,6 +12,7 @@ mod neighbourhood;
 mod offers;
 mod parts;
 mod relays;
+mod removed_persons;
 mod sessions;
 mod successors;
 mod table;

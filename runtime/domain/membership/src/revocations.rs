@@ -2,7 +2,7 @@
 
 use crate::verify::right_of;
 use crate::{BY_CONTROLLER_MAX, ISSUED_MAX};
-use messages::{Credential, Origin, SignedRecord, TicketKey};
+use messages::{Credential, Grant, Name, Origin, SignedRecord, TicketKey, Wall, plain_name};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -49,6 +49,29 @@ impl Revocations {
         let mut tickets = tickets.iter().flatten();
         tickets.any(|ticket| self.contains(ticket))
             || credential.origin().is_some_and(|it| self.ends(&it))
+            || self.ends_person(credential)
+    }
+
+    /// Whether a member or its host was invited before that person's removal. The owner cannot name
+    /// such a ticket if its issuer is off.
+    #[must_use]
+    pub fn ends_person(&self, credential: &Credential) -> bool {
+        let is_earlier = |it: &Grant| self.removal_of(&it.name).is_some_and(|at| it.issued <= at);
+        let mut held = credential.joined().into_iter().chain(credential.by_owner());
+        held.any(|it| is_earlier(&it.grant.grant)) && !credential.rank().is_owner()
+    }
+
+    /// When the person of a grant's name was last removed.
+    #[must_use]
+    pub fn removal_of(&self, name: &str) -> Option<Wall> {
+        let (first, _) = self.records.range(TicketKey::first_of_persons()..).next()?;
+        // Most networks have removed nobody, and are spared the digests.
+        let person = first
+            .is_of_a_person()
+            .then(|| Name::new(plain_name(name)))?;
+        let [first, last] = [0, 0xff].map(|it| TicketKey::of_person(&person, false, [it; 32]));
+        let removals = self.records.range(first..=last);
+        removals.map(|(_, it)| Wall(it.record.stamp.0)).max()
     }
 
     /// Whether a ticket was revoked that a successor stands for.
