@@ -504,7 +504,7 @@ fn names_stand_for_ids_and_equal_ones_are_told_apart() {
     assert!(metrics.contains("ben/Küche"), "{metrics}");
     is_served(&first);
     until("the log has a name", || anna.home.log().contains("ben/pc"));
-    out(&anna, &["remove", "ku\u{308}"]);
+    out(&anna, &["remove", "ku\u{308}che"]);
     wait_for_refusal(&second);
 }
 
@@ -620,6 +620,8 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
         assert_eq!(code(&stopped, words), "not_running");
     }
     assert_eq!(code(&running.home, &["init"]), "running");
+    let soon = ["ticket", "new", "--expires-in", "soon"];
+    assert_eq!(code(&running.home, &soon), "invalid_value");
     assert_eq!(code(&running.home, &["serve"]), "running");
     assert_eq!(
         code(&running.home, &["console", "--once", "--node", "nobody"]),
@@ -705,4 +707,33 @@ fn a_co_owner_who_removes_their_other_computers_keeps_their_guests() {
         all.any(|it| it["ticket"] == key && it["revoked"] == true)
     });
     is_served(&dora);
+}
+
+#[test]
+fn the_start_of_a_name_removes_nobody() {
+    let anna = anna();
+    let daniela = joined("mac", &link(&anna, "daniela"));
+    refused_with(&anna, &["remove", "dan"], "if you mean daniela/mac");
+    refused_with(&anna, &["ticket", "revoke", "dan"], "No invitation has");
+    is_served(&daniela);
+    out(&anna, &["remove", &daniela.id[..4]]);
+    wait_for_refusal(&daniela);
+}
+
+#[test]
+fn a_person_is_removed_with_a_computer_that_the_owner_has_never_met() {
+    let mut anna = anna();
+    let mut ben = joined("pc", &link(&anna, "ben"));
+    let _laptop = joined("laptop", &link(&anna, "carla"));
+    let start_anna = power_cut(&mut anna);
+    let bens = link(&ben, "carla");
+    let mut phone = Node::serve(&home(None, "phone"), &[]);
+    out(&phone, &["join", &bens]);
+    let [start_ben, start_phone] = [&mut ben, &mut phone].map(power_cut);
+    let anna = start_anna();
+    wait_for_role(&anna, "carla/laptop", "controller");
+    out(&anna, &["remove", "carla"]);
+    let (ben, phone) = (start_ben(), start_phone());
+    wait_for_refusal(&phone);
+    is_served(&joined("new", &link(&ben, "carla")));
 }

@@ -158,8 +158,10 @@ const NO_CODE_ELSEWHERE: &str = "Outside the local network, a code needs a relay
 pub(super) fn expiry(text: &str) -> Result<Wall> {
     let micros = seconds(text).and_then(|secs| secs.checked_mul(1_000_000));
     let end = micros.and_then(|micros| now().0.checked_add(micros));
-    let wrong = || format!("--expires-in {text}: use a time such as 90s, 30m, 12h or 7d");
-    end.map(Wall).with_context(wrong)
+    let wrong = format!("--expires-in {text}: use a time such as 90s, 30m, 12h or 7d");
+    Ok(Wall(
+        end.ok_or(node::commands::Error::InvalidSetting(wrong))?,
+    ))
 }
 
 /// One line for the user who made a ticket. `is_own`: the network is this node's. `outside` is

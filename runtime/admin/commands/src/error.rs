@@ -130,10 +130,10 @@ pub enum Error {
     AmbiguousTicket,
 
     #[error(
-        "Enter the full name if you mean {0}. A computer that has not run its printed command is \
-         not listed. To remove that one, give the command's code to `mesh-node ticket revoke`."
+        "Enter the full name if you mean {0}. To remove a computer that has not run its printed \
+         command, give the command's code to `mesh-node ticket revoke`."
     )]
-    MayBeAway(String),
+    PartialName(String),
     #[error("{name} cannot be removed: {why}")]
     MayNotRemove { name: String, why: Obstacle },
     #[error(
@@ -305,7 +305,7 @@ impl Error {
                 ..
             }
             | Self::AmbiguousTicket
-            | Self::MayBeAway(_)
+            | Self::PartialName(_)
             | Self::SharedName(_)
             | Self::AmbiguousLender { .. }
             | Self::AmbiguousGuest { .. }

@@ -102,6 +102,11 @@ pub fn composed(text: &str) -> String {
     composer.normalize(text).into_owned()
 }
 
+/// Whether a text in lower case begins an id, and is too long to do so by chance.
+pub(crate) fn is_start_of_id(text: &str, id: &impl ToString) -> bool {
+    text.len() >= 4 && id.to_string().starts_with(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::name_of;

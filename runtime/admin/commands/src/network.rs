@@ -107,12 +107,17 @@ impl Client {
             return Ok(id);
         }
         let text = text.to_owned();
-        let snapshot = match self.snapshot().map_err(Box::new) {
-            Ok(status) => status.snapshot,
+        let found = self.wait(START_WAIT, |_, snapshot| {
+            let all = Vec::from_iter(snapshot.networks().map(|(id, _)| id));
+            // Just after the start, a roster has yet to read its network's name.
+            let is_loaded = !all.is_empty() && snapshot.members().count() >= all.len();
+            let found = snapshot.names().find_network(&composed(&text), all);
+            (found.is_ok() || is_loaded).then_some(found)
+        });
+        let found = match found.map_err(Box::new) {
+            Ok(found) => found.unwrap_or(Err(messages::NotFound::Unknown)),
             Err(why) => return Err(Error::NoNetworkId { text, why }),
         };
-        let all = snapshot.networks().map(|(id, _)| id);
-        let found = snapshot.names().find_network(&composed(&text), all);
         found.map_err(|why| Error::UnknownNetwork { text, why })
     }
 

@@ -5,10 +5,9 @@ mod plan;
 use crate::client::Client;
 use crate::error::Error;
 use crate::inputs::Remove;
-use crate::names::composed;
+use crate::names::{composed, is_start_of_id};
 use crate::network::Network;
 use crate::outcome::Outcome;
-use messages::ports::control::TicketRow;
 use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
 use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
@@ -94,8 +93,7 @@ impl Client {
         let persons = network.others().iter().map(|it| it.person.clone());
         let invited = issued.iter().filter(|it| !it.revoked);
         let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
-        let whom = whom(&network, &asked.name, persons.collect())?;
-        check_away(&network, &issued, &asked.name, &whom)?;
+        let whom = whom(&network, &asked.name, &Vec::from_iter(persons))?;
         let plan = RemovalPlan::new(&network.me, network.others(), &issued, &whom);
         let name = asked.name.clone();
         let plan = plan.map_err(|why| Error::MayNotRemove { name, why })?;
@@ -137,69 +135,33 @@ impl Client {
     }
 }
 
-/// A whole name of a person means all of that person's computers. Anything else means one computer,
-/// or the one person whose name begins so.
-fn whom(network: &Network, text: &str, persons: Vec<Name>) -> Result<Whom, Error> {
+/// The name of a person means all of their computers, and anything else one computer. The start of
+/// a name is not enough: it may be the whole name of somebody who is not listed, or is out already.
+fn whom(network: &Network, text: &str, persons: &[Name]) -> Result<Whom, Error> {
     let lower = composed(text.trim()).to_lowercase();
-    let mut persons: Vec<Name> = persons.iter().map(Name::folded).collect();
-    persons.retain(|it| it.starts_with(&lower) && !lower.is_empty());
-    persons.sort();
-    persons.dedup();
-    let has_computer = |it: &MemberFact| it.computer.folded().starts_with(&lower);
-    match persons.first() {
-        Some(first) if **first == *lower => Ok(Whom::Person(first.clone())),
-        Some(first) if persons.len() == 1 && !network.others().iter().any(has_computer) => {
-            Ok(Whom::Person(first.clone()))
-        }
-        Some(_) | None => Ok(Whom::Computer(network.computer(text)?.node)),
+    let mut persons = persons.iter().map(Name::folded);
+    if let Some(person) = persons.find(|it| **it == *lower && !it.is_empty()) {
+        return Ok(Whom::Person(person));
+    }
+    let meant = network.computer(text)?;
+    let name = network.names.node(meant.node);
+    let is_whole = [&*name, &*meant.computer].map(str::to_lowercase);
+    match is_whole.contains(&lower) || is_start_of_id(&lower, &meant.node) {
+        true => Ok(Whom::Computer(meant.node)),
+        false => Err(Error::PartialName(name)),
     }
 }
 
-/// A computer that has yet to use its replacement is not listed, so its name must not be taken for
-/// the start of another's.
-fn check_away(
-    network: &Network,
-    issued: &[TicketRow],
-    text: &str,
-    whom: &Whom,
-) -> Result<(), Error> {
-    let is_meant = |it: &&MemberFact| *whom == Whom::Computer(it.node);
-    let Some(meant) = network.others().iter().find(is_meant) else {
-        return Ok(());
-    };
-    let (lower, name) = (
-        composed(text.trim()).to_lowercase(),
-        network.names.node(meant.node),
-    );
-    let is_certain = [&*name, &*meant.computer]
-        .iter()
-        .any(|it| it.to_lowercase() == lower)
-        || meant.node.to_string().starts_with(&lower);
-    let known = network
-        .others()
-        .iter()
-        .map(|it| &it.node)
-        .chain(&network.fact.departed);
-    let is_away = |holder| known.clone().all(|it| holder != (*it).into());
-    let has_away = issued
-        .iter()
-        .any(|it| !it.revoked && it.holder.is_some_and(is_away));
-    match has_away && !is_certain {
-        true => Err(Error::MayBeAway(name)),
-        false => Ok(()),
-    }
-}
-
-/// What an owner revokes so that the others who may invite revoke their tickets for a person.
+/// What an owner revokes to end the invitations that others have made for a person.
 fn key_of_person(network: &Network, whom: &Whom) -> Result<Option<TicketKey>, Error> {
     let Whom::Person(person) = whom else {
         return Ok(None);
     };
-    let stays_and_invites =
-        |it: &MemberFact| it.rank >= Rank::Controller && it.person.folded() != *person;
-    let is_needed = network.me.rank.is_owner() && network.others().iter().any(stays_and_invites);
+    let me = &network.me;
     let random = driver_store::random_bytes().map_err(|error| Error::System(error.to_string()))?;
-    Ok(is_needed.then(|| TicketKey::of_person(person, random)))
+    // A co-owner's guests can depend on a ticket of its name.
+    let key = TicketKey::of_person(person, me.person.folded() == *person, random);
+    Ok(me.rank.is_owner().then_some(key))
 }
 
 fn means(network: &Network, text: &str, guest: &MemberFact) -> bool {

@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::names::is_start_of_id;
 use crate::outcome::{Done, Outcome, as_text};
 use driver_control::{Request, Response};
 use messages::ports::control::TicketRow;
@@ -95,15 +96,11 @@ impl Client {
     /// Revokes a ticket, given by its text, its key or its name.
     pub fn revoke(&self, network: Option<&str>, ticket: &str) -> Result<Outcome<Done>, Error> {
         let network = network.map(|text| self.network_id(text)).transpose()?;
-        let (network, ticket) = match (ticket.parse::<TicketKey>(), Ticket::parse(ticket)) {
-            (Ok(key), _) => (network, key),
-            (_, Ok(whole)) => (
-                network.or_else(|| Some(whole.grant.grant.network())),
-                whole.key(),
-            ),
-            (Err(_), Err(_)) => (network, self.listed(network, ticket)?),
-        };
+        let whole = Ticket::parse(ticket).ok();
+        let network = network.or_else(|| Some(whole.as_ref()?.grant.grant.network()));
         self.await_roster(network)?;
+        let key = ticket.parse().ok().or(whole.as_ref().map(Ticket::key));
+        let ticket = key.map_or_else(|| self.listed(network, ticket), Ok)?;
         let is_stored = self.store(&Request::TicketRevoke { network, ticket })?;
         Ok(Outcome::done().unsaved(!is_stored))
     }
@@ -115,18 +112,13 @@ impl Client {
         Ok(rows)
     }
 
-    /// The one valid ticket of this node that has this name, or whose name or key begins like this.
+    /// The one valid ticket of this node that has this name, or whose key begins like this.
     fn listed(&self, network: Option<NetworkId>, text: &str) -> Result<TicketKey, Error> {
         let rows = self.ticket_rows(network);
         let mut rows = rows.map_err(|why| Error::NoTicketKey(Box::new(why)))?;
         let text = text.trim().to_lowercase();
-        let begins = |whole: String| whole.to_lowercase().starts_with(&text) && !text.is_empty();
-        rows.retain(|it| {
-            !it.revoked && (begins(it.name.to_string()) || begins(it.ticket.to_string()))
-        });
-        if rows.iter().any(|it| it.name.to_lowercase() == text) {
-            rows.retain(|it| it.name.to_lowercase() == text);
-        }
+        let is_named = |it: &TicketRow| it.name.to_lowercase() == text && !text.is_empty();
+        rows.retain(|it| !it.revoked && (is_named(it) || is_start_of_id(&text, &it.ticket)));
         match &rows[..] {
             [row] => Ok(row.ticket),
             [] => Err(Error::UnknownTicket),
