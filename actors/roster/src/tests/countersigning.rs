@@ -248,7 +248,7 @@ fn latecomer_that_reaches_nobody_is_told_that_its_link_has_closed() {
     for (days, is_told) in [(6, false), (7, true)] {
         let mut joiner = after(days, member(&link));
         joiner.tell(introduced(OWNER, [advert(PEER, 1)]));
-        joiner.tell(failed(OWNER));
+        joiner.tell(failed(PEER));
         let why = joiner.on.actor.fact.clone().and_then(|fact| fact.refused);
         assert_eq!(why.is_some_and(|it| it.contains("expired")), is_told);
     }
