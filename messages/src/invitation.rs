@@ -167,8 +167,8 @@ impl Mark {
 impl TicketKey {
     const PERSON: &[u8] = b"a person";
 
-    /// A key that stands for a person. If they `stay`, it ends only their unused invitations.
-    /// `random` sets it apart from that of an earlier removal.
+    /// A key that stands for a person. If they `stay`, as a co-owner, so do their guests. `random`
+    /// sets it apart from that of an earlier removal.
     #[must_use]
     pub fn of_person(person: &Name, stay: bool, random: [u8; 32]) -> Self {
         let digest = Digest::of("mesh-node person v1", &[person.folded().as_bytes()]).0;
@@ -189,16 +189,37 @@ impl TicketKey {
         self.0.starts_with(Self::PERSON)
     }
 
-    /// Whether it stands for this person.
+    /// The keys of all removals of the person whom it stands for.
     #[must_use]
-    pub fn is_of(&self, person: &Name) -> bool {
-        self.0[..20] == Self::of_person(person, false, [0; 32]).0[..20]
+    pub fn of_same_person(&self) -> std::ops::RangeInclusive<Self> {
+        let [first, last] = [0, u8::MAX].map(|rest| {
+            let mut key = *self;
+            key.0[20..].fill(rest);
+            key
+        });
+        first..=last
+    }
+
+    /// The keys of all removals of the person in a grant's name.
+    #[must_use]
+    pub fn of_grant(name: &str) -> std::ops::RangeInclusive<Self> {
+        Self::of_person(&Name::new(plain_name(name)), false, [0; 32]).of_same_person()
     }
 
     /// Whether the person whom it stands for stays a member.
     #[must_use]
     pub const fn person_stays(&self) -> bool {
         self.0[20] == 1
+    }
+
+    /// The first time from `earliest` whose last 16 bits are this removal's. A grant with such a
+    /// date shows that its issuer knew of the removal, which no clock can show.
+    #[must_use]
+    pub fn dated(&self, earliest: Wall) -> Wall {
+        let [low, high, ..] = earliest.0.to_le_bytes();
+        let tag = u16::from_le_bytes([self.0[21], self.0[22]]);
+        let wait = tag.wrapping_sub(u16::from_le_bytes([low, high]));
+        Wall(earliest.0.saturating_add(wait.into()))
     }
 }
 

@@ -53,8 +53,14 @@ impl Tenure {
             let since = member.since.filter(|it| is_same && is_in_time(it))?;
             next.earlier.push((self.basis, since));
         }
-        let has_gap =
-            |(basis, left): &(Basis, Wall)| fact.revoked_at(basis).is_some_and(|at| at <= *left);
+        // A person's removal ends tickets that their issuer may revoke only much later.
+        let was_removed = || {
+            let keys = crate::TicketKey::of_grant(&self.person);
+            fact.revoked.iter().any(|(key, _)| keys.contains(key))
+        };
+        let has_gap = |(basis, left): &(Basis, Wall)| {
+            fact.revoked_at(basis).is_some_and(|at| at <= *left) || was_removed()
+        };
         (!next.earlier.iter().any(has_gap)).then_some(next)
     }
 }
@@ -197,6 +203,14 @@ mod tests {
         let mut renewed = member(2, 101);
         renewed.predecessors = vec![Predecessor::new(renewed.node, TicketKey([1; 32]))];
         assert!(first.follow(&renewed, &aware).is_some());
+    }
+
+    #[test]
+    fn role_ends_with_its_person_although_its_ticket_is_not_revoked_yet() {
+        let (first, mut fact) = (member(1, 0), MembersFact::default());
+        let key = TicketKey::of_person(&first.person, false, [7; 32]);
+        fact.revoked.push((key, Wall(100)));
+        assert_eq!(Tenure::of(&first).follow(&member(2, 200), &fact), None);
     }
 
     #[test]

@@ -426,8 +426,9 @@ impl Roster {
         for member in ended.iter().filter_map(|it| self.members.credential(*it)) {
             self.gate.note_ended(&self.node, member);
         }
-        self.drop_members(ended, step);
+        // This reads the credentials that are dropped next.
         self.revoke_person(ticket, step);
+        self.drop_members(self.members.with_credential(has_ended), step);
     }
 
     /// A revoked key, and if it stands for a person, the tickets of the members that it ends.

@@ -13,7 +13,7 @@ use messages::limits::GRANT_NAME_BYTES_MAX;
 use messages::ports::control::TicketRow;
 use messages::roster::Seed;
 use messages::{
-    Credential, Delegate, Digest, Grant, Label, List, Mark, Micros, Name, NodeId, Origin, Right,
+    Credential, Delegate, Digest, Grant, Label, List, Mark, Micros, NodeId, Origin, Right,
     SignedGrant, Ticket, TicketKey, Wall, key_under, plain_name,
 };
 use serde::{Deserialize, Serialize};
@@ -148,19 +148,19 @@ impl Tickets {
             kernel::sometimes!(true, "roster: too many tickets are issued");
             return Err(Refusal::TooMany);
         }
-        // Issue times increase per name, and follow its removal, even if the clock is behind.
+        // Issue times increase per name, even if the clock goes backwards.
         let same = self
             .0
             .values()
             .filter(|it| plain_name(&it.name) == plain_name(&new.name));
-        let earlier = same.map(|of| of.made).chain(revoked.removal_of(&new.name));
+        let earliest = same.map(|of| of.made + Micros(1)).fold(now, Wall::max);
         let secret = entropy.bytes();
         let grant = Grant {
             owner: node.seed.owner,
             label: node.seed.label.clone(),
             ticket: TicketKey(SigningKey::from_bytes(&secret).verifying_key().to_bytes()),
             name: new.name.clone(),
-            issued: earlier.map(|at| at + Micros(1)).fold(now, Wall::max),
+            issued: revoked.date_of_grant(&new.name, earliest),
             expires: new.expires,
         };
         let mut issued = Issued::of(&grant);
@@ -260,7 +260,7 @@ impl Tickets {
     pub(crate) fn of_person(&self, node: &Identity, key: TicketKey) -> Vec<TicketKey> {
         let is_theirs = |it: &Issued| {
             let is_owner = Mark::of(&it.name) == Mark::CoOwner;
-            !is_owner && key.is_of(&Name::new(plain_name(&it.name)))
+            !is_owner && TicketKey::of_grant(&it.name).contains(&key)
         };
         let theirs = self.0.iter().filter(|(_, it)| is_theirs(it));
         theirs

@@ -19,7 +19,8 @@ use messages::roster::{AdminRequest, Offer};
 use messages::wire::Deny;
 use messages::{
     Capabilities, Credential, List, Mark, MembersFact, Message, Micros, Mono, Name, NodeId,
-    QueryId, Rank, Replacement, Stamp, Ticket, TicketKey, Title, Wall, catalog_publisher,
+    Predecessor, QueryId, Rank, Replacement, Stamp, Ticket, TicketKey, Title, Wall,
+    catalog_publisher,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -215,7 +216,8 @@ impl Roster {
             step.answer(query, Answer::Done);
             return Ok(());
         }
-        let record = node.revocation(step.wall, ticket, value);
+        let at = self.gate.revoked().date_of_revocation(ticket, step.wall);
+        let record = node.revocation(at, ticket, value);
         let record = record.ok_or(Refusal::NoKey)?;
         let rows = [Row::Revoked(ticket, record.clone().into())];
         let what = WriteKind::Withdrawn(query, ticket, record);
@@ -264,8 +266,7 @@ impl Roster {
             return;
         }
         for ticket in self.gate.tickets().of_person(&self.node, key) {
-            let users = self.members.with_credential(|of| of.depends_on(ticket));
-            if key.person_stays() && !users.is_empty() {
+            if key.person_stays() && self.has_led_to_a_member(ticket) {
                 continue;
             }
             let value = (self.gate.tickets()).revocation_value(&self.node, ticket, false);
@@ -277,6 +278,16 @@ impl Roster {
                 self.revoke(ticket, &record, None, step);
             }
         }
+    }
+
+    /// Whether a member depends on a ticket, or had it before its promotion.
+    fn has_led_to_a_member(&self, ticket: TicketKey) -> bool {
+        self.members.all().into_iter().any(|peer| {
+            let before = Predecessor::new(peer, ticket);
+            (self.members.credential(peer)).is_some_and(|it| {
+                it.depends_on(ticket) || it.replacement().predecessors.contains(&before)
+            })
+        })
     }
 
     /// Revokes the tickets that depend on those revoked in this step.

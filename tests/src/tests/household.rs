@@ -715,8 +715,11 @@ fn the_start_of_a_name_removes_nobody() {
     let daniela = joined("mac", &link(&anna, "daniela"));
     refused_with(&anna, &["remove", "dan"], "if you mean daniela/mac");
     refused_with(&anna, &["ticket", "revoke", "dan"], "No invitation has");
+    let _emil = joined("pc", &link(&daniela, "emil"));
+    wait_for_role(&anna, "emil/pc", "controller");
+    refused_with(&anna, &["remove", "daniela", "--keep", "em"], "em");
     is_served(&daniela);
-    out(&anna, &["remove", &daniela.id[..4]]);
+    out(&anna, &["remove", &daniela.id[..4], "--with-guests"]);
     wait_for_refusal(&daniela);
 }
 
@@ -735,5 +738,31 @@ fn a_person_is_removed_with_a_computer_that_the_owner_has_never_met() {
     out(&anna, &["remove", "carla"]);
     let (ben, phone) = (start_ben(), start_phone());
     wait_for_refusal(&phone);
-    is_served(&joined("new", &link(&ben, "carla")));
+    let new = Node::serve(&home(None, "new"), &[]);
+    out(&new, &["join", &link(&ben, "carla")]);
+    wait_for_role(&anna, "carla/new", "controller");
+}
+
+#[test]
+fn a_co_owner_whom_a_member_invited_keeps_their_guests_too() {
+    let anna = anna();
+    let carla = joined("laptop", &link(&anna, "carla"));
+    let ben = joined("pc", &link(&carla, "ben"));
+    wait_for_role(&ben, "ben/pc", "controller");
+    let dora = joined("mac", &link(&ben, "dora"));
+    out(&anna, &["co-owner", "ben/pc", "--yes"]);
+    let phone = joined("phone", &link(&anna, "ben"));
+    wait_for_role(&carla, "ben/pc", "co-owner");
+    wait_for_role(&ben, "ben/phone", "controller");
+    link(&carla, "ben");
+    out(&ben, &["remove", "ben"]);
+    wait_for_refusal(&phone);
+    let revoked = || {
+        let list = json_of(&carla, &["ticket", "list", "--network", "Home"]);
+        let all = list["tickets"].as_array().unwrap().iter();
+        all.filter(|it| it["revoked"] == true).count()
+    };
+    until("Carla has revoked the unused link", || revoked() > 0);
+    assert_eq!(revoked(), 1);
+    is_served(&dora);
 }

@@ -135,19 +135,27 @@ impl Client {
     }
 }
 
-/// The name of a person means all of their computers, and anything else one computer. The start of
-/// a name is not enough: it may be the whole name of somebody who is not listed, or is out already.
+/// The name of a person means all of their computers, and anything else one computer.
 fn whom(network: &Network, text: &str, persons: &[Name]) -> Result<Whom, Error> {
     let lower = composed(text.trim()).to_lowercase();
     let mut persons = persons.iter().map(Name::folded);
-    if let Some(person) = persons.find(|it| **it == *lower && !it.is_empty()) {
-        return Ok(Whom::Person(person));
+    match persons.find(|it| **it == *lower && !it.is_empty()) {
+        Some(person) => Ok(Whom::Person(person)),
+        None => computer(network, text).map(Whom::Computer),
     }
-    let meant = network.computer(text)?;
+}
+
+/// The start of a name is not enough: it may be the whole name of somebody who is not listed, or is
+/// out already.
+fn computer(network: &Network, text: &str) -> Result<NodeId, Error> {
+    let (meant, lower) = (
+        network.computer(text)?,
+        composed(text.trim()).to_lowercase(),
+    );
     let name = network.names.node(meant.node);
-    let is_whole = [&*name, &*meant.computer].map(str::to_lowercase);
-    match is_whole.contains(&lower) || is_start_of_id(&lower, &meant.node) {
-        true => Ok(Whom::Computer(meant.node)),
+    let whole = [&*name, &*meant.computer].map(str::to_lowercase);
+    match whole.contains(&lower) || is_start_of_id(&lower, &meant.node) {
+        true => Ok(meant.node),
         false => Err(Error::PartialName(name)),
     }
 }
@@ -160,13 +168,14 @@ fn key_of_person(network: &Network, whom: &Whom) -> Result<Option<TicketKey>, Er
     let me = &network.me;
     let random = driver_store::random_bytes().map_err(|error| Error::System(error.to_string()))?;
     // A co-owner's guests can depend on a ticket of its name.
-    let key = TicketKey::of_person(person, me.person.folded() == *person, random);
+    let stays = me.rank == Rank::CoOwner && me.person.folded() == *person;
+    let key = TicketKey::of_person(person, stays, random);
     Ok(me.rank.is_owner().then_some(key))
 }
 
 fn means(network: &Network, text: &str, guest: &MemberFact) -> bool {
     *guest.person.folded() == composed(text).to_lowercase()
-        || network.computer(text).is_ok_and(|it| it.node == guest.node)
+        || computer(network, text).is_ok_and(|it| it == guest.node)
 }
 
 /// Checks that the user has said which guests stay, and has named each beyond doubt.

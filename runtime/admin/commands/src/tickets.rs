@@ -99,7 +99,7 @@ impl Client {
         let whole = Ticket::parse(ticket).ok();
         let network = network.or_else(|| Some(whole.as_ref()?.grant.grant.network()));
         self.await_roster(network)?;
-        let key = ticket.parse().ok().or(whole.as_ref().map(Ticket::key));
+        let key = whole.map(|it| it.key()).or_else(|| ticket.parse().ok());
         let ticket = key.map_or_else(|| self.listed(network, ticket), Ok)?;
         let is_stored = self.store(&Request::TicketRevoke { network, ticket })?;
         Ok(Outcome::done().unsaved(!is_stored))

@@ -2,11 +2,11 @@
 
 use crate::verify::right_of;
 use crate::{BY_CONTROLLER_MAX, ISSUED_MAX};
-use messages::{Credential, Grant, Name, Origin, SignedRecord, TicketKey, Wall, plain_name};
+use messages::{Credential, Grant, Micros, Origin, SignedRecord, TicketKey, Wall};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 
 /// The revoked tickets of a network, as its nodes and its relays keep them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,26 +52,53 @@ impl Revocations {
             || self.ends_person(credential)
     }
 
-    /// Whether a member or its host was invited before that person's removal. The owner cannot name
-    /// such a ticket if its issuer is off.
+    /// Whether a member or its host was invited without knowledge of that person's removal. The
+    /// owner cannot name such a ticket if its issuer is off.
     #[must_use]
     pub fn ends_person(&self, credential: &Credential) -> bool {
-        let is_earlier = |it: &Grant| self.removal_of(&it.name).is_some_and(|at| it.issued <= at);
-        let mut held = credential.joined().into_iter().chain(credential.by_owner());
-        held.any(|it| is_earlier(&it.grant.grant)) && !credential.rank().is_owner()
+        // Most networks have removed nobody, and are spared the digests.
+        let mut keys = self.records.range(TicketKey::first_of_persons()..);
+        if !keys.next().is_some_and(|(it, _)| it.is_of_a_person()) || credential.rank().is_owner() {
+            return false;
+        }
+        let (own, host) = (credential.joined(), credential.by_owner());
+        own.is_some_and(|it| self.precedes_removal(&it.grant.grant, |_| true))
+            || host
+                .is_some_and(|it| self.precedes_removal(&it.grant.grant, |of| !of.person_stays()))
     }
 
-    /// When the person of a grant's name was last removed.
+    fn precedes_removal(&self, grant: &Grant, counts: fn(&TicketKey) -> bool) -> bool {
+        let all = self.removals(TicketKey::of_grant(&grant.name));
+        let last = all.clone().filter(|(_, key)| counts(key)).max();
+        let is_known = |(at, key): (Wall, TicketKey)| {
+            at < grant.issued && key.dated(grant.issued) == grant.issued
+        };
+        last.is_some_and(|last| !all.filter(|it| *it >= last).any(is_known))
+    }
+
+    /// The date of a new grant with this name, so that no known removal ends it.
     #[must_use]
-    pub fn removal_of(&self, name: &str) -> Option<Wall> {
-        let (first, _) = self.records.range(TicketKey::first_of_persons()..).next()?;
-        // Most networks have removed nobody, and are spared the digests.
-        let person = first
-            .is_of_a_person()
-            .then(|| Name::new(plain_name(name)))?;
-        let [first, last] = [0, 0xff].map(|it| TicketKey::of_person(&person, false, [it; 32]));
-        let removals = self.records.range(first..=last);
-        removals.map(|(_, it)| Wall(it.record.stamp.0)).max()
+    pub fn date_of_grant(&self, name: &str, earliest: Wall) -> Wall {
+        let last = self.removals(TicketKey::of_grant(name)).max();
+        last.map_or(earliest, |(at, key)| {
+            key.dated(earliest.max(at + Micros(1)))
+        })
+    }
+
+    /// The stamp of a new revocation. A person's last removal has the latest, whatever the clocks.
+    #[must_use]
+    pub fn date_of_revocation(&self, key: TicketKey, now: Wall) -> Wall {
+        let earlier = self.removals(key.of_same_person());
+        let earlier = earlier.filter(|_| key.is_of_a_person());
+        earlier.map(|(at, _)| at + Micros(1)).fold(now, Wall::max)
+    }
+
+    fn removals(
+        &self,
+        keys: RangeInclusive<TicketKey>,
+    ) -> impl Iterator<Item = (Wall, TicketKey)> + Clone {
+        let all = self.records.range(keys);
+        all.map(|(key, it)| (Wall(it.record.stamp.0), *key))
     }
 
     /// Whether a ticket was revoked that a successor stands for.

@@ -82,6 +82,14 @@ impl<'a> RemovalPlan<'a> {
         };
         let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || is_open_to_it(row));
         tickets.extend(valid().filter(ends).map(|row| row.ticket));
+        // The removal also ends computers that this one has not met, and so their guests.
+        if is_person && me.rank.is_owner() && !is_hers(&me.person) {
+            let known = others.iter().chain(&removed).flat_map(|it| own_tickets(it));
+            let known = Vec::from_iter(known.chain(issued.iter().map(|it| it.ticket)));
+            let is_guest = |it: &&&MemberFact| is_hers(&it.account) && !has_host_among(it, &known);
+            let guests = others.iter().filter(is_guest);
+            tickets.extend(guests.flat_map(|it| own_tickets(it)));
+        }
         // Guests of guests go too, as soon as an owner's computer hears of it.
         let (mut ended, mut affected) = (tickets.clone(), Vec::new());
         let mut rest = others;
@@ -110,6 +118,14 @@ impl<'a> RemovalPlan<'a> {
             guests,
         })
     }
+}
+
+/// Whether an owner invited a member, or a controller with one of these tickets.
+fn has_host_among(member: &MemberFact, tickets: &[TicketKey]) -> bool {
+    let basis = member.basis;
+    let is_host =
+        |key: &TicketKey| basis.depends_on(*key) && own_tickets(member).all(|it| it != *key);
+    basis.own == basis.by_owner && basis.origin.is_none() || tickets.iter().any(is_host)
 }
 
 /// A member's ticket, and the one that it had as a guest.
@@ -219,5 +235,25 @@ mod tests {
         assert_eq!(plan(1, &bens, person("dora")), Ok(guest));
         assert_eq!(plan(1, &bens, person("carla")), Err(Obstacle::NotHost));
         assert_eq!(plan(1, &bens, person("anna")), Err(Obstacle::Owner));
+    }
+
+    #[test]
+    fn guest_of_a_computer_that_was_never_met_is_named_by_its_account() {
+        let of_carla = |it| MemberFact {
+            account: Name::new("carla"),
+            ..it
+        };
+        let me = member(0, "anna", Rank::Founder, [10, 10]);
+        let others = [
+            of_carla(member(1, "carla", Rank::Controller, [11, 11])),
+            of_carla(member(2, "dora", Rank::Guest, [12, 30])),
+            // Kept at an earlier removal, with a guest of its own.
+            of_carla(member(3, "emil", Rank::Controller, [13, 13])),
+            of_carla(member(4, "fred", Rank::Guest, [14, 13])),
+            member(5, "gil", Rank::Guest, [15, 31]),
+        ];
+        let plan = RemovalPlan::new(&me, &others, &[], &Whom::Person(Name::new("carla"))).unwrap();
+        assert_eq!(plan.guests, [&others[1]]);
+        assert_eq!(Vec::from_iter(plan.tickets), [key(11), key(12)]);
     }
 }
