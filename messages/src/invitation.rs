@@ -189,37 +189,17 @@ impl TicketKey {
         self.0.starts_with(Self::PERSON)
     }
 
-    /// The keys of all removals of the person whom it stands for.
-    #[must_use]
-    pub fn of_same_person(&self) -> std::ops::RangeInclusive<Self> {
-        let [first, last] = [0, u8::MAX].map(|rest| {
-            let mut key = *self;
-            key.0[20..].fill(rest);
-            key
-        });
-        first..=last
-    }
-
     /// The keys of all removals of the person in a grant's name.
     #[must_use]
     pub fn of_grant(name: &str) -> std::ops::RangeInclusive<Self> {
-        Self::of_person(&Name::new(plain_name(name)), false, [0; 32]).of_same_person()
+        let person = Name::new(plain_name(name));
+        Self::of_person(&person, false, [0; 32])..=Self::of_person(&person, true, [u8::MAX; 32])
     }
 
     /// Whether the person whom it stands for stays a member.
     #[must_use]
     pub const fn person_stays(&self) -> bool {
         self.0[20] == 1
-    }
-
-    /// The first time from `earliest` whose last 16 bits are this removal's. A grant with such a
-    /// date shows that its issuer knew of the removal, which no clock can show.
-    #[must_use]
-    pub fn dated(&self, earliest: Wall) -> Wall {
-        let [low, high, ..] = earliest.0.to_le_bytes();
-        let tag = u16::from_le_bytes([self.0[21], self.0[22]]);
-        let wait = tag.wrapping_sub(u16::from_le_bytes([low, high]));
-        Wall(earliest.0.saturating_add(wait.into()))
     }
 }
 

@@ -216,8 +216,7 @@ impl Roster {
             step.answer(query, Answer::Done);
             return Ok(());
         }
-        let at = self.gate.revoked().date_of_revocation(ticket, step.wall);
-        let record = node.revocation(at, ticket, value);
+        let record = node.revocation(step.wall, ticket, value);
         let record = record.ok_or(Refusal::NoKey)?;
         let rows = [Row::Revoked(ticket, record.clone().into())];
         let what = WriteKind::Withdrawn(query, ticket, record);

@@ -724,19 +724,17 @@ fn the_start_of_a_name_removes_nobody() {
 }
 
 #[test]
-fn a_person_is_removed_with_a_computer_that_the_owner_has_never_met() {
+fn a_removed_person_is_out_again_after_joining_a_member_that_had_not_heard() {
     let mut anna = anna();
     let mut ben = joined("pc", &link(&anna, "ben"));
     let _laptop = joined("laptop", &link(&anna, "carla"));
-    let start_anna = power_cut(&mut anna);
     let bens = link(&ben, "carla");
-    let mut phone = Node::serve(&home(None, "phone"), &[]);
-    out(&phone, &["join", &bens]);
-    let [start_ben, start_phone] = [&mut ben, &mut phone].map(power_cut);
-    let anna = start_anna();
-    wait_for_role(&anna, "carla/laptop", "controller");
+    let start_ben = power_cut(&mut ben);
     out(&anna, &["remove", "carla"]);
-    let (ben, phone) = (start_ben(), start_phone());
+    let start_anna = power_cut(&mut anna);
+    let (ben, phone) = (start_ben(), Node::serve(&home(None, "phone"), &[]));
+    out(&phone, &["join", &bens]);
+    let anna = start_anna();
     wait_for_refusal(&phone);
     let new = Node::serve(&home(None, "new"), &[]);
     out(&new, &["join", &link(&ben, "carla")]);
@@ -765,4 +763,16 @@ fn a_co_owner_whom_a_member_invited_keeps_their_guests_too() {
     until("Carla has revoked the unused link", || revoked() > 0);
     assert_eq!(revoked(), 1);
     is_served(&dora);
+}
+
+#[test]
+fn a_person_can_be_removed_and_invited_again_more_than_once() {
+    let anna = anna();
+    let carla = joined("laptop", &link(&anna, "carla"));
+    for _ in 0..3 {
+        out(&anna, &["remove", "carla"]);
+        wait_for_refusal(&carla);
+        out(&carla, &["join", &link(&anna, "carla")]);
+        until("she is served", || ask(&carla).status == 200);
+    }
 }

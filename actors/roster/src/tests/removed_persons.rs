@@ -104,3 +104,21 @@ fn new_link_admits_the_person_again_even_if_the_clock_is_behind() {
     ben.tell(link_up(CARLA, 1));
     assert_eq!(ben.verdict(CARLA, join(&link, node(CARLA))), ADMITTED);
 }
+
+#[test]
+fn link_after_a_second_removal_counts_where_only_the_first_is_known() {
+    let mut owner = owner();
+    hear(&mut owner, false, WALL);
+    owner.tell(revoke(TicketKey::of_person(
+        &"carla".into(),
+        false,
+        [9; 32],
+    )));
+    owner.commit(true);
+    let link = join(&invite(&mut owner, "carla"), node(CARLA));
+    let mut other = Fixture::apart_from(&[]);
+    hear(&mut other, false, WALL);
+    for bench in [owner, other] {
+        assert!(!bench.on.actor.gate.revoked().voids(&link));
+    }
+}

@@ -167,9 +167,7 @@ fn key_of_person(network: &Network, whom: &Whom) -> Result<Option<TicketKey>, Er
     };
     let me = &network.me;
     let random = driver_store::random_bytes().map_err(|error| Error::System(error.to_string()))?;
-    // A co-owner's guests can depend on a ticket of its name.
-    let stays = me.rank == Rank::CoOwner && me.person.folded() == *person;
-    let key = TicketKey::of_person(person, stays, random);
+    let key = TicketKey::of_person(person, whom.stays(me), random);
     Ok(me.rank.is_owner().then_some(key))
 }
 

@@ -6,7 +6,13 @@ use messages::{Credential, Grant, Micros, Origin, SignedRecord, TicketKey, Wall}
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::{Bound, RangeInclusive};
+use std::ops::Bound;
+
+/// A grant's date shows how many removals of its person the issuer knew of, which no clock can: it
+/// is that number past a multiple of this period of about a second.
+const DATE_PERIOD: u64 = 1 << 20;
+/// Few, so that a date rarely shows a number by chance.
+const REMOVALS_SHOWN_MAX: u64 = 63;
 
 /// The revoked tickets of a network, as its nodes and its relays keep them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,37 +74,29 @@ impl Revocations {
     }
 
     fn precedes_removal(&self, grant: &Grant, counts: fn(&TicketKey) -> bool) -> bool {
-        let all = self.removals(TicketKey::of_grant(&grant.name));
-        let last = all.clone().filter(|(_, key)| counts(key)).max();
-        let is_known = |(at, key): (Wall, TicketKey)| {
-            at < grant.issued && key.dated(grant.issued) == grant.issued
-        };
-        last.is_some_and(|last| !all.filter(|it| *it >= last).any(is_known))
+        let shown = grant.issued.0 % DATE_PERIOD;
+        self.removals(&grant.name, counts)
+            .is_some_and(|(count, last)| {
+                grant.issued <= last || !(count..=REMOVALS_SHOWN_MAX).contains(&shown)
+            })
     }
 
     /// The date of a new grant with this name, so that no known removal ends it.
     #[must_use]
     pub fn date_of_grant(&self, name: &str, earliest: Wall) -> Wall {
-        let last = self.removals(TicketKey::of_grant(name)).max();
-        last.map_or(earliest, |(at, key)| {
-            key.dated(earliest.max(at + Micros(1)))
-        })
+        self.removals(name, |_| true)
+            .map_or(earliest, |(count, last)| {
+                let from = earliest.max(last);
+                from + Micros(DATE_PERIOD - from.0 % DATE_PERIOD + count)
+            })
     }
 
-    /// The stamp of a new revocation. A person's last removal has the latest, whatever the clocks.
-    #[must_use]
-    pub fn date_of_revocation(&self, key: TicketKey, now: Wall) -> Wall {
-        let earlier = self.removals(key.of_same_person());
-        let earlier = earlier.filter(|_| key.is_of_a_person());
-        earlier.map(|(at, _)| at + Micros(1)).fold(now, Wall::max)
-    }
-
-    fn removals(
-        &self,
-        keys: RangeInclusive<TicketKey>,
-    ) -> impl Iterator<Item = (Wall, TicketKey)> + Clone {
-        let all = self.records.range(keys);
-        all.map(|(key, it)| (Wall(it.record.stamp.0), *key))
+    /// How often the person in a grant's name was removed, and when last.
+    fn removals(&self, name: &str, counts: fn(&TicketKey) -> bool) -> Option<(u64, Wall)> {
+        let all = self.records.range(TicketKey::of_grant(name));
+        let all = all.filter(|(key, _)| counts(key));
+        all.map(|(_, it)| (1, Wall(it.record.stamp.0)))
+            .reduce(|(count, last), (_, at)| (REMOVALS_SHOWN_MAX.min(count + 1), last.max(at)))
     }
 
     /// Whether a ticket was revoked that a successor stands for.

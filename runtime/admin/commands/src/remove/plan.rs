@@ -1,7 +1,7 @@
 //! Which tickets a removal revokes, and who else depends on them. Pure.
 
 use messages::ports::control::TicketRow;
-use messages::{MemberFact, Name, NodeId, TicketKey};
+use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,6 +9,14 @@ pub(super) enum Whom {
     /// All computers of a person, by the name in lower case.
     Person(Name),
     Computer(NodeId),
+}
+
+impl Whom {
+    /// Whether it is the person of this computer, whose guests as a co-owner can depend on an
+    /// earlier ticket of that name.
+    pub(super) fn stays(&self, me: &MemberFact) -> bool {
+        me.rank == Rank::CoOwner && *self == Self::Person(me.person.folded())
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -83,7 +91,7 @@ impl<'a> RemovalPlan<'a> {
         let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || is_open_to_it(row));
         tickets.extend(valid().filter(ends).map(|row| row.ticket));
         // The removal also ends computers that this one has not met, and so their guests.
-        if is_person && me.rank.is_owner() && !is_hers(&me.person) {
+        if is_person && me.rank.is_owner() && !whom.stays(me) {
             let known = others.iter().chain(&removed).flat_map(|it| own_tickets(it));
             let known = Vec::from_iter(known.chain(issued.iter().map(|it| it.ticket)));
             let is_guest = |it: &&&MemberFact| is_hers(&it.account) && !has_host_among(it, &known);
@@ -138,7 +146,7 @@ fn own_tickets(member: &MemberFact) -> impl Iterator<Item = TicketKey> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use messages::{Basis, Label, Rank, Wall};
+    use messages::{Basis, Label, Wall};
 
     const fn key(byte: u8) -> TicketKey {
         TicketKey([byte; 32])
@@ -243,7 +251,6 @@ mod tests {
             account: Name::new("carla"),
             ..it
         };
-        let me = member(0, "anna", Rank::Founder, [10, 10]);
         let others = [
             of_carla(member(1, "carla", Rank::Controller, [11, 11])),
             of_carla(member(2, "dora", Rank::Guest, [12, 30])),
@@ -252,8 +259,12 @@ mod tests {
             of_carla(member(4, "fred", Rank::Guest, [14, 13])),
             member(5, "gil", Rank::Guest, [15, 31]),
         ];
-        let plan = RemovalPlan::new(&me, &others, &[], &Whom::Person(Name::new("carla"))).unwrap();
-        assert_eq!(plan.guests, [&others[1]]);
-        assert_eq!(Vec::from_iter(plan.tickets), [key(11), key(12)]);
+        for person in ["anna", "carla"] {
+            let me = member(0, person, Rank::Founder, [10, 10]);
+            let plan = RemovalPlan::new(&me, &others, &[], &Whom::Person(Name::new("carla")));
+            let plan = plan.unwrap();
+            assert_eq!(plan.guests, [&others[1]]);
+            assert_eq!(Vec::from_iter(plan.tickets), [key(11), key(12)]);
+        }
     }
 }
