@@ -122,3 +122,14 @@ fn link_after_a_second_removal_counts_where_only_the_first_is_known() {
         assert!(!bench.on.actor.gate.revoked().voids(&link));
     }
 }
+
+#[test]
+fn knowing_that_a_person_stayed_is_not_knowing_of_their_removal() {
+    let mut issuer = owner();
+    hear(&mut issuer, true, WALL + MINUTES);
+    let guest = invite(&mut member(&invite(&mut issuer, "carla")), "dora");
+    let mut other = Fixture::apart_from(&[]);
+    hear(&mut other, true, WALL + MINUTES);
+    hear(&mut other, false, WALL);
+    assert_eq!(other.verdict(CARLA, join(&guest, node(CARLA))), OUT);
+}

@@ -11,8 +11,10 @@ use std::ops::Bound;
 /// A grant's date shows how many removals of its person the issuer knew of, which no clock can: it
 /// is that number past a multiple of this period of about a second.
 const DATE_PERIOD: u64 = 1 << 20;
-/// Few, so that a date rarely shows a number by chance.
-const REMOVALS_SHOWN_MAX: u64 = 63;
+/// Small, so that a date rarely shows a number by chance.
+const REMOVALS_SHOWN_MAX: u64 = 255;
+/// What one removal counts, so that those in which a co-owner stays cannot add up to it.
+const WHOLE_REMOVAL: u64 = 8;
 
 /// The revoked tickets of a network, as its nodes and its relays keep them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,8 +97,10 @@ impl Revocations {
     fn removals(&self, name: &str, counts: fn(&TicketKey) -> bool) -> Option<(u64, Wall)> {
         let all = self.records.range(TicketKey::of_grant(name));
         let all = all.filter(|(key, _)| counts(key));
-        all.map(|(_, it)| (1, Wall(it.record.stamp.0)))
-            .reduce(|(count, last), (_, at)| (REMOVALS_SHOWN_MAX.min(count + 1), last.max(at)))
+        let last = all.clone().map(|(_, it)| it.record.stamp.0).max()?;
+        let stays = all.clone().filter(|(key, _)| key.person_stays()).count() as u64;
+        let count = (all.count() as u64 - stays) * WHOLE_REMOVAL + stays.min(WHOLE_REMOVAL - 1);
+        Some((count.min(REMOVALS_SHOWN_MAX), Wall(last)))
     }
 
     /// Whether a ticket was revoked that a successor stands for.
