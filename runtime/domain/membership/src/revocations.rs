@@ -93,7 +93,7 @@ impl Revocations {
             })
     }
 
-    /// How often the person in a grant's name was removed, and when last.
+    /// The count of removals of the person in a grant's name, and the latest stamp.
     fn removals(&self, name: &str, counts: fn(&TicketKey) -> bool) -> Option<(u64, Wall)> {
         let all = self.records.range(TicketKey::of_grant(name));
         let all = all.filter(|(key, _)| counts(key));
