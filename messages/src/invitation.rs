@@ -1,11 +1,14 @@
 //! Metadata encoded in a grant's name: the ticket's holder and their role in the network.
 //!
 //! All of it is in the signed name, as fields that U+001F separates: the person; a letter, and for
-//! a successor its [`Origin`] in base32; a [`Replacement`]'s terms; and the account, if an
-//! owner signs a name that a member chose. Empty fields at the end are left out.
+//! a successor its [`Origin`] in base32; a [`Replacement`]'s terms; the account, if an owner signs
+//! a name that a member chose; and a successor's [`Inviters`]. Empty fields at the end are left
+//! out.
 
 use crate::limits::GRANT_NAME_BYTES_MAX;
-use crate::{Credential, Digest, Grant, Label, Name, Replacement, TicketKey, Wall, base32};
+use crate::{
+    Credential, Digest, Grant, Inviters, Label, Name, Replacement, TicketKey, Wall, base32,
+};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const SEPARATOR: char = '\u{1f}';
@@ -120,12 +123,15 @@ impl Mark {
         person: &str,
         replacement: &Replacement,
         account: &Name,
+        inviters: &Inviters,
     ) -> Label<GRANT_NAME_BYTES_MAX> {
         let name = self.name(&Name::new(plain_name(person)));
         let (person, mark) = name.split_once(SEPARATOR).unwrap_or((&name, ""));
         let mut name = [person, mark, &replacement.to_string()].join("\u{1f}");
-        if self.origin().is_some() || **account != *person {
-            name.extend([SEPARATOR].into_iter().chain(account.chars()));
+        if self.origin().is_some() {
+            name = format!("{name}{SEPARATOR}{account}{SEPARATOR}{inviters}");
+        } else if **account != *person {
+            name = format!("{name}{SEPARATOR}{account}");
         }
         Label::truncated(&name)
     }

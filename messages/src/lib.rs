@@ -22,6 +22,7 @@ mod digest;
 mod encoding;
 mod ids;
 mod invitation;
+mod inviters;
 mod job;
 mod json;
 mod meeting;
@@ -99,6 +100,7 @@ pub use ids::{
     StreamId, TicketKey, Token,
 };
 pub use invitation::{Basis, Mark, Origin, Rank, plain_name};
+pub use inviters::Inviters;
 pub use job::{
     Attachment, ChatMessage, Compute, Constraint, Controls, Counted, DailyLimit, Dry, EndReason,
     Infill, Job, Media, MediaKind, Options, OtherBytes, Output, Passage, Prompt, Refusal, Role,

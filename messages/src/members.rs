@@ -46,6 +46,8 @@ pub struct MemberFact {
     pub is_here: bool,
     /// The person whom an owner invited: this one, or one who invited it in turn.
     pub account: Name,
+    /// The people on whose memberships this one depends.
+    pub inviters: crate::Inviters,
     /// The memberships that its ticket continues, according to the issuer. Not serialised.
     #[serde(skip)]
     pub predecessors: Vec<Predecessor>,
@@ -227,6 +229,7 @@ mod tests {
     fn names(members: &[(u8, &str, &str)]) -> Names {
         let member = |(byte, person, computer): &(u8, &str, &str)| MemberFact {
             account: Default::default(),
+            inviters: Default::default(),
             predecessors: Vec::new(),
             since: None,
             node: NodeId([*byte; 32]),

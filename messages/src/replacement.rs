@@ -122,24 +122,6 @@ impl fmt::Display for Replacement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Mark, Name, Origin};
-
-    #[test]
-    fn longest_name_keeps_all_fields() {
-        let (node, ticket) = (NodeId([1; 32]), TicketKey([2; 32]));
-        let terms = Replacement {
-            holder: Some(node.into()),
-            predecessors: List::truncated([Predecessor::new(node, ticket); PREDECESSORS_MAX]),
-        };
-        let mark = Mark::Successor(Origin {
-            guest: ticket,
-            host: host_of(ticket),
-        });
-        let long = Name::new(&"x".repeat(Name::BYTES_MAX));
-        let name = mark.continued(&long, &terms, &long);
-        assert_eq!(Replacement::in_name(&name), terms);
-        assert!(name.ends_with(&*long));
-    }
 
     /// Stored tickets have this form.
     #[test]

@@ -179,6 +179,7 @@ mod tests {
             expires: None,
             is_here: true,
             account: Name::default(),
+            inviters: Default::default(),
             predecessors: Vec::new(),
             since: Some(Wall(since)),
         }

@@ -113,6 +113,7 @@ mod tests {
     fn reports(person: &str, ticket: u8, is_revoked: bool) -> Reports {
         let member = MemberFact {
             account: Default::default(),
+            inviters: Default::default(),
             since: Some(messages::Wall(if ticket == 4 { 99 } else { 101 })),
             predecessors: Vec::from_iter(
                 ([3, 99].contains(&ticket)).then(|| Predecessor::new(NODE, TicketKey([1; 32]))),

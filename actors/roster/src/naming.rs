@@ -171,6 +171,7 @@ pub(crate) fn fact(
         rank: credential.rank(),
         basis: credential.basis(),
         account: Name::default(),
+        inviters: credential.inviters(),
         since: None,
         predecessors: credential.replacement().predecessors.to_vec(),
         expires: credential.expires(),

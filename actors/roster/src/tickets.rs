@@ -222,6 +222,7 @@ impl Tickets {
                 &before.name,
                 &guest.replacement(),
                 &guest.account(),
+                &guest.inviters(),
             ),
             expires: guest.expires(),
             ..before.clone()

@@ -18,8 +18,8 @@ use messages::ports::transport;
 use messages::roster::{AdminRequest, Offer};
 use messages::wire::Deny;
 use messages::{
-    Capabilities, Credential, List, Mark, MembersFact, Message, Micros, Mono, Name, NodeId,
-    Predecessor, QueryId, Rank, Replacement, Stamp, Ticket, TicketKey, Title, Wall,
+    Capabilities, Credential, Inviters, List, Mark, MembersFact, Message, Micros, Mono, Name,
+    NodeId, Predecessor, QueryId, Rank, Replacement, Stamp, Ticket, TicketKey, Title, Wall,
     catalog_publisher,
 };
 use serde::{Deserialize, Serialize};
@@ -155,7 +155,7 @@ impl Roster {
         let name = match held {
             Some((peer, held)) => {
                 let replacement = Replacement::of(peer, held, self.node.is_owner());
-                mark.continued(person, &replacement, person)
+                mark.continued(person, &replacement, person, &Inviters::default())
             }
             None => mark.name(person),
         };
@@ -175,7 +175,7 @@ impl Roster {
         let account = Some(self.account_of(held)).filter(|it| *it != held.person());
         let account = account.unwrap_or_else(|| person.clone());
         Some(NewTicket::new(
-            mark.continued(person, &replacement, &account),
+            mark.continued(person, &replacement, &account, &Inviters::default()),
             expires.into_iter().chain(held.expires()).min(),
             self.node.is_owner() && held.rank() >= Rank::Controller,
         ))

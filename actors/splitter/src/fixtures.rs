@@ -65,6 +65,7 @@ pub(crate) const fn offer(gibibytes: u64) -> Offer {
 pub(crate) fn member(id: u8, person: &str, computer: &str) -> MemberFact {
     MemberFact {
         account: Default::default(),
+        inviters: Default::default(),
         predecessors: Vec::new(),
         since: None,
         node: NodeId([id; 32]),

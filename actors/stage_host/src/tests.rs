@@ -52,6 +52,7 @@ impl Harness for Rig {
 fn view(is_open: bool, has_anna: bool) -> Input {
     let member = |node| MemberFact {
         account: Default::default(),
+        inviters: Default::default(),
         predecessors: Vec::new(),
         since: None,
         node,

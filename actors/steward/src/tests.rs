@@ -198,6 +198,7 @@ fn made() -> RosterAnswer {
 fn view(own: TicketKey, standing: Standing) -> Input {
     let member = |node| MemberFact {
         account: Default::default(),
+        inviters: Default::default(),
         predecessors: Vec::new(),
         since: None,
         node,

@@ -710,6 +710,35 @@ fn a_co_owner_who_removes_their_other_computers_keeps_their_guests() {
 }
 
 #[test]
+fn a_removal_names_the_guests_of_a_computer_that_the_owner_never_met() {
+    let mut anna = anna();
+    let ben = scripted(&home(None, "pc"), "0", &[]);
+    out(&ben, &["join", &link(&anna, "ben")]);
+    out(&anna, &["co-owner", "ben/pc", "--yes"]);
+    let ida = joined("desk", &link(&anna, "ida"));
+    wait_for_role(&ida, "ben/pc", "co-owner");
+    link(&anna, "carla");
+    let start_anna = power_cut(&mut anna);
+    let mut carla = joined("laptop", &link(&ida, "carla"));
+    wait_for_role(&carla, "carla/laptop", "controller");
+    let dora = joined("mac", &link(&carla, "dora"));
+    wait_for_role(&ben, "dora/mac", "controller");
+    carla.kill();
+    for node in [&ben, &ida, &dora] {
+        node.wait_for_peers(2);
+    }
+
+    let anna = start_anna();
+    wait_for_role(&anna, "dora/mac", "controller");
+    anna.wait_for_peers(3);
+    assert!(!out(&anna, &["members"]).contains("carla"));
+    refused_with(&anna, &["remove", "carla"], "dora/mac");
+    let removed = json_of(&anna, &["remove", "carla", "--keep-guests"]);
+    assert_eq!(removed["stayed"], json!(["dora/mac"]));
+    is_served(&dora);
+}
+
+#[test]
 fn the_start_of_a_name_removes_nobody() {
     let anna = anna();
     let daniela = joined("mac", &link(&anna, "daniela"));

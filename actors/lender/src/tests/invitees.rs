@@ -20,6 +20,7 @@ pub(super) fn members() -> [MemberFact; 2] {
         expires: None,
         is_here: true,
         account: Name::new("ben"),
+        inviters: Default::default(),
         predecessors: Vec::new(),
         since: None,
     })

@@ -211,6 +211,7 @@ mod tests {
     fn view(network: u8, others: Range<usize>) -> NetworkView {
         let member = |number| MemberFact {
             account: Default::default(),
+            inviters: Default::default(),
             predecessors: Vec::new(),
             since: None,
             node: node(number),

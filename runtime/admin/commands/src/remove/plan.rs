@@ -94,7 +94,8 @@ impl<'a> RemovalPlan<'a> {
         if is_person && me.rank.is_owner() && !whom.stays(me) {
             let known = others.iter().chain(&removed).flat_map(|it| own_tickets(it));
             let known = Vec::from_iter(known.chain(issued.iter().map(|it| it.ticket)));
-            let is_guest = |it: &&&MemberFact| is_hers(&it.account) && !has_host_among(it, &known);
+            let is_by_her = |it: &MemberFact| person.iter().any(|her| it.inviters.contains(her));
+            let is_guest = |it: &&&MemberFact| is_by_her(it) && !has_host_among(it, &known);
             let guests = others.iter().filter(is_guest);
             tickets.extend(guests.flat_map(|it| own_tickets(it)));
         }
@@ -128,12 +129,12 @@ impl<'a> RemovalPlan<'a> {
     }
 }
 
-/// Whether an owner invited a member, or a controller with one of these tickets.
+/// Whether a controller with one of these tickets invited a member.
 fn has_host_among(member: &MemberFact, tickets: &[TicketKey]) -> bool {
     let basis = member.basis;
     let is_host =
         |key: &TicketKey| basis.depends_on(*key) && own_tickets(member).all(|it| it != *key);
-    basis.own == basis.by_owner && basis.origin.is_none() || tickets.iter().any(is_host)
+    tickets.iter().any(is_host)
 }
 
 /// A member's ticket, and the one that it had as a guest.
@@ -146,7 +147,7 @@ fn own_tickets(member: &MemberFact) -> impl Iterator<Item = TicketKey> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use messages::{Basis, Label, Wall};
+    use messages::{Basis, Inviters, Label, Wall};
 
     const fn key(byte: u8) -> TicketKey {
         TicketKey([byte; 32])
@@ -156,6 +157,7 @@ mod tests {
     fn member(node: u8, person: &str, rank: Rank, [own, by_owner]: [u8; 2]) -> MemberFact {
         MemberFact {
             account: Default::default(),
+            inviters: Default::default(),
             predecessors: Vec::new(),
             since: None,
             node: NodeId([node; 32]),
@@ -246,25 +248,29 @@ mod tests {
     }
 
     #[test]
-    fn guest_of_a_computer_that_was_never_met_is_named_by_its_account() {
-        let of_carla = |it| MemberFact {
-            account: Name::new("carla"),
+    fn guest_of_a_computer_that_was_never_met_is_named_by_its_ticket() {
+        let by = |people: &[&str], it| MemberFact {
+            inviters: (people.iter()).fold(Inviters::default(), |all, it| all.with(&Name::new(it))),
             ..it
         };
         let others = [
-            of_carla(member(1, "carla", Rank::Controller, [11, 11])),
-            of_carla(member(2, "dora", Rank::Guest, [12, 30])),
+            member(1, "carla", Rank::Controller, [11, 11]),
+            by(&["Carla"], member(2, "dora", Rank::Guest, [12, 30])),
             // Kept at an earlier removal, with a guest of its own.
-            of_carla(member(3, "emil", Rank::Controller, [13, 13])),
-            of_carla(member(4, "fred", Rank::Guest, [14, 13])),
-            member(5, "gil", Rank::Guest, [15, 31]),
+            member(3, "emil", Rank::Controller, [13, 13]),
+            by(&["emil"], member(4, "fred", Rank::Guest, [14, 13])),
+            by(&["ben"], member(5, "gil", Rank::Guest, [15, 31])),
+            by(
+                &["ben", "carla", "ida"],
+                member(6, "hal", Rank::Guest, [16, 32]),
+            ),
         ];
         for person in ["anna", "carla"] {
             let me = member(0, person, Rank::Founder, [10, 10]);
             let plan = RemovalPlan::new(&me, &others, &[], &Whom::Person(Name::new("carla")));
             let plan = plan.unwrap();
-            assert_eq!(plan.guests, [&others[1]]);
-            assert_eq!(Vec::from_iter(plan.tickets), [key(11), key(12)]);
+            assert_eq!(plan.guests, [&others[1], &others[5]]);
+            assert_eq!(Vec::from_iter(plan.tickets), [11, 12, 16].map(key));
         }
     }
 }
