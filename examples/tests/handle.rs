@@ -201,8 +201,8 @@ async fn the_console_shows_restarts_and_records_an_actor_and_its_recording_repla
         node.ask(to, &(4, "a secret".to_owned()), PATIENCE).await,
         Ok(4)
     );
-    let commands = node.node().commands();
-    let status = tokio::task::spawn_blocking(move || commands.snapshot().unwrap());
+    let operations = node.node().operations();
+    let status = tokio::task::spawn_blocking(move || operations.snapshot().unwrap());
     let children = status.await.unwrap().snapshot.children;
     assert!(children.iter().any(|(who, _)| *who == tally_at));
     let file = directory.recorder().file(tally_at).unwrap();

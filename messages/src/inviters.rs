@@ -1,47 +1,59 @@
-//! The people on whose memberships a member's depends, as its signed ticket names them.
+//! The members through whom a member was invited, as its signed ticket names them.
 //!
-//! An owner who removes a person may never have met that person's computers, and must still be able
-//! to say whom they invited.
+//! A removal must say whom it ends, also if the remover has never met those in between, or if they
+//! have other tickets by now.
 
 use crate::invitation::SEPARATOR;
-use crate::{Credential, Digest, List, Name, base32, plain_name};
+use crate::{Credential, Digest, List, Name, TicketKey, base32, plain_name};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 const INVITERS_MAX: usize = 8;
 
-/// Short digests of their names, nearest first. Empty for a member that an owner invited.
+/// Nearest first. Empty for a member that an owner invited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inviters(List<[u8; 4], INVITERS_MAX>);
+pub struct Inviters(List<Inviter, INVITERS_MAX>);
+
+/// The starts of a digest of its person's name, and of the ticket by which it invited.
+type Inviter = [[u8; 4]; 2];
 
 impl Inviters {
-    /// The inviters of the members that this person invites, if `self` are the person's own.
+    /// The inviters of those whom a member invites by this ticket, if `self` are the member's own.
     #[must_use]
-    pub fn with(&self, person: &Name) -> Self {
-        let all = [digest(person)].into_iter().chain(self.0.iter().copied());
-        Self(List::truncated(all))
+    pub fn with(&self, person: &Name, ticket: TicketKey) -> Self {
+        let all = [[digest(person), start(&ticket.0)]].into_iter();
+        Self(List::truncated(all.chain(self.0.iter().copied())))
     }
 
     #[must_use]
-    pub fn contains(&self, person: &Name) -> bool {
-        self.0.contains(&digest(person))
+    pub fn has_person(&self, person: &Name) -> bool {
+        self.0.iter().any(|[it, _]| *it == digest(person))
+    }
+
+    #[must_use]
+    pub fn has_ticket(&self, ticket: TicketKey) -> bool {
+        self.0.iter().any(|[_, it]| *it == start(&ticket.0))
     }
 
     fn in_name(name: &str) -> Self {
         let field = name.split(SEPARATOR).nth(4).and_then(base32::decode);
         let field = field.unwrap_or_default();
-        Self(List::truncated(field.as_chunks().0.iter().copied()))
+        let parts = field.as_chunks().0;
+        Self(List::truncated(parts.as_chunks().0.iter().copied()))
     }
 }
 
 fn digest(person: &Name) -> [u8; 4] {
-    let digest = Digest::of("mesh-node inviter v1", &[person.folded().as_bytes()]).0;
-    std::array::from_fn(|at| digest[at])
+    start(&Digest::of("mesh-node inviter v1", &[person.folded().as_bytes()]).0)
+}
+
+fn start(bytes: &[u8; 32]) -> [u8; 4] {
+    std::array::from_fn(|at| bytes[at])
 }
 
 impl fmt::Display for Inviters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&base32::encode(self.0.as_flattened()))
+        f.write_str(&base32::encode(self.0.as_flattened().as_flattened()))
     }
 }
 
@@ -49,10 +61,13 @@ impl Credential {
     /// Who invited the holder, and who invited them. Only names that an owner signed count.
     #[must_use]
     pub fn inviters(&self) -> Inviters {
-        let name = self.by_owner().map_or("", |it| &it.grant.grant.name);
+        let Some(grant) = self.by_owner().map(|it| &it.grant.grant) else {
+            return Inviters::default();
+        };
+        let above = Inviters::in_name(&grant.name);
         match self {
-            Self::Delegated(_) => Inviters::in_name(name).with(&Name::new(plain_name(name))),
-            Self::Owner { .. } | Self::Ticket(_) | Self::Controller(_) => Inviters::in_name(name),
+            Self::Delegated(_) => above.with(&Name::new(plain_name(&grant.name)), grant.ticket),
+            Self::Owner { .. } | Self::Ticket(_) | Self::Controller(_) => above,
         }
     }
 }
@@ -61,7 +76,7 @@ impl Credential {
 mod tests {
     use super::*;
     use crate::invitation::host_of;
-    use crate::{Mark, NodeId, Origin, Predecessor, Replacement, TicketKey};
+    use crate::{Mark, NodeId, Origin, Predecessor, Replacement};
 
     #[test]
     fn longest_name_keeps_the_nearest_inviters() {
@@ -71,7 +86,7 @@ mod tests {
             predecessors: List::truncated([Predecessor::new(node, guest); 9]),
         };
         let people = Vec::from_iter((0..=INVITERS_MAX).map(|at| Name::new(&format!("P{at}"))));
-        let inviters = (people.iter()).fold(Inviters::default(), |all, it| all.with(it));
+        let inviters = (people.iter()).fold(Inviters::default(), |all, it| all.with(it, guest));
         let host = host_of(guest);
         let long = Name::new(&"x".repeat(Name::BYTES_MAX));
         let name =
@@ -80,7 +95,8 @@ mod tests {
         assert_eq!(Replacement::in_name(&name), terms);
         assert_eq!(name.split(SEPARATOR).nth(3), Some(&*long));
         let read = Inviters::in_name(&name);
-        assert!(!read.contains(&people[0]));
-        assert!(people[1..].iter().all(|it| read.contains(&it.folded())));
+        assert!(read.has_ticket(guest) && !read.has_ticket(TicketKey([3; 32])));
+        assert!(!read.has_person(&people[0]));
+        assert!(people[1..].iter().all(|it| read.has_person(&it.folded())));
     }
 }

@@ -51,7 +51,6 @@ pub mod access;
 pub mod activity;
 pub mod app;
 pub mod catalog_publisher;
-pub mod command;
 pub mod downloader;
 pub mod exchange;
 pub mod gossip_store;

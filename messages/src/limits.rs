@@ -57,7 +57,7 @@ pub const ADDRS_MAX: usize = 16;
 /// Maximum bytes in a model, network or ticket name.
 pub const NAME_BYTES_MAX: usize = 128;
 /// Maximum bytes in a grant's signed name, with its mark, predecessors, account and inviters.
-pub const GRANT_NAME_BYTES_MAX: usize = 352;
+pub const GRANT_NAME_BYTES_MAX: usize = 400;
 /// Maximum hardware description lines: CPU, memory and the GPUs of a large machine.
 pub const HARDWARE_MAX: usize = 16;
 /// Maximum features advertised per node.

@@ -40,6 +40,12 @@ pub enum Input {
     Sharing(NetworkId, Sharing),
     /// From the monitor: subscribes to roster reports.
     Monitor,
+    /// From the control socket: requests the snapshot once a report has changed.
+    Next {
+        query: QueryId,
+        /// The `uptime` of the asker's last snapshot.
+        after: Mono,
+    },
 }
 
 /// The sender of a snapshot query.
@@ -487,6 +493,7 @@ impl Input {
             Self::Forget(_)
             | Self::Supervised { .. }
             | Self::Query { .. }
+            | Self::Next { .. }
             | Self::Providers(..)
             | Self::Follow(_)
             | Self::Unfollow(_)

@@ -314,6 +314,14 @@ impl Ticket {
     }
 }
 
+impl std::str::FromStr for Ticket {
+    type Err = TicketError;
+
+    fn from_str(text: &str) -> Result<Self, TicketError> {
+        Self::parse(text)
+    }
+}
+
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let body = (&self.grant, self.secret, self.issuer, &self.addrs);

@@ -159,3 +159,15 @@ fn needs_root(what: &str) {
     );
     assert!(is_root(), "{what} needs root: run this test with sudo");
 }
+
+/// The node of a home, for operations that no command runs.
+fn operations(home: &crate::Folder) -> node::operations::Node {
+    node::operations::Node::new(home.path())
+}
+
+/// Ends an actor as if it had crashed.
+fn restart(home: &crate::Folder, actor: messages::Address) {
+    operations(home)
+        .run(node::operations::Restart { actor })
+        .unwrap();
+}

@@ -16,7 +16,7 @@
 //! entry is stored, removed, or counted as rejected. A full table accepts no new keys but still
 //! updates existing ones. A follower receives a view of each network whose roster and gossip store
 //! have both reported. Roster reports are forwarded to the monitor; below, only the full case has
-//! any.
+//! any. A query for the next change is answered shortly after a fact is stored or removed.
 //!
 //! | input                       | empty  | known key | full, other key |
 //! |-----------------------------|--------|-----------|-----------------|
@@ -31,6 +31,7 @@
 //! | query of the gateway        | answer | answer    | answer          |
 //! | query of the control socket | answer | answer    | answer          |
 //! | query of the downloader     | answer | answer    | answer          |
+//! | query for the next change   | -      | -         | -               |
 //! | follow, unfollow            | -      | -         | -               |
 //! | monitor                     | -      | -         | pass on         |
 //! | sharing                     | -      | -         | -               |
@@ -53,6 +54,7 @@
 mod followers;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use followers::Followers;
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View};
@@ -63,6 +65,7 @@ use messages::ports::{control, gateway, monitor};
 use messages::{Address, Message, Now, QueryId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use waiting::Waiting;
 
 /// Holds a snapshot of the node's state.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -70,6 +73,7 @@ pub struct Observer {
     facts: BTreeMap<FactKey, Fact>,
     children: BTreeMap<Address, ChildState>,
     followers: Followers,
+    waiting: Waiting,
     /// Whether the monitor has subscribed to roster reports.
     has_monitor: bool,
     /// The number of facts and children rejected as invalid or over the limit.
@@ -153,6 +157,7 @@ impl Machine for Observer {
         match input {
             Input::Fact(key, fact) => {
                 self.on_fact(key, *fact);
+                self.waiting.on_change(now.mono);
                 self.followers.on_fact(key, &self.facts, out);
                 self.tell_monitor(key, out);
             }
@@ -170,12 +175,14 @@ impl Machine for Observer {
             }
             Input::Forget(key) => {
                 self.facts.remove(&key);
+                self.waiting.on_change(now.mono);
             }
             Input::Supervised { address, state } => {
                 self.followers.on_supervised(address, &state, out);
                 self.on_supervised(address, state);
             }
             Input::Query { query, asker } => self.on_query(now, query, asker, out),
+            Input::Next { query, after } => self.waiting.add(now.mono, query, after),
             Input::Providers(job, wanted) => {
                 let providers = downloader::Providers::of(&wanted, &self.snapshot(now));
                 out.tell(Message::Downloader(downloader::Input::Providers(
@@ -194,11 +201,14 @@ impl Machine for Observer {
     }
 
     fn deadline(&self) -> Option<Deadline> {
-        self.followers.deadline()
+        Deadline::earliest([self.followers.deadline(), self.waiting.deadline()])
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
         self.followers.on_deadline(now.mono, &self.facts, out);
+        for query in self.waiting.take_due(now.mono) {
+            self.on_query(now, query, Asker::Control, out);
+        }
         Ok(())
     }
 

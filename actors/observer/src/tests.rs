@@ -34,6 +34,7 @@ kernel::page_rows!(rows_of, TOLD, Input {
     Input::Query { asker: Asker::Gateway, .. } => ["query of the gateway"],
     Input::Query { asker: Asker::Control, .. } => ["query of the control socket"],
     Input::Providers(..) => ["query of the downloader"],
+    Input::Next { .. } => ["query for the next change"],
     Input::Follow(_) | Input::Unfollow(_) => ["follow, unfollow"],
     Input::Monitor => ["monitor"],
     Input::Sharing(..) => ["sharing"],
@@ -143,6 +144,10 @@ fn feed(mut observer: Bench<Observer>, name: &str) -> &'static str {
             let wanted = Box::new(downloader::Wanted { name, of_hub });
             Ok(Input::Providers(messages::Token(1), wanted))
         }
+        "query for the next change" => Ok(Input::Next {
+            query: QueryId(5),
+            after: Mono(8),
+        }),
         "follow, unfollow" => Ok(Input::Unfollow(Follower::Splitter)),
         "monitor" => Ok(Input::Monitor),
         "sharing" => Ok(Input::Sharing(NETWORK, OPEN)),

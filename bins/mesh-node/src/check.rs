@@ -100,7 +100,7 @@ pub(crate) fn check(config: &Config, flags: &Serve) -> Result<Vec<anyhow::Error>
 }
 
 /// Hosts and origins that no request would ever name are mistakes. Returns a mistake with which a
-/// node starts all the same, as the first release does.
+/// node starts all the same.
 pub(crate) fn check_callers(config: &Config) -> Result<Option<anyhow::Error>> {
     let is_of_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     let is_host = |name: &String| !name.is_empty() && name.bytes().all(is_of_host);

@@ -940,7 +940,7 @@ pub(crate) enum State {
 }
 
 fn settings_help() -> String {
-    let all = node::commands::SETTINGS.iter();
+    let all = node::operations::SETTINGS.iter();
     all.fold("Change a network setting.".to_owned(), |text, it| {
         format!("{text}\n\n`{} {}`: {}", it.name, it.values, it.help)
     })

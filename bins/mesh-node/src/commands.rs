@@ -45,12 +45,11 @@ use crate::cli::{Cli, Command, Config as ConfigCommand, Identity, NetworkCommand
 use crate::file::{self, TEMPLATE};
 use crate::print::Output;
 use crate::serve;
-use anyhow::{Context, Error, Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 pub(crate) use config::ConfigToml;
 pub(crate) use maintenance::PageMaintenance;
 use messages::NodeId;
-use node::commands::{Client, composed};
-use node::control::{Request, Response, ask_at};
+use node::operations::{Node, composed};
 use node::store::{Database, Home, load_or_create};
 use records::RecordsClient;
 use serde_json::json;
@@ -207,29 +206,16 @@ fn init(path: &Path) -> Result<Output> {
     ))
 }
 
-/// The answer of the running node, or of another one that has granted it. A refusal is an error.
-fn answer_of(home: &Path, node: Option<NodeId>, request: &Request) -> Result<Response> {
-    let answer = ask_at(home, node, request)?;
-    if let Response::Refused(why) = answer {
-        bail!(node::commands::Error::Refused(why));
-    }
-    Ok(answer)
-}
-
-/// What carries out the commands that the page has too.
-pub(crate) fn client(home: &Path) -> Client {
+/// The node of this home, with the places in which this process finds models.
+pub(crate) fn client(home: &Path) -> Node {
     let (hub, places) = (crate::library::hub_settings(), crate::library::places());
     let config = Arc::new(ConfigToml {
         home: home.to_owned(),
         warn: crate::print::error,
     });
-    Client::new(home)
+    Node::new(home)
         .with_models(&hub, places)
         .with_config_file(Some(config))
-}
-
-fn other_answer() -> Error {
-    node::commands::Error::OtherAnswer.into()
 }
 
 /// The node that an id names, or a name or the beginning of either.
@@ -241,7 +227,7 @@ fn node_of(home: &Path, text: &str) -> Result<NodeId> {
     if let Ok(node) = text.to_lowercase().parse() {
         return Ok(node);
     }
-    let node::commands::NodeStatus { snapshot, .. } =
+    let node::operations::NodeStatus { snapshot, .. } =
         client(home).snapshot().with_context(|| {
             format!("{text} is not a full id, and the connected computers could not be listed")
         })?;
@@ -250,7 +236,7 @@ fn node_of(home: &Path, text: &str) -> Result<NodeId> {
     let all = peers.chain(members.map(|it| it.node));
     let found = snapshot.names().find_node(&composed(text), all);
     let text = text.to_owned();
-    Ok(found.map_err(|why| node::commands::Error::UnknownMember { text, why })?)
+    Ok(found.map_err(|why| node::operations::Error::UnknownMember { text, why })?)
 }
 
 fn stop(home: &Path) -> Result<Output> {

@@ -1,7 +1,6 @@
 //! The stable code by which a script tells errors apart.
 
-use node::commands::Error;
-use node::control::ClientError;
+use node::operations::Error;
 use node::store::HomeError;
 
 /// The code of a command line that cannot be parsed.
@@ -10,17 +9,16 @@ pub(crate) const USAGE: &str = "usage";
 pub(crate) const FAILED: &str = "failed";
 
 /// The code of the outermost cause that has one.
-pub(crate) fn of(error: &anyhow::Error) -> &'static str {
-    let code = |cause: &(dyn std::error::Error + 'static)| {
+pub(crate) fn of(error: &anyhow::Error) -> &str {
+    fn code<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
         let of_console = cause.downcast_ref().map(console::ConsoleError::code);
         // A transparent variant hides its error from the chain.
         if let Some(node::StartError::Home(why)) = cause.downcast_ref() {
             return Some(why.code());
         }
         (cause.downcast_ref().map(Error::code))
-            .or_else(|| cause.downcast_ref().map(ClientError::code))
             .or_else(|| cause.downcast_ref().map(HomeError::code))
             .or(of_console)
-    };
+    }
     error.chain().find_map(code).unwrap_or(FAILED)
 }

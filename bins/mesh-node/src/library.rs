@@ -4,7 +4,7 @@ use crate::commands::client;
 use crate::file::variable;
 use hub::{LocalModel, Owner, Places, Settings};
 use messages::model_name::Quantization;
-use node::commands::Error;
+use node::operations::Error;
 use std::env::home_dir;
 use std::path::{Path, PathBuf};
 

@@ -7,7 +7,7 @@ use crate::file::values::{Key, U32, find, flag_help};
 use crate::units;
 use clap::Args;
 use clap::builder::PossibleValuesParser as Words;
-use node::commands::{bytes_of, composed};
+use node::operations::{bytes_of, composed};
 use node::{
     CacheChoice, Helpers, InUse, Kernels, LlamaSettings, ModelSettings, Speculation, Tuning,
 };

@@ -1,6 +1,6 @@
 //! The only place that prints.
 
-use node::commands::{Outcome, UNSAVED};
+use node::operations::Outcome;
 use serde::Serialize;
 use serde_json::Value;
 use std::io::{self, Write};
@@ -43,23 +43,6 @@ impl Output {
     pub(crate) fn note(mut self, text: impl Into<String>) -> Self {
         self.notes.push(text.into());
         self
-    }
-
-    /// Adds a warning, for users and for scripts.
-    pub(crate) fn warn(mut self, text: impl Into<String>) -> Self {
-        let text = text.into();
-        let all = self.json["warning"].as_str().into_iter().chain([&*text]);
-        self.json["warning"] = Vec::from_iter(all).join(" ").into();
-        self.note(format!("Warning: {text}"))
-    }
-
-    /// Warns if a change is in force, but not on the disk yet.
-    pub(crate) fn unsaved(mut self, is_unsaved: bool) -> Self {
-        if !is_unsaved {
-            return self;
-        }
-        self.json["stored"] = false.into();
-        self.warn(UNSAVED)
     }
 
     pub(crate) fn print(&self, as_json: bool) -> ExitCode {

@@ -8,7 +8,7 @@ use messages::limits::ADDRS_MAX;
 use messages::observer::NetworkFact;
 use messages::ports::control::TicketRow;
 use messages::{List, NetworkId, Ticket, TicketError, TicketKey};
-use node::control::{ClientError, Request, Response, ask};
+use node::operations::{Inspect, NewTicket, Node, NodeStatus, Operation, RevokeTicket, TicketRows};
 use node::store::replace;
 use nostr::key::PublicKey;
 use nostr::nips::nip19::ToBech32;
@@ -255,10 +255,7 @@ impl Members {
 
     /// Those of the tickets that the relay's node has issued.
     fn tickets_that(&self, are_such: impl Fn(&TicketRow) -> bool) -> Result<Vec<TicketRow>> {
-        let network = None;
-        let Response::Tickets(mut rows) = self.order(&Request::TicketList { network })? else {
-            bail!("the relay's answer does not fit the request");
-        };
+        let mut rows = self.order(TicketRows { network: None })?;
         rows.retain(are_such);
         Ok(rows)
     }
@@ -320,23 +317,18 @@ impl Members {
     }
 
     fn new_ticket(&self, key: PublicKey) -> Result<String> {
-        let request = Request::TicketNew {
-            network: None,
+        let made = self.order(NewTicket {
             name: npub(&key),
-            expires: None,
-            controls: false,
-        };
-        let Response::Ticket(ticket) = self.order(&request)? else {
-            bail!("the relay's answer does not fit the request");
-        };
-        Ok(ticket)
+            ..NewTicket::default()
+        })?;
+        Ok(made.ticket.to_string())
     }
 
     /// Ends the membership of this key's owner, on all nodes at once. False: there was none.
     pub(crate) fn remove(&self, key: PublicKey) -> Result<bool> {
         let _lock = self.lock()?;
         // A removal that begins is finished, even by a later start of the relay.
-        self.order(&Request::Inspect(None))?;
+        self.order(Inspect {})?;
         self.take_out(self.read()?, key)
     }
 
@@ -377,7 +369,7 @@ impl Members {
 
     fn revoke(&self, ticket: TicketKey) -> Result<()> {
         let network = None;
-        self.order(&Request::TicketRevoke { network, ticket })?;
+        self.order(RevokeTicket { network, ticket })?;
         Ok(())
     }
 
@@ -388,21 +380,21 @@ impl Members {
 
     /// The network of the community, as its owner sees it.
     pub(crate) fn own_network(&self) -> Option<(NetworkId, NetworkFact)> {
-        let Ok(Response::Status(about, snapshot)) = self.order(&Request::Inspect(None)) else {
-            return None;
-        };
+        let NodeStatus { about, snapshot } = self.order(Inspect {}).ok()?;
         let mut networks = snapshot.networks();
         let own = networks.find(|(_, fact)| fact.owner == about.node);
         own.map(|(id, fact)| (id, fact.clone()))
     }
 
-    /// Sends a request to the relay's own node.
-    pub(crate) fn order(&self, request: &Request) -> Result<Response> {
-        match ask(&self.home.join(NODE), request) {
-            Ok(Response::Refused(why)) => bail!("{why}"),
-            Ok(Response::Unsaved) => bail!(UNSAVED),
-            Ok(answer) => Ok(answer),
-            Err(ClientError::NotRunning(_)) => bail!(
+    /// Has the relay's own node run an operation.
+    pub(crate) fn order<O>(&self, operation: O) -> Result<O::Output>
+    where
+        O: Operation<Output: serde::de::DeserializeOwned>,
+    {
+        match Node::new(&self.home.join(NODE)).run(operation) {
+            Ok(outcome) if outcome.is_unsaved => bail!(UNSAVED),
+            Ok(outcome) => Ok(outcome.value),
+            Err(error) if error.is_not_running() => bail!(
                 "no relay of a community runs here: start it with mesh-relay serve --community \
                  NAME, and name its folder with --home if it has one of its own"
             ),

@@ -6,7 +6,7 @@ use crate::home::content_of;
 use crate::members::Members;
 use anyhow::{Context, Result};
 use messages::{Name, NodeId};
-use node::control::Request;
+use node::operations::Inspect;
 use node::store::replace;
 use nostr::key::PublicKey;
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,7 @@ pub(crate) fn write<'a>(path: &Path, all: impl Iterator<Item = &'a Online>) -> R
 pub(crate) fn status(home: &Path) -> Result<Vec<String>> {
     let members = Members::of(home);
     // A relay that was killed has left its file.
-    members.order(&Request::Inspect(None))?;
+    members.order(Inspect {})?;
     let online = content_of(&home.join(FILE))?.map(|it| serde_json::from_slice(&it));
     let online: Vec<Online> = online.transpose()?.unwrap_or_default();
     let mut lines = Vec::new();

@@ -35,14 +35,14 @@ const RULES: [Rule; 7] = [
             "runtime/drivers/page/",
         ],
         except: &[],
-        words: &["ask_at", "ClientError", "UnixStream", "driver_control::ask"],
-        why: "a node does not call its own socket: use a message, or `LocalClient`",
+        words: &["ClientError", "UnixStream", "driver_control::call"],
+        why: "a node does not call its own socket: use a message, or an operation",
     },
     Rule {
         folders: &[
             "runtime/node/",
             "runtime/admin/management/",
-            "runtime/admin/commands/",
+            "runtime/admin/operations/",
             "runtime/drivers/api/",
             "runtime/drivers/page/",
         ],

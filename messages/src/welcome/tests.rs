@@ -41,6 +41,6 @@ fn rejects_malformed_text() {
     ] {
         assert_eq!(Welcome::parse(other), None);
     }
-    // A release that supports only tickets prompts for an update.
+    // It is not mistaken for a ticket.
     assert_eq!(Ticket::parse(&text), Err(TicketError::Version(VERSION)));
 }

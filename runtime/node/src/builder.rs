@@ -186,7 +186,7 @@ impl Builder {
         choose_engine(&mut self.config)?;
         for text in &mut self.config.join {
             let given = text.trim_start_matches('\u{feff}').trim().to_owned();
-            *text = crate::handle::blocking(move || commands::ticket_of(&given)).await?;
+            *text = crate::handle::blocking(move || operations::ticket_of(&given)).await?;
         }
         let embedding = Embedding {
             api: self.api,

@@ -5,12 +5,9 @@ use actor::Registration;
 use actor::files::FILES;
 use chats::Chats;
 use chats::store::STORE;
-use driver_control::{LocalClient, Request, Response};
 use driver_files::{Files, FilesConfig, Shares};
 use driver_page::{UNFINISHED_UPLOAD, WebPage};
 use host::Clock;
-use messages::wire::files::FileAnswer;
-use messages::{Label, NodeId};
 use platform::home::{INCOMING, OUTGOING};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,22 +22,14 @@ const UPLOAD_LASTS: Duration = Duration::from_secs(15 * 86_400);
 pub(crate) fn files(
     (home, received): (&Path, PathBuf),
     shares: &Arc<Shares>,
-    control: LocalClient,
+    node: operations::Node,
     clock: Clock,
 ) -> Registration {
-    let fetch = move |node: NodeId, question| {
-        let why = match control.ask(&Request::Fetch { node, question }) {
-            Ok(Response::File(answer)) => return answer,
-            Ok(Response::Refused(why)) => why,
-            Ok(_) | Err(_) => "this computer is busy".to_owned(),
-        };
-        FileAnswer::Refused(Label::truncated(&why))
-    };
     let config = FilesConfig {
         received,
         uploads: outgoing(home),
         shares: Arc::clone(shares),
-        fetch: Arc::new(fetch),
+        fetch: Arc::new(move |peer, question| node.fetch(peer, question)),
         clock,
     };
     Registration::driver(FILES, move || {

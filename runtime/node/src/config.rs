@@ -60,7 +60,7 @@ pub struct Options {
     pub program: Option<PathBuf>,
     /// Where commands store names and relays for the next start. Without it such a change lasts
     /// until the node stops.
-    pub config_file: Option<Arc<dyn commands::ConfigFile>>,
+    pub config_file: Option<Arc<dyn operations::ConfigFile>>,
     /// Whether the engines of its own models run without their sandbox. Documents and parts of
     /// members' models are always read in one.
     pub is_unconfined: bool,
@@ -69,7 +69,7 @@ pub struct Options {
     /// Where other programs keep models, which its page need not download.
     pub places: hub::Places,
     /// What leaves, backs up and restores for the page. Without it the page does not offer those.
-    pub maintenance: Option<Arc<dyn driver_api::Maintenance>>,
+    pub maintenance: Option<Arc<dyn operations::Program>>,
     /// What installs new versions. Without it the node runs no updater.
     pub installer: Option<Arc<dyn crate::Installer>>,
     /// The folder for files that members send. Without one it is `received` in the home.

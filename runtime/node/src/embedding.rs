@@ -67,6 +67,12 @@ impl Embedding {
 }
 
 impl Apps {
+    /// How operations reach the actors, and their names.
+    pub(crate) fn for_operations(&self) -> (Messenger, Vec<messages::ActorName>) {
+        let actors = self.seeds.iter().filter(|it| !it.is_driver);
+        (self.messenger.clone(), actors.map(|it| it.name).collect())
+    }
+
     /// These actors, and a handle in this network.
     pub(crate) fn new(
         actors: Vec<Registration>,

@@ -2,7 +2,7 @@
 
 use crate::services::NodeServices;
 use driver_api::{AccessStore, HttpGateway};
-use driver_control::{ControlConfig, ControlSocket, LocalListener, Socket};
+use driver_control::{ControlConfig, ControlSocket, Socket};
 use driver_engine::{Engines, LlamaEngine, ModelStore, SplitStore, StageRunner, Stages};
 use driver_handle::{BlockingDriver, HandleDriver, TaskDriver};
 use driver_idle::IdleProbe;
@@ -33,7 +33,6 @@ pub(crate) struct Factory {
     pub(crate) node: Arc<NodeServices>,
     pub(crate) transport: IrohConfig,
     pub(crate) socket: Arc<Socket>,
-    pub(crate) local: LocalListener,
     pub(crate) monitor: MonitorConfig,
     pub(crate) engine: Option<EngineConfig>,
     /// Nothing for the node of a community, which downloads nothing.
@@ -116,23 +115,23 @@ impl DriverFactory for Factory {
             Address::Store => Box::new(RedbStore::new(node.database().clone(), port)),
             Address::Transport => Box::new(IrohTransport::new(self.transport.clone(), port)?),
             Address::Gateway => Box::new(HttpGateway::new(
-                node.front.clone(),
+                node.running.front.clone(),
                 Arc::new(node.page.clone()),
                 port,
             )),
             Address::Control => {
                 let config = ControlConfig {
                     socket: Arc::clone(&self.socket),
-                    network: node.networks.config.own.id(),
-                    duties: Arc::clone(node) as _,
+                    actors: node.actors.clone(),
+                    operations: Arc::new(node.operations.clone()),
                 };
-                Box::new(ControlSocket::new(config, port).with_local(self.local.clone()))
+                Box::new(ControlSocket::new(config, port))
             }
-            Address::AccessStore => Box::new(AccessStore::new(node.front.clone(), port)),
+            Address::AccessStore => Box::new(AccessStore::new(node.running.front.clone(), port)),
             Address::Monitor => Box::new(Monitor::new(self.monitor.clone(), port)),
             Address::Engine(device) => self.engine(device, port)?,
             Address::Nostr(_) => {
-                let keys = &node.networks.config.nostr;
+                let keys = &node.running.networks.config.nostr;
                 let (own, user) = (keys.node(), keys.user());
                 Box::new(NostrClient::new(own, user, driver_iroh::pinned_tls, port))
             }

@@ -3,11 +3,11 @@
 use crate::events::Events;
 use crate::node::{Node, StartError};
 use actor::{Actor, ActorRef, Name, RegistrationError};
-use commands::{Client, Invitation, Invite};
 use driver_api::ChatStream;
 use driver_handle::Messenger;
 use messages::downloader::{self, Downloaded, Progress, Request};
 use messages::{Chat, MemberFact, ModelAdvert, ModelError, NetworkId, NodeId};
+use operations::{Invitation, Invite, Pause};
 use std::time::Duration;
 
 /// The exchange answers in its first steps, unless it cannot start.
@@ -27,7 +27,7 @@ pub enum Error {
     Registration(#[from] RegistrationError),
     /// A command has failed. It has the code that the command line prints with `--json`.
     #[error(transparent)]
-    Command(#[from] commands::Error),
+    Command(#[from] operations::Error),
     /// A request was refused or cut off.
     #[error(transparent)]
     Model(#[from] ModelError),
@@ -91,18 +91,18 @@ impl Handle {
     /// Asks a model, on whichever node serves it best. It waits for a model that is loading. In the
     /// node's first ten seconds it also waits for a member that has the model.
     pub async fn chat(&self, chat: Chat) -> Result<ChatStream, ModelError> {
-        self.node.services().front.chat(&chat).await
+        self.node.services().running.front.chat(&chat).await
     }
 
     /// An embedding for each text, in order. It waits as [`Self::chat`] does.
     pub async fn embed(&self, model: &str, texts: &[&str]) -> Result<Vec<Vec<f32>>, ModelError> {
-        self.node.services().front.embed(model, texts).await
+        self.node.services().running.front.embed(model, texts).await
     }
 
     /// The models that this node and its connected members serve now.
     #[must_use]
     pub fn models(&self) -> Vec<Model> {
-        Model::all(&self.node.services().front)
+        Model::all(&self.node.services().running.front)
     }
 
     /// The computers of the network, this one first.
@@ -119,12 +119,14 @@ impl Handle {
             person: Some(person.to_owned()),
             ..Invite::default()
         };
-        Ok(self.command(move |it| it.invite(&invite)).await?.value)
+        Ok(self.command(move |it| it.run(invite)).await?.value)
     }
 
     /// Stops lending this computer's models, or lends them again. Actors go on.
     pub async fn pause(&self, paused: bool) -> Result<(), Error> {
-        self.command(move |it| it.pause(paused)).await.map(drop)
+        self.command(move |it| it.run(Pause { paused }))
+            .await
+            .map(drop)
     }
 
     /// Copies a model from a member, or downloads it from the hub. The node continues the download
@@ -139,7 +141,7 @@ impl Handle {
         model: &str,
         mut progress: impl FnMut(&Progress),
     ) -> Result<Downloaded, Error> {
-        let (front, model) = (&self.node.services().front, model.trim());
+        let (front, model) = (&self.node.services().running.front, model.trim());
         let mut request = Request::Start(model.to_owned());
         loop {
             let all = front.downloads(request).await?.all;
@@ -157,7 +159,10 @@ impl Handle {
     /// The members, models and actors that are there now, and then each change.
     #[must_use]
     pub fn events(&self) -> Events {
-        Events::new(self.messenger.clone(), self.node.services().front.clone())
+        Events::new(
+            self.messenger.clone(),
+            self.node.services().running.front.clone(),
+        )
     }
 
     /// Sends an actor a message that expects no reply. A later loss is reported by
@@ -218,19 +223,19 @@ impl Handle {
 
     async fn command<T: Send + 'static>(
         &self,
-        run: impl FnOnce(&Client) -> Result<T, commands::Error> + Send + 'static,
+        run: impl FnOnce(&operations::Node) -> Result<T, operations::Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let client = self.node.commands();
-        blocking(move || run(&client)).await
+        let node = self.node.operations();
+        blocking(move || run(&node)).await
     }
 }
 
 /// Commands block, so they run beside the runtime's own threads.
 pub(crate) async fn blocking<T: Send + 'static>(
-    run: impl FnOnce() -> Result<T, commands::Error> + Send + 'static,
+    run: impl FnOnce() -> Result<T, operations::Error> + Send + 'static,
 ) -> Result<T, Error> {
     let ran = tokio::task::spawn_blocking(run).await;
-    Ok(ran.map_err(|error| commands::Error::System(error.to_string()))??)
+    Ok(ran.map_err(|error| operations::Error::System(error.to_string()))??)
 }
 
 /// A model that can be asked.

@@ -1,10 +1,9 @@
 //! The updater's driver: the program installs, and the node adds what it knows about its models.
 
 use actor::Registration;
-use commands::Client;
-use driver_control::{Request, Response};
+use messages::Digest;
 use messages::observer::ModelState;
-use messages::{Digest, group};
+use operations::{Node, ReadTogether};
 use std::sync::Arc;
 use updater::installer::{Command, Failure, INSTALLER, Report, State};
 use updater::{Models, Updater};
@@ -20,7 +19,7 @@ pub trait Installer: std::fmt::Debug + Send + Sync {
 }
 
 /// The updater and its driver.
-pub(crate) fn registrations(installer: Arc<dyn Installer>, node: Client) -> [Registration; 2] {
+pub(crate) fn registrations(installer: Arc<dyn Installer>, node: Node) -> [Registration; 2] {
     let run = Arc::new(move |command| match installer.run(command)? {
         Report::State(state) => with_models(state, &node)
             .map(Report::State)
@@ -44,8 +43,8 @@ fn failure(why: impl std::fmt::Display) -> Failure {
     Failure(why.to_string())
 }
 
-/// Clients ask for a name, and answers move between equal files, so either makes a model shared.
-fn with_models(mut state: State, node: &Client) -> Result<State, commands::Error> {
+/// Nodes ask for a name, and answers move between equal files, so either makes a model shared.
+fn with_models(mut state: State, node: &Node) -> Result<State, operations::Error> {
     let snapshot = node.snapshot()?.snapshot;
     let (mut names, mut failed) = (Vec::new(), Vec::new());
     for (id, device) in snapshot.devices() {
@@ -63,8 +62,8 @@ fn with_models(mut state: State, node: &Client) -> Result<State, commands::Error
         names.extend(adverts.flat_map(|it| [it.name.to_string(), it.model.to_string()]));
     }
     // A node without an engine refuses this, and helps nobody.
-    if let Ok(Response::Group(overview)) = node.ask(&Request::Group(group::Request::Show.into())) {
-        names.extend(overview.loans.into_iter().map(|it| it.model));
+    if let Ok(together) = node.get(ReadTogether { survey: false }) {
+        names.extend(together.helping.into_iter().map(|it| it.model));
     }
     let hash = |name: &String| Digest::of("mesh-node update", &[name.to_lowercase().as_bytes()]);
     let hashes = |names: Vec<String>| Models::from_iter(names.iter().map(|it| hash(it).short()));

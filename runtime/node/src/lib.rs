@@ -17,7 +17,6 @@ mod handle;
 mod hardware;
 mod installer;
 mod listen;
-mod managed;
 mod models;
 mod node;
 mod node_access;
@@ -33,20 +32,16 @@ pub use ::models::{
 };
 pub use actor;
 pub use builder::Builder;
-pub use commands;
 pub use config::{CacheChoice, Kernels, ModelTuning, Speculation, Tuning};
 pub use config::{Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings};
-pub use driver_api::{
-    ApiKey, ChatStream, Delta, Done, Installers, InvalidUrl, Maintenance, Public, PublicUrl,
-};
-pub use driver_control as control;
+pub use driver_api::{ApiKey, ChatStream, Delta, Done, InvalidUrl, Public, PublicUrl};
 pub use driver_engine::remove_stages;
 pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
 pub use driver_lan::{Interface, interfaces};
 pub use driver_page::{
-    ProgramSettings, SettingsChange, activity_json, decision_name, edit_records, meant_network,
-    mode_name, openapi, permission_json, permissions_json, policy_name, progress_json, prompt_id,
-    prompt_json, prompts_json, settings_json, status_json,
+    ChatOverview, DeleteChat, ListChats, ReadChat, ReadWholeChat, SetFolder, activity_json,
+    decision_name, meant_network, mode_name, openapi, permission_json, permissions_json,
+    policy_name, prompt_id, prompt_json, prompts_json, settings_json, status_json,
 };
 pub use driver_store as store;
 pub use driver_store::lending::{
@@ -74,6 +69,7 @@ pub use messages::lender::RulesInForce;
 pub use messages::{Chat, ModelError, Neighbourhood, NetworkId, NodeId, RelayAccess};
 pub use node::UPSTREAM;
 pub use node::{Node, StartError};
+pub use operations;
 pub use prompts as catalog;
 pub use split::size;
 pub use traces::install_tls;

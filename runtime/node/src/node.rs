@@ -11,9 +11,8 @@ use crate::node_access::LocalAccess;
 use crate::readiness;
 use crate::services::NodeServices;
 use crate::traces::{Traces, exporter};
-use commands::{Client, Computer};
 use driver_api::{Addresses, ApiKey, Front, HttpConfig, HttpLimits, Readiness};
-use driver_control::{LocalClient, PlaceError, Socket};
+use driver_control::{Actors, PlaceError, Socket};
 use driver_iroh::IrohConfig;
 use driver_scripted::ScriptedConfig;
 use driver_store::lending::{LendingFiles, read_rules};
@@ -22,11 +21,11 @@ use driver_store::{
 };
 use driver_upstream::Upstream;
 use host::{ActorSystem, ActorSystemConfig, Clock, Directory};
-use kernel::{Effect, How, Signer, Source};
+use kernel::{Child, Effect, How, Signer, Source};
 use lending::Rules;
 use management::{
     Called, JoinError, Keyring, MonitorConfig, Networks, NetworksConfig, NostrKeys, OwnNetwork,
-    PeerLinks, Presence, close_community, learn_tickets, opened_by,
+    Presence, close_community, learn_tickets, opened_by,
 };
 use messages::catalog_publisher::Machine;
 use messages::{
@@ -34,6 +33,7 @@ use messages::{
     peer_session, roster,
 };
 use models::plan::{Capacity, memory_limit};
+use operations::{Computer, PeerLinks, Running};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -147,7 +147,6 @@ impl Purpose {
 pub struct Node {
     system: ActorSystem,
     services: Arc<NodeServices>,
-    commands: Client,
     stages: Arc<driver_engine::Stages>,
     traces: Option<Traces>,
     _home: Home,
@@ -262,9 +261,10 @@ impl Node {
         let ready = Readiness::not_yet("the node is starting");
         let boot = database.next_boot()?;
         let session_boot = session_boot(boot, clock.now().wall);
-        let (control, local) = LocalClient::pair();
+        let actors = Actors::default();
         let computer = computer_of(models.as_ref(), &settings.llama);
-        let commands = commands_of(&config, &options, computer).within(control.clone());
+        let operations =
+            operations_of(&config, &options, computer).within(actors.clone(), own.id());
         let machine = lent_of(
             machine_of(&config.version),
             [settings.llama.memory, options.tuning.limits.main],
@@ -273,17 +273,15 @@ impl Node {
         let access = LocalAccess {
             home: home.path().to_owned(),
             machine: machine.clone(),
-            maintenance: options.maintenance.clone(),
-            control: control.clone(),
             has_apps: purpose == Purpose::Clients && embedding.is_none(),
-            commands: commands.clone(),
+            node: operations.clone(),
             clock,
             presence: Arc::clone(&presence),
             links: PeerLinks::default(),
             engine_command: config.engine_command.clone(),
         };
         let http = http_config((&config, &options), (me, boot), (&ready, &rules), access)?;
-        let page = driver_page::WebPage::new(&http, options.tools.clone(), commands.clone());
+        let page = driver_page::WebPage::new(&http, options.tools.clone(), operations.clone());
         let front = purpose.front(http, embedding.as_ref())?;
         let transport = transport_of((&config, &settings), &home, &signer)?;
         let socket = Arc::new(Socket::bind(home.path(), &config.runtime)?);
@@ -315,7 +313,8 @@ impl Node {
         let networks = Networks::new(networks, options.called, relays);
         let own = networks.config.own.id();
         let shares = Arc::default();
-        let files = |received| built_in::files((home.path(), received), &shares, control, clock);
+        let files =
+            |received| built_in::files((home.path(), received), &shares, operations.clone(), clock);
         let apps = match embedding {
             Some(mut it) => {
                 it.actors.extend(it.files.take().map(files));
@@ -326,7 +325,7 @@ impl Node {
                 let usual = || home.path().join(platform::home::RECEIVED);
                 let mut actors = built_in::for_user(&page);
                 actors.push(files(options.received.unwrap_or_else(usual)));
-                let updater = |it| crate::installer::registrations(it, commands.clone());
+                let updater = |it| crate::installer::registrations(it, operations.clone());
                 actors.extend(options.installer.into_iter().flat_map(updater));
                 Some(Apps::new(actors, own, &networks.seeds()?)?)
             }
@@ -334,23 +333,30 @@ impl Node {
         };
         apps.iter()
             .for_each(|it| page.turns().attach(it.messenger.clone()));
+        let running = Arc::new(Running {
+            networks,
+            front,
+            log: settings.log,
+            clock,
+            stop: Notify::new(),
+            apps: apps.as_ref().map(Apps::for_operations),
+            actors_of: actors_of(&workers, &machine, apps.as_ref()),
+            page: page.operations(),
+        });
+        operations.attach(&running);
         let services = Arc::new(NodeServices {
             apps,
             shares,
             me,
             boot,
             machine,
-            devices: workers.iter().map(|worker| worker.device).collect(),
-            networks,
+            running,
+            operations,
+            actors,
             lending: LendingFiles::new(home.path().to_owned(), &rules),
             ready,
-            clock,
-            stop: Notify::new(),
-            log: settings.log,
             home: home.path().to_owned(),
-            front,
             page,
-            commands: commands.clone(),
             models,
         });
         let stages = services.stages();
@@ -358,7 +364,6 @@ impl Node {
             node: Arc::clone(&services),
             transport: lending_by(&services, transport),
             socket,
-            local,
             monitor,
             engine,
             fetcher,
@@ -371,7 +376,6 @@ impl Node {
             traces: exporter.and_then(|exporter| Traces::begin(exporter, system.directory())),
             system,
             services,
-            commands,
             stages,
             _home: home,
         })
@@ -390,13 +394,17 @@ impl Node {
     /// Where it listens: real ports, where port 0 was asked for.
     #[must_use]
     pub fn addresses(&self) -> Addresses {
-        self.services.front.addresses().unwrap_or(Addresses::NONE)
+        self.services
+            .running
+            .front
+            .addresses()
+            .unwrap_or(Addresses::NONE)
     }
 
     /// Its public listener, with the real port.
     #[must_use]
     pub fn public(&self) -> Option<&driver_api::Public> {
-        self.services.front.config().public.as_ref()
+        self.services.running.front.config().public.as_ref()
     }
 
     /// The names of its own models.
@@ -416,10 +424,10 @@ impl Node {
         }
     }
 
-    /// A client for the commands that the command line and the page have. Its calls block.
+    /// What runs the operations that the command line and the page have. Its calls block.
     #[must_use]
-    pub fn commands(&self) -> Client {
-        self.commands.clone()
+    pub fn operations(&self) -> operations::Node {
+        self.services.operations.clone()
     }
 
     /// Its actors, for tests and consoles.
@@ -430,7 +438,7 @@ impl Node {
 
     /// Waits until somebody asks it to stop over the control socket.
     pub async fn stop_asked(&self) {
-        self.services.stop.notified().await;
+        self.services.running.stop.notified().await;
     }
 
     /// Why it cannot serve; nothing where it can.
@@ -505,13 +513,14 @@ impl Node {
             }
         };
         self.system.stop_with(flush).await;
+        self.services.actors.close();
         if let Some(traces) = self.traces {
             traces.end().await;
         }
         // What its actors share has the database and the ports: it is closed here, after their use.
         let shared = &self.services;
         let released = async {
-            while Arc::strong_count(shared) > 1 {
+            while Arc::strong_count(shared) > 1 || Arc::strong_count(&shared.running) > 1 {
                 tokio::time::sleep(DRAIN_LOOK).await;
             }
         };
@@ -590,7 +599,7 @@ async fn start_actors(
     };
     let services = Arc::clone(&factory.node);
     let plan = tree::TreeConfig {
-        networks: services.networks.seeds()?,
+        networks: services.running.networks.seeds()?,
         workers,
         machine: services.machine.clone(),
         control: true,
@@ -609,7 +618,7 @@ async fn start_actors(
     let actors = ActorSystemConfig {
         boot: services.boot,
         entropy_seed: random_bytes().map_err(text)?,
-        signer: Arc::clone(&services.networks.config.keys) as _,
+        signer: Arc::clone(&services.running.networks.config.keys) as _,
         drivers: Arc::new(factory),
         machines: tree::build,
     };
@@ -627,12 +636,27 @@ fn computer_of(models: Option<&Models>, settings: &LlamaSettings) -> Computer {
     }
 }
 
-fn commands_of(config: &Config, options: &Options, computer: Computer) -> Client {
-    Client::new(&config.home)
+/// What builds the actors of a network that the node joins.
+fn actors_of(
+    workers: &[inference_worker::Seed],
+    machine: &Machine,
+    apps: Option<&Apps>,
+) -> Box<dyn Fn(roster::Seed) -> [Child; 3] + Send + Sync> {
+    let (devices, machine) = (
+        Vec::from_iter(workers.iter().map(|it| it.device)),
+        machine.clone(),
+    );
+    let apps = apps.map(|it| it.seeds.clone()).unwrap_or_default();
+    Box::new(move |seed| tree::network_children(seed, &devices, &machine, &apps))
+}
+
+fn operations_of(config: &Config, options: &Options, computer: Computer) -> operations::Node {
+    operations::Node::new(&config.home)
+        .with_program(options.maintenance.clone())
         .with_models(&options.hub, options.places.clone())
         .with_config_file(options.config_file.clone())
         .with_computer(computer)
-        .with_engine(commands::Engine {
+        .with_engine(operations::Engine {
             command: config.engine_command.clone(),
             tuning: options.tuning.clone(),
             is_unconfined: options.is_unconfined,

@@ -1,27 +1,24 @@
 //! Connects the management port to the rest of the node.
 
-use commands::Client;
-use driver_api::{Links, LocalNetwork, Maintenance, NoAnswer, NodeAccess, NodeError};
-use driver_control::{LocalClient, LocalError, Request, Response};
+use driver_api::{Links, LocalNetwork, NodeAccess, NodeError};
 use host::Clock;
-use management::{Admins, PeerLinks, Presence};
+use management::{Admins, Presence};
 use messages::access::Grants;
 use messages::catalog_publisher::Machine;
 use messages::{NodeId, Wall};
+use operations::{Node, PeerLinks, ask_chats, fetch_chats};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) struct LocalAccess {
     pub(crate) home: PathBuf,
     pub(crate) machine: Machine,
-    pub(crate) maintenance: Option<Arc<dyn Maintenance>>,
-    pub(crate) control: LocalClient,
     /// Whether the node runs the actors for chats and files.
     pub(crate) has_apps: bool,
-    pub(crate) commands: Client,
+    pub(crate) node: Node,
     pub(crate) clock: Clock,
     pub(crate) presence: Arc<Presence>,
     pub(crate) links: PeerLinks,
@@ -29,8 +26,8 @@ pub(crate) struct LocalAccess {
     pub(crate) engine_command: Vec<String>,
 }
 
-fn about_chats(error: commands::Error) -> chats::Error {
-    if let commands::Error::Chats(why) = error {
+fn about_chats(error: operations::Error) -> chats::Error {
+    if let operations::Error::Chats(why) = error {
         return why;
     }
     chats::Error::Restarting
@@ -38,11 +35,11 @@ fn about_chats(error: commands::Error) -> chats::Error {
 
 impl NodeAccess for LocalAccess {
     fn chats(&self, request: chats::Request) -> Option<Result<chats::Answer, chats::Error>> {
-        (self.has_apps).then(|| self.commands.ask_chats(request).map_err(about_chats))
+        (self.has_apps).then(|| ask_chats(&self.node, request).map_err(about_chats))
     }
 
     fn fetch_chats(&self, request: chats::Request) -> Result<(), chats::Error> {
-        let progress = self.commands.fetch_chats(request).map_err(about_chats)?;
+        let progress = fetch_chats(&self.node, request).map_err(about_chats)?;
         progress.error.map_or(Ok(()), Err)
     }
 
@@ -59,11 +56,11 @@ impl NodeAccess for LocalAccess {
     }
 
     fn auto_networks(&self) -> Result<Vec<messages::NetworkId>, NodeError> {
-        match self.ask(&Request::AutoNetworks) {
-            Ok(Response::Networks(all)) => Ok(all),
-            Ok(Response::Refused(why)) => Err(why.into()),
-            Ok(_) | Err(_) => Err("A part of mesh-node is restarting. Try again.".into()),
-        }
+        let config = &self.node.parts()?.networks.config;
+        Ok(management::auto_networks(
+            &config.database,
+            config.own.id(),
+        )?)
     }
 
     fn local_networks(&self) -> Vec<LocalNetwork> {
@@ -108,22 +105,11 @@ impl NodeAccess for LocalAccess {
         self.machine.clone()
     }
 
-    fn maintenance(&self) -> Option<(&dyn Maintenance, &Path)> {
-        Some((self.maintenance.as_deref()?, &self.home))
-    }
-
     fn last_seen(&self) -> BTreeMap<NodeId, Wall> {
         self.presence.last_seen()
     }
 
-    fn ask(&self, request: &Request) -> Result<Response, NoAnswer> {
-        self.control.ask(request).map_err(|error| match error {
-            LocalError::Closed => NoAnswer::Closed,
-            LocalError::Lost => NoAnswer::Lost,
-        })
-    }
-
     fn connections(&self, peers: &[NodeId]) -> Vec<(NodeId, Links)> {
-        self.links.of(peers, self.clock.now().mono, &self.control)
+        self.links.of(peers, self.clock.now().mono, &self.node)
     }
 }

@@ -637,6 +637,7 @@ fn observer_hears(who: Address, input: &Observed) -> bool {
         Observed::Supervised { .. } => false,
         Observed::Follow(follower) | Observed::Unfollow(follower) => who == follower.address(),
         Observed::Sharing(network, _) => who == Address::GossipStore(*network),
+        Observed::Next { .. } => who == Address::Control,
         Observed::Monitor => who == Address::Monitor,
         Observed::Providers(..) => who == Address::Downloader,
         Observed::Query { .. } => matches!(who, Address::Gateway | Address::Control),

@@ -230,6 +230,7 @@ impl Reasons {
             }
             Observed::Forget(_)
             | Observed::Query { .. }
+            | Observed::Next { .. }
             | Observed::Providers(..)
             | Observed::Monitor
             | Observed::Follow(_)

@@ -5,7 +5,6 @@ use super::hub::{MODEL, PONG};
 use super::rules::Client;
 use crate::{CHAT, Folder, Node, json_of, out, post, refused_with, serving, ticket, until};
 use messages::Address;
-use messages::ports::management::{Request, Response};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -117,8 +116,7 @@ fn a_download_of_the_page_survives_the_kill_of_its_actors_and_of_its_node() {
     get(&node, ASKED);
     wait_for_half(&node);
     for actor in [Address::Fetcher, Address::Downloader] {
-        let restarted = driver_control::ask(home.path(), &Request::Restart { actor });
-        assert_eq!(restarted.unwrap(), Response::Done);
+        super::restart(&home, actor);
         let before = hub.connections().len();
         until("it continues", || hub.connections().len() > before);
         wait_for_half(&node);

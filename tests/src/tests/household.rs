@@ -6,7 +6,6 @@ use crate::{
     until,
 };
 use messages::Address;
-use messages::ports::management::{Request, Response};
 use serde_json::{Value, json};
 
 pub(super) fn home(person: Option<&str>, computer: &str) -> Folder {
@@ -532,8 +531,7 @@ fn whoever_joined_by_a_code_and_is_removed_has_no_link_left_as_root() {
 }
 
 pub(super) fn restart(node: &Node, actor: Address) {
-    let killed = driver_control::ask(node.home.path(), &Request::Restart { actor });
-    assert_eq!(killed.unwrap(), Response::Done);
+    super::restart(&node.home, actor);
 }
 
 #[test]
@@ -736,6 +734,48 @@ fn a_removal_names_the_guests_of_a_computer_that_the_owner_never_met() {
     let removed = json_of(&anna, &["remove", "carla", "--keep-guests"]);
     assert_eq!(removed["stayed"], json!(["dora/mac"]));
     is_served(&dora);
+}
+
+#[test]
+fn a_removal_names_a_guest_whose_host_has_another_ticket_by_now() {
+    let anna = anna();
+    let laptop = joined("laptop", &link(&anna, "ben"));
+    let desk = joined("desk", &link(&laptop, "ben"));
+    wait_for_role(&desk, "ben/desk", "controller");
+    let dora = joined("mac", &link(&desk, "dora"));
+    wait_for_role(&anna, "dora/mac", "controller");
+    out(&anna, &["co-owner", "ben/desk", "--yes"]);
+    wait_for_role(&anna, "ben/desk", "co-owner");
+    refused_with(&anna, &["remove", "ben/laptop"], "dora/mac");
+    let removed = json_of(&anna, &["remove", "ben/laptop", "--keep-guests"]);
+    assert_eq!(removed["stayed"], json!(["dora/mac"]));
+    wait_for_refusal(&laptop);
+    until("Dora stays", || ask(&dora).status == 200);
+}
+
+#[test]
+fn a_removed_computer_cannot_return_by_the_link_that_it_had_before() {
+    let anna = anna();
+    let carla = joined("laptop", &link(&anna, "carla"));
+    let earlier = link(&carla, "dora");
+    let dora = joined("mac", &earlier);
+    wait_for_role(&dora, "dora/mac", "controller");
+    let hal = joined("pc", &link(&dora, "hal"));
+    wait_for_role(&anna, "hal/pc", "controller");
+    let later = link(&anna, "dora");
+    out(&dora, &["join", &later]);
+    let key = messages::Ticket::parse(&later).unwrap().key().to_string();
+    until("Anna knows her by the new link", || {
+        let list = json_of(&anna, &["ticket", "list"]);
+        let mut all = list["tickets"].as_array().unwrap().iter();
+        all.any(|it| it["ticket"] == key && it["computers"][0] == dora.id)
+    });
+    refused_with(&anna, &["remove", "dora/mac"], "hal/pc");
+    out(&anna, &["remove", "dora/mac", "--keep-guests"]);
+    wait_for_refusal(&dora);
+    assert!(!crate::run(&dora, &["join", &earlier]).status.success());
+    assert_eq!(ask(&dora).status, 403);
+    until("Hal stays", || ask(&hal).status == 200);
 }
 
 #[test]

@@ -5,7 +5,6 @@ use super::hub::{MODEL, PONG};
 use crate::{CHAT, Folder, Node, Reply, json_of, out, post, refused_with, until};
 use messages::Address;
 use messages::observer::ChildState;
-use messages::ports::management::{Request, Response};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -171,15 +170,12 @@ fn the_library_and_its_store_recover_from_a_kill_and_no_model_leaves_memory() {
     let home = Folder::new();
     let node = serve(&home, &["--model", "builtin"]);
     node.wait_for_model("builtin", true);
-    let order = |request| driver_control::ask(home.path(), &request).unwrap();
     for (variant, actor) in [(1, Address::Library), (2, Address::ModelStore)] {
         assert_eq!(ask(&node, "builtin").status, 200);
         let engine = children(&node);
-        assert_eq!(order(Request::Restart { actor }), Response::Done);
+        super::restart(&home, actor);
         until("the actor has restarted", || {
-            let Response::Status(_, snapshot) = order(Request::Inspect(None)) else {
-                return false;
-            };
+            let snapshot = super::operations(&home).snapshot().unwrap().snapshot;
             (snapshot.children).contains(&(actor, ChildState::Running { starts: 2 }))
         });
         let name = format!("new{variant}");
@@ -205,16 +201,17 @@ fn an_operator_loads_only_what_the_node_has() {
         &["admin", "grant", &operator.id, "--role", "operator"],
     );
     let load = |model: &str| {
-        let (model, is_loaded) = (model.to_owned(), true);
-        let (request, there) = (Request::Load { model, is_loaded }, node.id.parse().ok());
-        driver_control::ask_at(operator.home.path(), there, &request).unwrap()
+        let load = node::operations::SetLoaded {
+            model: model.to_owned(),
+            loaded: true,
+        };
+        super::operations(&operator.home).run_at(node.id.parse().ok(), load)
     };
     for model in [secret.clone(), format!("known={secret}")] {
-        let refusal = load(&model);
-        let is_refused = matches!(&refusal, Response::Refused(why) if why.contains("own user"));
-        assert!(is_refused, "{refusal:?}");
+        let refusal = load(&model).unwrap_err().to_string();
+        assert!(refusal.contains("own user"), "{refusal}");
     }
-    assert_eq!(load("org/repo"), Response::Done);
+    load("org/repo").unwrap();
     assert!(matches!(&served(&home)[..], [line] if line.ends_with("known.gguf")));
 }
 

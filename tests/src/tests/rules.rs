@@ -382,33 +382,30 @@ fn a_models_file_name_puts_no_control_character_into_the_log() {
 #[test]
 fn the_lender_and_its_drivers_recover_from_a_kill_with_their_rules_and_usage() {
     use messages::Address;
-    use messages::ports::management::{Request, Response};
     let folder = home(Some("anna"), "tower");
     let anna = scripted(&folder, "0", &[]);
     out(&anna, &["network", "set", "name", "Home"]);
     let carla = joined("pc", &link(&anna, "carla"));
     let key = Client::with_key(&anna, "editor", &["--requests-per-day", "3"]);
-    let order = |request| driver_control::ask(folder.path(), &request).unwrap();
-    let shown = |request| {
-        let Response::View(_, snapshot, activity) = order(request) else {
-            panic!("it is no view")
+    let shown = || {
+        let view = node::operations::View {
+            after: Default::default(),
         };
+        let (status, activity) = super::operations(&folder).get(view).unwrap();
         let running = activity.actors.into_iter().map(|work| work.address);
-        Vec::from_iter(running.chain(snapshot.children.into_iter().map(|(who, _)| who)))
+        Vec::from_iter(running.chain(status.snapshot.children.into_iter().map(|(who, _)| who)))
     };
     for actor in [Address::Lender, Address::LendingStore, Address::IdleProbe] {
         assert_eq!(key.ask(4).status, 200);
         out(&anna, &["usage"]);
         out(&anna, &["pause"]);
-        assert_eq!(order(Request::Restart { actor }), Response::Done);
+        super::restart(&folder, actor);
         until("the actor has restarted", || {
-            let Response::Status(_, snapshot) = order(Request::Inspect(None)) else {
-                return false;
-            };
+            let snapshot = super::operations(&folder).snapshot().unwrap().snapshot;
             let restarted = messages::observer::ChildState::Running { starts: 2 };
             snapshot.children.contains(&(actor, restarted))
         });
-        assert!(shown(Request::Inspect(Some(Default::default()))).contains(&actor));
+        assert!(shown().contains(&actor));
         assert_ne!(ask(&carla).status, 200);
         out(&anna, &["resume"]);
         until("the member is served again", || ask(&carla).status == 200);
@@ -436,7 +433,6 @@ fn a_pause_takes_a_members_job_out_of_the_queue_while_another_one_runs() {
 
 #[test]
 fn a_crash_of_the_lender_ends_a_keys_queued_request_and_spares_its_running_one() {
-    use messages::ports::management::{Request, Response};
     let folder = Folder::new();
     let node = scripted(&folder, "20", &["--parallel", "1"]);
     let key = Client::with_key(&node, "editor", &[]);
@@ -445,8 +441,7 @@ fn a_crash_of_the_lender_ends_a_keys_queued_request_and_spares_its_running_one()
         let asked = scope.spawn(|| at_once(2, || key.ask(100_000).status));
         shows("running 1 waiting 1");
         let actor = messages::Address::Lender;
-        let killed = driver_control::ask(folder.path(), &Request::Restart { actor });
-        assert_eq!(killed.unwrap(), Response::Done);
+        super::restart(&folder, actor);
         // The successor would never hear of the queued request, so no rule could reach it.
         shows("running 1 waiting 0");
         out(&node, &["keys", "revoke", "editor"]);

@@ -4,11 +4,8 @@ use super::household::{home, link};
 use super::rules::Client;
 use super::{build_lan, in_own_network};
 use crate::{CHAT, Node, Reply, json_of, out, post, run, until};
-use messages::ports::management::{Question, Request, Response, decode, encode};
 use serde_json::json;
-use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::os::unix::net::UnixStream;
 
 const PAGE: &str = include_str!("../../../docs/reference/security.md");
 const TITLE: &str = "A secret of Anna";
@@ -149,14 +146,10 @@ impl World {
 
 /// Whether the other node accepts a change of its rules from this one. No command sends that.
 fn changes_rules(node: &Node, other: &str) -> bool {
-    let question = Question::new(&Request::ChangeRules(Vec::new())).unwrap();
-    let mut socket = UnixStream::connect(node.home.path().join("control.sock")).unwrap();
-    let node = other.parse().unwrap();
-    let request = encode(&Request::At { node, question }, usize::MAX).unwrap();
-    socket.write_all(&request).unwrap();
-    let mut answer = Vec::new();
-    socket.read_to_end(&mut answer).unwrap();
-    !matches!(decode(&answer[4..]).unwrap(), Response::Refused(_))
+    let change = node::operations::SetLimit::default();
+    super::operations(&node.home)
+        .run_at(other.parse().ok(), change)
+        .is_ok()
 }
 
 fn cells(line: &str) -> Vec<&str> {

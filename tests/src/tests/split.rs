@@ -6,7 +6,6 @@ use crate::{
     stream_with, ticket, until,
 };
 use messages::Address;
-use messages::ports::management::{Request, Response};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -179,8 +178,7 @@ fn an_answer_outlasts_a_kill_of_each_actor_of_both_computers() {
         (&ben, Address::StageRunner),
     ] {
         let answer = counting(&client);
-        let killed = driver_control::ask(node.home.path(), &Request::Restart { actor });
-        assert_eq!(killed.unwrap(), Response::Done);
+        super::restart(&node.home, actor);
         is_whole(answer);
     }
     until("one stage is left", || children(&ben).len() == 1);

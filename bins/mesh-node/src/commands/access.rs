@@ -6,7 +6,7 @@ use crate::print::{self, Output};
 use anyhow::Result;
 use messages::NodeId;
 use messages::access::Row;
-use node::commands::now;
+use node::operations::{KeepAccess, ListAccess, RevokeAccess, now};
 use serde_json::json;
 use std::io::{IsTerminal, stderr, stdin};
 use std::path::Path;
@@ -20,7 +20,7 @@ pub(super) fn run(home: &Path, command: Option<AccessCommand>) -> Result<Output>
     let client = client(home);
     Ok(match command {
         None | Some(AccessCommand::List) => {
-            let list = client.access()?;
+            let list = client.run(ListAccess {})?;
             let output = Output::of(&list, list.value.access.iter().map(line));
             match (list.value.access.is_empty(), list.value.restored) {
                 (true, true) => output.note("To finish the restore, run `mesh-node access keep`."),
@@ -31,8 +31,10 @@ pub(super) fn run(home: &Path, command: Option<AccessCommand>) -> Result<Output>
                 (false, false) => output,
             }
         }
-        Some(AccessCommand::Revoke { id }) => Output::of(&client.revoke_access(&id)?, ["Revoked."]),
-        Some(AccessCommand::Keep) => Output::of(&client.keep_access()?, ["Kept."]),
+        Some(AccessCommand::Revoke { id }) => {
+            Output::of(&client.run(RevokeAccess { id })?, ["Revoked."])
+        }
+        Some(AccessCommand::Keep) => Output::of(&client.run(KeepAccess {})?, ["Kept."]),
     })
 }
 
@@ -62,7 +64,7 @@ fn line(row: &Row) -> String {
 
 /// Adds whose access a restore has suspended, unless the user confirms it now.
 pub(super) fn with_restored(home: &Path, mut output: Output, keeps: bool) -> Result<Output> {
-    let list = match client(home).access() {
+    let list = match client(home).run(ListAccess {}) {
         Ok(list) => list.value.access,
         Err(why) => return Ok(output.note(format!("{REVIEW} {why}"))),
     };
@@ -86,7 +88,7 @@ pub(super) fn with_restored(home: &Path, mut output: Output, keeps: bool) -> Res
     let is_agreed = asks && matches!(&*print::ask(question)?.trim().to_lowercase(), "y" | "yes");
     let is_kept = keeps || is_agreed || list.is_empty();
     if is_kept {
-        client(home).keep_access()?;
+        client(home).run(KeepAccess {})?;
     }
     let rows = list.into_iter().map(|it| Row {
         suspended: !is_kept,

@@ -7,8 +7,7 @@ use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
 use messages::{MemberFact, NodeId};
 use node::Admins;
-use node::commands::composed;
-use node::control::Role;
+use node::operations::{ListAccess, Role, composed};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,7 +15,7 @@ use std::path::Path;
 pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
     let _edit = match command {
         Admin::List => None,
-        Admin::Grant { .. } | Admin::Revoke { .. } => Some(node::commands::lock_home(home)?),
+        Admin::Grant { .. } | Admin::Revoke { .. } => Some(node::operations::lock_home(home)?),
     };
     let mut admins = Admins::read(home)?;
     let (what, node) = match command {
@@ -81,8 +80,8 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
 
 fn list(home: &Path, admins: &Admins) -> Output {
     let access = super::client(home)
-        .access()
-        .map(|it| it.value.access)
+        .get(ListAccess {})
+        .map(|it| it.access)
         .unwrap_or_default();
     let is_suspended = |node, role| {
         access

@@ -5,8 +5,8 @@ use super::moving::{faults, identity_of};
 use crate::file::File;
 use crate::print::{self, Output};
 use anyhow::{Context, Result, anyhow};
-use node::control::Request;
 use node::id_of;
+use node::operations::ExportState;
 use node::store::backup::{self, Written};
 use node::store::{Home, HomeError, NodeSigner, State, random_bytes};
 use platform::files;
@@ -67,12 +67,12 @@ pub(super) fn create(home: &Path, file: &Path) -> Result<Output> {
 
 /// A warning about the chats on linked computers. Only a running node can count them.
 fn missing_chats(home: &Path, state: &State) -> Option<String> {
-    let what = match super::conversations::overview(home) {
+    let what = match client(home).get(node::ChatOverview {}) {
         Ok(all) => match all.iter().filter(|it| it["computer"].is_string()).count() {
             0 => return None,
             count => format!("{count} of your chats, kept on linked computers"),
         },
-        Err(_) if state.has(&node::commands::links_row()) => {
+        Err(_) if state.has(&node::operations::links_row()) => {
             "any chats that are kept only on linked computers".to_owned()
         }
         Err(_) => return None,
@@ -101,22 +101,18 @@ fn exported_state(home: &Path, signer: &NodeSigner) -> Result<Vec<u8>> {
 
 /// The export of a running node's database.
 pub(super) fn export_running(home: &Path) -> Result<Vec<u8>> {
-    // The node writes the usage that it has counted since its last write.
-    client(home).ask_if_running(&Request::SaveUsage)?;
     let random = random_bytes()?;
     let number = u64::from_le_bytes(
         *random
             .first_chunk()
             .context("Could not generate a random number.")?,
     );
-    client(home)
-        .order(&Request::ExportState(number))
-        .map_err(|why| {
-            anyhow!(
-                "Could not export the data while mesh-node is running ({why}). Stop it and try \
+    client(home).run(ExportState { number }).map_err(|why| {
+        anyhow!(
+            "Could not export the data while mesh-node is running ({why}). Stop it and try \
                  again."
-            )
-        })?;
+        )
+    })?;
     let path = backup::export_path(home, number);
     let state = fs::read(&path).with_context(|| path.display().to_string());
     let _ = fs::remove_file(path);

@@ -3,7 +3,7 @@
 use super::fit::planning_client;
 use crate::print::{self, Output};
 use anyhow::Result;
-use node::commands::Agreement;
+use node::operations::Agreement;
 use std::path::Path;
 
 /// Prints the progress beside the report, which can be redirected to a file.

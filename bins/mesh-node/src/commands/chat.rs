@@ -105,9 +105,6 @@ impl Chat {
         };
         let request = self.key.iter().fold(request, |it, key| it.bearer_auth(key));
         let response = request.send().context("mesh-node is not responding")?;
-        let older =
-            "An older mesh-node is still running. Stop it with `mesh-node stop`, and try again.";
-        ensure!(response.status() != 404, older);
         if !response.status().is_success() {
             let refusal: Value = serde_json::from_reader(response).unwrap_or_default();
             bail!(

@@ -3,7 +3,7 @@
 use super::client;
 use crate::print::{self, Output};
 use anyhow::{Context, Result};
-use node::commands::ChatLinks;
+use node::operations::{ChatLink, ChatLinks, OpenChatLink};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 use std::io::IsTerminal;
@@ -14,12 +14,13 @@ const VALID_SECS_MAX: u64 = 30 * 86_400;
 
 pub(super) fn run(home: &Path, valid: &str, end: bool, as_json: bool) -> Result<Output> {
     let outcome = if end {
-        client(home).end_chat_link()?
+        client(home).run(ChatLink { open: false })?
     } else {
         let secs = super::seconds(valid).filter(|secs| (1..=VALID_SECS_MAX).contains(secs));
         let wrong =
             || format!("--valid {valid}: use a time such as 90s, 30m, 12h or 7d, up to 30d");
-        client(home).open_chat_link(secs.with_context(wrong)?)?
+        let valid_secs = secs.with_context(wrong)?;
+        client(home).run(OpenChatLink { valid_secs })?
     };
     let links = match &outcome.value {
         ChatLinks::Links(links) => links.split_first(),

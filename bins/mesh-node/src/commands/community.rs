@@ -6,7 +6,7 @@ use crate::file::read_text;
 use crate::print::{self, Output};
 use anyhow::{Context, Result, anyhow, bail};
 use messages::{RelayAccess, Welcome};
-use node::commands::community_of;
+use node::operations::{JoinByTicket, community_of};
 use node::store::{Home, NodeSigner, create, load_or_create, read_key};
 use node::{NOSTR_KEY_FILE, ask_to_enter, id_of};
 use nostr::key::Keys;
@@ -42,7 +42,9 @@ pub(super) fn add(home: &Path, address: &str) -> Result<Output> {
         let (relay, key) = (&*access.relay.url, npub(&keys)?);
         bail!("{relay}: {text}. Your key is {key}");
     };
-    let network = client(home).join_by_ticket(&text)?;
+    let network = client(home).get(JoinByTicket {
+        ticket: text.clone(),
+    })?;
     let name = &*welcome.name;
     let json = json!({ "network": network.to_string(), "name": name });
     let output = Output::new(json, [format!("joined {name}")]);

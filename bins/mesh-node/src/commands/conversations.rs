@@ -1,46 +1,68 @@
 //! `mesh-node conversations`: the chats that the page has saved, and the computers that share them.
 
-use super::{answer_of, client, node_of, other_answer};
+use super::{client, node_of};
 use crate::cli::{ConversationsCommand, Selection};
 use crate::print::Output;
 use anyhow::{Result, bail};
-use messages::{NodeId, Speaker, Turn};
-use node::commands::{Linked, Outcome, composed};
-use node::control::{Kept, Request, Response};
+use messages::{NodeId, Speaker};
+use node::operations::{
+    Copies, FindLinked, Link, LinkStep, Linked, MoveChats, Moved, Outcome, ReadLinked, Unlink,
+    composed,
+};
+use node::{ChatOverview, DeleteChat, ListChats, ReadChat, ReadWholeChat, SetFolder};
 use serde_json::{Value, json};
 use std::path::Path;
+
+/// The ids that fit into one call.
+const MOVED_MAX: usize = 1_000;
 
 pub(super) fn run(home: &Path, command: ConversationsCommand) -> Result<Output> {
     let id_of = |text: String| text.trim().to_lowercase();
     let client = client(home);
     Ok(match command {
         ConversationsCommand::List { node: None } => list(home)?,
-        ConversationsCommand::List { node } => ask(home, node, Kept::List)?,
+        ConversationsCommand::List { node: Some(peer) } => {
+            let list = client
+                .run_at(Some(node_of(home, &peer)?), ListChats {})?
+                .value;
+            let lines = list.iter().map(|it| format!("{} {}", it.id, it.title));
+            Output::new(json!({ "conversations": list }), lines)
+        }
         ConversationsCommand::Show { id, node: None } => show(home, id_of(id))?,
-        ConversationsCommand::Show { id, node } => ask(home, node, Kept::Read(id_of(id)))?,
-        ConversationsCommand::Delete { id } => ask(home, None, Kept::Delete(id_of(id)))?,
+        ConversationsCommand::Show {
+            id,
+            node: Some(peer),
+        } => {
+            let turns = client.run_at(Some(node_of(home, &peer)?), ReadChat { id: id_of(id) })?;
+            let messages = Vec::from_iter(turns.value.iter().map(|it| json!(it)));
+            Output::new(json!({ "messages": messages }), lines_of(&messages))
+        }
+        ConversationsCommand::Delete { id } => {
+            let deleted = client.run(DeleteChat { id: id_of(id) })?;
+            Output::of(&deleted.map(|_| json!({ "deleted": true })), ["deleted"])
+        }
         ConversationsCommand::Folder { id, name } => {
-            let name = composed(&name.unwrap_or_default());
-            client.order(&Request::Conversations(Kept::SetFolder(id_of(id), name)))?;
+            let (id, name) = (id_of(id), composed(&name.unwrap_or_default()));
+            client.run(SetFolder { id, name })?;
             Output::new(json!({ "done": true }), ["Done."])
         }
-        ConversationsCommand::Link { code } if code.is_empty() => {
-            let made = client.link_code()?;
-            let command = format!("  mesh-node conversations link {}", made.value.code);
-            let how = "Run this on your other computer. The code works once, for ten minutes.";
-            let warning = "Do not give it to anyone else: that computer gets all of your chats.";
-            Output::of(&made, [how, &command, warning])
+        ConversationsCommand::Link { code } => {
+            let code = (!code.is_empty()).then(|| code.concat());
+            link(client.run(Link { code })?)
         }
-        ConversationsCommand::Link { code } => computers(&client.link(&code.concat())?),
-        ConversationsCommand::Unlink { computer } => computers(&client.unlink(&computer)?),
-        ConversationsCommand::Computers => computers(&client.linked()?),
-        ConversationsCommand::Copies { are_kept } => computers(&client.set_copies(are_kept)?),
+        ConversationsCommand::Unlink { computer } => computers(&client.run(Unlink { computer })?),
+        ConversationsCommand::Computers => computers(&client.run(ReadLinked {})?),
+        ConversationsCommand::Copies { are_kept } => {
+            computers(&client.run(Copies { on: are_kept })?)
+        }
         ConversationsCommand::Pull(selection) => move_to(home, selection, None)?,
         ConversationsCommand::Push { selection, to } => {
-            let to = match (to, &client.linked()?.value.computers[..]) {
-                (Some(text), _) => client.linked_computer(&text)?,
+            let to = match (to, &client.get(ReadLinked {})?.computers[..]) {
+                (Some(text), _) => client.get(FindLinked { text })?,
                 (None, [only]) => only.id,
-                (None, []) => client.linked_computer("")?,
+                (None, []) => client.get(FindLinked {
+                    text: String::new(),
+                })?,
                 (None, several) => {
                     let names = Vec::from_iter(several.iter().map(|it| &*it.name)).join(", ");
                     bail!("Choose a computer with `--to`: {names}.")
@@ -51,71 +73,25 @@ pub(super) fn run(home: &Path, command: ConversationsCommand) -> Result<Output> 
     })
 }
 
-fn ask(home: &Path, node: Option<String>, what: Kept) -> Result<Output> {
-    let node = node.map(|node| node_of(home, &node)).transpose()?;
-    let answer = answer_of(home, node, &Request::Conversations(what))?;
-    if let Response::Conversations(list) = &answer {
-        let lines = list.iter().map(|it| format!("{} {}", it.id, it.title));
-        return Ok(Output::new(json!({ "conversations": list }), lines));
-    }
-    let Response::Turns(turns) = &answer else {
-        return Ok(Output::new(json!({ "deleted": true }), ["deleted"])
-            .unsaved(answer == Response::Unsaved));
+fn link(step: Outcome<LinkStep>) -> Output {
+    let made = match step.value.clone() {
+        LinkStep::Done(linked) => return computers(&step.map(|_| linked)),
+        LinkStep::Code(made) => made,
     };
-    let messages = Vec::from_iter(turns.iter().map(|it| json!(it)));
-    Ok(Output::new(
-        json!({ "messages": messages }),
-        lines_of(&messages),
-    ))
-}
-
-/// All messages that these requests give, each from so many on.
-fn read_all(home: &Path, page: impl Fn(u32) -> Kept) -> Result<Vec<Turn>> {
-    let mut all = Vec::new();
-    loop {
-        let request = Request::Conversations(page(all.len().try_into()?));
-        let Response::Turns(more) = client(home).ask(&request)? else {
-            return Err(other_answer());
-        };
-        if more.is_empty() {
-            return Ok(all);
-        }
-        all.extend(more);
-    }
-}
-
-/// The messages of the current branch or of the others, with the `rounds` of those that have calls.
-fn read_branch(home: &Path, id: &str, others: bool) -> Result<Vec<Value>> {
-    let id = || id.to_owned();
-    let turns = read_all(home, |skip| Kept::ReadFrom {
-        id: id(),
-        skip,
-        others,
-    })?;
-    let calls = read_all(home, |skip| Kept::CallsFrom {
-        id: id(),
-        skip,
-        others,
-    })?;
-    let mut messages = Vec::from_iter(turns.iter().map(|it| json!(it)));
-    for (message, calls) in messages.iter_mut().zip(calls) {
-        if let Ok(rounds) = serde_json::from_str(&calls.content) {
-            message["rounds"] = rounds;
-        }
-    }
-    Ok(messages)
+    let command = format!("  mesh-node conversations link {}", made.code);
+    let how = "Run this on your other computer. The code works once, for ten minutes.";
+    let warning = "Do not give it to anyone else: that computer gets all of your chats.";
+    Output::of(&step, [how, &command, warning])
 }
 
 fn show(home: &Path, id: String) -> Result<Output> {
-    let messages = read_branch(home, &id, false)?;
-    let (others, mut lines) = (read_branch(home, &id, true)?, lines_of(&messages));
-    let mut json = json!({ "messages": messages });
-    if !others.is_empty() {
+    let chat = client(home).run(ReadWholeChat { id })?;
+    let mut lines = lines_of(&chat.value.messages);
+    if !chat.value.others.is_empty() {
         lines.extend(["In other versions of this chat:", ""].map(str::to_owned));
-        lines.extend(lines_of(&others));
-        json["others"] = json!(others);
+        lines.extend(lines_of(&chat.value.others));
     }
-    Ok(Output::new(json, lines))
+    Ok(Output::of(&chat, lines))
 }
 
 fn lines_of(messages: &[Value]) -> Vec<String> {
@@ -142,16 +118,8 @@ fn lines_of(messages: &[Value]) -> Vec<String> {
     lines
 }
 
-pub(super) fn overview(home: &Path) -> Result<Vec<Value>> {
-    let Response::Overview(json) = client(home).ask(&Request::Conversations(Kept::Overview))?
-    else {
-        return Err(other_answer());
-    };
-    Ok(serde_json::from_str(&json)?)
-}
-
 fn list(home: &Path) -> Result<Output> {
-    let all = overview(home)?;
+    let all = client(home).get(ChatOverview {})?;
     let names = client(home).snapshot()?.snapshot.names();
     let line = |entry: &Value| {
         let text = |key: &str| entry[key].as_str();
@@ -188,7 +156,7 @@ fn computers(linked: &Outcome<Linked>) -> Output {
         return Output::of(linked, [none]);
     }
     let mut lines = vec!["Your chats are shared with:".to_owned()];
-    lines.extend(computers.iter().map(|it| match it.state {
+    lines.extend(computers.iter().map(|it| match &*it.state {
         "isolated" => format!("  {} (paused, because auto-gossip is off)", it.name),
         "suspended" => format!(
             "  {} (suspended until you run `mesh-node access keep`)",
@@ -223,7 +191,7 @@ fn move_to(home: &Path, selection: Selection, to: Option<NodeId>) -> Result<Outp
             let own = entry["folder"].as_str().map(str::to_lowercase);
             entry["own"] == true && (wanted.is_none() || own == wanted)
         };
-        let all = overview(home)?;
+        let all = client(home).get(ChatOverview {})?;
         ids = (all.iter().filter(is_meant))
             .filter_map(|it| Some(it["id"].as_str()?.to_owned()))
             .collect();
@@ -231,7 +199,12 @@ fn move_to(home: &Path, selection: Selection, to: Option<NodeId>) -> Result<Outp
             bail!("There is no folder called {name}.");
         }
     }
-    let moved = client(home).move_chats(&ids, to)?;
+    let mut moved = Outcome::from(Moved::default());
+    for ids in ids.chunks(MOVED_MAX).map(<[_]>::to_vec) {
+        let (all, part) = (&mut moved.value, client(home).get(MoveChats { ids, to })?);
+        (all.moved, all.failed) = (all.moved + part.moved, all.failed + part.failed);
+        all.reason = all.reason.take().or(part.reason);
+    }
     let place = match to {
         Some(node) => client(home).snapshot()?.snapshot.names().node(node),
         None => "this computer".to_owned(),

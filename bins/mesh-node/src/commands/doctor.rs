@@ -17,7 +17,7 @@ use messages::ports::transport::{DialError, PathKind};
 use messages::waker::Sleep;
 use messages::wire::Deny;
 use messages::{DeviceId, Micros, NetworkId, NodeId};
-use node::commands::{Availability, ModelAvailability};
+use node::operations::{Availability, ModelAvailability};
 use node::store::Home;
 use node::{free_disk, public_relays};
 use serde::Serialize;

@@ -7,11 +7,11 @@ use crate::print::Output;
 use anyhow::{Error, Result};
 use hub::gigabytes;
 use node::Capacity;
-use node::commands::{Client, Computer, Engine, Fits, ModelFit};
+use node::operations::{Computer, Engine, Fits, Measure, ModelFit, Node, Operation};
 use std::path::Path;
 
 /// A client that knows this computer's devices and the user's settings.
-pub(super) fn planning_client(home: &Path) -> Result<Client> {
+pub(super) fn planning_client(home: &Path) -> Result<Node> {
     let (config, _) = File::read(home)?;
     let (settings, command) = (
         config.llama.settings(&config.llama),
@@ -46,7 +46,7 @@ pub(super) fn recommendation(fits: &Fits) -> String {
 }
 
 pub(super) fn show(home: &Path) -> Result<Output> {
-    let outcome = planning_client(home)?.measure()?;
+    let outcome = Measure {}.run(&planning_client(home)?)?;
     let line = |it: &ModelFit| {
         [
             it.model.name.clone(),

@@ -24,7 +24,7 @@ pub(super) fn run(home: &Path, arguments: &Import) -> Result<Output> {
     } else {
         let terms = Terms {
             from: &from,
-            now: node::commands::now(),
+            now: node::operations::now(),
             template: &TEMPLATE,
         };
         let home = Home::open(home)?;

@@ -6,8 +6,8 @@ use crate::cli::Invite as Arguments;
 use crate::print::{self, Output};
 use anyhow::{Context, Result};
 use messages::{Right, Ticket};
-use node::commands::{Invitation, Invite, Meeting};
 use node::lending::Day;
+use node::operations::{Invitation, Invite, Join, Meet, Meeting};
 use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
 use std::io::{IsTerminal, Read};
@@ -24,7 +24,7 @@ const PUBLIC_RELAYS: &str = "The network has no relay, so from now on its member
 
 pub(super) fn invite(home: &Path, arguments: &Arguments, as_json: bool) -> Result<Output> {
     let expires = arguments.expires_in.as_deref().map(ticket::expiry);
-    let outcome = client(home).invite(&Invite {
+    let outcome = client(home).run(Invite {
         network: arguments.of.network.clone(),
         person: arguments.name.clone(),
         anywhere: arguments.anywhere,
@@ -97,7 +97,8 @@ fn until(ticket: &Ticket) -> String {
 }
 
 pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output> {
-    let mut outcome = client(home).join(&if text == "-" { piped()? } else { text })?;
+    let code = if text == "-" { piped()? } else { text };
+    let mut outcome = client(home).run(Join { code })?;
     let (network, was_member) = (outcome.value.network, outcome.value.was_member);
     let mut notes = Vec::new();
     if outcome.value.begins_local_search {
@@ -113,7 +114,7 @@ pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output>
         start_for_good(home)
             .context("This computer has joined the network, but is not connected yet")?;
         notes.push(KEEPS_RUNNING.to_owned());
-        outcome.value.meeting = Some(client(home).meet(network)?);
+        outcome.value.meeting = Some(client(home).get(Meet { network })?);
     }
     let joined = &outcome.value;
     let mut output = Output::of(&outcome, [format!("joined {network}")]);

@@ -7,8 +7,8 @@ use crate::print::Output;
 use anyhow::{Context, Result};
 use messages::access::NamedKey;
 use node::ApiKey;
-use node::commands::{KeyRow, name_of};
 use node::lending::{Key, KeyKind, Limit};
+use node::operations::{AddKey, AddNetworkKey, KeyRow, ListKeys, RevokeKey, name_of};
 use node::store::random_bytes;
 use serde_json::json;
 use std::path::Path;
@@ -17,13 +17,15 @@ pub(super) fn run(home: &Path, command: &Keys) -> Result<Output> {
     match command {
         Keys::New(new) => create(home, new),
         Keys::List => {
-            let outcome = client(home).keys()?;
+            let outcome = client(home).run(ListKeys {})?;
             Ok(Output::of(&outcome, outcome.value.keys.iter().map(line)))
         }
         Keys::Revoke { name } => {
             let json = json!({ "revoked": name_of(name)?.folded() });
             Ok(Output::of(
-                &client(home).revoke_key(name)?.map(|_| json),
+                &client(home)
+                    .run(RevokeKey { name: name.clone() })?
+                    .map(|_| json),
                 ["revoked"],
             ))
         }
@@ -71,14 +73,24 @@ fn create(home: &Path, new: &NewKey) -> Result<Output> {
         format!("Created the key {name} ({limit}). Copy it now: it will not be shown again.")
     };
     if new.network_wide {
-        let id = client(home).add_network_key(new.network.as_deref(), &name, key, limit)?;
+        let network = new.network.clone();
+        let id = client(home).get(AddNetworkKey {
+            network,
+            name,
+            key,
+            limit,
+        })?;
         let output = Output::new(json!({ "name": id, "key": text }), [text]).note(created(id));
         return Ok(
             output.note("It works on each computer that has run `mesh-node network set entry on`.")
         );
     }
     let proxy_keys = client(home).rules()?.rules.proxy_keys != Some(false);
-    let added = client(home).add_key(&name, key, limit)?;
+    let added = client(home).run(AddKey {
+        name: name.clone(),
+        key,
+        limit,
+    })?;
     let added = added.map(|_| json!({ "name": name, "key": text }));
     let mut output = Output::of(&added, [text]).note(created(name));
     output.json["proxy_keys"] = proxy_keys.into();

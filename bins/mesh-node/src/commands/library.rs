@@ -6,8 +6,8 @@ use crate::print::Output;
 use anyhow::{Context, Result, anyhow};
 use hub::{LocalModel, LocalModels, Owner, gigabytes};
 use messages::observer::ModelState;
-use node::commands::{Deleted, ModelRow};
 use node::gguf;
+use node::operations::{Delete, Deleted, ModelRow, Operation};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::BufReader;
@@ -86,7 +86,7 @@ pub(super) fn find(home: &Path) -> Output {
 
 /// `mesh-node ps`: what the running node has in memory.
 pub(super) fn running(home: &Path) -> Result<Output> {
-    let Some(node::commands::NodeStatus { snapshot, .. }) = client(home).running()? else {
+    let Some(node::operations::NodeStatus { snapshot, .. }) = client(home).running()? else {
         let output = Output::new(json!({ "models": [] }), [""; 0]);
         return Ok(output.note("mesh-node is not running, so no model is in memory."));
     };
@@ -161,7 +161,11 @@ pub(super) fn show(home: &Path, named: &str) -> Result<Output> {
 
 /// `mesh-node rm`: deletes only what mesh-node has downloaded.
 pub(super) fn remove(home: &Path, named: &str) -> Result<Output> {
-    let outcome = client(home).delete(named)?;
+    // A path is relative to this process's folder.
+    let outcome = Delete {
+        model: named.to_owned(),
+    }
+    .run(&client(home))?;
     let Deleted { removed, bytes } = &outcome.value;
     let line = format!("Deleted {removed} and freed {}.", gigabytes(*bytes));
     Ok(Output::of(&outcome, [line]))

@@ -9,9 +9,13 @@ use crate::file::{self, File};
 use crate::{check, print, serve};
 use anyhow::{Context, Result, anyhow, ensure};
 use messages::NetworkId;
+use node::operations::{
+    ConfigError, Installers, KeepAccess, ListAccess, Program, ProgramSettings, Rejoin,
+    SettingsChange,
+};
 use node::store::backup::Restored;
 use node::updater::installer::Release;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs;
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 use std::sync::Arc;
@@ -94,9 +98,13 @@ impl PageMaintenance {
                     from.and_then(|it| node::store::backup::restore(&self.home, it, true));
                 let _ = fs::remove_file(file);
                 let client = super::client(&self.home);
-                if restored.is_ok() && client.access().is_ok_and(|it| it.value.access.is_empty()) {
+                if restored.is_ok()
+                    && client
+                        .get(ListAccess {})
+                        .is_ok_and(|it| it.access.is_empty())
+                {
                     // Otherwise the page asks for a review.
-                    let _ = client.keep_access();
+                    let _ = client.run(KeepAccess {});
                 }
                 (restored.context("Could not restore the backup")).and_then(|it| ensure_whole(&it))
             }
@@ -111,7 +119,7 @@ impl PageMaintenance {
     }
 
     /// Runs the part of a step that needs the node, unless another step has begun.
-    fn begin<T>(&self, next: State, prepare: impl FnOnce() -> Result<T>) -> Result<T, String> {
+    fn begin<T>(&self, next: State, prepare: impl FnOnce() -> Result<T>) -> Result<T, ConfigError> {
         let has_begun = self.state.send_if_modified(|state| {
             let is_idle = matches!(state, State::Idle(_));
             if is_idle {
@@ -120,7 +128,7 @@ impl PageMaintenance {
             is_idle
         });
         if !has_begun {
-            return Err("mesh-node is about to restart. Try again in a moment.".to_owned());
+            return Err("mesh-node is about to restart. Try again in a moment.".into());
         }
         // A restore brings its own settings, and rehearses with those.
         let can_restart = match matches!(next, State::Restore(_)) {
@@ -131,7 +139,7 @@ impl PageMaintenance {
             can_restart.context("Nothing was changed, because mesh-node would not start again");
         let prepared = can_restart
             .and_then(|()| prepare())
-            .map_err(|error| print::sentence(&error));
+            .map_err(|error| print::sentence(&error).into());
         self.state.send_replace(if prepared.is_ok() {
             next
         } else {
@@ -173,20 +181,19 @@ fn ensure_whole(restored: &Restored) -> Result<()> {
     Ok(())
 }
 
-impl node::Maintenance for PageMaintenance {
-    fn leave(&self, network: NetworkId) -> Result<Value, String> {
-        let codes = self.begin(State::Leave(network), || {
+impl Program for PageMaintenance {
+    fn leave(&self, network: NetworkId) -> Result<Vec<Rejoin>, ConfigError> {
+        self.begin(State::Leave(network), || {
             owners::begin_leaving(&self.home, network)
-        });
-        Ok(json!({ "codes": codes? }))
+        })
     }
 
-    fn backup(&self, file: &Path) -> Result<Vec<String>, String> {
+    fn backup(&self, file: &Path) -> Result<Vec<String>, ConfigError> {
         let output = backup::create(&self.home, file).map_err(|error| print::sentence(&error))?;
         Ok(serde_json::from_value(output.json["left_out"].clone()).unwrap_or_default())
     }
 
-    fn restore(&self, file: &Path) -> Result<(), String> {
+    fn restore(&self, file: &Path) -> Result<(), ConfigError> {
         self.begin(State::Restore(file.to_owned()), || {
             let folder = file.with_extension("trial");
             let tried = rehearse(file, &folder);
@@ -195,9 +202,7 @@ impl node::Maintenance for PageMaintenance {
         })
     }
 
-    fn settings(&self, change: Value) -> Result<Value, String> {
-        let change: node::SettingsChange = serde_json::from_value(change)
-            .map_err(|why| format!("These settings are not valid: {why}"))?;
+    fn settings(&self, change: SettingsChange) -> Result<ProgramSettings, ConfigError> {
         let said = |error| print::sentence(&error);
         let set_login = || {
             change
@@ -226,11 +231,11 @@ impl node::Maintenance for PageMaintenance {
         all.wake_warning = (!restarts)
             .then(|| doctor::wake_warning(&self.home))
             .flatten();
-        Ok(json!(all))
+        Ok(all)
     }
 
-    fn installers(&self) -> Option<node::Installers> {
-        self.package.as_ref().map(|it| node::Installers {
+    fn installers(&self) -> Option<Installers> {
+        self.package.as_ref().map(|it| Installers {
             script: it.script_url(),
             windows: it.windows_url(it.version()),
         })

@@ -5,17 +5,14 @@ use super::{client, library};
 use crate::cli::ModelsCommand;
 use crate::print::Output;
 use anyhow::Result;
-use node::commands::{Availability, Keep, ModelAvailability};
+use node::operations::{Availability, Keep, Load, ModelAvailability, Operation, wait_until_loaded};
 use serde_json::{Value, json};
 use std::path::Path;
 
 pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output> {
-    let (model, is_loaded) = match command {
-        Some(ModelsCommand::Load { model, wait: true }) => {
-            return Ok(Output::of(&client(home).load_and_wait(&model)?, ["loaded"]));
-        }
-        Some(ModelsCommand::Load { model, .. }) => (model, true),
-        Some(ModelsCommand::Unload { model }) => (model, false),
+    let (model, loaded, waits) = match command {
+        Some(ModelsCommand::Load { model, wait }) => (model, true, wait),
+        Some(ModelsCommand::Unload { model }) => (model, false, false),
         Some(ModelsCommand::Keep {
             model,
             copies,
@@ -26,7 +23,7 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
             let (grace_secs, sleep_limit_secs) = (grace, sleep_limit);
             return keep(
                 home,
-                &Keep {
+                Keep {
                     model,
                     copies,
                     network,
@@ -39,8 +36,12 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
         Some(ModelsCommand::Fit) => return super::fit::show(home),
         None => return list(home),
     };
-    let outcome = client(home).load(&model, is_loaded)?;
-    let line = if is_loaded {
+    // A path is relative to this process's folder.
+    let outcome = Load { model, loaded }.run(&client(home))?;
+    let line = if waits {
+        wait_until_loaded(&client(home), &outcome.value.model)?;
+        "loaded"
+    } else if loaded {
         "Run `mesh-node status` to see the progress."
     } else {
         "unloaded"
@@ -48,8 +49,8 @@ pub(super) fn run(home: &Path, command: Option<ModelsCommand>) -> Result<Output>
     Ok(Output::of(&outcome, [line]))
 }
 
-fn keep(home: &Path, asked: &Keep) -> Result<Output> {
-    let outcome = client(home).keep(asked)?;
+fn keep(home: &Path, asked: Keep) -> Result<Output> {
+    let outcome = client(home).run(asked)?;
     let mut output = Output::of(&outcome, [described(&outcome.value)]);
     let advice = "The target is saved, and will be met when a computer can take a copy. To let \
                   one, run `mesh-node network set disk-budget SIZE` there.";

@@ -4,18 +4,14 @@ use super::session::Session;
 use super::status::snapshot_of;
 use super::{client, moving, stop};
 use crate::print::Output;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use messages::ports::store::{Asker, Table};
-use messages::roster::Offer;
-use messages::steward::{Renewal, Renewed};
-use messages::{Hold, NetworkId, NodeId, Rank};
-use node::commands::{Network, Rejoin, composed, now};
-use node::control::Request;
+use messages::{Hold, NetworkId, NodeId};
+use node::operations::{AddCoOwner, CoOwner, HandOver, Rejoin, now};
 use node::store::{Database, Home, read_key};
 use node::{OwnNetwork, id_of};
 use serde_json::{Value, json};
 use std::path::Path;
-use std::time::Duration;
 
 pub(super) fn members(home: &Path, named: Option<&str>) -> Result<Output> {
     let network = client(home).meant_network(named)?;
@@ -67,58 +63,14 @@ fn holds(home: &Path, me: NodeId) -> Vec<(NodeId, Hold)> {
 }
 
 pub(super) fn add(home: &Path, named: Option<&str>, who: &str, is_sure: bool) -> Result<Output> {
-    let network = client(home).meant_network(named)?;
-    let (member, title) = (network.computer(who)?, network.name());
-    let name = network.names.node(member.node);
-    ensure!(
-        network.me.rank.is_owner(),
-        "Only an owner of {title} can add a co-owner."
-    );
-    // A computer chooses its own name, and may call itself as another person.
-    let whole = [&*name, &*member.person, &member.node.to_string()].map(str::to_lowercase);
-    ensure!(
-        whole.contains(&composed(who.trim()).to_lowercase()),
-        "This cannot be undone, so enter the full name if you mean {name}."
-    );
-    ensure!(
-        has_key(&network),
-        "{title} was created by an earlier release and cannot have co-owners: it uses this \
-         computer's own key, which must not be shared. Run `mesh-node leave` to start a network \
-         that can."
-    );
-    ensure!(
+    let added = client(home).run(AddCoOwner {
+        network: named.map(str::to_owned),
+        name: who.to_owned(),
         is_sure,
-        "{name} would get the key to {title}, and could then invite and remove anyone. This cannot \
-         be undone: the only way to remove a co-owner is to start a new network. Add `--yes` to \
-         continue."
-    );
-    ensure!(
-        member.is_here,
-        "{name} is not connected. Try again when it is online."
-    );
-    let (id, node) = (network.id, member.node);
-    client(home)
-        .order(&Request::GiveKey { network: id, node })
-        .with_context(|| name.clone())?;
-    let renewal = Renewal {
-        // A co-owner's membership has no end.
-        expires: None,
-        ..Renewal::of(member, Offer::CoOwner)
-    };
-    let renew = || client(home).change_members(id, &[renewal], &[]);
-    if !member.rank.is_owner() && renew()?.renewals != [Renewed::Taken] {
-        bail!(
-            "{name} has the key, but has not received its new invitation yet. Run this command \
-             again."
-        );
-    }
-    let line = format!("{name} is now a co-owner of {title}. Only a new network can undo this.");
-    Ok(Output::new(json!({ "co_owner": node.to_string() }), [line]))
-}
-
-/// Whether a network has a key of its own: then its founder has a ticket too.
-const fn has_key(network: &Network) -> bool {
-    network.me.basis.own.is_some()
+    })?;
+    let CoOwner { name, network, .. } = &added.value;
+    let line = format!("{name} is now a co-owner of {network}. Only a new network can undo this.");
+    Ok(Output::of(&added, [line]))
 }
 
 pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<Output> {
@@ -141,8 +93,8 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
                 is_sure,
                 "This will stop mesh-node and leave {name}. Add `--yes` to continue."
             );
-            for Rejoin { name, code } in begin_leaving(home, id)? {
-                crate::print::note(&rejoin_line(&name, &code));
+            for rejoin in begin_leaving(home, id)? {
+                crate::print::note(&rejoin.to_become_controller());
             }
             stop(home)?;
         }
@@ -155,7 +107,7 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
         "{} is this computer's own network. {} This computer will then start a new network. Add \
          `--yes` to continue.",
         network.name(),
-        afterwards(&network)
+        network.after_leaving()
     );
     let mut lines = hand_over(home)?;
     stop(home)?;
@@ -169,11 +121,11 @@ pub(super) fn leave(home: &Path, named: Option<&str>, is_sure: bool) -> Result<O
 
 /// What leaving needs a running node for. Returns the invitations of members who were away.
 pub(super) fn begin_leaving(home: &Path, id: NetworkId) -> Result<Vec<Rejoin>> {
-    let (network, mut codes) = (client(home).network(id)?, Vec::new());
-    if network.me.rank.is_owner() && !network.others().is_empty() {
-        hand_over_network(home, id, &mut codes)?;
+    let network = client(home).network(id)?;
+    if !network.me.rank.is_owner() || network.others().is_empty() {
+        return Ok(Vec::new());
     }
-    Ok(codes)
+    Ok(client(home).get(HandOver { network: id })?.codes)
 }
 
 /// The rest, once the node has stopped.
@@ -185,13 +137,6 @@ pub(super) fn finish_leaving(home: &Path, id: NetworkId) -> Result<()> {
     let database = Database::open(&home)?;
     OwnNetwork::of(&signer, &database)?.leave(&database, now())?;
     Ok(())
-}
-
-/// Nobody can remove an owner, so members list one until it says that it has left.
-fn announce_departure(home: &Path, network: &Network) {
-    if client(home).order(&Request::Depart(network.id)).is_ok() {
-        std::thread::sleep(DEPARTURE);
-    }
 }
 
 /// The node's own network, and whether that has other members.
@@ -215,23 +160,6 @@ fn own_network(home: &Path) -> Result<(NetworkId, bool)> {
     ))
 }
 
-/// What becomes of a network without this computer.
-fn afterwards(network: &Network) -> String {
-    let owners = network.others().iter().filter(|it| it.rank.is_owner());
-    let owners: Vec<String> = owners.map(|it| network.names.node(it.node)).collect();
-    if network.others().is_empty() {
-        return "It has no other members.".to_owned();
-    } else if !owners.is_empty() {
-        return format!("It continues, owned by {}.", owners.join(" and "));
-    }
-    let advice = " To avoid that, first add a co-owner with `mesh-node co-owner NAME`.";
-    format!(
-        "Its members become controllers, who can invite. Without an owner, nobody can remove \
-         controllers or change relays.{}",
-        if has_key(network) { advice } else { "" }
-    )
-}
-
 /// What `uninstall` would do to the node's own network, if that has other members.
 pub(super) fn warning(home: &Path) -> Option<String> {
     let (id, _) = own_network(home)
@@ -241,7 +169,7 @@ pub(super) fn warning(home: &Path) -> Option<String> {
         Ok(network) => format!(
             "This computer owns {}. {}",
             network.name(),
-            afterwards(&network)
+            network.after_leaving()
         ),
         Err(_) => "This computer owns a network. Unless it has a co-owner, its members become \
                    controllers, and nobody can then remove controllers or change relays."
@@ -255,59 +183,7 @@ pub(super) fn hand_over(home: &Path) -> Result<Vec<String>> {
     let Ok((id, true)) = own_network(home) else {
         return Ok(Vec::new());
     };
-    hand_over_network(home, id, &mut Vec::new())
-}
-
-fn rejoin_line(name: &str, code: &str) -> String {
-    format!("To become a controller, {name} must run: mesh-node join {code}")
-}
-
-fn hand_over_network(home: &Path, id: NetworkId, codes: &mut Vec<Rejoin>) -> Result<Vec<String>> {
     let session = Session::open(home)?;
     session.start_node()?;
-    client(home).wait(MEETING, |_, snapshot| {
-        let (_, fact) = snapshot.networks().find(|(of, _)| *of == id)?;
-        let is_settled = snapshot.uptime.0 > MEETING.as_micros() as u64;
-        (is_settled || fact.members > 1 && fact.active + 1 >= fact.members).then_some(())
-    })?;
-    let network = client(home).network(id)?;
-    let mut lines = Vec::new();
-    let has_owner = network.others().iter().any(|it| it.rank.is_owner());
-    let plain = network
-        .others()
-        .iter()
-        .filter(|it| it.rank < Rank::Controller);
-    let plain = plain.filter(|_| !has_owner);
-    let renewals = Vec::from_iter(plain.map(|member| Renewal::of(member, Offer::Controller)));
-    let report = (!renewals.is_empty()).then(|| client(home).change_members(id, &renewals, &[]));
-    for (renewal, renewed) in renewals
-        .iter()
-        .zip(report.transpose()?.unwrap_or_default().renewals)
-    {
-        let name = network.names.node(renewal.node);
-        lines.push(match renewed {
-            Renewed::Taken => format!("{name} is now a controller."),
-            Renewed::Away(code) => {
-                let line = rejoin_line(&name, &code);
-                codes.push(Rejoin { name, code });
-                line
-            }
-            Renewed::Failed(why) => format!("{name} remains an ordinary member: {why}"),
-        });
-    }
-    lines.push(if has_owner {
-        format!("{}: {}", network.name(), afterwards(&network))
-    } else {
-        let name = network.name();
-        format!(
-            "{name} continues without an owner, so nobody can remove controllers or change relays."
-        )
-    });
-    announce_departure(home, &network);
-    Ok(lines)
+    Ok(client(home).get(HandOver { network: id })?.lines)
 }
-
-/// A node that has just started has met its members by then.
-const MEETING: Duration = Duration::from_secs(5);
-/// A record is published after a quarter of a second, written, and then sent.
-const DEPARTURE: Duration = Duration::from_secs(1);

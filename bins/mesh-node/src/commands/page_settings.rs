@@ -5,7 +5,7 @@ use crate::file::File;
 use crate::flags;
 use anyhow::{Result, ensure};
 use messages::limits::MODELS_MAX;
-use node::{ProgramSettings, SettingsChange};
+use node::operations::{ProgramSettings, SettingsChange};
 use std::path::Path;
 
 /// A key of `config.toml`, and its new value.

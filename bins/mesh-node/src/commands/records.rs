@@ -1,29 +1,26 @@
 //! Prompts, tool permissions and the settings of a network, of the running node.
 
+use super::client;
 use super::status::snapshot_of;
-use super::{answer_of, other_answer};
 use crate::cli::{Mode, NetworkCommand, OfNetwork, Permissions, Prompts};
 use crate::print::Output;
-use anyhow::{Context, Result, bail, ensure};
-use messages::gossip_store::{AdminRequest, CHANGED, Fact, Shared};
+use anyhow::{Context, Result, bail};
+use messages::gossip_store::{Fact, Shared};
 use messages::{Kind, NetworkId, ToolMode};
 use node::catalog::{
     EditError, Effective, PermissionEdit, PromptEdit, decide, edit_permission,
     edit_prompt_and_tools, permission, permissions, prompt, prompts, remove_prompt,
     unset_permission,
 };
-use node::commands::Client;
-use node::control::{Request, Response};
+use node::operations::{Node, ReadChoices, ReadRecords, ReadSettings, Set, edit_records};
 use node::store::random_bytes;
 use node::{
-    decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,
-    prompt_id, prompt_json, prompts_json, settings_json,
+    decision_name, meant_network, mode_name, permission_json, permissions_json, prompt_id,
+    prompt_json, prompts_json, settings_json,
 };
 use serde_json::json;
 use std::fmt::Write as _;
-use std::future::ready;
 use std::path::PathBuf;
-use tokio::runtime::Builder;
 
 /// A client of a running node, for one of its networks.
 pub(super) struct RecordsClient {
@@ -34,7 +31,7 @@ pub(super) struct RecordsClient {
 impl RecordsClient {
     pub(super) fn new(home: PathBuf, of: &OfNetwork) -> Result<Self> {
         let network = match &of.network {
-            Some(text) => Some(Client::new(&home).network_id(text).context("--network")?),
+            Some(text) => Some(client(&home).network_id(text).context("--network")?),
             None => {
                 let (about, snapshot) = snapshot_of(&home)?;
                 meant_network(about.node, &snapshot)
@@ -43,16 +40,9 @@ impl RecordsClient {
         Ok(Self { home, network })
     }
 
-    fn ask(&self, request: AdminRequest) -> Result<Response> {
-        let network = self.network;
-        answer_of(&self.home, None, &Request::Records { network, request })
-    }
-
     fn read(&self, kind: Kind) -> Result<Shared> {
-        if let Response::Shared(shared) = self.ask(AdminRequest::Read(kind))? {
-            return Ok(*shared);
-        }
-        Err(other_answer())
+        let network = self.network;
+        Ok(Node::new(&self.home).get(ReadRecords { network, kind })?)
     }
 
     fn publish(
@@ -60,13 +50,12 @@ impl RecordsClient {
         kind: Kind,
         edit: impl Fn(&Shared) -> Result<Option<Fact>, EditError>,
     ) -> Result<()> {
-        let runtime = Builder::new_current_thread().enable_time().build();
-        let runtime = runtime.context("mesh-node could not start")?;
-        let published = edit_records(|request| ready(self.ask(request)), kind, edit);
-        let answer = runtime.block_on(published)?;
-        ensure!(answer != Response::Changed, CHANGED);
-        ensure!(answer == Response::Done, other_answer());
-        Ok(())
+        Ok(edit_records(
+            &Node::new(&self.home),
+            self.network,
+            kind,
+            edit,
+        )?)
     }
 }
 
@@ -212,31 +201,28 @@ fn in_words(one: &Effective) -> String {
 }
 
 pub(super) fn of_network(records: &RecordsClient, command: NetworkCommand) -> Result<Output> {
-    let client = Client::new(&records.home);
+    let (node, network) = (client(&records.home), records.network);
     Ok(match command {
         NetworkCommand::Show => {
             let shared = records.read(Kind::PROMPT)?;
-            let all = client.settings(Some(shared.network))?;
-            let mut json = settings_json(&shared, None);
-            for (name, value) in all
-                .iter()
-                .filter(|it| ["share-files", "auto", "standby"].contains(&it.0))
-            {
-                json[name.replace('-', "_")] = (value == "on").into();
-            }
-            if let Some((_, value)) = all.iter().find(|it| it.0 == "shared-prefill") {
-                json["shared_prefill"] = value.as_str().into();
-            }
-            let rows = [("network", shared.network.to_string())]
-                .into_iter()
-                .chain(all);
+            let all = node.get(ReadSettings {
+                network: shared.network,
+            })?;
+            let json = settings_json(&shared, node.get(ReadChoices { network })?);
+            let id = ("network".to_owned(), shared.network.to_string());
+            let rows = [id].into_iter().chain(all);
             Output::new(
                 json,
                 rows.map(|(name, value)| format!("{name:<11} {value}")),
             )
         }
         NetworkCommand::Set { setting, value } => {
-            let outcome = client.set(records.network, &setting, &value)?;
+            let network = network.map(|it| it.to_string());
+            let outcome = node.run(Set {
+                network,
+                setting,
+                value,
+            })?;
             (outcome.value.notes.iter()).fold(Output::of(&outcome, ["set"]), Output::note)
         }
         // This command concerns no network that the node is in.

@@ -106,7 +106,7 @@ fn settings(page: &mut String) -> std::fmt::Result {
         "\n## Network settings\n\nThe command `network set` changes these at once, and \
          `network show` prints them.\n\n| setting | values | meaning |\n|---|---|---|\n",
     );
-    node::commands::SETTINGS.iter().try_for_each(|it| {
+    node::operations::SETTINGS.iter().try_for_each(|it| {
         writeln!(
             page,
             "| `{}` | `{}` | {} |",

@@ -4,7 +4,7 @@ use super::client;
 use crate::cli::Remove as Arguments;
 use crate::print::{self, Output};
 use anyhow::{Result, ensure};
-use node::commands::{Error, Guest, Remove};
+use node::operations::{Error, Guest, Remove};
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
@@ -19,10 +19,10 @@ pub(super) fn run(home: &Path, arguments: &Arguments) -> Result<Output> {
         keep_guests: is_said.then_some(arguments.keep_guests),
         keep: arguments.keep.clone(),
     };
-    let outcome = match client(home).remove(&asked) {
+    let outcome = match client(home).run(asked.clone()) {
         Err(Error::GuestsUndecided(guests)) if io::stdin().is_terminal() => {
             (asked.keep_guests, asked.keep) = (Some(false), who_stays(&asked.name, &guests)?);
-            client(home).remove(&asked)?
+            client(home).run(asked)?
         }
         outcome => outcome?,
     };

@@ -5,13 +5,13 @@ use crate::cli::LimitCommand;
 use crate::print::Output;
 use anyhow::Result;
 use messages::Name;
-use node::commands::{NetworkWideLimits, SetLimit, SetNetworkLimit};
 use node::lending::Limit;
+use node::operations::{LendMemory, NetworkWideLimits, Pause, SetLimit, SetNetworkLimit, Unlimit};
 use std::collections::BTreeMap;
 use std::path::Path;
 
 pub(super) fn pause(home: &Path, is_paused: bool) -> Result<Output> {
-    let outcome = client(home).pause(is_paused)?;
+    let outcome = client(home).run(Pause { paused: is_paused })?;
     let line = match (is_paused, outcome.value.when_idle) {
         (true, _) => {
             "paused: no member or guest can use this computer until you run `mesh-node resume`"
@@ -27,7 +27,7 @@ pub(super) fn pause(home: &Path, is_paused: bool) -> Result<Output> {
 /// A shell makes two words of `20 GB`.
 pub(super) fn lend_memory(home: &Path, words: &[String]) -> Result<Output> {
     let size = (!words.is_empty()).then(|| words.join(" "));
-    let outcome = client(home).lend_memory(size.as_deref())?;
+    let outcome = client(home).run(LendMemory { size })?;
     let line = match outcome.value.memory.map(node::size) {
         Some(size) => format!("Members may borrow {size} of memory to run parts of their models."),
         None => "Members may not borrow memory.".to_owned(),
@@ -43,16 +43,16 @@ pub(super) fn limit(home: &Path, command: &LimitCommand) -> Result<Output> {
         keep_other: !(command.none || command.only),
     };
     if command.network_wide {
-        let outcome = client(home).set_network_limit(&SetNetworkLimit {
+        let outcome = client(home).run(SetNetworkLimit {
             network: command.network.clone(),
             limit,
             unset: command.unset,
         })?;
         return Ok(Output::of(&outcome, network_lines(&outcome.value)));
     }
-    let outcome = match &command.person {
-        Some(person) if command.unset => client(home).unset_limit(person)?,
-        Some(_) | None => client(home).set_limit(&limit)?,
+    let outcome = match command.person.clone() {
+        Some(person) if command.unset => client(home).run(Unlimit { person })?,
+        Some(_) | None => client(home).run(limit)?,
     };
     let limits = &outcome.value;
     let mut lines = limit_lines(&limits.persons, limits.everybody);

@@ -14,6 +14,7 @@ use hub::HubName;
 use messages::model_name::{is_spelling_of, with_id};
 use messages::observer::ModelState;
 use messages::router::Auto;
+use node::operations::{ReadTogether, is_split_by_flag};
 use reqwest::blocking::ClientBuilder;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
@@ -121,13 +122,13 @@ fn load(home: &Path, reference: &str) -> Result<String> {
     // The file is read here, so that its errors are told at once.
     let model = node::resolve(reference, home).map_err(|why| anyhow!(why))?;
     let room = client(home)
-        .together(false)
-        .map_or(u64::MAX, |it| it.value.room);
-    if model.needs_split(room) && !client(home).is_split_by_flag(&model.name)? {
+        .get(ReadTogether { survey: false })
+        .map_or(u64::MAX, |it| it.room);
+    if model.needs_split(room) && !is_split_by_flag(&client(home), &model.name)? {
         super::together::offer(home, (&model.name, reference), model.bytes())?;
     }
     if !client(home).set_loaded(reference, true)? {
-        print::note(node::commands::UNSAVED);
+        print::note(node::operations::UNSAVED);
     }
     // Another file may have the same name.
     let exact = with_id(&model.name, model.id());

@@ -4,7 +4,10 @@ use super::client;
 use crate::cli::{Send, TransfersCommand};
 use crate::print::{self, Output};
 use anyhow::{Result, bail};
-use node::commands::{Client, Outcome, Receiver, Transfer};
+use node::operations::{
+    Accept, Cancel, ListTransfers, Node, Outcome, ReadTransfer, Receiver, SendFile, Transfer,
+    receivers,
+};
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::time::Duration;
@@ -16,10 +19,10 @@ pub(super) fn send(home: &Path, arguments: &Send, as_json: bool) -> Result<Outpu
     let client = client(home);
     let to = choose(
         &arguments.person,
-        client.receivers(&arguments.person)?,
+        receivers(&client, &arguments.person)?,
         as_json,
     )?;
-    let offered = client.send_file(&arguments.file, to.id)?;
+    let offered = client.run(SendFile::new(&arguments.file, to.id)?)?;
     let Transfer { name, bytes, .. } = &offered.value;
     let said = format!("Offered {name} ({}) to {}.", size(*bytes), to.name);
     if arguments.no_wait {
@@ -59,17 +62,17 @@ pub(super) fn run(home: &Path, command: Option<TransfersCommand>, as_json: bool)
     let client = client(home);
     let changed = match command {
         None => return list(&client),
-        Some(TransfersCommand::Decline { id }) => client.cancel_transfer(&id)?,
-        Some(TransfersCommand::Accept { id, no_wait: true }) => client.accept_file(&id)?,
+        Some(TransfersCommand::Decline { id }) => client.run(Cancel { id })?,
+        Some(TransfersCommand::Accept { id, no_wait: true }) => client.run(Accept { id })?,
         Some(TransfersCommand::Accept { id, .. }) => {
-            return follow(&client, client.accept_file(&id)?, as_json);
+            return follow(&client, client.run(Accept { id })?, as_json);
         }
     };
     Ok(Output::of(&changed, [line(&changed.value)]))
 }
 
-fn list(client: &Client) -> Result<Output> {
-    let listed = client.transfers()?;
+fn list(client: &Node) -> Result<Output> {
+    let listed = client.run(ListTransfers {})?;
     let all = &listed.value.transfers;
     let mut lines = Vec::from_iter(all.iter().map(line));
     if all.is_empty() {
@@ -101,7 +104,7 @@ fn line(it: &Transfer) -> String {
 }
 
 fn state(it: &Transfer) -> String {
-    let state = match (it.state, &it.path) {
+    let state = match (&*it.state, &it.path) {
         ("offered", _) if it.incoming => "Waiting for your answer.".to_owned(),
         ("offered", _) => "Waiting for an answer.".to_owned(),
         ("accepted", _) => format!("{} of {}.", size(it.done), size(it.bytes)),
@@ -115,12 +118,12 @@ fn state(it: &Transfer) -> String {
 }
 
 /// Shows the progress until the transfer has ended: live in a terminal, and else at each tenth.
-fn follow(client: &Client, mut now: Outcome<Transfer>, as_json: bool) -> Result<Output> {
+fn follow(client: &Node, mut now: Outcome<Transfer>, as_json: bool) -> Result<Output> {
     let (is_live, mut shown) = (!as_json && io::stderr().is_terminal(), None);
     while !now.value.has_ended() {
         let it = &now.value;
         let tenth = it.done.saturating_mul(10).checked_div(it.bytes);
-        let step = Some((it.state, tenth, it.reason.clone()));
+        let step = Some((it.state.clone(), tenth, it.reason.clone()));
         if is_live {
             let _ = write!(
                 io::stderr(),
@@ -132,7 +135,7 @@ fn follow(client: &Client, mut now: Outcome<Transfer>, as_json: bool) -> Result<
         }
         shown = step;
         std::thread::sleep(POLL);
-        now = client.transfer(&it.id)?;
+        now = client.run(ReadTransfer { id: it.id.clone() })?;
     }
     if is_live {
         let _ = write!(io::stderr(), "\r\u{1b}[K");

@@ -1,12 +1,12 @@
 //! The data that a node reports, for users and for scripts.
 
+use super::client;
 use crate::print::Output;
 use crate::sandbox;
 use anyhow::Result;
 use messages::observer::{DeviceFact, ModelFact, ModelState, NetworkFact, PeerFact, Snapshot};
 use messages::{Accepting, DeviceId, Names, NetworkId};
-use node::commands::{Client, UNSAVED};
-use node::control::About;
+use node::operations::{About, ReadTogether, UNSAVED, Update};
 use node::{RulesInForce, status_json};
 use serde_json::{Value, json};
 use std::fmt::Write;
@@ -23,7 +23,8 @@ pub(super) fn show(home: &Path) -> Result<Output> {
         format!("version    {} (boot {})", about.version, about.boot),
         format!("ready      {ready}"),
     ];
-    if let Ok(update) = Client::new(home).ask_updater(node::updater::Request::Status) {
+    let step = node::updater::Request::Status;
+    if let Ok(update) = client(home).get(Update { step }) {
         lines.extend(super::updates::summary(&update).map(|it| format!("update     {it}")));
         value["update"] = json!(update);
     }
@@ -45,10 +46,10 @@ pub(super) fn show(home: &Path) -> Result<Output> {
     }
     lines.push(format!("node       {}", about.node));
     lines.extend(of_rules(
-        &Client::new(home).rules().unwrap_or_default(),
+        &client(home).rules().unwrap_or_default(),
         &mut value,
     ));
-    if let Ok(together) = Client::new(home).together(false) {
+    if let Ok(together) = client(home).run(ReadTogether { survey: false }) {
         let shown = super::together::lines(&together.value);
         if !shown.is_empty() {
             value["together"] = json!(together.value.group);
@@ -209,7 +210,7 @@ fn of_device(id: DeviceId, fact: &DeviceFact, files: &[ModelFact]) -> Vec<String
 }
 
 pub(super) fn snapshot_of(home: &Path) -> Result<(About, Snapshot)> {
-    let status = Client::new(home).snapshot()?;
+    let status = client(home).snapshot()?;
     Ok((status.about, status.snapshot))
 }
 

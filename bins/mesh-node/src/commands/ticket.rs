@@ -1,18 +1,17 @@
 //! Tickets, and codes that stand for one: on the local network or at a relay.
 
 use super::status::snapshot_of;
-use super::{client, other_answer, seconds};
+use super::{client, seconds};
 use crate::cli::{NewTicket, Ticket as Command};
 use crate::print::{self, Output};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use messages::locator::Mapping;
 use messages::observer::Snapshot;
-use messages::{NetworkId, PUBLIC_DIGITS, Relay, Serves, Ticket, Wall};
-use node::commands::{
-    Code, TicketInfo, check_code, check_ticket, digits_of, is_local_code, now, random_digits,
+use messages::{NetworkId, Relay, Ticket, Wall};
+use node::operations::{
+    Code, Error, ListInvitations, Revoke, TicketInfo, check_ticket, digits_of, is_local_code, now,
     refuse_own, ticket_of,
 };
-use node::control::{Request, Response};
 use node::store::lending::{read_rules, write_rules};
 use node::store::{Database, Home, load_or_create};
 use node::{id_of, membership_of};
@@ -49,15 +48,17 @@ pub(super) fn run(
     let client = client(home);
     let id = network.map(|text| client.network_id(text)).transpose();
     let id = id.context("--network")?;
+    let network = id.map(|it| it.to_string());
     match command {
         Command::New(new) => make(home, id, new, as_json),
         Command::List => {
-            let outcome = client.tickets(network)?;
+            let outcome = client.run(ListInvitations { network })?;
             Ok(Output::of(&outcome, outcome.value.tickets.iter().map(line)))
         }
-        Command::Revoke { ticket } => {
-            Ok(Output::of(&client.revoke(network, &ticket)?, ["revoked"]))
-        }
+        Command::Revoke { ticket } => Ok(Output::of(
+            &client.run(Revoke { network, ticket })?,
+            ["revoked"],
+        )),
     }
 }
 
@@ -73,74 +74,41 @@ fn line(info: &TicketInfo) -> String {
 }
 
 fn make(home: &Path, network: Option<NetworkId>, new: NewTicket, as_json: bool) -> Result<Output> {
-    let code = new.code.then(random_digits).transpose()?;
-    client(home).await_roster(network)?;
-    let request = Request::TicketNew {
+    let made = client(home).get(node::operations::NewTicket {
         network,
-        // Users who made several codes tell their tickets apart by the first digits, which are no
-        // secret: relays are asked for them.
-        name: match &code {
-            Some(code) if new.name.is_empty() => format!("code {}", &code[..PUBLIC_DIGITS]),
-            Some(_) | None => new.name,
-        },
+        name: new.name,
         expires: new.expires_in.as_deref().map(expiry).transpose()?,
         controls: new.controller,
-    };
-    let is_own = match network {
-        Some(network) => {
-            let (about, snapshot) = snapshot_of(home)?;
-            let mut all = snapshot.networks();
-            all.any(|(id, fact)| id == network && fact.owner == about.node)
-        }
-        None => true,
-    };
-    if new.anywhere {
-        ensure!(
-            is_own,
-            "`--anywhere` works only for this computer's own network. For another network, use \
-             `mesh-node invite --anywhere`."
-        );
-        let (about, snapshot) = snapshot_of(home)?;
-        let mut own = snapshot.networks().filter(|(_, it)| it.owner == about.node);
-        let has_stun = own.any(|(id, _)| client(home).has_stun(id));
-        if !has_stun && client(home).use_public_relays()? {
-            print::note(PUBLIC_RELAYS);
-        }
+        anywhere: new.anywhere,
+        with_code: new.code,
+    })?;
+    if made.adds_public_relays {
+        print::note(PUBLIC_RELAYS);
     }
-    let Response::Ticket(text) = client(home).ask(&request)? else {
-        return Err(other_answer());
+    let whose = if made.is_own {
+        OWN_NETWORK
+    } else {
+        OTHER_NETWORK
     };
-    let ticket = Ticket::parse(&text);
-    // The ticket names relays that anybody may use where its node has none of its own.
-    let mut relays = ticket.iter().flat_map(|ticket| ticket.relays.iter());
-    let is_by_public =
-        new.anywhere && relays.any(|it| it.serves == Serves::Anybody && it.is_carrier());
-    let whose = if is_own { OWN_NETWORK } else { OTHER_NETWORK };
-    let output = match &code {
+    let output = match made.code {
         Some(code) => {
-            let mut output = offer(home, &ticket?, text, code)?.note(whose);
-            let begins = !new.anywhere && client(home).begin_local_search();
-            output.notes.extend(begins.then(|| LOCAL_SEARCH.to_owned()));
+            let mut output = show_code(code).note(whose);
+            (output.notes).extend(made.begins_local_search.then(|| LOCAL_SEARCH.to_owned()));
+            (output.notes).extend(made.is_by_public.then(|| NO_CODE_ELSEWHERE.to_owned()));
             output
         }
         None => {
-            let mut output = Output::new(json!({ "ticket": text }), [text]).note(whose);
-            let works = |ticket: &Ticket| where_it_works(ticket, is_own, outside(home));
-            output.notes.extend(ticket.iter().map(works));
-            output
+            let text = made.ticket.to_string();
+            let output = Output::new(json!({ "ticket": text }), [text]).note(whose);
+            output.note(where_it_works(&made.ticket, made.is_own, outside(home)))
         }
     };
-    if !is_by_public {
+    let Some(why) = made.not_remembered else {
         return Ok(output);
-    }
-    let output = match code {
-        Some(_) => output.note(NO_CODE_ELSEWHERE),
-        None => output,
     };
     // The ticket is there, whatever comes of the configuration.
     output.print(as_json);
-    client(home).remember_public_relays()?;
-    Ok(Output::default())
+    Err(Error::Config(why.into()).into())
 }
 
 /// Printed with a new ticket.
@@ -159,9 +127,7 @@ pub(super) fn expiry(text: &str) -> Result<Wall> {
     let micros = seconds(text).and_then(|secs| secs.checked_mul(1_000_000));
     let end = micros.and_then(|micros| now().0.checked_add(micros));
     let wrong = format!("--expires-in {text}: use a time such as 90s, 30m, 12h or 7d");
-    Ok(Wall(
-        end.ok_or(node::commands::Error::InvalidSetting(wrong))?,
-    ))
+    Ok(Wall(end.ok_or(Error::InvalidSetting(wrong))?))
 }
 
 /// One line for the user who made a ticket. `is_own`: the network is this node's. `outside` is
@@ -239,27 +205,21 @@ fn is_public(address: IpAddr) -> bool {
     }
 }
 
-/// Lets the running node exchange a code for a ticket, and shows the code.
-fn offer(home: &Path, made: &Ticket, ticket: String, digits: &str) -> Result<Output> {
-    if let Err(why) = check_code(made) {
-        // Revokes the ticket, because nobody is to have it.
-        let (network, ticket) = (Some(made.grant.grant.network()), made.key());
-        client(home).order(&Request::TicketRevoke { network, ticket })?;
-        return Err(why.into());
-    }
-    let Code {
+fn show_code(
+    Code {
         here: code,
         elsewhere,
-    } = client(home).open_code(ticket, digits)?;
+    }: Code,
+) -> Output {
     let json = json!({ "code": code, "elsewhere": elsewhere });
     let output = Output::new(json, [&*code]).note(format!(
         "On another computer on the same local network, within ten minutes: \
          mesh-node serve --join {code}"
     ));
-    Ok(match elsewhere {
+    match elsewhere {
         Some(code) => output.note(format!("Anywhere else: mesh-node serve --join {code}")),
         None => output,
-    })
+    }
 }
 
 /// Joins with the codes among these texts, and returns the tickets. A code is valid once, so its

@@ -3,13 +3,16 @@
 use super::client;
 use crate::print::{self, Output};
 use anyhow::{Result, ensure};
-use node::commands::{Agreed, Error, Lender, Outcome, Pool, Together};
+use node::operations::{
+    Agreed, Error, Lender, Operation, Outcome, Pool, ReadTogether, RunTogether, StopTogether,
+    Survey, Together,
+};
 use node::size;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
 pub(super) fn show(home: &Path) -> Result<Output> {
-    let outcome = client(home).survey()?;
+    let outcome = client(home).run(Survey {})?;
     let mut all = lines(&outcome.value);
     for pool in &outcome.value.pools {
         let each = |it: &Lender| format!("{} {}", it.name, size(it.room));
@@ -64,7 +67,7 @@ pub(super) fn run(
     network: Option<&str>,
 ) -> Result<Output> {
     let outcome = if with.is_empty() {
-        let together = client(home).survey()?.value;
+        let together = client(home).get(Survey {})?;
         let is_named = |it: &&Pool| {
             network.is_none_or(|text| it.name == text || it.network.to_string() == text)
         };
@@ -81,7 +84,7 @@ pub(super) fn run(
         ensure!(agrees(&together, pool)?, "Nothing was changed.");
         agree(home, model, pool)?
     } else {
-        client(home).run_together(model, with, network)?
+        split(home, model, with.to_vec(), network.map(str::to_owned))?
     };
     let line = format!(
         "Running {}. These computers can read its prompts.",
@@ -95,7 +98,7 @@ pub(super) fn run(
 }
 
 pub(super) fn stop(home: &Path) -> Result<Output> {
-    let outcome = client(home).stop_together()?;
+    let outcome = client(home).run(StopTogether {})?;
     Ok(Output::of(
         &outcome,
         ["No model is running together with other computers now."],
@@ -112,12 +115,12 @@ pub(super) fn offer(home: &Path, (name, named): (&str, &str), bytes: u64) -> Res
     };
     // A node that is stopped has no offer.
     if !client(home)
-        .together(false)
+        .run(ReadTogether { survey: false })
         .is_ok_and(|it| !it.value.group.is_some_and(is_it))
     {
         return Ok(false);
     }
-    let together = client(home).survey()?.value;
+    let together = client(home).get(Survey {})?;
     let Some(pool) = together.pool_for(name, bytes) else {
         return Ok(false);
     };
@@ -172,5 +175,21 @@ fn agrees(together: &Together, pool: &Pool) -> Result<bool> {
 /// By their ids, because a name may have changed hands while the user was reading.
 fn agree(home: &Path, model: &str, pool: &Pool) -> Result<Outcome<Agreed>> {
     let ids = Vec::from_iter(pool.computers.iter().map(|it| it.node.to_string()));
-    Ok(client(home).run_together(model, &ids, Some(&pool.network.to_string()))?)
+    split(home, model, ids, Some(pool.network.to_string()))
+}
+
+/// It runs in this process, to whose folder a path is relative.
+fn split(
+    home: &Path,
+    model: &str,
+    computers: Vec<String>,
+    network: Option<String>,
+) -> Result<Outcome<Agreed>> {
+    let model = model.to_owned();
+    Ok(RunTogether {
+        model,
+        computers,
+        network,
+    }
+    .run(&client(home))?)
 }

@@ -7,7 +7,7 @@ use super::client;
 use crate::file::own_program;
 use crate::print::{self, Output};
 use anyhow::{Context, Result, bail};
-use node::control::About;
+use node::operations::{About, Update};
 use node::store::Home;
 use node::updater::{self, Phase, Status};
 use serde_json::json;
@@ -94,7 +94,7 @@ fn update_stopped(home: &Path, package: &Package, release: &Release) -> Result<S
 
 /// Returns the version with which the node has come back, unless that has another control protocol.
 fn update_running(home: &Path, before: &About, say: impl Fn(&str)) -> Result<Option<String>> {
-    let ask = |request| client(home).ask_updater(request);
+    let ask = |step| client(home).get(Update { step });
     ask(updater::Request::Install).context(
         "The running node did not begin the update. Run `mesh-node stop`, then try again",
     )?;

@@ -4,7 +4,7 @@ use super::client;
 use crate::cli::By;
 use crate::print::Output;
 use anyhow::Result;
-use node::commands::{Column, UsageSum};
+use node::operations::{Column, ReadUsage, UsageSum};
 use std::path::Path;
 
 const ALL: [By; 5] = [By::Day, By::Person, By::Key, By::Model, By::Computer];
@@ -12,7 +12,10 @@ const ALL: [By; 5] = [By::Day, By::Person, By::Key, By::Model, By::Computer];
 pub(super) fn show(home: &Path, days: u64, by: &[By]) -> Result<Output> {
     let by = if by.is_empty() { &ALL } else { by };
     let (columns, titles): (Vec<Column>, Vec<&str>) = by.iter().map(|by| column(*by)).unzip();
-    let outcome = client(home).usage(days, &columns)?;
+    let outcome = client(home).run(ReadUsage {
+        days: days.try_into().unwrap_or(u16::MAX),
+        by: Some(columns.clone()),
+    })?;
     if outcome.value.usage.is_empty() {
         return Ok(Output::of(
             &outcome,

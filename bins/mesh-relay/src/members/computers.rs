@@ -2,11 +2,10 @@
 //! the member another ticket, and the other computers get that.
 
 use super::{Members, npub};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use messages::NodeId;
 use messages::observer::Snapshot;
-use messages::roster::AdminRequest;
-use node::control::{Request, Response};
+use node::operations::{Inspect, Renew};
 use nostr::key::PublicKey;
 use std::time::Duration;
 
@@ -48,8 +47,12 @@ impl Members {
         self.write(&members)?;
         let renew = |peer: &NodeId| {
             let (peer, ticket) = (*peer, ticket.clone());
-            let request = AdminRequest::Renew { peer, ticket };
-            self.order(&Request::Roster { network, request }).is_ok()
+            self.order(Renew {
+                network,
+                peer,
+                ticket,
+            })
+            .is_ok()
         };
         let mut staying = its;
         staying.retain(|it| !removed.contains(&it.to_string()));
@@ -62,10 +65,7 @@ impl Members {
         let renewed: Vec<NodeId> = members.map(|it| it.node).collect();
         let waiting = staying.iter().filter(|it| !renewed.contains(it)).map(|it| {
             let name = names.node(*it);
-            format!(
-                "{name} has no new ticket yet. It asks for one when it runs; with an earlier \
-                 release, its user runs `mesh-node network add` again."
-            )
+            format!("{name} has no new ticket yet. It asks for one when it runs.")
         });
         Ok([format!("removed {node}")]
             .into_iter()
@@ -73,11 +73,8 @@ impl Members {
             .collect())
     }
 
-    fn look(&self) -> Result<Box<Snapshot>> {
-        let Response::Status(_, snapshot) = self.order(&Request::Inspect(None))? else {
-            bail!("the relay's answer does not fit the request");
-        };
-        Ok(snapshot)
+    fn look(&self) -> Result<Snapshot> {
+        Ok(self.order(Inspect {})?.snapshot)
     }
 
     /// Lets a removed computer in again, by its id or the beginning of that.

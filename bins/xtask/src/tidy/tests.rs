@@ -218,12 +218,12 @@ fn what_the_architecture_calls_absent_is_found_outside_of_tests() {
         (node, "struct A(Mutex<u8>);", "only puts a node together"),
         (
             node,
-            "use driver_control::{Request, ask};",
+            "use driver_control::{ClientError, call};",
             "its own socket",
         ),
         (
             node,
-            "driver_control::ask(home, request);",
+            "driver_control::call(home, request);",
             "its own socket",
         ),
         (

@@ -17,13 +17,12 @@ mod views;
 #[cfg(test)]
 mod tests;
 
-use driver_control::{ClientError, Request, Response, ask_at};
 use driver_page::{activity_json, status_json};
-use link::Link;
-use messages::activity::Cursor;
-use messages::gossip_store::{AdminRequest, Shared};
+use link::{Answer, Link, Order};
+use messages::activity::{Activity, Cursor};
 use messages::{NetworkId, NodeId};
 use model::{Model, Records};
+use operations::{Node, NodeStatus, ReadRecords, Restart};
 use ratatui::crossterm::cursor::Show;
 use ratatui::crossterm::event::{self, Event, KeyEventKind};
 use ratatui::crossterm::execute;
@@ -56,12 +55,9 @@ pub struct Place {
 /// Why there is no console.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsoleError {
-    /// The node does not answer.
+    /// The node does not answer, or refuses.
     #[error(transparent)]
-    Node(#[from] ClientError),
-    /// The node refuses.
-    #[error("{0}")]
-    Refused(String),
+    Node(#[from] operations::Error),
     /// There is no terminal, or it was closed.
     #[error("Could not use the terminal: {0}")]
     Terminal(#[from] io::Error),
@@ -70,10 +66,9 @@ pub enum ConsoleError {
 impl ConsoleError {
     /// The kind of error, for scripts.
     #[must_use]
-    pub const fn code(&self) -> &'static str {
+    pub fn code(&self) -> &str {
         match self {
             Self::Node(why) => why.code(),
-            Self::Refused(_) => "refused",
             Self::Terminal(_) => "system_error",
         }
     }
@@ -106,7 +101,7 @@ fn watch(
     terminal: &mut ratatui::DefaultTerminal,
     place: &Place,
     options: Options,
-    first: Response,
+    first: (NodeStatus, Activity),
 ) -> Result<(), ConsoleError> {
     let mut model = Model::default();
     let mut link = Link::new(place);
@@ -126,7 +121,7 @@ fn watch(
                 match screen.on_key(key, &model) {
                     Outcome::Stay => {}
                     Outcome::Quit => return Ok(()),
-                    Outcome::Order(request) => link.order(*request),
+                    Outcome::Order(order) => link.order(*order),
                     Outcome::Read(network, peer) => {
                         model.records = Records::new((network, peer));
                         read_records(&link, network, peer);
@@ -134,28 +129,29 @@ fn watch(
                 }
             }
         }
-        for ((node, request), answer) in link.answers(model.cursor()) {
+        for answer in link.answers(model.cursor()) {
             has_changed = true;
-            match (&request, answer) {
-                (Request::Inspect(_), answer) => {
-                    model.take(link.elapsed(), answer);
-                    // Others make tickets too.
-                    if screen.view == View::Tickets && !screen.is_remote {
-                        link.order(screen::TICKETS);
-                    } else if screen.view == View::Access && !screen.is_remote {
-                        link.order(Request::Access);
+            match answer {
+                Answer::View(answer) => {
+                    // Others make tickets and grants too.
+                    let is_own = answer.is_ok() && !screen.is_remote;
+                    if is_own && screen.view == View::Tickets {
+                        link.order(Order::Tickets);
+                    } else if is_own && screen.view == View::Access {
+                        link.order(Order::Access);
+                    }
+                    model.take(link.elapsed(), *answer);
+                }
+                Answer::Access(rows) => model.access = rows,
+                Answer::Tickets(tickets) => model.tickets = Some(tickets),
+                Answer::Records(node, ReadRecords { network, kind }, shared) => {
+                    // Others may have been asked for since.
+                    let (wanted, peer) = model.records.of;
+                    if network == wanted && (node.is_none() || node == peer) {
+                        model.records.add(node, kind, &shared.records);
                     }
                 }
-                (_, Ok(Response::Access(rows))) => model.access = rows,
-                (_, Ok(Response::Tickets(tickets))) => model.tickets = Some(tickets),
-                (_, Ok(Response::Shared(shared))) => {
-                    add(&mut model.records, node, &request, &shared);
-                }
-                (Request::TicketRevoke { .. }, answer) => {
-                    screen.on_done(&answer);
-                    link.order(screen::TICKETS);
-                }
-                (_, answer) => screen.on_done(&answer),
+                Answer::Done(done) => screen.on_done(&done),
             }
         }
         let waits = link.waits();
@@ -164,34 +160,18 @@ fn watch(
     }
 }
 
-/// Adds the records of an answer, unless others were asked for since.
-fn add(records: &mut Records, node: Option<NodeId>, request: &Request, shared: &Shared) {
-    let (wanted, peer) = records.of;
-    if let Request::Records { network, request } = request
-        && let AdminRequest::Read(kind) = request
-        && *network == wanted
-        && (node.is_none() || node == peer)
-    {
-        records.add(node, *kind, &shared.records);
-    }
-}
-
 /// Asks for the records of a network, kind by kind; of a peer too, which has to allow it.
 fn read_records(link: &Link, network: Option<NetworkId>, peer: Option<NodeId>) {
     for node in std::iter::once(None).chain(peer.map(Some)) {
         for (kind, _) in KINDS {
-            let request = AdminRequest::Read(kind);
-            link.order_of(node, Request::Records { network, request });
+            link.order(Order::Records(node, ReadRecords { network, kind }));
         }
     }
 }
 
-fn view(place: &Place, after: Cursor) -> Result<Response, ConsoleError> {
-    let answer = ask_at(&place.home, place.node, &Request::Inspect(Some(after)))?;
-    if let Response::Refused(why) = answer {
-        return Err(ConsoleError::Refused(why));
-    }
-    Ok(answer)
+fn view(place: &Place, after: Cursor) -> Result<(NodeStatus, Activity), ConsoleError> {
+    let node = Node::new(&place.home);
+    Ok(node.run_at(place.node, operations::View { after })?.value)
 }
 
 /// The supervision tree as lines of text: each actor, its state and its restarts.
@@ -220,11 +200,9 @@ pub fn restart(place: &Place, address: &str) -> Result<(), ConsoleError> {
     let Some(actor) = all().find(|it| it.to_string().eq_ignore_ascii_case(address)) else {
         let known = Vec::from_iter(all().map(|it| it.to_string())).join(", ");
         let why = format!("There is no actor {address}. Choose from {known}.");
-        return Err(ConsoleError::Refused(why));
+        return Err(operations::Error::Refused(why).into());
     };
-    if let Response::Refused(why) = ask_at(&place.home, place.node, &Request::Restart { actor })? {
-        return Err(ConsoleError::Refused(why));
-    }
+    Node::new(&place.home).run_at(place.node, Restart { actor })?;
     Ok(())
 }
 
@@ -238,10 +216,7 @@ pub fn restart(place: &Place, address: &str) -> Result<(), ConsoleError> {
 ///
 /// with the cursor for the next call.
 pub fn look(place: &Place, after: Cursor) -> Result<(Value, Cursor), ConsoleError> {
-    let Response::View(about, snapshot, activity) = view(place, after)? else {
-        let why = "mesh-node sent an unexpected reply.";
-        return Err(ConsoleError::Refused(why.to_owned()));
-    };
+    let (NodeStatus { about, snapshot }, activity) = view(place, after)?;
     let why_not = about.why_not.as_deref();
     let mut value = status_json(about.node, about.boot, &about.version, why_not, &snapshot);
     value["activity"] = activity_json(&activity.actors, &activity.steps);

@@ -1,10 +1,10 @@
 //! What the console knows of the node. Pure: time comes with each answer.
 
-use driver_control::{About, ClientError, Response};
 use messages::activity::{Activity, ActorWork, Cursor, LogLine, RequestStep, Step};
 use messages::observer::Snapshot;
 use messages::ports::control::TicketRow;
 use messages::{Address, Kind, Micros, NetworkId, NodeId, RequestId, SignedRecord, Stamp, Wall};
+use operations::{About, Error, NodeStatus};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -210,9 +210,9 @@ impl Model {
     }
 
     /// Takes an answer of the node, or why there is none.
-    pub(crate) fn take(&mut self, at: Duration, answer: Result<Response, ClientError>) {
+    pub(crate) fn take(&mut self, at: Duration, answer: Result<(NodeStatus, Activity), Error>) {
         match answer {
-            Ok(Response::View(about, snapshot, activity)) => {
+            Ok((NodeStatus { about, snapshot }, activity)) => {
                 self.silent = None;
                 let boot = self.about.as_ref().map(|about| about.boot);
                 let is_other = boot.is_some_and(|boot| boot != about.boot);
@@ -221,14 +221,12 @@ impl Model {
                 }
                 self.about = Some(about);
                 self.names = snapshot.names();
-                self.snapshot = *snapshot;
+                self.snapshot = snapshot;
                 // The events after the old cursor are not the first ones of another process.
                 if !is_other {
-                    self.take_activity(at, *activity);
+                    self.take_activity(at, activity);
                 }
             }
-            Ok(Response::Refused(why)) => self.silent = Some(why),
-            Ok(_) => self.silent = Some("mesh-node sent an unexpected reply.".to_owned()),
             Err(error) => self.silent = Some(error.to_string()),
         }
     }

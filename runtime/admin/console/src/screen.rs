@@ -2,9 +2,9 @@
 //! waits for an answer. Pure.
 
 use crate::Options;
+use crate::link::Order;
 use crate::model::Model;
 use crate::views::{Action, Row, Subject, View};
-use driver_control::{ClientError, Request, Response};
 use messages::{NetworkId, NodeId};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::widgets::TableState;
@@ -32,16 +32,13 @@ pub(crate) enum Mode {
     Confirm(Action),
 }
 
-/// Asks for the tickets of the node's own network.
-pub(crate) const TICKETS: Request = Request::TicketList { network: None };
-
 /// What comes of a key.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Stay,
     Quit,
     /// The node is asked to do something.
-    Order(Box<Request>),
+    Order(Box<Order>),
     /// The records of a network are read, also those of a peer.
     Read(Option<NetworkId>, Option<NodeId>),
 }
@@ -133,7 +130,7 @@ impl Screen {
                 Edit::Left => Outcome::Stay,
             },
             Mode::Confirm(action) => match key.code {
-                KeyCode::Char('y' | 'Y') => Outcome::Order(Box::new(action.request)),
+                KeyCode::Char('y' | 'Y') => Outcome::Order(Box::new(action.order)),
                 _ => {
                     self.notice = Some("cancelled".to_owned());
                     Outcome::Stay
@@ -143,14 +140,10 @@ impl Screen {
     }
 
     /// The node has done what it was asked, or not.
-    pub(crate) fn on_done(&mut self, answer: &Result<Response, ClientError>) {
+    pub(crate) fn on_done(&mut self, answer: &Result<bool, operations::Error>) {
         self.notice = Some(match answer {
-            Ok(Response::Done) => "done".to_owned(),
-            Ok(Response::Unsaved) => {
-                "The change is in effect, but not saved yet. Check the disk.".to_owned()
-            }
-            Ok(Response::Refused(why)) => why.clone(),
-            Ok(_) => "mesh-node sent an unexpected reply.".to_owned(),
+            Ok(false) => "done".to_owned(),
+            Ok(true) => "The change is in effect, but not saved yet. Check the disk.".to_owned(),
             Err(error) => error.to_string(),
         });
     }
@@ -243,7 +236,7 @@ impl Screen {
             "stop" if self.is_remote => self.notice = Some(only_own.to_owned()),
             "stop" => self.ask(Action {
                 question: "stop mesh-node".to_owned(),
-                request: Request::Stop,
+                order: Order::Stop,
             }),
             _ => {
                 let is_meant = |view: &View| !text.is_empty() && view.name().starts_with(text);
@@ -278,8 +271,8 @@ impl Screen {
             self.table = TableState::new();
         }
         match view {
-            View::Tickets if !self.is_remote => Outcome::Order(Box::new(TICKETS)),
-            View::Access if !self.is_remote => Outcome::Order(Box::new(Request::Access)),
+            View::Tickets if !self.is_remote => Outcome::Order(Box::new(Order::Tickets)),
+            View::Access if !self.is_remote => Outcome::Order(Box::new(Order::Access)),
             View::Records => Outcome::Read(None, None),
             View::Tickets
             | View::Access

@@ -1,10 +1,10 @@
 //! The console on a terminal of 80 by 24, without a node, and what it makes of a node's answers.
 
 use crate::draw::draw;
+use crate::link::Order;
 use crate::model::Model;
-use crate::screen::{Mode, Outcome, Screen, TICKETS};
+use crate::screen::{Mode, Outcome, Screen};
 use crate::{Options, views::View};
-use driver_control::{About, Request, Response};
 use messages::activity::{Activity, ActorWork, Inside, LogLine, Page, RequestStep, Step};
 use messages::observer::{
     ChildState, DeviceFact, Fact, FactKey, ModelFact, ModelState, NetworkFact, PeerFact, Snapshot,
@@ -18,6 +18,7 @@ use messages::{
     Accepting, Address, DeviceId, EndReason, Kind, Label, List, Micros, NetworkId, NodeId, Record,
     RecordClass, RequestId, Signature, SignedRecord, Stamp, TicketKey, Wall,
 };
+use operations::{About, NodeStatus, Restart, RevokeTicket, SetLoaded};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
@@ -84,9 +85,15 @@ fn work(handled: u64, waiting: u64) -> Activity {
     }
 }
 
-fn view(activity: Activity) -> Result<Response, driver_control::ClientError> {
+fn view(activity: Activity) -> Result<(NodeStatus, Activity), operations::Error> {
     let (snapshot, activity) = (Box::new(snapshot()), Box::new(activity));
-    Ok(Response::View(about(), snapshot, activity))
+    Ok((
+        NodeStatus {
+            about: about(),
+            snapshot: *snapshot,
+        },
+        *activity,
+    ))
 }
 
 fn seconds(count: u64) -> Duration {
@@ -180,7 +187,7 @@ fn an_action_asks_first_and_a_console_that_only_looks_has_none() {
     assert!(matches!(screen.mode, Mode::Confirm(_)));
     assert!(shown(&model, &mut screen).contains("y/n"));
     assert_eq!(press(&mut screen, &model, "n"), Outcome::Stay);
-    let order = Outcome::Order(Box::new(Request::Restart { actor: ROSTER }));
+    let order = Outcome::Order(Box::new(Order::Restart(Restart { actor: ROSTER })));
     assert_eq!(press(&mut screen, &model, "jry"), order);
 
     let options = Options {
@@ -207,10 +214,10 @@ fn a_model_of_this_node_is_unloaded_and_loaded_again() {
         model.snapshot.facts.extend([device(), engine]);
         let mut screen = Screen::default();
         press(&mut screen, &model, "3/smol\n");
-        let load = Request::Load {
+        let load = Order::SetLoaded(SetLoaded {
             model: "smol".to_owned(),
-            is_loaded: !is_loaded,
-        };
+            loaded: !is_loaded,
+        });
         let outcome = press(&mut screen, &model, "uy");
         assert_eq!(outcome, Outcome::Order(Box::new(load)));
     }
@@ -400,21 +407,21 @@ fn tickets_are_asked_for_and_revoked_and_a_node_is_stopped_after_a_question() {
     };
     model.tickets = Some(vec![ticket(1, "lab", false), ticket(2, "old", true)]);
     let mut screen = Screen::default();
-    let list = Outcome::Order(Box::new(TICKETS));
+    let list = Outcome::Order(Box::new(Order::Tickets));
     assert_eq!(press(&mut screen, &model, "6"), list);
     let text = shown(&model, &mut screen);
     check(&text, &["lab", "valid"]);
     check(&text, &["old", "revoked"]);
     // One that is revoked cannot be revoked again.
     assert_eq!(press(&mut screen, &model, "xy"), Outcome::Stay);
-    let revoke = Request::TicketRevoke {
+    let revoke = Order::RevokeTicket(RevokeTicket {
         network: None,
         ticket: TicketKey([1; 32]),
-    };
+    });
     let revoke = Outcome::Order(Box::new(revoke));
     assert_eq!(press(&mut screen, &model, "jxy"), revoke);
     assert_eq!(press(&mut screen, &model, ":stop\n"), Outcome::Stay);
-    let stop = Outcome::Order(Box::new(Request::Stop));
+    let stop = Outcome::Order(Box::new(Order::Stop));
     assert_eq!(press(&mut screen, &model, "y"), stop);
 }
 
@@ -506,7 +513,13 @@ fn a_node_that_started_again_is_read_from_its_beginning() {
     model.take(seconds(1), view(activity));
     assert_eq!((model.log.len(), model.cursor().lines), (1, 1));
     let about = About { boot: 2, ..about() };
-    let next = Response::View(about, Box::default(), Box::new(work(1, 0)));
+    let next = (
+        NodeStatus {
+            about,
+            snapshot: Snapshot::default(),
+        },
+        work(1, 0),
+    );
     model.take(seconds(2), Ok(next));
     // All of its log comes with the next answer, not only what follows the old cursor.
     assert_eq!((model.log.len(), model.cursor().lines), (0, 0));

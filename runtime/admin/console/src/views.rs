@@ -9,10 +9,11 @@ pub(crate) mod records;
 mod requests;
 mod tickets;
 
+use crate::link::Order;
 use crate::model::Model;
-use driver_control::Request;
-use messages::gossip_store::{AdminRequest, Setting};
+use messages::gossip_store::Setting;
 use messages::{Accepting, Address, Micros, NetworkId, NodeId, TicketKey};
+use operations::{Disconnect, Restart, RevokeAccess, RevokeTicket, SetLoaded, Store};
 
 /// The views, in the order of their keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -104,7 +105,7 @@ type MakeRows = fn(&Model) -> Vec<Row>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Action {
     pub(crate) question: String,
-    pub(crate) request: Request,
+    pub(crate) order: Order,
 }
 
 impl View {
@@ -162,17 +163,17 @@ impl Subject {
     /// What a key asks for: `r` restarts an actor, `d` disconnects a peer, `a` changes whether
     /// members may use this node, `x` revokes a ticket, `u` unloads a model or loads it again.
     pub(crate) fn action(&self, key: char) -> Option<Action> {
-        let (question, request) = match (self.clone(), key) {
+        let (question, order) = match (self.clone(), key) {
             (Self::Actor(actor), 'r') => {
                 let question = match actor.profile().restart_costs {
                     "" => format!("restart {actor}"),
                     costs => format!("restart {actor} ({costs})"),
                 };
-                (question, Request::Restart { actor })
+                (question, Order::Restart(Restart { actor }))
             }
             (Self::Peer(network, peer), 'd') => (
                 format!("end the session with {}", peer.short()),
-                Request::Disconnect { network, peer },
+                Order::Disconnect(Disconnect { network, peer }),
             ),
             (Self::Network(network, accepting), 'a') => {
                 let next = match accepting {
@@ -180,21 +181,20 @@ impl Subject {
                     Accepting::Limited => Accepting::Busy,
                     Accepting::Busy => Accepting::Available,
                 };
-                let set = AdminRequest::Set(vec![Setting::Accepting(next)]);
-                let request = Request::Records {
+                let order = Order::Store(Store {
                     network: Some(network),
-                    request: set,
-                };
+                    settings: vec![Setting::Accepting(next)],
+                });
                 let question = format!(
                     "set accepting to {} in network {}",
                     next.name(),
                     network.short()
                 );
-                (question, request)
+                (question, order)
             }
             (Self::Access(id, who), 'x') => (
                 format!("revoke this access: {who}"),
-                Request::RevokeAccess(id.clone()),
+                Order::RevokeAccess(RevokeAccess { id }),
             ),
             (Self::Ticket(ticket), 'x') => {
                 let name = ticket.to_string();
@@ -202,7 +202,10 @@ impl Subject {
                 let question =
                     format!("revoke invitation {short} and remove all who joined with it");
                 let network = None;
-                (question, Request::TicketRevoke { network, ticket })
+                (
+                    question,
+                    Order::RevokeTicket(RevokeTicket { network, ticket }),
+                )
             }
             (Self::Model(model, is_loaded), 'u') => {
                 let question = if is_loaded {
@@ -211,8 +214,8 @@ impl Subject {
                     format!("load {model}")
                 };
                 let question = question + " (the device's other models will reload)";
-                let is_loaded = !is_loaded;
-                (question, Request::Load { model, is_loaded })
+                let loaded = !is_loaded;
+                (question, Order::SetLoaded(SetLoaded { model, loaded }))
             }
             (
                 Self::None
@@ -225,7 +228,7 @@ impl Subject {
                 _,
             ) => return None,
         };
-        Some(Action { question, request })
+        Some(Action { question, order })
     }
 }
 

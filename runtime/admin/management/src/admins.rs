@@ -1,10 +1,10 @@
 //! The nodes that may look into this one: a file in the home, read at each question.
 
-use driver_control::Role;
 use driver_store::replace;
 use messages::NodeId;
 use messages::access::{Binding, Grants, Right};
 use messages::observer::Snapshot;
+use messages::ports::management::Role;
 use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ const FILE: &str = platform::home::ADMINS;
 /// More would be a mistake: a person with so many nodes looks into them from one.
 const ADMINS_MAX: usize = 256;
 const HEAD: &str = "# Computers with access to this one: `viewer`, `operator` or `manager`.\n";
-/// Precedes a grant's memberships on its line. Earlier releases read them as a comment.
+/// Precedes a grant's memberships on its line.
 const BOUND: &str = " # memberships: ";
 const SUSPENDED: &str = "suspended";
 const RIGHTS: [Right; 3] = [Right::Viewer, Right::Operator, Right::Manager];
@@ -263,8 +263,8 @@ fn try_lock(home: &Path) -> Option<File> {
 mod tests {
     use super::{Admins, AdminsError, FILE};
     use crate::fixtures::Folder;
-    use driver_control::Role;
     use messages::NodeId;
+    use messages::ports::management::Role;
     use std::fs;
 
     #[test]

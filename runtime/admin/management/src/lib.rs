@@ -11,7 +11,6 @@ mod keyring;
 mod monitor;
 mod networks;
 mod nostr_keys;
-mod peer_links;
 mod sharing;
 
 pub use admins::{Admins, AdminsError};
@@ -24,5 +23,4 @@ pub use keyring::{KeyError, Keyring, OwnNetwork, key_file};
 pub use monitor::{Monitor, MonitorConfig, Presence};
 pub use networks::{Called, Networks, NetworksConfig, NotJoined};
 pub use nostr_keys::{NOSTR_KEY_FILE, NostrKeys, nostr_secret};
-pub use peer_links::PeerLinks;
 pub use sharing::{SettingError, SharedFiles, shares_files};

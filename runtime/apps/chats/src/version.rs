@@ -1,8 +1,8 @@
 //! Versions of a chat, as paths in the tree of its edits.
 //!
 //! A run is a series of edits that one incarnation has made to its own copy. A version lists the
-//! runs that lead to it. They say which copy is the newest. Release 0.4 overwrites its copy with
-//! any descendant, so a file that may have lost something gets an unrelated version.
+//! runs that lead to it. They say which copy is the newest. A file that may have lost
+//! something gets an unrelated version, so that it never counts as newer than a whole copy.
 
 use serde::{Deserialize, Serialize};
 

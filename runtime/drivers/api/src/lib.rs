@@ -68,6 +68,6 @@ pub use front::{Addresses, Front, PortError};
 pub use gateway::HttpGateway;
 pub use local::{ChatStream, Delta, Done};
 pub use messages::access::LocalNetwork;
-pub use node_access::{Installers, Links, Maintenance, NoAnswer, NodeAccess, NodeError, links_of};
+pub use node_access::{Links, NodeAccess, NodeError, links_of};
 pub use public::{InvalidUrl, Public, PublicUrl};
 pub use readiness::Readiness;

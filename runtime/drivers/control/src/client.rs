@@ -1,17 +1,15 @@
 //! The asking side, for the command line.
 
 use crate::place::connect;
-use messages::NodeId;
 use messages::ports::management::{
-    ProtocolError, Question, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, Request, Response, STOP,
-    STOPPING, encode, length,
+    Call, HEARTBEAT, ProtocolError, REPLY_BYTES_MAX, Refusal, Reply, STOP, STOPPING, length,
 };
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The longest a node takes to answer: a durable write on a slow disk.
-pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(20);
+/// The longest silence of a node. It sends heartbeats while an operation runs.
+const ANSWER_WAIT: Duration = Duration::from_secs(20);
 
 /// Why a node did not answer.
 #[derive(Debug, thiserror::Error)]
@@ -47,36 +45,20 @@ impl ClientError {
     }
 }
 
-/// Asks another node, by way of the one that runs on this home; no node: that one itself.
-pub fn ask_at(
-    home: &Path,
-    node: Option<NodeId>,
-    request: &Request,
-) -> Result<Response, ClientError> {
-    match node {
-        None => ask(home, request),
-        Some(node) => {
-            let question = Question::new(request)?;
-            ask(home, &Request::At { node, question })
-        }
-    }
-}
-
-/// Asks the node that runs on this home.
+/// Has the node that runs on this home run an operation.
 ///
 /// # Errors
 /// [`ClientError`]. `NotRunning` where nobody listens.
-pub fn ask(home: &Path, request: &Request) -> Result<Response, ClientError> {
-    let answer = send(home, encode(request, REQUEST_BYTES_MAX)?)?;
-    Ok(Response::from_body(&answer.into())?)
+pub fn call(home: &Path, call: &Call) -> Result<Reply, ClientError> {
+    Ok(Reply::decode(&send(home, call.encode()?)?.into())?)
 }
 
 /// Asks the node that runs on this home to stop, whatever its version.
-pub fn stop(home: &Path) -> Result<Response, ClientError> {
+pub fn stop(home: &Path) -> Result<Result<(), Refusal>, ClientError> {
     let answer = send(home, STOP.to_vec())?;
     match answer == STOPPING[size_of::<u32>()..] {
-        true => Ok(Response::Done),
-        false => Ok(Response::from_body(&answer.into())?),
+        true => Ok(Ok(())),
+        false => Ok(Reply::decode(&answer.into())?.result.map(drop)),
     }
 }
 
@@ -94,26 +76,37 @@ fn send(home: &Path, request: Vec<u8>) -> Result<Vec<u8>, ClientError> {
         }
     };
     #[cfg(unix)]
-    let answer = exchange(home, &request);
+    let answer = exchange(home, &request, || {});
     // Pipes know no timeouts: the thread that waits for one is left behind.
     #[cfg(windows)]
     let answer = {
         let (sender, answer) = std::sync::mpsc::channel();
         let home = home.to_owned();
-        std::thread::spawn(move || sender.send(exchange(&home, &request)));
-        let late = |_| Err(io::ErrorKind::TimedOut.into());
-        answer.recv_timeout(ANSWER_WAIT).unwrap_or_else(late)
+        std::thread::spawn(move || {
+            let answer = exchange(&home, &request, || drop(sender.send(None)));
+            sender.send(Some(answer))
+        });
+        let mut heard = std::iter::from_fn(|| answer.recv_timeout(ANSWER_WAIT).ok()).flatten();
+        (heard.next()).unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
     };
     Ok(answer.map_err(failed)??)
 }
 
 /// Sends a request, and waits for the answer.
-fn exchange(home: &Path, request: &[u8]) -> io::Result<Result<Vec<u8>, ProtocolError>> {
+fn exchange(
+    home: &Path,
+    request: &[u8],
+    on_heartbeat: impl Fn(),
+) -> io::Result<Result<Vec<u8>, ProtocolError>> {
     let mut stream = connect(home, ANSWER_WAIT)?;
     stream.write_all(request)?;
     let mut head = [0; 4];
     stream.read_exact(&mut head)?;
-    let len = match length(head, RESPONSE_BYTES_MAX) {
+    while head == HEARTBEAT {
+        on_heartbeat();
+        stream.read_exact(&mut head)?;
+    }
+    let len = match length(head, REPLY_BYTES_MAX) {
         Ok(len) => len,
         Err(error) => return Ok(Err(error)),
     };

@@ -1,13 +1,12 @@
 //! The socket's place and its protocol, and a running node that joins a network.
 
 use crate::{
-    About, ClientError, ControlConfig, ControlSocket, Duties, Kept, ProtocolError, Request,
-    Response, Role, Socket, ask, find,
+    Actors, ClientError, ControlConfig, ControlSocket, Operations, Readmission, Socket, call, find,
+    stop,
 };
 use host::{ActorSystem, ActorSystemConfig};
 use kernel::{Child, Incarnation, Signal, StepInput};
-use messages::activity::{LogLine, Page};
-use messages::ports::management::{VERSION, decode, length};
+use messages::ports::management::{Call, Format, Refusal, Remarks, Reply};
 use messages::ports::transport;
 use messages::{Address, Label, Message, NetworkId, NodeId, QueryId, roster};
 use std::fs;
@@ -66,24 +65,9 @@ fn a_dead_socket_is_replaced() {
 
 #[test]
 fn a_home_without_a_node_says_what_to_do() {
-    let error = ask(&folder("empty"), &Request::Inspect(None)).unwrap_err();
+    let error = call(&folder("empty"), &named("any")).unwrap_err();
     assert!(matches!(error, ClientError::NotRunning(_)));
     assert!(error.to_string().contains("mesh-node serve"));
-}
-
-#[test]
-fn another_version_and_bad_bytes_are_refused_with_a_sentence() {
-    let other = [VERSION.to_le_bytes()[0] + 1, 0];
-    let newer = ProtocolError::Version(VERSION + 1);
-    assert_eq!(decode::<Request>(&other), Err(newer));
-    assert_eq!(decode::<Request>(&[]), Err(ProtocolError::Malformed));
-    let own = VERSION.to_le_bytes()[0];
-    for rest in [&[200][..], &[0, 0, 0]] {
-        let body = [&[own], rest].concat();
-        assert_eq!(decode::<Request>(&body), Err(ProtocolError::Malformed));
-    }
-    let too_long = ProtocolError::TooLong(u32::MAX as usize);
-    assert_eq!(length([255; 4], 10), Err(too_long));
 }
 
 #[test]
@@ -95,11 +79,10 @@ fn a_ticket_that_reaches_no_transport_is_refused_at_once() {
         code,
         ticket,
     };
-    let refused = crate::driver::unanswered(&Message::Transport(offer));
+    let refused = crate::actors::unanswered(&Message::Transport(offer));
     assert_eq!(refused.map(|(of, _)| of), Some(query));
 }
 
-const OWN: NetworkId = NetworkId([1; 32]);
 const OTHER: NetworkId = NetworkId([2; 32]);
 const ACTORS: [Address; 3] = [
     Address::GossipStore(OTHER),
@@ -109,54 +92,45 @@ const ACTORS: [Address; 3] = [
 
 type Begun = (Address, Incarnation);
 
-/// A node that knows one ticket.
+/// A node that knows one ticket, and one slow operation.
 #[derive(Debug)]
-struct OneTicket;
+struct OneTicket(Actors);
 
-impl Duties for OneTicket {
-    fn about(&self) -> About {
-        unreachable!("nobody asks for the status")
-    }
-    fn join(&self, ticket: &str) -> Result<(NetworkId, [Child; 3]), String> {
-        match ticket {
-            "good" => Ok((OTHER, ACTORS.map(Child::driver))),
-            _ => Err("no ticket".to_owned()),
+impl Operations for OneTicket {
+    fn answer(&self, _peer: Option<NodeId>, call: &Call) -> Reply {
+        match &*call.name {
+            "good" => self.0.replace(ACTORS.map(Child::driver)).unwrap(),
+            "slow" => std::thread::sleep(Duration::from_secs(21)),
+            _ => return Refusal::new("refused", &"no ticket").into(),
         }
-    }
-    fn rename(
-        &self,
-        _computer: messages::Name,
-        _person: messages::Name,
-    ) -> Result<Vec<Child>, String> {
-        Err("no name".to_owned())
-    }
-    fn add_relays(&self, _relays: &[messages::Relay]) {}
-    fn key_of(&self, _network: NetworkId) -> Option<messages::ports::management::Secret> {
-        None
-    }
-    fn take_key(&self, _key: &messages::ports::management::Secret) -> Result<(), String> {
-        Err("no keys".to_owned())
+        Reply {
+            result: Ok(Remarks::default()),
+            output: Default::default(),
+        }
     }
     fn stop(&self) {
         panic!("a defect in a task of the driver");
     }
-    fn guests(&self, _valid: Duration) -> Result<Response, String> {
-        Err("nobody is let in".to_owned())
+    fn measure(&self) {}
+    fn readmit(&self, _network: NetworkId) -> Readmission {
+        unreachable!("it is in no community")
     }
-    fn login_link(&self) -> Result<String, String> {
-        Err("there is no page".to_owned())
+}
+
+fn config(home: &Path) -> ControlConfig {
+    let actors = Actors::default();
+    ControlConfig {
+        socket: Arc::new(Socket::bind(home, home).unwrap()),
+        operations: Arc::new(OneTicket(actors.clone())),
+        actors,
     }
-    fn role_of(&self, _peer: NodeId) -> Option<Role> {
-        None
-    }
-    fn shares_files(&self, _network: NetworkId) -> Result<bool, String> {
-        Err("no files".to_owned())
-    }
-    fn conversations(&self, _what: &Kept) -> Result<Response, String> {
-        Err("nobody chats".to_owned())
-    }
-    fn log(&self, _cursor: u64) -> Page<LogLine> {
-        Page::default()
+}
+
+fn named(name: &str) -> Call {
+    Call {
+        name: name.to_owned(),
+        format: Format::Json,
+        input: Default::default(),
     }
 }
 
@@ -165,11 +139,7 @@ async fn system(
     rejoined: Arc<Notify>,
 ) -> (ActorSystem, mpsc::UnboundedReceiver<Begun>) {
     let (tell, begun) = mpsc::unbounded_channel();
-    let control = ControlConfig {
-        socket: Arc::new(Socket::bind(home, home).unwrap()),
-        network: OWN,
-        duties: Arc::new(OneTicket),
-    };
+    let control = config(home);
     let config = ActorSystemConfig::for_test(
         Address::Control,
         move |port| Ok(Box::new(ControlSocket::new(control.clone(), port))),
@@ -187,10 +157,13 @@ async fn system(
     (system, begun)
 }
 
-async fn join(home: PathBuf, ticket: &str) -> Response {
-    let ticket = ticket.to_owned();
-    let asked = spawn_blocking(move || ask(&home, &Request::Join { ticket })).await;
-    asked.unwrap().unwrap()
+async fn join(home: PathBuf, name: &str) -> Result<(), String> {
+    let asked = named(name);
+    let reply = spawn_blocking(move || call(&home, &asked))
+        .await
+        .unwrap()
+        .unwrap();
+    reply.result.map(drop).map_err(|it| it.message)
 }
 
 /// The incarnations of all actors that begin next, in the order of their addresses.
@@ -212,10 +185,10 @@ async fn a_network_that_is_joined_has_all_its_actors_and_new_ones_when_joined_ag
     let rejoined = Arc::new(Notify::new());
     let (system, mut begun) = system(&home, Arc::clone(&rejoined)).await;
     let refused = join(home.clone(), "bad").await;
-    assert_eq!(refused, Response::Refused("no ticket".to_owned()));
-    assert_eq!(join(home.clone(), "good").await, Response::Joined(OTHER));
+    assert_eq!(refused, Err("no ticket".to_owned()));
+    assert_eq!(join(home.clone(), "good").await, Ok(()));
     let first = all(&mut begun).await;
-    assert_eq!(join(home.clone(), "good").await, Response::Joined(OTHER));
+    assert_eq!(join(home.clone(), "good").await, Ok(()));
     let second = all(&mut begun).await;
     for (first, second) in first.into_iter().zip(second) {
         assert!(first.n < second.n, "an incarnation of its own");
@@ -230,11 +203,7 @@ async fn a_network_that_is_joined_has_all_its_actors_and_new_ones_when_joined_ag
 async fn a_panic_in_a_connection_restarts_the_driver() {
     let home = folder("panic");
     let starts = Arc::new(AtomicUsize::new(0));
-    let control = ControlConfig {
-        socket: Arc::new(Socket::bind(&home, &home).unwrap()),
-        network: OWN,
-        duties: Arc::new(OneTicket),
-    };
+    let control = config(&home);
     let counted = Arc::clone(&starts);
     let build = move |port| {
         counted.fetch_add(1, Ordering::Relaxed);
@@ -243,7 +212,7 @@ async fn a_panic_in_a_connection_restarts_the_driver() {
     let config = ActorSystemConfig::for_test(Address::Control, build, |_, _| Ok(()));
     let system = ActorSystem::start(config, vec![Child::driver(Address::Control)]);
     let (system, place) = (system.await.unwrap(), home.clone());
-    let asked = spawn_blocking(move || ask(&place, &Request::Stop)).await;
+    let asked = spawn_blocking(move || stop(&place)).await;
     assert!(asked.unwrap().is_err());
     let restarted = async {
         while starts.load(Ordering::Relaxed) < 2 {
@@ -251,6 +220,14 @@ async fn a_panic_in_a_connection_restarts_the_driver() {
         }
     };
     timeout(Duration::from_secs(20), restarted).await.unwrap();
-    assert_eq!(join(home, "good").await, Response::Joined(OTHER));
+    assert_eq!(join(home, "good").await, Ok(()));
+    system.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operation_may_take_longer_than_a_command_waits_for_a_silent_node() {
+    let home = folder("slow");
+    let (system, _) = system(&home, Arc::default()).await;
+    assert_eq!(join(home, "slow").await, Ok(()));
     system.stop().await;
 }

@@ -174,14 +174,14 @@ fn on_view(state: &mut State, view: &NetworkView) {
         .values()
         .filter(|it| !before.contains_key(&it.node))
     {
-        state.publish(Notice::Member(member.clone()));
+        state.publish(Notice::Member(member.clone().into()));
     }
     for member in before
         .into_values()
         .filter(|it| !state.online.contains_key(&it.node))
     {
         let is_here = false;
-        state.publish(Notice::Member(MemberFact { is_here, ..member }));
+        state.publish(Notice::Member(MemberFact { is_here, ..member }.into()));
     }
 }
 

@@ -41,7 +41,7 @@ pub enum Notice {
     /// Something has happened to an actor.
     Actor(actor::Event),
     /// A member has connected, or its connection has ended.
-    Member(MemberFact),
+    Member(Box<MemberFact>),
 }
 
 /// Sends messages in the program's name. Cheap to clone.
@@ -188,7 +188,11 @@ impl Messenger {
     #[must_use]
     pub fn subscribe(&self) -> (Vec<Notice>, broadcast::Receiver<Notice>) {
         let state = self.0.state.locked();
-        let members = state.online.values().cloned().map(Notice::Member);
+        let members = state
+            .online
+            .values()
+            .cloned()
+            .map(|it| Notice::Member(it.into()));
         let actors = state.nodes.all().filter(|it| !it.name.is_handle());
         let present = members.chain(actors.map(|it| Notice::Actor(actor::Event::Up(it))));
         let changes = state.notices.as_ref().map(broadcast::Sender::subscribe);

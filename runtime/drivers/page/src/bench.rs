@@ -33,7 +33,7 @@ pub(crate) enum BenchLine {
         percent: u8,
     },
     Report {
-        #[schemars(with = "commands::BenchReport")]
+        #[schemars(with = "operations::BenchReport")]
         report: Value,
     },
     Error {
@@ -54,7 +54,7 @@ pub(crate) async fn run(
         let send =
             |line: BenchLine| drop(sender.try_send(Bytes::from(format!("{}\n", json!(line)))));
         let config = front.config();
-        let report = page.commands.bench(model.as_deref(), &mut |progress| {
+        let report = page.node.bench(model.as_deref(), &mut |progress| {
             if sender.capacity() > 1 {
                 let (step, percent) = (progress.step, progress.percent);
                 send(BenchLine::Progress { step, percent });

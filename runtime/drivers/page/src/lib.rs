@@ -3,6 +3,7 @@
 //! These are routes of the server in `driver-api`, which checks each client before they run.
 
 mod bench;
+mod chat_operations;
 mod chat_options;
 mod computers;
 mod conversations;
@@ -21,12 +22,11 @@ mod uploads;
 #[cfg(test)]
 mod tests;
 
+pub use chat_operations::*;
 pub use conversations::{ChatError, Conversations, Entry, Whose};
-pub use downloads::{downloads_json, progress_json};
-pub use maintenance::{ProgramSettings, SettingsChange};
 pub use records::{
-    decision_name, edit_records, meant_network, mode_name, permission_json, permissions_json,
-    policy_name, prompt_id, prompt_json, prompts_json, settings_json,
+    decision_name, meant_network, mode_name, permission_json, permissions_json, policy_name,
+    prompt_id, prompt_json, prompts_json, settings_json,
 };
 pub use routes::openapi;
 pub use status::{activity_json, status_json};
@@ -37,6 +37,7 @@ use axum::Extension;
 use axum::response::Response;
 use driver_api::HttpConfig;
 use driver_api::server::{Page, Routes, Side};
+use std::any::Any;
 use std::sync::Arc;
 
 /// The page of one node. It outlives the server's incarnations, and is cheap to clone.
@@ -44,24 +45,33 @@ use std::sync::Arc;
 pub struct WebPage {
     conversations: Option<Arc<Conversations>>,
     turns: Arc<Turns>,
-    commands: Arc<commands::Client>,
+    node: Arc<operations::Node>,
 }
 
 impl WebPage {
     /// The page of a server with this configuration, whose chats may use these tools.
     #[must_use]
-    pub fn new(
-        config: &HttpConfig,
-        tools: driver_tools::Settings,
-        commands: commands::Client,
-    ) -> Self {
+    pub fn new(config: &HttpConfig, tools: driver_tools::Settings, node: operations::Node) -> Self {
+        let node = Arc::new(node);
         let open = |folder| Arc::new(Conversations::new(folder, Arc::clone(&config.node)));
         let conversations = config.conversations.clone().map(open);
         Self {
-            turns: Arc::new(Turns::new(config, conversations.clone(), tools)),
+            turns: Arc::new(Turns::new(
+                config,
+                conversations.clone(),
+                tools,
+                Arc::clone(&node),
+            )),
             conversations,
-            commands: Arc::new(commands),
+            node,
         }
+    }
+
+    /// The operations on its chats, and the state that they use.
+    #[must_use]
+    pub fn operations(&self) -> (&'static [operations::Entry], Box<dyn Any + Send + Sync>) {
+        let chats = Box::new(self.conversations.clone());
+        (chat_operations::OPERATIONS, chats)
     }
 
     /// The running answers.

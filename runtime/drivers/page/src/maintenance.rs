@@ -11,17 +11,16 @@ use axum::response::{IntoResponse, Response};
 use driver_api::body;
 use driver_api::guard;
 use driver_api::server::{Acknowledgement, Api, ApiError, Caller, Listener, Sent, Side, done, ok};
-use driver_api::{Installers, Maintenance};
 use hyper::body::Frame;
+use operations::{ConfigError, Installers, Program, ProgramSettings, SettingsChange, Update};
 use platform::files;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use serde::Deserialize;
+use serde_json::json;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -59,52 +58,11 @@ pub(crate) fn routes() -> Api {
         .reply::<updater::Status>()
 }
 
-/// An absent field stays as it is, and 0 removes a limit. All but the first two restart the node.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct SettingsChange {
-    /// Whether the node starts at login.
-    pub login: Option<bool>,
-    /// Whether it checks for new versions, and installs them.
-    pub auto_update: Option<updater::Mode>,
-    /// Serve phones and guests over HTTPS, with `tailscale serve`.
-    pub tailscale: bool,
-    /// Bytes on each GPU.
-    pub gpu_memory: Option<u64>,
-    /// Bytes of main memory.
-    pub main_memory: Option<u64>,
-    /// Tokens, by the name of the model.
-    pub contexts: BTreeMap<String, u32>,
-}
-
-/// The settings that the page can change.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-pub struct ProgramSettings {
-    /// Whether the node starts at login.
-    pub login: bool,
-    /// Whether it was started with flags, which a start at login would lack.
-    pub flags: bool,
-    /// Whether Tailscale is installed.
-    pub tailscale: bool,
-    /// Bytes on each GPU.
-    pub gpu_memory: Option<u64>,
-    /// Bytes of main memory.
-    pub main_memory: Option<u64>,
-    /// Bytes on each device. The lower limit applies.
-    pub memory: Option<u64>,
-    /// Tokens, by the name of the model.
-    pub contexts: BTreeMap<String, u32>,
-    /// Whether this change restarts the node.
-    pub restarts: bool,
-    /// Why members could not wake this computer.
-    pub wake_warning: Option<String>,
-}
-
 driver_api::replies! {
     pub(crate) struct Session(
         side: Side,
         caller: &Caller,
-        program: Option<&dyn Maintenance>,
+        program: Option<&dyn Program>,
         installers: Option<Installers>
     ) {
         phone: bool = side == Side::Phone,
@@ -112,21 +70,23 @@ driver_api::replies! {
         /// Whether it may leave networks, back up, restore and change the program's settings.
         maintains: bool = program.is_some(),
         /// Why the last leaving or restore failed.
-        failure: Option<String> = program.and_then(Maintenance::failure),
+        failure: Option<String> = program.and_then(Program::failure),
         /// Null unless the program is a published release.
         installers: Option<Installers> = installers,
     }
 }
 
-pub(crate) async fn session(State(at): State<Listener>, parts: Parts) -> Response {
-    let maintenance = at.gate.front.config().node.maintenance();
-    let maintains = maintenance.is_some() && check(&at, &parts).is_ok();
-    let program = maintenance.filter(|_| maintains).map(|(it, _)| it);
+pub(crate) async fn session(
+    State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
+    parts: Parts,
+) -> Response {
+    let program = page.node.program();
     ok(&Session::new(
         at.side,
         Caller::of(&parts.extensions),
-        program,
-        maintenance.and_then(|(it, _)| it.installers()),
+        program.filter(|_| check(&at, &parts).is_ok()),
+        program.and_then(Program::installers),
     ))
 }
 
@@ -143,23 +103,19 @@ pub(crate) fn check(at: &Listener, parts: &Parts) -> Result<(), ApiError> {
 /// Runs a step on a thread. It gets the program, and a new file's path.
 async fn run<T: Send + 'static>(
     at: &Listener,
-    step: impl FnOnce(&dyn Maintenance, &Path) -> Result<T, String> + Send + 'static,
+    page: &WebPage,
+    step: impl FnOnce(&dyn Program, &Path) -> Result<T, ConfigError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let turn = Arc::clone(&at.gate.management).try_acquire_owned();
-    let turn =
-        turn.map_err(|_| ApiError::overloaded("mesh-node is busy. Try again in a moment."))?;
-    let front = at.gate.front.clone();
-    let done = spawn_blocking(move || {
-        let _turn = turn;
-        let maintenance = front.config().node.maintenance();
-        let (program, home) = maintenance.ok_or("This program does not offer that on its page.")?;
+    let name = format!("page-{}", at.gate.front.mint().n);
+    let done = crate::management::run(&at.gate, &page.node, move |node| {
+        let program = node.program();
+        let program = program.ok_or("This program does not offer that on its page.")?;
         // The node empties this folder at each start.
-        let folder = home.join(platform::home::EXPORTS);
+        let folder = node.home().join(platform::home::EXPORTS);
         files::make_folder(&folder).map_err(not_written)?;
-        step(program, &folder.join(format!("page-{}", front.mint().n)))
+        step(program, &folder.join(name))
     });
-    let done = done.await.map_err(|_| ApiError::lost())?;
-    done.map_err(|why| ApiError::new(409, "refused", &why))
+    (done.await?).map_err(|why| ApiError::new(409, "refused", &why.to_string()))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
@@ -175,23 +131,33 @@ struct Leave {
 
 async fn leave(
     State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
     parts: Parts,
     Sent(Leave { network }): Sent<Leave>,
 ) -> Result<Response, ApiError> {
     check(&at, &parts)?;
     let unknown = |_| ApiError::value("network", "This computer is not in that network.");
     let network = network.parse().map_err(unknown)?;
-    Ok(ok(&run(&at, move |it, _| it.leave(network)).await?))
+    let codes = run(&at, &page, move |it, _| it.leave(network)).await?;
+    Ok(ok(&json!({ "codes": codes })))
 }
 
-/// See [`Maintenance::settings`].
 async fn settings(
     State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
     parts: Parts,
     Sent(change): Sent<serde_json::Value>,
 ) -> Result<Response, ApiError> {
     check(&at, &parts)?;
-    Ok(ok(&run(&at, move |it, _| it.settings(change)).await?))
+    let invalid = |why| {
+        ApiError::new(
+            409,
+            "refused",
+            &format!("These settings are not valid: {why}"),
+        )
+    };
+    let change = serde_json::from_value(change).map_err(invalid)?;
+    Ok(ok(&run(&at, &page, move |it, _| it.settings(change)).await?))
 }
 
 #[derive(Default, Deserialize, JsonSchema)]
@@ -208,13 +174,15 @@ async fn update(
     Sent(UpdateRequest { action }): Sent<UpdateRequest>,
 ) -> Result<Response, ApiError> {
     check(&at, &parts)?;
-    let request = action.unwrap_or(updater::Request::Status);
-    let status = run(&at, move |program, _| {
+    let (step, node) = (
+        action.unwrap_or(updater::Request::Status),
+        page.node.clone(),
+    );
+    let status = run(&at, &page, move |program, _| {
         program
             .installers()
             .ok_or("This copy of mesh-node was built from source.")?;
-        let status = page.commands.ask_updater(request);
-        status.map_err(|why| why.to_string())
+        Ok(node.get(Update { step })?)
     });
     Ok(ok(&status.await?))
 }
@@ -224,7 +192,10 @@ struct Temporary(Option<PathBuf>);
 
 impl Temporary {
     /// Keeps the file if `take` accepts it.
-    fn hand_over(mut self, take: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
+    fn hand_over(
+        mut self,
+        take: impl FnOnce(&Path) -> Result<(), ConfigError>,
+    ) -> Result<(), ConfigError> {
         self.0.as_deref().map_or(Ok(()), take)?;
         self.0 = None;
         Ok(())
@@ -240,9 +211,13 @@ impl Drop for Temporary {
 }
 
 /// The file. The header `x-mesh-left-out` counts the files that it lacks.
-async fn backup(State(at): State<Listener>, parts: Parts) -> Result<Response, ApiError> {
+async fn backup(
+    State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
+    parts: Parts,
+) -> Result<Response, ApiError> {
     check(&at, &parts)?;
-    let (mut file, length, left_out, temporary) = run(&at, |program, path| {
+    let (mut file, length, left_out, temporary) = run(&at, &page, |program, path| {
         let temporary = Temporary(Some(path.to_owned()));
         let left_out = program.backup(path)?;
         let file = File::open(path).map_err(not_written)?;
@@ -289,15 +264,19 @@ impl HttpBody for Pieces {
 }
 
 /// The body is a backup. It goes to the disk as it arrives.
-async fn restore(State(at): State<Listener>, request: Request) -> Result<Response, ApiError> {
+async fn restore(
+    State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
+    request: Request,
+) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     check(&at, &parts)?;
     let length = body::file_length(&parts, &body)?;
-    let (file, temporary) = run(&at, move |_, path| {
+    let (file, temporary) = run(&at, &page, move |_, path| {
         // The restore writes as much again.
         let free = path.parent().and_then(|it| files::free_space(it).ok());
         if free.is_some_and(|free| free / 2 < length) {
-            return Err("There is not enough free disk space to restore this file.".to_owned());
+            return Err("There is not enough free disk space to restore this file.".into());
         }
         let file = files::open_private(OpenOptions::new().write(true).create_new(true), path);
         Ok((file.map_err(not_written)?, Temporary(Some(path.to_owned()))))
@@ -305,7 +284,7 @@ async fn restore(State(at): State<Listener>, request: Request) -> Result<Respons
     .await?;
     let not_kept = |error| ApiError::new(507, "not_kept", &not_written(error));
     drop(body::write_to(file, (parts, body), &at, not_kept).await?);
-    run(&at, move |program, _| {
+    run(&at, &page, move |program, _| {
         temporary.hand_over(|path| program.restore(path))?;
         Ok(done())
     })

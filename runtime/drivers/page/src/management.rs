@@ -1,15 +1,16 @@
 //! The management port, except for what members share: the node's status and work, who is connected
 //! to whom, and what a browser that is logged in may have the node do.
 
+use crate::WebPage;
 use crate::status::{activity_json, status_json};
+use axum::Extension;
 use axum::extract::{RawQuery, State};
 use axum::response::Response;
 use driver_api::server::{ApiError, Gate, Listener, Sent, ok, path_name, snapshot};
-use driver_api::{Links, NoAnswer, links_of};
+use driver_api::{Links, links_of};
 use messages::NodeId;
-use messages::gossip_store::CHANGED;
-use messages::ports::management::{Request, Response as Answer};
 use messages::ports::transport::PathKind;
+use operations::{ActorError, Disconnect, Error, Node, Restart, SetLoaded};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -76,49 +77,35 @@ pub(crate) async fn activity(
 /// Peers that are asked whom they are connected to: as many as the page draws.
 const PEERS_MAX: usize = 24;
 
-/// Has the node carry out a request.
-pub(crate) async fn ask(gate: &Gate, request: Request) -> Result<Answer, ApiError> {
-    let node = Arc::clone(&gate.front.config().node);
+/// Runs operations on a thread, unless too many are running.
+pub(crate) async fn run<T: Send + 'static>(
+    gate: &Gate,
+    node: &Arc<Node>,
+    work: impl FnOnce(&Node) -> T + Send + 'static,
+) -> Result<T, ApiError> {
     let Ok(turn) = Arc::clone(&gate.management).try_acquire_owned() else {
         return Err(ApiError::overloaded(
             "mesh-node is handling too many changes. Try again in a moment.",
         ));
     };
-    let asked = spawn_blocking(move || {
-        let answer = node.ask(&request);
-        drop(turn);
-        answer
-    });
-    match asked.await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(NoAnswer::Closed)) => {
-            let why = "mesh-node cannot handle this request right now. Try again in a moment.";
-            Err(ApiError::overloaded(why))
-        }
-        Ok(Err(NoAnswer::Lost)) => Err(ApiError::unknown_outcome()),
-        Err(_) => Err(ApiError::lost()),
-    }
+    let node = Arc::clone(node);
+    let done = spawn_blocking(move || (work(&node), turn).0).await;
+    done.map_err(|_| ApiError::lost())
 }
 
-/// The response where a request is to be done or refused.
-pub(crate) fn done(answer: &Answer) -> Result<Response, ApiError> {
-    if *answer == Answer::Done {
-        Ok(driver_api::server::done())
-    } else {
-        Err(unexpected(answer))
+/// The reply of a route whose operation has failed.
+pub(crate) fn failed(why: Error) -> ApiError {
+    if let Error::Edit(why) = why {
+        return why.into();
     }
-}
-
-/// The error for an answer that is not the one that was asked for.
-pub(crate) fn unexpected(answer: &Answer) -> ApiError {
-    let refused = |why| ApiError::new(409, "refused", why);
-    if let Answer::Refused(why) = answer {
-        return refused(why);
-    }
-    if *answer == Answer::Changed {
-        refused(CHANGED)
-    } else {
-        ApiError::overloaded("mesh-node gave an unexpected answer. Try again.")
+    let message = why.to_string();
+    let Error::Actor(why) = why else {
+        return ApiError::new(409, "refused", &message);
+    };
+    match why {
+        ActorError::Timeout => ApiError::unknown_outcome(),
+        ActorError::Restarting | ActorError::NoNetwork => ApiError::overloaded(&message),
+        ActorError::Refused(_) => ApiError::new(409, "refused", &message),
     }
 }
 
@@ -142,6 +129,7 @@ pub(crate) enum Asked {
 /// Does one thing, and answers when it is done.
 pub(crate) async fn act(
     State(at): State<Listener>,
+    Extension(page): Extension<WebPage>,
     Sent(asked): Sent<Asked>,
 ) -> Result<Response, ApiError> {
     let wrong = |what: &str| {
@@ -150,21 +138,22 @@ pub(crate) async fn act(
             "Nothing with that name or id was found on this computer.",
         )
     };
-    let request = match asked {
+    let (gate, own) = (&at.gate, &page.node);
+    let done = match asked {
         Asked::Restart { actor } => {
-            let all = at.gate.port.directory().addresses();
+            let all = gate.port.directory().addresses();
             let meant = all.into_iter().find(|it| it.to_string() == actor);
             let actor = meant.ok_or_else(|| wrong("actor"))?;
-            Request::Restart { actor }
+            run(gate, own, move |it| it.get(Restart { actor })).await?
         }
-        Asked::Disconnect { network, node } => Request::Disconnect {
-            network: network.parse().map_err(|_| wrong("network"))?,
-            peer: node.parse().map_err(|_| wrong("node"))?,
-        },
-        Asked::Load { model, loaded } => Request::Load {
-            model,
-            is_loaded: loaded,
-        },
+        Asked::Disconnect { network, node } => {
+            let network = network.parse().map_err(|_| wrong("network"))?;
+            let peer = node.parse().map_err(|_| wrong("node"))?;
+            run(gate, own, move |it| it.get(Disconnect { network, peer })).await?
+        }
+        Asked::Load { model, loaded } => {
+            run(gate, own, move |it| it.get(SetLoaded { model, loaded })).await?
+        }
     };
-    done(&ask(&at.gate, request).await?)
+    done.map(|()| driver_api::server::done()).map_err(failed)
 }

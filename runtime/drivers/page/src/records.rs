@@ -1,19 +1,20 @@
 //! Prompts, permissions and settings of a network: the routes of the management port, and the JSON
 //! that commands print too.
 
-use crate::management::{ask, done, unexpected};
+use crate::WebPage;
+use crate::management::{failed, run};
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
 use axum::response::Response;
 use driver_api::guard::{self, check_json};
 use driver_api::server::{
-    Acknowledgement, Api, ApiError, Caller, Gate, Listener, Named, Sent, ok, reply, snapshot,
+    Acknowledgement, Api, ApiError, Caller, Gate, Listener, Named, Sent, done, ok, reply, snapshot,
 };
-use messages::gossip_store::{AdminRequest, Fact, PromptPolicy, Setting, Shared, Trusted};
+use messages::gossip_store::{Fact, PromptPolicy, Setting, Shared, Trusted};
 use messages::observer::Snapshot;
-use messages::ports::management::{Request, Response as Answer};
 use messages::shared_prefill::SharedPrefill;
-use messages::{Accepting, Address, Kind, NetworkId, NodeId, ToolMode, ToolPermission};
+use messages::{Accepting, Kind, NetworkId, NodeId, ToolMode, ToolPermission};
+use operations::{Choices, Error, Node, ReadChoices, ReadRecords, Store, edit_records};
 use prompts::{
     Decision, EditError, Effective, PermissionEdit, PromptEdit, PromptRow, decide, edit_permission,
     edit_prompt_and_tools, permission, permissions, prompt, prompts, remove_prompt,
@@ -23,19 +24,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::{sleep, timeout};
-
-/// How long an answer may take: a durable write on a slow disk. The node itself gives up a second
-/// later, with a refusal like any other.
-const ANSWER_WAIT: Duration = Duration::from_secs(14);
-
-/// How often an edit is tried where the records change meanwhile.
-const TRIES: u32 = 8;
-
-/// The first wait before another try: a write to a disk that is not slow. Each wait is twice the
-/// one before.
-const WRITE_WAIT: Duration = Duration::from_millis(50);
 
 fn prompt_routes() -> Api {
     Api::default()
@@ -166,6 +154,7 @@ async fn list_prompts(records: Records) -> Result<Response, ApiError> {
 /// Those that are in force in any network, for a chat page.
 pub(crate) async fn prompts_of_all_networks(
     axum::extract::State(at): axum::extract::State<Listener>,
+    axum::Extension(page): axum::Extension<WebPage>,
     axum::Extension(caller): axum::Extension<Caller>,
 ) -> Result<Response, ApiError> {
     // A named key is for answers: its holder need not be a member.
@@ -173,18 +162,30 @@ pub(crate) async fn prompts_of_all_networks(
         return Ok(ok(&AllPrompts::new(Vec::new())));
     }
     let mut all = Vec::new();
-    for shared in of_all_networks(&at.gate, Kind::PROMPT).await? {
+    for shared in of_all_networks(&at.gate, &page.node, Kind::PROMPT).await? {
         all.extend(prompts(&shared).iter().map(|row| Prompt::new(&shared, row)));
     }
     Ok(ok(&AllPrompts::new(all)))
 }
 
 /// The records of a kind in each of the node's networks.
-pub(crate) async fn of_all_networks(gate: &Arc<Gate>, kind: Kind) -> Result<Vec<Shared>, ApiError> {
+pub(crate) async fn of_all_networks(
+    gate: &Arc<Gate>,
+    node: &Arc<Node>,
+    kind: Kind,
+) -> Result<Vec<Shared>, ApiError> {
     let mut all = Vec::new();
     for (network, _) in snapshot(gate).await?.networks() {
-        let gate = Arc::clone(gate);
-        all.push(Records { gate, network }.read(kind).await?);
+        let (gate, node) = (Arc::clone(gate), Arc::clone(node));
+        all.push(
+            Records {
+                gate,
+                node,
+                network,
+            }
+            .read(kind)
+            .await?,
+        );
     }
     Ok(all)
 }
@@ -200,11 +201,12 @@ async fn add_prompt(
         system: body.system,
         user: body.user,
     };
-    let edit = (&edit, body.tools.as_deref());
-    let added = |shared: &Shared| edit_prompt_and_tools(shared, &id, edit, true).map(Some);
+    let created = json!(Created::new(id.clone()));
+    let added = move |shared: &Shared| {
+        edit_prompt_and_tools(shared, &id, (&edit, body.tools.as_deref()), true).map(Some)
+    };
     records.publish(Kind::PROMPT, added).await?;
-    let body = json!(Created::new(id));
-    Ok(reply(201, body.to_string()))
+    Ok(reply(201, created.to_string()))
 }
 
 async fn show_prompt(records: Records, name: Named) -> Result<Response, ApiError> {
@@ -232,14 +234,15 @@ async fn change_prompt(
         system: body.system,
         user: body.user,
     };
-    let edit = (&edit, body.tools.as_deref());
-    let edited = |shared: &Shared| edit_prompt_and_tools(shared, &id, edit, false).map(Some);
+    let edited = move |shared: &Shared| {
+        edit_prompt_and_tools(shared, &id, (&edit, body.tools.as_deref()), false).map(Some)
+    };
     records.publish(Kind::PROMPT, edited).await
 }
 
 async fn delete_prompt(Editable(records): Editable, name: Named) -> Result<Response, ApiError> {
     let id = decoded(name)?;
-    let removed = |shared: &Shared| remove_prompt(shared, &id).map(Some);
+    let removed = move |shared: &Shared| remove_prompt(shared, &id).map(Some);
     records.publish(Kind::PROMPT, removed).await
 }
 
@@ -264,13 +267,13 @@ async fn set(
         mode: body.mode,
         always_accept: body.always_accept,
     };
-    let set = |shared: &Shared| edit_permission(shared, &tool, &edit).map(Some);
+    let set = move |shared: &Shared| edit_permission(shared, &tool, &edit).map(Some);
     records.publish(Kind::TOOL_PERMISSION, set).await
 }
 
 async fn unset(Editable(records): Editable, name: Named) -> Result<Response, ApiError> {
     let tool = decoded(name)?;
-    let unset = |shared: &Shared| unset_permission(shared, &tool);
+    let unset = move |shared: &Shared| unset_permission(shared, &tool);
     records.publish(Kind::TOOL_PERMISSION, unset).await
 }
 
@@ -286,34 +289,8 @@ async fn check(
 
 async fn show_settings(records: Records) -> Result<Response, ApiError> {
     let shared = records.read(Kind::PROMPT).await?;
-    let network = Some(records.network);
-    let asked = Request::SharesFiles { network };
-    let answer = crate::management::ask(&records.gate, asked).await?;
-    let mut shares_files = None;
-    if let Answer::SharesFiles(is_on) = answer {
-        shares_files = Some(is_on);
-    }
-    let mut settings = NetworkSettings::new(&shared, shares_files);
-    for (is_on, asked) in [
-        (&mut settings.auto, Request::AutoNetworks),
-        (
-            &mut settings.standby,
-            Request::NetworksWith(Setting::Standby(true)),
-        ),
-    ] {
-        if let Ok(Answer::Networks(chosen)) = crate::management::ask(&records.gate, asked).await {
-            *is_on = Some(chosen.contains(&records.network));
-        }
-    }
-    for who in [SharedPrefill::On, SharedPrefill::Off] {
-        let asked = Request::NetworksWith(Setting::SharedPrefill(who));
-        if let Answer::Networks(chosen) = crate::management::ask(&records.gate, asked).await?
-            && chosen.contains(&records.network)
-        {
-            settings.shared_prefill = who;
-        }
-    }
-    Ok(ok(&settings))
+    let choices = records.run(|node, network| node.get(ReadChoices { network }));
+    Ok(ok(&NetworkSettings::new(&shared, choices.await?)))
 }
 
 async fn change_settings(
@@ -331,8 +308,8 @@ async fn change_settings(
         body.standby.map(Setting::Standby),
         body.shared_prefill.map(Setting::SharedPrefill),
     ];
-    let changes = changes.into_iter().flatten().collect();
-    done(&records.ask(AdminRequest::Set(changes)).await?)?;
+    let settings = changes.into_iter().flatten().collect();
+    (records.run(|node, network| node.get(Store { network, settings }))).await?;
     show_settings(records).await
 }
 
@@ -340,6 +317,7 @@ async fn change_settings(
 #[derive(Debug)]
 struct Records {
     gate: Arc<Gate>,
+    node: Arc<Node>,
     network: NetworkId,
 }
 
@@ -354,7 +332,13 @@ impl FromRequestParts<Listener> for Records {
         }
         let gate = Arc::clone(&at.gate);
         let network = network_of(&gate, parts.uri.query()).await?;
-        Ok(Self { gate, network })
+        let page: &WebPage = parts.extensions.get().ok_or_else(ApiError::lost)?;
+        let node = Arc::clone(&page.node);
+        Ok(Self {
+            gate,
+            node,
+            network,
+        })
     }
 }
 
@@ -379,69 +363,26 @@ fn not_local() -> ApiError {
 }
 
 impl Records {
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Node, Option<NetworkId>) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let network = Some(self.network);
+        let done = run(&self.gate, &self.node, move |node| work(node, network));
+        done.await?.map_err(failed)
+    }
+
     async fn read(&self, kind: Kind) -> Result<Shared, ApiError> {
-        let answer = self.ask(AdminRequest::Read(kind)).await?;
-        if let Answer::Shared(shared) = answer {
-            return Ok(*shared);
-        }
-        Err(unexpected(&answer))
+        (self.run(move |node, network| node.get(ReadRecords { network, kind }))).await
     }
 
     async fn publish(
         &self,
         kind: Kind,
-        edit: impl Fn(&Shared) -> Result<Option<Fact>, EditError>,
+        edit: impl Fn(&Shared) -> Result<Option<Fact>, EditError> + Send + 'static,
     ) -> Result<Response, ApiError> {
-        done(&edit_records(|request| self.ask(request), kind, edit).await?)
-    }
-
-    async fn ask(&self, request: AdminRequest) -> Result<Answer, ApiError> {
-        let request = Request::Records {
-            network: Some(self.network),
-            request,
-        };
-        let Ok(answer) = timeout(ANSWER_WAIT, ask(&self.gate, request)).await else {
-            return Err(ApiError::unknown_outcome());
-        };
-        let answer = answer?;
-        // Where the store does not run, the refusal is not its own.
-        let keeper = Address::GossipStore(self.network);
-        if matches!(answer, Answer::Refused(_))
-            && self.gate.port.directory().depth(keeper).is_none()
-        {
-            return Err(ApiError::overloaded(
-                "This computer is not in that network, or part of mesh-node is restarting. Try \
-                 again in a moment.",
-            ));
-        }
-        Ok(answer)
-    }
-}
-
-/// Publishes an edit of the current records of a kind, for a route or a command, which `ask` the
-/// node in their own way. Tries again where the records change meanwhile. The answer is `Done`, or
-/// what the node answers in its place.
-pub async fn edit_records<E: From<EditError>, A: Future<Output = Result<Answer, E>>>(
-    ask: impl Fn(AdminRequest) -> A,
-    kind: Kind,
-    edit: impl Fn(&Shared) -> Result<Option<Fact>, EditError>,
-) -> Result<Answer, E> {
-    let mut tries = 1;
-    loop {
-        let answer = ask(AdminRequest::Read(kind)).await?;
-        let Answer::Shared(shared) = answer else {
-            return Ok(answer);
-        };
-        let Some(fact) = edit(&shared)? else {
-            return Ok(Answer::Done);
-        };
-        let answer = ask(AdminRequest::Publish(vec![fact])).await?;
-        if answer != Answer::Changed || tries == TRIES {
-            return Ok(answer);
-        }
-        // The other change can be read once it is durable.
-        sleep(WRITE_WAIT * (1 << (tries - 1))).await;
-        tries += 1;
+        (self.run(move |node, network| edit_records(node, network, kind, edit))).await?;
+        Ok(done())
     }
 }
 
@@ -525,8 +466,8 @@ pub fn permission_json(effective: &Effective) -> Value {
 
 /// A network's settings on this node.
 #[must_use]
-pub fn settings_json(shared: &Shared, shares_files: Option<bool>) -> Value {
-    json!(NetworkSettings::new(shared, shares_files))
+pub fn settings_json(shared: &Shared, choices: Choices) -> Value {
+    json!(NetworkSettings::new(shared, choices))
 }
 
 driver_api::replies! {
@@ -580,7 +521,7 @@ driver_api::replies! {
         decision: &'static str = decision_name(decision),
     }
 
-    struct NetworkSettings(shared: &Shared, share_files: Option<bool>) {
+    struct NetworkSettings(shared: &Shared, choices: Choices) {
         network: String = shared.network.to_string(),
         auto_gossip: bool = shared.settings.auto_gossip,
         /// `all`, or the ids of computers.
@@ -590,13 +531,10 @@ driver_api::replies! {
         },
         prompts: PromptPolicy = shared.settings.prompts,
         accepting: Accepting = shared.settings.accepting,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        share_files: Option<bool> = share_files,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        auto: Option<bool> = None,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        standby: Option<bool> = None,
-        shared_prefill: SharedPrefill = SharedPrefill::Own,
+        share_files: bool = choices.share_files,
+        auto: bool = choices.auto,
+        standby: bool = choices.standby,
+        shared_prefill: SharedPrefill = choices.shared_prefill,
     }
 }
 

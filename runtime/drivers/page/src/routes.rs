@@ -128,7 +128,7 @@ fn owners() -> Api {
         .body::<bench::Wanted>()
         .lines::<bench::BenchLine>()
         .route("POST /api/tasks", "Run an operation.", tasks::run)
-        .body::<commands::Command>()
+        .body::<operations::Task>()
         .reply::<tasks::TaskOutput>()
         .route(
             "POST /api/files/{computer}/{name}",
@@ -137,16 +137,16 @@ fn owners() -> Api {
         )
         .query("modified")
         .upload("application/octet-stream")
-        .reply::<commands::Transfer>()
+        .reply::<operations::Transfer>()
         .route("GET /api/downloads", "List the downloads.", downloads::list)
-        .reply::<downloads::DownloadList>()
+        .reply::<operations::DownloadList>()
         .route(
             "POST /api/downloads",
             "Start or forget a download.",
             downloads::change,
         )
         .body::<downloads::Wanted>()
-        .reply::<downloads::DownloadList>()
+        .reply::<operations::DownloadList>()
 }
 
 driver_api::replies! {

@@ -4,12 +4,10 @@ use crate::WebPage;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use commands::{Command, Right};
 use driver_api::server::{ApiError, Listener, Sent, Side, ok, qr_code};
+use operations::{Caller, Copies, Operation, RevokeAccess, Task, Unlink};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use std::borrow::Cow;
-use std::sync::Arc;
-use tokio::task::spawn_blocking;
 
 /// The longest link of an invitation has a quarter of this.
 const COMMAND_BYTES_MAX: usize = 16 << 10;
@@ -19,37 +17,31 @@ const COMMAND_BYTES_MAX: usize = 16 << 10;
 pub(crate) async fn run(
     State(at): State<Listener>,
     Extension(page): Extension<WebPage>,
-    Sent(command): Sent<Command>,
+    Sent(task): Sent<Task>,
 ) -> Result<Response, ApiError> {
-    if serde_json::to_vec(&command).is_ok_and(|it| it.len() > COMMAND_BYTES_MAX) {
+    if task.input.to_string().len() > COMMAND_BYTES_MAX {
         let why = format!("A name or a code can have at most {COMMAND_BYTES_MAX} bytes.");
         return Err(refused("too_long", &why));
     }
     let is_link = |id: &str| id.trim().to_lowercase().starts_with("link:");
-    let changes_links = matches!(command, Command::Unlink { .. } | Command::Copies { .. })
-        || matches!(&command, Command::RevokeAccess { id } if is_link(id));
+    let changes_links = matches!(task.name, Unlink::NAME | Copies::NAME)
+        || task.name == RevokeAccess::NAME && task.input["id"].as_str().is_some_and(is_link);
     if at.is_public && changes_links {
-        let why = commands::Error::NotLocal;
-        return Err(refused(why.code(), &why.to_string()));
+        let why = operations::Error::NotLocal;
+        return Err(refused(why.own_code(), &why.to_string()));
     }
-    let right = if at.side == Side::Phone {
-        Right::Owner
-    } else {
-        Right::Local
+    let caller = match at.side == Side::Phone {
+        true => Caller::Phone,
+        false => Caller::Local,
     };
-    let Ok(turn) = Arc::clone(&at.gate.management).try_acquire_owned() else {
-        return Err(ApiError::overloaded(
-            "mesh-node is handling too many changes. Try again in a moment.",
-        ));
-    };
-    let answer = spawn_blocking(move || (page.commands.run_as(right, &command), turn).0).await;
-    let answer = answer.map_err(|_| ApiError::lost())?;
+    let run = move |node: &operations::Node| task.run(&node.called_by(caller));
+    let answer = crate::management::run(&at.gate, &page.node, run).await?;
     if answer.is_err() && at.gate.front.config().ready.is_stopping() {
         return Err(ApiError::overloaded(
             "mesh-node is stopping. Try again later.",
         ));
     }
-    let mut answer = answer.map_err(|why| refused(why.code(), &why.to_string()))?;
+    let mut answer = answer.map_err(|why| refused(why.own_code(), &why.to_string()))?;
     // Capitals take the least room in a QR code, and an invitation may be written in them.
     let invitation = answer["link"].as_str().map(str::to_uppercase);
     if let Some(link) = invitation.or_else(|| answer["links"][0].as_str().map(str::to_owned)) {
@@ -72,7 +64,7 @@ impl JsonSchema for TaskOutput {
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let outputs = Command::outputs(generator).into_iter();
+        let outputs = Task::outputs(generator).into_iter();
         let outputs = outputs.map(|(name, mut schema)| {
             // Some generators reject the schema `true` in a list.
             json_schema!({ "title": name, "allOf": [schema.ensure_object()] })

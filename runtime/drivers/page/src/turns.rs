@@ -55,6 +55,7 @@ const REPLY_WAIT: Duration = Duration::from_secs(15);
 /// What the routes and the drivers share.
 #[derive(Debug)]
 pub struct Turns {
+    node: Arc<operations::Node>,
     me: NodeId,
     pub(crate) home: PathBuf,
     pub(crate) tools: driver_tools::Settings,
@@ -168,10 +169,12 @@ impl Turns {
         config: &HttpConfig,
         kept: Option<Arc<Conversations>>,
         tools: driver_tools::Settings,
+        node: Arc<operations::Node>,
     ) -> Self {
         let home = config.conversations.as_deref().and_then(Path::parent);
         let home = home.map(Path::to_owned).unwrap_or_default();
         Self {
+            node,
             me: config.me,
             approved: Approved::new(home.join(platform::home::APPROVED)),
             home,

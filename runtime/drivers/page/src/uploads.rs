@@ -96,8 +96,8 @@ pub(crate) async fn send(
         fs::rename(&unfinished, &path)
             .and_then(|()| path.parent().map_or(Ok(()), files::sync))
             .map_err(not_written)?;
-        let sent = page.commands.send_file(&path, to);
-        let sent = sent.map_err(|why| refused(why.code(), &why.to_string()))?;
+        let sent = operations::SendFile::new(&path, to).and_then(|it| page.node.run(it));
+        let sent = sent.map_err(|why| refused(why.own_code(), &why.to_string()))?;
         upload.0.take();
         Ok(ok(&sent.json()))
     });

@@ -2,44 +2,27 @@
 
 use super::*;
 use crate::readiness::tests::Folder;
-use driver_control::{Duties, Request, Response, ask};
 use messages::gossip_store::Setting;
 use messages::observer::FactKey;
 use messages::ports::store::Asker;
 use messages::{Accepting, Address, Label, List, Seed, Ticket, Welcome};
+use operations::{Inspect, Invite, ListInvitations, NameComputer, NewTicket, Pause, Remove};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 use tokio::task::spawn_blocking;
 
 const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-async fn answer(home: PathBuf, request: Request) -> Response {
-    let asked = spawn_blocking(move || ask(&home, &request)).await;
-    asked.unwrap().unwrap()
-}
-
 /// A ticket of the node that runs on this home.
 async fn ticket(home: PathBuf) -> String {
-    let (network, name, expires) = (None, String::new(), None);
-    let request = Request::TicketNew {
-        network,
-        name,
-        expires,
-        controls: false,
-    };
-    let answer = answer(home, request).await;
-    let Response::Ticket(text) = answer else {
-        panic!("{answer:?}")
-    };
-    text
+    let made = spawn_blocking(move || operations::Node::new(&home).get(NewTicket::default()));
+    made.await.unwrap().unwrap().ticket.to_string()
 }
 
 /// How many networks the node that runs on this home is in.
 async fn networks(home: PathBuf) -> usize {
-    let answer = answer(home, Request::Inspect(None)).await;
-    let Response::Status(_, snapshot) = answer else {
-        panic!("{answer:?}")
-    };
+    let status = spawn_blocking(move || operations::Node::new(&home).get(Inspect {}));
+    let snapshot = status.await.unwrap().unwrap().snapshot;
     let keys = snapshot.facts.iter().map(|(key, _)| key);
     keys.filter(|key| matches!(key, FactKey::Network(_)))
         .count()
@@ -109,9 +92,16 @@ async fn a_network_that_is_joined_is_remembered_and_has_its_records_before_its_r
     a.stop().await;
     let b = Node::start(folder.config(ANY)).await.unwrap();
     let (services, database) = (&b.services, b.services.database());
-    assert!(services.join("hello").is_err());
+    let Running {
+        networks,
+        clock,
+        actors_of,
+        ..
+    } = &*services.running;
+    assert!(networks.join("hello", clock.now().wall).is_err());
     assert_eq!(database.memberships().unwrap(), Vec::new());
-    let (network, [records, publisher, roster]) = services.join(&ticket).unwrap();
+    let seed = networks.join(&ticket, clock.now().wall).unwrap();
+    let (network, [records, publisher, roster]) = (seed.network, actors_of(seed));
     let remembered = database.memberships().unwrap();
     assert_eq!(remembered.len(), 1);
     assert_eq!(remembered[0].network(), network);
@@ -165,37 +155,50 @@ async fn a_community_that_is_joined_at_a_start_is_closed_until_its_user_opens_it
 async fn a_program_gives_its_node_commands_without_a_socket_or_a_process() {
     let folder = Folder::new("commands");
     let node = Node::start(folder.config(ANY)).await.unwrap();
-    let client = node.commands();
+    let client = node.operations();
     #[cfg(unix)]
     std::fs::remove_file(driver_control::find(&folder.0.join("home"))).unwrap();
     let used = spawn_blocking(move || {
         let person = Some("Ben".to_owned());
-        let invite = commands::Invite {
+        let invite = Invite {
             person,
             ..Default::default()
         };
-        assert!(client.invite(&invite).unwrap().value.link.len() > 100);
-        let mut remove = commands::Remove {
+        assert!(client.run(invite).unwrap().value.link.len() > 100);
+        let mut remove = Remove {
             name: "nobody".to_owned(),
             ..Default::default()
         };
         assert_eq!(
-            client.remove(&remove).unwrap_err().code(),
+            client.run(remove.clone()).unwrap_err().code(),
             "member_not_found"
         );
         remove.name = "ben".to_owned();
-        client.remove(&remove).unwrap();
-        assert!(client.tickets(None).unwrap().value.tickets[0].revoked);
-        let paused = client.run(&commands::Command::Pause { paused: true });
-        assert_eq!(paused.unwrap(), serde_json::json!({ "paused": true }));
-        let named = client.rename(commands::NameKey::Computer, "shed").unwrap();
+        client.run(remove.clone()).unwrap();
+        assert!(
+            client
+                .run(ListInvitations { network: None })
+                .unwrap()
+                .value
+                .tickets[0]
+                .revoked
+        );
+        let paused = client.run(Pause { paused: true });
+        assert_eq!(paused.unwrap().json().to_string(), r#"{"paused":true}"#);
+        let named = client
+            .run(NameComputer {
+                name: "shed".to_owned(),
+            })
+            .unwrap();
         assert!(named.value.is_in_force && named.warnings.len() == 1);
         client
     });
     let client = used.await.unwrap();
     node.stop().await;
     // It must not mistake the stopped node for a folder that it may write.
-    let late = spawn_blocking(move || client.pause(false)).await.unwrap();
+    let late = spawn_blocking(move || client.run(Pause { paused: false }))
+        .await
+        .unwrap();
     assert_eq!(late.unwrap_err().code(), "busy");
     assert!(read_rules(&folder.0.join("home")).unwrap().is_paused);
 }

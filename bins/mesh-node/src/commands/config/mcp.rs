@@ -5,7 +5,7 @@ use crate::file::{self, File, TEMPLATE, read_text};
 use crate::print::Output;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use node::McpServer;
-use node::commands::lock_home;
+use node::operations::lock_home;
 use serde_json::{Map, Value, json};
 use std::io::{ErrorKind, Read};
 use std::path::Path;

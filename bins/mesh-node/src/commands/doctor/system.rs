@@ -5,6 +5,7 @@ use super::{Finding, fault, ok, warning};
 use crate::commands::fit::{planning_client, recommendation};
 use crate::{file, llama, sandbox};
 use messages::observer::Snapshot;
+use node::operations::{Measure, Operation};
 use node::{Confinement, confinement};
 use std::path::Path;
 use std::process::Command;
@@ -75,7 +76,10 @@ pub(super) fn model(home: &Path) -> Vec<Finding> {
     let client = planning_client(home)
         .ok()
         .filter(|_| cfg!(feature = "llama"));
-    let Some(fits) = client.and_then(|it| it.measure().ok()).map(|it| it.value) else {
+    let Some(fits) = client
+        .and_then(|it| Measure {}.run(&it).ok())
+        .map(|it| it.value)
+    else {
         return Vec::new();
     };
     let model = Finding {

@@ -1,12 +1,11 @@
 //! The members of the running node, as a download of this command reaches them.
 
 use crate::commands::status::snapshot_of;
-use crate::commands::{answer_of, other_answer};
 use crate::print;
+use messages::NodeId;
 use messages::downloader::{Providers, Wanted};
 use messages::wire::files::{FileAnswer, FileQuestion};
-use messages::{Label, NodeId};
-use node::control::{Request, Response};
+use node::operations::Node;
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
@@ -27,7 +26,7 @@ impl hub::Members for ThroughNode {
                     // The hub is reached without a node.
                     if !error
                         .downcast_ref()
-                        .is_some_and(node::commands::Error::is_not_running)
+                        .is_some_and(node::operations::Error::is_not_running)
                     {
                         print::note(&format!("Could not ask members for the model: {error}"));
                     }
@@ -38,11 +37,6 @@ impl hub::Members for ThroughNode {
     }
 
     fn ask(&self, node: NodeId, question: FileQuestion) -> FileAnswer {
-        let why = match answer_of(&self.0, None, &Request::Fetch { node, question }) {
-            Ok(Response::File(answer)) => return answer,
-            Ok(_) => other_answer(),
-            Err(error) => error,
-        };
-        FileAnswer::Refused(Label::truncated(&why.to_string()))
+        Node::new(&self.0).fetch(node, question)
     }
 }

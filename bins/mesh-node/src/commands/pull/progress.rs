@@ -51,7 +51,7 @@ impl Shown {
             .unwrap_or_default();
         match self.form {
             Form::Json => {
-                print::can_add(&node::progress_json(progress).to_string());
+                print::can_add(&node::operations::progress_json(progress).to_string());
             }
             Form::Text if self.is_live => {
                 let _ = write!(io::stderr(), "\r\u{1b}[K{}", line(progress));

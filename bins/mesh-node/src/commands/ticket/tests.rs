@@ -1,5 +1,7 @@
 use super::*;
+use messages::Serves;
 use messages::{Grant, Label, List, NodeId, Relay, Right, Signature, SignedGrant, TicketKey};
+use node::operations::check_code;
 
 #[test]
 fn an_id_is_no_ticket_and_it_is_said_what_it_is() {

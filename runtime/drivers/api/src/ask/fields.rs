@@ -102,7 +102,7 @@ impl<'a> Fields<'a> {
         self.keep_quiet();
     }
 
-    /// Reads a field that releases have skipped. A wrong value is ignored, and refuses nothing.
+    /// Reads a field whose wrong value is ignored, because clients rely on that.
     pub(super) fn lenient<T>(
         &self,
         name: &str,

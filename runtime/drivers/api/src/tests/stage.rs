@@ -3,19 +3,17 @@
 use super::client::{Client, Response};
 use super::probes::{DEVICE, ProbeEngine, ProbeObserver, Seen, advert};
 use driver_api::{
-    Addresses, Front, HttpConfig, HttpGateway, HttpLimits, Links, NoAnswer, NodeAccess, Readiness,
+    Addresses, Front, HttpConfig, HttpGateway, HttpLimits, Links, NodeAccess, Readiness,
 };
 use host::{ActorSystem, ActorSystemConfig, Driver, DriverFactory, Port};
 use kernel::Child;
 use messages::ports::gateway::{Command, Resumption};
-use messages::ports::management::{Request, Response as Answer};
 use messages::ports::transport::PathKind;
 use messages::{
     Address, EndReason, Job, Message, NodeId, RequestId, Seed, Usage, inference_worker,
 };
 use serde_json::Value;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -255,34 +253,11 @@ pub(super) fn config() -> HttpConfig {
     }
 }
 
-/// Whether the node has yet to answer about the model `held`.
-pub(super) static HELD: AtomicBool = AtomicBool::new(true);
-
 /// Each peer shows that it is connected to this node and to another one.
 #[derive(Debug)]
 struct Shown;
 
 impl NodeAccess for Shown {
-    /// It refuses whatever it is asked, and repeats it. Some models stand for a node that does not
-    /// answer.
-    fn ask(&self, request: &Request) -> Result<Answer, NoAnswer> {
-        if let Request::Load { model, .. } = request {
-            match &**model {
-                "closed" => return Err(NoAnswer::Closed),
-                "lost" => return Err(NoAnswer::Lost),
-                "held" => {
-                    let mut left = PATIENCE.as_millis();
-                    while HELD.load(Ordering::Relaxed) && left > 0 {
-                        std::thread::sleep(Duration::from_millis(1));
-                        left -= 1;
-                    }
-                }
-                _ => {}
-            }
-        }
-        Ok(Answer::Refused(format!("{request:?}")))
-    }
-
     fn local_networks(&self) -> Vec<driver_api::LocalNetwork> {
         vec![driver_api::LocalNetwork {
             address: std::net::Ipv4Addr::LOCALHOST,

@@ -2,22 +2,19 @@
 //! they keep.
 
 use super::client::Client;
+use super::control::{self, HELD};
 use super::probes::advert;
 use super::snapshot::*;
-use super::{BOOT, CHAT, HELD, ME, PATIENCE, Stage, config, script};
+use super::{BOOT, CHAT, ME, PATIENCE, Stage, config, script};
+use axum::response::IntoResponse;
 use driver_api::ApiKey;
 use driver_api::server::MANAGEMENT_MAX;
 use driver_api::{API_FLAG, CONSOLE_FLAG, Front, HttpConfig};
-use kernel::Child;
-use messages::gossip_store::{AdminRequest, PromptPolicy, Setting, Settings, Shared, Trusted};
+use messages::gossip_store::{AdminRequest, Setting};
 use messages::observer::{FactKey, Snapshot};
-use messages::ports::management::{Request, Response as Answer};
-use messages::{Accepting, Address, Kind, NetworkId, NodeId, Stamp};
-use prompts::{EditError, PromptEdit, edit_prompt};
+use messages::{Accepting, Address, NetworkId, NodeId};
 use serde_json::json;
-use std::cell::RefCell;
 use std::fs;
-use std::future::ready;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -211,7 +208,7 @@ async fn no_page_of_another_site_reads_or_changes_what_is_shared() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_that_nobody_keeps_are_an_answer_at_once() {
-    let stage = Stage::new().await;
+    let (stage, _control) = (Stage::new().await, control::start("absent").await);
     let path = format!("/api/prompts?network={}", NetworkId([5; 32]));
     let response = stage.console().await.get(&path, "").await;
     response.is("503 service_unavailable");
@@ -220,12 +217,7 @@ async fn records_that_nobody_keeps_are_an_answer_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settings_are_changed_by_the_request_that_the_command_makes() {
-    let stage = Stage::new().await;
-    let keeper = Address::GossipStore(NETWORK);
-    stage.system.start_child(Child::driver(keeper));
-    while stage.system.directory().depth(keeper).is_none() {
-        tokio::task::yield_now().await;
-    }
+    let (stage, _control) = (Stage::new().await, control::start("settings").await);
     let path = format!("/api/network?network={NETWORK}");
     let body = r#"{"accepting":"busy"}"#;
     let patch = async |headers| Client::once(stage.at.console, "PATCH", &path, headers, body).await;
@@ -233,47 +225,8 @@ async fn settings_are_changed_by_the_request_that_the_command_makes() {
     let known = format!("{}\n{JSON}", logged_in(&stage).await.1);
     let answer = patch(&known).await;
     answer.is("409 refused");
-    let asked = Request::Records {
-        network: Some(NETWORK),
-        request: AdminRequest::Set(vec![Setting::Accepting(Accepting::Busy)]),
-    };
+    let asked = AdminRequest::Set(vec![Setting::Accepting(Accepting::Busy)]);
     assert_eq!(answer.json()["error"]["message"], format!("{asked:?}"));
-}
-
-#[tokio::test]
-async fn an_edit_is_made_again_of_what_somebody_else_has_changed() {
-    let shared = Shared {
-        me: ME,
-        network: NETWORK,
-        settings: Settings {
-            auto_gossip: true,
-            trusted: Trusted::All,
-            prompts: PromptPolicy::Newest,
-            accepting: Accepting::Available,
-        },
-        horizon: Stamp(9),
-        records: Vec::new(),
-        left_out: 0,
-    };
-    let asked = RefCell::new(Vec::new());
-    let ask = |request: AdminRequest| {
-        let is_read = request == AdminRequest::Read(Kind::PROMPT);
-        asked.borrow_mut().push(is_read);
-        let answer = match asked.borrow().len() {
-            _ if is_read => Answer::Shared(Box::new(shared.clone())),
-            2 => Answer::Changed,
-            _ => Answer::Done,
-        };
-        ready(Ok::<_, EditError>(answer))
-    };
-    let edit = PromptEdit {
-        name: Some("Tutor".to_owned()),
-        ..PromptEdit::default()
-    };
-    let edit = |shared: &Shared| edit_prompt(shared, "tutor", &edit, true).map(Some);
-    let answer = crate::edit_records(ask, Kind::PROMPT, edit).await;
-    assert_eq!(answer, Ok(Answer::Done));
-    assert_eq!(*asked.borrow(), [true, false, true, false]);
 }
 
 #[test]
@@ -318,7 +271,7 @@ async fn logged_in(stage: &Stage) -> (Client, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
-    let stage = Stage::new().await;
+    let (stage, control) = (Stage::new().await, control::start("acts").await);
     let restart = json!({ "restart": { "actor": "router" } }).to_string();
     for (method, path, body) in [
         ("GET", "/api/activity", ""),
@@ -351,11 +304,10 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
     let peer = json!({ "network": NETWORK.to_string(), "node": ME.to_string() });
     let peer = json!({ "disconnect": peer }).to_string();
     let load = load_of("smol");
-    let loads = "Load { model: \"smol\", is_loaded: false }";
     for (action, done) in [
-        (restart, "Restart { actor: Router }"),
-        (peer, "Disconnect {"),
-        (load, loads),
+        (restart, "The actor router is not running."),
+        (peer, "That computer is not connected."),
+        (load, "Unload(\"smol\")"),
     ] {
         let answer = act(JSON, &action).await;
         answer.is("409 refused");
@@ -365,12 +317,11 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
     for wrong in ["{}", r#"{"restart":{"actor":"nobody"}}"#, r#"{"stop":{}}"#] {
         assert_eq!(act(JSON, wrong).await.status(), 400, "{wrong}");
     }
-    for (model, error) in [
-        ("closed", "503 service_unavailable"),
-        ("lost", "504 timeout"),
-    ] {
-        act(JSON, &load_of(model)).await.is(error);
-    }
+    let lost = crate::management::failed(operations::ActorError::Timeout.into());
+    assert_eq!(lost.into_response().status(), 504);
+    control.stop().await;
+    let restart = json!({ "restart": { "actor": "router" } }).to_string();
+    act(JSON, &restart).await.is("503 service_unavailable");
     let plain = act("Content-Type: text/plain", "{}").await;
     plain.is("415 unsupported_content");
 }
@@ -433,7 +384,7 @@ fn load_of(model: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_so_many_requests_of_management_wait_for_the_node_at_once() {
-    let stage = Stage::new().await;
+    let (stage, _control) = (Stage::new().await, control::start("held").await);
     let (_, known) = logged_in(&stage).await;
     let (at, mut clients) = (stage.at.console, JoinSet::new());
     for _ in 0..=MANAGEMENT_MAX {

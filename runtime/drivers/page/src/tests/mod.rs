@@ -7,6 +7,7 @@
 mod access;
 #[path = "../../../api/src/tests/client.rs"]
 mod client;
+mod control;
 mod management;
 #[path = "../../../api/src/tests/probes.rs"]
 mod probes;
@@ -24,6 +25,6 @@ fn page(config: &HttpConfig) -> Arc<dyn Page> {
     Arc::new(crate::WebPage::new(
         config,
         driver_tools::Settings::default(),
-        commands::Client::new("no-such-home".as_ref()),
+        control::node(),
     ))
 }

@@ -52,7 +52,7 @@ pub(super) async fn check(
                 ),
             };
             facts.digest = digest(turns, &tool.name, &facts.place, &arguments);
-            let networks = of_all_networks(&input.gate, Kind::TOOL_PERMISSION).await;
+            let networks = of_all_networks(&input.gate, &turns.node, Kind::TOOL_PERMISSION).await;
             let networks = networks.map_err(fault)?;
             facts.is_incomplete = networks.iter().any(|it| it.left_out > 0);
             facts.rules = names

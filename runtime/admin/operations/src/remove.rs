@@ -1,0 +1,218 @@
+//! Ends the membership of a person, or of one computer.
+
+mod plan;
+
+use crate::error::Error;
+use crate::names::{composed, is_start_of_id};
+use crate::network::Network;
+use crate::node::Node;
+use crate::operations;
+use crate::outcome::Outcome;
+use crate::renewal::change_members;
+use crate::tickets::ticket_rows;
+use messages::roster::Offer;
+use messages::steward::{Renewal, Renewed};
+use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
+pub use plan::Obstacle;
+use plan::{RemovalPlan, Whom};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+operations! { node, asked;
+    /// End a membership. Those who stay get new tickets first.
+    #[derive(Default)]
+    task "remove" Remove {
+        /// Without one: the network that this computer has joined, or else its own.
+        network: Option<String>,
+        /// A person, or one computer.
+        name: String,
+        /// Whether all whom they invited stay. If they have guests, this or `keep` is needed.
+        keep_guests: Option<bool>,
+        /// The guests who stay.
+        #[serde(default)]
+        keep: Vec<String>,
+    } -> Removal, Owner => remove(node, &asked);
+    /// Read whom this computer can remove, by network.
+    task "removable" ListRemovable {} -> BTreeMap<String, Removable>, Owner => removable(node);
+}
+
+/// A computer that was invited by the one who is removed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Guest {
+    /// Its id.
+    pub node: NodeId,
+    /// Its name.
+    pub name: String,
+}
+
+/// A removal that is in force. Computers are given by their names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Removal {
+    /// The network's name.
+    #[serde(rename = "_network")]
+    #[schemars(skip)]
+    pub network: String,
+    /// Who is out. Nobody, if the invitation was not used yet.
+    pub removed: Vec<String>,
+    /// Who has a new ticket, or a code for one.
+    pub stayed: Vec<String>,
+    /// Those of them who were away.
+    pub codes: Vec<Rejoin>,
+}
+
+/// How a computer that was away stays a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Rejoin {
+    /// The computer.
+    pub name: String,
+    /// What it joins with.
+    pub code: String,
+}
+
+/// Whom this computer can remove from one network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Removable {
+    /// By their ids.
+    pub computers: Vec<String>,
+    /// By their names in lower case. Those who were only invited are among them.
+    pub persons: Vec<Name>,
+}
+
+/// Whom this computer can remove, by the id of each network.
+pub(crate) fn removable(node: &Node) -> Result<Outcome<BTreeMap<String, Removable>>, Error> {
+    let mut all = BTreeMap::new();
+    for (id, _) in node.snapshot()?.snapshot.members() {
+        // A computer that may not invite has no list, and removes nobody.
+        let Ok(issued) = ticket_rows(node, Some(id)) else {
+            continue;
+        };
+        let network = node.network(id)?;
+        let (me, others) = (&network.me, network.others());
+        let can = |whom: &Whom| RemovalPlan::new(me, others, &issued, whom).is_ok();
+        let computers = others.iter().filter(|it| can(&Whom::Computer(it.node)));
+        let invited = issued.iter().filter(|it| !it.revoked);
+        let invited = invited.map(|it| Name::new(&it.name).folded());
+        let persons = others.iter().map(|it| it.person.folded()).chain(invited);
+        let mut persons = Vec::from_iter(BTreeSet::from_iter(persons));
+        persons.retain(|name| !name.is_empty() && can(&Whom::Person(name.clone())));
+        let computers = computers.map(|it| it.node.to_string()).collect();
+        all.insert(id.to_string(), Removable { computers, persons });
+    }
+    Ok(Outcome::new(all))
+}
+
+/// Removes a person or a computer. Those who stay get new tickets first.
+pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Error> {
+    let network = node.meant_network(asked.network.as_deref())?;
+    // A computer that may not invite has no list. The plan then says who can remove.
+    let issued = match network.me.rank >= Rank::Controller {
+        true => ticket_rows(node, Some(network.id))?,
+        false => Vec::new(),
+    };
+    let persons = network.others().iter().map(|it| it.person.clone());
+    let invited = issued.iter().filter(|it| !it.revoked);
+    let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
+    let whom = whom(&network, &asked.name, &Vec::from_iter(persons))?;
+    let plan = RemovalPlan::new(&network.me, network.others(), &issued, &whom);
+    let name = asked.name.clone();
+    let plan = plan.map_err(|why| Error::MayNotRemove { name, why })?;
+    check_kept(&network, &plan.guests, asked)?;
+    let stays = |guest: &&MemberFact| {
+        let is_kept = |text: &String| means(&network, text, guest);
+        asked.keep_guests == Some(true) || asked.keep.iter().any(is_kept)
+    };
+    let (staying, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
+    let staying = [plan.siblings, staying].concat();
+    let renewal = |it: &&MemberFact| Renewal::of(it, Offer::Replacement(it.node));
+    let renewals = Vec::from_iter(staying.iter().map(renewal));
+    let mut tickets = Vec::from_iter(plan.tickets);
+    tickets.extend(key_of_person(&network, &whom)?);
+    let report = change_members(node, network.id, &renewals, &tickets)?;
+    let name = |member: &&MemberFact| network.names.node(member.node);
+    let mut removal = Removal {
+        network: network.name(),
+        removed: plan.removed.iter().chain(&going).map(name).collect(),
+        ..Removal::default()
+    };
+    let mut warnings = Vec::new();
+    for (name, renewed) in staying.iter().map(name).zip(report.renewals) {
+        match renewed {
+            Renewed::Taken => removal.stayed.push(name),
+            Renewed::Away(code) => {
+                removal.stayed.push(name.clone());
+                removal.codes.push(Rejoin { name, code });
+            }
+            Renewed::Failed(why) => warnings.push(format!(
+                "The membership of {name} could not be renewed, so they need a new invitation. \
+                 {why}"
+            )),
+        }
+    }
+    Ok(Outcome::new(removal)
+        .unsaved(report.is_unsaved)
+        .warn(warnings))
+}
+
+/// The name of a person means all of their computers, and anything else one computer.
+fn whom(network: &Network, text: &str, persons: &[Name]) -> Result<Whom, Error> {
+    let lower = composed(text.trim()).to_lowercase();
+    let mut persons = persons.iter().map(Name::folded);
+    match persons.find(|it| **it == *lower && !it.is_empty()) {
+        Some(person) => Ok(Whom::Person(person)),
+        None => computer(network, text).map(Whom::Computer),
+    }
+}
+
+/// The start of a name is not enough: it may be the whole name of somebody who is not listed, or is
+/// out already.
+fn computer(network: &Network, text: &str) -> Result<NodeId, Error> {
+    let (meant, lower) = (
+        network.computer(text)?,
+        composed(text.trim()).to_lowercase(),
+    );
+    let name = network.names.node(meant.node);
+    let whole = [&*name, &*meant.computer].map(str::to_lowercase);
+    match whole.contains(&lower) || is_start_of_id(&lower, &meant.node) {
+        true => Ok(meant.node),
+        false => Err(Error::PartialName(name)),
+    }
+}
+
+/// What an owner revokes to end the invitations that others have made for a person.
+fn key_of_person(network: &Network, whom: &Whom) -> Result<Option<TicketKey>, Error> {
+    let Whom::Person(person) = whom else {
+        return Ok(None);
+    };
+    let me = &network.me;
+    let key = TicketKey::of_person(person, whom.stays(me), crate::random()?);
+    Ok(me.rank.is_owner().then_some(key))
+}
+
+fn means(network: &Network, text: &str, guest: &MemberFact) -> bool {
+    *guest.person.folded() == composed(text).to_lowercase()
+        || computer(network, text).is_ok_and(|it| it == guest.node)
+}
+
+/// Checks that the user has said which guests stay, and has named each beyond doubt.
+fn check_kept(network: &Network, guests: &[&MemberFact], asked: &Remove) -> Result<(), Error> {
+    for text in asked.keep.iter().cloned() {
+        let meant = Vec::from_iter(guests.iter().filter(|it| means(network, &text, it)));
+        let Some(first) = meant.first() else {
+            return Err(Error::UnknownGuest(text));
+        };
+        // The member who is removed can invite itself under the name of a guest.
+        if meant.iter().any(|it| it.basis.own != first.basis.own) {
+            let fitting = meant.iter().map(|it| network.names.node(it.node)).collect();
+            return Err(Error::AmbiguousGuest { text, fitting });
+        }
+    }
+    if guests.is_empty() || asked.keep_guests.is_some() || !asked.keep.is_empty() {
+        return Ok(());
+    }
+    let guest = |member: &&MemberFact| Guest {
+        node: member.node,
+        name: network.names.node(member.node),
+    };
+    Err(Error::GuestsUndecided(guests.iter().map(guest).collect()))
+}

@@ -1,0 +1,280 @@
+//! Which tickets a removal revokes, and who else depends on them. Pure.
+
+use messages::ports::control::TicketRow;
+use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Whom {
+    /// All computers of a person, by the name in lower case.
+    Person(Name),
+    Computer(NodeId),
+}
+
+impl Whom {
+    /// Whether it is the person of this computer, whose guests as a co-owner can depend on an
+    /// earlier ticket of that name.
+    pub(super) fn stays(&self, me: &MemberFact) -> bool {
+        me.rank == Rank::CoOwner && *self == Self::Person(me.person.folded())
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct RemovalPlan<'a> {
+    pub(super) tickets: BTreeSet<TicketKey>,
+    pub(super) removed: Vec<&'a MemberFact>,
+    /// Other computers of the same person that joined by these tickets: they stay.
+    pub(super) siblings: Vec<&'a MemberFact>,
+    /// All others that do.
+    pub(super) guests: Vec<&'a MemberFact>,
+}
+
+/// Why somebody cannot be removed from this computer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// They are an owner.
+    #[error(
+        "owners have the network's key, which cannot be taken back. To exclude an owner, start a \
+         new network. `mesh-node leave` starts one."
+    )]
+    Owner,
+    /// Another computer has invited them.
+    #[error("only an owner or the computer that invited them can do that.")]
+    NotHost,
+    /// This computer's membership depends on theirs.
+    #[error("this computer would be removed too. Ask an owner.")]
+    Itself,
+}
+
+impl<'a> RemovalPlan<'a> {
+    /// `issued` are the tickets of this computer, `me`.
+    pub(super) fn new(
+        me: &MemberFact,
+        others: &'a [MemberFact],
+        issued: &[TicketRow],
+        whom: &Whom,
+    ) -> Result<Self, Obstacle> {
+        let (removed, others): (Vec<_>, Vec<_>) = others.iter().partition(|it| match whom {
+            Whom::Person(name) => it.person.folded() == *name,
+            Whom::Computer(node) => it.node == *node,
+        });
+        let person = match whom {
+            Whom::Person(name) => Some(name.clone()),
+            Whom::Computer(_) => removed.first().map(|it| it.person.folded()),
+        };
+        let person = person.filter(|name| !name.is_empty());
+        let is_hers = |name: &str| Some(Name::new(name).folded()) == person;
+        let valid = || issued.iter().filter(|row| !row.revoked);
+        let mut tickets = BTreeSet::new();
+        for member in &removed {
+            if member.rank.is_owner() {
+                return Err(Obstacle::Owner);
+            }
+            let may = |key: &TicketKey| me.rank.is_owner() || valid().any(|it| it.ticket == *key);
+            let its: Vec<TicketKey> = own_tickets(member).filter(may).collect();
+            its.first().ok_or(Obstacle::NotHost)?;
+            tickets.extend(its);
+        }
+        // A removed computer may have another link, unused or used earlier.
+        let is_held = |key| {
+            (others.iter().copied().chain([me])).any(|it| own_tickets(it).any(|own| own == key))
+        };
+        let is_person = matches!(whom, Whom::Person(_));
+        let is_open_to_it = |row: &TicketRow| match row.holder {
+            Some(holder) => removed.iter().any(|it| holder == it.node.into()),
+            None => !is_held(row.ticket),
+        };
+        let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || is_open_to_it(row));
+        tickets.extend(valid().filter(ends).map(|row| row.ticket));
+        // An owner also ends the person's computers that it has not met.
+        let ends_all = is_person && me.rank.is_owner() && !whom.stays(me);
+        let inviter = person.as_ref().filter(|_| ends_all);
+        let (affected, indirect) = dependents(me, others, &tickets, inviter)?;
+        // A name alone proves nothing: a stolen computer can invite in its person's name.
+        let is_sibling = |it: &&MemberFact| {
+            is_hers(&it.person) && it.basis.own.is_some_and(|own| tickets.contains(&own))
+        };
+        let (siblings, guests) = affected.into_iter().partition(is_sibling);
+        tickets.extend(indirect.into_iter().filter(|_| me.rank.is_owner()));
+        Ok(Self {
+            tickets,
+            removed,
+            siblings,
+            guests,
+        })
+    }
+}
+
+/// The members that end with these tickets or with this inviter, guests of guests too. Also the
+/// tickets of those who would otherwise stay until another owner hears of it.
+fn dependents<'a>(
+    me: &MemberFact,
+    mut rest: Vec<&'a MemberFact>,
+    tickets: &BTreeSet<TicketKey>,
+    inviter: Option<&Name>,
+) -> Result<(Vec<&'a MemberFact>, Vec<TicketKey>), Obstacle> {
+    let (mut ended, mut affected, mut indirect) = (tickets.clone(), Vec::new(), Vec::new());
+    loop {
+        let is_direct = |it: &MemberFact| ended.iter().any(|key| it.basis.depends_on(*key));
+        let ends = |it: &&MemberFact| {
+            is_direct(it)
+                || ended.iter().any(|key| it.inviters.has_ticket(*key))
+                || inviter.is_some_and(|name| it.inviters.has_person(name))
+        };
+        if ends(&me) {
+            return Err(Obstacle::Itself);
+        }
+        let (next, unaffected): (Vec<_>, Vec<_>) = rest.into_iter().partition(ends);
+        if next.is_empty() {
+            return Ok((affected, indirect));
+        }
+        indirect.extend(
+            next.iter()
+                .filter(|it| !is_direct(it))
+                .flat_map(|it| own_tickets(it)),
+        );
+        ended.extend(next.iter().filter_map(|it| it.basis.own));
+        affected.extend(next);
+        rest = unaffected;
+    }
+}
+
+/// A member's ticket, and the one that it had as a guest.
+fn own_tickets(member: &MemberFact) -> impl Iterator<Item = TicketKey> {
+    let basis = member.basis;
+    let before = basis.invitation().filter(|it| Some(*it) != basis.own);
+    basis.own.into_iter().chain(before)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use messages::{Basis, Inviters, Label, Wall};
+
+    const fn key(byte: u8) -> TicketKey {
+        TicketKey([byte; 32])
+    }
+
+    /// A computer with its own ticket, and the owner's ticket that this depends on.
+    fn member(node: u8, person: &str, rank: Rank, [own, by_owner]: [u8; 2]) -> MemberFact {
+        MemberFact {
+            account: Default::default(),
+            inviters: Default::default(),
+            predecessors: Vec::new(),
+            since: None,
+            node: NodeId([node; 32]),
+            person: Name::new(person),
+            computer: Name::default(),
+            rank,
+            basis: Basis {
+                own: Some(key(own)),
+                by_owner: Some(key(by_owner)),
+                origin: None,
+            },
+            expires: None,
+            is_here: true,
+        }
+    }
+
+    fn row(ticket: u8, name: &str) -> TicketRow {
+        TicketRow {
+            closed: false,
+            holder: None,
+            ticket: key(ticket),
+            name: Label::truncated(name),
+            issued: Wall(0),
+            expires: None,
+            controls: true,
+            revoked: false,
+        }
+    }
+
+    #[test]
+    fn a_removal_ends_what_it_must_and_names_all_who_depend_on_that() {
+        let all = [
+            member(0, "anna", Rank::Founder, [10, 10]),
+            member(1, "ben", Rank::Controller, [11, 11]),
+            member(2, "Carla", Rank::Controller, [12, 12]),
+            member(3, "carla", Rank::Controller, [12, 12]),
+            member(4, "carla", Rank::Controller, [14, 14]),
+            member(5, "dora", Rank::Guest, [15, 11]),
+            member(6, "carla", Rank::Guest, [16, 12]),
+            member(7, "emil", Rank::Guest, [17, 18]),
+        ];
+        let annas = [
+            row(11, "ben"),
+            row(12, "carla"),
+            row(14, "carla"),
+            row(19, "CARLA"),
+            row(18, "ben"),
+            // Replacements that were not used yet: for a computer that is away, and for this one.
+            TicketRow {
+                holder: Some(NodeId([8; 32]).into()),
+                ..row(20, "carla")
+            },
+            TicketRow {
+                holder: Some(all[2].node.into()),
+                ..row(21, "carla")
+            },
+        ];
+        let plan = |me: usize, issued: &[TicketRow], whom| {
+            let mut others = all.to_vec();
+            let me = others.remove(me);
+            let plan = RemovalPlan::new(&me, &others, issued, &whom)?;
+            let nodes = |of: &[&MemberFact]| Vec::from_iter(of.iter().map(|it| it.node.0[0]));
+            let tickets = plan.tickets.iter().map(|key| key.0[0]).collect();
+            Ok([
+                tickets,
+                nodes(&plan.removed),
+                nodes(&plan.siblings),
+                nodes(&plan.guests),
+            ])
+        };
+        let person = |name| Whom::Person(Name::new(name));
+        let all_hers = [
+            vec![12, 14, 16, 19, 20, 21],
+            vec![2, 3, 4, 6],
+            vec![],
+            vec![],
+        ];
+        assert_eq!(plan(0, &annas, person("carla")), Ok(all_hers));
+        let one = [vec![12, 19, 21], vec![2], vec![3], vec![6]];
+        assert_eq!(plan(0, &annas, Whom::Computer(all[2].node)), Ok(one));
+        let with_guest = [vec![11, 18], vec![1], vec![], vec![5, 7]];
+        assert_eq!(plan(0, &annas, person("ben")), Ok(with_guest));
+        let bens = [row(15, "dora")];
+        let guest = [vec![15], vec![5], vec![], vec![]];
+        assert_eq!(plan(1, &bens, person("dora")), Ok(guest));
+        assert_eq!(plan(1, &bens, person("carla")), Err(Obstacle::NotHost));
+        assert_eq!(plan(1, &bens, person("anna")), Err(Obstacle::Owner));
+    }
+
+    #[test]
+    fn guest_of_a_computer_that_was_never_met_is_named_by_its_ticket() {
+        let by = |people: &[&str], it| MemberFact {
+            inviters: (people.iter()).fold(Inviters::default(), |all, it| {
+                all.with(&Name::new(it), key(40))
+            }),
+            ..it
+        };
+        let others = [
+            member(1, "carla", Rank::Controller, [11, 11]),
+            by(&["Carla"], member(2, "dora", Rank::Guest, [12, 30])),
+            // Kept at an earlier removal, with a guest of its own.
+            member(3, "emil", Rank::Controller, [13, 13]),
+            by(&["emil"], member(4, "fred", Rank::Guest, [14, 13])),
+            by(&["ben"], member(5, "gil", Rank::Guest, [15, 31])),
+            by(
+                &["ben", "carla", "ida"],
+                member(6, "hal", Rank::Guest, [16, 32]),
+            ),
+        ];
+        for person in ["anna", "carla"] {
+            let me = member(0, person, Rank::Founder, [10, 10]);
+            let plan = RemovalPlan::new(&me, &others, &[], &Whom::Person(Name::new("carla")));
+            let plan = plan.unwrap();
+            assert_eq!(plan.guests, [&others[1], &others[5]]);
+            assert_eq!(Vec::from_iter(plan.tickets), [11, 12, 16].map(key));
+        }
+    }
+}
