@@ -2,7 +2,6 @@
 
 use crate::InferenceWorker;
 use crate::engine::Phase;
-use crate::imports::Import;
 use crate::jobs::{BEACON_AFTER, Entry, FULL_MAX, Stage};
 use kernel::{Outbox, ReturnReason};
 use messages::inference_worker::Sink;
@@ -294,7 +293,7 @@ impl InferenceWorker {
         for id in self.jobs_that(|entry| entry.sent + BEACON_AFTER <= now.mono) {
             kernel::sometimes!(true, "worker: a beacon is sent");
             // Waiting for a KV cache is not a stall. The head start bounds the wait.
-            self.engine.progress += u64::from(self.imports.get(&id).is_some_and(Import::is_held));
+            self.engine.progress += u64::from(self.imports.holds(id));
             let (attempt, steps) = (id.attempt, self.engine.progress);
             let beacon = JobReply::Beacon(Beacon { attempt, steps });
             let waits = self.jobs.get(&id).is_some_and(Entry::waits);
@@ -349,8 +348,7 @@ impl InferenceWorker {
         let Some(entry) = self.jobs.remove(&id) else {
             return;
         };
-        self.end_import(id, out);
-        self.end_sharing(id, out);
+        self.end_transfers(id, out);
         self.engine.discard_result(id);
         out.unwatch(entry.sink.address());
         if entry.stage == Stage::Queued {
@@ -363,7 +361,7 @@ impl InferenceWorker {
                 "worker: a prompt is given up while the engine reads it"
             );
             self.engine.has_abandoned_prompt |= is_read;
-            self.command(Command::End(id), out);
+            self.port.command(Command::End(id), out);
         }
     }
 }

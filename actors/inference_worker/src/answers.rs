@@ -201,12 +201,8 @@ impl InferenceWorker {
     /// Progress goes out with the next beacon, so a short prompt costs no extra reply.
     fn on_progress(&mut self, now: Now, id: JobId, tokens: u32) {
         self.engine.advanced(now.mono);
-        if let Some(import) = self.imports.get_mut(&id) {
-            import.on_progress(now.mono, tokens);
-        }
-        if let Some(sharing) = self.sharing.get_mut(&id) {
-            sharing.on_progress(tokens);
-        }
+        self.imports.on_progress(now.mono, id, tokens);
+        self.sharing.on_progress(id, tokens);
         if let Some(entry) = self.running(id) {
             entry.progress = Some(tokens);
         }
@@ -235,8 +231,7 @@ impl InferenceWorker {
     }
 
     fn on_token(&mut self, now: Now, id: JobId, piece: TokenPiece, out: &mut Outbox) {
-        self.end_import(id, out);
-        self.end_sharing(id, out);
+        self.end_transfers(id, out);
         let Some(entry) = self.jobs.get_mut(&id) else {
             return;
         };
@@ -288,7 +283,7 @@ impl InferenceWorker {
             if let Some(entry) = self.jobs.get_mut(&job.id) {
                 entry.stage = Stage::Beginning;
             }
-            self.command(Command::Begin(job), out);
+            self.port.command(Command::Begin(job), out);
         }
     }
 
@@ -306,7 +301,7 @@ impl InferenceWorker {
         }
         self.expect_answer(now);
         self.engine.step(now.mono, &ids, ahead);
-        self.command(Command::Step(ids), out);
+        self.port.command(Command::Step(ids), out);
     }
 
     /// Starts the silence timeout, unless an earlier command is still unanswered.

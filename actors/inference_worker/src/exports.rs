@@ -3,18 +3,21 @@
 //! A permit grants one named node access to one snapshot, and at most the snapshot's size in bytes.
 //! To any other node, the permit appears not to exist.
 
-use crate::InferenceWorker;
+use crate::port::{Port, give};
 use crate::transfer::Outgoing;
 use kernel::Outbox;
-use messages::ports::{cache, engine, transport};
+use messages::ports::cache;
 use messages::wire::cache::{Answer, Need, Offer, Part, Permit, Piece, Question, Span};
-use messages::{Address, Message, Micros, Mono, NodeId, Token};
+use messages::{Address, Micros, Mono, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Active permits, by token.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Exports(BTreeMap<Token, Export>);
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Exports {
+    port: Port,
+    /// Active permits, by token.
+    all: BTreeMap<Token, Export>,
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Export {
@@ -33,34 +36,47 @@ enum Stage {
     Open(Outgoing),
 }
 
-impl Exports {
-    pub(crate) fn ends(&self) -> Option<Mono> {
-        self.0.values().map(|it| it.until).min()
-    }
-
-    pub(crate) fn snapshots(&self) -> usize {
-        self.0.values().filter(|it| it.is_used()).count()
-    }
-
-    pub(crate) fn invariants(&self) {
-        assert!(self.0.len() <= PERMITS_MAX, "too many permits");
-        assert!(self.snapshots() <= SNAPSHOTS_MAX, "too many snapshots");
-    }
-}
-
 impl Export {
     const fn is_used(&self) -> bool {
         !matches!(self.stage, Stage::Unused)
     }
 
-    fn answer(&self, part: Part, answer: Answer) -> Message {
+    fn answer(&self, part: Part, answer: Answer, out: &mut Outbox) {
         let question = self.permit.source.question(part);
-        let command = transport::Command::GiveCache(self.permit.target, question, answer);
-        Message::Transport(command)
+        give(self.permit.target, question, answer, out);
     }
 }
 
-impl InferenceWorker {
+impl Exports {
+    pub(crate) const fn new(port: Port) -> Self {
+        Self {
+            port,
+            all: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn has(&self, token: Token) -> bool {
+        self.all.contains_key(&token)
+    }
+
+    /// Whether the question names a permit that this peer holds.
+    pub(crate) fn permits(&self, (peer, question): (NodeId, Question)) -> bool {
+        (self.all.get(&question.token)).is_some_and(|it| it.permit.target == peer)
+    }
+
+    pub(crate) fn ends(&self) -> Option<Mono> {
+        self.all.values().map(|it| it.until).min()
+    }
+
+    pub(crate) fn snapshots(&self) -> usize {
+        self.all.values().filter(|it| it.is_used()).count()
+    }
+
+    pub(crate) fn invariants(&self) {
+        assert!(self.all.len() <= PERMITS_MAX, "too many permits");
+        assert!(self.snapshots() <= SNAPSHOTS_MAX, "too many snapshots");
+    }
+
     pub(crate) fn on_permit(
         &mut self,
         now: Mono,
@@ -68,8 +84,8 @@ impl InferenceWorker {
         permit: Permit,
         out: &mut Outbox,
     ) {
-        let all = &mut self.exports.0;
-        if permit.source.node != self.seed.me || all.contains_key(&permit.source.token) {
+        let all = &mut self.all;
+        if all.contains_key(&permit.source.token) {
             return;
         }
         let own = all
@@ -92,17 +108,11 @@ impl InferenceWorker {
         }
     }
 
-    pub(crate) fn on_asked(
-        &mut self,
-        now: Mono,
-        (peer, question): (NodeId, Question),
-        out: &mut Outbox,
-    ) {
-        let is_full = self.exports.snapshots() >= SNAPSHOTS_MAX;
+    pub(crate) fn on_asked(&mut self, now: Mono, question: Question, out: &mut Outbox) {
+        let is_full = self.snapshots() >= SNAPSHOTS_MAX;
         let Question { token, part, .. } = question;
-        let export = self.exports.0.get_mut(&token);
-        let Some(export) = export.filter(|it| it.permit.target == peer) else {
-            return self.on_target_asked(now, (peer, question), out);
+        let Some(export) = self.all.get_mut(&token) else {
+            return;
         };
         export.until = now + IDLE_MAX;
         let is_admitted = match (part, &mut export.stage) {
@@ -111,7 +121,7 @@ impl InferenceWorker {
         };
         let command = match (part, &export.stage) {
             (Part::Offer(_), Stage::Unused) if is_full => {
-                return out.tell(export.answer(part, Answer::Busy));
+                return export.answer(part, Answer::Busy, out);
             }
             (Part::Offer(need), Stage::Unused) => {
                 export.stage = Stage::Preparing(need);
@@ -124,32 +134,31 @@ impl InferenceWorker {
             }
             (Part::Piece(span), _) if is_admitted => cache::Command::Read(token, span),
             (Part::Offer(_) | Part::Piece(_) | Part::Close, _) => {
-                out.tell(export.answer(part, Answer::Refused));
-                return self.end_export(token, out);
+                export.answer(part, Answer::Refused, out);
+                return self.end(token, out);
             }
         };
-        let command = engine::Command::Cache(export.permit.model, command);
-        self.command(command, out);
+        self.port.cache(export.permit.model, command, out);
     }
 
     pub(crate) fn on_offered(&mut self, token: Token, offer: Option<Offer>, out: &mut Outbox) {
-        let Some(export) = self.exports.0.get_mut(&token) else {
+        let Some(export) = self.all.get_mut(&token) else {
             return;
         };
         let Stage::Preparing(need) = export.stage else {
             return;
         };
         let answer = offer.map_or(Answer::Refused, Answer::Offer);
-        out.tell(export.answer(Part::Offer(need), answer));
+        export.answer(Part::Offer(need), answer, out);
         let Some(Offer { bytes, .. }) = offer else {
-            return self.end_export(token, out);
+            return self.end(token, out);
         };
         export.stage = Stage::Open(Outgoing::new(bytes));
     }
 
     pub(crate) fn on_piece(&mut self, token: Token, span: Span, piece: Piece, out: &mut Outbox) {
-        let Some(export) = self.exports.0.get_mut(&token) else {
-            return self.on_batch_piece(token, span, piece, out);
+        let Some(export) = self.all.get_mut(&token) else {
+            return;
         };
         let Stage::Open(outgoing) = &mut export.stage else {
             return;
@@ -158,41 +167,37 @@ impl InferenceWorker {
             return;
         };
         let is_over = answer == Answer::Refused || outgoing.is_over();
-        out.tell(export.answer(Part::Piece(span), answer));
+        export.answer(Part::Piece(span), answer, out);
         if is_over {
-            self.end_export(token, out);
+            self.end(token, out);
         }
     }
 
-    pub(crate) fn expire_exports(&mut self, now: Mono, out: &mut Outbox) {
-        self.end_exports(|it| it.until <= now, out);
+    pub(crate) fn expire(&mut self, now: Mono, out: &mut Outbox) {
+        self.end_all(|it| it.until <= now, out);
     }
 
     /// Revokes an asker's permits when its session ends.
-    pub(crate) fn end_exports_of(&mut self, session: Address, out: &mut Outbox) {
-        self.end_exports(|it| it.session == Some(session), out);
+    pub(crate) fn revoke(&mut self, session: Address, out: &mut Outbox) {
+        self.end_all(|it| it.session == Some(session), out);
     }
 
-    fn end_exports(&mut self, is_over: impl Fn(&Export) -> bool, out: &mut Outbox) {
-        let over = self.exports.0.iter().filter(|(_, it)| is_over(it));
+    fn end_all(&mut self, is_over: impl Fn(&Export) -> bool, out: &mut Outbox) {
+        let over = self.all.iter().filter(|(_, it)| is_over(it));
         for token in Vec::from_iter(over.map(|(token, _)| *token)) {
-            self.end_export(token, out);
+            self.end(token, out);
         }
     }
 
-    fn end_export(&mut self, token: Token, out: &mut Outbox) {
-        let Some(export) = self.exports.0.remove(&token) else {
+    fn end(&mut self, token: Token, out: &mut Outbox) {
+        let Some(export) = self.all.remove(&token) else {
             return;
         };
         if export.is_used() {
             let release = cache::Command::Release(token);
-            self.command(engine::Command::Cache(export.permit.model, release), out);
+            self.port.cache(export.permit.model, release, out);
         }
-        let is_last = self
-            .exports
-            .0
-            .values()
-            .all(|it| it.session != export.session);
+        let is_last = self.all.values().all(|it| it.session != export.session);
         if let Some(session) = export.session.filter(|_| is_last) {
             out.unwatch(session);
         }

@@ -2,20 +2,32 @@
 //!
 //! On any failure the job falls back to prefill. `race.rs` holds the policy.
 
-use crate::InferenceWorker;
+use crate::pace::Measured;
+use crate::port::Port;
 use crate::race::{Runner, Window, head_start, is_late, reading_wins};
 use crate::transfer::{Incoming, is_intact};
 use kernel::Outbox;
-use messages::ports::cache::{Command, Event, Wanted};
-use messages::ports::{engine, transport};
+use messages::ports::cache::{Command, Wanted};
 use messages::wire::cache::{Answer, Part, Question, Source, Span};
-use messages::wire::{Copied, JobReply, Keeps};
-use messages::{JobId, Message, Micros, ModelId, Mono, NodeId, Now};
+use messages::{JobId, Micros, ModelId, Mono, NodeId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Imports {
+    port: Port,
+    /// At most one per active job.
+    all: BTreeMap<JobId, Import>,
+    copied: u64,
+}
+
+/// The copy has failed, or prefill has won. It remains until it is given up.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Lost;
 
 /// One job's KV cache copy.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Import {
+struct Import {
     source: Source,
     model: ModelId,
     wanted: Wanted,
@@ -47,7 +59,7 @@ enum Stage {
 }
 
 impl Import {
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    fn deadline(&self) -> Option<Mono> {
         let held = match self.reading {
             Prefill::Held(until) => Some(until),
             Prefill::Since(..) => None,
@@ -60,19 +72,13 @@ impl Import {
         held.into_iter().chain(own).min()
     }
 
-    pub(crate) const fn is_held(&self) -> bool {
+    const fn is_held(&self) -> bool {
         matches!(self.reading, Prefill::Held(_))
     }
 
     /// Whether the copy uses memory, or is about to.
-    pub(crate) const fn is_running(&self) -> bool {
+    const fn is_running(&self) -> bool {
         !matches!(self.stage, Stage::Due(_))
-    }
-
-    pub(crate) const fn on_progress(&mut self, now: Mono, tokens: u32) {
-        if let Prefill::Since(_, latest) = &mut self.reading {
-            *latest = Some((now, tokens));
-        }
     }
 
     /// Whether the job should stop waiting for its cache and start prefill.
@@ -116,71 +122,87 @@ impl Import {
     }
 }
 
-impl InferenceWorker {
-    pub(crate) fn on_cache_event(&mut self, now: Now, event: Event, out: &mut Outbox) {
-        match event {
-            Event::Offered(token, offer) => self.on_offered(token, offer, out),
-            Event::Piece(token, span, piece) => self.on_piece(token, span, piece, out),
-            Event::Keeps(job) => {
-                let entry = self.jobs.get_mut(&job);
-                if entry.is_some_and(|entry| entry.leave.on_keeps()) {
-                    let (attempt, device) = (job.attempt, self.seed.device);
-                    self.reply(now, job, JobReply::Keeps(Keeps { attempt, device }), out);
-                }
-            }
-            Event::Shares(job, cached) => self.announce_sharing(now, job, cached, out),
-            Event::Terms(job, terms) => self.on_terms(now, job, terms, out),
-            Event::Computed(job, batch) => self.on_computed(now.mono, job, batch),
-            Event::Wants(job, wanted) => self.on_wants(now, job, wanted, out),
-            Event::Written(job, span) => self.on_written(job, span, out),
-            Event::Imported(job, _) if !self.imports.contains_key(&job) => {}
-            Event::Imported(job, 0) => self.give_up_import(now, job, out),
-            Event::Imported(job, tokens) => {
-                kernel::sometimes!(true, "worker: a cache is copied");
-                self.imports.remove(&job);
-                self.copied += 1;
-                self.tell_copied(now, job, tokens, out);
-            }
+impl Imports {
+    pub(crate) const fn new(port: Port) -> Self {
+        Self {
+            port,
+            all: BTreeMap::new(),
+            copied: 0,
         }
     }
 
-    fn on_wants(&mut self, now: Now, job: JobId, wanted: Option<Wanted>, out: &mut Outbox) {
-        let entry = self.jobs.get_mut(&job);
-        let Some((source, model)) = entry.and_then(|it| Some((it.source.take()?, it.model))) else {
-            return;
-        };
-        let Some(wanted) = wanted.filter(|it| it.need.is_met_by(it.tokens)) else {
-            for command in [Command::Discard(job), Command::Proceed(job)] {
-                self.command(engine::Command::Cache(model, command), out);
-            }
-            return self.tell_copied(now, job, 0, out);
-        };
+    pub(crate) fn jobs(&self) -> Vec<JobId> {
+        self.all.keys().copied().collect()
+    }
+
+    pub(crate) fn has(&self, job: JobId) -> bool {
+        self.all.contains_key(&job)
+    }
+
+    /// Whether the job's prefill is waiting for its copy.
+    pub(crate) fn holds(&self, job: JobId) -> bool {
+        self.all.get(&job).is_some_and(Import::is_held)
+    }
+
+    /// The number of completed copies.
+    pub(crate) const fn copied(&self) -> u64 {
+        self.copied
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.all.values().filter_map(Import::deadline).min()
+    }
+
+    pub(crate) fn invariants(&self) {
+        assert!(self.running() <= IMPORTS_MAX, "too many copies");
+    }
+
+    fn running(&self) -> usize {
+        self.all.values().filter(|it| it.is_running()).count()
+    }
+
+    pub(crate) fn begin(
+        &mut self,
+        now: Mono,
+        job: JobId,
+        (source, model, wanted): (Source, ModelId, Wanted),
+        measured: &Measured,
+    ) {
         let unread = wanted.tokens - wanted.need.known;
-        let until = now.mono + head_start(self.measured.prompt_pace(model), unread);
         let import = Import {
             source,
             model,
             wanted,
-            began: now.mono,
-            heard: now.mono,
-            reading: Prefill::Held(until),
-            stage: Stage::Due(now.mono),
+            began: now,
+            heard: now,
+            reading: Prefill::Held(now + head_start(measured.prompt_pace(model), unread)),
+            stage: Stage::Due(now),
         };
-        self.imports.insert(job, import);
+        self.all.insert(job, import);
+    }
+
+    pub(crate) fn on_progress(&mut self, now: Mono, job: JobId, tokens: u32) {
+        if let Some(Prefill::Since(_, latest)) = self.all.get_mut(&job).map(|it| &mut it.reading) {
+            *latest = Some((now, tokens));
+        }
+    }
+
+    /// The job whose copy put this question to this peer.
+    pub(crate) fn asker_of(&self, peer: NodeId, question: Question) -> Option<JobId> {
+        let is_asked = |it: Source| it.node == peer && it.question(question.part) == question;
+        (self.all.iter()).find_map(|(job, it)| is_asked(it.source).then_some(*job))
     }
 
     pub(crate) fn on_answered(
         &mut self,
-        now: Now,
-        (peer, question, answer): (NodeId, Question, Answer),
+        at: Mono,
+        job: JobId,
+        (Question { token, part, .. }, answer): (Question, Answer),
+        measured: &Measured,
         out: &mut Outbox,
-    ) {
-        let Question { token, part, .. } = question;
-        let is_asked = |it: &Import| it.source.node == peer && it.source.question(part) == question;
-        let Some((&job, import)) = self.imports.iter_mut().find(|(_, it)| is_asked(it)) else {
-            return self.on_helper_answer(now.mono, (peer, question, answer), out);
-        };
-        let (at, model, wanted) = (now.mono, import.model, import.wanted);
+    ) -> Result<(), Lost> {
+        let import = self.all.get_mut(&job).ok_or(Lost)?;
+        let (model, wanted) = (import.model, import.wanted);
         import.heard = at;
         match (part, answer, &mut import.stage) {
             (Part::Offer(_), Answer::Offer(offer), Stage::Asked)
@@ -189,7 +211,7 @@ impl InferenceWorker {
             {
                 if let Prefill::Held(until) = &mut import.reading {
                     let gain = offer.tokens - wanted.need.known;
-                    let wait = head_start(self.measured.prompt_pace(model), gain);
+                    let wait = head_start(measured.prompt_pace(model), gain);
                     *until = (*until).min(import.began + wait);
                 }
                 let incoming = Incoming::new(at, offer.bytes, Window::default());
@@ -211,88 +233,72 @@ impl InferenceWorker {
                         span,
                         piece,
                     };
-                    self.command(engine::Command::Cache(model, write), out);
+                    self.port.cache(model, write, out);
                 }
             }
-            _ => self.give_up_import(now, job, out),
+            _ => return Err(Lost),
         }
+        Ok(())
     }
 
-    fn on_written(&mut self, job: JobId, span: Span, out: &mut Outbox) {
-        let Some(import) = self.imports.get_mut(&job) else {
-            return self.on_batch_written(job, span, out);
-        };
-        if let Stage::Copying(it, _) = &mut import.stage
+    pub(crate) fn on_written(&mut self, job: JobId, span: Span, out: &mut Outbox) {
+        if let Some(import) = self.all.get_mut(&job)
+            && let Stage::Copying(it, _) = &mut import.stage
             && it.on_written(span)
         {
             import.stage = Stage::Importing;
-            let command = engine::Command::Cache(import.model, Command::Import(job));
-            self.command(command, out);
+            self.port.cache(import.model, Command::Import(job), out);
         }
     }
 
-    /// Starts prefill for jobs whose head start is over, abandons losing copies, and requests more
-    /// pieces for the rest.
-    pub(crate) fn advance_imports(&mut self, now: Now, out: &mut Outbox) {
-        for job in Vec::from_iter(self.imports.keys().copied()) {
-            let has_room = self.imports.values().filter(|it| it.is_running()).count() < IMPORTS_MAX;
-            let Some(import) = self.imports.get_mut(&job) else {
-                continue;
-            };
-            if import.is_lost(now.mono) {
-                self.give_up_import(now, job, out);
-                continue;
-            }
-            let (source, model) = (import.source, import.model);
-            let proceeds = import.should_proceed(now.mono);
-            if proceeds {
-                import.reading = Prefill::Since(now.mono, None);
-            }
-            for part in import.take_questions(now.mono, has_room) {
-                self.ask(source, part, out);
-            }
-            if proceeds {
-                self.command(engine::Command::Cache(model, Command::Proceed(job)), out);
-            }
-        }
+    pub(crate) fn on_imported(&mut self, job: JobId) {
+        kernel::sometimes!(true, "worker: a cache is copied");
+        self.all.remove(&job);
+        self.copied += 1;
     }
 
-    fn give_up_import(&mut self, now: Now, job: JobId, out: &mut Outbox) {
+    /// Requests more pieces, and starts prefill once the copy's head start is over.
+    pub(crate) fn advance(&mut self, now: Mono, job: JobId, out: &mut Outbox) -> Result<(), Lost> {
+        let has_room = self.running() < IMPORTS_MAX;
+        let import = self.all.get_mut(&job).filter(|it| !it.is_lost(now));
+        let import = import.ok_or(Lost)?;
+        let proceeds = import.should_proceed(now);
+        if proceeds {
+            import.reading = Prefill::Since(now, None);
+        }
+        for part in import.take_questions(now, has_room) {
+            self.port.ask(import.source, part, out);
+        }
+        if proceeds {
+            self.port.cache(import.model, Command::Proceed(job), out);
+        }
+        Ok(())
+    }
+
+    /// Ends the copy of a job that goes on.
+    pub(crate) fn give_up(&mut self, job: JobId, out: &mut Outbox) {
         kernel::sometimes!(true, "worker: a copy is given up");
-        if let Some(import) = self.end_import(job, out).filter(Import::is_held) {
-            self.command(
-                engine::Command::Cache(import.model, Command::Proceed(job)),
-                out,
-            );
+        let held = self
+            .all
+            .get(&job)
+            .filter(|it| it.is_held())
+            .map(|it| it.model);
+        self.end(job, out);
+        if let Some(model) = held {
+            self.port.cache(model, Command::Proceed(job), out);
         }
-        self.tell_copied(now, job, 0, out);
     }
 
     /// Frees the memory of an unfinished copy, on both computers.
-    pub(crate) fn end_import(&mut self, job: JobId, out: &mut Outbox) -> Option<Import> {
-        let import = self.imports.remove(&job)?;
+    pub(crate) fn end(&mut self, job: JobId, out: &mut Outbox) {
+        let Some(import) = self.all.remove(&job) else {
+            return;
+        };
         if matches!(import.stage, Stage::Asked | Stage::Copying(..)) {
-            self.ask(import.source, Part::Close, out);
+            self.port.ask(import.source, Part::Close, out);
         }
         if !matches!(import.stage, Stage::Importing) {
-            self.command(
-                engine::Command::Cache(import.model, Command::Discard(job)),
-                out,
-            );
-        }
-        Some(import)
-    }
-
-    pub(crate) fn ask(&self, source: Source, part: Part, out: &mut Outbox) {
-        let (device, question) = (self.seed.device, source.question(part));
-        let command = transport::Command::AskForCache(device, source.node, question);
-        out.tell(Message::Transport(command));
-    }
-
-    fn tell_copied(&mut self, now: Now, job: JobId, tokens: u32, out: &mut Outbox) {
-        if self.jobs.get(&job).is_some_and(|it| it.follow.is_some()) {
-            let attempt = job.attempt;
-            self.reply(now, job, JobReply::Copied(Copied { attempt, tokens }), out);
+            self.port.cache(import.model, Command::Discard(job), out);
         }
     }
 }
@@ -304,4 +310,4 @@ const PERMIT_WAIT: Micros = Micros::from_secs(1);
 /// A copy on a local network takes about a second.
 const RETRY_AFTER: Micros = Micros::from_millis(100);
 /// Each copy uses memory outside the model's budget.
-pub(crate) const IMPORTS_MAX: usize = 2;
+const IMPORTS_MAX: usize = 2;

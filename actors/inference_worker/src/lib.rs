@@ -9,7 +9,8 @@
 //! It also copies KV caches; the tables omit those messages. It exports a cache with the asker's
 //! permit (`exports.rs`), and imports one for a job that names a source (`imports.rs`, `race.rs`).
 //! A follower job only fills the cache (`followers.rs`), and a background job yields to all others
-//! (`background.rs`). A job may share its prefill with helpers, or be one (`sharing.rs`).
+//! (`background.rs`). A job may share its prefill with helpers, or be one (`sharing.rs`). The
+//! three parts own their state, and `caches.rs` applies their decisions to the jobs.
 //!
 //! # Inputs
 //! `inference_worker::Input`: jobs from sessions and requests, flow control and cancellation from
@@ -138,12 +139,14 @@
 mod admission;
 mod answers;
 mod background;
+mod caches;
 mod engine;
 mod exports;
 mod followers;
 mod imports;
 mod jobs;
 mod pace;
+mod port;
 mod queue;
 mod race;
 mod sharing;
@@ -156,16 +159,16 @@ mod tests;
 use admission::count;
 use engine::{Engine, Models, Phase};
 use exports::Exports;
-use imports::{IMPORTS_MAX, Import};
+use imports::Imports;
 use jobs::{Entry, Stage};
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Reasons, Signal, View, Watched};
 use messages::inference_worker::{Input, Seed, Sink};
 use messages::observer::DeviceFact;
-use messages::ports::engine::Command;
 use messages::wire::Load;
 use messages::wire::cache::Follow;
-use messages::{Address, JobId, Label, Message, NetworkId, Now, scheduler};
+use messages::{Address, JobId, Label, NetworkId, Now};
 use pace::Measured;
+use port::Port;
 use queue::Queue;
 use serde::{Deserialize, Serialize};
 use sharing::Sharing;
@@ -176,6 +179,7 @@ use watched::Report;
 #[derive(Debug, Serialize, Deserialize)]
 pub struct InferenceWorker {
     seed: Seed,
+    port: Port,
     engine: Engine,
     /// Bounded by the slots plus the queue.
     jobs: BTreeMap<JobId, Entry>,
@@ -186,14 +190,8 @@ pub struct InferenceWorker {
     draining: bool,
     finished: u64,
     exports: Exports,
-    /// At most one per active job.
-    imports: BTreeMap<JobId, Import>,
-    /// At most one per active job.
-    sharing: BTreeMap<JobId, Sharing>,
-    /// The number of KV caches imported from other computers.
-    copied: u64,
-    /// The number of batches whose first layers came from a helper.
-    helped: u64,
+    imports: Imports,
+    sharing: Sharing,
     /// Counts the jobs rejected on arrival.
     refusals: Reasons,
 }
@@ -207,8 +205,10 @@ impl InferenceWorker {
             queue_max: seed.queue_max.min(QUEUE_MAX),
             ..seed
         };
+        let port = Port::of(&seed);
         Self {
             seed,
+            port,
             engine: Engine::default(),
             jobs: BTreeMap::new(),
             queue: Queue::default(),
@@ -217,11 +217,9 @@ impl InferenceWorker {
             watched: Watched::default(),
             draining: false,
             finished: 0,
-            exports: Exports::default(),
-            imports: BTreeMap::new(),
-            sharing: BTreeMap::new(),
-            copied: 0,
-            helped: 0,
+            exports: Exports::new(port),
+            imports: Imports::new(port),
+            sharing: Sharing::new(port),
             refusals: Reasons::default(),
         }
     }
@@ -229,8 +227,7 @@ impl InferenceWorker {
     /// Runs after every input: sends pending commands to the engine, then reports.
     fn settle(&mut self, now: Now, out: &mut Outbox) {
         self.fill_slots(now, out);
-        self.advance_imports(now, out);
-        self.advance_sharing(now.mono, out);
+        self.advance_caches(now, out);
         self.ask_to_move(now, out);
         self.step(now, out);
         self.send_reports(now.mono, out);
@@ -292,13 +289,6 @@ impl InferenceWorker {
             finished: self.finished,
         }
     }
-
-    fn command(&self, command: Command, out: &mut Outbox) {
-        out.tell(match self.seed.has_scheduler {
-            true => Message::Scheduler(self.seed.device, scheduler::Input::Worker(command)),
-            false => Message::Engine(self.seed.device, command),
-        });
-    }
 }
 
 impl Machine for InferenceWorker {
@@ -324,7 +314,9 @@ impl Machine for InferenceWorker {
             Input::Drain => self.on_drain(out),
             Input::Permit { session, permit } => {
                 let session = session.map(|(network, peer)| Address::Session(network, peer));
-                self.on_permit(now.mono, session, *permit, out);
+                if permit.source.node == self.seed.me {
+                    self.exports.on_permit(now.mono, session, *permit, out);
+                }
             }
             Input::Asked(peer, question) => self.on_asked(now.mono, (peer, question), out),
             Input::Answered(peer, question, it) => self.on_answered(now, (peer, question, it), out),
@@ -346,8 +338,6 @@ impl Machine for InferenceWorker {
 
     fn deadline(&self) -> Option<Deadline> {
         let report = self.report.due(self.load(), self.finished);
-        let copy = self.imports.values().filter_map(Import::deadline);
-        let shared = self.sharing.values().filter_map(Sharing::deadline);
         Deadline::earliest([
             Deadline::at(self.silent_at(), "the engine is silent"),
             self.watched.deadline(),
@@ -355,8 +345,8 @@ impl Machine for InferenceWorker {
             Deadline::at(self.measured.ends(), "what was measured is old"),
             self.jobs_deadline(),
             Deadline::at(self.exports.ends(), "a permit ends"),
-            Deadline::at(copy.min(), "a copy is due"),
-            Deadline::at(shared.min(), "a shared batch is due"),
+            Deadline::at(self.imports.deadline(), "a copy is due"),
+            Deadline::at(self.sharing.deadline(), "a shared batch is due"),
         ])
     }
 
@@ -370,7 +360,7 @@ impl Machine for InferenceWorker {
             self.measured.forget_old(now.mono);
             self.report.urgent = true;
         }
-        self.expire_exports(now.mono, out);
+        self.exports.expire(now.mono, out);
         self.shed_slow(now, out);
         self.beacon(now, out);
         for who in self.watched.take_due(now.mono) {
@@ -387,11 +377,12 @@ impl Machine for InferenceWorker {
             ("queued", load.queued.to_string()),
             ("slots", load.slots.to_string()),
             ("finished", self.finished.to_string()),
-            ("caches copied", self.copied.to_string()),
-            ("batches from helpers", self.helped.to_string()),
+            ("caches copied", self.imports.copied().to_string()),
+            ("batches from helpers", self.sharing.helped().to_string()),
             (
                 "copies",
-                (self.imports.len() + self.exports.snapshots() + self.sharing.len()).to_string(),
+                (self.imports.jobs().len() + self.exports.snapshots() + self.sharing.jobs().len())
+                    .to_string(),
             ),
             ("progress", self.engine.progress.to_string()),
             ("refused", self.refusals.to_string()),
@@ -412,10 +403,10 @@ impl Machine for InferenceWorker {
         assert_eq!(sinks.len(), self.jobs.len(), "a sink carries one job");
         self.report.invariants();
         self.exports.invariants();
-        let copying = self.imports.values().filter(|it| it.is_running());
-        assert!(copying.count() <= IMPORTS_MAX, "too many copies");
+        self.imports.invariants();
+        let mut copying = self.imports.jobs().into_iter().chain(self.sharing.jobs());
         assert!(
-            (self.imports.keys().chain(self.sharing.keys())).all(|id| self.jobs.contains_key(id)),
+            copying.all(|id| self.jobs.contains_key(&id)),
             "a copy has no job"
         );
         let load = self.load();

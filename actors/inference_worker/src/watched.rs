@@ -73,7 +73,7 @@ impl InferenceWorker {
     pub(crate) fn attach_engine(&mut self, now: Now, out: &mut Outbox) {
         let engine = self.seed.engine();
         out.watch(engine);
-        self.command(Command::Attach, out);
+        self.port.command(Command::Attach, out);
         self.watched.set(engine, now.mono + ATTACH_EVERY);
     }
 
@@ -93,7 +93,7 @@ impl InferenceWorker {
                 self.resync(now, who, out);
             }
         } else if let Address::Session(..) = who {
-            self.end_exports_of(who, out);
+            self.exports.revoke(who, out);
         } else if let Some(held) = self.job_at(who) {
             kernel::sometimes!(true, "worker: a sink goes down under its job");
             self.remove_job(held, out);

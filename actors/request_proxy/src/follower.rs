@@ -9,17 +9,17 @@
 //! and `handover.rs` does the rest. Without a copy the handover starts immediately, because the
 //! provider's owner is waiting. A standby gets one round per batch of tokens.
 
+use crate::answer::Answer;
 use crate::attempt::{Attempt, SILENCE_MAX};
-use crate::permit::is_worth_copying;
-use crate::witnesses::name_helpers;
-use crate::{Phase, RequestProxy};
+use crate::request::Request;
+use crate::witnesses::{Witnesses, name_helpers};
 use kernel::{Deadline, Outbox};
 use messages::ports::stream;
 use messages::request_proxy::{FOLLOWERS_FROM, Input};
-use messages::router::{self, Choice, Query, Via};
+use messages::router::{CacheLocation, Choice, Via};
 use messages::wire::JobReply;
 use messages::wire::cache::{Follow, TOKENS_MIN, Transfer};
-use messages::{List, Message, Micros, Mono};
+use messages::{Message, Micros, Mono, RequestId};
 use serde::{Deserialize, Serialize};
 
 /// A request's follower state. There is at most one follower at a time.
@@ -57,6 +57,25 @@ struct Round {
     /// When the round times out for silence. It may end sooner once the answer is complete.
     silent_at: Mono,
     ends_at: Option<Mono>,
+}
+
+/// The next step of a migration.
+#[derive(Debug)]
+pub(crate) enum Migration {
+    Wait,
+    BeginRound,
+    /// With whether the follower has caught up.
+    HandOver(Box<Choice>, bool),
+}
+
+/// What an input for a follower job means to its request.
+#[derive(Debug)]
+pub(crate) enum Event {
+    StandbyFound(Box<Choice>),
+    /// The copy has ended, and the round goes on.
+    Copied,
+    /// With whether it has succeeded.
+    RoundOver(bool),
 }
 
 impl Following {
@@ -110,7 +129,7 @@ impl Following {
     }
 
     /// Makes a provider the follower in this role. An existing follower there keeps its progress.
-    fn appoint(&mut self, choice: Choice, role: Follow, out: &mut Outbox) {
+    pub(crate) fn appoint(&mut self, choice: Choice, role: Follow, out: &mut Outbox) {
         match &mut self.follower {
             Some(it) if it.choice.via == choice.via => (it.choice, it.role) = (choice, role),
             Some(_) | None => {
@@ -125,140 +144,129 @@ impl Following {
             }
         }
     }
-}
 
-impl RequestProxy {
-    /// Asks the router for a standby if there is none or it is a batch behind. The router knows
-    /// whether the user wants one, and which providers are idle.
-    pub(crate) fn keep_up(&mut self, now: Mono, out: &mut Outbox) {
-        let Phase::Serving(attempt, None) = &self.phase else {
-            return;
-        };
+    pub(crate) fn has_round(&self) -> bool {
+        self.round().is_some()
+    }
+
+    /// Whether an answer still migrates with its cache.
+    pub(crate) const fn may_copy(&self) -> bool {
+        self.failures < FAILURES_MAX
+    }
+
+    /// Providers whose rounds have failed recently.
+    pub(crate) fn excluded(&self, now: Mono) -> impl Iterator<Item = Via> {
+        (self.refused.iter().filter(move |it| now < it.1)).map(|it| it.0)
+    }
+
+    /// Returns the number of a query for a standby, if there is none or it is a batch behind. The
+    /// log has `logged` tokens, and the conversation `length`.
+    pub(crate) fn seek_standby(
+        &mut self,
+        now: Mono,
+        attempt: &Attempt,
+        logged: u32,
+        length: u32,
+    ) -> Option<u32> {
         // A local provider needs no standby: if this computer dies, so does the request.
         let is_wanted = attempt.keeps.is_some() && matches!(attempt.via, Via::Peer(..));
-        let it = &self.following;
-        if !is_wanted || now < it.not_before || it.round().is_some() || attempt.is_asked_to_move() {
-            return;
+        if !is_wanted || now < self.not_before || self.has_round() || attempt.is_asked_to_move() {
+            return None;
         }
-        let batch = BATCH_MIN.max(self.length_known() / BATCHES);
-        let has = it.follower.as_ref().and_then(|it| it.has);
-        if has.is_some_and(|has| self.log.len() < has + batch) {
-            return;
+        let has = self.follower.as_ref().and_then(|it| it.has);
+        if has.is_some_and(|has| logged < has + BATCH_MIN.max(length / BATCHES)) {
+            return None;
         }
-        let query = Query {
-            attempt: FOLLOWERS_FROM + it.rounds,
-            standby_for: Some(attempt.via),
-            ..self.query_for_follower(now, attempt.via)
+        self.not_before = now + ROUND_EVERY;
+        Some(FOLLOWERS_FROM + self.rounds)
+    }
+
+    /// How a migration goes on when the log has so many tokens.
+    pub(crate) fn migration(&self, logged: u32) -> Migration {
+        let Some(it) = self.follower.as_ref().filter(|it| it.role == Follow::Move) else {
+            return Migration::Wait;
         };
-        out.tell(Message::Router(router::Input::Route(Box::new(query))));
-        self.following.not_before = now + ROUND_EVERY;
-    }
-
-    /// Builds a query that excludes the current provider and recently failed followers.
-    pub(crate) fn query_for_follower(&self, now: Mono, current: Via) -> Query {
-        let mut query = self.query(now, Some(current));
-        let refused = self.following.refused.iter().filter(|it| now < it.1);
-        let all = query.exclude.iter().copied().chain(refused.map(|it| it.0));
-        query.exclude = List::truncated(all);
-        query
-    }
-
-    /// Migrates the answer to this provider, copying the KV cache if that is worthwhile.
-    pub(crate) fn relieve(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
-        let is_worth = self.kept().is_some_and(|it| is_worth_copying(&it, &choice));
-        if !is_worth || self.following.failures >= FAILURES_MAX {
-            return self.hand_over(now, choice, out);
-        }
-        self.following.appoint(choice, Follow::Move, out);
-        self.catch_up(now, out);
-    }
-
-    /// Advances a migration: waits for the round, starts another, or hands over.
-    fn catch_up(&mut self, now: Mono, out: &mut Outbox) {
-        let follower = self.following.follower.as_ref();
-        let Some(it) = follower.filter(|it| it.role == Follow::Move) else {
-            return;
-        };
-        let lag = it.has.map(|has| self.log.len().saturating_sub(has));
+        let lag = it.has.map(|has| logged.saturating_sub(has));
         // A follower that prefills no faster than the provider decodes would never catch up.
         let is_stuck = lag
             .zip(it.lag)
             .is_some_and(|(lag, last)| lag > last - last / 4);
         let is_close = is_stuck || lag.is_some_and(|lag| lag <= LAG_MAX);
         match &it.round {
-            Some(round) if !round.is_reading => {}
-            None if !is_close => self.begin_round(now, out),
-            Some(_) | None if self.may_hand_over(now) => {
-                kernel::sometimes!(is_close, "request: an answer moves with its cache");
-                self.hand_over(now, it.choice.clone(), out);
-            }
-            // The provider will ask again in a second.
-            Some(_) | None => self.following.release(out),
+            Some(round) if !round.is_reading => Migration::Wait,
+            None if !is_close => Migration::BeginRound,
+            Some(_) | None => Migration::HandOver(it.choice.clone().into(), is_close),
         }
     }
 
-    fn begin_round(&mut self, now: Mono, out: &mut Outbox) {
-        let Some(mut it) = self.following.follower.take() else {
+    /// Sends the follower a job, and lets it copy the provider's cache if it is far behind.
+    pub(crate) fn begin_round(
+        &mut self,
+        now: Mono,
+        kept: Option<CacheLocation>,
+        (request, answer, witnesses): (&mut Request, &mut Answer, &mut Witnesses),
+        out: &mut Outbox,
+    ) {
+        let Some(it) = &mut self.follower else {
             return;
         };
-        let lag = it.has.map(|has| self.log.len().saturating_sub(has));
+        let reaches = answer.log().len();
+        let lag = it.has.map(|has| reaches.saturating_sub(has));
         it.lag = lag.filter(|_| it.role == Follow::Move);
-        let kept = self
-            .kept()
-            .filter(|_| lag.is_none_or(|lag| lag >= TOKENS_MIN));
-        let source = kept.and_then(|kept| self.permit(kept, &it.choice, out));
-        let span = self.entropy.number();
-        let mut job = Box::new(self.job(&it.choice, span));
-        if self.describes_all_tools {
-            job.describe_deferred_tools();
+        let kept = kept.filter(|_| lag.is_none_or(|lag| lag >= TOKENS_MIN));
+        let source = kept.and_then(|kept| request.permit(kept, &it.choice, out));
+        if source.is_some() {
+            answer.on_cache_moved();
         }
+        let mut job = request.job(&it.choice, answer, FOLLOWERS_FROM + self.rounds);
         let follow = Some(it.role);
         job.options.transfer = Transfer { follow, source };
-        job.id.attempt = FOLLOWERS_FROM + self.following.rounds;
-        self.following.rounds += 1;
+        self.rounds += 1;
         let bytes = (job.prompt.len() + job.options.media.length()) as u64;
-        self.following.not_before = now + ROUND_EVERY.times(1 + bytes / ROUND_BYTES);
-        self.witnesses
-            .on_follower(self.seed.request, it.choice.via.node(), out);
-        let waits = (0, self.seed.silence);
+        self.not_before = now + ROUND_EVERY.times(1 + bytes / ROUND_BYTES);
+        witnesses.on_follower(request.id(), it.choice.via.node(), out);
+        let waits = (0, request.seed().silence);
         it.round = Some(Round {
             attempt: Attempt::begin(now, it.choice.clone(), job, waits, out),
-            reaches: self.log.len(),
+            reaches,
             is_reading: false,
             silent_at: now + SILENCE_MAX,
             ends_at: None,
         });
-        self.following.follower = Some(it);
     }
 
-    /// Handles an input for the follower job with this attempt number.
-    pub(crate) fn on_follower(&mut self, now: Mono, number: u32, input: Input, out: &mut Outbox) {
-        let (prompt, next) = (self.prompt_tokens(), FOLLOWERS_FROM + self.following.rounds);
-        let round = (self.following.follower.as_mut()).and_then(|it| it.round.as_mut());
+    /// Handles an input for the follower job with this attempt number. The prompt has so many
+    /// tokens.
+    pub(crate) fn on_input(
+        &mut self,
+        now: Mono,
+        (number, input): (u32, Input),
+        (request, prompt): (RequestId, u32),
+        out: &mut Outbox,
+    ) -> Option<Event> {
+        let round = self.follower.as_mut().and_then(|it| it.round.as_mut());
         let Some(round) = round.filter(|it| it.attempt.number == number) else {
             if let Input::Opened { stream, .. } = input {
                 out.tell(Message::Stream(stream, stream::Command::Cancel));
-            } else if let Input::Routed {
-                choice: Ok(choice), ..
-            } = input
-                && number == next
+            } else if let Input::Routed { choice, .. } = input
+                && number == FOLLOWERS_FROM + self.rounds
             {
-                self.on_standby_found(now, *choice, out);
+                return choice.ok().map(Event::StandbyFound);
             }
-            return;
+            return None;
         };
         match input {
             Input::Opened { stream, .. } => drop(round.attempt.open(now, stream, out)),
-            Input::Reply(JobReply::End(_)) => self.end_round(now, true, out),
+            Input::Reply(JobReply::End(_)) => return Some(Event::RoundOver(true)),
             Input::Reply(JobReply::Refused(_))
             | Input::NotOpened { .. }
-            | Input::StreamEnded { .. } => self.end_round(now, false, out),
+            | Input::StreamEnded { .. } => return Some(Event::RoundOver(false)),
             Input::Reply(JobReply::Copied(copied)) => {
                 round.is_reading = copied.tokens < prompt.saturating_sub(LAG_MAX);
                 round.reaches = round.reaches.max(copied.tokens.saturating_sub(prompt));
-                self.catch_up(now, out);
+                return Some(Event::Copied);
             }
-            Input::Reply(JobReply::Helpers(it)) => name_helpers(self.seed.request, &it.nodes, out),
+            Input::Reply(JobReply::Helpers(it)) => name_helpers(request, &it.nodes, out),
             Input::Reply(_) | Input::Sending { .. } => round.silent_at = now + SILENCE_MAX,
             Input::Routed { .. }
             | Input::Helpers { .. }
@@ -268,47 +276,32 @@ impl RequestProxy {
             | Input::Narrow(_)
             | Input::Taken => {}
         }
-    }
-
-    fn on_standby_found(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
-        let is_wanted = matches!(&self.phase, Phase::Serving(it, None) if it.keeps.is_some());
-        // The request may have moved since the router replied.
-        let is_free = self.will_do(now, &choice) && !self.is_stalled_at(choice.via);
-        if is_wanted && is_free && self.following.round().is_none() {
-            self.following.appoint(choice, Follow::Standby, out);
-            self.begin_round(now, out);
-        }
+        None
     }
 
     /// Ends the current round, if any. After a failure the follower keeps its earlier progress.
-    pub(crate) fn end_round(&mut self, now: Mono, is_done: bool, out: &mut Outbox) {
-        let Some(it) = &mut self.following.follower else {
+    pub(crate) fn end_round(&mut self, now: Mono, is_done: bool, logged: u32, out: &mut Outbox) {
+        let Some(it) = &mut self.follower else {
             return;
         };
         let Some(round) = it.round.take() else {
             return;
         };
         if is_done {
-            it.has = Some(round.reaches.min(self.log.len()));
+            it.has = Some(round.reaches.min(logged));
+            return;
+        }
+        round.attempt.cancel(out);
+        let (via, is_move) = (it.choice.via, it.role == Follow::Move);
+        let wait = if is_move {
+            MOVE_RETRY_AFTER
         } else {
-            round.attempt.cancel(out);
-            let (via, is_move) = (it.choice.via, it.role == Follow::Move);
-            let wait = if is_move {
-                MOVE_RETRY_AFTER
-            } else {
-                STANDBY_RETRY_AFTER
-            };
-            let all = &mut self.following;
-            all.follower.take_if(|it| it.has.is_none());
-            all.failures += u32::from(is_move);
-            all.refused.retain(|it| now < it.1);
-            all.refused.push((via, now + wait));
-        }
-        match self.phase {
-            Phase::Done => self.stop(out),
-            Phase::Serving(..) if is_done => self.catch_up(now, out),
-            Phase::Serving(..) | Phase::Routing(_) => {}
-        }
+            STANDBY_RETRY_AFTER
+        };
+        self.follower.take_if(|it| it.has.is_none());
+        self.failures += u32::from(is_move);
+        self.refused.retain(|it| now < it.1);
+        self.refused.push((via, now + wait));
     }
 }
 

@@ -6,13 +6,12 @@
 
 use crate::attempt::{Attempt, CLOSING_WAIT};
 use crate::witnesses::name_helpers;
-use crate::{ATTEMPTS_MAX, Phase, RequestProxy};
 use kernel::Outbox;
-use messages::request_proxy::Flow;
-use messages::router::{self, Choice, Loss, Outcome};
+use messages::router::{self, Loss, Outcome, Prefill, Via};
 use messages::wire::JobReply;
-use messages::{Message, Micros, Mono, StreamId};
+use messages::{List, Message, Micros, Mono, NodeId, RequestId, StreamId};
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Handover {
@@ -20,6 +19,10 @@ pub(crate) struct Handover {
     failures: u32,
     /// The earliest time for the next handover.
     not_before: Mono,
+    /// Whether the last router query asked for a faster provider.
+    is_reviewing: bool,
+    /// The pace of each provider found too slow. Bounded by the limits of tries and attempts.
+    outpaced: Vec<(NodeId, u64)>,
 }
 
 /// The old attempt, kept alive until the new provider accepts.
@@ -66,50 +69,57 @@ impl Handover {
             attempt.closing.get_or_insert(now + CLOSING_WAIT);
         }
     }
-}
 
-impl RequestProxy {
-    /// Whether the current provider has asked for a handover and one may start now.
-    pub(crate) fn may_hand_over(&self, now: Mono) -> bool {
-        let is_asked = matches!(&self.phase, Phase::Serving(it, None) if it.is_asked_to_move());
-        is_asked && self.may_try_another(now)
+    /// Whether one may start now.
+    pub(crate) fn may_begin(&self, now: Mono) -> bool {
+        self.failures < FAILURES_MAX && now >= self.not_before
     }
 
-    pub(crate) fn may_try_another(&self, now: Mono) -> bool {
-        let has_tries = self.handover.failures < FAILURES_MAX && self.counted < ATTEMPTS_MAX;
-        has_tries && self.may_move() && !self.full && now >= self.handover.not_before
+    /// Keeps an attempt as the fallback while another provider is asked.
+    pub(crate) fn begin(&mut self, attempt: Attempt) {
+        self.outgoing = Some(Outgoing {
+            attempt,
+            held: Vec::new(),
+            held_bytes: 0,
+        });
     }
 
-    /// Starts an attempt at another provider while keeping the current one as a fallback.
-    pub(crate) fn hand_over(&mut self, now: Mono, choice: Choice, out: &mut Outbox) {
-        if let Phase::Serving(attempt, _) = std::mem::replace(&mut self.phase, Phase::Done) {
-            self.handover.outgoing = Some(Outgoing {
-                attempt,
-                held: Vec::new(),
-                held_bytes: 0,
-            });
+    /// Returns what the router needs to find a provider that prefills faster.
+    pub(crate) fn begin_review(&mut self, at: Via, unread: Range<u32>, pace: u64) -> Prefill {
+        self.is_reviewing = true;
+        Prefill {
+            at,
+            unread,
+            pace,
+            earlier: List::truncated(self.outpaced.iter().copied()),
         }
-        self.begin(now, choice, out);
     }
 
-    /// Buffers a reply from the outgoing provider. A reply that completes the answer cancels the
-    /// handover.
-    pub(crate) fn on_outgoing_reply(&mut self, now: Mono, reply: JobReply, out: &mut Outbox) {
-        let Some(outgoing) = &mut self.handover.outgoing else {
-            return;
+    /// Returns whether the last router query was such a review.
+    pub(crate) fn end_review(&mut self) -> bool {
+        std::mem::take(&mut self.is_reviewing)
+    }
+
+    pub(crate) fn on_outpaced(&mut self, provider: NodeId, pace: u64) {
+        self.outpaced.push((provider, pace));
+    }
+
+    /// Buffers a reply from the outgoing provider. Returns whether the handover must be aborted, as
+    /// when that provider has completed the answer.
+    pub(crate) fn hold(&mut self, request: RequestId, reply: JobReply, out: &mut Outbox) -> bool {
+        let Some(outgoing) = &mut self.outgoing else {
+            return false;
         };
         match reply {
-            JobReply::Refused(_) => self.release_outgoing(Loss::Leaving, out),
+            JobReply::Refused(_) => self.release(Loss::Leaving, out),
             JobReply::Tokens(_) | JobReply::End(_) => {
                 outgoing.held_bytes += reply.weight();
                 let goes_back = reply.is_last() || outgoing.held_bytes > HELD_BYTES_MAX;
                 outgoing.held.push(reply);
-                if goes_back {
-                    self.fall_back(now, Loss::Queued, true, out);
-                }
+                return goes_back;
             }
             JobReply::Keeps(keeps) => outgoing.attempt.keeps = Some(keeps.device),
-            JobReply::Helpers(it) => name_helpers(self.seed.request, &it.nodes, out),
+            JobReply::Helpers(it) => name_helpers(request, &it.nodes, out),
             JobReply::Accepted(_)
             | JobReply::Copied(_)
             | JobReply::Shares(_)
@@ -120,42 +130,28 @@ impl RequestProxy {
             | JobReply::Preview(_)
             | JobReply::Waits(_) => {}
         }
+        false
     }
 
     /// Ends the outgoing provider's attempt, if any.
-    pub(crate) fn release_outgoing(&mut self, why: Loss, out: &mut Outbox) {
-        if let Some(Outgoing { attempt, .. }) = self.handover.outgoing.take() {
+    pub(crate) fn release(&mut self, why: Loss, out: &mut Outbox) {
+        if let Some(Outgoing { attempt, .. }) = self.outgoing.take() {
             attempt.cancel(out);
             let (via, result) = (attempt.via, Outcome::Lost(why));
             out.tell(Message::Router(router::Input::Outcome { via, result }));
         }
     }
 
-    /// Aborts the handover and continues with the outgoing provider. `cancel` stops the new
-    /// provider if it is still running the job.
-    pub(crate) fn fall_back(&mut self, now: Mono, why: Loss, cancel: bool, out: &mut Outbox) {
-        let Some(mut outgoing) = self.handover.outgoing.take() else {
-            return;
-        };
-        self.end_attempt(Outcome::Lost(why), cancel, out);
-        self.counted -= 1;
-        self.handover.failures += 1;
+    /// Ends a handover whose new provider was lost like this. Returns the outgoing attempt, and its
+    /// buffered replies.
+    pub(crate) fn abort(&mut self, now: Mono, why: Loss) -> Option<(Attempt, Vec<JobReply>)> {
+        let Outgoing { attempt, held, .. } = self.outgoing.take()?;
+        self.failures += 1;
         // An unfit provider is excluded permanently, so the next one can be tried immediately.
         if why != Loss::Unfit {
-            self.handover.not_before = now + RETRY_AFTER;
+            self.not_before = now + RETRY_AFTER;
         }
-        self.quiet = now;
-        outgoing.attempt.resume(now);
-        if self.full {
-            outgoing.attempt.flow(Flow::Full, out);
-        }
-        let number = outgoing.attempt.number;
-        self.phase = Phase::Serving(outgoing.attempt, None);
-        for reply in outgoing.held {
-            if self.is_current(number) {
-                self.on_reply(now, reply, out);
-            }
-        }
+        Some((attempt, held))
     }
 }
 

@@ -3,20 +3,20 @@
 //! Helpers never change the token log, and the provider does not depend on them. So this module
 //! only tracks who is still helping: a lost helper needs no failover.
 
+use crate::answer::Answer;
 use crate::attempt::Attempt;
+use crate::request::Request;
 use crate::witnesses::name_helpers;
-use crate::{Phase, RequestProxy};
 use kernel::Outbox;
 use messages::ports::stream;
-use messages::request_proxy::{HELPERS_FROM, Input};
-use messages::router::{self, CacheLocation, Choice, Query, Via};
+use messages::request_proxy::{HELPERS_FROM, Input, Seed};
+use messages::router::{self, CacheLocation, Via};
 use messages::shared_prefill::{Chain, HelperSearch};
+use messages::wire::JobReply;
 use messages::wire::cache::{self, Follow, Source, Transfer};
 use messages::wire::prefill::{Assignment, Link, TOKENS_MIN};
-use messages::wire::{JobReply, Shares};
 use messages::{
-    DeviceId, JobId, List, Message, Micros, Mono, NodeId, Refusal, Token, inference_worker,
-    peer_session,
+    DeviceId, JobId, Message, Micros, Mono, NodeId, Refusal, inference_worker, peer_session,
 };
 use serde::{Deserialize, Serialize};
 
@@ -67,168 +67,137 @@ impl Helpers {
             .drain(..=at)
             .for_each(|it| it.attempt.cancel(out));
     }
-}
 
-impl RequestProxy {
-    pub(crate) fn on_shares(&mut self, now: Mono, shares: Shares, out: &mut Outbox) {
-        if let Phase::Serving(attempt, _) = &mut self.phase {
-            attempt.shares = Some(shares);
-            self.review_helpers(now, out);
+    pub(crate) fn drop_silent(&mut self, now: Mono, out: &mut Outbox) {
+        if let Some(at) = (self.chain.iter()).rposition(|it| now >= it.heard + SILENCE_MAX) {
+            self.remove(at, true, out);
         }
     }
 
-    /// Drops silent helpers, and asks the router to confirm the others or find new ones. The
-    /// provider's beacons call this, so it needs no deadline.
-    pub(crate) fn review_helpers(&mut self, now: Mono, out: &mut Outbox) {
-        let mut all = self.helpers.chain.iter();
-        if let Some(at) = all.rposition(|it| now >= it.heard + SILENCE_MAX) {
-            self.helpers.remove(at, true, out);
-        }
-        let is_due = now >= self.helpers.not_before;
-        let Some(mut search) = self.helper_search(now).filter(|_| is_due) else {
-            return;
-        };
-        // In a broken chain one helper has most of the layers, so a new one is faster.
-        let is_broken = search.working.len() < self.helpers.planned;
-        if is_broken && self.helpers.chains < CHAINS_MAX && search.unread.len() >= REPLAN_TOKENS {
-            self.helpers.release(out);
-            search.working.clear();
-        }
-        self.helpers.not_before = now + SEARCH_EVERY;
-        let query = self.query(now, Some(search.provider));
-        let exclude = self.helpers.lost.iter().chain(query.exclude.iter());
-        let query = Query {
-            attempt: self.phase.attempt().map_or(0, |it| it.number),
-            exclude: List::truncated(exclude.copied()),
-            resumable: true,
-            helpers: Some(search),
-            ..query
-        };
-        out.tell(Message::Router(router::Input::Route(Box::new(query))));
+    /// Computers that have refused or failed.
+    pub(crate) fn excluded(&self) -> &[Via] {
+        &self.lost
     }
 
-    /// The search for helpers, if the request has some or could use some now.
-    fn helper_search(&self, now: Mono) -> Option<HelperSearch> {
-        let Phase::Serving(attempt, None) = &self.phase else {
-            return None;
-        };
-        let (shares, reading) = (attempt.shares?, attempt.reading.as_ref()?);
+    /// The search for this provider's helpers, if it has some, or may get some and could use them.
+    pub(crate) fn search(
+        &self,
+        now: Mono,
+        provider: &Attempt,
+        may_recruit: bool,
+    ) -> Option<HelperSearch> {
+        let (shares, reading) = (provider.shares?, provider.reading.as_ref()?);
         let unread = reading.unread().start.max(shares.cached)..reading.unread().end;
-        // A local worker holds one job per request, so no other attempt may be running.
-        let has_others = self.handover.is_underway() || self.stalled.is_some();
-        let has_others = has_others || self.following.via().is_some();
-        let working = Vec::from_iter(self.helpers.chain.iter().map(|it| it.attempt.via));
-        let is_wanted = self.helpers.chains < CHAINS_MAX
+        let working = Vec::from_iter(self.chain.iter().map(|it| it.attempt.via));
+        let is_wanted = self.chains < CHAINS_MAX
             && unread.len() >= TOKENS_MIN as usize
-            && self.background().is_none()
-            && !attempt.is_asked_to_move();
-        (is_wanted && !has_others || !working.is_empty()).then(|| HelperSearch {
+            && !provider.is_asked_to_move();
+        (is_wanted && may_recruit || !working.is_empty()).then(|| HelperSearch {
             working,
-            provider: attempt.via,
+            provider: provider.via,
             unread,
             left: reading.left(now),
         })
     }
 
-    pub(crate) fn on_chain(&mut self, now: Mono, chain: &Chain, out: &mut Outbox) {
-        // The request may have changed since it asked.
-        let is_fit = chain.helpers.iter().all(|it| self.will_do(now, &it.0));
-        let Some(search) = self
-            .helper_search(now)
-            .filter(|it| is_fit && it.working.is_empty())
-        else {
-            return;
-        };
+    /// Returns the search that the router gets, if one is due.
+    pub(crate) fn review(
+        &mut self,
+        now: Mono,
+        mut search: HelperSearch,
+        out: &mut Outbox,
+    ) -> Option<HelperSearch> {
+        if now < self.not_before {
+            return None;
+        }
+        // In a broken chain one helper has most of the layers, so a new one is faster.
+        let is_broken = search.working.len() < self.planned;
+        if is_broken && self.chains < CHAINS_MAX && search.unread.len() >= REPLAN_TOKENS {
+            self.release(out);
+            search.working.clear();
+        }
+        self.not_before = now + SEARCH_EVERY;
+        Some(search)
+    }
+
+    /// Sends each helper its job. The provider has read so many tokens already.
+    pub(crate) fn begin(
+        &mut self,
+        now: Mono,
+        chain: &Chain,
+        (provider, tokens): (&Attempt, u32),
+        (request, answer): (&mut Request, &Answer),
+        out: &mut Outbox,
+    ) {
         kernel::sometimes!(true, "request: helpers share its prefill");
-        self.helpers.chains += 1;
-        self.helpers.planned = chain.helpers.len();
+        self.chains += 1;
+        self.planned = chain.helpers.len();
         let nodes = Vec::from_iter(chain.helpers.iter().map(|it| it.0.via.node()));
-        name_helpers(self.seed.request, &nodes, out);
-        let targets = nodes
-            .iter()
-            .copied()
-            .chain([search.provider.node()])
-            .skip(1);
+        name_helpers(request.id(), &nodes, out);
+        // A helper copies those tokens, because it must attend to them.
+        let shares = provider.shares.filter(|_| tokens >= cache::TOKENS_MIN);
+        let kept = shares.map(|it| CacheLocation {
+            via: provider.via,
+            device: it.device,
+            model: provider.advert.model,
+            request: request.id(),
+            tokens,
+        });
+        let targets = nodes.iter().copied().chain([provider.via.node()]).skip(1);
         for ((choice, depth), target) in chain.helpers.iter().zip(targets) {
             let assignment = Assignment {
                 target,
-                token: Token(self.entropy.number()),
+                token: request.token(),
                 batch: chain.batch,
                 depth: *depth,
             };
-            let source = self.permit_helper(choice, search.unread.start, out);
-            self.begin_helper(now, choice, (assignment, source), out);
+            let source = kept.and_then(|kept| request.permit(kept, choice, out));
+            let mut job = request.job(choice, answer, HELPERS_FROM + self.jobs);
+            let follow = Some(Follow::Standby);
+            job.options.transfer = Transfer { follow, source };
+            job.options.assignment = Some(assignment);
+            self.jobs += 1;
+            let waits = (0, request.seed().silence);
+            self.chain.push(Helper {
+                attempt: Attempt::begin(now, choice.clone(), job, waits, out),
+                assignment,
+                device: None,
+                is_linked: false,
+                heard: now,
+            });
         }
-    }
-
-    /// Lets a helper copy the tokens that the provider has already, which it needs to attend to.
-    fn permit_helper(&mut self, to: &Choice, tokens: u32, out: &mut Outbox) -> Option<Source> {
-        let attempt = self
-            .phase
-            .attempt()
-            .filter(|_| tokens >= cache::TOKENS_MIN)?;
-        let kept = CacheLocation {
-            via: attempt.via,
-            device: attempt.shares?.device,
-            model: attempt.advert.model,
-            request: self.seed.request,
-            tokens,
-        };
-        self.send_permit(kept, to, out)
-    }
-
-    fn begin_helper(
-        &mut self,
-        now: Mono,
-        choice: &Choice,
-        (assignment, source): (Assignment, Option<Source>),
-        out: &mut Outbox,
-    ) {
-        let span = self.entropy.number();
-        let mut job = Box::new(self.job(choice, span));
-        if self.describes_all_tools {
-            job.describe_deferred_tools();
-        }
-        let follow = Some(Follow::Standby);
-        job.options.transfer = Transfer { follow, source };
-        job.options.assignment = Some(assignment);
-        job.id.attempt = HELPERS_FROM + self.helpers.jobs;
-        self.helpers.jobs += 1;
-        self.helpers.chain.push(Helper {
-            attempt: Attempt::begin(now, choice.clone(), job, (0, self.seed.silence), out),
-            assignment,
-            device: None,
-            is_linked: false,
-            heard: now,
-        });
     }
 
     /// Handles an input for the helper job with this attempt number.
-    pub(crate) fn on_helper(&mut self, now: Mono, number: u32, input: &Input, out: &mut Outbox) {
-        let mut all = self.helpers.chain.iter();
+    pub(crate) fn on_input(
+        &mut self,
+        now: Mono,
+        (number, input): (u32, &Input),
+        (seed, provider): (&Seed, Option<&Attempt>),
+        out: &mut Outbox,
+    ) {
+        let mut all = self.chain.iter();
         let Some(at) = all.position(|it| it.attempt.number == number) else {
             if let Input::Opened { stream, .. } = input {
                 out.tell(Message::Stream(*stream, stream::Command::Cancel));
             }
             return;
         };
-        let helper = &mut self.helpers.chain[at];
+        let helper = &mut self.chain[at];
         match input {
             Input::Opened { stream, .. } => _ = helper.attempt.open(now, *stream, out),
-            Input::Reply(JobReply::End(_)) => self.helpers.remove(at, false, out),
+            Input::Reply(JobReply::End(_)) => self.remove(at, false, out),
             Input::Reply(JobReply::Refused(refused)) => {
                 if matches!(refused.why, Refusal::Unsupported(_)) {
                     let (via, model) = (helper.attempt.via, helper.attempt.advert.model);
                     out.tell(Message::Router(router::Input::CannotHelp(via, model)));
                 }
-                self.helpers.remove(at, true, out);
+                self.remove(at, true, out);
             }
-            Input::NotOpened { .. } | Input::StreamEnded { .. } => {
-                self.helpers.remove(at, true, out)
-            }
+            Input::NotOpened { .. } | Input::StreamEnded { .. } => self.remove(at, true, out),
             Input::Reply(JobReply::Shares(shares)) => {
                 helper.device = Some(shares.device);
-                self.link_helpers(out);
+                provider.into_iter().for_each(|it| self.link(seed, it, out));
             }
             Input::Reply(_) | Input::Sending { .. } => helper.heard = now,
             Input::Routed { .. }
@@ -242,13 +211,10 @@ impl RequestProxy {
     }
 
     /// Tells each node about the helper before it, as soon as both are ready.
-    fn link_helpers(&mut self, out: &mut Outbox) {
-        let Some(provider) = self.phase.attempt() else {
-            return;
-        };
-        let (origin, request) = (self.seed.me, self.seed.request);
+    fn link(&mut self, seed: &Seed, provider: &Attempt, out: &mut Outbox) {
+        let (origin, request) = (seed.me, seed.request);
         let mut next = (provider.shares).map(|it| (provider.via, provider.number, it.device));
-        for helper in self.helpers.chain.iter_mut().rev() {
+        for helper in self.chain.iter_mut().rev() {
             let (via, number) = (helper.attempt.via, helper.attempt.number);
             if let Some((own, (to, attempt, device))) = helper.device.zip(next)
                 && !std::mem::replace(&mut helper.is_linked, true)

@@ -1,7 +1,7 @@
 //! Provider search: exclusions, retries and timeouts.
 
 use kernel::Deadline;
-use messages::router::{EXCLUDED_MAX, Via};
+use messages::router::{EXCLUDED_MAX, Loss, Other, Via, WhyNot};
 use messages::{List, Micros, Mono};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -12,17 +12,17 @@ pub(crate) struct ProviderSearch {
     /// The time of the first refusal since the last progress.
     since: Option<Mono>,
     /// The reason for the last refusal.
-    pub(crate) why: Why,
+    why: Why,
     /// Providers lost after accepting the job, since the last progress.
-    pub(crate) lost: u32,
+    lost: u32,
     /// Whether the router has recognised the model, even without offering a provider.
-    pub(crate) has_seen_model: bool,
+    has_seen_model: bool,
     /// Whether the router's last reply listed a provider that is reloading the model.
-    pub(crate) awaits_engine: bool,
+    awaits_engine: bool,
     /// Attempts refused because the provider lacked the model.
-    pub(crate) without_model: u32,
+    without_model: u32,
     /// The search does not time out before this time.
-    pub(crate) not_before: Mono,
+    not_before: Mono,
     /// Excluded providers, oldest first; at most [`EXCLUDED_MAX`].
     ruled_out: VecDeque<Exclusion>,
 }
@@ -75,6 +75,37 @@ impl QueryState {
 }
 
 impl ProviderSearch {
+    /// The reason for the last refusal.
+    pub(crate) const fn why(&self) -> Why {
+        self.why
+    }
+
+    pub(crate) const fn has_seen_model(&self) -> bool {
+        self.has_seen_model
+    }
+
+    pub(crate) const fn on_model_seen(&mut self) {
+        self.has_seen_model = true;
+    }
+
+    /// Records the providers that the router skipped, after so many attempts.
+    pub(crate) fn on_routed(&mut self, others: &[Other], attempts: u32) {
+        let is_reloading = others.iter().any(|it| it.why == WhyNot::Withdrawn);
+        // An unload looks the same, so only wait longer if the request had a provider.
+        self.awaits_engine = is_reloading && attempts > self.without_model;
+    }
+
+    pub(crate) fn on_lost(&mut self, loss: Loss, has_replied: bool) {
+        self.without_model += u32::from(loss == Loss::NoModel);
+        self.lost += u32::from(has_replied);
+    }
+
+    /// A provider is on its way, so the search lasts until then at least.
+    pub(crate) const fn wait_until(&mut self, until: Mono) {
+        self.forget();
+        (self.not_before, self.has_seen_model) = (until, true);
+    }
+
     /// Forgets earlier refusals and losses after the request makes progress.
     pub(crate) const fn forget(&mut self) {
         self.since = None;
@@ -173,3 +204,5 @@ const RETURN_MAX: Micros = Micros::from_secs(10);
 /// Timeout when all providers are full. Failing early lets the client try elsewhere: it gets the
 /// error within a second, including the last router round trip.
 const BUSY_MAX: Micros = Micros::from_millis(900);
+/// How long to exclude a failed provider. A worker restarts faster than this.
+pub(crate) const FAILED_WAIT: Micros = Micros::from_secs(1);

@@ -3,8 +3,7 @@
 //! The engine can always compute a batch alone. It waits for late results only as long as the last
 //! ones saved, so a slow, frozen or lost helper never costs more than it has gained.
 
-use super::ahead;
-use crate::InferenceWorker;
+use super::{Fetcher, Sharing, ahead};
 use crate::race::Window;
 use crate::transfer::{Incoming, is_intact};
 use kernel::Outbox;
@@ -15,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Fetch {
-    pub(super) source: Source,
+    source: Source,
     stage: Stage,
     /// The start of the first batch whose results are still useful and have not arrived.
     next: u32,
@@ -107,11 +106,25 @@ impl Fetch {
     }
 }
 
-impl InferenceWorker {
-    pub(super) fn advance_fetching(&mut self, now: Mono, job: JobId, out: &mut Outbox) {
-        // The engine collects the pieces of one transfer per job.
-        let is_importing = self.imports.contains_key(&job);
-        let Some(it) = self.sharing.get_mut(&job) else {
+impl Sharing {
+    pub(super) fn end_fetching(&mut self, (job, is_importing): Fetcher, out: &mut Outbox) {
+        if let Some(it) = self.all.get_mut(&job)
+            && let Some(fetch) = it.fetch.take()
+        {
+            self.port.ask(fetch.source, Part::Close, out);
+            if !is_importing {
+                self.port.cache(it.model, Command::Discard(job), out);
+            }
+        }
+    }
+
+    pub(super) fn advance_fetching(
+        &mut self,
+        now: Mono,
+        (job, is_importing): Fetcher,
+        out: &mut Outbox,
+    ) {
+        let Some(it) = self.all.get_mut(&job) else {
             return;
         };
         let Some((fetch, terms)) = it.fetch.as_mut().zip(it.terms) else {
@@ -119,31 +132,34 @@ impl InferenceWorker {
         };
         fetch.skip_late(now, terms.position.min(terms.end), it.batch);
         if fetch.is_over(now, terms) {
-            return self.end_fetching(job, out);
+            return self.end_fetching((job, is_importing), out);
         }
         if is_importing {
             return;
         }
-        let source = fetch.source;
-        let parts = std::iter::from_fn(|| fetch.take_question(now, terms, it.batch));
-        for part in Vec::from_iter(parts) {
-            self.ask(source, part, out);
+        while let Some(part) = fetch.take_question(now, terms, it.batch) {
+            self.port.ask(fetch.source, part, out);
         }
     }
 
-    pub(crate) fn on_helper_answer(
+    /// The job that put this question to this helper.
+    pub(crate) fn asker_of(&self, peer: NodeId, question: Question) -> Option<JobId> {
+        self.all.iter().find_map(|(job, it)| {
+            let source = it.terms.and(it.fetch.as_ref())?.source;
+            (source.node == peer && source.question(question.part) == question).then_some(*job)
+        })
+    }
+
+    pub(crate) fn on_answered(
         &mut self,
         now: Mono,
-        (peer, question, answer): (NodeId, Question, Answer),
+        (job, is_importing): Fetcher,
+        (Question { token, part, .. }, answer): (Question, Answer),
         out: &mut Outbox,
     ) {
-        let Question { token, part, .. } = question;
-        let found = self.sharing.iter_mut().find_map(|(job, it)| {
-            let fetch = it.fetch.as_mut()?;
-            let is_asked = fetch.source.node == peer && fetch.source.question(part) == question;
-            is_asked.then_some((*job, fetch, it.terms?, it.model, it.batch))
-        });
-        let Some((job, fetch, terms, model, batch)) = found else {
+        let found = (self.all.get_mut(&job))
+            .and_then(|it| Some((it.fetch.as_mut()?, it.terms?, it.model, it.batch)));
+        let Some((fetch, terms, model, batch)) = found else {
             return;
         };
         match (part, answer, &mut fetch.stage) {
@@ -156,7 +172,7 @@ impl InferenceWorker {
                     Stage::Copying(Incoming::new(now, offer.bytes, *window), offer.tokens);
                 fetch.next = fetch.next.max(offer.tokens);
                 // Pieces of an obsolete batch may be left.
-                self.cache_command(model, Command::Discard(job), out);
+                self.port.cache(model, Command::Discard(job), out);
             }
             (Part::Offer(_), Answer::Busy, Stage::Asked(window)) => {
                 fetch.stage = Stage::Idle(*window);
@@ -172,15 +188,15 @@ impl InferenceWorker {
                         span,
                         piece,
                     };
-                    self.cache_command(model, write, out);
+                    self.port.cache(model, write, out);
                 }
             }
-            _ => self.end_fetching(job, out),
+            _ => self.end_fetching((job, is_importing), out),
         }
     }
 
-    pub(crate) fn on_batch_written(&mut self, job: JobId, span: Span, out: &mut Outbox) {
-        let Some(it) = self.sharing.get_mut(&job) else {
+    pub(crate) fn on_written(&mut self, job: JobId, span: Span, out: &mut Outbox) {
+        let Some(it) = self.all.get_mut(&job) else {
             return;
         };
         if let Some(fetch) = &mut it.fetch
@@ -190,7 +206,7 @@ impl InferenceWorker {
             let (model, start) = (it.model, *start);
             fetch.stage = Stage::Idle(incoming.window);
             fetch.next = fetch.next.max(start + it.batch);
-            self.cache_command(model, Command::Feed(job, start), out);
+            self.port.cache(model, Command::Feed(job, start), out);
         }
     }
 }

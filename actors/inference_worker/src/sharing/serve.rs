@@ -1,13 +1,13 @@
 //! Serves a helper's results to the one node that its assignment names, each batch at most once.
 
-use crate::InferenceWorker;
+use super::{Ending, Sharing};
+use crate::port::give;
 use crate::transfer::Outgoing;
 use kernel::Outbox;
 use messages::ports::cache::{Batch, Command};
-use messages::ports::transport;
 use messages::wire::cache::{Answer, Offer, Part, Piece, Question, Span};
 use messages::wire::prefill::Assignment;
-use messages::{DeviceId, EndReason, JobId, Message, Micros, Mono, NodeId, Token};
+use messages::{DeviceId, JobId, Micros, Mono, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -55,8 +55,7 @@ impl Serve {
     }
 
     fn answer(&self, question: Question, answer: Answer, out: &mut Outbox) {
-        let command = transport::Command::GiveCache(self.assignment.target, question, answer);
-        out.tell(Message::Transport(command));
+        give(self.assignment.target, question, answer, out);
     }
 
     fn answer_piece(&mut self, device: DeviceId, (span, piece): (Span, Piece), out: &mut Outbox) {
@@ -76,23 +75,23 @@ impl Serve {
     }
 }
 
-impl InferenceWorker {
-    /// Handles a question that is not about a cache copy.
-    pub(crate) fn on_target_asked(
+impl Sharing {
+    /// Handles a question that is not about a cache copy. It may end a helper's job.
+    pub(crate) fn on_asked(
         &mut self,
         now: Mono,
         (peer, question): (NodeId, Question),
         out: &mut Outbox,
-    ) {
-        let found = self.sharing.iter_mut().find_map(|(job, it)| {
+    ) -> Option<(JobId, Ending)> {
+        let found = self.all.iter_mut().find_map(|(job, it)| {
             let serve = it.serve.as_mut()?;
             let is_named =
                 (serve.assignment.target, serve.assignment.token) == (peer, question.token);
             is_named.then_some((*job, serve, it.terms?, it.model))
         });
         let Some((job, serve, terms, model)) = found else {
-            let unknown = transport::Command::GiveCache(peer, question, Answer::Unknown);
-            return out.tell(Message::Transport(unknown));
+            give(peer, question, Answer::Unknown, out);
+            return None;
         };
         serve.heard = now;
         if let Part::Offer(need) = question.part
@@ -106,37 +105,40 @@ impl InferenceWorker {
             && open.admit(span)
         {
             let read = Command::Read(serve.assignment.token_of(*start), span);
-            self.cache_command(model, read, out);
+            self.port.cache(model, read, out);
         } else {
             serve.answer(question, Answer::Refused, out);
             let is_early = serve.wanted.saturating_add(2 * serve.assignment.batch) < terms.end;
-            match question.part {
-                // Its results were of no use, so the request should not choose it again.
-                Part::Close if is_early => self.refuse_job(job, self.busy(), out),
-                Part::Close => self.end_job(job, EndReason::Length, out),
+            let ending = match question.part {
+                Part::Close if is_early => Ending::Useless,
+                Part::Close => Ending::Done,
                 // The two engines may differ in their version or their cache type.
-                Part::Offer(_) | Part::Piece(_) => self.refuse_job(job, super::cannot_help(), out),
-            }
+                Part::Offer(_) | Part::Piece(_) => Ending::Unable,
+            };
+            return Some((job, ending));
         }
+        None
     }
 
-    pub(crate) fn on_batch_piece(&mut self, of: Token, span: Span, piece: Piece, out: &mut Outbox) {
-        let mut all = self.sharing.values_mut().filter_map(|it| it.serve.as_mut());
+    pub(crate) fn on_piece(&mut self, of: Token, span: Span, piece: Piece, out: &mut Outbox) {
+        let mut all = self.all.values_mut().filter_map(|it| it.serve.as_mut());
         let is_open = |it: &&mut Serve| {
             (it.open.as_ref()).is_some_and(|(start, _)| it.assignment.token_of(*start) == of)
         };
         if let Some(serve) = all.find(is_open) {
-            serve.answer_piece(self.seed.device, (span, piece), out);
+            serve.answer_piece(self.port.device, (span, piece), out);
         }
     }
 
-    /// Offers the next batch and frees obsolete ones. Returns false if the target has gone quiet.
-    pub(super) fn advance_serving(&mut self, now: Mono, job: JobId, out: &mut Outbox) -> bool {
-        let sharing = self.sharing.get_mut(&job);
-        let Some((serve, model)) = sharing.and_then(|it| Some((it.serve.as_mut()?, it.model)))
-        else {
-            return true;
-        };
+    /// Offers the next batch and frees obsolete ones.
+    pub(crate) fn advance_serving(
+        &mut self,
+        now: Mono,
+        job: JobId,
+        out: &mut Outbox,
+    ) -> Option<Ending> {
+        let it = self.all.get_mut(&job)?;
+        let (serve, model) = (it.serve.as_mut()?, it.model);
         let useful = serve.ready.split_off(&serve.wanted);
         let obsolete = std::mem::replace(&mut serve.ready, useful);
         if let Some(question) = serve.pending {
@@ -148,11 +150,14 @@ impl InferenceWorker {
                 serve.answer(question, Answer::Busy, out);
             }
         }
-        let (assignment, is_wanted) = (serve.assignment, now < serve.deadline());
         for start in obsolete.into_keys() {
-            self.cache_command(model, Command::Release(assignment.token_of(start)), out);
+            self.port.cache(
+                model,
+                Command::Release(serve.assignment.token_of(start)),
+                out,
+            );
         }
-        is_wanted
+        (now >= serve.deadline()).then_some(Ending::Done)
     }
 }
 

@@ -47,7 +47,7 @@ fn refusal(entropy: &mut Entropy) -> Refusal {
 
 /// Sends correct tokens that may overlap the log or leave a gap.
 fn some_tokens(rig: &mut Rig, entropy: &mut Entropy, attempt: u32) -> Vec<Effect> {
-    let have = rig.on.actor.log.len();
+    let have = rig.on.actor.answer.log().len();
     let first = match entropy.below(8) {
         0 => have + 1,
         1 => have.saturating_sub(2),

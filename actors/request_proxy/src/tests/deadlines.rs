@@ -141,7 +141,7 @@ fn unreachable_providers_do_not_exhaust_attempts() {
         rig.asked(peer(n));
         rig.silent();
     }
-    assert_eq!(rig.on.actor.counted, 16);
+    assert_eq!(rig.on.actor.attempts.counted(), 16);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn falls_back_when_old_provider_finishes_or_fills_buffer() {
     let back = (3..).find(|at| cancels(&from_first(&mut rig, *at..at + 1), 2));
     let held = back.expect("a limit") as usize;
     assert!(held * 64 < crate::handover::HELD_BYTES_MAX);
-    assert_eq!(rig.on.actor.log.len() as usize, held + 1);
+    assert_eq!(rig.on.actor.answer.log().len() as usize, held + 1);
 }
 
 #[test]

@@ -160,8 +160,8 @@ fn taken(rig: &mut Rig) -> Vec<Effect> {
         (rig.begun, rig.behind) = (true, true);
         for text in ["b ", "c "] {
             let effects = rig.on.step(|proxy, _, out| {
-                proxy.delivery.waiting.push_str(text);
-                proxy.deliver(out);
+                proxy.delivery.buffer().push_str(text);
+                proxy.delivery.send(out);
                 Ok(())
             });
             rig.after(effects);

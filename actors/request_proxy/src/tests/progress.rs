@@ -148,7 +148,7 @@ fn bogus_progress_does_not_extend_timeout() {
 #[test]
 fn caps_claimed_prompt_length() {
     let rig = Rig::new(seed());
-    assert_eq!(rig.on.actor.tokens_to_read(u32::MAX), 541);
+    assert_eq!(rig.on.actor.request.prompt_tokens_at_most(u32::MAX), 541);
 }
 
 #[test]

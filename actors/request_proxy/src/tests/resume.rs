@@ -291,7 +291,7 @@ fn reports_cached_tokens_from_first_provider() {
 
 /// Returns the jobs' span ids, asserting that they are distinct and in the request's trace.
 pub(super) fn spans(rig: &Rig) -> Vec<String> {
-    let of = rig.on.actor.seed.trace;
+    let of = rig.on.actor.request.seed().trace;
     let mut seen = BTreeSet::from([of.parent_id().to_string()]);
     let spans = rig.jobs.iter().map(|(_, job)| {
         assert_eq!(job.trace.under(1), of.under(1), "another trace, or flags");

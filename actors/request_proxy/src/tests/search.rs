@@ -444,7 +444,11 @@ fn queued_job_moves_to_free_slot() {
     let mut rig = waiting();
     assert_eq!(names(&rig.routed(Ok(choice(peer(2))))), "cancel ask");
     assert_eq!(rig.outcomes, [(peer(1), Outcome::Lost(Loss::Queued))]);
-    assert_eq!(rig.on.actor.counted, 1, "only the last one counts");
+    assert_eq!(
+        rig.on.actor.attempts.counted(),
+        1,
+        "only the last one counts"
+    );
     rig.opened(2);
     rig.accept();
     rig.scripted(0..3);

@@ -218,7 +218,7 @@ fn what_the_architecture_calls_absent_is_found_outside_of_tests() {
         (node, "struct A(Mutex<u8>);", "only puts a node together"),
         (
             node,
-            "use driver_control::{ClientError, call};",
+            "use driver_control::ClientError;",
             "its own socket",
         ),
         (

@@ -30,7 +30,8 @@ operations! { node, asked;
     /// List who has access to this computer, or will have at the node's next start.
     task "access" ListAccess {} -> AccessList, Owner => access(node);
     /// Revoke the access that has this id in that list.
-    task "revoke_access" RevokeAccess { id: String } -> Done, Owner => revoke_access(node, &asked.id);
+    task "revoke_access" RevokeAccess { id: String } -> Done, Owner
+        => revoke_access(node, &asked.id);
     /// Keep the access that a restore has brought back.
     task "keep_access" KeepAccess {} -> Done, Owner => keep_access(node);
 }

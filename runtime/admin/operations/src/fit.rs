@@ -20,7 +20,8 @@ operations! { node, asked;
     /// Like `fit`, but first measure this computer's speed if it is unknown.
     task "measure" Measure {} -> Fits, Owner => Ok(node.fits(node.speeds()));
     /// Read a model's header on the hub, and fail if the model cannot be split.
-    task "can_split" CanSplit { repository: String } -> Done, Owner => node.can_split(&asked.repository);
+    task "can_split" CanSplit { repository: String } -> Done, Owner
+        => node.can_split(&asked.repository);
     /// Search the hub for models.
     task "search" Search { words: String } -> SearchResults, Owner => node.search(&asked.words);
 }

@@ -22,7 +22,8 @@ operations! { node, asked;
     binary "await_change" AwaitChange { after: Mono, time: Micros } -> NodeStatus, Owner
         => await_change(node, &asked);
     /// The same with the node's activity since a console's read position.
-    binary "view" View { after: Cursor } -> (NodeStatus, Activity), Viewer => view(node, asked.after);
+    binary "view" View { after: Cursor } -> (NodeStatus, Activity), Viewer
+        => view(node, asked.after);
     /// End an actor as if it had crashed, so that its supervisor restarts it.
     binary "restart" Restart { actor: Address } -> (), Operator => restart(node, asked.actor);
     /// Close the session with a peer. Running jobs may finish first, and the nodes may reconnect.
@@ -147,12 +148,13 @@ fn rewind(node: &Node, actor: &str, step: Recording) -> Result<Option<Bytes>, Er
             "There is no actor {actor}. `mesh-node console` lists the actors."
         )),
         (Recording::Save | Recording::End, None) => refuse(format!(
-            "{actor} is not being recorded. Start recording with `mesh-node rewind {actor} --begin`."
+            "{actor} is not being recorded. Start recording with `mesh-node rewind {actor} \
+             --begin`."
         )),
         (Recording::Begin { is_private: false }, Some(it)) if it.profile().is_private => {
             refuse(format!(
-                "{actor} receives prompts, answers or invitation secrets. Add `--private` to record \
-                 them, and share the file only with people who may see them."
+                "{actor} receives prompts, answers or invitation secrets. Add `--private` to \
+                 record them, and share the file only with people who may see them."
             ))
         }
         (Recording::Begin { .. }, Some(it)) if directory.record(it) => {

@@ -31,7 +31,8 @@ operations! { node, asked;
     binary "join_by_ticket" JoinByTicket { ticket: String } -> NetworkId, Owner
         => join_by_ticket(node, &asked.ticket);
     /// Wait until the node has met the members of a network, for 14 seconds at most.
-    json "meet" Meet { network: NetworkId } -> Meeting, Owner => meet_members(node, asked.network, true);
+    json "meet" Meet { network: NetworkId } -> Meeting, Owner
+        => meet_members(node, asked.network, true);
 }
 
 /// A membership that is stored.

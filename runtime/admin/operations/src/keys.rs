@@ -22,8 +22,9 @@ operations! { node, asked;
     json "add_key" AddKey { name: Name, key: NamedKey, limit: Limit } -> Done, Local
         => add_key(node, &asked.name, asked.key, asked.limit);
     /// Add a key that every entry of a network accepts, and return its id.
-    json "add_network_key" AddNetworkKey { network: Option<String>, name: Name, key: NamedKey, limit: Limit }
-        -> Name, Local => add_network_key(node, &asked);
+    json "add_network_key" AddNetworkKey {
+        network: Option<String>, name: Name, key: NamedKey, limit: Limit
+    } -> Name, Local => add_network_key(node, &asked);
     /// List the keys. A network's are shown on its owners and entries, while they run.
     json "keys" ListKeys {} -> KeyList, Owner => keys(node);
     /// Revoke this computer's key of that name, or else a network's.

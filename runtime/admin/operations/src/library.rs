@@ -13,9 +13,11 @@ use std::path::Path;
 
 operations! { node, asked;
     /// Ask the library, which takes paths too.
-    binary "library" AskLibrary { request: library::Request } -> Answer, Local => ask(node, asked.request);
+    binary "library" AskLibrary { request: library::Request } -> Answer, Local
+        => ask(node, asked.request);
     /// Load or unload a model that the node knows, as a console does.
-    binary "set_loaded" SetLoaded { model: String, loaded: bool } -> (), Operator => set_loaded(node, asked);
+    binary "set_loaded" SetLoaded { model: String, loaded: bool } -> (), Operator
+        => set_loaded(node, asked);
 }
 
 const UNSAVED: &str = "The change is in effect, but could not be saved, so a restart would undo \

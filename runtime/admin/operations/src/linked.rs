@@ -34,7 +34,8 @@ operations! { node, asked;
     /// Keep a copy of every chat on each linked computer, or end that.
     task "copies" Copies { on: bool } -> Linked, Owner => set_copies(node, asked.on);
     /// Find this computer or a linked one by its name or id.
-    binary "find_linked" FindLinked { text: String } -> NodeId, Owner => linked_computer(node, &asked.text);
+    binary "find_linked" FindLinked { text: String } -> NodeId, Owner
+        => linked_computer(node, &asked.text);
     /// Move chats to a linked computer, or to this one, and wait for the end.
     json "move_chats" MoveChats { ids: Vec<String>, to: Option<NodeId> } -> Moved, Owner
         => move_chats(node, &asked.ids, asked.to);

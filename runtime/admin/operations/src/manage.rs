@@ -22,7 +22,8 @@ use std::collections::BTreeMap;
 operations! { node, asked;
     /// Let the computer with this id manage this one, or end that.
     task "allow_managing" AllowManaging { computer: String, allowed: bool } -> Managers,
-        if asked.allowed { Local } else { Owner } => allow_managing(node, &asked.computer, asked.allowed);
+        if asked.allowed { Local } else { Owner }
+        => allow_managing(node, &asked.computer, asked.allowed);
     /// Read which computers may manage this one.
     task "managers" ListManagers {} -> Managers, Owner => managers(node);
     /// Manage the computer with this id, whose user has allowed that.
@@ -38,7 +39,8 @@ operations! { node, asked;
     json "show" Show {} -> Value, Manager => show(node);
     /// Download a model from the hub or from a member. With `forget`, stop that or remove it from
     /// the list.
-    json "download" Download { model: String, forget: bool } -> Value, Manager => download(node, asked);
+    json "download" Download { model: String, forget: bool } -> Value, Manager
+        => download(node, asked);
 }
 
 /// What the page asks of a managed computer. Models are identified by name, never by path.

@@ -22,7 +22,8 @@ const DELETE_PAUSE: Duration = Duration::from_millis(100);
 
 operations! { node, asked;
     /// Load or unload a model.
-    task "load" Load { model: String, loaded: bool } -> Loaded, Owner => node.load(&asked.model, asked.loaded);
+    task "load" Load { model: String, loaded: bool } -> Loaded, Owner
+        => node.load(&asked.model, asked.loaded);
     /// Delete a downloaded model.
     task "delete" Delete { model: String } -> Deleted, Owner => node.delete(&asked.model);
 }

@@ -21,14 +21,16 @@ operations! { node, asked;
     task "name_computer" NameComputer { name: String } -> Named, Owner
         => rename(node, NameKey::Computer, &asked.name);
     /// Rename this computer's user.
-    task "name_person" NamePerson { name: String } -> Named, Owner => rename(node, NameKey::Person, &asked.name);
+    task "name_person" NamePerson { name: String } -> Named, Owner
+        => rename(node, NameKey::Person, &asked.name);
     /// Rename a network.
     task "name_network" NameNetwork { network: String, name: String } -> Done, Owner => {
         node.ensure_one_network(&asked.network)?;
         rename_network(node, node.network_id(&asked.network)?, &asked.name)
     };
     /// Give the running node these names. An empty one stands for the host name, or for no person.
-    binary "apply_names" ApplyNames { computer: Name, person: Name } -> (), Owner => apply(node, asked);
+    binary "apply_names" ApplyNames { computer: Name, person: Name } -> (), Owner
+        => apply(node, asked);
 }
 
 /// One of a node's two names. It is written as its key in `config.toml`.

@@ -66,11 +66,14 @@ pub trait Operation: Serialize + DeserializeOwned {
 macro_rules! operations {
     ($node:ident, $asked:ident; $(
         $(#[$meta:meta])*
-        $kind:ident $wire:literal $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)? }
-        -> $output:ty, $right:expr => $run:expr;
+        $kind:ident $wire:literal $name:ident {
+            $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)?
+        } -> $output:ty, $right:expr => $run:expr;
     )*) => {
         $(
-            $crate::operations!(@input $kind $(#[$meta])* $name { $($(#[$attribute])* $field: $type),* });
+            $crate::operations!(@input $kind $(#[$meta])* $name {
+                $($(#[$attribute])* $field: $type),*
+            });
 
             #[allow(unused_variables, reason = "not every operation has an input")]
             impl $crate::Operation for $name {
@@ -84,7 +87,10 @@ macro_rules! operations {
                     $right
                 }
 
-                fn run(self, $node: &$crate::Node) -> Result<$crate::Outcome<$output>, $crate::Error> {
+                fn run(
+                    self,
+                    $node: &$crate::Node,
+                ) -> Result<$crate::Outcome<$output>, $crate::Error> {
                     let $asked = self;
                     let done: Result<_, $crate::Error> = $run;
                     done.map(Into::into)
@@ -92,7 +98,8 @@ macro_rules! operations {
             }
         )*
 
-        pub(crate) const OPERATIONS: &[$crate::Entry] = &[$($crate::operations!(@entry $kind $name)),*];
+        pub(crate) const OPERATIONS: &[$crate::Entry] =
+            &[$($crate::operations!(@entry $kind $name)),*];
     };
     (@format binary) => { $crate::Format::Postcard };
     (@format $kind:ident) => { $crate::Format::Json };
@@ -101,7 +108,9 @@ macro_rules! operations {
     (@input task $($rest:tt)*) => {
         $crate::operations!(@input json #[derive(schemars::JsonSchema)] $($rest)*);
     };
-    (@input $kind:ident $(#[$meta:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* }) => {
+    (@input $kind:ident $(#[$meta:meta])* $name:ident {
+        $($(#[$attribute:meta])* $field:ident: $type:ty),*
+    }) => {
         #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
         $(#[$meta])*
         #[serde(deny_unknown_fields)]

@@ -75,8 +75,8 @@ fn add(node: &Node, asked: &AddCoOwner) -> Result<CoOwner, Error> {
     } else if !network.has_key() {
         return refuse(format!(
             "{title} was created by an earlier release and cannot have co-owners: it uses this \
-             computer's own key, which must not be shared. Run `mesh-node leave` to start a network \
-             that can."
+             computer's own key, which must not be shared. Run `mesh-node leave` to start a \
+             network that can."
         ));
     } else if !asked.is_sure {
         return refuse(format!(

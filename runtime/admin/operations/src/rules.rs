@@ -24,7 +24,8 @@ operations! { node, asked;
     /// Stop lending, or resume it.
     task "pause" Pause { paused: bool } -> Paused, Manager => pause(node, asked.paused);
     /// Lend only while this computer is idle, in all networks. `network` is ignored.
-    task "when_idle" WhenIdle { network: Option<String>, on: bool } -> Done, Owner => set_when_idle(node, asked.on);
+    task "when_idle" WhenIdle { network: Option<String>, on: bool } -> Done, Owner
+        => set_when_idle(node, asked.on);
     /// Read the limits, and whether the node is paused.
     task "rules" ReadLimits {} -> Limits, Owner => limits(node);
     /// Set a daily limit.

@@ -43,8 +43,8 @@ operations! { node, asked;
     binary "ticket_rows" TicketRows { network: Option<NetworkId> } -> Vec<TicketRow>, Owner
         => ticket_rows(node, asked.network);
     /// Revoke the ticket with this key, without waiting for a roster that starts.
-    binary "revoke_ticket" RevokeTicket { network: Option<NetworkId>, ticket: TicketKey } -> Done, Owner
-        => revoke_key(node, asked.network, asked.ticket);
+    binary "revoke_ticket" RevokeTicket { network: Option<NetworkId>, ticket: TicketKey }
+        -> Done, Owner => revoke_key(node, asked.network, asked.ticket);
     /// Replace a connected member's credential with one from this ticket.
     binary "renew" Renew { network: NetworkId, peer: NodeId, ticket: String } -> (), Local => {
         let Renew { network, peer, ticket } = asked;

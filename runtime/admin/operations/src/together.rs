@@ -27,8 +27,10 @@ operations! { node, asked;
     task "together" ReadTogether { #[serde(default)] survey: bool } -> Together, Owner
         => together(node, asked.survey);
     /// Split a model, given by name or repository, with computers that can then read its prompts.
-    task "run_together" RunTogether { model: String, computers: Vec<String>, network: Option<String> }
-        -> Agreed, Owner => run_together(node, &asked.model, &asked.computers, asked.network.as_deref());
+    task "run_together" RunTogether {
+        model: String, computers: Vec<String>, network: Option<String>
+    } -> Agreed, Owner
+        => run_together(node, &asked.model, &asked.computers, asked.network.as_deref());
     /// Stop splitting the model, and unload it.
     task "stop_together" StopTogether {} -> Done, Owner => stop_together(node);
     /// Read the same as `together`, once the connected members have said what they lend.

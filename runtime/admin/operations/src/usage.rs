@@ -17,7 +17,8 @@ operations! { node, asked;
         /// What it is summed by. Without this, by every column.
         #[schemars(skip)]
         by: Option<Vec<Column>>,
-    } -> Usage, Owner => usage(node, asked.days.into(), asked.by.as_deref().unwrap_or(&Column::ALL));
+    } -> Usage, Owner
+        => usage(node, asked.days.into(), asked.by.as_deref().unwrap_or(&Column::ALL));
 }
 
 /// What usage can be summed by.

@@ -3,7 +3,8 @@
 //! # Role
 //! It owns the answer's text, its calls and their approvals, and decides each step: store the
 //! question, list the tools, build a prompt, ask the model (`asking.rs`), check and run each call
-//! (`calling.rs`), and store the answer (`saving.rs`).
+//! (`calling.rs`), and store the answer (`saving.rs`). Those steps own no state: the parts
+//! `Round`, `Calls`, `Draft`, `Trust` and `Toolbox` do, and return decisions.
 //!
 //! # Invariants
 //! It has one step at a time, and a reply or an approval counts only for the step that it names. No
@@ -17,21 +18,25 @@
 
 mod asking;
 mod calling;
+mod calls;
+mod draft;
+mod round;
 mod saving;
 
-pub use calling::{APPROVAL_WAIT, CALLS_MAX, RUN_WAIT, STEPS_MAX};
+pub use calling::{APPROVAL_WAIT, RUN_WAIT};
+pub use calls::{CALLS_MAX, STEPS_MAX};
 
 use crate::drivers::{self, INTERRUPTED};
 use crate::journal::Journal;
 use crate::toolbox::Toolbox;
 use crate::trust::Trust;
 use crate::writers::Writers;
-use crate::{Change, Done, Ending, Fault, Fit, LEASE, Message, Notice, Opened, Question, Reply};
+use crate::{Change, Done, Ending, Fault, LEASE, Message, Notice, Opened, Question, Reply};
 use crate::{Request, Rights, STEPS, Step, TURNS, ToolServer, TurnId};
 use actor::{Actor, ActorRef, ChatEvent, Context, Item, ModelError, Outcome, Sender, StreamId};
-use asking::Asking;
-use calling::Calls;
-use saving::Draft;
+use calls::Calls;
+use draft::Draft;
+use round::Round;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,12 +65,11 @@ pub struct Turn {
     draft: Draft,
     status: String,
     by: String,
-    fit: Fit,
     writers: Writers,
     trust: Trust,
     toolbox: Toolbox,
     servers: BTreeMap<String, ActorRef<ToolServer>>,
-    asking: Asking,
+    round: Round,
     calls: Calls,
 }
 
@@ -125,12 +129,11 @@ impl Turn {
             draft: Draft::new(question.chat.is_some()),
             status: String::new(),
             by: String::new(),
-            fit: Fit::default(),
             writers,
             trust,
             toolbox: Toolbox::new(question.tools.unwrap_or_default()),
             servers,
-            asking: Asking::default(),
+            round: Round::default(),
             calls: Calls::default(),
         }
     }
@@ -223,10 +226,11 @@ impl Turn {
 
     fn on_opened(&mut self, ctx: &mut Ctx, opened: Opened) -> Outcome {
         self.journal.add(&Change::Open);
-        self.draft.has_content = opened.begun_by.is_some();
+        self.draft.note_content(opened.begun_by.is_some());
         self.by = opened.begun_by.unwrap_or_default();
         self.writers.begun_by.clone_from(&self.by);
-        (self.fit, self.has_stored_system) = (opened.fit, opened.has_stored_system);
+        self.round.open(opened.fit);
+        self.has_stored_system = opened.has_stored_system;
         self.trust.readers = opened.readers;
         self.toolbox.set_list(None, opened.tools);
         self.begin_round(ctx)
@@ -299,7 +303,7 @@ impl Turn {
             {
                 return Ok(Some(Reply::Done(false)));
             }
-            Request::Proposed(_) => return Ok(Some(Reply::Digest(self.calls.digest.clone()))),
+            Request::Proposed(_) => return Ok(Some(Reply::Digest(self.calls.digest().to_owned()))),
             Request::Approve(_, is_approved) => self.on_decided(ctx, is_approved)?,
             Request::Narrow(place) => {
                 self.trust.narrow(place);
@@ -401,7 +405,7 @@ impl Actor for Turn {
         let phase = format!("{:?}", self.phase).to_lowercase();
         vec![
             ("step", phase.split('(').take(1).collect()),
-            ("rounds", self.calls.rounds.to_string()),
+            ("rounds", self.calls.rounds().to_string()),
             ("bytes", self.journal.end().to_string()),
             ("seen by", self.writers.all.len().to_string()),
         ]

@@ -9,13 +9,16 @@ use std::sync::Arc;
 
 operations! { node, asked;
     /// List the chats on this disk, the newest first.
-    binary "chats" ListChats {} -> Vec<Conversation>, Operator => with_chats(node, Conversations::list);
+    binary "chats" ListChats {} -> Vec<Conversation>, Operator
+        => with_chats(node, Conversations::list);
     /// Read the messages of a chat's current branch.
     binary "chat" ReadChat { id: String } -> Vec<Turn>, Operator
         => with_chats(node, |chats, whose| Ok(chats.open(whose, &asked.id)?.turns()));
     /// List the chats with their folders, including those on the user's other computers.
     json "chat_overview" ChatOverview {} -> Vec<Value>, Owner
-        => with_chats(node, |chats, whose| Ok(Vec::from_iter(chats.overview(whose)?.iter().map(|it| json!(it)))));
+        => with_chats(node, |chats, whose| {
+            Ok(Vec::from_iter(chats.overview(whose)?.iter().map(|it| json!(it))))
+        });
     /// Read all messages of a chat, with their tool calls.
     json "whole_chat" ReadWholeChat { id: String } -> WholeChat, Owner
         => with_chats(node, |chats, whose| Ok(WholeChat::of(&chats.open(whose, &asked.id)?)));

@@ -3,16 +3,11 @@
 use super::{Ctx, Phase, STEP_WAIT, Turn};
 use crate::tool_server::Message;
 use crate::toolbox::names_of;
-use crate::{CallRef, CallState, Change, Done, Ending, Facts, Fault, Proposal, Readers, Rule};
+use crate::{CallRef, CallState, Change, Done, Ending, Facts, Fault, Proposal, Rule};
 use crate::{Run, Step, Tool};
 use actor::{Outcome, ToolCall};
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Rounds of calls in one turn. A model that needs more is usually in a loop.
-pub const STEPS_MAX: u32 = 25;
-/// Calls in one round: nobody reviews more.
-pub const CALLS_MAX: usize = 16;
 /// The time for one call: a build, or a slow search.
 pub const RUN_WAIT: Duration = Duration::from_secs(300);
 /// The time for an approval. Meanwhile the chat is busy, and its MCP servers run.
@@ -22,44 +17,23 @@ const REPORT_WAIT: Duration = Duration::from_secs(10);
 /// The bounds of a result. Between them it may take about a third of the room in the prompt.
 const RESULT_BYTES: (usize, usize) = (1_000, 64 << 10);
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Calls {
-    pub(super) rounds: u32,
-    /// Those of the last round: what the model calls each tool, and where the call is.
-    all: Vec<(String, CallRef)>,
-    /// The place of the current one.
-    at: usize,
-    /// What "Always" would cover.
-    pub(super) digest: String,
-    /// Who may see its result, if it is proposed or approved.
-    named: Option<Readers>,
-}
-
 impl Turn {
     pub(super) fn on_calls(&mut self, ctx: &mut Ctx, calls: Vec<ToolCall>) -> Outcome {
-        self.journal.add(&Change::Round);
-        self.draft.has_content = true;
-        (self.calls.rounds, self.calls.at) = (self.calls.rounds + 1, 0);
-        self.calls.all.clear();
-        for ToolCall { name, arguments } in calls {
-            let (turn, at) = (self.id, self.journal.end());
-            self.calls.all.push((name.clone(), CallRef { turn, at }));
-            self.journal.add(&Change::Call(name, arguments));
-        }
-        match self.calls.rounds > STEPS_MAX || self.calls.all.len() > CALLS_MAX {
-            true => self.end(ctx, Ending::Limit, None),
-            false => self.check(ctx, Phase::Checking),
+        self.draft.note_content(true);
+        match self.calls.begin(self.id, calls, &mut self.journal) {
+            true => self.check(ctx, Phase::Checking),
+            false => self.end(ctx, Ending::Limit, None),
         }
     }
 
     fn alias(&self) -> &str {
-        &self.calls.all[self.calls.at].0
+        self.calls.current().map_or("", |(alias, _)| alias)
     }
 
     /// The current call, unless its tool is off.
     fn current(&self) -> Option<(CallRef, Tool)> {
-        let (alias, call) = self.calls.all.get(self.calls.at)?;
-        Some((*call, self.toolbox.find(alias)?.clone()))
+        let (alias, call) = self.calls.current()?;
+        Some((call, self.toolbox.find(alias)?.clone()))
     }
 
     pub(super) fn check(&mut self, ctx: &mut Ctx, phase: Phase) -> Outcome {
@@ -92,7 +66,7 @@ impl Turn {
                 return self.settle(ctx, CallState::Refused, why);
             }
             Rule::Run if is_own && !self.has_stored_system => true,
-            Rule::Run | Rule::Ask => self.calls.named.is_some(),
+            Rule::Run | Rule::Ask => self.calls.named().is_some(),
         };
         match (is_permitted, self.phase == Phase::Rechecking) {
             (true, true) => self.run(ctx, call, tool),
@@ -106,11 +80,11 @@ impl Turn {
             self.set_state(CallState::Waiting, String::new());
         }
         let tag = self.enter(ctx, Phase::Proposing);
-        self.calls.digest = facts.digest;
-        self.calls.named = Some(self.trust.named_in_approval(&self.writers));
+        let named = self.trust.named_in_approval(&self.writers);
+        self.calls.propose(facts.digest, named);
         self.journal.add(&Change::Proposal(Some(Proposal {
             step: self.step,
-            call: self.calls.at,
+            call: self.calls.place(),
             place: facts.place,
             by: self.writers.by_name(),
             is_own,
@@ -132,19 +106,19 @@ impl Turn {
 
     fn record(&mut self, ctx: &mut Ctx) -> Outcome {
         self.enter(ctx, Phase::Recording);
-        let readers = self.trust.readers_with(self.calls.named.as_ref());
+        let readers = self.trust.readers_with(self.calls.named());
         self.journal.add(&Change::Readers(readers));
         self.set_state(CallState::Running, String::new());
         self.flush(ctx)
     }
 
     fn run(&mut self, ctx: &mut Ctx, call: CallRef, tool: Tool) -> Outcome {
-        self.trust.readers = Some(self.trust.readers_with(self.calls.named.as_ref()));
+        self.trust.readers = Some(self.trust.readers_with(self.calls.named()));
         self.set_status(&format!("Running {}…", self.alias()));
         let run = Run {
             call,
             tool: tool.name,
-            most: self.asking.room.clamp(RESULT_BYTES.0, RESULT_BYTES.1),
+            most: self.round.room().clamp(RESULT_BYTES.0, RESULT_BYTES.1),
             within: RUN_WAIT,
         };
         let wait = RUN_WAIT + REPORT_WAIT;
@@ -177,13 +151,12 @@ impl Turn {
     }
 
     pub(super) fn set_state(&mut self, state: CallState, result: String) {
-        (self.journal).add(&Change::Result(self.calls.at, state, result));
+        (self.journal).add(&Change::Result(self.calls.place(), state, result));
     }
 
     fn settle(&mut self, ctx: &mut Ctx, state: CallState, result: String) -> Outcome {
         self.set_state(state, result);
-        (self.calls.at, self.calls.named) = (self.calls.at + 1, None);
-        match self.calls.at < self.calls.all.len() {
+        match self.calls.advance() {
             true => self.check(ctx, Phase::Checking),
             false => self.begin_round(ctx),
         }

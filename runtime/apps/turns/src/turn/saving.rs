@@ -3,56 +3,16 @@
 use super::{Ctx, Phase, STEP_WAIT, Tag, Turn, tell_parent};
 use crate::{CallState, Change, DRAFTS, Done, Drafts, Ending, Fault, Message, Step};
 use actor::Outcome;
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How often an answer is offered to a full disk. Its chat takes no question meanwhile.
 const RETRY_EVERY: Duration = Duration::from_secs(3);
 
-#[derive(Debug, Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
-pub(super) struct Draft {
-    is_stored: bool,
-    /// Whether the answer has anything to keep.
-    pub(super) has_content: bool,
-    /// The bytes of the journal that are on the disk.
-    saved: u64,
-    is_saving: bool,
-    /// Whether the draft has the end of the answer.
-    is_complete: bool,
-    /// Whether watchers have been sent the last line.
-    is_reported: bool,
-}
-
-impl Draft {
-    pub(super) const fn new(is_stored: bool) -> Self {
-        Self {
-            is_stored,
-            has_content: false,
-            saved: 0,
-            is_saving: false,
-            is_complete: false,
-            is_reported: false,
-        }
-    }
-
-    pub(super) const fn is_stored(&self) -> bool {
-        self.is_stored
-    }
-
-    const fn is_needed(&self) -> bool {
-        self.is_stored && self.has_content
-    }
-}
-
 impl Turn {
     /// Writes the next part of the journal, if there is one and no write is under way.
     pub(super) fn save(&mut self, ctx: &mut Ctx) -> Outcome {
-        let draft = &mut self.draft;
-        if draft.is_needed() && !draft.is_saving && draft.saved < self.journal.end() {
-            draft.is_saving = true;
-            let part = self.journal.part(draft.saved).to_owned();
-            let append = Drafts::Append(self.id, draft.saved, part);
+        if let Some((offset, part)) = self.draft.begin_write(&self.journal) {
+            let append = Drafts::Append(self.id, offset, part);
             ctx.stream(DRAFTS, &append, STEP_WAIT, Tag::Save)?;
         }
         Ok(())
@@ -61,29 +21,27 @@ impl Turn {
     /// Writes all of the journal, and then goes on with the step that waits for that.
     pub(super) fn flush(&mut self, ctx: &mut Ctx) -> Outcome {
         self.save(ctx)?;
-        if self.draft.is_saving {
+        if self.draft.is_saving() {
             Ok(())
         } else if self.phase == Phase::Recording {
             self.check(ctx, Phase::Rechecking)
         } else {
-            self.draft.is_complete = true;
+            self.draft.complete();
             self.close(ctx)
         }
     }
 
     pub(super) fn on_saved(&mut self, ctx: &mut Ctx, result: Result<Done, Fault>) -> Outcome {
-        self.draft.is_saving = false;
         let is_awaited = matches!(self.phase, Phase::Recording | Phase::Ending);
         if let Ok(Done::Saved(bytes)) = result {
-            self.draft.saved = bytes;
-            let is_far_behind =
-                bytes + (self.journal.part(bytes).len() as u64) < self.journal.end();
+            self.draft.end_write(Some(bytes));
             return match is_awaited {
                 true => self.flush(ctx),
-                false if is_far_behind => self.save(ctx),
+                false if self.draft.is_far_behind(&self.journal) => self.save(ctx),
                 false => Ok(()),
             };
         }
+        self.draft.end_write(None);
         if self.phase == Phase::Recording {
             self.fail(ctx, &result.err().unwrap_or_else(Fault::interrupted))
         } else if is_awaited {
@@ -122,7 +80,7 @@ impl Turn {
         };
         let is_left = why.as_ref().is_some_and(|it| !it.has_code("gone"));
         // Without the lease, the drivers do not know its chat.
-        if is_left && self.lease.is_some() && !self.draft.is_complete {
+        if is_left && self.lease.is_some() && !self.draft.is_complete() {
             let tag = self.enter(ctx, Phase::Unsaved);
             ctx.after(RETRY_EVERY, tag)?;
             tell_parent(ctx, &Message::Unsaved(self.id))?;
@@ -133,7 +91,7 @@ impl Turn {
             }
             tell_parent(ctx, &Message::Finished(self.id, is_left))?;
         }
-        if !std::mem::replace(&mut self.draft.is_reported, true) {
+        if self.draft.take_report() {
             (self.journal).add(&Change::Over(id, why.as_ref().map(Fault::object)));
         }
         Ok(())

@@ -318,7 +318,7 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
         assert_eq!(act(JSON, wrong).await.status(), 400, "{wrong}");
     }
     let lost = crate::management::failed(operations::ActorError::Timeout.into());
-    assert_eq!(lost.into_response().status(), 504);
+    assert_eq!(lost.object()["code"], "timeout");
     control.stop().await;
     let restart = json!({ "restart": { "actor": "router" } }).to_string();
     act(JSON, &restart).await.is("503 service_unavailable");
