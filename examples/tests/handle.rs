@@ -209,6 +209,7 @@ async fn the_console_shows_restarts_and_records_an_actor_and_its_recording_repla
     assert!(
         simulation::Rewound::open(&file)
             .unwrap_err()
+            .to_string()
             .contains("open_with")
     );
     let steps = Vec::from_iter(simulation::Rewound::open_with(&file, tally()).unwrap());

@@ -3,8 +3,7 @@
 use crate::bounded::{Label, List};
 use crate::limits::{NAME_BYTES_MAX, TRUSTED_MAX};
 use crate::observer::Asker;
-use crate::ports::store::Item;
-use crate::ports::store::{Key, Table};
+use crate::ports::store::{Item, Key, Table};
 use crate::wire::Gossip;
 use crate::{
     Accepting, Class, Credential, Kind, NetworkId, NodeId, QueryId, RecordClass, SignedRecord,
@@ -238,26 +237,33 @@ impl Input {
     }
 }
 
+impl Setting {
+    /// The name of its row, which is part of the stored format.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::AutoGossip(_) => "auto_gossip",
+            Self::Trusted(_) => "trusted",
+            Self::Prompts(_) => "prompts",
+            Self::Accepting(_) => "accepting",
+            Self::ShareFiles(_) => "share_files",
+            Self::Auto(_) => "auto",
+            Self::Standby(_) => "standby",
+            Self::DiskBudget(_) => "disk_budget",
+            Self::SharedPrefill(_) => "shared_prefill",
+            Self::Suspended(_) => "suspended",
+            Self::TrustedTenures(_) => "trusted_tenures",
+        }
+    }
+}
+
 /// The database row for a setting. Rows may be written before the network's actors start.
 #[must_use]
 pub fn setting_row(network: NetworkId, setting: &Setting) -> (Key, Option<bytes::Bytes>) {
-    let name = match setting {
-        Setting::AutoGossip(_) => "auto_gossip",
-        Setting::Trusted(_) => "trusted",
-        Setting::Prompts(_) => "prompts",
-        Setting::Accepting(_) => "accepting",
-        Setting::ShareFiles(_) => "share_files",
-        Setting::Auto(_) => "auto",
-        Setting::Standby(_) => "standby",
-        Setting::DiskBudget(_) => "disk_budget",
-        Setting::SharedPrefill(_) => "shared_prefill",
-        Setting::Suspended(_) => "suspended",
-        Setting::TrustedTenures(_) => "trusted_tenures",
-    };
     let key = Key {
         network,
         table: Table::Settings,
-        row: name.into(),
+        row: setting.name().into(),
     };
     (
         key,

@@ -17,6 +17,7 @@ use crate::bounded::{Label, List, TooLong};
 use crate::limits::{
     BATCH_TOKENS_MAX, MESSAGES_MAX, PROMPT_BYTES_MAX, REASON_BYTES_MAX, TOKEN_BYTES_MAX, TOKENS_MAX,
 };
+use crate::unserved::EngineError;
 use crate::{Digest, JobId, ModelId, Name, Text, TraceContext, Wall};
 use bytes::Bytes;
 use serde::de::Error;
@@ -259,7 +260,7 @@ pub enum Refusal {
     NotAdmitted,
     /// The engine failed or restarted during the job. A retry may succeed.
     #[error("the engine failed: {0}")]
-    EngineFailed(Label<REASON_BYTES_MAX>),
+    EngineFailed(EngineError),
     /// The consumer read nothing for too long.
     #[error("the peer has stopped reading the answer")]
     TooSlow,

@@ -5,16 +5,13 @@ use crate::limits::{NAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::preset::{Given, Stops};
 use crate::router::{Choice, NoRoute, NodeFilter, OTHERS_MAX, Other};
 use crate::shared_prefill::{Chain, NoHelper};
+use crate::unserved::EngineError;
 use crate::wire::JobReply;
 use crate::{
     Audience, Class, DailyLimit, Digest, Micros, NodeId, Options, Prompt, Refusal, RequestId,
     StreamId, TraceContext, Wall,
 };
 use serde::{Deserialize, Serialize};
-
-/// The text of [`Failure::Unsupported`] when the request's audience excludes every provider.
-pub const NONE_ALLOWED: &str = "The chosen computers cannot run this model by themselves right \
-                                now. Choose another model, or allow more computers.";
 
 /// The first attempt number for follower jobs, chosen not to collide with regular attempts.
 pub const FOLLOWERS_FROM: u32 = 1 << 31;
@@ -142,6 +139,9 @@ pub enum Failure {
     /// The engine does not support a requested feature.
     #[error("the engine does not support this request")]
     Unsupported(Label<NAME_BYTES_MAX>),
+    /// The request's audience excludes every provider.
+    #[error("no allowed computer has the model")]
+    OutsideAudience,
     /// The request gave up after provider failures.
     #[error("{why}")]
     ProvidersLost {
@@ -152,7 +152,7 @@ pub enum Failure {
         /// The last provider's engine error, if any. Only the client sees it, because it may
         /// quote the prompt.
         #[serde(skip)]
-        engine_error: Option<Label<REASON_BYTES_MAX>>,
+        engine_error: Option<EngineError>,
     },
     #[error("the model did not respond in time")]
     DeadlineExceeded,

@@ -2,6 +2,7 @@
 //! their engines.
 
 use crate::ports::{engine, split_store, stage_link};
+use crate::unserved::Unserved;
 use crate::wire::stage::{Call, FromHelper, Picture, Reply, Sample, Span, Stage};
 use crate::{
     Audience, Class, Coalesce, DeviceId, Digest, JobId, Micros, ModelId, NetworkId, NetworkView,
@@ -101,7 +102,7 @@ pub enum Update {
     /// plan.
     Network(NetworkId),
     /// No plan exists yet, for the given reason.
-    Waits(String),
+    Waits(Unserved),
     /// Load the owner's layers. Sent once per run.
     Planned(Box<Planned>),
     /// All helpers have loaded their stages.
@@ -116,7 +117,7 @@ pub enum Update {
     /// The reply to the oldest pending pass.
     Reply(Computed),
     /// No helpers remain, for the given reason. Ends the run.
-    Alone(String),
+    Alone(Unserved),
 }
 
 /// A computer that has loaded its stage.

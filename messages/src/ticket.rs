@@ -10,10 +10,9 @@
 //! controllers or revoke tickets issued by others. When its own ticket expires or is revoked, all
 //! dependent memberships end too.
 
-use crate::base32;
 use crate::bounded::{Label, List};
 use crate::limits::{ADDRS_MAX, NAME_BYTES_MAX, RELAYS_MAX};
-use crate::{Digest, NetworkId, NodeId, Relay, Signature, TicketKey, Wall, read_whole};
+use crate::{Digest, NetworkId, NodeId, Relay, Signature, TicketKey, Wall, base32, read_whole};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::SocketAddr;

@@ -31,6 +31,7 @@ mod checkers;
 mod clock;
 mod costs;
 mod drivers;
+mod error;
 mod event;
 mod executor;
 #[cfg(feature = "conformance")]
@@ -66,6 +67,7 @@ pub use network::{
     Counts as NetworkCounts, Dependence, Latency, Nat, Obstacle, PathClass, PathModel, Tail,
 };
 
+pub use error::Error;
 pub use kernel::Wanted;
 pub use messages::Micros;
 pub use rewind::{Rewind, Rewound};

@@ -1,5 +1,6 @@
 //! Replays the recorded inputs of a live actor through the same code.
 
+use crate::Error;
 use actor::Registration;
 use actor::runtime::Registry;
 use kernel::{Ctx, DynMachine, Entropy, Exit, Outbox, Recorded, Signed, Signer, View};
@@ -40,16 +41,17 @@ impl Rewound {
     ///
     /// # Errors
     /// If the bytes are not a recording, or come from another release.
-    pub fn open(bytes: &[u8]) -> Result<Self, String> {
-        Self::read(bytes, &Registry::default())
+    pub fn open(bytes: &[u8]) -> Result<Self, Error> {
+        Self::read(bytes, &Registry::default()).map_err(Error::Invalid)
     }
 
     /// Parses an application actor's recording, to replay it through that actor's code.
     ///
     /// # Errors
     /// As for [`Self::open`], or if the recording is of a different actor.
-    pub fn open_with(bytes: &[u8], actor: Registration) -> Result<Self, String> {
-        Self::read(bytes, &Registry::new([actor]).map_err(|it| it.to_string())?)
+    pub fn open_with(bytes: &[u8], actor: Registration) -> Result<Self, Error> {
+        let apps = Registry::new([actor]).map_err(Error::invalid)?;
+        Self::read(bytes, &apps).map_err(Error::Invalid)
     }
 
     fn read(bytes: &[u8], apps: &Registry) -> Result<Self, String> {

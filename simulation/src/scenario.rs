@@ -27,7 +27,7 @@ pub use error::ScenarioError;
 pub use values::seeds_of;
 
 use crate::executor::machines::caught;
-use crate::{Mesh, MeshBuilder, Report};
+use crate::{Error, Mesh, MeshBuilder, Report};
 use file::File;
 use plan::Plan;
 use run::Run;
@@ -72,8 +72,8 @@ impl Scenario {
     ///
     /// # Errors
     /// If a number is out of range for TOML.
-    pub fn text(&self) -> Result<String, String> {
-        self.file().text().map_err(|error| error.to_string())
+    pub fn text(&self) -> Result<String, Error> {
+        self.file().text().map_err(Error::invalid)
     }
 
     /// The property that this scenario verifies, as one sentence.
@@ -138,16 +138,16 @@ impl Scenario {
     ///
     /// # Errors
     /// If the simulation panicked.
-    pub fn try_run(&self, seed: u64) -> Result<Outcome, String> {
-        caught(|| self.run(seed))
+    pub fn try_run(&self, seed: u64) -> Result<Outcome, Error> {
+        caught(|| self.run(seed)).map_err(Error::Panicked)
     }
 
     /// Runs without the checkers, which is faster and yields the same trace.
     ///
     /// # Errors
     /// If the simulation panicked.
-    pub fn report(&self, seed: u64) -> Result<Report, String> {
-        caught(|| self.run_with(seed, |world| world).report)
+    pub fn report(&self, seed: u64) -> Result<Report, Error> {
+        caught(|| self.run_with(seed, |world| world).report).map_err(Error::Panicked)
     }
 
     /// Runs a seed, calling `watch` after each instant at which a plan item fires.

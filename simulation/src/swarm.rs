@@ -38,9 +38,9 @@ pub use plan::{Plan, Topology, Workload};
 pub(crate) use shrink::kind_of;
 pub use shrink::{Shrunk, shrink, shrink_scenario};
 
-use crate::Report;
 use crate::scenario::Scenario;
 use crate::scenario::file::File;
+use crate::{Error, Report};
 use std::collections::BTreeSet;
 
 /// The result of one seed.
@@ -102,15 +102,15 @@ impl Outcome {
     ///
     /// # Errors
     /// Fails if a number is too large for TOML.
-    pub fn text(&self) -> Result<String, String> {
-        self.file.text().map_err(|error| error.to_string())
+    pub fn text(&self) -> Result<String, Error> {
+        self.file.text().map_err(Error::invalid)
     }
 
     /// Returns the run as a replayable scenario.
     ///
     /// # Errors
     /// Fails if the file cannot be serialised or parsed back.
-    pub fn scenario(&self) -> Result<Scenario, String> {
-        Scenario::of(&self.file)
+    pub fn scenario(&self) -> Result<Scenario, Error> {
+        Scenario::of(&self.file).map_err(Error::Invalid)
     }
 }

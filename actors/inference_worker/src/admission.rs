@@ -5,14 +5,13 @@ use crate::engine::Phase;
 use crate::jobs::{BEACON_AFTER, Entry, FULL_MAX, Stage};
 use kernel::{Outbox, ReturnReason};
 use messages::inference_worker::Sink;
-use messages::limits::REASON_BYTES_MAX;
 use messages::ports::engine::Command;
 use messages::request_proxy::Flow;
+use messages::unserved::EngineError;
 use messages::wire::cache::Follow;
 use messages::wire::{Beacon, JobReply, Load, Progress, Refused, Waits};
 use messages::{
-    Address, EndReason, Job, JobId, Label, Message, ModelId, NetworkId, NodeId, Now, Refusal,
-    router,
+    Address, EndReason, Job, JobId, Message, ModelId, NetworkId, NodeId, Now, Refusal, router,
 };
 use std::collections::BTreeSet;
 
@@ -101,7 +100,7 @@ impl InferenceWorker {
             Phase::Failed(_) if self.engine.is_coming(model) => Err(RejectReason::Loading),
             Phase::Failed(why) => {
                 kernel::sometimes!(true, "worker: a job comes while the engine is failed");
-                Err(RejectReason::EngineFailed(why.clone()))
+                Err(RejectReason::EngineFailed(why.error.clone()))
             }
             Phase::Ready(_) if self.engine.is_coming(model) => {
                 kernel::sometimes!(true, "worker: a job comes while its model is loaded");
@@ -335,7 +334,7 @@ impl InferenceWorker {
     }
 
     /// Refuses all jobs because the engine is lost.
-    pub(crate) fn refuse_all(&mut self, why: &Label<REASON_BYTES_MAX>, out: &mut Outbox) {
+    pub(crate) fn refuse_all(&mut self, why: &EngineError, out: &mut Outbox) {
         for id in self.jobs_that(|_| true) {
             kernel::sometimes!(true, "worker: every job is refused with its engine");
             self.refuse_job(id, Refusal::EngineFailed(why.clone()), out);
@@ -382,7 +381,7 @@ enum RejectReason {
     #[error("the engine is loading its models")]
     Loading,
     #[error("the engine failed: {0}")]
-    EngineFailed(Label<REASON_BYTES_MAX>),
+    EngineFailed(EngineError),
     #[error("the model is not served here")]
     NoModel,
     #[error("the model would pass the request to a computer that may not see it")]

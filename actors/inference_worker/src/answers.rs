@@ -6,11 +6,12 @@ use crate::engine::{Models, Phase};
 use crate::jobs::{Entry, Stage};
 use crate::watched::RETURNED_WAIT;
 use kernel::{Outbox, ReturnReason};
-use messages::limits::{PREVIEW_BYTES_MAX, REASON_BYTES_MAX};
+use messages::limits::PREVIEW_BYTES_MAX;
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
+use messages::unserved::{EngineError, Unserved};
 use messages::wire::{Accepted, Helpers, JobReply, Preview, Reused, UsageReport};
 use messages::{
-    Digest, EndReason, JobId, Label, List, Mono, Now, Refusal, Text, TokenBatch, TokenPiece, Usage,
+    Digest, EndReason, JobId, List, Mono, Now, Refusal, Text, TokenBatch, TokenPiece, Usage,
 };
 
 impl InferenceWorker {
@@ -24,7 +25,7 @@ impl InferenceWorker {
             Event::Failed { why } => {
                 kernel::sometimes!(true, "worker: the engine fails");
                 self.engine.enter(Phase::Failed(why.clone()));
-                self.refuse_all(&why, out);
+                self.refuse_all(&why.error, out);
                 let engine = self.seed.engine();
                 self.watched.set(engine, now.mono + RETURNED_WAIT);
             }
@@ -81,7 +82,7 @@ impl InferenceWorker {
             .replace(network)
             .is_some_and(|old| old != network)
         {
-            self.refuse_all(&Label::truncated("it has moved to another network"), out);
+            self.refuse_all(&EngineError::new("it has moved to another network"), out);
         }
         self.report.urgent = true;
     }
@@ -344,10 +345,10 @@ impl InferenceWorker {
         out: &mut Outbox,
     ) {
         let engine = self.seed.engine();
-        let why = Label::truncated("the engine is not accepting commands");
+        let why = Unserved::new("the engine is not accepting commands");
         match command {
             Command::Begin(job) if self.is_at(job.id, Stage::Beginning) => {
-                self.reject(job.id, Refusal::EngineFailed(why), out);
+                self.reject(job.id, Refusal::EngineFailed(why.error), out);
             }
             Command::Step(_) if self.engine.is_stepping() => {
                 self.give_up_engine(why, out);
@@ -369,8 +370,8 @@ impl InferenceWorker {
     }
 
     /// Refuses all jobs, and ends them at the engine in case it is still alive.
-    pub(crate) fn give_up_engine(&mut self, why: Label<REASON_BYTES_MAX>, out: &mut Outbox) {
-        self.refuse_all(&why, out);
+    pub(crate) fn give_up_engine(&mut self, why: Unserved, out: &mut Outbox) {
+        self.refuse_all(&why.error, out);
         self.engine.enter(Phase::Failed(why));
     }
 }

@@ -2,6 +2,7 @@
 
 use messages::limits::{MODELS_MAX, REASON_BYTES_MAX};
 use messages::ports::engine::Stepped;
+use messages::unserved::Unserved;
 use messages::{JobId, Label, List, Micros, ModelAdvert, ModelId, Mono, NetworkId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ pub(crate) enum Phase {
     #[default]
     Loading,
     /// The engine reported a failure or was lost.
-    Failed(Label<REASON_BYTES_MAX>),
+    Failed(Unserved),
     Ready(Models),
 }
 

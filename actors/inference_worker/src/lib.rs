@@ -164,6 +164,7 @@ use jobs::{Entry, Stage};
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Reasons, Signal, View, Watched};
 use messages::inference_worker::{Input, Seed, Sink};
 use messages::observer::DeviceFact;
+use messages::unserved::Unserved;
 use messages::wire::Load;
 use messages::wire::cache::Follow;
 use messages::{Address, JobId, Label, NetworkId, Now};
@@ -278,7 +279,7 @@ impl InferenceWorker {
         let why_not = match &self.engine.phase {
             _ if self.draining => Some(Label::truncated("this computer is leaving")),
             Phase::Loading => Some(Label::truncated(DeviceFact::LOADING)),
-            Phase::Failed(why) => Some(why.clone()),
+            Phase::Failed(why) => Some(Label::truncated(why)),
             Phase::Ready(_) => self.engine.note.clone(),
         };
         DeviceFact {
@@ -353,7 +354,7 @@ impl Machine for InferenceWorker {
     fn on_deadline(&mut self, now: Now, out: &mut Outbox) -> Result<(), Failure> {
         if self.silent_at().is_some_and(|at| at <= now.mono) {
             kernel::sometimes!(true, "worker: the engine is silent");
-            self.give_up_engine(Label::truncated("the engine is not responding"), out);
+            self.give_up_engine(Unserved::new("the engine is not responding"), out);
             self.attach_engine(now, out);
         }
         if self.measured.ends().is_some_and(|at| at <= now.mono) {

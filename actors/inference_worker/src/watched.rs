@@ -6,10 +6,11 @@ use kernel::{Exit, Outbox, ReturnReason};
 use messages::observer::{Fact, FactKey, Input as Observed};
 use messages::ports::engine::Command;
 use messages::ports::stream;
+use messages::unserved::{EngineError, Unserved};
 use messages::wire::Load;
 use messages::{
-    Address, Label, Message, Micros, Mono, NetworkId, Now, catalog_publisher, request_proxy,
-    router, scheduler,
+    Address, Message, Micros, Mono, NetworkId, Now, catalog_publisher, request_proxy, router,
+    scheduler,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -83,10 +84,10 @@ impl InferenceWorker {
         kernel::sometimes!(is_parked, "worker: a watched actor has spent its restarts");
         if who == engine {
             self.engine.enter(match is_parked || *why == Exit::NoActor {
-                true => Phase::Failed(Label::truncated("the engine could not start")),
+                true => Phase::Failed(Unserved::new("the engine could not start")),
                 false => Phase::Loading,
             });
-            self.refuse_all(&Label::truncated("the engine stopped"), out);
+            self.refuse_all(&EngineError::new("the engine stopped"), out);
         }
         if [engine, Address::Router, Address::Observer].contains(&who) {
             if self.watched.on_down(now.mono, who, why) {

@@ -58,11 +58,10 @@ mod waiting;
 
 use followers::Followers;
 use kernel::{Ctx, Deadline, Failure, Machine, Outbox, Signal, View};
-use messages::downloader;
 use messages::observer::{Asker, ChildState, Fact, FactKey, Input, Snapshot};
 use messages::placer::ModelCopies;
 use messages::ports::{control, gateway, monitor};
-use messages::{Address, Message, Now, QueryId};
+use messages::{Address, Message, Now, QueryId, downloader};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use waiting::Waiting;

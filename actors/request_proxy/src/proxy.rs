@@ -183,21 +183,9 @@ impl RequestProxy {
     }
 }
 
-impl Machine for RequestProxy {
-    type Input = Input;
-
-    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), kernel::Failure> {
-        let now = now.mono;
-        if let Some(number) = input.attempt().filter(|it| *it >= FOLLOWERS_FROM) {
-            match number {
-                HELPERS_FROM.. => {
-                    let served = (self.request.seed(), self.phase.attempt());
-                    self.helpers.on_input(now, (number, &input), served, out);
-                }
-                _ => self.on_follower(now, number, input, out),
-            }
-            return Ok(());
-        }
+impl RequestProxy {
+    /// Handles an input that is about neither a helper nor a follower.
+    fn on_input(&mut self, now: Mono, input: Input, out: &mut Outbox) {
         match input {
             Input::Reply(reply) if self.handover.is_outgoing(reply.attempt()) => {
                 if self.handover.hold(self.request.id(), reply, out) {
@@ -261,6 +249,22 @@ impl Machine for RequestProxy {
                 self.regulate(now, out);
             }
             Input::Narrow(audience) => self.on_narrow(now, &audience, out),
+        }
+    }
+}
+
+impl Machine for RequestProxy {
+    type Input = Input;
+
+    fn handle(&mut self, now: Now, input: Input, out: &mut Outbox) -> Result<(), kernel::Failure> {
+        let now = now.mono;
+        match input.attempt() {
+            Some(number @ HELPERS_FROM..) => {
+                let served = (self.request.seed(), self.phase.attempt());
+                self.helpers.on_input(now, (number, &input), served, out);
+            }
+            Some(number @ FOLLOWERS_FROM..) => self.on_follower(now, number, input, out),
+            _ => self.on_input(now, input, out),
         }
         Ok(())
     }

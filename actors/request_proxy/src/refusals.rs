@@ -6,13 +6,14 @@ use crate::request::Request;
 use messages::limits::REASON_BYTES_MAX;
 use messages::request_proxy::{Failure, GaveUp};
 use messages::router::{Loss, Other};
+use messages::unserved::EngineError;
 use messages::{Label, NodeId, Refusal};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Refusals {
     /// The engine error reported since the last token, if any.
-    engine_error: Option<Label<REASON_BYTES_MAX>>,
+    engine_error: Option<EngineError>,
     /// Why a provider cannot rerank or infill. Another provider may be able to.
     unable: Option<Label<REASON_BYTES_MAX>>,
     /// The longest context that proved too short, and the prompt's length in tokens.

@@ -78,10 +78,10 @@ impl Request {
 
     /// The error if the client's restrictions rule out every provider.
     pub(crate) fn unwanted(&self) -> Failure {
-        Failure::Unsupported(Label::truncated(match self.seed.wish {
-            Some(_) => UNWANTED,
-            None => messages::request_proxy::NONE_ALLOWED,
-        }))
+        match self.seed.wish {
+            Some(_) => Failure::Unsupported(Label::truncated(UNWANTED)),
+            None => Failure::OutsideAudience,
+        }
     }
 
     /// Whether an attempt may go on under the present audience.

@@ -7,6 +7,7 @@ use crate::watchdog::Watchdog;
 use kernel::{Deadline, Outbox};
 use messages::ports::engine::Event;
 use messages::ports::processes::{Cause, Command, Exit, Report};
+use messages::unserved::Unserved;
 use messages::{Micros, ModelId, Mono, Now, Wall};
 
 /// How long running jobs may delay a user-requested load. Longer jobs resume on another node.
@@ -163,7 +164,7 @@ impl Scheduler {
     }
 
     /// Marks the model as waiting for a helper. The worker sees a device failure and ends its jobs.
-    fn on_no_helper(&mut self, now: Mono, id: ModelId, why: String) {
+    fn on_no_helper(&mut self, now: Mono, id: ModelId, why: Unserved) {
         let Some(model) = self.models.get_mut(id) else {
             return;
         };
@@ -172,7 +173,7 @@ impl Scheduler {
         };
         model.state = State::Starting(child.clone());
         model.split = Some(Split {
-            text: why.clone(),
+            text: why.to_string(),
             waits: Some(why),
         });
         self.jobs.watch(id, Watchdog::Off);

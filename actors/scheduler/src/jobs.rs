@@ -11,7 +11,8 @@ use kernel::Deadline;
 use messages::ports::cache;
 use messages::ports::engine::Event;
 use messages::ports::processes::Feed;
-use messages::{Job, JobId, Label, Micros, ModelId, Mono, Refusal};
+use messages::unserved::EngineError;
+use messages::{Job, JobId, Micros, ModelId, Mono, Refusal};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +65,7 @@ impl Child {
 pub(crate) struct OutOfTurn;
 
 pub(crate) fn not_ready() -> Refusal {
-    Refusal::EngineFailed(Label::truncated("the engine is not ready"))
+    Refusal::EngineFailed(EngineError::new("the engine is not ready"))
 }
 
 impl Jobs {
@@ -162,7 +163,7 @@ impl Jobs {
         };
         self.held.close(model);
         self.turns.leave(model);
-        let why = Refusal::EngineFailed(Label::truncated(why));
+        let why = Refusal::EngineFailed(EngineError::new(why));
         let jobs = self.running.extract_if(.., |_, of| *of == model);
         let (beginning, begun): (Vec<_>, Vec<_>) = jobs
             .map(|(job, _)| job)

@@ -64,9 +64,8 @@ use kernel::{Ctx, Deadline, Entropy, Exit, Failure, Machine, Outbox, Signal, Vie
 use messages::observer::{self, Fact, FactKey, ModelFact};
 use messages::ports::{engine, processes};
 use messages::scheduler::{Input, Order, Seed};
-use messages::{
-    Address, DeviceId, Label, List, Message, Micros, Mono, Now, Token, inference_worker,
-};
+use messages::unserved::Unserved;
+use messages::{Address, DeviceId, List, Message, Micros, Mono, Now, Token, inference_worker};
 use models::Models;
 use offer::{Offer, Phase};
 use serde::{Deserialize, Serialize};
@@ -169,7 +168,7 @@ impl Scheduler {
         self.models.on_driver_lost();
         self.tell_worker(
             [engine::Event::Failed {
-                why: Label::truncated(why),
+                why: Unserved::new(why),
             }],
             out,
         );

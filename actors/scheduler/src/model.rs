@@ -2,6 +2,7 @@
 
 use messages::observer::ModelState;
 use messages::ports::processes::{Cause, Exit, GpuFault, Loaded, ModelSpec, Policy};
+use messages::unserved::Unserved;
 use messages::{Micros, ModelId, Mono, Wall};
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +63,7 @@ pub(crate) struct Split {
     /// Describes the layer placement, or why there is no helper.
     pub(crate) text: String,
     /// The last reason for having no helper. Shown to members until a process runs again.
-    pub(crate) waits: Option<String>,
+    pub(crate) waits: Option<Unserved>,
 }
 
 /// State carried over from earlier requests and processes.

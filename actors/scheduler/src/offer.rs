@@ -3,7 +3,8 @@
 use crate::model::{Model, State};
 use crate::models::Models;
 use messages::ports::engine::Event;
-use messages::{Label, List, ModelAdvert, NetworkId};
+use messages::unserved::Unserved;
+use messages::{List, ModelAdvert, NetworkId};
 use serde::{Deserialize, Serialize};
 
 /// Whether the device accepts jobs.
@@ -70,13 +71,17 @@ impl Offer {
             .all(|it| matches!(it.settled(), State::Resting | State::Unfit(..)));
         let unserved = models.unserved();
         if let Some(why) = &models.plan.obstacle {
-            Some(self.refusal(why, None))
+            Some(self.refusal(Unserved::new(why), None))
         } else if models.plan.checking.is_some() {
             None
         } else if !unserved.is_empty() && !any(|it| it.is_offered() || it.child().is_some()) {
-            Some(self.refusal(&unserved.join("; "), None))
+            let why = match &unserved[..] {
+                [only] => only.clone(),
+                all => Unserved::new(&Vec::from_iter(all.iter().map(|it| &**it)).join("; ")),
+            };
+            Some(self.refusal(why, None))
         } else if let Some((why, advert)) = models.waiting() {
-            Some(self.refusal(&why, Some(advert)))
+            Some(self.refusal(why, Some(advert)))
         } else if self.phase == Phase::Ready || all_rest || any(|it| it.loaded().is_some()) {
             Some((Phase::Ready, models.offer()))
         } else {
@@ -87,11 +92,9 @@ impl Offer {
         }
     }
 
-    fn refusal(&self, why: &str, waiting: Option<ModelAdvert>) -> (Phase, Vec<Event>) {
+    fn refusal(&self, why: Unserved, waiting: Option<ModelAdvert>) -> (Phase, Vec<Event>) {
         let waiting = self.network.map(|_| Event::Waiting(waiting.map(Box::new)));
-        let failed = Event::Failed {
-            why: Label::truncated(why),
-        };
+        let failed = Event::Failed { why };
         (
             Phase::Refused,
             waiting.into_iter().chain([failed]).collect(),

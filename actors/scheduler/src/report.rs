@@ -5,12 +5,12 @@ use crate::models::Models;
 use messages::limits::REASON_BYTES_MAX;
 use messages::observer::{ModelFact, ModelState};
 use messages::ports::engine::Event;
-use messages::unserved::NOT_SERVED;
+use messages::unserved::Unserved;
 use messages::{Compute, Label, List, Micros, ModelAdvert};
 
 impl Models {
     /// The models that are not served, with the reasons.
-    pub(crate) fn unserved(&self) -> Vec<String> {
+    pub(crate) fn unserved(&self) -> Vec<Unserved> {
         let unfit = self.planned().filter_map(|model| {
             let State::Unfit(_, why) = model.settled() else {
                 return None;
@@ -23,7 +23,7 @@ impl Models {
             .iter()
             .map(|(name, why)| (name, why))
             .chain(unfit);
-        all.map(|(name, why)| format!("{name}{NOT_SERVED}{why}"))
+        all.map(|(name, why)| Unserved::new(why).of_model(name))
             .collect()
     }
 
@@ -50,7 +50,7 @@ impl Models {
                 .filter_map(|it| Some((&it.spec.name, it.loaded()?))),
         );
         places.sort_by_key(|(_, loaded)| !loaded.is_restricted);
-        let mut lines = self.unserved();
+        let mut lines = Vec::from_iter(self.unserved().iter().map(ToString::to_string));
         lines.extend(
             places
                 .iter()
@@ -76,14 +76,15 @@ impl Models {
     }
 
     /// The reason and advert of a split model that is waiting for a helper.
-    pub(crate) fn waiting(&self) -> Option<(String, ModelAdvert)> {
+    pub(crate) fn waiting(&self) -> Option<(Unserved, ModelAdvert)> {
         let model = self
             .planned()
             .find(|it| it.is_offered() && *it.settled() != State::Resting)?;
         let why = model.split.as_ref()?.waits.as_ref()?;
         let mut advert = model.spec.adverts.first()?.clone();
-        (advert.compute, advert.details.split.waits) = (Compute::coming(0), Label::truncated(why));
-        Some((format!("{}{NOT_SERVED}{why}", model.spec.name), advert))
+        advert.compute = Compute::coming(0);
+        advert.details.split.waits = Label::truncated(&why.error.after_name());
+        Some((why.clone().of_model(&model.spec.name), advert))
     }
 
     /// Lists unserved models first, so that users still see them if the list is truncated.

@@ -60,7 +60,7 @@ use kernel::{
 use messages::ports::stage_link::{self, End, Event, Link};
 use messages::ports::{control, engine, split_store, transport};
 use messages::splitter::{Input, Run, Seed, Update};
-use messages::unserved::{NO_HELPER, OVERLOADED};
+use messages::unserved::Unserved;
 use messages::wire::stage::FromHelper;
 use messages::{
     Address, DeviceId, Follower, Message, Mono, Names, NetworkId, NetworkView, Now, QueryId, Token,
@@ -235,7 +235,7 @@ impl State {
     fn resync(&mut self, who: Address, step: &mut Step<'_>) {
         if let Address::Engine(device) = who {
             if let Some(token) = self.broken.remove(&device) {
-                let why = format!("{NO_HELPER}this computer {OVERLOADED}");
+                let why = Unserved::not_ready("this computer was overloaded");
                 step.out
                     .tell(to_engine(Run { device, token }, Update::Alone(why)));
             }

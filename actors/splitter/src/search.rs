@@ -23,7 +23,7 @@ use crate::candidates::Candidate;
 use kernel::sometimes;
 use loss::{RETRY_AT_ONCE, RETRY_LATER};
 use messages::splitter::{Computed, Helper, Model, Pass, Planned};
-use messages::unserved::{FETCHING, NO_HELPER};
+use messages::unserved::Unserved;
 use messages::wire::stage::{Ask, FromHelper, Offer, Span, Stage, ToHelper};
 use messages::{Audience, Digest, Label, Micros, Mono, NodeId};
 use peer::{Peer, PeerEvent, SILENCE_MAX};
@@ -75,9 +75,9 @@ pub(crate) enum Effect {
     /// Delivers the reply to the engine's oldest pass.
     Reply(Computed),
     /// The reason why there is no plan yet.
-    Waits(String),
+    Waits(Unserved),
     /// Ends the search because no helper is left, with the reason.
-    Alone(String),
+    Alone(Unserved),
 }
 
 /// Finds helpers for one model and replaces lost ones.
@@ -103,9 +103,9 @@ pub(crate) struct Search {
     /// When the options first changed since the last choice.
     news_since: Option<Mono>,
     /// Why the last offers were insufficient.
-    shortage: Option<(NodeId, String)>,
+    shortage: Option<(NodeId, (String, String))>,
     /// The last reported reason for having no plan.
-    waits: Option<String>,
+    waits: Option<Unserved>,
     /// The time of the last step.
     now: Mono,
 }
@@ -470,7 +470,7 @@ impl Search {
     }
 
     /// Summarises the candidates' failures.
-    fn why_alone(&self) -> String {
+    fn why_alone(&self) -> Unserved {
         let candidate = |node: &NodeId| self.candidates.iter().find(|it| it.node == *node);
         let is_shown = |(node, failure): &(&NodeId, &Failure)| match candidate(node) {
             _ if failure.loss.is_harmless() => false,
@@ -478,24 +478,26 @@ impl Search {
             None => failure.loss != Loss::NotLent && self.now.since(failure.at) < RETRY_LATER,
         };
         let shown = self.failures.iter().filter(is_shown);
-        let shown = shown.map(|(node, it)| (*node, format!("{}: {}", it.name, it.loss)));
+        let shown = shown.map(|(node, it)| (*node, (it.name.to_string(), it.loss.to_string())));
         let shortage = self.shortage.clone();
         let shortage = shortage.filter(|(node, _)| self.peers.contains_key(node));
         let mut reasons = Vec::from_iter(BTreeMap::from_iter(shown.chain(shortage)).into_values());
         // Requesters see the first reason, so the order must not depend on random ids.
         reasons.sort();
-        if reasons.is_empty() {
-            let absent = || format!("{} is not connected", self.model.with.join(" or "));
-            reasons.push(self.unresolved.clone().unwrap_or_else(absent));
+        if let Some((first, others)) = reasons.split_first() {
+            return Unserved::no_helper(first, others);
         }
-        format!("{NO_HELPER}{}", reasons.join("; "))
+        let absent = || format!("{} is not connected", self.model.with.join(" or "));
+        Unserved::no_candidate(&self.unresolved.clone().unwrap_or_else(absent))
     }
 
-    fn why_late(&self) -> String {
+    fn why_late(&self) -> Unserved {
         let mut helpers = self.helpers().into_iter();
         match helpers.find(|(peer, _)| peer.digest().is_none()) {
-            Some((peer, _)) => format!("{NO_HELPER}{} {FETCHING}", peer.who.name),
-            None if self.is_covered() => "its helpers are taking too long".to_owned(),
+            Some((peer, _)) => {
+                Unserved::not_ready(&format!("{} is still getting its part", peer.who.name))
+            }
+            None if self.is_covered() => Unserved::new("its helpers are taking too long"),
             None => self.why_alone(),
         }
     }

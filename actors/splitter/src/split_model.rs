@@ -8,6 +8,7 @@ use bytes::Bytes;
 use messages::ports::stage_link::Event;
 use messages::ports::{engine, split_store};
 use messages::splitter::{Model, Pass, Run, Update};
+use messages::unserved::Unserved;
 use messages::wire::stage::{FromHelper, Offer};
 use messages::{Audience, Message, Micros, ModelId, Mono, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
@@ -125,7 +126,7 @@ impl Split {
             let has_plan = self.model().is_some_and(|model| model.plan.is_some());
             if self.network.replace(network).is_some() && has_plan {
                 // New helpers would otherwise receive the old network's prompts.
-                return self.give_up("it is moving to another network".to_owned(), step);
+                return self.give_up(Unserved::new("it is moving to another network"), step);
             }
             self.tell(Update::Network(network), step);
         }
@@ -183,7 +184,7 @@ impl Split {
             (Phase::Searching(_), Ok(own)) => return self.feed(Input::Room(own.room), step),
             (Phase::Searching(_), Err(_)) | (Phase::Over, _) => return,
         };
-        self.tell(Update::Waits(why), step);
+        self.tell(Update::Waits(Unserved::new(&why)), step);
     }
 
     /// Handles the loss of all pending store requests.
@@ -268,7 +269,7 @@ impl Split {
         }
     }
 
-    fn give_up(&mut self, why: String, step: &mut Step<'_>) {
+    fn give_up(&mut self, why: Unserved, step: &mut Step<'_>) {
         self.release(step);
         self.phase = Phase::Over;
         self.tell(Update::Alone(why), step);

@@ -6,6 +6,7 @@ use crate::fixtures::{CLUB, FAMILY, member, model, network, offer};
 use kernel::{Bench, Effect, Harness};
 use messages::ports::split_store::{CHUNK_BYTES, Command as Store, Event as Stored, Oversized};
 use messages::ports::stage_link::Command;
+use messages::unserved::Unserved;
 use messages::wire::stage::{Span, Stage, ToHelper};
 use messages::{Micros, NodeId, QueryId, Wall};
 
@@ -385,7 +386,7 @@ fn ends_run_when_group_changes_network() {
     let told = rig.request(group::Request::Agree(Some(group_of("big", CLUB, &[3, 5]))));
     assert!(told.contains(&to_engine(
         RUN,
-        Update::Alone("it is moving to another network".into())
+        Update::Alone(Unserved::new("it is moving to another network"))
     )));
     assert!(rig.is_closed() && rig.connections() == 1);
 }

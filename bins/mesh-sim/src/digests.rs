@@ -41,7 +41,7 @@ pub(crate) fn run(runs: &Runs) -> Result<()> {
 
 fn of_scenario((name, scenario): &(String, Scenario)) -> String {
     let seed = scenario.seeds().first().copied().unwrap_or_default();
-    line(name, seed, scenario.report(seed))
+    line(name, seed, scenario.report(seed).map_err(String::from))
 }
 
 fn of_swarm_seed(seed: u64) -> String {

@@ -43,7 +43,7 @@ fn judge(plan: &Plan, outcome: &Outcome) -> Result<()> {
 /// what it did.
 pub(crate) fn run(seeds: Range<u64>) -> Result<()> {
     compare(seeds.clone(), in_two_processes)?;
-    repeat(seeds, rerun)
+    repeat(seeds, |seed| Ok(rerun(seed)?))
 }
 
 /// Runs each seed again as the scenario of what it did.

@@ -16,7 +16,7 @@ pub(crate) struct Seeds(pub(crate) Vec<u64>);
 
 /// Reads `--seeds`.
 pub(crate) fn seeds(text: &str) -> Result<Seeds, String> {
-    seeds_of(text).map(Seeds)
+    Ok(Seeds(seeds_of(text)?))
 }
 
 /// Runs one file with each of its seeds, or with these.

@@ -84,8 +84,8 @@ pub(crate) fn follow(
     judge(outcome)
 }
 
-fn judge(outcome: Result<Outcome, String>) -> Result<()> {
-    let outcome = outcome.map_err(anyhow::Error::msg)?;
+fn judge(outcome: Result<Outcome, simulation::Error>) -> Result<()> {
+    let outcome = outcome?;
     // A fault that strikes nobody any more would look like a bug that is fixed.
     let idle = Scenario::idle(std::slice::from_ref(&outcome));
     for failure in outcome.failures.iter().chain(&idle) {

@@ -191,7 +191,7 @@ fn one(mut plan: Plan, campaign: &Campaign, results: &Mutex<Vec<Ran>>) {
         say!("\nseed {seed}: {plan:?}\n{:?}", outcome.tally);
     }
     if verbose {
-        say!("{}", outcome.text().unwrap_or_else(|why| why));
+        say!("{}", outcome.text().unwrap_or_else(String::from));
         say!("crashes\n{}", outcome.crashes.join("\n"));
     }
     for failure in &outcome.failures {

@@ -2,6 +2,7 @@
 
 use crate::bounded::{Label, List};
 use crate::limits::{MODELS_MAX, REASON_BYTES_MAX};
+use crate::unserved::Unserved;
 use crate::{
     Digest, EndReason, Job, JobId, ModelAdvert, ModelId, NetworkId, Refusal, Text, TokenPiece,
     Usage,
@@ -40,7 +41,7 @@ pub enum Event {
     /// The engine cannot serve, and all jobs are lost. It may recover and report Ready later.
     Failed {
         /// The reason shown to users.
-        why: Label<REASON_BYTES_MAX>,
+        why: Unserved,
     },
     /// A job's prompt was tokenised, and the job can be stepped.
     Began {

@@ -4,6 +4,7 @@
 use super::engine;
 use crate::limits::REASON_BYTES_MAX;
 use crate::memory::{Budget, Footprint};
+use crate::unserved::Unserved;
 use crate::{Compute, Job, JobId, Label, Micros, ModelAdvert, ModelId, NetworkId, NodeId, Token};
 use serde::{Deserialize, Serialize};
 
@@ -178,7 +179,7 @@ pub enum Report {
     /// The split model has a plan, described by this text.
     Planned(String),
     /// The split model has no helper, for this reason.
-    NoHelper(String),
+    NoHelper(Unserved),
     /// The process has exited and its memory is freed.
     Exited(Box<Exit>),
 }

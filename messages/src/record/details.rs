@@ -82,7 +82,7 @@ impl From<&super::ModelAdvert> for Abilities {
 pub struct SplitDetails {
     /// The helpers, in layer order.
     pub helpers: List<NodeId, HELPERS_MAX>,
-    /// Why the model is currently unavailable.
+    /// Why the model is currently unavailable, and the next step. It follows the model's name.
     pub waits: Label<REASON_BYTES_MAX>,
 }
 

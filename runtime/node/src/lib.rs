@@ -34,9 +34,10 @@ pub use actor;
 pub use builder::Builder;
 pub use config::{CacheChoice, Kernels, ModelTuning, Speculation, Tuning};
 pub use config::{Config, Engine, Helpers, LlamaSettings, ModelSettings, Options, Settings};
-pub use driver_api::{ApiKey, ChatStream, Delta, Done, InvalidUrl, Public, PublicUrl};
+pub use driver_api::{ApiKey, ChatStream, Delta, Done, InvalidKey, InvalidUrl, Public, PublicUrl};
 pub use driver_engine::remove_stages;
-pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays, redeem};
+pub use driver_iroh::{RedeemError, redeem};
+pub use driver_iroh::{ask_to_enter, is_false_alarm, local_addresses, public_relays};
 pub use driver_lan::{Interface, interfaces};
 pub use driver_page::{
     ChatOverview, DeleteChat, ListChats, ReadChat, ReadWholeChat, SetFolder, activity_json,
@@ -49,7 +50,7 @@ pub use driver_store::lending::{
 };
 pub use driver_store::served::remove as unserve;
 pub use driver_tools::Server as McpServer;
-pub use driver_upstream::Upstream;
+pub use driver_upstream::{Upstream, UpstreamError};
 pub use engine::{engine_main, run_engine_if_asked};
 pub use events::{Event, Events};
 pub use handle::{Error, Handle, Member, Model};

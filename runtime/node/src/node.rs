@@ -1,6 +1,5 @@
 //! Starting and stopping a node.
 
-use crate::built_in;
 use crate::config::{Config, Engine, LlamaSettings, Options, Settings};
 use crate::embedding::{Apps, Embedding};
 use crate::factory::{EngineConfig, Factory};
@@ -8,9 +7,9 @@ use crate::hardware::{host_name, machine_of, megabytes};
 use crate::listen::{everywhere, exactly};
 use crate::models::Models;
 use crate::node_access::LocalAccess;
-use crate::readiness;
 use crate::services::NodeServices;
 use crate::traces::{Traces, exporter};
+use crate::{built_in, readiness};
 use driver_api::{Addresses, ApiKey, Front, HttpConfig, HttpLimits, Readiness};
 use driver_control::{Actors, PlaceError, Socket};
 use driver_iroh::IrohConfig;

@@ -14,6 +14,7 @@ use crate::scenario::values::span;
 use kernel::{Exit, scripted};
 use messages::limits::MODELS_MAX;
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
+use messages::unserved::Unserved;
 use messages::{
     Address, DeviceId, Digest, EndReason, Job, JobId, Label, List, Message, Micros, ModelAdvert,
     ModelId, Refusal, inference_worker,
@@ -246,7 +247,7 @@ impl Engine {
             }
             EngineFault::Crash => {
                 self.jobs.clear();
-                let why = Label::truncated(PROCESS_LOST);
+                let why = Unserved::new(PROCESS_LOST);
                 self.event(Event::Failed { why }, out);
                 let exit = Exit::Failed(PROCESS_LOST.to_owned());
                 out.leaves_down.push((Address::Engine(self.id), exit));

@@ -600,7 +600,7 @@ const fn kind(why: &Failure) -> Option<FailureKind> {
         Failure::Limited(_) => FailureKind::Limited,
         Failure::LimitedOrPaused(_) | Failure::Paused | Failure::Reserved => FailureKind::Busy,
         Failure::KeyRevoked => FailureKind::NotMember,
-        Failure::Unsupported(_) => FailureKind::Unsupported,
+        Failure::Unsupported(_) | Failure::OutsideAudience => FailureKind::Unsupported,
         Failure::ProvidersLost { .. } => FailureKind::ProvidersLost,
         Failure::DeadlineExceeded => FailureKind::DeadlineExceeded,
         Failure::NotWoken(_) => FailureKind::NotWoken,

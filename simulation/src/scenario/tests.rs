@@ -525,9 +525,14 @@ fn parses_seed_numbers_and_ranges() {
     assert_eq!(seeds_of("7"), Ok(vec![7]));
     assert_eq!(seeds_of("2..5"), Ok(vec![2, 3, 4]));
     assert_eq!(seeds_of("2..=3"), Ok(vec![2, 3]));
-    assert_eq!(seeds_of("5..2"), Err("no seed lies in `5..2`".to_owned()));
+    assert_eq!(
+        seeds_of("5..2"),
+        Err(crate::Error::Invalid("no seed lies in `5..2`".to_owned()))
+    );
     assert_eq!(
         seeds_of("0..99999"),
-        Err("`0..99999` are more than 10000 seeds".to_owned())
+        Err(crate::Error::Invalid(
+            "`0..99999` are more than 10000 seeds".to_owned()
+        ))
     );
 }

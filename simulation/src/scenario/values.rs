@@ -205,7 +205,7 @@ impl TryFrom<Value> for Seeds {
 
     fn try_from(value: Value) -> Result<Self, String> {
         match value.as_str() {
-            Some(text) => seeds_of(text).map(Self),
+            Some(text) => read_seeds(text).map(Self),
             None if !value.is_array() => {
                 let wanted = "seeds: a range as \"0..25\", or a list as [1, 2, 3]";
                 Err(other(wanted, &value))
@@ -225,7 +225,11 @@ impl TryFrom<Value> for Seeds {
 ///
 /// # Errors
 /// Returns a message describing the accepted input.
-pub fn seeds_of(text: &str) -> Result<Vec<u64>, String> {
+pub fn seeds_of(text: &str) -> Result<Vec<u64>, crate::Error> {
+    read_seeds(text).map_err(crate::Error::Invalid)
+}
+
+fn read_seeds(text: &str) -> Result<Vec<u64>, String> {
     if let Ok(seed) = text.parse() {
         return Ok(vec![seed]);
     }

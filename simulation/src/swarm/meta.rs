@@ -4,7 +4,7 @@ use super::shrink::without_place;
 use super::{Outcome, Plan};
 use crate::executor::machines::caught;
 use crate::scenario::{self, Scenario};
-use crate::{Mesh, Report};
+use crate::{Error, Mesh, Report};
 use kernel::Wanted;
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -27,8 +27,10 @@ pub fn trace_of(
     scenario: &Scenario,
     seed: u64,
     show: Range<u64>,
-) -> (String, Result<scenario::Outcome, String>) {
-    watched(show, |watch| caught(|| scenario.run_watched(seed, watch)))
+) -> (String, Result<scenario::Outcome, Error>) {
+    watched(show, |watch| {
+        caught(|| scenario.run_watched(seed, watch)).map_err(Error::Panicked)
+    })
 }
 
 /// Returns a scenario's filtered timeline, one line per event.
@@ -36,8 +38,10 @@ pub fn timeline_of(
     scenario: &Scenario,
     seed: u64,
     wanted: &Wanted,
-) -> (Vec<String>, Result<scenario::Outcome, String>) {
-    followed(wanted, |watch| caught(|| scenario.run_watched(seed, watch)))
+) -> (Vec<String>, Result<scenario::Outcome, Error>) {
+    followed(wanted, |watch| {
+        caught(|| scenario.run_watched(seed, watch)).map_err(Error::Panicked)
+    })
 }
 
 /// Returns a swarm seed's filtered timeline.
@@ -89,14 +93,14 @@ fn watched<T>(show: Range<u64>, run: impl FnOnce(&mut dyn FnMut(&mut Mesh)) -> T
 ///
 /// # Errors
 /// Returns a description of the mismatch.
-pub fn rerun(seed: u64) -> Result<(), String> {
+pub fn rerun(seed: u64) -> Result<(), Error> {
     let drawn = Plan::draw(seed).run();
     let scenario = drawn.scenario()?;
     same(&drawn, &scenario.try_run(seed))
 }
 
 /// Checks that two runs had the same events and failures.
-fn same(drawn: &Outcome, again: &Result<scenario::Outcome, String>) -> Result<(), String> {
+fn same(drawn: &Outcome, again: &Result<scenario::Outcome, Error>) -> Result<(), Error> {
     let told = |report: Option<&Report>, failures: &[String]| {
         let failures = failures.iter().map(|failure| without_place(failure));
         format!("{report:?}, {:?}", Vec::from_iter(failures))
@@ -104,11 +108,11 @@ fn same(drawn: &Outcome, again: &Result<scenario::Outcome, String>) -> Result<()
     let one = told(drawn.report.as_ref(), &drawn.failures);
     let two = match again {
         Ok(again) => told(Some(&again.report), &again.failures),
-        Err(panic) => told(None, std::slice::from_ref(panic)),
+        Err(panic) => told(None, &[panic.to_string()]),
     };
     match one == two {
         true => Ok(()),
-        false => Err(format!("{one} became {two}")),
+        false => Err(Error::NotReproduced(format!("{one} became {two}"))),
     }
 }
 
@@ -176,9 +180,12 @@ mod tests {
     fn replay_matches_only_unmodified_recording() {
         let drawn = Plan::draw(1).run();
         assert_eq!(rerun(1), Ok(()));
-        let why = same(&drawn, &Err("the world panicked".to_owned()));
+        let why = same(
+            &drawn,
+            &Err(Error::Panicked("the world panicked".to_owned())),
+        );
         let why = why.expect_err("another failure");
-        assert!(why.contains(" became ") && why.contains("panicked"));
+        assert!(why.to_string().contains(" became ") && why.to_string().contains("panicked"));
         let mut less = drawn.clone();
         less.file.fault.clear();
         let less = less.scenario().expect("a scenario").run(1);

@@ -1,6 +1,7 @@
 //! Shrinks a failing run to fewer faults, less time and fewer nodes, preserving the failure.
 
 use super::Outcome;
+use crate::Error;
 use crate::scenario::Scenario;
 use crate::scenario::file::expectation::Expectation;
 use crate::scenario::file::fault::Fault;
@@ -35,29 +36,28 @@ struct Search<'a> {
 ///
 /// # Errors
 /// Returns an error if the run does not fail.
-pub fn shrink(outcome: &Outcome, attempts_max: u64) -> Result<Shrunk, String> {
+pub fn shrink(outcome: &Outcome, attempts_max: u64) -> Result<Shrunk, Error> {
     let what = "the run fails only as it is drawn: this is a bug of the simulation";
-    shorten(&outcome.file, &outcome.failures, attempts_max)?.ok_or_else(|| what.to_owned())
+    shorten(&outcome.file, &outcome.failures, attempts_max)?
+        .ok_or_else(|| Error::NotReproduced(what.to_owned()))
 }
 
 /// Minimises one failing seed of a scenario.
 ///
 /// # Errors
 /// Returns an error if the scenario passes with this seed.
-pub fn shrink_scenario(
-    scenario: &Scenario,
-    seed: u64,
-    attempts_max: u64,
-) -> Result<Shrunk, String> {
+pub fn shrink_scenario(scenario: &Scenario, seed: u64, attempts_max: u64) -> Result<Shrunk, Error> {
     let file = scenario.with_seed(seed);
     let failures = failures_of(&file);
     let what = "the scenario fails only as it is written: this is a bug of the simulation";
-    shorten(&file, &failures, attempts_max)?.ok_or_else(|| what.to_owned())
+    shorten(&file, &failures, attempts_max)?.ok_or_else(|| Error::NotReproduced(what.to_owned()))
 }
 
-fn shorten(file: &File, failures: &[String], attempts_max: u64) -> Result<Option<Shrunk>, String> {
+fn shorten(file: &File, failures: &[String], attempts_max: u64) -> Result<Option<Shrunk>, Error> {
     let first = failures.first();
-    let kind = kind_of(first.ok_or("there is nothing to shrink: it does not fail")?);
+    let kind = kind_of(
+        first.ok_or_else(|| Error::invalid("there is nothing to shrink: it does not fail"))?,
+    );
     let mut fails = |file: &File| {
         let failures = failures_of(file);
         failures.iter().any(|failure| kind_of(failure) == kind)
@@ -69,7 +69,7 @@ fn shorten(file: &File, failures: &[String], attempts_max: u64) -> Result<Option
     let found = failures.iter().find(|failure| kind_of(failure) == kind);
     file.open = found.map(|failure| without_place(failure).to_owned());
     Ok(Some(Shrunk {
-        text: file.text().map_err(|error| error.to_string())?,
+        text: file.text().map_err(Error::invalid)?,
         failures,
         nodes: file.mesh.nodes,
         acts: file.fault.len() + file.ask.len(),
@@ -84,7 +84,7 @@ fn failures_of(file: &File) -> Vec<String> {
     };
     let seed = scenario.seeds()[0];
     let ran = scenario.try_run(seed).map(|outcome| outcome.failures);
-    ran.unwrap_or_else(|panic| vec![panic])
+    ran.unwrap_or_else(|panic| vec![panic.to_string()])
 }
 
 /// Returns the smallest failing file and the run count, or `None` if `file` does not fail.

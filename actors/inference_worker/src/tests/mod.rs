@@ -16,6 +16,7 @@ use messages::ports::engine::{Command, Drawn, Event, Stepped};
 use messages::ports::stream;
 use messages::ports::transport::Command as Transport;
 use messages::request_proxy::Flow;
+use messages::unserved::Unserved;
 use messages::wire::{JobReply, Refused};
 use messages::{
     Address, DeviceId, Digest, EndReason, Job, JobId, Label, List, Message, Micros, ModelAdvert,
@@ -352,7 +353,7 @@ pub(crate) fn loading() -> Event {
 
 pub(crate) fn failed() -> Event {
     Event::Failed {
-        why: Label::truncated("no memory"),
+        why: Unserved::new("no memory"),
     }
 }
 

@@ -5,8 +5,9 @@ use super::{LOCAL, Rig, choice, peer, seed};
 use kernel::{Effect, Entropy, scripted};
 use messages::request_proxy::{Flow, Input, NotOpened, Seed};
 use messages::router::{NoRoute, Via};
+use messages::unserved::EngineError;
 use messages::wire::{Beacon, End, JobReply};
-use messages::{Address, DeviceId, EndReason, Label, List, Micros, Refusal, StreamId, TokenBatch};
+use messages::{Address, DeviceId, EndReason, List, Micros, Refusal, StreamId, TokenBatch};
 
 /// The answer's length in tokens.
 const TOKENS: u32 = 30;
@@ -39,7 +40,7 @@ fn refusal(entropy: &mut Entropy) -> Refusal {
         1 => Refusal::PromptMismatch,
         2 => Refusal::Draining,
         3 => Refusal::TooSlow,
-        4 => Refusal::EngineFailed(Label::default()),
+        4 => Refusal::EngineFailed(EngineError::default()),
         5 => Refusal::NotAdmitted,
         _ => Refusal::Busy { retry_after_ms: 5 },
     }

@@ -5,6 +5,7 @@ use kernel::{Effect, ReturnReason, Signal};
 use messages::ports::{gateway::Command, stream};
 use messages::request_proxy::{Failure, Flow, Input, NotOpened, Seed};
 use messages::router::{Input as ToRouter, Loss, NoRoute, Outcome, Via};
+use messages::unserved::EngineError;
 use messages::wire::{Beacon, JobReply};
 use messages::{
     Address, DeviceId, EndReason, Label, List, Message, Refusal, StreamId, Text,
@@ -124,7 +125,7 @@ fn give(rig: &mut Rig, input: &str) -> Vec<Effect> {
         "Waits" => rig.waits(),
         "Limited" => rig.limit_reached(),
         "End" => rig.end(EndReason::Length, received),
-        "Refused" => rig.refused(Refusal::EngineFailed(Label::default())),
+        "Refused" => rig.refused(Refusal::EngineFailed(EngineError::default())),
         "no context" => {
             let (context, prompt) = (8, 9);
             rig.refused(Refusal::ContextExceeded { context, prompt })

@@ -6,9 +6,10 @@ use kernel::{Effect, scripted};
 use messages::ports::gateway::Resumption;
 use messages::request_proxy::{GaveUp, Input, Seed};
 use messages::router::{Loss, Outcome};
+use messages::unserved::EngineError;
 use messages::wire::{Accepted, JobReply};
 use messages::{
-    Address, Compute, DeviceId, Digest, EndReason, Label, Refusal, TokenBatch, TraceContext, Usage,
+    Address, Compute, DeviceId, Digest, EndReason, Refusal, TokenBatch, TraceContext, Usage,
 };
 use std::collections::BTreeSet;
 
@@ -31,7 +32,7 @@ const FAILURE_MODES: [FailureMode; 10] = [
         rig.down(Address::Worker(DeviceId(0)))
     }),
     ("it refuses", Loss::EngineFailed, |rig, _| {
-        rig.refused(Refusal::EngineFailed(Label::default()))
+        rig.refused(Refusal::EngineFailed(EngineError::default()))
     }),
     ("it unloads the model", Loss::NoModel, |rig, _| {
         rig.refused(Refusal::NoModel)

@@ -4,6 +4,7 @@ use super::{LOCAL, Rig, choice, lost, names, peer, seed};
 use kernel::scripted;
 use messages::request_proxy::{Failure, GaveUp, Input, NotOpened, Seed};
 use messages::router::{Loss, NoRoute, Outcome, Via};
+use messages::unserved::EngineError;
 use messages::{EndReason, Job, Label, Micros, Prompt, Refusal};
 
 const BUSY: NoRoute = NoRoute::Busy {
@@ -61,7 +62,7 @@ const fn busy(retry_after_ms: u32) -> Refusal {
 }
 
 fn crashed() -> Refusal {
-    Refusal::EngineFailed(Label::default())
+    Refusal::EngineFailed(EngineError::default())
 }
 
 #[test]

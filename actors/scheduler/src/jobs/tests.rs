@@ -2,6 +2,7 @@
 
 use super::*;
 use messages::ports::engine::{Drawn, Stepped};
+use messages::unserved::EngineError;
 use messages::{Digest, EndReason, NodeId, RequestId};
 
 const A: ModelId = ModelId([1; 32]);
@@ -125,7 +126,7 @@ fn lost_child_fails_only_its_own_jobs() {
     let mut device = Device::with_two();
     device.0.begin(NOW, job(3, B));
     device.0.close(B, "it died");
-    let why = Refusal::EngineFailed(Label::truncated("it died"));
+    let why = Refusal::EngineFailed(EngineError::new("it died"));
     let failed = stepped([(1, Drawn::Later), (2, Drawn::Failed(why.clone()))]);
     assert_eq!(
         device.hears(B, began(3)),

@@ -1,6 +1,7 @@
 //! Processes that freeze, die, or lose their helpers.
 
 use super::*;
+use messages::unserved::Unserved;
 
 const fn is_kill(order: &Command) -> bool {
     matches!(order, Command::Kill(..))
@@ -83,7 +84,7 @@ fn does_not_retry_sandbox_failure() {
     let mut rig = Rig::new(&[4], &[]);
     rig.has_draft = true;
     rig.exit(0, Cause::Sandbox);
-    let why = Label::truncated("m0 is not served: try again");
+    let why = Unserved::new("try again").of_model("m0");
     assert_eq!(
         (rig.orders.len(), rig.events.pop()),
         (0, Some(Event::Failed { why }))
@@ -95,8 +96,8 @@ fn split_model_awaits_helpers_without_watchdog() {
     let mut rig = Rig::ready(&[4], &[]);
     rig.change(|plan| plan.is_split = true);
     rig.begin(0);
-    rig.report(0, Report::NoHelper("ben is offline".to_owned()));
-    let why = Label::truncated("m0 is not served: ben is offline");
+    rig.report(0, Report::NoHelper(Unserved::new("ben is offline")));
+    let why = Unserved::new("ben is offline").of_model("m0");
     assert_eq!(rig.events.pop(), Some(Event::Failed { why }));
     rig.events.clear();
     rig.exit(0, Cause::HelpersLost);
@@ -133,13 +134,13 @@ fn reports_driver_start_failure_to_users_and_worker() {
         why,
     });
     rig.command(engine::Command::Attach);
-    let why = Label::truncated("the engine could not start");
+    let why = Unserved::new("the engine could not start");
     assert_eq!(rig.events.pop(), Some(Event::Failed { why }));
     assert_eq!(rig.on.actor.reported.0[0].state, ModelState::Failed);
 }
 
 fn gpu_fault(is_lasting: bool) -> Option<processes::GpuFault> {
-    let why = Label::truncated("signal 11");
+    let why = messages::Label::truncated("signal 11");
     Some(processes::GpuFault { why, is_lasting })
 }
 

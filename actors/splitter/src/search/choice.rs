@@ -227,8 +227,8 @@ impl Search {
                 size(needed)
             ),
         };
-        let text = format!("{}: {why}", names.join(", "));
-        self.shortage = offers.nodes.first().map(|node| (*node, text));
+        let reason = (names.join(", "), why);
+        self.shortage = offers.nodes.first().map(|node| (*node, reason));
     }
 
     fn describe(&self, plan: SplitPlan, offers: &Offers, shares: &[Share]) -> String {

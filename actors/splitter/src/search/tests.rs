@@ -73,7 +73,7 @@ fn waits(world: &mut World) -> String {
         let Effect::Waits(why) = effect else {
             return None;
         };
-        Some(why.clone())
+        Some(why.to_string())
     })
 }
 

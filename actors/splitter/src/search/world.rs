@@ -368,7 +368,7 @@ impl Chain for World {
             || {
                 self.until(|effect| {
                     if let Effect::Alone(why) = effect {
-                        return Some(Err(why.clone()));
+                        return Some(Err(why.to_string()));
                     }
                     let Effect::Reply(reply) = effect else {
                         return None;

@@ -4,10 +4,9 @@ use super::status::{device_name, snapshot_of};
 use super::ticket::{is_open, seen_at};
 use crate::cli::Serve;
 use crate::file::{File, config};
-use crate::flags;
 use crate::print::{Output, sentence};
 use crate::relays::PUBLIC;
-use crate::sandbox;
+use crate::{flags, sandbox};
 use messages::limits::AHEAD_MAX;
 use messages::observer::{
     ChildState, DUPLICATE, DeviceFact, ModelFact, ModelState, NetworkFact, PeerFact, RelayFact,

@@ -216,11 +216,7 @@ fn what_the_architecture_calls_absent_is_found_outside_of_tests() {
     let node = "runtime/node/src/a.rs";
     for (path, code, what) in [
         (node, "struct A(Mutex<u8>);", "only puts a node together"),
-        (
-            node,
-            "use driver_control::ClientError;",
-            "its own socket",
-        ),
+        (node, "use driver_control::ClientError;", "its own socket"),
         (
             node,
             "driver_control::call(home, request);",

@@ -3,6 +3,7 @@
 pub(super) mod gossip;
 
 use crate::tests::{delegated, grant, joined};
+use crate::unserved::EngineError;
 use crate::wire::{
     Accepted, Beacon, ControlFrame, Deny, End, Hello, Introduction, JobReply, JobRequest, Load,
     Preview, Progress, Refused, Reused, SpareCapacity, UsageReport, Waits,
@@ -210,7 +211,7 @@ pub(super) fn replies() -> Vec<JobReply> {
         Refusal::PromptMismatch,
         Refusal::Unsupported(Label::truncated("images")),
         Refusal::NotAdmitted,
-        Refusal::EngineFailed(Label::truncated("images")),
+        Refusal::EngineFailed(EngineError::new("images")),
         Refusal::TooSlow,
         Refusal::Draining,
     ];

@@ -4,8 +4,7 @@
 use driver_engine::Engines;
 use driver_store::Database;
 use driver_store::lending::LendingFiles;
-use messages::gossip_store::Setting;
-use messages::gossip_store::setting_row;
+use messages::gossip_store::{Setting, setting_row};
 use messages::wire::files::{
     DIGESTS_MAX, FileAnswer, FileQuestion, FileRow, PARTS_MAX, PIECE_BYTES, PieceId, digest_of,
 };
@@ -91,7 +90,7 @@ impl SharedFiles<'_> {
                     let files: Vec<_> = model.parts_with_lengths().collect();
                     answer((&model.name, &files), model.unchanged_projector(), question)
                 }
-                Err(why) => refused(&why),
+                Err(why) => refused(&why.to_string()),
             },
         }
     }

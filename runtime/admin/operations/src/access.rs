@@ -3,15 +3,11 @@
 
 use crate::error::Error;
 use crate::keys::revoke_key;
-use crate::linked::ask_chats;
-use crate::linked::end_link;
-use crate::linked::links;
-use crate::linked::stored_id;
+use crate::linked::{ask_chats, end_link, links, stored_id};
 use crate::names::composed;
 use crate::node::{Node, lock_home, now};
-use crate::operations;
 use crate::outcome::{Done, Outcome};
-use crate::unless_stopped;
+use crate::{operations, unless_stopped};
 use driver_store::{Database, Home};
 use management::Admins;
 use messages::access::{self, Binding, Clients, Grants, Right, Row, Table};

@@ -1,9 +1,8 @@
 //! How many computers have each model, and the targets that keep it so.
 
 use crate::node::now;
-use crate::operations;
 use crate::records::publish_once;
-use crate::{Error, Network, Node, Outcome, composed};
+use crate::{Error, Network, Node, Outcome, composed, operations};
 use messages::model_name::is_spelling_of;
 use messages::observer::Snapshot;
 use messages::placer::{ModelCopies, TARGETS_MAX, TargetFact};

@@ -74,7 +74,7 @@ impl Node {
         let (_, settings) = self.planned_for();
         let machine = Capacity::of_this_machine(&self.engine.command, &settings);
         let machine = machine
-            .map_err(Error::Refused)?
+            .map_err(|why| Error::Refused(why.to_string()))?
             .within(self.engine.tuning.limits);
         if machine.fit_file(model.clone(), &settings).context == 0 {
             let why = format!(

@@ -242,7 +242,7 @@ pub fn ticket_of(text: &str) -> Result<String, Error> {
     let relay = relay_of(text)?;
     let runtime = tokio::runtime::Runtime::new().map_err(|why| Error::System(why.to_string()))?;
     let ticket = runtime.block_on(redeem(&digits, relay.as_deref()));
-    ticket.map_err(Error::CodeRefused)
+    ticket.map_err(|why| Error::CodeRefused(why.to_string()))
 }
 
 #[cfg(test)]

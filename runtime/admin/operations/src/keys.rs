@@ -1,11 +1,8 @@
 //! Named API keys, of this computer or of a whole network.
 
-use crate::network_limits::limits_in;
-use crate::network_limits::publish_for_lender;
-use crate::operations;
-use crate::rules::edit_rules;
-use crate::rules::set_rule;
-use crate::{Done, Error, Node, Outcome, name_of};
+use crate::network_limits::{limits_in, publish_for_lender};
+use crate::rules::{edit_rules, set_rule};
+use crate::{Done, Error, Node, Outcome, name_of, operations};
 use lending::key_fact;
 use messages::access::NamedKey;
 use messages::lending::{KEYS_MAX, Key, KeyKind, Limit};

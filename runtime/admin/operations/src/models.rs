@@ -171,7 +171,8 @@ impl Node {
         if let Some(file) = &file {
             // A large file takes longer to be read than a node has for its answer. The home
             // remembers what was found.
-            models::resolve(file, &self.home).map_err(library::Error::Unreadable)?;
+            models::resolve(file, &self.home)
+                .map_err(|why| library::Error::Unreadable(why.to_string()))?;
         }
         let is_stored = match self.set_loaded(file.as_deref().unwrap_or(model), loaded) {
             Err(Error::Library(library::Error::Unreadable(why))) if is_new && file.is_none() => {

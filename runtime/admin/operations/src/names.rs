@@ -1,11 +1,10 @@
 //! The names that users give to computers, persons and networks.
 
-use crate::NodeStatus;
 use crate::error::Error;
 use crate::node::Node;
-use crate::operations;
 use crate::outcome::{Done, Outcome};
 use crate::running::done;
+use crate::{NodeStatus, operations};
 use icu_normalizer::ComposingNormalizerBorrowed;
 use management::Called;
 use messages::roster::{AdminRequest, Choice};

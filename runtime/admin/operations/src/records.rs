@@ -100,19 +100,10 @@ pub(crate) fn store(
 }
 
 fn in_words(setting: &Setting) -> String {
-    match setting {
-        Setting::Accepting(accepting) => return format!("accepting {}", accepting.name()),
-        Setting::AutoGossip(_) => "auto_gossip",
-        Setting::Suspended(_) => "suspended",
-        Setting::Trusted(_) | Setting::TrustedTenures(_) => "trusted",
-        Setting::Prompts(_) => "prompts",
-        Setting::ShareFiles(_) => "share_files",
-        Setting::Auto(_) => "auto",
-        Setting::Standby(_) => "standby",
-        Setting::DiskBudget(_) => "disk_budget",
-        Setting::SharedPrefill(_) => "shared_prefill",
+    if let Setting::Accepting(accepting) = setting {
+        return format!("accepting {}", accepting.name());
     }
-    .to_owned()
+    setting.name().to_owned()
 }
 
 fn choices(node: &Node, network: Option<NetworkId>) -> Result<Choices, Error> {

@@ -1,16 +1,13 @@
 //! The rules for what a node lends: its pause, its memory and its daily limits.
 
-use crate::NodeStatus;
 use crate::accounts::invitees_named;
 use crate::error::Error;
 use crate::names::name_of;
-use crate::network_limits::NetworkWideLimits;
-use crate::network_limits::visible_limits;
+use crate::network_limits::{NetworkWideLimits, visible_limits};
 use crate::node::{Node, lock_home};
-use crate::operations;
 use crate::outcome::{Done, Outcome};
 use crate::tickets::ticket_rows;
-use crate::unless_stopped;
+use crate::{NodeStatus, operations, unless_stopped};
 use driver_store::lending::{read_rules, write_rules};
 use messages::lender::{Input, RulesInForce, Status};
 use messages::lending::{AT_ONCE_MAX, Account, Change, Limit, PERSONS_MAX, Rules};
@@ -147,7 +144,7 @@ fn rules_of_node(node: &Node) -> Result<RulesInForce, Error> {
 
 fn rules_of_file(node: &Node) -> Result<RulesInForce, Error> {
     let mut in_force = RulesInForce::default();
-    in_force.rules = read_rules(&node.home).map_err(Error::Storage)?;
+    in_force.rules = read_rules(&node.home).map_err(|why| Error::Storage(why.to_string()))?;
     Ok(in_force)
 }
 
@@ -181,7 +178,7 @@ pub(crate) fn edit_rules(
         let changes = after.rules.changes_since(&before);
         after.is_unsaved = ask_lender(node, changes, false)?.is_unsaved;
     } else {
-        write_rules(&node.home, &after.rules).map_err(Error::Storage)?;
+        write_rules(&node.home, &after.rules).map_err(|why| Error::Storage(why.to_string()))?;
         let told = unless_stopped(node.run(SaveUsage {}));
         told.map_err(|why| Error::NotApplied(Box::new(why)))?;
     }

@@ -1,17 +1,11 @@
 //! The settings of `network set`, which take effect at once. One entry gives a setting's values,
 //! its help, its row in the manual, its switch on the page, and how it is read and changed.
 
-use crate::availability::budget_in;
-use crate::availability::budget_of;
+use crate::availability::{budget_in, budget_of};
 use crate::names::rename_network;
-use crate::operations;
 use crate::records::{Choices, ReadChoices, ReadRecords, store};
-use crate::rules::set_at_once;
-use crate::rules::set_local_search;
-use crate::rules::set_proxy_keys;
-use crate::rules::set_rule;
-use crate::rules::set_wake;
-use crate::{Done, Error, Node, Outcome, composed};
+use crate::rules::{set_at_once, set_local_search, set_proxy_keys, set_rule, set_wake};
+use crate::{Done, Error, Node, Outcome, composed, operations};
 use messages::gossip_store::{PromptPolicy, Setting as Stored, Settings, Trusted};
 use messages::lending::Rules;
 use messages::roster::{self, Choice};

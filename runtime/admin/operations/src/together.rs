@@ -9,8 +9,7 @@ use messages::group::{self, Group, Overview};
 use messages::library::{self, Reply};
 use messages::ports::control::Answer;
 use messages::splitter::HELPERS_MAX;
-use messages::{Address, Message, splitter, stage_host};
-use messages::{DeviceId, Name, Names, NetworkId, NodeId};
+use messages::{Address, DeviceId, Message, Name, Names, NetworkId, NodeId, splitter, stage_host};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -292,7 +291,7 @@ fn name_for_group(node: &Node, model: &str) -> Result<(String, bool), Error> {
                 return repo.ok_or_else(|| Error::NoModel(model.to_owned()));
             };
             let file = models::resolve(&file, &node.home);
-            let file = file.map_err(library::Error::Unreadable)?;
+            let file = file.map_err(|why| library::Error::Unreadable(why.to_string()))?;
             (file.name.clone(), file.id())
         }
     };

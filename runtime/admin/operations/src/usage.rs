@@ -91,7 +91,7 @@ pub(crate) fn usage(node: &Node, days: u64, by: &[Column]) -> Result<Outcome<Usa
     let today = Day::of(now()).0;
     let mut sums: BTreeMap<Vec<String>, UsageSum> = BTreeMap::new();
     for day in ((today + 1).saturating_sub(days.min(USAGE_DAYS))..=today).map(Day) {
-        for row in read_usage(&node.home, day).map_err(Error::Storage)? {
+        for row in read_usage(&node.home, day).map_err(|why| Error::Storage(why.to_string()))? {
             let cells = by.iter().map(|column| column.cell(day, &row));
             let sum = sums.entry(cells.collect()).or_default();
             sum.used.add(row.row.used);

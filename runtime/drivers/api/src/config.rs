@@ -122,15 +122,20 @@ impl HttpLimits {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ApiKey(Digest);
 
+/// A text that cannot be an [`ApiKey`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("an API key must be one line of visible ASCII characters")]
+pub struct InvalidKey;
+
 impl ApiKey {
     /// The key as it is written in a file.
     ///
     /// # Errors
-    /// A sentence where it is empty, or cannot stand in a header.
-    pub fn new(text: &str) -> Result<Self, String> {
+    /// It is empty, or cannot stand in a header.
+    pub fn new(text: &str) -> Result<Self, InvalidKey> {
         let text = text.trim();
         if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("an API key must be one line of visible ASCII characters".to_owned());
+            return Err(InvalidKey);
         }
         Ok(Self::digest(text))
     }

@@ -5,8 +5,7 @@ use crate::front::Side;
 use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use lending::Denial;
-use messages::request_proxy::{Failure, NONE_ALLOWED};
-use messages::unserved::{FETCHING, NO_HELPER, NOT_SERVED, OVERLOADED};
+use messages::request_proxy::Failure;
 use prompts::EditError;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
@@ -202,10 +201,8 @@ impl ApiError {
                     .because("busy")
                     .again_in(*retry_after_ms)
             }
-            Failure::Unsupported(why) => Self {
-                reason: (&**why == NONE_ALLOWED).then_some("outside_audience"),
-                ..Self::new(400, "unsupported_parameter", why)
-            },
+            Failure::Unsupported(why) => Self::new(400, "unsupported_parameter", why),
+            Failure::OutsideAudience => Self::outside_audience(),
             Failure::ProvidersLost { attempts: 0, .. } => {
                 Self::overloaded("No computer that has this model is online. Try again later.")
                     .because("no_provider")
@@ -213,7 +210,8 @@ impl ApiError {
             Failure::ProvidersLost {
                 engine_error: Some(error),
                 ..
-            } => Self::new(502, "peer_failed", &not_running(model, error)).because("engine_failed"),
+            } => Self::new(502, "peer_failed", &not_running(model, &error.after_name()))
+                .because("engine_failed"),
             Failure::NotWoken(name) => Self::not_woken(model, name),
             Failure::ProvidersLost { attempts, why, .. } => {
                 let message = format!(
@@ -245,6 +243,12 @@ impl ApiError {
                 Self::new(500, "internal_error", message)
             }
         }
+    }
+
+    fn outside_audience() -> Self {
+        let message = "The chosen computers cannot run this model by themselves right now. Choose \
+                       another model, or allow more computers.";
+        Self::new(400, "unsupported_parameter", message).because("outside_audience")
     }
 
     fn schema_mismatch(why: &str) -> Self {
@@ -405,68 +409,15 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// The innermost cause in an engine's error, as one sentence. Engines of all releases put the
-/// model's name and its state before it.
-fn not_running(model: &str, error: &str) -> String {
-    let error = without_places(error);
-    let why = error.split_once(NOT_SERVED).map_or(&*error, |(_, why)| why);
-    let Some(helpers) = why.strip_prefix(NO_HELPER) else {
-        let why = why.trim_end_matches('.');
-        return format!("{model} could not run: {why}. Choose another model.");
-    };
-    let first = helpers
-        .split("; ")
-        .next()
-        .unwrap_or(helpers)
-        .trim_end_matches('.');
-    if first.ends_with(FETCHING) || first.ends_with(OVERLOADED) {
-        return format!("{model} is not ready: {first}. Try again in a moment.");
-    }
-    let cause = match first.split_once(": ") {
-        Some((name, why)) if why.starts_with("it") => format!("{name}, but {why}"),
-        Some((name, why)) => format!("{name} ({why})"),
-        None => format!("a second computer, but {first}"),
-    };
-    format!("{model} needs {cause}. Check that computer, then try again.")
-}
-
 /// An engine's error without addresses and paths, which are only its owner's business.
-fn without_places(error: &str) -> String {
+fn not_running(model: &str, error: &str) -> String {
     let is_place = |word: &str| word.contains("://") || word.matches(['/', '\\']).count() > 1;
     let words = error
         .split(' ')
-        .map(|word| if is_place(word) { "…" } else { word });
-    words.collect::<Vec<_>>().join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn an_engine_s_error_gives_one_cause() {
-        let then = "Check that computer, then try again.";
-        for (error, said) in [
-            (
-                "Anna/laptop: it stopped responding; pc: gone",
-                "Anna/laptop, but it stopped responding",
-            ),
-            ("pc: update it", "pc (update it)"),
-            (
-                "pc is not connected",
-                "a second computer, but pc is not connected",
-            ),
-        ] {
-            let error = format!("X is not served: waiting for a helper: {error}");
-            assert_eq!(
-                super::not_running("X", &error),
-                format!("X needs {said}. {then}")
-            );
-        }
-        let said = super::not_running("X", "X is not served: /srv/anna/x.gguf is missing");
-        assert_eq!(said, "X could not run: … is missing. Choose another model.");
-        let said = super::not_running("X", "waiting for a helper: pc is still getting its part");
-        assert_eq!(
-            said,
-            "X is not ready: pc is still getting its part. Try again in a moment."
-        );
-    }
+        .map(|word| match (is_place(word), word.ends_with('.')) {
+            (true, true) => "….",
+            (true, false) => "…",
+            (false, _) => word,
+        });
+    format!("{model} {}", Vec::from_iter(words).join(" "))
 }

@@ -63,7 +63,7 @@ extern crate self as driver_api;
 mod tests;
 
 pub use access::{AccessStore, Restarting};
-pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits};
+pub use config::{API_FLAG, ApiKey, CONSOLE_FLAG, HttpConfig, HttpLimits, InvalidKey};
 pub use front::{Addresses, Front, PortError};
 pub use gateway::HttpGateway;
 pub use local::{ChatStream, Delta, Done};

@@ -86,7 +86,7 @@ impl Assignment {
             // Other files are not touched: one may be on a disk that hangs.
             for (spec, file) in plan.models.iter_mut().zip(&config.models) {
                 if is_first || spec.changes.files || spec.changes.load {
-                    spec.file_error = file.unchanged().err();
+                    spec.file_error = file.unchanged().err().map(String::from);
                 }
                 let stored = config.gpu_record(spec.id).and_then(|it| it.failure());
                 if let Some(why) = stored {

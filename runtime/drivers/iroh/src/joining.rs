@@ -31,10 +31,10 @@ const QUESTIONS: Duration = Duration::from_millis(500);
 
 /// Exchanges a code of eight digits for its ticket, with a member that offers it: on the local
 /// network, or at a relay where one is named.
-pub async fn redeem(code: &str, relay: Option<&str>) -> Result<String, String> {
+pub async fn redeem(code: &str, relay: Option<&str>) -> Result<String, RedeemError> {
     let secret = SecretKey::generate();
     let endpoint = momentary(secret.clone(), Arc::new(Pins::Any)).await;
-    let endpoint = endpoint.map_err(|why| format!("The code could not be checked: {why}"))?;
+    let endpoint = endpoint.map_err(|why| RedeemError::Endpoint(why.to_string()))?;
     let found = match relay {
         Some(relay) => at_relay(&endpoint, secret, relay, code).await,
         None => search(&endpoint, code).await,
@@ -49,16 +49,19 @@ async fn at_relay(
     secret: SecretKey,
     relay: &str,
     code: &str,
-) -> Result<String, String> {
+) -> Result<String, RedeemError> {
     let url = relay.parse::<RelayUrl>();
-    let url = url.map_err(|_| format!("{relay} is not a valid relay address."))?;
+    let url = url.map_err(|_| RedeemError::RelayAddress(relay.to_owned()))?;
     let digits = Label::truncated(public_part(code));
     let text = Meeting::Seek { digits }.to_string();
     let answer = question(endpoint, &url, secret, text.clone()).await;
-    let answer = answer.ok_or_else(|| format!("The relay {url} is not responding."))?;
+    let answer = answer.ok_or_else(|| RedeemError::RelaySilent(url.to_string()))?;
     let members = Meeting::read_found(&answer);
     if members.is_empty() {
-        return Err(format!("The relay {url} answered: {answer}"));
+        return Err(RedeemError::RelayAnswer(
+            url.to_string(),
+            answer.to_string(),
+        ));
     }
     let config = RelayConfig::new(url.clone(), None).with_auth_token(text);
     endpoint.insert_relay(url.clone(), Arc::new(config)).await;
@@ -73,21 +76,16 @@ async fn at_relay(
             Err(miss) => last = last.max(Some(miss)),
         }
     }
-    Err(last.unwrap_or(Miss::Unreached).sentence().to_owned())
+    Err(last.unwrap_or(RedeemError::Unreached))
 }
 
-async fn search(endpoint: &Endpoint, code: &str) -> Result<String, String> {
+async fn search(endpoint: &Endpoint, code: &str) -> Result<String, RedeemError> {
     let lookup = MdnsAddressLookup::builder()
         .service_name(SERVICE)
         .advertise(false)
         .discovery_cadence(QUESTIONS)
         .build(endpoint.id())
-        .map_err(|why| {
-            format!(
-                "Codes do not work on this local network, because mDNS is unavailable ({why}). \
-                 Paste the full invitation instead."
-            )
-        })?;
+        .map_err(|why| RedeemError::NoMdns(why.to_string()))?;
     let mut events = lookup.subscribe().await;
     let mut deadline = Instant::now() + SEARCH;
     let mut last = None;
@@ -112,42 +110,52 @@ async fn search(endpoint: &Endpoint, code: &str) -> Result<String, String> {
         }
         deadline = deadline.min(Instant::now() + OTHERS);
     }
-    let why = last.map_or(NOT_FOUND, Miss::sentence);
-    Err(why.to_owned())
+    Err(last.unwrap_or(RedeemError::NotFound))
 }
 
-const NOT_FOUND: &str = "No computer on this local network is offering this code. Check the \
-                         digits, or ask for a new invitation. From somewhere else, use the full \
-                         invitation, or the code with its relay. A member can create an invitation \
-                         with `mesh-node invite`.";
-
-/// Why an offer gave no ticket, in order: the last variant tells the user most.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Miss {
+/// Why a code gave no ticket. Of several, the last variant tells the user most.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum RedeemError {
+    /// No socket could be opened.
+    #[error("The code could not be checked: {0}")]
+    Endpoint(String),
+    /// The relay's address cannot be read.
+    #[error("{0} is not a valid relay address.")]
+    RelayAddress(String),
+    /// The relay did not answer.
+    #[error("The relay {0} is not responding.")]
+    RelaySilent(String),
+    /// The relay named no member.
+    #[error("The relay {0} answered: {1}")]
+    RelayAnswer(String, String),
+    /// The local network cannot be searched.
+    #[error(
+        "Codes do not work on this local network, because mDNS is unavailable ({0}). Paste the \
+         full invitation instead."
+    )]
+    NoMdns(String),
+    /// Nobody offers the code.
+    #[error(
+        "No computer on this local network is offering this code. Check the digits, or ask for a \
+         new invitation. From somewhere else, use the full invitation, or the code with its \
+         relay. A member can create an invitation with `mesh-node invite`."
+    )]
+    NotFound,
+    /// The offering computer cannot be reached.
+    #[error(
+        "The computer that invited you was found, but is not responding. A firewall may be \
+         blocking its UDP port. Try the full invitation instead."
+    )]
     Unreached,
-    /// There is no offer, or another one is being answered.
+    /// The offer has ended, or another computer is being answered.
+    #[error("This code has already been used, or somebody else is using it. Ask for a new one.")]
     Taken,
     /// The digits are wrong.
+    #[error(
+        "The code is wrong. After three tries, you need a new one. A member can create one with \
+         `mesh-node invite`."
+    )]
     Wrong,
-}
-
-impl Miss {
-    /// What the user reads.
-    const fn sentence(self) -> &'static str {
-        match self {
-            Self::Unreached => {
-                "The computer that invited you was found, but is not responding. A firewall may be \
-                 blocking its UDP port. Try the full invitation instead."
-            }
-            Self::Taken => {
-                "This code has already been used, or somebody else is using it. Ask for a new one."
-            }
-            Self::Wrong => {
-                "The code is wrong. After three tries, you need a new one. A member can create one \
-                 with `mesh-node invite`."
-            }
-        }
-    }
 }
 
 /// Waits while the offering node is busy with another peer.
@@ -155,21 +163,21 @@ async fn take_patiently(
     endpoint: &Endpoint,
     addr: &EndpointAddr,
     code: &str,
-) -> Result<String, Miss> {
+) -> Result<String, RedeemError> {
     for _ in 0..TURNS {
         let connected = timeout(EXCHANGE_WAIT, endpoint.connect(addr.clone(), CODE_ALPN)).await;
         let Ok(Ok(conn)) = connected else {
-            return Err(Miss::Unreached);
+            return Err(RedeemError::Unreached);
         };
         if let Ok(Some(ticket)) = timeout(EXCHANGE_WAIT, take(endpoint, &conn, code)).await {
             return Ok(ticket);
         }
         if !is_refused(&conn) {
-            return Err(Miss::Wrong);
+            return Err(RedeemError::Wrong);
         }
         sleep(TURN).await;
     }
-    Err(Miss::Taken)
+    Err(RedeemError::Taken)
 }
 
 /// Takes the ticket, once the other end has shown that it knows the digits.

@@ -14,6 +14,7 @@ use host::{Driver, Port};
 use kernel::scripted::{ANSWER_TOKENS, CONTEXT_TOKENS, advert, model, prompt, token};
 use kernel::{Failure, StepInput};
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
+use messages::unserved::EngineError;
 use messages::{
     DeviceId, EndReason, Job, JobId, Label, List, Message, Micros, Mono, Output, Refusal,
     inference_worker,
@@ -151,7 +152,7 @@ impl ScriptedEngine {
                 job: *id,
                 drawn: match self.jobs.get_mut(id) {
                     Some(script) => script.draw(),
-                    None => Drawn::Failed(Refusal::EngineFailed(Label::truncated(NOT_BEGUN))),
+                    None => Drawn::Failed(Refusal::EngineFailed(EngineError::new(NOT_BEGUN))),
                 },
             })
             .collect();

@@ -12,6 +12,26 @@ mod usage;
 pub use rules::{read_rules, write_rules};
 pub use usage::{USAGE_DAYS, UsageRow, date_of, read_usage};
 
+/// A file of rules or usage cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum LendingError {
+    /// The rules cannot be read. Starting without them would lift every limit.
+    #[error(
+        "{}: {}. Restore the file, or delete it and set up limits and keys again.",
+        .0.display(), .1
+    )]
+    Rules(std::path::PathBuf, std::io::Error),
+    /// Any other read or write has failed.
+    #[error("{}: {}", .0.display(), .1)]
+    File(std::path::PathBuf, std::io::Error),
+}
+
+impl From<LendingError> for String {
+    fn from(error: LendingError) -> Self {
+        error.to_string()
+    }
+}
+
 use host::{Driver, Locked, Port};
 use kernel::{Failure, StepInput};
 use messages::lending::{Day, Rules};
@@ -95,7 +115,7 @@ impl Files {
         let rules = (self.unsaved.clone()).map_or_else(|| read_rules(&self.home), Ok);
         Loaded {
             token,
-            rules: rules.map_err(StoreError::Unreadable),
+            rules: rules.map_err(|why| StoreError::Unreadable(why.to_string())),
             is_unsaved: self.unsaved.is_some(),
             days,
         }
@@ -131,7 +151,7 @@ impl Files {
             (Err(_), true) | (Ok(()), false) => {}
         }
         self.unsaved = written.is_err().then_some(rules);
-        written
+        Ok(written?)
     }
 }
 

@@ -13,7 +13,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use server::Upstream;
+pub use server::{Upstream, UpstreamError};
 
 use answer::{NO_ANSWER, Reader, score_in, vector_in};
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use host::{Driver, Locked, Port};
 use kernel::{Failure, StepInput};
 use messages::limits::TOKEN_BYTES_MAX;
 use messages::ports::engine::{Command, Drawn, Event, Stepped};
+use messages::unserved::Unserved;
 use messages::{
     DeviceId, Digest, EndReason, Job, JobId, Label, List, Message, ModelAdvert, ModelId, Output,
     Prompt, Refusal, TokenId, TokenPiece, Usage, inference_worker,
@@ -247,7 +248,7 @@ impl Shared {
             Err(Away { why, .. }) => {
                 tracing::warn!("the upstream server's models are not available: {why}");
                 self.jobs.locked().clear();
-                let why = Label::truncated(why);
+                let why = Unserved::new(why);
                 self.tell(Event::Failed { why });
             }
         }

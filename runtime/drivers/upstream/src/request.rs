@@ -441,7 +441,11 @@ mod tests {
         let later = without_pictures(&with(&[(Role::User, &shown), (Role::User, "So?")]));
         let words = format!("{0}What?{0}", messages::Attachment::UNSEEN);
         assert_eq!(body(&later.unwrap())["messages"][0]["content"], words);
-        let failed = |why| is_about_pictures(&Refusal::EngineFailed(Label::truncated(why)));
+        let failed = |why| {
+            is_about_pictures(&Refusal::EngineFailed(
+                messages::unserved::EngineError::new(why),
+            ))
+        };
         assert!(failed("image input is not supported") && !failed("out of memory"));
     }
 

@@ -2,7 +2,8 @@
 
 use crate::answer::reason;
 use crate::request::{Request, unsupported};
-use messages::{Label, Refusal};
+use messages::Refusal;
+use messages::unserved::EngineError;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
 use reqwest::{Client, Response, StatusCode, Url, redirect};
 use serde_json::{Value, json};
@@ -50,27 +51,39 @@ impl fmt::Debug for Upstream {
     }
 }
 
+/// Why a server cannot be used as given.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UpstreamError {
+    /// The address is not that of a server.
+    #[error(
+        "enter only the server's address, as in http://127.0.0.1:11434. A server outside your own \
+         network needs http:// or https://"
+    )]
+    Address,
+    /// The key cannot stand in a header.
+    #[error("the key for the server has characters that are not allowed")]
+    Key,
+    /// The HTTP client cannot be built, as on a system without certificates.
+    #[error("{0}")]
+    Client(String),
+}
+
 impl Upstream {
     /// Reads an address as users write it: with or without `/v1`, and for a server in the same
     /// house also without `http://`.
-    pub fn new(address: &str, key: Option<&str>) -> Result<Self, String> {
+    pub fn new(address: &str, key: Option<&str>) -> Result<Self, UpstreamError> {
         let url = with_scheme(address.trim());
         let url = url.filter(|url| ["http", "https"].contains(&url.scheme()));
         // Its address is shown to others, so it may hold no secret.
         let url = url.filter(|url| url.username().is_empty() && url.password().is_none());
         let url = url.filter(|url| url.query().is_none() && url.fragment().is_none());
-        let url = url.ok_or(
-            "enter only the server's address, as in http://127.0.0.1:11434. A server outside \
-             your own network needs http:// or https://",
-        )?;
+        let url = url.ok_or(UpstreamError::Address)?;
         let text = url.as_str().trim_end_matches('/');
         let text = text.strip_suffix("/v1").unwrap_or(text);
         let (mut headers, mut has_key) = (HeaderMap::new(), false);
         if let Some(key) = key.map(str::trim).filter(|key| !key.is_empty()) {
             let value = HeaderValue::from_str(&format!("Bearer {key}"));
-            let mut value = value.map_err(|_| {
-                "the key for the server has characters that are not allowed".to_owned()
-            })?;
+            let mut value = value.map_err(|_| UpstreamError::Key)?;
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
             has_key = true;
@@ -93,7 +106,8 @@ impl Upstream {
         let client = client.build();
         Ok(Self {
             address: text.to_owned(),
-            client: client.map_err(|it| it.source().unwrap_or(&it).to_string())?,
+            client: client
+                .map_err(|it| UpstreamError::Client(it.source().unwrap_or(&it).to_string()))?,
             has_key,
             is_own: url.host_str().is_some_and(is_this_computer),
         })
@@ -281,7 +295,7 @@ pub(crate) async fn whole(mut answer: Response) -> Result<String, String> {
 }
 
 pub(crate) fn failed(why: &str) -> Refusal {
-    Refusal::EngineFailed(Label::truncated(why))
+    Refusal::EngineFailed(EngineError::new(why))
 }
 
 pub(crate) const CUT: &str = "the upstream server closed the connection";

@@ -3,7 +3,7 @@
 use super::sandbox;
 use messages::Label;
 use messages::ports::engine::Event;
-use models::ipc::protocol::{FromChild, Placed, encode};
+use models::ipc::protocol::{FromChild, NotLoaded, Placed, encode};
 use platform::Locked;
 use std::io::{PipeWriter, Write};
 use std::sync::Mutex;
@@ -108,11 +108,11 @@ impl Heartbeat {
     }
 
     /// Reports the model's placement after its first token, or why it cannot be served.
-    pub(super) fn loaded(&self, placed: Result<Placed, &str>, build: &str) {
+    pub(super) fn loaded(&self, placed: Result<Placed, NotLoaded>, build: &str) {
         let mut state = self.0.locked();
         state.loading = None;
         state.send(&FromChild::Loaded {
-            placed: placed.map_err(Label::truncated),
+            placed,
             build: Label::truncated(build),
         });
     }

@@ -73,7 +73,7 @@ use messages::splitter::Pass;
 use models::gguf::{Table, View};
 use models::ipc::pipes::Pipes;
 use models::ipc::protocol::{FRAME_BYTES_MAX, FromChild, ModelSetup, Placed, Setup, ToChild};
-use models::ipc::protocol::{decode, encode, receive};
+use models::ipc::protocol::{NotLoaded, decode, encode, receive};
 use native::Instructions;
 use pieces::{Pieces, Snapshots};
 use serve::{Engine, Input, Served};
@@ -230,7 +230,11 @@ fn serve(setup: &Setup, model: &ModelSetup, pipes: Pipes) -> Result<(), String> 
             .flatten(),
         ..*placed
     });
-    heartbeat.loaded(placed.map_err(String::as_str), &native::build(&setup.gpus));
+    let placed = placed.map_err(|why| NotLoaded {
+        why: messages::Label::truncated(why),
+        lacks_gpu: setup.gpus.iter().any(|it| native::place_of(it).is_none()),
+    });
+    heartbeat.loaded(placed, &native::build(&setup.gpus));
     let mut engine = Engine::new(loaded?.0, &heartbeat, chat, chats);
     engine.snapshots = snapshots;
     engine.run(&inputs);

@@ -23,6 +23,7 @@ use crate::sampling::{Draw, scores};
 use data_encoding::BASE64;
 use messages::limits::TOKEN_BYTES_MAX;
 use messages::ports::engine::Drawn;
+use messages::unserved::EngineError;
 use messages::{
     Constraint, Digest, EndReason, Job, Label, Output, Prompt, Refusal, Sampling, Text, TokenId,
     TokenPiece, Xtc,
@@ -786,7 +787,7 @@ pub(super) fn digest(tokens: &[i32]) -> Digest {
 }
 
 pub(super) fn failed(why: impl AsRef<str>) -> Refusal {
-    Refusal::EngineFailed(Label::truncated(why.as_ref()))
+    Refusal::EngineFailed(EngineError::new(why.as_ref()))
 }
 
 pub(super) fn unsupported(why: impl std::fmt::Display) -> Refusal {

@@ -5,7 +5,6 @@
 use llama_cpp_2::model::LlamaModel;
 use llama_cpp_2::mtmd::MtmdContext;
 use llama_cpp_sys_2 as sys;
-use messages::unserved::NO_DRIVER;
 use models::gguf::{CacheType, Heads};
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::path::PathBuf;
@@ -167,7 +166,7 @@ pub(super) fn number_among_gpus(name: &str) -> Result<c_int, String> {
 }
 
 pub(super) fn no_driver(gpu: &str) -> String {
-    format!("{NO_DRIVER}{gpu} could not start")
+    format!("the driver of {gpu} could not start")
 }
 
 /// Loads a projector onto this GPU or into main memory. The bindings always pick the first GPU,

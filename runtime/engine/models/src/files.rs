@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 mod companions;
 mod digests;
 pub mod draft;
+mod error;
 mod find;
 mod ollama;
 mod open;
@@ -34,6 +35,7 @@ mod tests;
 
 pub use companions::{is_companion, is_draft, is_mtp_file};
 pub use draft::is_named_after;
+pub use error::FileError;
 pub use find::{at_main_revision, downloads_folder, home_files};
 pub use find::{downloads, in_home, locate, real_path, repo_of};
 pub use ollama::with_advice_for_ollama;
@@ -84,7 +86,7 @@ pub struct ModelFile {
 ///
 /// # Errors
 /// Returns a user-facing message that does not repeat the reference.
-pub fn resolve(reference: &str, home: &Path) -> Result<ModelFile, String> {
+pub fn resolve(reference: &str, home: &Path) -> Result<ModelFile, FileError> {
     survey(reference, home)?.digest(home, &Checked::default())
 }
 
@@ -92,12 +94,12 @@ pub fn resolve(reference: &str, home: &Path) -> Result<ModelFile, String> {
 ///
 /// # Errors
 /// Returns a user-facing message that does not repeat the reference.
-pub fn survey(reference: &str, home: &Path) -> Result<Surveyed, String> {
+pub fn survey(reference: &str, home: &Path) -> Result<Surveyed, FileError> {
     if reference == BUILTIN {
-        return inspect(
+        return Ok(inspect(
             BUILTIN.to_owned(),
             &builtin(&home.join(platform::home::MODELS))?,
-        );
+        )?);
     }
     let (name, path) = find_named(reference, home)?;
     let mut found = inspect(name, &path).map_err(|why| with_advice_for_ollama(&path, &why))?;
@@ -152,7 +154,7 @@ impl Surveyed {
     }
 
     /// Hashes the files and returns the resolved model.
-    pub fn digest(self, home: &Path, checked: &Checked) -> Result<ModelFile, String> {
+    pub fn digest(self, home: &Path, checked: &Checked) -> Result<ModelFile, FileError> {
         let mut known = Digests::of(home);
         let mut digests = Vec::new();
         for (path, stamp) in self.files.iter().zip(&self.provisional.stamps) {
@@ -303,12 +305,12 @@ impl ModelFile {
     }
 
     /// Checks that the files are there, and have not changed since hashing.
-    pub fn unchanged(&self) -> Result<(), String> {
+    pub fn unchanged(&self) -> Result<(), FileError> {
         for (path, stamp) in self.parts.iter().zip(&self.stamps) {
-            let now = Stamp::of(path);
-            let path = path.display();
-            if now.map_err(|error| format!("{path} is missing: {error}"))? != *stamp {
-                return Err(format!("{path} has changed"));
+            let now =
+                Stamp::of(path).map_err(|it| FileError::Missing(path.clone(), it.to_string()));
+            if now? != *stamp {
+                return Err(FileError::Changed(path.clone()));
             }
         }
         Ok(())
@@ -329,9 +331,9 @@ impl ModelFile {
     }
 
     /// Reads the layer layout, if the model can be split.
-    pub fn layout(&self) -> Result<gguf::Layout, String> {
+    pub fn layout(&self) -> Result<gguf::Layout, FileError> {
         if self.header.hears() {
-            return Err("speech models cannot be split".to_owned());
+            return Err("speech models cannot be split".into());
         }
         self.unchanged()?;
         gguf::Layout::read(&mut of_each(&self.parts, |path| File::open(path))?)

@@ -133,7 +133,10 @@ impl Capacity {
     ///
     /// # Errors
     /// Fails if the settings name an unknown GPU.
-    pub fn of_this_machine(command: &[String], settings: &LlamaSettings) -> Result<Self, String> {
+    pub fn of_this_machine(
+        command: &[String],
+        settings: &LlamaSettings,
+    ) -> Result<Self, PlanError> {
         let narrow = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         // This respects the process's CPU affinity and quota.
         let allowed = available_parallelism().map_or(1, |count| narrow(count.get()));
@@ -519,7 +522,7 @@ pub struct InUse {
 ///
 /// # Errors
 /// Fails if the settings name an unknown GPU.
-pub fn in_use(settings: &LlamaSettings, command: &[String]) -> Result<InUse, String> {
+pub fn in_use(settings: &LlamaSettings, command: &[String]) -> Result<InUse, PlanError> {
     let machine = Capacity::of_this_machine(command, settings)?;
     let devices = machine.gpus().map(|gpu| gpu.name.to_string());
     Ok(InUse {
@@ -542,7 +545,7 @@ const fn requests(exact: bool) -> u32 {
 ///
 /// # Errors
 /// Returns a message naming the first invalid setting.
-pub fn check(settings: &LlamaSettings) -> Result<(), String> {
+pub fn check(settings: &LlamaSettings) -> Result<(), PlanError> {
     let all = ModelSettings {
         threads: settings.threads,
         context: settings.context,
@@ -559,11 +562,11 @@ pub fn check(settings: &LlamaSettings) -> Result<(), String> {
             ("context", settings.context, CONTEXT_MIN, CONTEXT_MAX),
         ];
         if settings.memory.is_some_and(|bytes| bytes < MEMORY_LEAST) {
-            return Err(format!("{of}memory needs a unit, as in 6GiB"));
+            return Err(format!("{of}memory needs a unit, as in 6GiB").into());
         }
         for (key, value, min, max) in ranges {
             if value.is_some_and(|value| value < min || value > max) {
-                return Err(format!("{of}{key} must be a number from {min} to {max}"));
+                return Err(format!("{of}{key} must be a number from {min} to {max}").into());
             }
         }
     }

@@ -8,8 +8,9 @@ use crate::event::Time;
 use kernel::Signal;
 use messages::ports::engine::{Command, Event};
 use messages::splitter::{Audiences, Input, Model, Pass, Run, Update};
+use messages::unserved::Unserved;
 use messages::wire::stage::{Call, Change, Reply, TOKENS_MAX, Token as Read};
-use messages::{Address, JobId, Label, List, Message, NetworkId, NodeId, Token};
+use messages::{Address, JobId, List, Message, NetworkId, NodeId, Token};
 use std::collections::VecDeque;
 
 /// The sequence resets at this length, so a replay takes at most two calls.
@@ -192,12 +193,7 @@ impl Engine {
                 split.network = Some(network);
                 self.event(Event::Network(network), out);
             }
-            Update::Waits(why) => self.event(
-                Event::Failed {
-                    why: Label::truncated(&why),
-                },
-                out,
-            ),
+            Update::Waits(why) => self.event(Event::Failed { why }, out),
             Update::Planned(planned) => split.model.plan = Some(planned.plan),
             Update::Helped { helpers, .. } => {
                 split.helpers = helpers.iter().map(|it| it.node).collect();
@@ -205,7 +201,7 @@ impl Engine {
                 self.is_ready(out);
             }
             Update::Reply(reply) => self.on_reply(reply.end, out),
-            Update::Alone(why) => self.give_up(&why, out),
+            Update::Alone(why) => self.give_up(why, out),
         }
     }
 
@@ -228,7 +224,7 @@ impl Engine {
         self.call(read, out);
     }
 
-    fn give_up(&mut self, why: &str, out: &mut DriverOut) {
+    fn give_up(&mut self, why: Unserved, out: &mut DriverOut) {
         let Some(split) = &mut self.split else { return };
         if let Some(token) = split.run {
             let end = Input::End(Run {
@@ -245,12 +241,7 @@ impl Engine {
         self.jobs.clear();
         self.under_way
             .retain(|_, work| matches!(work, Work::Resume));
-        self.event(
-            Event::Failed {
-                why: Label::truncated(why),
-            },
-            out,
-        );
+        self.event(Event::Failed { why }, out);
         self.later(RETRY_US, Work::Split, out);
     }
 
@@ -266,9 +257,9 @@ impl Engine {
         };
         match signal {
             Signal::Down { why, .. } if why.is_crash() => self.begin_run(out),
-            Signal::Down { .. } => self.give_up("the splitter is not running", out),
+            Signal::Down { .. } => self.give_up(Unserved::new("the splitter is not running"), out),
             Signal::Returned { message, .. } if is_vital(message) => {
-                self.give_up("the splitter is busy", out);
+                self.give_up(Unserved::new("the splitter is busy"), out);
             }
             Signal::Returned { .. } | Signal::Started(_) => {}
         }

@@ -54,7 +54,7 @@ fn shrinks_failing_run_to_minimal_case() {
 fn refuses_to_shrink_passing_run() {
     assert!(search(&ran(1), 100, &mut |_| false).is_none());
     let why = shrink(&Plan::draw(1).run(), 100).map(drop);
-    assert!(why.is_err_and(|why| why.contains("does not fail")));
+    assert!(why.is_err_and(|why| why.to_string().contains("does not fail")));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 use super::*;
-use messages::Serves;
-use messages::{Grant, Label, List, NodeId, Relay, Right, Signature, SignedGrant, TicketKey};
+use messages::{
+    Grant, Label, List, NodeId, Relay, Right, Serves, Signature, SignedGrant, TicketKey,
+};
 use node::operations::check_code;
 
 #[test]

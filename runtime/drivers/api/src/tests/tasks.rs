@@ -2,8 +2,9 @@
 
 use super::{Stage, has};
 use crate::error::ApiError;
+use messages::Prompt;
 use messages::request_proxy::{Failure, GaveUp};
-use messages::{Label, Prompt};
+use messages::unserved::EngineError;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -144,7 +145,7 @@ fn a_client_reads_what_the_engine_said_of_its_failure() {
     let failure = Failure::ProvidersLost {
         attempts: 1,
         why: GaveUp::NoneLeft,
-        engine_error: Some(Label::truncated("/srv/models/big.gguf: CUDA out of memory")),
+        engine_error: Some(EngineError::new("/srv/models/big.gguf: CUDA out of memory")),
     };
     let error = ApiError::of(&failure, "big", "messages");
     assert_eq!((error.status, error.code), (502, "peer_failed"));

@@ -2,10 +2,10 @@
 
 use messages::Label;
 use messages::ports::processes::{Cause, GpuFault};
-use messages::unserved::NO_DRIVER;
 use models::files::{advised, with_advice_for_ollama};
 use models::gpu_health::fault_of;
 use models::ipc::process::Ending;
+use models::ipc::protocol::NotLoaded;
 use models::{LlamaConfig, ModelFile};
 use std::fmt::Display;
 
@@ -19,9 +19,16 @@ pub(super) struct Failed {
 
 impl Failed {
     pub(super) fn new(cause: Cause, why: impl Display) -> Self {
-        let why = why.to_string();
-        // A process may hang on a GPU, and a driver may not start after sleep.
-        let may_be_gpu = cause == Cause::Faulty || why.contains(NO_DRIVER);
+        // A process may hang on a GPU.
+        Self::of(cause, why.to_string(), cause == Cause::Faulty)
+    }
+
+    /// A GPU's driver may not start after sleep.
+    pub(super) fn not_loaded(error: &NotLoaded) -> Self {
+        Self::of(Cause::Refused, error.why.to_string(), error.lacks_gpu)
+    }
+
+    fn of(cause: Cause, why: String, may_be_gpu: bool) -> Self {
         Self {
             cause,
             gpu_fault: may_be_gpu.then(|| GpuFault {
@@ -56,9 +63,7 @@ impl Failed {
 /// Any other error on the way to or from a process.
 impl<T: Display> From<T> for Failed {
     fn from(why: T) -> Self {
-        let mut failed = Self::new(Cause::Faulty, why);
-        failed.gpu_fault.take_if(|it| !it.why.contains(NO_DRIVER));
-        failed
+        Self::of(Cause::Faulty, why.to_string(), false)
     }
 }
 
@@ -90,6 +95,15 @@ mod tests {
     use super::*;
     use crate::assignment::tests::config;
     use messages::limits::REASON_BYTES_MAX;
+
+    #[test]
+    fn a_missing_gpu_is_a_fact_and_not_a_wording() {
+        for lacks_gpu in [true, false] {
+            let why = Label::truncated("the driver of a bus is a tensor's name");
+            let failed = Failed::not_loaded(&NotLoaded { why, lacks_gpu });
+            assert_eq!(failed.gpu_fault.is_some(), lacks_gpu);
+        }
+    }
 
     #[test]
     fn the_sandbox_is_named_where_it_is_or_may_be_the_cause() {

@@ -7,14 +7,14 @@ use super::session::{Session, UNASKED};
 use kernel::Effect;
 use messages::ports::processes::Report;
 use messages::splitter::{Input, Model, PASSES_MAX, Pass, Run, Update};
+use messages::unserved::Unserved;
 use messages::wire::stage::TOKENS_MAX;
 use messages::{Address, Audience, Message, Token};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 
-const NO_SPLITTER: &str =
-    "waiting for a helper: the part of mesh-node that splits models is not running";
+const NO_SPLITTER: &str = "the part of mesh-node that splits models is not running";
 
 /// Counts over all engines and their incarnations.
 static RUNS: AtomicU64 = AtomicU64::new(0);
@@ -81,7 +81,7 @@ impl<'a> Partner<'a> {
                 Some(News::Update(token, update)) if token == self.run.token => break update,
                 Some(News::Update(token, _)) => self.tell(Input::End(Run { token, ..self.run })),
                 Some(News::Restarted) => self.begin(),
-                Some(News::Gone) => break Update::Alone(NO_SPLITTER.to_owned()),
+                Some(News::Gone) => break Update::Alone(Unserved::no_candidate(NO_SPLITTER)),
                 // The driver is ending this session.
                 None => std::future::pending().await,
             }

@@ -264,7 +264,7 @@ impl Session {
                 FromChild::Loaded { placed, build } => {
                     self.on_loaded(
                         launch,
-                        placed.map_err(|why| Failed::new(Cause::Refused, why))?,
+                        placed.map_err(|why| Failed::not_loaded(&why))?,
                         &build,
                     )?;
                     match helpers {

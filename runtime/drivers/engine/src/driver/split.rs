@@ -8,6 +8,7 @@ use crate::split::owner::Splittable;
 use messages::Digest;
 use messages::ports::processes::{Cause, Report};
 use messages::splitter::{Audiences, Computed, Helper, Pass, Update};
+use messages::unserved::Unserved;
 use messages::wire::stage::Reply;
 use models::Split;
 use models::ipc::protocol::{ModelSetup, ToChild};
@@ -95,7 +96,7 @@ impl Relay<'_> {
             stage = model.setup(&planned, whole.model.clone()) => stage,
             Err(failed) = self.run(whole, Cause::NoPlan) => return Err(failed),
         };
-        stage.map_err(|why| self.give_up(whole, Cause::NoPlan, &why))
+        stage.map_err(|why| self.give_up(whole, Cause::NoPlan, &Unserved::new(&why)))
     }
 
     /// Fails with `alone` once no helper is left.
@@ -154,14 +155,14 @@ impl Relay<'_> {
         Ok(())
     }
 
-    fn give_up(&mut self, launch: &Launch, cause: Cause, why: &str) -> Failed {
+    fn give_up(&mut self, launch: &Launch, cause: Cause, why: &Unserved) -> Failed {
         self.no_helper(launch, why);
         Failed::new(cause, why)
     }
 
-    fn no_helper(&mut self, launch: &Launch, why: &str) {
+    fn no_helper(&mut self, launch: &Launch, why: &Unserved) {
         self.warn(format!("{} is not served: {why}", launch.file.name));
-        self.session.report(Report::NoHelper(why.to_owned()));
+        self.session.report(Report::NoHelper(why.clone()));
     }
 
     fn warn(&mut self, line: String) {

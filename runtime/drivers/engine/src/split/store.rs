@@ -227,7 +227,9 @@ impl Shared {
         let oversized = |(model, here): (ModelFile, Computer)| {
             let layout = model.layout();
             Oversized {
-                costs: layout.map(|layout| costs_of(&model, &layout)),
+                costs: layout
+                    .map(|layout| costs_of(&model, &layout))
+                    .map_err(String::from),
                 context: model.header.context_length,
                 name: model.name,
                 own: here.offer(),

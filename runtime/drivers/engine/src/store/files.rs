@@ -82,7 +82,10 @@ impl Files {
         let now = (first.unread <= DIGESTED_AT_ONCE).then(Checked::default);
         for (reference, model) in surveyed {
             let line = served.contains(reference).then(|| reference.clone());
-            match model.and_then(|model| self.read(reference, model, now.as_ref())) {
+            match model
+                .map_err(String::from)
+                .and_then(|model| self.read(reference, model, now.as_ref()))
+            {
                 Ok(read) => first.add(read, false, line),
                 Err(why) => {
                     let failed = FailedModel::new(reference.clone(), why);

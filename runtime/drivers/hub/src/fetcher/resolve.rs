@@ -191,7 +191,7 @@ fn check_group(
         return Ok(());
     };
     let computer = Capacity::of_this_machine(&config.engine_command, &config.llama);
-    let computer = computer.map_err(Failure::NoChoice)?;
+    let computer = computer.map_err(|why| Failure::NoChoice(why.into()))?;
     match computer
         .fit_file(common.model(variant, 1), &config.llama)
         .context
@@ -349,7 +349,7 @@ fn best<'a>(
     let common = common(config, hub, repo, smallest, files)?;
     let header = &common.header;
     let computer = Capacity::of_this_machine(&config.engine_command, &config.llama);
-    let computer = computer.map_err(Failure::NoChoice)?;
+    let computer = computer.map_err(|why| Failure::NoChoice(why.into()))?;
     let group = read_group(&config.home).filter(|it| it.is_for_repo(repo) && can_split(header));
     let together = group.and_then(|group| {
         let fits = Vec::from_iter(

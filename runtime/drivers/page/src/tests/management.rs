@@ -6,10 +6,8 @@ use super::control::{self, HELD};
 use super::probes::advert;
 use super::snapshot::*;
 use super::{BOOT, CHAT, ME, PATIENCE, Stage, config, script};
-use axum::response::IntoResponse;
-use driver_api::ApiKey;
 use driver_api::server::MANAGEMENT_MAX;
-use driver_api::{API_FLAG, CONSOLE_FLAG, Front, HttpConfig};
+use driver_api::{API_FLAG, ApiKey, CONSOLE_FLAG, Front, HttpConfig};
 use messages::gossip_store::{AdminRequest, Setting};
 use messages::observer::{FactKey, Snapshot};
 use messages::{Accepting, Address, NetworkId, NodeId};
@@ -318,7 +316,7 @@ async fn only_a_browser_that_is_logged_in_reads_requests_and_acts() {
         assert_eq!(act(JSON, wrong).await.status(), 400, "{wrong}");
     }
     let lost = crate::management::failed(operations::ActorError::Timeout.into());
-    assert_eq!(lost.object()["code"], "timeout");
+    assert_eq!(lost.object()["error"]["code"], "timeout");
     control.stop().await;
     let restart = json!({ "restart": { "actor": "router" } }).to_string();
     act(JSON, &restart).await.is("503 service_unavailable");

@@ -1,5 +1,6 @@
 //! The file of the rules for what a node lends. The running node writes it, or else the commands.
 
+use super::LendingError;
 use crate::replace;
 use messages::lending::Rules;
 use std::io::ErrorKind;
@@ -8,25 +9,22 @@ use std::path::Path;
 const FILE: &str = platform::home::RULES;
 
 /// The rules of a home; none where it has no file.
-pub fn read_rules(home: &Path) -> Result<Rules, String> {
+pub fn read_rules(home: &Path) -> Result<Rules, LendingError> {
     let path = home.join(FILE);
     let read = match platform::text::read_text(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Rules::default()),
-        Err(error) => Err(error.to_string()),
-        Ok(text) => serde_json::from_str(&text).map_err(|it| it.to_string()),
+        read => read.and_then(|text| Ok(serde_json::from_str(&text)?)),
     };
-    read.map_err(|why| {
-        let path = path.display();
-        format!("{path}: {why}. Restore the file, or delete it and set up limits and keys again.")
-    })
+    read.map_err(|why| LendingError::Rules(path, why))
 }
 
 /// Writes the rules of a home.
 ///
 /// # Errors
-/// A sentence with the file's name. The file has its old content then.
-pub fn write_rules(home: &Path, rules: &Rules) -> Result<(), String> {
+/// The file has its old content then.
+pub fn write_rules(home: &Path, rules: &Rules) -> Result<(), LendingError> {
     let path = home.join(FILE);
-    let text = serde_json::to_vec(rules).map_err(|error| error.to_string())?;
-    replace(&path, &text).map_err(|error| format!("{}: {error}", path.display()))
+    let text = serde_json::to_vec(rules).map_err(std::io::Error::from);
+    let written = text.and_then(|text| replace(&path, &text));
+    written.map_err(|why| LendingError::File(path, why))
 }

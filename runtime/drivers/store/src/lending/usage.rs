@@ -1,5 +1,6 @@
 //! Who has used how much: a file for each day in the home's folder `usage`.
 
+use super::LendingError;
 use crate::replace;
 use messages::lending::{Day, Row};
 use serde::{Deserialize, Serialize};
@@ -45,13 +46,13 @@ fn file_of(home: &Path, day: Day) -> PathBuf {
 }
 
 /// The rows of a day; none where nothing was used.
-pub fn read_usage(home: &Path, day: Day) -> Result<Vec<UsageRow>, String> {
+pub fn read_usage(home: &Path, day: Day) -> Result<Vec<UsageRow>, LendingError> {
     let path = file_of(home, day);
     let read = match fs::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
     };
-    read.map_err(|error| format!("{}: {error}", path.display()))
+    read.map_err(|why| LendingError::File(path, why))
 }
 
 /// Writes the rows of a day. With a day's first ones, days that are too old are deleted.

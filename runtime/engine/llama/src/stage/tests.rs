@@ -327,7 +327,7 @@ fn rejects_gemma_with_cross_layer_dependencies() {
         let path = home.0.join(key);
         made_up::generate("gemma4", &[(key, 6)], &path);
         let why = Layout::read(&mut [File::open(&path).unwrap()]).unwrap_err();
-        assert!(why.contains(reason), "{why}");
+        assert!(why.to_string().contains(reason), "{why}");
     }
 }
 

@@ -305,7 +305,7 @@ fn reports_sandbox_status() {
     assert!(found.holds.contains(&calls), "{found:?}");
     assert_eq!(found.holds.len() + found.lacks.len(), 2, "{found:?}");
     let missing = models::confinement(&["/missing".to_owned()], &[]).unwrap_err();
-    assert!(missing.contains("/missing"), "{missing}");
+    assert!(missing.to_string().contains("/missing"), "{missing}");
 }
 
 #[test]

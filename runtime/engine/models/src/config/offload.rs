@@ -101,7 +101,7 @@ impl LlamaConfig {
             let fits = self.tokens_within(model, room, self.room_on_gpus(model));
             let (context, is_whole) = (fits.clamp(room.floor, room.context), fits >= room.floor);
             let cells = context.saturating_mul(own_cells(self.run(model)));
-            Ok(Tried {
+            Ok::<_, &str>(Tried {
                 context,
                 is_whole,
                 result: (

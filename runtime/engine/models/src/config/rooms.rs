@@ -74,11 +74,11 @@ impl Rooms {
 
     /// Finds the best candidate in as few attempts as possible, or returns an error if all fail.
     /// The cache type is chosen first: precision is never traded for speculative decoding.
-    pub fn choose<T>(
+    pub fn choose<T, E: From<&'static str>>(
         &self,
-        mut attempt: impl FnMut(Allocation) -> Result<Tried<T>, String>,
-    ) -> Result<T, String> {
-        let mut best = Err("there is not enough memory for the model".to_owned());
+        mut attempt: impl FnMut(Allocation) -> Result<Tried<T>, E>,
+    ) -> Result<T, E> {
+        let mut best = Err("there is not enough memory for the model".into());
         let is_enough = |it: &Tried<T>, context: u32| it.is_whole && it.context >= context;
         // Whether an earlier cache type reached a long context with some layers on the CPU.
         let mut is_long = false;
@@ -114,7 +114,7 @@ impl Rooms {
     /// The best candidate, assuming that each fits as planned.
     pub fn planned(&self) -> Allocation {
         let planned = |room: Allocation| {
-            Ok(Tried {
+            Ok::<_, &str>(Tried {
                 context: room.context,
                 is_whole: true,
                 result: room,

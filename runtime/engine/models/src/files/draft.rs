@@ -3,7 +3,7 @@
 
 use super::find::ENTRIES_MAX;
 use super::projector::words;
-use super::{is_companion, is_mtp_file, locate};
+use super::{FileError, is_companion, is_mtp_file, locate};
 use crate::gguf::{self, Header};
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -20,9 +20,9 @@ pub struct Draft {
 
 impl Draft {
     /// Loads the draft model specified by the user.
-    pub fn named(reference: &str, home: &Path) -> Result<Self, String> {
-        let draft = locate(reference, home).and_then(|path| Self::read(&path));
-        draft.map_err(|why| format!("{reference}: {why}"))
+    pub fn named(reference: &str, home: &Path) -> Result<Self, FileError> {
+        let draft = locate(reference, home).and_then(|path| Ok(Self::read(&path)?));
+        draft.map_err(|why| format!("{reference}: {why}").into())
     }
 
     /// A placeholder without a file, for memory planning.

@@ -1,7 +1,7 @@
 //! Resolves model references to files, including multi-part models that follow llama.cpp's naming
 //! scheme: `NAME-00001-of-00003.gguf`.
 
-use super::BUILTIN;
+use super::{BUILTIN, FileError};
 use messages::limits::NAME_BYTES_MAX;
 use messages::placer::{PLACED_FOLDER, STAGING_FOLDER};
 use messages::ports::fetcher::MEMBERS_FOLDER;
@@ -19,10 +19,10 @@ use std::path::{MAIN_SEPARATOR, Path, PathBuf, absolute};
 ///
 /// # Errors
 /// Returns an actionable message that does not repeat the reference.
-pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
+pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, FileError> {
     let folder = home.join(platform::home::MODELS);
     if let Some((scheme, rest)) = reference.split_once("://") {
-        return Err(not_downloaded(scheme, rest, &folder));
+        return Err(FileError::NotFound(not_downloaded(scheme, rest, &folder)));
     }
     if let Some((_, path)) = named(reference).filter(|_| !Path::new(reference).is_file()) {
         return locate(path, home);
@@ -49,15 +49,15 @@ pub fn locate(reference: &str, home: &Path) -> Result<PathBuf, String> {
     }
     let bare = Path::new(reference);
     if !is_path && is_gguf(bare) {
-        return whole(&absolute(bare).unwrap_or_else(|_| bare.to_owned()));
+        return Ok(whole(&absolute(bare).unwrap_or_else(|_| bare.to_owned()))?);
     }
     if let [one, other, ..] = &in_home(reference, home)[..] {
         let (one, other) = (one.display(), other.display());
-        return Err(format!(
+        return Err(FileError::NotFound(format!(
             "several files have this name. Choose {one} or {other}"
-        ));
+        )));
     }
-    Err(not_found(reference, &place, &here))
+    Err(FileError::NotFound(not_found(reference, &place, &here)))
 }
 
 /// Finds models by display name under the home's `models` directory. The name is never treated as a

@@ -85,7 +85,7 @@ fn rejects_invalid_references_with_explanation() {
         ("folder", "is a folder. Choose the model's file inside it"),
     ] {
         let why = resolve(reference, &home.0).unwrap_err();
-        assert!(why.contains(hint), "{reference}: {why}");
+        assert!(why.to_string().contains(hint), "{reference}: {why}");
     }
 }
 
@@ -112,7 +112,11 @@ fn rejects_urls_with_download_instructions() {
     ] {
         let scheme = reference.split_once(':').unwrap().0;
         let expected = format!("{scheme}:// models cannot be downloaded. {way_out}");
-        assert_eq!(locate(reference, &home.0), Err(expected), "{reference}");
+        assert_eq!(
+            locate(reference, &home.0),
+            Err(super::FileError::NotFound(expected)),
+            "{reference}"
+        );
     }
     for reference in [
         "hf://some/model:Q4_K_M",
@@ -120,7 +124,8 @@ fn rejects_urls_with_download_instructions() {
     ] {
         let why = locate(reference, &home.0).unwrap_err();
         assert!(
-            why.ends_with(&format!("`mesh-node pull {reference}`")),
+            why.to_string()
+                .ends_with(&format!("`mesh-node pull {reference}`")),
             "{why}"
         );
     }
@@ -131,13 +136,13 @@ fn non_model_in_working_directory_needs_explicit_path() {
     let home = Home::new("here");
     // Tests run in the package directory.
     let why = locate("Cargo.toml", &home.0).unwrap_err();
-    assert!(why.ends_with("use ./Cargo.toml"), "{why}");
+    assert!(why.to_string().ends_with("use ./Cargo.toml"), "{why}");
     let here = std::env::current_dir().unwrap();
     let by_path = locate("./Cargo.toml", &home.0);
     assert_eq!(by_path, Ok(here.join("Cargo.toml")), "absolute");
     let why = locate("nobody.toml", &home.0).unwrap_err();
-    assert!(!why.contains("./nobody.toml"), "{why}");
-    assert!(why.contains("Put the model there"), "{why}");
+    assert!(!why.to_string().contains("./nobody.toml"), "{why}");
+    assert!(why.to_string().contains("Put the model there"), "{why}");
     let inside = home.0.join("models/Cargo.toml");
     fs::write(&inside, "").unwrap();
     assert_eq!(locate("Cargo.toml", &home.0), Ok(inside), "the folder's");
@@ -273,7 +278,7 @@ fn digest_covers_all_parts_and_detects_changes() {
         longer.push(0);
         fs::write(part, longer).unwrap();
         let why = format!("{} has changed", part.display());
-        assert!(model.unchanged().unwrap_err().starts_with(&why));
+        assert!(model.unchanged().unwrap_err().to_string().starts_with(&why));
         assert_ne!(resolve("big", &home.0).unwrap().digest, model.digest);
         fs::write(part, bytes).unwrap();
         let again = resolve("big", &home.0).unwrap();
@@ -282,7 +287,13 @@ fn digest_covers_all_parts_and_detects_changes() {
         model = again;
     }
     fs::remove_file(&parts[1]).unwrap();
-    assert!(model.unchanged().unwrap_err().contains("is missing: "));
+    assert!(
+        model
+            .unchanged()
+            .unwrap_err()
+            .to_string()
+            .contains("is missing: ")
+    );
 }
 
 #[test]
@@ -292,7 +303,10 @@ fn reports_missing_or_mismatched_parts() {
     let parts = put_parts(&folder, 1);
     let refuses = |name: &str, hint: &str| {
         let why = resolve(name, &home.0).unwrap_err();
-        assert!(why.contains(hint), "expected '{hint}' in '{why}'");
+        assert!(
+            why.to_string().contains(hint),
+            "expected '{hint}' in '{why}'"
+        );
     };
     let refused = |hint: &str| refuses("big", hint);
     fs::copy(&parts[0], folder.join("small.gguf")).unwrap();
@@ -447,7 +461,7 @@ fn combines_file_defaults_with_ollama_modelfile() {
     ] {
         let refused = with("other", &[layer]).unwrap_err();
         assert!(
-            refused.contains(why) && refused.contains("--upstream"),
+            refused.to_string().contains(why) && refused.to_string().contains("--upstream"),
             "{refused}"
         );
     }

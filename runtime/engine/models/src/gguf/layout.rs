@@ -4,6 +4,7 @@ use super::architectures::{self, Architecture};
 use super::facts::Metadata;
 use super::view::Piece;
 use super::{Header, Parsed, Sample, block_of};
+use crate::files::FileError;
 use messages::splitter::{Costs, Layer};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -65,7 +66,7 @@ pub struct Table {
 
 impl Layout {
     /// Reads and validates the headers of a model's files.
-    pub fn read<R: Read + Seek>(files: &mut [R]) -> Result<Self, String> {
+    pub fn read<R: Read + Seek>(files: &mut [R]) -> Result<Self, FileError> {
         let (mut first, mut tensors) = (None, Vec::new());
         for (index, file) in files.iter_mut().enumerate() {
             let length = file.seek(SeekFrom::End(0)).map_err(text)?;

@@ -7,6 +7,7 @@ use super::layout::{
 };
 use super::view::{Piece, View};
 use super::{Sample, architectures, block_of};
+use crate::files::FileError;
 use messages::wire::stage::{SLOTS_MAX, Span};
 use std::ops::Range;
 
@@ -16,7 +17,7 @@ type Pairs = Vec<(String, Piece)>;
 impl Layout {
     /// Builds a helper's stage: a range of layers without a vocabulary. The first stage has the
     /// embedding table appended.
-    pub fn stage(&self, span: Span) -> Result<View, String> {
+    pub fn stage(&self, span: Span) -> Result<View, FileError> {
         let table = self.tensor(EMBEDDINGS);
         let table = table.filter(|_| span.layers > 0 && span.end() < self.layers);
         let table = table.ok_or("the model has fewer layers than its part")?;

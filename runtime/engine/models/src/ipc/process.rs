@@ -182,7 +182,7 @@ pub fn environment(allowed: &[(String, String)], cache: Option<&Path>) -> Vec<(S
 pub fn devices(
     command: &[String],
     environment: &[(String, String)],
-) -> Result<Vec<Device>, String> {
+) -> Result<Vec<Device>, ProcessError> {
     let named = named_devices(command, environment)?.into_iter();
     let first = named.filter(|(_, is_repeated)| !is_repeated);
     Ok(first.map(|(device, _)| device).collect())
@@ -245,8 +245,8 @@ fn patiently<T>(
 pub fn confinement(
     command: &[String],
     environment: &[(String, String)],
-) -> Result<Confinement, String> {
-    ask(command, environment, &[ToChild::Confine])?.try_into()
+) -> Result<Confinement, ProcessError> {
+    Ok(ask(command, environment, &[ToChild::Confine])?.try_into()?)
 }
 
 /// Extracts up to `most` bytes of a document's text, and a list of omissions, in a sandboxed child

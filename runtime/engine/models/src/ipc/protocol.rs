@@ -271,7 +271,7 @@ pub enum FromChild {
     /// The model's placement, or the reason that loading failed. `build` lists the versions and CPU
     /// features that identical results depend on.
     Loaded {
-        placed: Result<Placed, Label<REASON_BYTES_MAX>>,
+        placed: Result<Placed, NotLoaded>,
         build: Label<BUILD_BYTES_MAX>,
     },
     /// The reply to List: the compute devices, each flagged if it duplicates an earlier one.
@@ -313,6 +313,14 @@ pub enum FromChild {
     Checked(Option<Label<REASON_BYTES_MAX>>),
     /// The owner's process has processed an End, so no later pass contains that job.
     Ended,
+}
+
+/// Why a model has not loaded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotLoaded {
+    pub why: Label<REASON_BYTES_MAX>,
+    /// Whether a GPU that was listed is missing in this process: its driver has not started.
+    pub lacks_gpu: bool,
 }
 
 /// Encodes a length-prefixed frame.

@@ -1,6 +1,6 @@
 //! Estimates how well a model would fit a machine, by planning its engine.
 
-use super::{Capacity, LlamaSettings, for_names, gpus_of, one_too_many};
+use super::{Capacity, LlamaSettings, PlanError, for_names, gpus_of, one_too_many};
 use crate::gguf::Header;
 use crate::{LlamaConfig, ModelFile};
 use messages::DeviceId;
@@ -22,7 +22,7 @@ pub fn fit_of(
     header: &Header,
     length: u64,
     (settings, command): (&LlamaSettings, &[String]),
-) -> Result<Fit, String> {
+) -> Result<Fit, PlanError> {
     let machine = Capacity::of_this_machine(command, settings)?;
     Ok(machine.fit(header, length, settings))
 }
@@ -34,7 +34,7 @@ pub fn fit_of(
 pub fn fits_of(
     models: &[(Header, u64)],
     (settings, command): (&LlamaSettings, &[String]),
-) -> Result<Vec<Fit>, String> {
+) -> Result<Vec<Fit>, PlanError> {
     let machine = Capacity::of_this_machine(command, settings)?;
     Ok(models
         .iter()

@@ -36,7 +36,8 @@ fn found(references: &[String], home: &Path) -> Found {
         match crate::resolve(reference, home) {
             Ok(model) => found.add(model),
             Err(why) => {
-                let failed = messages::library::FailedModel::new(reference.clone(), why);
+                let failed =
+                    messages::library::FailedModel::new(reference.clone(), why.to_string());
                 found.refuse(failed.name, failed.why);
             }
         }
@@ -282,11 +283,15 @@ fn serves_all_models_even_if_only_one_fits_at_a_time() {
 #[test]
 fn error_names_out_of_range_setting() {
     let why = check(&for_all(|it| it.parallel = Some(0))).unwrap_err();
-    assert!(why.starts_with("parallel"), "{why}");
+    assert!(why.to_string().starts_with("parallel"), "{why}");
     let why = check(&for_builtin(|it| it.parallel = Some(0))).unwrap_err();
-    assert!(why.starts_with("llama.models.builtin: parallel"), "{why}");
+    assert!(
+        why.to_string()
+            .starts_with("llama.models.builtin: parallel"),
+        "{why}"
+    );
     let why = check(&for_all(|it| it.memory = Some(500))).unwrap_err();
-    assert!(why.contains("needs a unit"), "{why}");
+    assert!(why.to_string().contains("needs a unit"), "{why}");
     assert_eq!(check(&LlamaSettings::default()), Ok(()));
 }
 

@@ -161,7 +161,7 @@ impl Tuning {
 pub struct Tuner {
     tuning: Tuning,
     /// Each draft model or its load error, with the name of its target model.
-    drafts: Vec<(String, Result<Draft, String>)>,
+    drafts: Vec<(String, Result<Draft, crate::files::FileError>)>,
 }
 
 impl Tuner {
