@@ -40,6 +40,22 @@ fn admin_grant_takes_the_name_of_an_owner_without_a_person() {
     assert!(out(&member, &["admin", "grant", "head", "--role", "viewer"]).contains(&owner.id));
 }
 
+#[test]
+fn admin_grant_leaves_the_home_unlocked_while_it_waits_for_the_node() {
+    let home = Folder::new();
+    let node = scripted(&home, "0", &[]);
+    node.signal("STOP");
+    let grant = ["admin", "grant", &"ab".repeat(32)];
+    let mut grant = crate::command(&home, &grant).spawn().unwrap();
+    let folder = std::fs::File::open(&home).unwrap();
+    let is_locked = (0..20).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        folder.try_lock().is_err() || folder.unlock().is_err()
+    });
+    node.signal("CONT");
+    assert!(grant.wait().unwrap().success() && !is_locked);
+}
+
 #[cfg(feature = "llama")]
 #[test]
 fn load_with_wait_returns_when_the_model_is_in_memory() {

@@ -7,17 +7,14 @@ use crate::print::Output;
 use anyhow::{Context, Result, bail, ensure};
 use messages::{MemberFact, NodeId};
 use node::Admins;
-use node::operations::{ListAccess, Role, composed};
+use node::operations::{ListAccess, Role, composed, lock_home};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
-    let _edit = match command {
-        Admin::List => None,
-        Admin::Grant { .. } | Admin::Revoke { .. } => Some(node::operations::lock_home(home)?),
-    };
-    let mut admins = Admins::read(home)?;
+    // The node is asked first: its operations may be waiting for the home's lock.
+    let snapshot = snapshot_of(home).ok().map(|(_, it)| it);
     let (what, node) = match command {
         Admin::Grant { node, role } => {
             // A short id may be another node's, which was made to look alike.
@@ -31,47 +28,43 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
                 "Enter a name that fits only one computer, such as ben or ben/laptop, or its full \
                  id. To see the id, run `mesh-node identity show` on that computer.",
             )?;
+            let _edit = lock_home(home)?;
+            let mut admins = Admins::read(home)?;
             match role {
                 RoleName::Viewer => admins.grant(node, Role::Viewer),
                 RoleName::Operator => admins.grant(node, Role::Operator),
                 RoleName::Manager => admins.set_manager(node, true),
             }
-            if let Ok((_, snapshot)) = snapshot_of(home) {
-                admins.bind(&snapshot);
+            if let Some(snapshot) = &snapshot {
+                admins.bind(snapshot);
             }
+            admins.write(home)?;
             ("granted", node)
         }
         Admin::Revoke { node } => {
             let text = node.trim().to_lowercase();
             ensure!(!text.is_empty(), "Enter a computer's name or id.");
+            let named = node_of(home, &node).ok();
+            let _edit = lock_home(home)?;
+            let mut admins = Admins::read(home)?;
             let granted = admins.iter().map(|(node, _)| node);
             let alike = granted.filter(|node| node.to_string().starts_with(&text));
             let mut alike = Vec::from_iter(BTreeSet::from_iter(alike));
             if alike.is_empty() {
-                alike.extend(
-                    node_of(home, &node)
-                        .ok()
-                        .filter(|it| admins.iter().any(|(known, _)| known == *it)),
-                );
+                alike.extend(named.filter(|it| admins.iter().any(|(known, _)| known == *it)));
             }
             let [node] = alike[..] else {
                 bail!("Name one computer that has access. See `mesh-node admin list`.");
             };
             admins.revoke(node);
+            admins.write_revocation(home)?;
             ("revoked", node)
         }
-        Admin::List => return Ok(list(home, &admins)),
+        Admin::List => return Ok(list(home, &Admins::read(home)?)),
     };
-    if what == "revoked" {
-        admins.write_revocation(home)?;
-    } else {
-        admins.write(home)?;
-    }
     let json = json!({ what: node.to_string() });
     let output = Output::new(json, [format!("{what} {node}")]);
-    let names = snapshot_of(home)
-        .map(|(_, it)| it.names())
-        .unwrap_or_default();
+    let names = snapshot.map(|it| it.names()).unwrap_or_default();
     Ok(match names.nodes().find(|(of, _)| *of == node) {
         Some((_, name)) => output.note(format!("That computer is {name}.")),
         None => output,
