@@ -43,7 +43,7 @@ fn failure(why: impl std::fmt::Display) -> Failure {
     Failure(why.to_string())
 }
 
-/// Nodes ask for a name, and answers move between equal files, so either makes a model shared.
+/// Clients ask for a name, and answers move between equal files, so either makes a model shared.
 fn with_models(mut state: State, node: &Node) -> Result<State, operations::Error> {
     let snapshot = node.snapshot()?.snapshot;
     let (mut names, mut failed) = (Vec::new(), Vec::new());

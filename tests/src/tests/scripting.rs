@@ -56,6 +56,30 @@ fn admin_grant_leaves_the_home_unlocked_while_it_waits_for_the_node() {
     assert!(grant.wait().unwrap().success() && !is_locked);
 }
 
+#[test]
+fn a_node_that_hangs_delays_no_revocation_and_is_given_no_code() {
+    let (home, id) = (Folder::new(), "ab".repeat(32));
+    let node = scripted(&home, "0", &[]);
+    out(&node, &["admin", "grant", &id]);
+    node.signal("STOP");
+    let mut revoke = crate::command(&home, &["admin", "revoke", &id])
+        .spawn()
+        .unwrap();
+    let join = crate::command(&home, &["join", "4821-903"])
+        .output()
+        .unwrap();
+    let admins = home.as_ref().join("admins");
+    let is_revoked = (0..200).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        !std::fs::read_to_string(&admins)
+            .unwrap_or_default()
+            .contains(&id)
+    });
+    node.signal("CONT");
+    assert!(revoke.wait().unwrap().success() && is_revoked);
+    assert!(String::from_utf8_lossy(&join.stderr).contains("4821-903"));
+}
+
 #[cfg(feature = "llama")]
 #[test]
 fn load_with_wait_returns_when_the_model_is_in_memory() {

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
-    // The node is asked first: its operations may be waiting for the home's lock.
-    let snapshot = snapshot_of(home).ok().map(|(_, it)| it);
+    // Never ask the node while the home is locked: its operations may be waiting for that lock.
+    let snapshot = || snapshot_of(home).ok().map(|(_, it)| it);
     let (what, node) = match command {
         Admin::Grant { node, role } => {
             // A short id may be another node's, which was made to look alike.
@@ -28,6 +28,7 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
                 "Enter a name that fits only one computer, such as ben or ben/laptop, or its full \
                  id. To see the id, run `mesh-node identity show` on that computer.",
             )?;
+            let snapshot = snapshot();
             let _edit = lock_home(home)?;
             let mut admins = Admins::read(home)?;
             match role {
@@ -44,18 +45,20 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
         Admin::Revoke { node } => {
             let text = node.trim().to_lowercase();
             ensure!(!text.is_empty(), "Enter a computer's name or id.");
-            let named = node_of(home, &node).ok();
-            let _edit = lock_home(home)?;
-            let mut admins = Admins::read(home)?;
+            // An id needs no node, so one that hangs cannot delay this.
+            let admins = Admins::read(home)?;
             let granted = admins.iter().map(|(node, _)| node);
             let alike = granted.filter(|node| node.to_string().starts_with(&text));
             let mut alike = Vec::from_iter(BTreeSet::from_iter(alike));
             if alike.is_empty() {
+                let named = node_of(home, &node).ok();
                 alike.extend(named.filter(|it| admins.iter().any(|(known, _)| known == *it)));
             }
             let [node] = alike[..] else {
                 bail!("Name one computer that has access. See `mesh-node admin list`.");
             };
+            let _edit = lock_home(home)?;
+            let mut admins = Admins::read(home)?;
             admins.revoke(node);
             admins.write_revocation(home)?;
             ("revoked", node)
@@ -64,7 +67,7 @@ pub(super) fn run(home: &Path, command: Admin) -> Result<Output> {
     };
     let json = json!({ what: node.to_string() });
     let output = Output::new(json, [format!("{what} {node}")]);
-    let names = snapshot.map(|it| it.names()).unwrap_or_default();
+    let names = snapshot().map(|it| it.names()).unwrap_or_default();
     Ok(match names.nodes().find(|(of, _)| *of == node) {
         Some((_, name)) => output.note(format!("That computer is {name}.")),
         None => output,

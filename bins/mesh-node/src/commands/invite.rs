@@ -7,7 +7,7 @@ use crate::print::{self, Output};
 use anyhow::{Context, Result};
 use messages::{Right, Ticket};
 use node::lending::Day;
-use node::operations::{Invitation, Invite, Join, Meet, Meeting};
+use node::operations::{Invitation, Invite, Meet, Meeting, Redeemed};
 use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
 use std::io::{IsTerminal, Read};
@@ -98,7 +98,7 @@ fn until(ticket: &Ticket) -> String {
 
 pub(super) fn join(home: &Path, text: String, may_start: bool) -> Result<Output> {
     let code = if text == "-" { piped()? } else { text };
-    let mut outcome = client(home).run(Join { code })?;
+    let mut outcome = client(home).run(Redeemed::of(&code)?)?;
     let (network, was_member) = (outcome.value.network, outcome.value.was_member);
     let mut notes = Vec::new();
     if outcome.value.begins_local_search {

@@ -249,7 +249,7 @@ const fn right_of(role: Role) -> Right {
     }
 }
 
-/// Takes the same lock as `commands::lock_home`, unless a command holds it.
+/// Takes the same lock as `operations::lock_home`, unless a command holds it.
 fn try_lock(home: &Path) -> Option<File> {
     #[cfg(unix)]
     let file = File::open(home).ok()?;

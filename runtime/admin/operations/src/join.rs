@@ -26,7 +26,11 @@ const INTRODUCTION: Duration = Duration::from_secs(4);
 
 operations! { node, asked;
     /// Join a network with a code, a link or a ticket.
-    task "join" Join { code: String } -> Joined, Owner => join(node, &asked.code);
+    task "join" Join { code: String } -> Joined, Owner
+        => join(node, &Redeemed::of(&asked.code)?);
+    /// Join with the ticket that the caller has got for a code.
+    json "join_redeemed" Redeemed { ticket: String, is_local_code: bool } -> Joined, Owner
+        => join(node, &asked);
     /// Store the membership that a ticket's text gives, without waiting for members.
     binary "join_by_ticket" JoinByTicket { ticket: String } -> NetworkId, Owner
         => join_by_ticket(node, &asked.ticket);
@@ -73,11 +77,22 @@ pub struct Meeting {
     pub me: String,
 }
 
+impl Redeemed {
+    /// Gets the ticket in this process. A command does so itself, so that Ctrl-C ends the search
+    /// and leaves the code unused.
+    pub fn of(code: &str) -> Result<Self, Error> {
+        let code = code.trim_start_matches('\u{feff}').trim();
+        Ok(Self {
+            ticket: ticket_of(code)?,
+            is_local_code: is_local_code(code),
+        })
+    }
+}
+
 /// Joins a network, now or at the node's next start.
-pub(crate) fn join(node: &Node, code: &str) -> Result<Outcome<Joined>, Error> {
-    let code = code.trim_start_matches('\u{feff}').trim();
-    let text = ticket_of(code)?;
-    let grant = Ticket::parse(&text).ok().map(|ticket| ticket.grant.grant);
+fn join(node: &Node, redeemed: &Redeemed) -> Result<Outcome<Joined>, Error> {
+    let text = &redeemed.ticket;
+    let grant = Ticket::parse(text).ok().map(|ticket| ticket.grant.grant);
     let is_invitation = grant.as_ref().is_some_and(|it| it.mark() != Mark::Plain);
     let snapshot = node.snapshot().ok().map(|it| it.snapshot);
     let is_member = |it: &Grant| is_member(node, snapshot.as_ref(), it.network());
@@ -89,9 +104,9 @@ pub(crate) fn join(node: &Node, code: &str) -> Result<Outcome<Joined>, Error> {
     };
     let network = match grant.filter(|it| was_member && stays(it)) {
         Some(kept) => kept.network(),
-        None => join_by_ticket(node, &text)?,
+        None => join_by_ticket(node, text)?,
     };
-    let begins_local_search = is_local_code(code) && begin_local_search(node);
+    let begins_local_search = redeemed.is_local_code && begin_local_search(node);
     let meeting = snapshot.map(|_| meet_members(node, network, is_invitation));
     Ok(Outcome::new(Joined {
         network,
