@@ -51,6 +51,9 @@ pub struct MemberFact {
     /// The memberships that its ticket continues, according to the issuer. Not serialised.
     #[serde(skip)]
     pub predecessors: Vec<Predecessor>,
+    /// The tickets that this node has seen it use before its current one. Not serialised.
+    #[serde(skip)]
+    pub earlier: Vec<crate::TicketKey>,
     /// When this node first saw it connected under its ticket, in this run. Not serialised.
     #[serde(skip)]
     pub since: Option<Wall>,
@@ -231,6 +234,7 @@ mod tests {
             account: Default::default(),
             inviters: Default::default(),
             predecessors: Vec::new(),
+            earlier: Vec::new(),
             since: None,
             node: NodeId([*byte; 32]),
             person: Name::new(person),

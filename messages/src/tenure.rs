@@ -181,6 +181,7 @@ mod tests {
             account: Name::default(),
             inviters: Default::default(),
             predecessors: Vec::new(),
+            earlier: Vec::new(),
             since: Some(Wall(since)),
         }
     }

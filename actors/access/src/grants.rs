@@ -112,6 +112,7 @@ mod tests {
     /// Ticket 4 was seen before the revocation.
     fn reports(person: &str, ticket: u8, is_revoked: bool) -> Reports {
         let member = MemberFact {
+            earlier: Vec::new(),
             account: Default::default(),
             inviters: Default::default(),
             since: Some(messages::Wall(if ticket == 4 { 99 } else { 101 })),

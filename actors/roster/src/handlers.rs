@@ -320,7 +320,12 @@ impl Roster {
             }
             Some(Publish::Write(record)) => {
                 let (stamp, credential) = (record.record.stamp, self.node.seed.credential.clone());
-                let own = (Some((*record).clone()), credential, Known::Lasted);
+                let own = (
+                    Some((*record).clone()),
+                    credential,
+                    Known::Lasted,
+                    messages::List::new(),
+                );
                 let rows = [Row::Stamp(stamp), Row::Member(me, Some(own.into()))];
                 step.store([self.durable.commit(WriteKind::Advert(*record), &rows)]);
             }
@@ -689,7 +694,7 @@ impl Roster {
                 }
             }
         }
-        for (peer, (record, credential, known)) in members {
+        for (peer, (record, credential, known, earlier)) in members {
             // The owner keeps its startup relays, regardless of its stored record.
             if peer == self.node.seed.me {
                 self.advert.restore(record);
@@ -704,7 +709,7 @@ impl Roster {
                 self.learn_relays((peer, &credential), signed.record.stamp, &published);
             }
             self.members
-                .restore(step.now, peer, (record, credential, known));
+                .restore(step.now, peer, (record, credential, known, earlier));
             if is_over {
                 kernel::sometimes!(true, "roster: a stored member is a member no more");
                 // The next batch of writes deletes the member's row.

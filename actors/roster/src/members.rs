@@ -17,6 +17,9 @@ use std::net::{IpAddr, SocketAddr};
 /// A node's listen addresses.
 pub(crate) type Addrs = List<SocketAddr, ADDRS_MAX>;
 
+/// The tickets that a member had before, newest first. Its removal must end them too.
+pub(crate) type Earlier = List<TicketKey, 16>;
+
 /// A provider as described by its gossip records.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RecordedProvider {
@@ -27,6 +30,7 @@ pub(crate) struct RecordedProvider {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Member {
     credential: Credential,
+    earlier: Earlier,
     known: Known,
     /// The member's own record.
     record: Option<SignedRecord>,
@@ -62,6 +66,7 @@ impl Member {
     fn new(credential: Credential, known: Known, via: Via, now: Mono) -> Self {
         Self {
             credential,
+            earlier: List::new(),
             known,
             record: None,
             addrs: List::new(),
@@ -100,7 +105,14 @@ impl Member {
     /// Replaces the credential. A ticket change is reported to the gossip store.
     fn comes_by(&mut self, credential: &Credential) {
         self.told &= self.credential.ticket() == credential.ticket();
-        self.credential = credential.clone();
+        let before = std::mem::replace(&mut self.credential, credential.clone());
+        self.remember(before.own_ticket());
+    }
+
+    fn remember(&mut self, tickets: impl IntoIterator<Item = TicketKey>) {
+        let mut seen = BTreeSet::from_iter(self.credential.own_ticket());
+        let all = tickets.into_iter().chain(self.earlier.iter().copied());
+        self.earlier = List::truncated(all.filter(|it| seen.insert(*it)));
     }
 
     /// Whether the member presented its own credential.
@@ -188,6 +200,10 @@ impl Members {
 
     pub(crate) fn credential(&self, peer: NodeId) -> Option<&Credential> {
         Some(&self.table.get(&peer)?.credential)
+    }
+
+    pub(crate) fn earlier_tickets(&self, peer: NodeId) -> &[TicketKey] {
+        self.table.get(&peer).map_or(&[], |member| &member.earlier)
     }
 
     /// The Nostr key in a member's own record.
@@ -429,20 +445,26 @@ impl Members {
 
     /// Restores a member from the database, keeping any newer record received since.
     pub(crate) fn restore(&mut self, now: Mono, peer: NodeId, stored: StoredMember) {
-        let (record, credential, known) = stored;
+        let (record, credential, known, earlier) = stored;
         let capabilities = record.as_ref().and_then(capabilities_of);
         let capabilities = capabilities.unwrap_or_default();
         let update = record.as_ref().is_some_and(|record| self.is_new(record));
         let Some(mut member) = self.take(peer) else {
             let mut member = Member::new(credential, known, Via::Before, now);
+            member.earlier = earlier;
             member.publishes(record, &capabilities);
             return self.put_if_room(peer, member);
         };
+        let tickets = credential.own_ticket().into_iter().chain(earlier.to_vec());
         if known > member.known {
             if !member.is_judged() {
                 member.credential = credential;
             }
             member.known = known;
+        }
+        member.remember(tickets);
+        if !member.earlier.is_empty() {
+            self.dirty.insert(peer);
         }
         if update {
             member.publishes(record, &capabilities);
@@ -481,7 +503,14 @@ impl Members {
     /// The next batch of changed rows.
     pub(crate) fn take_dirty(&mut self) -> Vec<Row> {
         let batch = self.dirty.extract_if(.., |_| true).take(BATCH_MAX);
-        let stored = |of: &Member| Box::new((of.record.clone(), of.credential.clone(), of.known));
+        let stored = |of: &Member| {
+            Box::new((
+                of.record.clone(),
+                of.credential.clone(),
+                of.known,
+                of.earlier.clone(),
+            ))
+        };
         let row = |peer| Row::Member(peer, self.table.get(&peer).map(stored));
         let rows = batch.map(row).collect();
         kernel::sometimes!(self.is_dirty(), "roster: members are written in parts");

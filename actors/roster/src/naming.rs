@@ -104,6 +104,7 @@ impl Naming {
         let seed = &node.seed;
         let fact = |id, credential: &Credential, computer, is_here| MemberFact {
             account: account_of(credential, node, members),
+            earlier: members.earlier_tickets(id).to_vec(),
             ..fact(id, credential, computer, is_here)
         };
         let own = fact(seed.me, &seed.credential, seed.computer.clone(), true);
@@ -173,6 +174,7 @@ pub(crate) fn fact(
         account: Name::default(),
         inviters: credential.inviters(),
         since: None,
+        earlier: Vec::new(),
         predecessors: credential.replacement().predecessors.to_vec(),
         expires: credential.expires(),
         is_here,

@@ -1,7 +1,7 @@
 //! The roster's database rows and their stored format.
 
 use crate::choices::Choices;
-use crate::members::Known;
+use crate::members::{Earlier, Known};
 use bytes::Bytes;
 use membership::Issued;
 use messages::ports::store::{Key, Table};
@@ -10,8 +10,8 @@ use serde::Serialize;
 
 /// A key and its value; `None` deletes the row.
 pub(crate) type Write = (Key, Option<Bytes>);
-/// A member's record, its credential, and how it became known.
-pub(crate) type StoredMember = (Option<SignedRecord>, Credential, Known);
+/// A member's record, its credential, how it became known, and its earlier tickets.
+pub(crate) type StoredMember = (Option<SignedRecord>, Credential, Known, Earlier);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Row {
@@ -54,7 +54,10 @@ impl Row {
             _ if key.network != network => return None,
             Table::Issued => Self::Issued(TicketKey(id?), read_issued(value)?),
             Table::Revoked => Self::Revoked(TicketKey(id?), from_bytes(value).ok()?),
-            Table::Members => Self::Member(NodeId(id?), Some(from_bytes(value).ok()?)),
+            Table::Members => {
+                // A row without the last field has no earlier tickets.
+                Self::Member(NodeId(id?), Some(from_bytes(&[value, &[0]].concat()).ok()?))
+            }
             Table::Stamps if *key.row == STAMP_ROW => Self::Stamp(from_bytes(value).ok()?),
             Table::Choices if key.row == CHOICES_ROW => {
                 // A row without the last field has no countersignatures.

@@ -114,6 +114,10 @@ impl Tickets {
             issued: issued.made,
             expires: issued.expires,
             controls: issued.controls,
+            origin: Mark::of(&issued.name)
+                .origin()
+                .filter(|_| issued.controls)
+                .map(|it| it.guest),
             closed: issued.is_closed(now),
             holder: messages::Replacement::in_name(&issued.name).holder,
             revoked: revoked.contains(&key_of(node, *ticket, issued)) || is_void(issued, revoked),

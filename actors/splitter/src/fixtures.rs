@@ -67,6 +67,7 @@ pub(crate) fn member(id: u8, person: &str, computer: &str) -> MemberFact {
         account: Default::default(),
         inviters: Default::default(),
         predecessors: Vec::new(),
+        earlier: Vec::new(),
         since: None,
         node: NodeId([id; 32]),
         person: Name::new(person),

@@ -54,6 +54,7 @@ fn view(is_open: bool, has_anna: bool) -> Input {
         account: Default::default(),
         inviters: Default::default(),
         predecessors: Vec::new(),
+        earlier: Vec::new(),
         since: None,
         node,
         person: Name::default(),

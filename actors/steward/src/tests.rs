@@ -200,6 +200,7 @@ fn view(own: TicketKey, standing: Standing) -> Input {
         account: Default::default(),
         inviters: Default::default(),
         predecessors: Vec::new(),
+        earlier: Vec::new(),
         since: None,
         node,
         person: Name::default(),

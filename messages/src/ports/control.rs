@@ -97,5 +97,7 @@ pub struct TicketRow {
     pub closed: bool,
     /// The only computer that may use it, if it is a replacement.
     pub holder: Option<crate::Holder>,
+    /// The guest's ticket that ends with it, if it is a successor.
+    pub origin: Option<TicketKey>,
     pub revoked: bool,
 }

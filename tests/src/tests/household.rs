@@ -762,19 +762,77 @@ fn a_removed_computer_cannot_return_by_the_link_that_it_had_before() {
     wait_for_role(&dora, "dora/mac", "controller");
     let hal = joined("pc", &link(&dora, "hal"));
     wait_for_role(&anna, "hal/pc", "controller");
-    let later = link(&anna, "dora");
-    out(&dora, &["join", &later]);
-    let key = messages::Ticket::parse(&later).unwrap().key().to_string();
-    until("Anna knows her by the new link", || {
-        let list = json_of(&anna, &["ticket", "list"]);
-        let mut all = list["tickets"].as_array().unwrap().iter();
-        all.any(|it| it["ticket"] == key && it["computers"][0] == dora.id)
-    });
+    rejoin(&anna, &dora, "dora");
     refused_with(&anna, &["remove", "dora/mac"], "hal/pc");
     out(&anna, &["remove", "dora/mac", "--keep-guests"]);
     wait_for_refusal(&dora);
     assert!(!crate::run(&dora, &["join", &earlier]).status.success());
     assert_eq!(ask(&dora).status, 403);
+    until("Hal stays", || ask(&hal).status == 200);
+}
+
+/// Joins by another link, and waits until the owner has seen that.
+fn rejoin(owner: &Node, member: &Node, person: &str) {
+    let later = link(owner, person);
+    out(member, &["join", &later]);
+    let key = messages::Ticket::parse(&later).unwrap().key().to_string();
+    until("the owner knows it by the new link", || {
+        let list = json_of(owner, &["ticket", "list"]);
+        let mut all = list["tickets"].as_array().unwrap().iter();
+        all.any(|it| it["ticket"] == key && it["computers"][0] == member.id)
+    });
+}
+
+#[test]
+fn a_removal_ends_earlier_links_of_any_name_and_keeps_their_other_holders() {
+    let anna = anna();
+    let earlier = [link(&anna, "dora"), link(&anna, "dee")];
+    let (mac, pad) = (joined("mac", &earlier[0]), joined("pad", &earlier[0]));
+    out(&mac, &["join", &earlier[1]]);
+    wait_for_role(&anna, "dee/mac", "controller");
+    rejoin(&anna, &mac, "dora");
+    out(&anna, &["remove", "dora/mac"]);
+    wait_for_refusal(&mac);
+    for link in &earlier {
+        assert!(!crate::run(&mac, &["join", link]).status.success());
+        assert_eq!(ask(&mac).status, 403);
+    }
+    until("her pad stays", || ask(&pad).status == 200);
+}
+
+#[test]
+fn a_removal_keeps_a_guest_whose_link_ends_with_an_unused_successor() {
+    let anna = anna();
+    let carla = joined("laptop", &link(&anna, "carla"));
+    let earlier = link(&carla, "dora");
+    let mac = joined("mac", &earlier);
+    wait_for_role(&anna, "dora/mac", "controller");
+    out(&anna, &["network", "set", "members-invite", "off"]);
+    let pad = joined("pad", &earlier);
+    wait_for_role(&anna, "dora/pad", "guest");
+    rejoin(&anna, &mac, "dora");
+    let removal = json_of(&anna, &["remove", "dora/mac"]);
+    assert_eq!(removal["stayed"][0], "dora/pad", "{removal}");
+    wait_for_refusal(&mac);
+    until("her pad stays", || ask(&pad).status == 200);
+}
+
+#[test]
+fn a_member_who_removes_her_guest_is_asked_about_that_guests_guests() {
+    let anna = anna();
+    let carla = joined("laptop", &link(&anna, "carla"));
+    let dora = joined("mac", &link(&carla, "dora"));
+    wait_for_role(&dora, "dora/mac", "controller");
+    let hal = joined("pc", &link(&dora, "hal"));
+    wait_for_role(&carla, "hal/pc", "controller");
+    refused_with(&carla, &["remove", "dora"], "hal/pc");
+    let removal = json_of(&carla, &["remove", "dora", "--keep-guests"]);
+    wait_for_refusal(&dora);
+    // Only an owner or his own host can renew a ticket without him.
+    out(
+        &hal,
+        &["join", removal["codes"][0]["code"].as_str().unwrap()],
+    );
     until("Hal stays", || ask(&hal).status == 200);
 }
 

@@ -58,9 +58,12 @@ fn admin_grant_leaves_the_home_unlocked_while_it_waits_for_the_node() {
 
 #[test]
 fn a_node_that_hangs_delays_no_revocation_and_is_given_no_code() {
-    let (home, id) = (Folder::new(), "ab".repeat(32));
+    let (home, id) = (Folder::new(), messages::NodeId([7; 32]).to_string());
     let node = scripted(&home, "0", &[]);
     out(&node, &["admin", "grant", &id]);
+    let admins = home.path().join("admins");
+    let is_granted = || std::fs::read_to_string(&admins).is_ok_and(|it| it.contains(&id));
+    assert!(is_granted());
     node.signal("STOP");
     let mut revoke = crate::command(&home, &["admin", "revoke", &id])
         .spawn()
@@ -68,12 +71,9 @@ fn a_node_that_hangs_delays_no_revocation_and_is_given_no_code() {
     let join = crate::command(&home, &["join", "4821-903"])
         .output()
         .unwrap();
-    let admins = home.as_ref().join("admins");
     let is_revoked = (0..200).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(50));
-        !std::fs::read_to_string(&admins)
-            .unwrap_or_default()
-            .contains(&id)
+        !is_granted()
     });
     node.signal("CONT");
     assert!(revoke.wait().unwrap().success() && is_revoked);

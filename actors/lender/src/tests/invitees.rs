@@ -22,6 +22,7 @@ pub(super) fn members() -> [MemberFact; 2] {
         account: Name::new("ben"),
         inviters: Default::default(),
         predecessors: Vec::new(),
+        earlier: Vec::new(),
         since: None,
     })
 }

@@ -159,6 +159,7 @@ fn a_later_ticket_that_is_revoked_ends_a_membership_too() {
     let row = |ticket, name: &PublicKey, issued| TicketRow {
         closed: false,
         holder: None,
+        origin: None,
         ticket,
         name: Label::truncated(&npub(name)),
         issued,

@@ -398,6 +398,7 @@ fn tickets_are_asked_for_and_revoked_and_a_node_is_stopped_after_a_question() {
     let ticket = |n: u8, name: &str, revoked| TicketRow {
         closed: false,
         holder: None,
+        origin: None,
         ticket: TicketKey([n; 32]),
         name: Label::truncated(name),
         issued: Wall(u64::from(n) * 1_000_000),

@@ -159,7 +159,13 @@ pub(crate) fn unlink(node: &Node, computer: &str) -> Result<Outcome<Linked>, Err
 pub(crate) fn end_link(node: &Node, peer: NodeId) -> Result<bool, Error> {
     match ask_chats(node, Request::Unlink(peer)) {
         Err(error) if error.is_not_running() => {}
-        done => return done.map(|_| are_links_unsaved(node)),
+        done => {
+            done?;
+            // A running answer would otherwise use its list of a moment ago. If this fails, the
+            // actor has restarted, and its answers have ended.
+            let _ = node.ask_app(turns::TURNS, &turns::Message::Unlinked(peer));
+            return Ok(are_links_unsaved(node));
+        }
     }
     let home = Home::open(&node.home)?;
     let database = Database::open(&home)?;

@@ -145,7 +145,12 @@ impl Entry {
             name: O::NAME,
             format: O::FORMAT,
             run: |node, input| {
-                let outcome = node.run_for_caller::<O>(decode(O::FORMAT, input)?)?;
+                let operation = match O::FORMAT {
+                    // A manager's page passes on what a user wrote.
+                    Format::Json => serde_json::from_slice(input).map_err(Error::refused)?,
+                    Format::Postcard => decode(O::FORMAT, input)?,
+                };
+                let outcome = node.run_for_caller::<O>(operation)?;
                 Ok(Reply {
                     output: O::encode_output(outcome.value)?,
                     result: Ok(Remarks {

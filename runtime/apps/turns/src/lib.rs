@@ -234,6 +234,12 @@ impl Actor for Turns {
                 let own = own.map(|(id, it)| (id, it.chat)).collect();
                 ctx.reply(&from, &Answer::Running(own))?;
             }
+            Message::Unlinked(node) => {
+                for id in self.running() {
+                    ctx.tell(turn_at(ctx.node(), id)?, &Request::Unlinked(node))?;
+                }
+                ctx.reply(&from, &Answer::Told)?;
+            }
             Message::Exposed(conversation, is_private) => self.expose(conversation, is_private),
             Message::Moved(id, chat) => {
                 self.turns.entry(id).and_modify(|it| it.chat = Some(chat));

@@ -15,6 +15,8 @@ pub enum Message {
     Begin(Box<Question>),
     /// Which turns of this browser are running?
     List(Browser),
+    /// This computer is no longer one of the user's own. The node's own id means all others.
+    Unlinked(NodeId),
     /// From a turn: somebody else's computer has seen this conversation, private or not.
     Exposed(u64, bool),
     /// From a turn: it has ended, but neither its chat nor its draft has room for its answer.
@@ -32,6 +34,8 @@ pub enum Answer {
     Begun(Result<(), Refusal>),
     /// Each turn with its stored chat.
     Running(Vec<(TurnId, Option<u64>)>),
+    /// All turns have been told.
+    Told,
 }
 
 /// Why a turn does not begin.
@@ -112,6 +116,8 @@ pub enum Request {
     Approve(u32, bool),
     /// From now on it may run only there. A wider choice applies to the next turn.
     Narrow(Place),
+    /// As [`Message::Unlinked`].
+    Unlinked(NodeId),
     /// From now on only these tools and servers are on.
     Keep(Vec<String>),
     /// From now on these single tools are off too.

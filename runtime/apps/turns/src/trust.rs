@@ -13,6 +13,8 @@ pub(crate) struct Trust {
     is_only_mine: bool,
     /// The computers that were the user's own throughout the turn, once that was read.
     mine: Option<BTreeSet<NodeId>>,
+    /// Those that were unlinked meanwhile. A list that was being read may still have them.
+    unlinked: BTreeSet<NodeId>,
     /// Who else may see the results, once a call may have run.
     pub(crate) readers: Option<Readers>,
     epoch: u64,
@@ -28,6 +30,7 @@ impl Trust {
             limit,
             is_only_mine: false,
             mine: None,
+            unlinked: BTreeSet::new(),
             readers: None,
             epoch,
             exposed,
@@ -50,7 +53,21 @@ impl Trust {
             return;
         }
         self.mine = Some(rights.mine.clone().unwrap_or_else(|| [me].into()));
+        self.drop_unlinked(me);
         self.is_private = self.are_own(&self.chosen());
+    }
+
+    /// `me` stands for all others.
+    pub(crate) fn unlink(&mut self, me: NodeId, node: NodeId) {
+        self.unlinked.insert(node);
+        self.drop_unlinked(me);
+    }
+
+    fn drop_unlinked(&mut self, me: NodeId) {
+        let is_unlinked = |it: &NodeId| self.unlinked.contains(it) || self.unlinked.contains(&me);
+        if let Some(mine) = &mut self.mine {
+            mine.retain(|it| *it == me || !is_unlinked(it));
+        }
     }
 
     pub(crate) fn are_own(&self, audience: &Audience) -> bool {
@@ -112,5 +129,26 @@ impl Trust {
     pub(crate) fn is_own(&self, writers: &Writers) -> bool {
         !self.exposed[usize::from(self.is_private)]
             && self.named_in_approval(writers) == Readers::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unlink_holds_against_a_list_that_was_read_before_it() {
+        let [me, tower, laptop] = [1, 2, 3].map(|it| NodeId([it; 32]));
+        let mut trust = Trust::new(Audience::default(), (0, [false; 2]));
+        trust.unlink(me, laptop);
+        let rights = Rights {
+            mine: Some([me, tower, laptop].into()),
+            place: Place::Mine,
+            ..Rights::default()
+        };
+        trust.review(me, &rights);
+        assert_eq!(trust.audience(), Audience::only([me, tower]));
+        trust.unlink(me, me);
+        assert_eq!(trust.audience(), Audience::only([me]));
     }
 }

@@ -309,6 +309,10 @@ impl Turn {
                 self.trust.narrow(place);
                 self.apply_audience(ctx)?;
             }
+            Request::Unlinked(node) => {
+                self.trust.unlink(ctx.node(), node);
+                self.apply_audience(ctx)?;
+            }
             Request::Keep(names) => {
                 self.toolbox.keep(&names);
                 self.apply_selection(ctx)?;

@@ -213,6 +213,7 @@ mod tests {
             account: Default::default(),
             inviters: Default::default(),
             predecessors: Vec::new(),
+            earlier: Vec::new(),
             since: None,
             node: node(number),
             person: Name::default(),

@@ -196,7 +196,7 @@ impl Turns {
         let list = Message::List(FileName::browser(browser).to_le_bytes());
         match self.ask_parent(&list).await? {
             turns::Answer::Running(all) => Some(all),
-            turns::Answer::Begun(_) => None,
+            turns::Answer::Begun(_) | turns::Answer::Told => None,
         }
     }
 

@@ -74,8 +74,9 @@ impl<'a> RemovalPlan<'a> {
             let its: Vec<TicketKey> = own_tickets(member).filter(may).collect();
             its.first().ok_or(Obstacle::NotHost)?;
             tickets.extend(its);
+            tickets.extend(member.earlier.iter().copied().filter(may));
         }
-        // A removed computer may have another link, unused or used earlier.
+        // A removed computer may have another link that this one has not seen in use.
         let is_held = |key| {
             (others.iter().copied().chain([me])).any(|it| own_tickets(it).any(|own| own == key))
         };
@@ -86,10 +87,15 @@ impl<'a> RemovalPlan<'a> {
         };
         let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || is_open_to_it(row));
         tickets.extend(valid().filter(ends).map(|row| row.ticket));
+        // The owners revoke a guest's ticket and its successor together.
+        let origins = valid().filter(|row| tickets.contains(&row.ticket));
+        tickets.extend(Vec::from_iter(origins.filter_map(|row| row.origin)));
+        let mut ended = tickets.clone();
+        ended.extend(removed.iter().flat_map(|it| own_tickets(it)));
         // An owner also ends the person's computers that it has not met.
         let ends_all = is_person && me.rank.is_owner() && !whom.stays(me);
         let inviter = person.as_ref().filter(|_| ends_all);
-        let (affected, indirect) = dependents(me, others, &tickets, inviter)?;
+        let (affected, indirect) = dependents(me, others, ended, inviter)?;
         // A name alone proves nothing: a stolen computer can invite in its person's name.
         let is_sibling = |it: &&MemberFact| {
             is_hers(&it.person) && it.basis.own.is_some_and(|own| tickets.contains(&own))
@@ -110,10 +116,10 @@ impl<'a> RemovalPlan<'a> {
 fn dependents<'a>(
     me: &MemberFact,
     mut rest: Vec<&'a MemberFact>,
-    tickets: &BTreeSet<TicketKey>,
+    mut ended: BTreeSet<TicketKey>,
     inviter: Option<&Name>,
 ) -> Result<(Vec<&'a MemberFact>, Vec<TicketKey>), Obstacle> {
-    let (mut ended, mut affected, mut indirect) = (tickets.clone(), Vec::new(), Vec::new());
+    let (mut affected, mut indirect) = (Vec::new(), Vec::new());
     loop {
         let is_direct = |it: &MemberFact| ended.iter().any(|key| it.basis.depends_on(*key));
         let ends = |it: &&MemberFact| {
@@ -161,6 +167,7 @@ mod tests {
             account: Default::default(),
             inviters: Default::default(),
             predecessors: Vec::new(),
+            earlier: Vec::new(),
             since: None,
             node: NodeId([node; 32]),
             person: Name::new(person),
@@ -180,6 +187,7 @@ mod tests {
         TicketRow {
             closed: false,
             holder: None,
+            origin: None,
             ticket: key(ticket),
             name: Label::truncated(name),
             issued: Wall(0),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use turns::{DRAFTS, Done, Drafts, Fault, LEASE, MCP, Notice, Progress, STEPS, Step, TurnId};
 
-/// How soon a running answer learns that a computer was unlinked, or that its chat has changed.
+/// How soon a running answer learns of an unlink or an edit that another computer has made.
 const REVIEW_EVERY: Duration = Duration::from_millis(500);
 
 impl Turns {

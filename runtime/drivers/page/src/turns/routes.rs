@@ -214,7 +214,8 @@ async fn start(turns: &Turns, question: Question) -> Result<(), ApiError> {
                 "This computer is answering too many chats. Try again in a moment.",
             )),
             _ if Instant::now() >= until => Err(restarting()),
-            Some(Answer::Begun(Err(Refusal::Starting)) | Answer::Running(_)) | None => {
+            Some(Answer::Begun(Err(Refusal::Starting)) | Answer::Running(_) | Answer::Told)
+            | None => {
                 sleep(START_PAUSE).await;
                 continue;
             }
