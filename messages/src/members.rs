@@ -53,7 +53,7 @@ pub struct MemberFact {
     pub predecessors: Vec<Predecessor>,
     /// The tickets that this node has seen it use before its current one. Not serialised.
     #[serde(skip)]
-    pub earlier: Vec<crate::TicketKey>,
+    pub earlier: Vec<Basis>,
     /// When this node first saw it connected under its ticket, in this run. Not serialised.
     #[serde(skip)]
     pub since: Option<Wall>,

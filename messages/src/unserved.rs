@@ -75,7 +75,7 @@ impl Unserved {
         let all = [first].into_iter().chain(others);
         let all = Vec::from_iter(all.map(|(names, why)| format!("{names}: {why}")));
         let (names, why) = (&first.0, first.1.trim_end_matches('.'));
-        Self::waiting(&all.join("; "), &format!("needs {names}: {why}"), CHECK)
+        Self::waiting(&all.join("; "), &format!("needs {names}, but {why}"), CHECK)
     }
 
     /// No computer has been tried, for this reason.
@@ -142,7 +142,7 @@ mod tests {
             &*why,
             "X is not served: waiting for a helper: a; b: it stopped responding; pc: gone"
         );
-        let told = format!("needs a; b: it stopped responding. {CHECK}");
+        let told = format!("needs a; b, but it stopped responding. {CHECK}");
         assert_eq!(why.error.after_name(), told);
         let long = Unserved::no_candidate(&"é".repeat(300));
         assert!(long.error.ends_with(CHECK));

@@ -337,7 +337,9 @@ impl Gate {
                 let is_host = |ticket| own.by_owner != own.own && own.by_owner == Some(ticket);
                 let host = held.delegate.by.grant.grant.ticket;
                 let was_host = own.origin.is_some_and(|it| it.depends_on(host));
-                held.delegate.controller == from && (is_host(host) || was_host)
+                // A host's own inviters can end this membership too.
+                let is_above = seed.credential.inviters().has_ticket(host);
+                held.delegate.controller == from && (is_host(host) || was_host || is_above)
             }
             (_, Mark::Successor(origin)) => own.own == Some(origin.guest),
             (_, Mark::Founder) => false,

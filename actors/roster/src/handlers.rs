@@ -320,12 +320,7 @@ impl Roster {
             }
             Some(Publish::Write(record)) => {
                 let (stamp, credential) = (record.record.stamp, self.node.seed.credential.clone());
-                let own = (
-                    Some((*record).clone()),
-                    credential,
-                    Known::Lasted,
-                    messages::List::new(),
-                );
+                let own = (Some((*record).clone()), credential, Known::Lasted);
                 let rows = [Row::Stamp(stamp), Row::Member(me, Some(own.into()))];
                 step.store([self.durable.commit(WriteKind::Advert(*record), &rows)]);
             }
@@ -433,6 +428,7 @@ impl Roster {
         }
         // This reads the credentials that are dropped next.
         self.revoke_person(ticket, step);
+        self.members.forget_tickets(&tickets);
         self.drop_members(self.members.with_credential(has_ended), step);
     }
 
@@ -687,14 +683,17 @@ impl Roster {
                 Some(Row::Choices(choices)) if self.durable.is_loading() => {
                     self.set_choices(*choices, step);
                 }
-                Some(Row::Choices(_)) => {}
+                Some(Row::History(history)) if self.durable.is_loading() => {
+                    self.members.restore_history(history);
+                }
+                Some(Row::Choices(_) | Row::History(_)) => {}
                 None => {
                     kernel::sometimes!(true, "roster: a row cannot be read");
                     self.skipped.add(Skipped::Row);
                 }
             }
         }
-        for (peer, (record, credential, known, earlier)) in members {
+        for (peer, (record, credential, known)) in members {
             // The owner keeps its startup relays, regardless of its stored record.
             if peer == self.node.seed.me {
                 self.advert.restore(record);
@@ -709,7 +708,7 @@ impl Roster {
                 self.learn_relays((peer, &credential), signed.record.stamp, &published);
             }
             self.members
-                .restore(step.now, peer, (record, credential, known, earlier));
+                .restore(step.now, peer, (record, credential, known));
             if is_over {
                 kernel::sometimes!(true, "roster: a stored member is a member no more");
                 // The next batch of writes deletes the member's row.

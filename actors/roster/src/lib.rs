@@ -91,6 +91,7 @@ mod effects;
 mod eviction;
 mod gate;
 mod handlers;
+mod history;
 mod identity;
 mod introductions;
 mod members;

@@ -1,6 +1,7 @@
 //! The known members and their addresses. The table is private to this file.
 
 use crate::eviction::{NoRoom, Presence, Provenance, SlotResult, Standing, Tally, Via};
+use crate::history::History;
 use crate::rows::{Row, StoredMember};
 use messages::gossip_store::Input;
 use messages::limits::{ADDRS_MAX, MEMBERS_MAX};
@@ -17,9 +18,6 @@ use std::net::{IpAddr, SocketAddr};
 /// A node's listen addresses.
 pub(crate) type Addrs = List<SocketAddr, ADDRS_MAX>;
 
-/// The tickets that a member had before, newest first. Its removal must end them too.
-pub(crate) type Earlier = List<TicketKey, 16>;
-
 /// A provider as described by its gossip records.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RecordedProvider {
@@ -30,7 +28,6 @@ pub(crate) struct RecordedProvider {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Member {
     credential: Credential,
-    earlier: Earlier,
     known: Known,
     /// The member's own record.
     record: Option<SignedRecord>,
@@ -66,7 +63,6 @@ impl Member {
     fn new(credential: Credential, known: Known, via: Via, now: Mono) -> Self {
         Self {
             credential,
-            earlier: List::new(),
             known,
             record: None,
             addrs: List::new(),
@@ -105,14 +101,7 @@ impl Member {
     /// Replaces the credential. A ticket change is reported to the gossip store.
     fn comes_by(&mut self, credential: &Credential) {
         self.told &= self.credential.ticket() == credential.ticket();
-        let before = std::mem::replace(&mut self.credential, credential.clone());
-        self.remember(before.own_ticket());
-    }
-
-    fn remember(&mut self, tickets: impl IntoIterator<Item = TicketKey>) {
-        let mut seen = BTreeSet::from_iter(self.credential.own_ticket());
-        let all = tickets.into_iter().chain(self.earlier.iter().copied());
-        self.earlier = List::truncated(all.filter(|it| seen.insert(*it)));
+        self.credential = credential.clone();
     }
 
     /// Whether the member presented its own credential.
@@ -143,6 +132,9 @@ pub(crate) struct Members {
     tally: Tally,
     /// Members whose durable row is out of date.
     dirty: BTreeSet<NodeId>,
+    history: History,
+    /// Whether its durable row is out of date.
+    is_history_dirty: bool,
     /// Membership changes not yet reported to the gossip store.
     unreported: BTreeSet<NodeId>,
     /// Members evicted since the last report, with their credentials.
@@ -202,8 +194,28 @@ impl Members {
         Some(&self.table.get(&peer)?.credential)
     }
 
-    pub(crate) fn earlier_tickets(&self, peer: NodeId) -> &[TicketKey] {
-        self.table.get(&peer).map_or(&[], |member| &member.earlier)
+    pub(crate) const fn history(&self) -> &History {
+        &self.history
+    }
+
+    pub(crate) fn restore_history(&mut self, stored: History) {
+        self.history.restore(stored);
+        self.edition += 1;
+    }
+
+    /// Forgets the earlier tickets that depend on these.
+    pub(crate) fn forget_tickets(&mut self, revoked: &[TicketKey]) {
+        let has_changed = self.history.forget(revoked);
+        self.is_history_dirty |= has_changed;
+        self.edition += u64::from(has_changed);
+    }
+
+    /// A promotion changes nothing: a successor ends with the ticket that it derives from.
+    fn note_change(&mut self, peer: NodeId, before: &Credential, after: &Credential) {
+        let before = before.basis();
+        if before.own.is_some() && before.invitation() != after.basis().invitation() {
+            self.is_history_dirty |= self.history.add(peer, before);
+        }
     }
 
     /// The Nostr key in a member's own record.
@@ -294,6 +306,7 @@ impl Members {
         if let Some(mut member) = self.take(peer) {
             member.back |= member.is_judged();
             if !member.is_judged() || member.credential != *credential {
+                self.note_change(peer, &member.credential, credential);
                 member.comes_by(credential);
                 member.known = member.known.max(Known::Presented);
                 self.dirty.insert(peer);
@@ -405,6 +418,7 @@ impl Members {
             if member.credential.ticket() != provenance.ticket {
                 member.via = via;
             }
+            self.note_change(author, &member.credential, &entry.credential);
             member.comes_by(&entry.credential);
         }
         member.publishes(Some(entry.record.clone()), capabilities);
@@ -445,26 +459,21 @@ impl Members {
 
     /// Restores a member from the database, keeping any newer record received since.
     pub(crate) fn restore(&mut self, now: Mono, peer: NodeId, stored: StoredMember) {
-        let (record, credential, known, earlier) = stored;
+        let (record, credential, known) = stored;
         let capabilities = record.as_ref().and_then(capabilities_of);
         let capabilities = capabilities.unwrap_or_default();
         let update = record.as_ref().is_some_and(|record| self.is_new(record));
         let Some(mut member) = self.take(peer) else {
             let mut member = Member::new(credential, known, Via::Before, now);
-            member.earlier = earlier;
             member.publishes(record, &capabilities);
             return self.put_if_room(peer, member);
         };
-        let tickets = credential.own_ticket().into_iter().chain(earlier.to_vec());
+        self.note_change(peer, &credential, &member.credential);
         if known > member.known {
             if !member.is_judged() {
                 member.credential = credential;
             }
             member.known = known;
-        }
-        member.remember(tickets);
-        if !member.earlier.is_empty() {
-            self.dirty.insert(peer);
         }
         if update {
             member.publishes(record, &capabilities);
@@ -497,22 +506,18 @@ impl Members {
     }
 
     pub(crate) fn is_dirty(&self) -> bool {
-        !self.dirty.is_empty()
+        !self.dirty.is_empty() || self.is_history_dirty
     }
 
     /// The next batch of changed rows.
     pub(crate) fn take_dirty(&mut self) -> Vec<Row> {
         let batch = self.dirty.extract_if(.., |_| true).take(BATCH_MAX);
-        let stored = |of: &Member| {
-            Box::new((
-                of.record.clone(),
-                of.credential.clone(),
-                of.known,
-                of.earlier.clone(),
-            ))
-        };
+        let stored = |of: &Member| Box::new((of.record.clone(), of.credential.clone(), of.known));
         let row = |peer| Row::Member(peer, self.table.get(&peer).map(stored));
-        let rows = batch.map(row).collect();
+        let mut rows = Vec::from_iter(batch.map(row));
+        if std::mem::take(&mut self.is_history_dirty) {
+            rows.push(Row::History(self.history.clone()));
+        }
         kernel::sometimes!(self.is_dirty(), "roster: members are written in parts");
         rows
     }

@@ -104,7 +104,7 @@ impl Naming {
         let seed = &node.seed;
         let fact = |id, credential: &Credential, computer, is_here| MemberFact {
             account: account_of(credential, node, members),
-            earlier: members.earlier_tickets(id).to_vec(),
+            earlier: members.history().of(id),
             ..fact(id, credential, computer, is_here)
         };
         let own = fact(seed.me, &seed.credential, seed.computer.clone(), true);

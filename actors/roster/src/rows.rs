@@ -1,7 +1,8 @@
 //! The roster's database rows and their stored format.
 
 use crate::choices::Choices;
-use crate::members::{Earlier, Known};
+use crate::history::History;
+use crate::members::Known;
 use bytes::Bytes;
 use membership::Issued;
 use messages::ports::store::{Key, Table};
@@ -10,8 +11,8 @@ use serde::Serialize;
 
 /// A key and its value; `None` deletes the row.
 pub(crate) type Write = (Key, Option<Bytes>);
-/// A member's record, its credential, how it became known, and its earlier tickets.
-pub(crate) type StoredMember = (Option<SignedRecord>, Credential, Known, Earlier);
+/// A member's record, its credential, and how it became known.
+pub(crate) type StoredMember = (Option<SignedRecord>, Credential, Known);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Row {
@@ -22,6 +23,7 @@ pub(crate) enum Row {
     /// The highest stamp of this node's own record.
     Stamp(Stamp),
     Choices(Box<Choices>),
+    History(History),
 }
 
 impl Row {
@@ -33,6 +35,7 @@ impl Row {
                 (Table::Members, &id.0[..], stored.as_ref().and_then(encode))
             }
             Self::Stamp(stamp) => (Table::Stamps, &STAMP_ROW[..], encode(stamp)),
+            Self::History(history) => (Table::Stamps, HISTORY_ROW, encode(history)),
             Self::Choices(choices) => (Table::Choices, CHOICES_ROW, encode(choices)),
         };
         let row = Bytes::copy_from_slice(row);
@@ -54,11 +57,9 @@ impl Row {
             _ if key.network != network => return None,
             Table::Issued => Self::Issued(TicketKey(id?), read_issued(value)?),
             Table::Revoked => Self::Revoked(TicketKey(id?), from_bytes(value).ok()?),
-            Table::Members => {
-                // A row without the last field has no earlier tickets.
-                Self::Member(NodeId(id?), Some(from_bytes(&[value, &[0]].concat()).ok()?))
-            }
+            Table::Members => Self::Member(NodeId(id?), Some(from_bytes(value).ok()?)),
             Table::Stamps if *key.row == STAMP_ROW => Self::Stamp(from_bytes(value).ok()?),
+            Table::Stamps if key.row == HISTORY_ROW => Self::History(from_bytes(value).ok()?),
             Table::Choices if key.row == CHOICES_ROW => {
                 // A row without the last field has no countersignatures.
                 Self::Choices(from_bytes(&[value, &[0]].concat()).ok()?)
@@ -97,3 +98,4 @@ fn read_issued(value: &[u8]) -> Option<Issued> {
 /// A stamp's row key is the register's kind followed by its id, which is empty for capabilities.
 const STAMP_ROW: [u8; 2] = Kind::CAPABILITIES.0.to_le_bytes();
 const CHOICES_ROW: &[u8] = b"choices";
+const HISTORY_ROW: &[u8] = b"history";

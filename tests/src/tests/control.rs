@@ -44,7 +44,8 @@ fn nonsense_on_the_control_socket_is_told_so_and_harms_nobody() {
     let oversize = (1_u32 << 16) + 1;
     for (bytes, part) in [
         (frame(&[own, 200]), "malformed"),
-        (frame(&[own, 0, 0, 0]), "malformed"),
+        (frame(&[own, 0, 0, 0, 0]), "malformed"),
+        (frame(&[own, 0, 0, 0]), "does not support this task"),
         (frame(&[]), "malformed"),
         (frame(&[255; 100]), "malformed"),
         (frame(&[other, 0]), "another version"),

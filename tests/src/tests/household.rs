@@ -801,6 +801,40 @@ fn a_removal_ends_earlier_links_of_any_name_and_keeps_their_other_holders() {
 }
 
 #[test]
+fn a_guest_who_goes_loses_the_link_of_its_last_user_who_stays_with_his_guests() {
+    let anna = anna();
+    let (earlier, carla) = (link(&anna, "ben"), joined("laptop", &link(&anna, "carla")));
+    let (mac, pc) = (joined("mac", &earlier), joined("pc", &earlier));
+    let gil = joined("pad", &link(&pc, "gil"));
+    wait_for_role(&anna, "gil/pad", "controller");
+    assert!(out(&mac, &["join", &link(&carla, "dora")]).contains("as dora/mac"));
+    wait_for_role(&anna, "dora/mac", "controller");
+    let removal = json_of(&anna, &["remove", "carla", "--with-guests"]);
+    assert_eq!(removal["removed"], json!(["carla/laptop", "dora/mac"]));
+    wait_for_refusal(&mac);
+    assert!(!crate::run(&mac, &["join", &earlier]).status.success());
+    until("the others stay", || {
+        [&pc, &gil].iter().all(|it| ask(it).status == 200)
+    });
+}
+
+#[test]
+fn earlier_links_are_remembered_over_a_revocation_and_a_restart() {
+    let anna = anna();
+    let earlier = link(&anna, "dee");
+    let pad = joined("pad", &earlier);
+    rejoin(&anna, &pad, "dora");
+    out(&anna, &["ticket", "revoke", "dora"]);
+    wait_for_refusal(&pad);
+    out(&anna, &["stop"]);
+    let anna = Node::serve(&anna.home, &[]);
+    rejoin(&anna, &pad, "dora");
+    out(&anna, &["remove", "dora"]);
+    wait_for_refusal(&pad);
+    assert!(!crate::run(&pad, &["join", &earlier]).status.success());
+}
+
+#[test]
 fn a_removal_keeps_a_guest_whose_link_ends_with_an_unused_successor() {
     let anna = anna();
     let carla = joined("laptop", &link(&anna, "carla"));
@@ -827,12 +861,8 @@ fn a_member_who_removes_her_guest_is_asked_about_that_guests_guests() {
     wait_for_role(&carla, "hal/pc", "controller");
     refused_with(&carla, &["remove", "dora"], "hal/pc");
     let removal = json_of(&carla, &["remove", "dora", "--keep-guests"]);
+    assert!(removal["codes"][0].is_null(), "{removal}");
     wait_for_refusal(&dora);
-    // Only an owner or his own host can renew a ticket without him.
-    out(
-        &hal,
-        &["join", removal["codes"][0]["code"].as_str().unwrap()],
-    );
     until("Hal stays", || ask(&hal).status == 200);
 }
 

@@ -176,18 +176,14 @@ fn restore_preserves_trust_and_enforces_quota() {
     table.restore(
         Mono(0),
         minted(1),
-        (None, credential.clone(), Known::Lasted, List::new()),
+        (None, credential.clone(), Known::Lasted),
     );
     assert!(table.is_judged(minted(1)) && table.credential(minted(1)) == Some(&credential));
     // The quota also applies to restored members.
     for number in 2..2 * BY_TICKET_MAX {
         let credential = members.entry(number, 0).credential;
         let table = &mut members.0;
-        table.restore(
-            Mono(0),
-            minted(number),
-            (None, credential, Known::Indirect, List::new()),
-        );
+        table.restore(Mono(0), minted(number), (None, credential, Known::Indirect));
     }
     members.0.invariants(NodeId([ME; 32]));
     assert_eq!(members.0.len(), 1 + BY_TICKET_MAX);
@@ -202,7 +198,7 @@ fn full_roster_evicts_absent_member_for_new_peer() {
         table.restore(
             Mono(0),
             minted(number),
-            (None, credential.clone(), Known::Lasted, List::new()),
+            (None, credential.clone(), Known::Lasted),
         );
     }
     bench.on.pass(Micros(30 * DAY.0));

@@ -231,12 +231,7 @@ fn rows_round_trip() {
         Some(advert(PEER, 1).record),
         credential(PEER),
         crate::members::Known::Lasted,
-        List::truncated([ticket_key(8)]),
     );
-    let released = postcard::to_stdvec(&(&stored.0, &stored.1, stored.2)).unwrap();
-    let key = Row::Member(node(PEER), None).write(network()).0;
-    let read = Row::read(network(), &key, &released);
-    assert!(matches!(read, Some(Row::Member(_, Some(it))) if it.1 == stored.1 && it.3.is_empty()));
     let member = Row::Member(node(PEER), Some(stored.into()));
     let revoked = Row::Revoked(ticket_key(7), revocation(7).into());
     for row in [issued, member, revoked, Row::Stamp(Stamp(9))] {

@@ -104,7 +104,15 @@ fn join(node: &Node, redeemed: &Redeemed) -> Result<Outcome<Joined>, Error> {
     };
     let network = match grant.filter(|it| was_member && stays(it)) {
         Some(kept) => kept.network(),
-        None => join_by_ticket(node, text)?,
+        None => {
+            let network = join_by_ticket(node, text)?;
+            // The observer may still show the membership that has been replaced.
+            if let Some(before) = snapshot.as_ref().and_then(|it| own_basis(it, network)) {
+                let is_new = |it: &Snapshot| own_basis(it, network).is_some_and(|it| it != before);
+                node.wait(OFFERS, |_, it| is_new(it).then_some(()))?;
+            }
+            network
+        }
     };
     let begins_local_search = redeemed.is_local_code && begin_local_search(node);
     let meeting = snapshot.map(|_| meet_members(node, network, is_invitation));
@@ -187,11 +195,15 @@ fn meet_members(node: &Node, id: NetworkId, awaits_offers: bool) -> Result<Meeti
     })
 }
 
+fn own_basis(snapshot: &Snapshot, network: NetworkId) -> Option<messages::Basis> {
+    let (_, fact) = snapshot.members().find(|(of, _)| *of == network)?;
+    Some(fact.members.first()?.basis)
+}
+
 /// Whether a node has sessions that this very ticket admits it to.
 fn is_connected_by(snapshot: &Snapshot, grant: &Grant) -> bool {
     let id = grant.network();
-    let own = snapshot.members().find(|(of, _)| *of == id);
-    let own = own.and_then(|(_, fact)| fact.members.first()?.basis.own);
+    let own = own_basis(snapshot, id).and_then(|it| it.own);
     let mut networks = snapshot.networks();
     own == Some(grant.ticket) && networks.any(|(of, fact)| of == id && fact.active > 0)
 }

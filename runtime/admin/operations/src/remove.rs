@@ -115,15 +115,20 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
     let whom = whom(&network, &asked.name, &Vec::from_iter(persons))?;
     let plan = RemovalPlan::new(&network.me, network.others(), &issued, &whom);
-    let name = asked.name.clone();
-    let plan = plan.map_err(|why| Error::MayNotRemove { name, why })?;
+    let refuse = |why| Error::MayNotRemove {
+        name: asked.name.clone(),
+        why,
+    };
+    let mut plan = plan.map_err(refuse)?;
     check_kept(&network, &plan.guests, asked)?;
     let stays = |guest: &&MemberFact| {
         let is_kept = |text: &String| means(&network, text, guest);
         asked.keep_guests == Some(true) || asked.keep.iter().any(is_kept)
     };
     let (staying, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
-    let staying = [plan.siblings, staying].concat();
+    let earlier = plan.end_earlier_links((&network.me, network.others()), &issued, &going);
+    let earlier = earlier.map_err(refuse)?;
+    let staying = [plan.siblings, staying, earlier.staying].concat();
     let renewal = |it: &&MemberFact| Renewal::of(it, Offer::Replacement(it.node));
     let renewals = Vec::from_iter(staying.iter().map(renewal));
     let mut tickets = Vec::from_iter(plan.tickets);
@@ -135,7 +140,12 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
         removed: plan.removed.iter().chain(&going).map(name).collect(),
         ..Removal::default()
     };
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(earlier.returning.iter().map(name).map(|name| {
+        format!(
+            "{name} also has an earlier invitation from somebody else, and can return with it. \
+             Only an owner or that person can revoke it."
+        )
+    }));
     for (name, renewed) in staying.iter().map(name).zip(report.renewals) {
         match renewed {
             Renewed::Taken => removal.stayed.push(name),

@@ -42,7 +42,7 @@ impl Stored {
     fn members(&self) -> impl Iterator<Item = (NodeId, String, Credential)> {
         self.rows(Table::Members).filter_map(|(id, value)| {
             let (record, credential, _): (Option<SignedRecord>, Credential, u8) =
-                postcard::from_bytes(value).ok()?;
+                read_whole(value)?;
             let published =
                 record.and_then(|it| Capabilities::decode(it.record.value.as_ref()?).ok());
             let name = [credential.person(), published.unwrap_or_default().name];

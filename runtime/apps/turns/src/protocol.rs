@@ -15,7 +15,7 @@ pub enum Message {
     Begin(Box<Question>),
     /// Which turns of this browser are running?
     List(Browser),
-    /// This computer is no longer one of the user's own. The node's own id means all others.
+    /// The user has unlinked this computer. The node's own id means all others.
     Unlinked(NodeId),
     /// From a turn: somebody else's computer has seen this conversation, private or not.
     Exposed(u64, bool),

@@ -1,7 +1,7 @@
 //! Which tickets a removal revokes, and who else depends on them. Pure.
 
 use messages::ports::control::TicketRow;
-use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
+use messages::{Basis, MemberFact, Name, NodeId, Rank, TicketKey};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,16 +65,15 @@ impl<'a> RemovalPlan<'a> {
         let person = person.filter(|name| !name.is_empty());
         let is_hers = |name: &str| Some(Name::new(name).folded()) == person;
         let valid = || issued.iter().filter(|row| !row.revoked);
+        let may = |key: &TicketKey| may_revoke(me, issued, *key);
         let mut tickets = BTreeSet::new();
         for member in &removed {
             if member.rank.is_owner() {
                 return Err(Obstacle::Owner);
             }
-            let may = |key: &TicketKey| me.rank.is_owner() || valid().any(|it| it.ticket == *key);
             let its: Vec<TicketKey> = own_tickets(member).filter(may).collect();
             its.first().ok_or(Obstacle::NotHost)?;
             tickets.extend(its);
-            tickets.extend(member.earlier.iter().copied().filter(may));
         }
         // A removed computer may have another link that this one has not seen in use.
         let is_held = |key| {
@@ -87,11 +86,14 @@ impl<'a> RemovalPlan<'a> {
         };
         let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || is_open_to_it(row));
         tickets.extend(valid().filter(ends).map(|row| row.ticket));
-        // The owners revoke a guest's ticket and its successor together.
-        let origins = valid().filter(|row| tickets.contains(&row.ticket));
-        tickets.extend(Vec::from_iter(origins.filter_map(|row| row.origin)));
-        let mut ended = tickets.clone();
+        // Only the removed can have invited by an earlier ticket that nobody else holds.
+        let earlier = removed.iter().flat_map(|it| &it.earlier);
+        let earlier = earlier
+            .filter(|it| tickets_of(it).any(|key| may(&key)) && !tickets_of(it).any(is_held));
+        let mut ended = BTreeSet::from_iter(earlier.flat_map(tickets_of));
         ended.extend(removed.iter().flat_map(|it| own_tickets(it)));
+        add_origins(&mut tickets, issued);
+        ended.extend(&tickets);
         // An owner also ends the person's computers that it has not met.
         let ends_all = is_person && me.rank.is_owner() && !whom.stays(me);
         let inviter = person.as_ref().filter(|_| ends_all);
@@ -109,6 +111,53 @@ impl<'a> RemovalPlan<'a> {
             guests,
         })
     }
+
+    /// Adds the earlier tickets of the removed and of the guests who go. Others who depend on those
+    /// have done nothing but share a link, so they stay.
+    pub(super) fn end_earlier_links(
+        &mut self,
+        (me, others): (&MemberFact, &'a [MemberFact]),
+        issued: &[TicketRow],
+        going: &[&'a MemberFact],
+    ) -> Result<EarlierLinks<'a>, Obstacle> {
+        let (mut ended, mut returning) = (BTreeSet::new(), Vec::new());
+        for member in self.removed.iter().chain(going) {
+            for basis in &member.earlier {
+                let may = |key: &TicketKey| may_revoke(me, issued, *key);
+                self.tickets.extend(tickets_of(basis).filter(may));
+                if self.tickets.iter().any(|key| basis.depends_on(*key)) {
+                    ended.extend(tickets_of(basis));
+                } else if !returning.contains(member) {
+                    returning.push(*member);
+                }
+            }
+        }
+        add_origins(&mut self.tickets, issued);
+        ended.extend(&self.tickets);
+        let named = [&self.removed[..], &self.siblings, &self.guests].concat();
+        let rest = others.iter().filter(|it| !named.contains(it));
+        let (staying, _) = dependents(me, rest.collect(), ended, None)?;
+        Ok(EarlierLinks { staying, returning })
+    }
+}
+
+/// What follows from the earlier tickets of those who go.
+#[derive(Debug)]
+pub(super) struct EarlierLinks<'a> {
+    /// They need new tickets.
+    pub(super) staying: Vec<&'a MemberFact>,
+    /// They have one that only an owner or its issuer can revoke.
+    pub(super) returning: Vec<&'a MemberFact>,
+}
+
+fn may_revoke(me: &MemberFact, issued: &[TicketRow], key: TicketKey) -> bool {
+    me.rank.is_owner() || issued.iter().any(|it| it.ticket == key && !it.revoked)
+}
+
+/// The owners revoke a guest's ticket when its successor ends.
+fn add_origins(tickets: &mut BTreeSet<TicketKey>, issued: &[TicketRow]) {
+    let ending = (issued.iter()).filter(|row| !row.revoked && tickets.contains(&row.ticket));
+    tickets.extend(Vec::from_iter(ending.filter_map(|row| row.origin)));
 }
 
 /// The members that end with these tickets or with this inviter, guests of guests too. Also the
@@ -147,7 +196,10 @@ fn dependents<'a>(
 
 /// A member's ticket, and the one that it had as a guest.
 fn own_tickets(member: &MemberFact) -> impl Iterator<Item = TicketKey> {
-    let basis = member.basis;
+    tickets_of(&member.basis)
+}
+
+fn tickets_of(basis: &Basis) -> impl Iterator<Item = TicketKey> + use<> {
     let before = basis.invitation().filter(|it| Some(*it) != basis.own);
     basis.own.into_iter().chain(before)
 }
@@ -155,7 +207,7 @@ fn own_tickets(member: &MemberFact) -> impl Iterator<Item = TicketKey> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use messages::{Basis, Inviters, Label, Wall};
+    use messages::{Inviters, Label, Wall};
 
     const fn key(byte: u8) -> TicketKey {
         TicketKey([byte; 32])
