@@ -128,7 +128,7 @@ impl Mark {
         let name = self.name(&Name::new(plain_name(person)));
         let (person, mark) = name.split_once(SEPARATOR).unwrap_or((&name, ""));
         let mut name = [person, mark, &replacement.to_string()].join("\u{1f}");
-        if self.origin().is_some() {
+        if self.origin().is_some() || *inviters != Inviters::default() {
             name = format!("{name}{SEPARATOR}{account}{SEPARATOR}{inviters}");
         } else if **account != *person {
             name = format!("{name}{SEPARATOR}{account}");

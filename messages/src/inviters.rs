@@ -35,7 +35,9 @@ impl Inviters {
         self.0.iter().any(|[_, it]| *it == start(&ticket.0))
     }
 
-    fn in_name(name: &str) -> Self {
+    /// Those in the name of a grant.
+    #[must_use]
+    pub fn in_name(name: &str) -> Self {
         let field = name.split(SEPARATOR).nth(4).and_then(base32::decode);
         let field = field.unwrap_or_default();
         let parts = field.as_chunks().0;
@@ -96,6 +98,8 @@ mod tests {
         assert_eq!(name.split(SEPARATOR).nth(3), Some(&*long));
         let read = Inviters::in_name(&name);
         assert!(read.has_ticket(guest) && !read.has_ticket(TicketKey([3; 32])));
+        let replacement = Mark::Invited.continued(&long, &terms, &long, &inviters);
+        assert_eq!(Inviters::in_name(&replacement), read);
         assert!(!read.has_person(&people[0]));
         assert!(people[1..].iter().all(|it| read.has_person(&it.folded())));
     }

@@ -230,6 +230,8 @@ pub enum Offer {
     CoOwner,
     /// This member's current role and no more. The new ticket references the one it replaces.
     Replacement(NodeId),
+    /// The same for a member that the user was not asked about, so it keeps its inviters.
+    Continuation(NodeId),
 }
 
 /// A network-wide setting.

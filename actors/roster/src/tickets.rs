@@ -118,6 +118,7 @@ impl Tickets {
                 .origin()
                 .filter(|_| issued.controls)
                 .map(|it| it.guest),
+            inviters: messages::Inviters::in_name(&issued.name),
             closed: issued.is_closed(now),
             holder: messages::Replacement::in_name(&issued.name).holder,
             revoked: revoked.contains(&key_of(node, *ticket, issued)) || is_void(issued, revoked),

@@ -145,11 +145,13 @@ impl Roster {
                 return Err(Refusal::NoCoOwners);
             }
             Offer::CoOwner => (Mark::CoOwner, true),
-            Offer::Replacement(peer) => match self.replacement(peer, person, expires) {
-                Some(new) => return Ok(new),
-                // A member whose credential is unknown gets the fewest rights.
-                None => (Mark::Plain, false),
-            },
+            Offer::Replacement(peer) | Offer::Continuation(peer) => {
+                match self.replacement((peer, offer), person, expires) {
+                    Some(new) => return Ok(new),
+                    // A member whose credential is unknown gets the fewest rights.
+                    None => (Mark::Plain, false),
+                }
+            }
         };
         let held = holder.and_then(|it| Some((it, self.members.credential(it)?)));
         let name = match held {
@@ -163,7 +165,12 @@ impl Roster {
     }
 
     /// A ticket with no more rights and no later expiry than the member's current one.
-    fn replacement(&self, peer: NodeId, person: &Name, expires: Option<Wall>) -> Option<NewTicket> {
+    fn replacement(
+        &self,
+        (peer, offer): (NodeId, Offer),
+        person: &Name,
+        expires: Option<Wall>,
+    ) -> Option<NewTicket> {
         let held = self.members.credential(peer)?;
         let mark = if held.mark().is_invited() {
             Mark::Invited
@@ -174,8 +181,12 @@ impl Roster {
         // Only a name that a member chose is not an account.
         let account = Some(self.account_of(held)).filter(|it| *it != held.person());
         let account = account.unwrap_or_else(|| person.clone());
+        let inviters = match offer == Offer::Continuation(peer) {
+            true => held.inviters(),
+            false => Inviters::default(),
+        };
         Some(NewTicket::new(
-            mark.continued(person, &replacement, &account, &Inviters::default()),
+            mark.continued(person, &replacement, &account, &inviters),
             expires.into_iter().chain(held.expires()).min(),
             self.node.is_owner() && held.rank() >= Rank::Controller,
         ))

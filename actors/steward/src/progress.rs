@@ -348,7 +348,10 @@ impl Progress {
                 offer: match renewal.offer {
                     // Stored rows may have this for a removal.
                     Offer::Usual => Offer::Replacement(renewal.node),
-                    Offer::Controller | Offer::CoOwner | Offer::Replacement(_) => renewal.offer,
+                    Offer::Controller
+                    | Offer::CoOwner
+                    | Offer::Replacement(_)
+                    | Offer::Continuation(_) => renewal.offer,
                 },
             },
             (Phase::Offering(ticket), Some(renewal), _) => AdminRequest::Renew {

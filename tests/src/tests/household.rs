@@ -816,6 +816,8 @@ fn a_guest_who_goes_loses_the_link_of_its_last_user_who_stays_with_his_guests() 
     until("the others stay", || {
         [&pc, &gil].iter().all(|it| ask(it).status == 200)
     });
+    out(&anna, &["remove", "ben", "--with-guests"]);
+    wait_for_refusal(&gil);
 }
 
 #[test]

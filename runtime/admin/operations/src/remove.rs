@@ -89,7 +89,7 @@ pub(crate) fn removable(node: &Node) -> Result<Outcome<BTreeMap<String, Removabl
         };
         let network = node.network(id)?;
         let (me, others) = (&network.me, network.others());
-        let can = |whom: &Whom| RemovalPlan::new(me, others, &issued, whom).is_ok();
+        let can = |whom: &Whom| RemovalPlan::new(me, others, &issued, whom, &[]).is_ok();
         let computers = others.iter().filter(|it| can(&Whom::Computer(it.node)));
         let invited = issued.iter().filter(|it| !it.revoked);
         let invited = invited.map(|it| Name::new(&it.name).folded());
@@ -114,24 +114,33 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     let invited = issued.iter().filter(|it| !it.revoked);
     let persons = persons.chain(invited.map(|it| Name::new(&it.name)));
     let whom = whom(&network, &asked.name, &Vec::from_iter(persons))?;
-    let plan = RemovalPlan::new(&network.me, network.others(), &issued, &whom);
     let refuse = |why| Error::MayNotRemove {
         name: asked.name.clone(),
         why,
     };
-    let mut plan = plan.map_err(refuse)?;
-    check_kept(&network, &plan.guests, asked)?;
+    let plan = |kept: &[&MemberFact]| {
+        RemovalPlan::new(&network.me, network.others(), &issued, &whom, kept).map_err(refuse)
+    };
+    let guests = plan(&[])?.guests;
+    check_kept(&network, &guests, asked)?;
     let stays = |guest: &&MemberFact| {
         let is_kept = |text: &String| means(&network, text, guest);
         asked.keep_guests == Some(true) || asked.keep.iter().any(is_kept)
     };
-    let (staying, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
+    let mut plan = plan(&Vec::from_iter(guests.into_iter().filter(stays)))?;
+    let (kept, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
     let earlier = plan.end_earlier_links((&network.me, network.others()), &issued, &going);
     let earlier = earlier.map_err(refuse)?;
-    let staying = [plan.siblings, staying, earlier.staying].concat();
-    let renewal = |it: &&MemberFact| Renewal::of(it, Offer::Replacement(it.node));
+    let staying = [plan.siblings, kept.clone(), earlier.staying].concat();
+    let renewal = |it: &&MemberFact| match kept.contains(it) {
+        true => Renewal::of(it, Offer::Replacement(it.node)),
+        false => Renewal::of(it, Offer::Continuation(it.node)),
+    };
     let renewals = Vec::from_iter(staying.iter().map(renewal));
     let mut tickets = Vec::from_iter(plan.tickets);
+    if asked.keep_guests != Some(true) {
+        tickets.extend(plan.codes);
+    }
     tickets.extend(key_of_person(&network, &whom)?);
     let report = change_members(node, network.id, &renewals, &tickets)?;
     let name = |member: &&MemberFact| network.names.node(member.node);
@@ -142,7 +151,7 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     };
     let mut warnings = Vec::from_iter(earlier.returning.iter().map(name).map(|name| {
         format!(
-            "{name} also has an earlier invitation from somebody else, and can return with it. \
+            "{name} also has an earlier invitation from somebody else, and may return with it. \
              Only an owner or that person can revoke it."
         )
     }));

@@ -1,7 +1,7 @@
 //! Which tickets a removal revokes, and who else depends on them. Pure.
 
 use messages::ports::control::TicketRow;
-use messages::{Basis, MemberFact, Name, NodeId, Rank, TicketKey};
+use messages::{Basis, Inviters, MemberFact, Name, NodeId, Predecessor, Rank, TicketKey};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub(super) struct RemovalPlan<'a> {
     pub(super) siblings: Vec<&'a MemberFact>,
     /// All others that do.
     pub(super) guests: Vec<&'a MemberFact>,
+    /// The unused replacements of guests who have been away since an earlier removal.
+    pub(super) codes: Vec<TicketKey>,
 }
 
 /// Why somebody cannot be removed from this computer.
@@ -47,12 +49,14 @@ pub enum Obstacle {
 }
 
 impl<'a> RemovalPlan<'a> {
-    /// `issued` are the tickets of this computer, `me`.
+    /// `issued` are the tickets of this computer, `me`. The earlier links of guests who are `kept`
+    /// stay as they are.
     pub(super) fn new(
         me: &MemberFact,
         others: &'a [MemberFact],
         issued: &[TicketRow],
         whom: &Whom,
+        kept: &[&MemberFact],
     ) -> Result<Self, Obstacle> {
         let (removed, others): (Vec<_>, Vec<_>) = others.iter().partition(|it| match whom {
             Whom::Person(name) => it.person.folded() == *name,
@@ -86,25 +90,44 @@ impl<'a> RemovalPlan<'a> {
         };
         let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || is_open_to_it(row));
         tickets.extend(valid().filter(ends).map(|row| row.ticket));
-        // Only the removed can have invited by an earlier ticket that nobody else holds.
-        let earlier = removed.iter().flat_map(|it| &it.earlier);
-        let earlier = earlier
-            .filter(|it| tickets_of(it).any(|key| may(&key)) && !tickets_of(it).any(is_held));
-        let mut ended = BTreeSet::from_iter(earlier.flat_map(tickets_of));
-        ended.extend(removed.iter().flat_map(|it| own_tickets(it)));
-        add_origins(&mut tickets, issued);
-        ended.extend(&tickets);
+        let mut ended = BTreeSet::from_iter(removed.iter().flat_map(|it| own_tickets(it)));
+        ended.extend(removed.iter().flat_map(|it| replaced_tickets(it, issued)));
         // An owner also ends the person's computers that it has not met.
         let ends_all = is_person && me.rank.is_owner() && !whom.stays(me);
         let inviter = person.as_ref().filter(|_| ends_all);
-        let (affected, indirect) = dependents(me, others, ended, inviter)?;
-        // A name alone proves nothing: a stolen computer can invite in its person's name.
-        let is_sibling = |it: &&MemberFact| {
-            is_hers(&it.person) && it.basis.own.is_some_and(|own| tickets.contains(&own))
+        let (siblings, guests, indirect) = loop {
+            add_origins(&mut tickets, issued);
+            ended.extend(&tickets);
+            let (affected, indirect) = dependents(me, others.clone(), ended.clone(), inviter)?;
+            // A name alone proves nothing: a stolen computer can invite in its person's name.
+            let is_sibling = |it: &&MemberFact| {
+                is_hers(&it.person) && own_tickets(it).any(|own| tickets.contains(&own))
+            };
+            let (siblings, guests): (Vec<_>, Vec<_>) = affected.into_iter().partition(is_sibling);
+            // Whoever came through an earlier ticket is their guest too, unless a stranger to this
+            // removal has used that ticket and so may be the host.
+            let mut hosts = [&removed[..], &guests].concat();
+            hosts.retain(|it| !kept.contains(it));
+            let strangers = others.iter().copied().chain([me]);
+            let strangers = strangers.filter(|it| !hosts.contains(it) && !is_hers(&it.person));
+            let used = strangers.flat_map(|it| it.earlier.iter().chain([&it.basis]));
+            let shared = BTreeSet::from_iter(used.flat_map(tickets_of));
+            let earlier = hosts.iter().flat_map(|it| &it.earlier).filter(|it| {
+                tickets_of(it).any(|key| may(&key) && !tickets.contains(&key))
+                    && !tickets_of(it).any(|key| shared.contains(&key))
+            });
+            let earlier = Vec::from_iter(earlier.flat_map(tickets_of));
+            if earlier.is_empty() {
+                break (siblings, guests, indirect);
+            }
+            tickets.extend(earlier.iter().copied().filter(may));
+            ended.extend(earlier);
         };
-        let (siblings, guests) = affected.into_iter().partition(is_sibling);
         tickets.extend(indirect.into_iter().filter(|_| me.rank.is_owner()));
+        let codes = valid().filter(|row| row.holder.is_some() && !is_held(row.ticket));
+        let codes = codes.filter(|row| came_through(&row.inviters, &ended, inviter));
         Ok(Self {
+            codes: codes.map(|row| row.ticket).collect(),
             tickets,
             removed,
             siblings,
@@ -150,6 +173,21 @@ pub(super) struct EarlierLinks<'a> {
     pub(super) returning: Vec<&'a MemberFact>,
 }
 
+/// The tickets that a member's replacement continues. Its guests' inviters still name those.
+fn replaced_tickets(member: &MemberFact, issued: &[TicketRow]) -> Vec<TicketKey> {
+    let is_replaced =
+        |key: &TicketKey| (member.predecessors).contains(&Predecessor::new(member.node, *key));
+    let revoked = issued
+        .iter()
+        .filter(|row| row.revoked && !member.predecessors.is_empty());
+    revoked.map(|row| row.ticket).filter(is_replaced).collect()
+}
+
+fn came_through(inviters: &Inviters, tickets: &BTreeSet<TicketKey>, person: Option<&Name>) -> bool {
+    tickets.iter().any(|key| inviters.has_ticket(*key))
+        || person.is_some_and(|name| inviters.has_person(name))
+}
+
 fn may_revoke(me: &MemberFact, issued: &[TicketRow], key: TicketKey) -> bool {
     me.rank.is_owner() || issued.iter().any(|it| it.ticket == key && !it.revoked)
 }
@@ -171,11 +209,7 @@ fn dependents<'a>(
     let (mut affected, mut indirect) = (Vec::new(), Vec::new());
     loop {
         let is_direct = |it: &MemberFact| ended.iter().any(|key| it.basis.depends_on(*key));
-        let ends = |it: &&MemberFact| {
-            is_direct(it)
-                || ended.iter().any(|key| it.inviters.has_ticket(*key))
-                || inviter.is_some_and(|name| it.inviters.has_person(name))
-        };
+        let ends = |it: &&MemberFact| is_direct(it) || came_through(&it.inviters, &ended, inviter);
         if ends(&me) {
             return Err(Obstacle::Itself);
         }
@@ -207,7 +241,7 @@ fn tickets_of(basis: &Basis) -> impl Iterator<Item = TicketKey> + use<> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use messages::{Inviters, Label, Wall};
+    use messages::{Label, Wall};
 
     const fn key(byte: u8) -> TicketKey {
         TicketKey([byte; 32])
@@ -240,6 +274,7 @@ mod tests {
             closed: false,
             holder: None,
             origin: None,
+            inviters: Default::default(),
             ticket: key(ticket),
             name: Label::truncated(name),
             issued: Wall(0),
@@ -280,7 +315,7 @@ mod tests {
         let plan = |me: usize, issued: &[TicketRow], whom| {
             let mut others = all.to_vec();
             let me = others.remove(me);
-            let plan = RemovalPlan::new(&me, &others, issued, &whom)?;
+            let plan = RemovalPlan::new(&me, &others, issued, &whom, &[])?;
             let nodes = |of: &[&MemberFact]| Vec::from_iter(of.iter().map(|it| it.node.0[0]));
             let tickets = plan.tickets.iter().map(|key| key.0[0]).collect();
             Ok([
@@ -310,6 +345,53 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_ticket_makes_guests_unless_a_stranger_has_used_it() {
+        let had = |ticket, it| MemberFact {
+            earlier: vec![member(9, "", Rank::Controller, [ticket; 2]).basis],
+            ..it
+        };
+        let others = [
+            member(1, "carla", Rank::Controller, [11, 11]),
+            had(20, member(2, "dora", Rank::Guest, [12, 11])),
+            member(3, "hal", Rank::Guest, [13, 20]),
+            had(21, member(4, "emil", Rank::Guest, [14, 11])),
+            had(21, member(5, "ben", Rank::Controller, [15, 15])),
+            member(6, "gil", Rank::Guest, [16, 21]),
+        ];
+        let me = member(0, "anna", Rank::Founder, [10, 10]);
+        let carla = Whom::Person(Name::new("carla"));
+        let mut plan = RemovalPlan::new(&me, &others, &[], &carla, &[]).unwrap();
+        let guests = plan.guests.clone();
+        assert_eq!(guests, [&others[1], &others[2], &others[3]]);
+        let earlier = plan.end_earlier_links((&me, &others), &[], &guests);
+        assert_eq!(earlier.unwrap().staying, [&others[5]]);
+        assert!(plan.tickets.contains(&key(20)) && plan.tickets.contains(&key(21)));
+        let plan = RemovalPlan::new(&me, &others, &[], &carla, &[&others[1]]).unwrap();
+        assert!(!plan.tickets.contains(&key(20)) && !plan.guests.contains(&&others[2]));
+    }
+
+    #[test]
+    fn guests_are_found_after_their_host_has_got_a_replacement() {
+        let (ben, inviters) = (Name::new("ben"), Inviters::default());
+        let inviters = inviters.with(&ben, key(20));
+        let mut others = [
+            member(1, "ben", Rank::Controller, [11, 11]),
+            member(2, "gil", Rank::Controller, [12, 12]),
+        ];
+        others[0].predecessors = vec![Predecessor::new(others[0].node, key(20))];
+        others[1].inviters = inviters.clone();
+        let mut issued = [row(20, "ben"), row(13, "ida")];
+        issued[0].revoked = true;
+        (issued[1].holder, issued[1].inviters) = (Some(NodeId([3; 32]).into()), inviters);
+        let me = member(0, "anna", Rank::Founder, [10, 10]);
+        for whom in [Whom::Person(ben), Whom::Computer(others[0].node)] {
+            let plan = RemovalPlan::new(&me, &others, &issued, &whom, &[]).unwrap();
+            assert!(plan.tickets.contains(&key(12)));
+            assert_eq!((plan.guests, plan.codes), (vec![&others[1]], vec![key(13)]));
+        }
+    }
+
+    #[test]
     fn guest_of_a_computer_that_was_never_met_is_named_by_its_ticket() {
         let by = |people: &[&str], it| MemberFact {
             inviters: (people.iter()).fold(Inviters::default(), |all, it| {
@@ -331,7 +413,7 @@ mod tests {
         ];
         for person in ["anna", "carla"] {
             let me = member(0, person, Rank::Founder, [10, 10]);
-            let plan = RemovalPlan::new(&me, &others, &[], &Whom::Person(Name::new("carla")));
+            let plan = RemovalPlan::new(&me, &others, &[], &Whom::Person(Name::new("carla")), &[]);
             let plan = plan.unwrap();
             assert_eq!(plan.guests, [&others[1], &others[5]]);
             assert_eq!(Vec::from_iter(plan.tickets), [11, 12, 16].map(key));
