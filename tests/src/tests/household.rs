@@ -837,6 +837,38 @@ fn earlier_links_are_remembered_over_a_revocation_and_a_restart() {
 }
 
 #[test]
+fn a_guest_who_is_away_with_a_code_is_asked_about() {
+    let anna = anna();
+    let carla = joined("laptop", &link(&anna, "carla"));
+    let shared = link(&carla, "dora");
+    let (_mac, mut pad) = (joined("mac", &shared), joined("pad", &shared));
+    wait_for_role(&anna, "dora/mac", "controller");
+    wait_for_role(&anna, "dora/pad", "controller");
+    let start_pad = power_cut(&mut pad);
+    let code = json_of(&anna, &["remove", "dora/mac"])["codes"][0]["code"].take();
+    refused_with(&anna, &["remove", "carla"], "dora");
+    out(&anna, &["remove", "carla", "--keep", "dora"]);
+    let pad = start_pad();
+    out(&pad, &["join", code.as_str().unwrap()]);
+    until("her pad is back", || ask(&pad).status == 200);
+}
+
+#[test]
+fn a_guest_who_is_not_kept_goes_although_his_host_is_kept() {
+    let anna = anna();
+    let carla = joined("laptop", &link(&anna, "carla"));
+    let dora = joined("mac", &link(&anna, "dora"));
+    let hal = joined("pc", &link(&dora, "hal"));
+    wait_for_role(&anna, "hal/pc", "controller");
+    out(&dora, &["join", &link(&carla, "dee")]);
+    wait_for_role(&anna, "dee/mac", "controller");
+    let removal = json_of(&anna, &["remove", "carla", "--keep", "dee"]);
+    assert_eq!(removal["removed"], json!(["carla/laptop", "hal/pc"]));
+    wait_for_refusal(&hal);
+    until("she stays", || ask(&dora).status == 200);
+}
+
+#[test]
 fn a_removal_keeps_a_guest_whose_link_ends_with_an_unused_successor() {
     let anna = anna();
     let carla = joined("laptop", &link(&anna, "carla"));

@@ -10,6 +10,7 @@ use crate::operations;
 use crate::outcome::Outcome;
 use crate::renewal::change_members;
 use crate::tickets::ticket_rows;
+use messages::ports::control::TicketRow;
 use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
 use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
@@ -121,13 +122,16 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     let plan = |kept: &[&MemberFact]| {
         RemovalPlan::new(&network.me, network.others(), &issued, &whom, kept).map_err(refuse)
     };
-    let guests = plan(&[])?.guests;
-    check_kept(&network, &guests, asked)?;
+    let all = plan(&[])?;
+    check_kept(&network, &all, asked)?;
     let stays = |guest: &&MemberFact| {
         let is_kept = |text: &String| means(&network, text, guest);
         asked.keep_guests == Some(true) || asked.keep.iter().any(is_kept)
     };
-    let mut plan = plan(&Vec::from_iter(guests.into_iter().filter(stays)))?;
+    let fewer = plan(&Vec::from_iter(all.guests.iter().copied().filter(stays)))?;
+    // A kept guest keeps its earlier links, unless one who must go depends on them.
+    let is_obeyed = (all.guests.iter()).all(|it| stays(it) || fewer.guests.contains(it));
+    let mut plan = if is_obeyed { fewer } else { all };
     let (kept, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
     let earlier = plan.end_earlier_links((&network.me, network.others()), &issued, &going);
     let earlier = earlier.map_err(refuse)?;
@@ -138,15 +142,18 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     };
     let renewals = Vec::from_iter(staying.iter().map(renewal));
     let mut tickets = Vec::from_iter(plan.tickets);
-    if asked.keep_guests != Some(true) {
-        tickets.extend(plan.codes);
-    }
+    plan.codes.retain(|code| {
+        asked.keep_guests != Some(true) && !asked.keep.iter().any(|it| means_code(it, code))
+    });
+    tickets.extend(plan.codes.iter().map(|it| it.ticket));
     tickets.extend(key_of_person(&network, &whom)?);
     let report = change_members(node, network.id, &renewals, &tickets)?;
     let name = |member: &&MemberFact| network.names.node(member.node);
+    let removed = plan.removed.iter().chain(&going).map(name);
+    let away = plan.codes.iter().map(|it| it.name.to_string());
     let mut removal = Removal {
         network: network.name(),
-        removed: plan.removed.iter().chain(&going).map(name).collect(),
+        removed: removed.chain(away).collect(),
         ..Removal::default()
     };
     let mut warnings = Vec::from_iter(earlier.returning.iter().map(name).map(|name| {
@@ -213,11 +220,28 @@ fn means(network: &Network, text: &str, guest: &MemberFact) -> bool {
         || computer(network, text).is_ok_and(|it| it == guest.node)
 }
 
+/// A guest who is away with a code is no member yet, so the code's key stands for its id.
+fn guest_of(code: &TicketRow) -> Guest {
+    Guest {
+        node: NodeId(code.ticket.0),
+        name: code.name.to_string(),
+    }
+}
+
+fn means_code(text: &str, code: &TicketRow) -> bool {
+    let Guest { node, name } = guest_of(code);
+    *Name::new(&name).folded() == composed(text).to_lowercase() || node.to_string() == text
+}
+
 /// Checks that the user has said which guests stay, and has named each beyond doubt.
-fn check_kept(network: &Network, guests: &[&MemberFact], asked: &Remove) -> Result<(), Error> {
+fn check_kept(network: &Network, plan: &RemovalPlan<'_>, asked: &Remove) -> Result<(), Error> {
+    let RemovalPlan { guests, codes, .. } = plan;
     for text in asked.keep.iter().cloned() {
         let meant = Vec::from_iter(guests.iter().filter(|it| means(network, &text, it)));
         let Some(first) = meant.first() else {
+            if codes.iter().any(|it| means_code(&text, it)) {
+                continue;
+            }
             return Err(Error::UnknownGuest(text));
         };
         // The member who is removed can invite itself under the name of a guest.
@@ -226,12 +250,16 @@ fn check_kept(network: &Network, guests: &[&MemberFact], asked: &Remove) -> Resu
             return Err(Error::AmbiguousGuest { text, fitting });
         }
     }
-    if guests.is_empty() || asked.keep_guests.is_some() || !asked.keep.is_empty() {
+    if guests.is_empty() && codes.is_empty()
+        || asked.keep_guests.is_some()
+        || !asked.keep.is_empty()
+    {
         return Ok(());
     }
     let guest = |member: &&MemberFact| Guest {
         node: member.node,
         name: network.names.node(member.node),
     };
-    Err(Error::GuestsUndecided(guests.iter().map(guest).collect()))
+    let all = guests.iter().map(guest).chain(codes.iter().map(guest_of));
+    Err(Error::GuestsUndecided(all.collect()))
 }

@@ -28,7 +28,7 @@ pub(super) struct RemovalPlan<'a> {
     /// All others that do.
     pub(super) guests: Vec<&'a MemberFact>,
     /// The unused replacements of guests who have been away since an earlier removal.
-    pub(super) codes: Vec<TicketKey>,
+    pub(super) codes: Vec<TicketRow>,
 }
 
 /// Why somebody cannot be removed from this computer.
@@ -127,7 +127,7 @@ impl<'a> RemovalPlan<'a> {
         let codes = valid().filter(|row| row.holder.is_some() && !is_held(row.ticket));
         let codes = codes.filter(|row| came_through(&row.inviters, &ended, inviter));
         Ok(Self {
-            codes: codes.map(|row| row.ticket).collect(),
+            codes: codes.cloned().collect(),
             tickets,
             removed,
             siblings,
@@ -387,7 +387,8 @@ mod tests {
         for whom in [Whom::Person(ben), Whom::Computer(others[0].node)] {
             let plan = RemovalPlan::new(&me, &others, &issued, &whom, &[]).unwrap();
             assert!(plan.tickets.contains(&key(12)));
-            assert_eq!((plan.guests, plan.codes), (vec![&others[1]], vec![key(13)]));
+            assert_eq!(plan.guests, [&others[1]]);
+            assert_eq!(plan.codes, issued[1..]);
         }
     }
 
