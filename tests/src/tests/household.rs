@@ -847,7 +847,12 @@ fn a_guest_who_is_away_with_a_code_is_asked_about() {
     let start_pad = power_cut(&mut pad);
     let code = json_of(&anna, &["remove", "dora/mac"])["codes"][0]["code"].take();
     refused_with(&anna, &["remove", "carla"], "dora");
-    out(&anna, &["remove", "carla", "--keep", "dora"]);
+    let _spare = joined("spare", &link(&carla, "dora"));
+    wait_for_role(&anna, "dora/spare", "controller");
+    let name = format!("dora/{}", &pad.id[..10]);
+    refused_with(&anna, &["remove", "carla", "--keep", "dora"], &name);
+    let removal = json_of(&anna, &["remove", "carla", "--keep", &name]);
+    assert_eq!(removal["stayed"], json!([name]));
     let pad = start_pad();
     out(&pad, &["join", code.as_str().unwrap()]);
     until("her pad is back", || ask(&pad).status == 200);

@@ -1,5 +1,6 @@
 //! Ends the membership of a person, or of one computer.
 
+mod away;
 mod plan;
 
 use crate::error::Error;
@@ -60,6 +61,26 @@ pub struct Removal {
     pub stayed: Vec<String>,
     /// Those of them who were away.
     pub codes: Vec<Rejoin>,
+}
+
+impl Removal {
+    /// Enters the result of a member's renewal. Returns a warning if it has failed.
+    fn note(&mut self, name: String, renewed: Renewed) -> Option<String> {
+        match renewed {
+            Renewed::Taken => self.stayed.push(name),
+            Renewed::Away(code) => {
+                self.stayed.push(name.clone());
+                self.codes.push(Rejoin { name, code });
+            }
+            Renewed::Failed(why) => {
+                return Some(format!(
+                    "The membership of {name} could not be renewed, so they need a new invitation. \
+                     {why}"
+                ));
+            }
+        }
+        None
+    }
 }
 
 /// How a computer that was away stays a member.
@@ -130,7 +151,11 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     };
     let fewer = plan(&Vec::from_iter(all.guests.iter().copied().filter(stays)))?;
     // A kept guest keeps its earlier links, unless one who must go depends on them.
-    let is_obeyed = (all.guests.iter()).all(|it| stays(it) || fewer.guests.contains(it));
+    let keeps = |code: &TicketRow| {
+        asked.keep_guests == Some(true) || asked.keep.iter().any(|it| away::means(it, code))
+    };
+    let is_obeyed = (all.guests.iter()).all(|it| stays(it) || fewer.guests.contains(it))
+        && (all.codes.iter()).all(|it| keeps(it) || fewer.codes.contains(it));
     let mut plan = if is_obeyed { fewer } else { all };
     let (kept, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
     let earlier = plan.end_earlier_links((&network.me, network.others()), &issued, &going);
@@ -142,18 +167,17 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     };
     let renewals = Vec::from_iter(staying.iter().map(renewal));
     let mut tickets = Vec::from_iter(plan.tickets);
-    plan.codes.retain(|code| {
-        asked.keep_guests != Some(true) && !asked.keep.iter().any(|it| means_code(it, code))
-    });
-    tickets.extend(plan.codes.iter().map(|it| it.ticket));
+    let (open, ended): (Vec<_>, Vec<_>) = plan.codes.iter().partition(|it| keeps(it));
+    tickets.extend(ended.iter().map(|it| it.ticket));
     tickets.extend(key_of_person(&network, &whom)?);
     let report = change_members(node, network.id, &renewals, &tickets)?;
     let name = |member: &&MemberFact| network.names.node(member.node);
     let removed = plan.removed.iter().chain(&going).map(name);
-    let away = plan.codes.iter().map(|it| it.name.to_string());
+    let away = away::names_of(ended);
     let mut removal = Removal {
         network: network.name(),
         removed: removed.chain(away).collect(),
+        stayed: away::names_of(open).into_iter().collect(),
         ..Removal::default()
     };
     let mut warnings = Vec::from_iter(earlier.returning.iter().map(name).map(|name| {
@@ -163,17 +187,7 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
         )
     }));
     for (name, renewed) in staying.iter().map(name).zip(report.renewals) {
-        match renewed {
-            Renewed::Taken => removal.stayed.push(name),
-            Renewed::Away(code) => {
-                removal.stayed.push(name.clone());
-                removal.codes.push(Rejoin { name, code });
-            }
-            Renewed::Failed(why) => warnings.push(format!(
-                "The membership of {name} could not be renewed, so they need a new invitation. \
-                 {why}"
-            )),
-        }
+        warnings.extend(removal.note(name, renewed));
     }
     Ok(Outcome::new(removal)
         .unsaved(report.is_unsaved)
@@ -220,34 +234,22 @@ fn means(network: &Network, text: &str, guest: &MemberFact) -> bool {
         || computer(network, text).is_ok_and(|it| it == guest.node)
 }
 
-/// A guest who is away with a code is no member yet, so the code's key stands for its id.
-fn guest_of(code: &TicketRow) -> Guest {
-    Guest {
-        node: NodeId(code.ticket.0),
-        name: code.name.to_string(),
-    }
-}
-
-fn means_code(text: &str, code: &TicketRow) -> bool {
-    let Guest { node, name } = guest_of(code);
-    *Name::new(&name).folded() == composed(text).to_lowercase() || node.to_string() == text
-}
-
 /// Checks that the user has said which guests stay, and has named each beyond doubt.
 fn check_kept(network: &Network, plan: &RemovalPlan<'_>, asked: &Remove) -> Result<(), Error> {
     let RemovalPlan { guests, codes, .. } = plan;
     for text in asked.keep.iter().cloned() {
         let meant = Vec::from_iter(guests.iter().filter(|it| means(network, &text, it)));
-        let Some(first) = meant.first() else {
-            if codes.iter().any(|it| means_code(&text, it)) {
-                continue;
+        let away = away::names_of(codes.iter().filter(|it| away::means(&text, it)));
+        let tickets = BTreeSet::from_iter(meant.iter().map(|it| it.basis.own));
+        match tickets.len() + away.len() {
+            0 => return Err(Error::UnknownGuest(text)),
+            1 => {}
+            // The member who is removed can invite itself under the name of a guest.
+            _ => {
+                let fitting = meant.iter().map(|it| network.names.node(it.node));
+                let fitting = fitting.chain(away).collect();
+                return Err(Error::AmbiguousGuest { text, fitting });
             }
-            return Err(Error::UnknownGuest(text));
-        };
-        // The member who is removed can invite itself under the name of a guest.
-        if meant.iter().any(|it| it.basis.own != first.basis.own) {
-            let fitting = meant.iter().map(|it| network.names.node(it.node)).collect();
-            return Err(Error::AmbiguousGuest { text, fitting });
         }
     }
     if guests.is_empty() && codes.is_empty()
@@ -260,6 +262,6 @@ fn check_kept(network: &Network, plan: &RemovalPlan<'_>, asked: &Remove) -> Resu
         node: member.node,
         name: network.names.node(member.node),
     };
-    let all = guests.iter().map(guest).chain(codes.iter().map(guest_of));
+    let all = guests.iter().map(guest).chain(away::guests_of(codes));
     Err(Error::GuestsUndecided(all.collect()))
 }

@@ -70,15 +70,7 @@ impl<'a> RemovalPlan<'a> {
         let is_hers = |name: &str| Some(Name::new(name).folded()) == person;
         let valid = || issued.iter().filter(|row| !row.revoked);
         let may = |key: &TicketKey| may_revoke(me, issued, *key);
-        let mut tickets = BTreeSet::new();
-        for member in &removed {
-            if member.rank.is_owner() {
-                return Err(Obstacle::Owner);
-            }
-            let its: Vec<TicketKey> = own_tickets(member).filter(may).collect();
-            its.first().ok_or(Obstacle::NotHost)?;
-            tickets.extend(its);
-        }
+        let mut tickets = current_tickets(me, issued, &removed)?;
         // A removed computer may have another link that this one has not seen in use.
         let is_held = |key| {
             (others.iter().copied().chain([me])).any(|it| own_tickets(it).any(|own| own == key))
@@ -124,7 +116,8 @@ impl<'a> RemovalPlan<'a> {
             ended.extend(earlier);
         };
         tickets.extend(indirect.into_iter().filter(|_| me.rank.is_owner()));
-        let codes = valid().filter(|row| row.holder.is_some() && !is_held(row.ticket));
+        let is_away = |holder| !(others.iter().chain(&removed)).any(|it| holder == it.node.into());
+        let codes = valid().filter(|row| row.holder.is_some_and(is_away));
         let codes = codes.filter(|row| came_through(&row.inviters, &ended, inviter));
         Ok(Self {
             codes: codes.cloned().collect(),
@@ -145,6 +138,10 @@ impl<'a> RemovalPlan<'a> {
     ) -> Result<EarlierLinks<'a>, Obstacle> {
         let (mut ended, mut returning) = (BTreeSet::new(), Vec::new());
         for member in self.removed.iter().chain(going) {
+            let unused = issued
+                .iter()
+                .filter(|it| !it.revoked && it.holder == Some(member.node.into()));
+            self.tickets.extend(unused.map(|it| it.ticket));
             for basis in &member.earlier {
                 let may = |key: &TicketKey| may_revoke(me, issued, *key);
                 self.tickets.extend(tickets_of(basis).filter(may));
@@ -186,6 +183,25 @@ fn replaced_tickets(member: &MemberFact, issued: &[TicketRow]) -> Vec<TicketKey>
 fn came_through(inviters: &Inviters, tickets: &BTreeSet<TicketKey>, person: Option<&Name>) -> bool {
     tickets.iter().any(|key| inviters.has_ticket(*key))
         || person.is_some_and(|name| inviters.has_person(name))
+}
+
+/// The tickets by which the removed are members, as far as this computer may revoke them.
+fn current_tickets(
+    me: &MemberFact,
+    issued: &[TicketRow],
+    removed: &[&MemberFact],
+) -> Result<BTreeSet<TicketKey>, Obstacle> {
+    let may = |key: &TicketKey| may_revoke(me, issued, *key);
+    let mut tickets = BTreeSet::new();
+    for member in removed {
+        if member.rank.is_owner() {
+            return Err(Obstacle::Owner);
+        }
+        let its: Vec<TicketKey> = own_tickets(member).filter(may).collect();
+        its.first().ok_or(Obstacle::NotHost)?;
+        tickets.extend(its);
+    }
+    Ok(tickets)
 }
 
 fn may_revoke(me: &MemberFact, issued: &[TicketRow], key: TicketKey) -> bool {
@@ -380,7 +396,8 @@ mod tests {
         ];
         others[0].predecessors = vec![Predecessor::new(others[0].node, key(20))];
         others[1].inviters = inviters.clone();
-        let mut issued = [row(20, "ben"), row(13, "ida")];
+        let mut issued = [row(20, "ben"), row(13, "ida"), row(11, "ben")];
+        issued[2].holder = Some(others[0].node.into());
         issued[0].revoked = true;
         (issued[1].holder, issued[1].inviters) = (Some(NodeId([3; 32]).into()), inviters);
         let me = member(0, "anna", Rank::Founder, [10, 10]);
@@ -388,8 +405,13 @@ mod tests {
             let plan = RemovalPlan::new(&me, &others, &issued, &whom, &[]).unwrap();
             assert!(plan.tickets.contains(&key(12)));
             assert_eq!(plan.guests, [&others[1]]);
-            assert_eq!(plan.codes, issued[1..]);
+            assert_eq!(plan.codes, issued[1..2]);
         }
+        // Ida's computer is back by another link.
+        let (ben, mut others) = (Whom::Person(Name::new("ben")), others.to_vec());
+        others.push(member(3, "ida", Rank::Controller, [14, 14]));
+        let plan = RemovalPlan::new(&me, &others, &issued, &ben, &[]).unwrap();
+        assert_eq!(plan.codes, []);
     }
 
     #[test]
