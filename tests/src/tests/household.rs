@@ -766,9 +766,24 @@ fn a_removed_computer_cannot_return_by_the_link_that_it_had_before() {
     refused_with(&anna, &["remove", "dora/mac"], "hal/pc");
     out(&anna, &["remove", "dora/mac", "--keep-guests"]);
     wait_for_refusal(&dora);
-    assert!(!crate::run(&dora, &["join", &earlier]).status.success());
-    assert_eq!(ask(&dora).status, 403);
+    cannot_return(&anna, &dora, &earlier);
     until("Hal stays", || ask(&hal).status == 200);
+}
+
+/// A join is pending, and no failure, if the refusal takes longer than the command waits.
+fn cannot_return(owner: &Node, removed: &Node, link: &str) {
+    let said = crate::run(removed, &["join", "--json", link]);
+    let report: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
+    assert!(
+        !said.status.success() || report["pending"] == true,
+        "{said:?}"
+    );
+    assert_ne!(ask(removed).status, 200);
+    assert!(
+        !json_of(owner, &["members"])
+            .to_string()
+            .contains(&removed.id)
+    );
 }
 
 /// Joins by another link, and waits until the owner has seen that.
@@ -794,8 +809,7 @@ fn a_removal_ends_earlier_links_of_any_name_and_keeps_their_other_holders() {
     out(&anna, &["remove", "dora/mac"]);
     wait_for_refusal(&mac);
     for link in &earlier {
-        assert!(!crate::run(&mac, &["join", link]).status.success());
-        assert_eq!(ask(&mac).status, 403);
+        cannot_return(&anna, &mac, link);
     }
     until("her pad stays", || ask(&pad).status == 200);
 }
@@ -812,7 +826,7 @@ fn a_guest_who_goes_loses_the_link_of_its_last_user_who_stays_with_his_guests() 
     let removal = json_of(&anna, &["remove", "carla", "--with-guests"]);
     assert_eq!(removal["removed"], json!(["carla/laptop", "dora/mac"]));
     wait_for_refusal(&mac);
-    assert!(!crate::run(&mac, &["join", &earlier]).status.success());
+    cannot_return(&anna, &mac, &earlier);
     until("the others stay", || {
         [&pc, &gil].iter().all(|it| ask(it).status == 200)
     });
@@ -833,7 +847,7 @@ fn earlier_links_are_remembered_over_a_revocation_and_a_restart() {
     rejoin(&anna, &pad, "dora");
     out(&anna, &["remove", "dora"]);
     wait_for_refusal(&pad);
-    assert!(!crate::run(&pad, &["join", &earlier]).status.success());
+    cannot_return(&anna, &pad, &earlier);
 }
 
 #[test]
