@@ -167,6 +167,20 @@ fn only_mine_moves_running_request_to_own_computer() {
 }
 
 #[test]
+fn unlink_moves_running_request_before_the_list_is_read_again() {
+    let mut mesh = begun(
+        3,
+        &[TRUSTED[0].clone(), TRUSTED[1].clone(), OnlyMine(true)],
+        0,
+    );
+    let unlinked = provider(&mut mesh);
+    let message = turns::Message::Unlinked(mesh.id(unlinked));
+    mesh.tell_actor(0, TURNS, &message).unwrap();
+    mesh.run_for(millis(60));
+    assert_eq!((mesh.jobs(unlinked), mesh.jobs(3 - unlinked)), (0, 1));
+}
+
+#[test]
 fn unlinked_provider_gets_no_results_and_needs_approval() {
     let mut mesh = begun(4, &TRUSTED, 1);
     let node = provider(&mut mesh);
