@@ -35,6 +35,11 @@ impl Inviters {
         self.0.iter().any(|[_, it]| *it == start(&ticket.0))
     }
 
+    /// The keys whose revocation ends the member: see [`TicketKey::of_guests`].
+    pub fn keys(&self) -> impl Iterator<Item = TicketKey> {
+        self.0.iter().map(|[_, it]| TicketKey::of_start(*it))
+    }
+
     /// Those in the name of a grant.
     #[must_use]
     pub fn in_name(name: &str) -> Self {
@@ -42,6 +47,28 @@ impl Inviters {
         let field = field.unwrap_or_default();
         let parts = field.as_chunks().0;
         Self(List::truncated(parts.as_chunks().0.iter().copied()))
+    }
+}
+
+impl TicketKey {
+    const GUESTS: &[u8] = b"guests of";
+
+    /// A key that stands for all who came through this ticket. Their own tickets need not depend on
+    /// it, and the remover may not know them.
+    #[must_use]
+    pub fn of_guests(self) -> Self {
+        Self::of_start(start(&self.0))
+    }
+
+    fn of_start(start: [u8; 4]) -> Self {
+        let mut bytes = Self::GUESTS.iter().chain(&start).copied();
+        Self(std::array::from_fn(|_| bytes.next().unwrap_or_default()))
+    }
+
+    /// Whether it stands for a person or for guests, and is no ticket's key.
+    #[must_use]
+    pub fn is_of_a_group(&self) -> bool {
+        self.is_of_a_person() || self.0.starts_with(Self::GUESTS)
     }
 }
 

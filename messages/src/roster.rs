@@ -88,7 +88,12 @@ pub enum Input {
     /// From a session: both sides have admitted each other.
     Active { peer: NodeId },
     /// From a session: the session has ended.
-    Ended { peer: NodeId, why: Ended },
+    Ended {
+        peer: NodeId,
+        why: Ended,
+        /// What the peer has refused, unless the session presented several proofs.
+        refused: Option<Box<Proof>>,
+    },
     /// From a session: the peer reports another node with this node's identity.
     Duplicate { peer: NodeId },
     /// From a session that was asked to close: it is still in use.
@@ -169,8 +174,6 @@ pub enum Input {
     },
     /// From the relay signaler: a relay reconnected, and calls to these members are unanswered.
     Unanswered(Vec<NodeId>),
-    /// From the control socket: the previous incarnation may have used a different ticket.
-    Rejoined,
     /// The node is leaving: stop dialling peers and starting sessions.
     Leave,
     /// From the locator or the waker: dial a member now, unless a session exists.
@@ -275,7 +278,6 @@ impl Input {
             | Self::Admin { .. }
             | Self::Signaler
             | Self::Unanswered(_)
-            | Self::Rejoined
             | Self::Leave => Class::Control,
         }
     }

@@ -139,7 +139,9 @@ impl PeerSession {
             peer,
             is_final: matches!(why, Ended::DeniedHere(Deny::Revoked | Deny::Expired)),
         }));
-        self.tell_roster(roster::Input::Ended { peer, why }, out);
+        let is_refused = matches!(why, Ended::DeniedByPeer(_)) && !self.has_changed_proof;
+        let refused = is_refused.then(|| self.seed.proof.clone().into());
+        self.tell_roster(roster::Input::Ended { peer, why, refused }, out);
         let forget = observer::Input::Forget(FactKey::Peer(network, peer));
         out.tell(Message::Observer(forget));
         out.stop(Address::Session(network, peer), How::Drain);

@@ -111,6 +111,8 @@ pub struct PeerSession {
     /// When the peer's membership expires.
     until: Option<Wall>,
     admitted_by: AdmittedBy,
+    /// Whether a refusal may refer to an earlier proof than the seed's.
+    has_changed_proof: bool,
     /// This node's load.
     load: Option<Load>,
     /// The number of frames dropped for arriving before admission or out of order.
@@ -154,6 +156,7 @@ impl PeerSession {
             state: State::Handshake(Mono::default()),
             until: None,
             admitted_by: AdmittedBy::Nobody,
+            has_changed_proof: false,
             load: None,
             dropped: 0,
             live: Liveness::default(),
@@ -328,6 +331,7 @@ impl PeerSession {
         if is_admitted || before == self.seed.proof {
             return Vec::new();
         }
+        self.has_changed_proof = true;
         Vec::from_iter(self.links.start_over(now))
     }
 

@@ -4,7 +4,7 @@
 use crate::eviction::{NoRoom, SlotResult};
 use crate::identity::Identity;
 use crate::members::capabilities_of;
-use crate::tickets::Tickets;
+use crate::tickets::{Tickets, ended_with};
 use bytes::Bytes;
 use membership::{
     Issued, Revocations, revoked_ticket, verify_credential, verify_record, verify_revocation,
@@ -233,9 +233,11 @@ impl Gate {
     /// When a member is removed, an owner revokes its successor ticket, whoever issued it: the
     /// other owner may never return.
     pub(crate) fn note_ended(&mut self, node: &Identity, member: &Credential) {
-        let has_ended = member.origin().is_some_and(|it| self.revoked.ends(&it));
-        let successor = member.ticket().filter(|_| has_ended && node.is_owner());
-        self.orphans.extend(successor);
+        if let Some((ticket, origin)) = member.ticket().zip(member.origin())
+            && node.is_owner()
+        {
+            (self.orphans).extend(ended_with(&self.revoked, ticket, &origin));
+        }
     }
 
     /// Applies a verified revocation.
@@ -251,7 +253,9 @@ impl Gate {
         );
         self.restore(ticket, record);
         let own = &node.seed.credential;
-        if own.depends_on(ticket) || ticket.is_of_a_person() && self.revoked.ends_person(own) {
+        if own.depends_on(ticket)
+            || self.revoked.is_of_a_group(&ticket) && self.revoked.ends_group(own)
+        {
             return self.end(Deny::Revoked);
         }
         OwnMembership::Unchanged

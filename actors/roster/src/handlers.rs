@@ -429,15 +429,18 @@ impl Roster {
         // This reads the credentials that are dropped next.
         self.revoke_person(ticket, step);
         self.members.forget_tickets(&tickets);
-        self.drop_members(self.members.with_credential(has_ended), step);
+        let mut ended = self.members.with_credential(has_ended);
+        let is_valid = |of: &Credential| !self.gate.revoked().voids(of);
+        ended.retain(|peer| !self.members.keep_as_offered(*peer, is_valid));
+        self.drop_members(ended, step);
     }
 
-    /// A revoked key, and if it stands for a person, the tickets of the members that it ends.
+    /// A revoked key, and if it stands for a group, the tickets of the members that it ends.
     fn ended_with(&self, key: TicketKey) -> Vec<TicketKey> {
         let mut tickets = vec![key];
-        if key.is_of_a_person() {
-            let revoked = self.gate.revoked();
-            let ended = self.members.with_credential(|of| revoked.ends_person(of));
+        let revoked = self.gate.revoked();
+        if revoked.is_of_a_group(&key) {
+            let ended = self.members.with_credential(|of| revoked.ends_group(of));
             let own = |peer| self.members.credential(peer)?.own_ticket();
             tickets.extend(ended.into_iter().filter_map(own));
         }

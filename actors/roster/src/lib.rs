@@ -38,6 +38,7 @@
 //! An owner issues each invited guest of a controller a *successor*, a ticket that lets the guest
 //! invite others. It is durable before it is sent, and it ends with the guest's ticket or the
 //! controller's. A node that accepts a new credential writes it and presents it on every session.
+//! A member that was offered a replacement stays listed under it when its old ticket is revoked.
 //!
 //! An invitation's link closes after a week. A neighbour that joined by one is sent this node's
 //! countersignature when its session is active, and each minute. It prefers an owner's chain.
@@ -139,9 +140,8 @@ pub struct Roster {
     naming: Naming,
     /// The ticket of the credential that this node started with.
     joined_by: Option<TicketKey>,
-    /// When the credential was last renewed. Peers may still reject the old one for a while.
-    renewed_at: Option<Mono>,
-    rejoining: users::Rejoining,
+    /// Whether a session may have started with an earlier proof.
+    is_renewed: bool,
     /// When to drop expired members.
     sweep_at: Mono,
     /// The expiry of the warning that another node uses this node's identity.
@@ -173,8 +173,7 @@ impl Roster {
             choices: Choices::default(),
             naming: Naming::default(),
             joined_by: seed.credential.own_ticket(),
-            renewed_at: None,
-            rejoining: users::Rejoining::default(),
+            is_renewed: false,
             node: Identity::new(seed, ctx.signer),
         }
     }
@@ -206,8 +205,8 @@ impl Machine for Roster {
             }
             Input::Judge { peer, proof } => self.on_judge(peer, &proof, step),
             Input::Active { peer } => self.on_active(peer, step),
-            Input::Ended { peer, why } => {
-                let why = self.unless_renewed(peer, why, step.now);
+            Input::Ended { peer, why, refused } => {
+                let why = self.unless_renewed(why, refused.as_deref());
                 self.decide(step, |it, cx| it.ended(cx.now, peer, why));
             }
             Input::Renewed { from, credential } => self.on_renewed(from, *credential, step),
@@ -257,7 +256,6 @@ impl Machine for Roster {
                     step.refuse(query, why);
                 }
             }
-            Input::Rejoined => self.rejoining.begin(step.now),
             Input::Signaler => self.notify([Notify::Signaler], step),
             Input::Unanswered(mut peers) => {
                 peers.retain(|peer| !self.neighbours.sessions().is_live(*peer));

@@ -28,6 +28,8 @@ pub(crate) struct RecordedProvider {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Member {
     credential: Credential,
+    /// A replacement that it has not presented yet.
+    offered: Option<Box<Credential>>,
     known: Known,
     /// The member's own record.
     record: Option<SignedRecord>,
@@ -63,6 +65,7 @@ impl Member {
     fn new(credential: Credential, known: Known, via: Via, now: Mono) -> Self {
         Self {
             credential,
+            offered: None,
             known,
             record: None,
             addrs: List::new(),
@@ -102,6 +105,7 @@ impl Member {
     fn comes_by(&mut self, credential: &Credential) {
         self.told &= self.credential.ticket() == credential.ticket();
         self.credential = credential.clone();
+        self.offered.take_if(|it| **it == *credential);
     }
 
     /// Whether the member presented its own credential.
@@ -535,6 +539,35 @@ impl Members {
             trusted,
             provenance,
         }
+    }
+
+    /// Notes a member's replacement. A co-owner's is none, because it needs the network's key.
+    pub(crate) fn offer(&mut self, peer: NodeId, credential: &Credential) {
+        if let Some(member) = self.table.get_mut(&peer)
+            && !credential.rank().is_owner()
+        {
+            member.offered = Some(credential.clone().into());
+        }
+    }
+
+    /// Lists a member whose ticket has ended under its replacement, if it has a valid one. It is
+    /// away until it joins with that, and a later removal must find it.
+    pub(crate) fn keep_as_offered(
+        &mut self,
+        peer: NodeId,
+        is_valid: impl Fn(&Credential) -> bool,
+    ) -> bool {
+        let offered = self.table.get_mut(&peer).and_then(|it| it.offered.take());
+        let Some(offered) = offered.filter(|it| is_valid(it)) else {
+            return false;
+        };
+        if let Some(mut member) = self.take(peer) {
+            member.comes_by(&offered);
+            member.here = false;
+            self.dirty.insert(peer);
+            self.put_if_room(peer, member);
+        }
+        self.table.contains_key(&peer)
     }
 
     /// Drops a member. A contact stays known, since a user added it.

@@ -80,6 +80,8 @@ pub(crate) enum Refusal {
     NoAddress,
     #[error("This computer has created too many invitations.")]
     TooMany,
+    #[error("This network has reached its limit of removals. Start a new network.")]
+    TooManyRevocations,
     #[error("This computer did not create that invitation. Check the list of invitations.")]
     NoSuchTicket,
     #[error("The change could not be saved. Check the disk and try again.")]
@@ -118,7 +120,6 @@ impl Tickets {
                 .origin()
                 .filter(|_| issued.controls)
                 .map(|it| it.guest),
-            inviters: messages::Inviters::in_name(&issued.name),
             closed: issued.is_closed(now),
             holder: messages::Replacement::in_name(&issued.name).holder,
             revoked: revoked.contains(&key_of(node, *ticket, issued)) || is_void(issued, revoked),
@@ -189,29 +190,31 @@ impl Tickets {
         Ok((ticket, issued))
     }
 
-    /// The revocation payload for this ticket, if this node may revoke it. `is_node` means that the
-    /// key is a node id rather than a ticket.
-    pub(crate) fn revocation_value(
+    /// The key and the payload of this ticket's revocation, if this node may revoke it. `is_node`
+    /// means that `named` is a node id rather than a ticket.
+    pub(crate) fn revocation(
         &self,
         node: &Identity,
         named: TicketKey,
         is_node: bool,
-    ) -> Option<Bytes> {
+    ) -> Option<(TicketKey, Bytes)> {
         let mut all = self.0.iter();
         let issued = all.find(|(ticket, issued)| key_of(node, **ticket, issued) == named);
         let issued = issued.map(|(ticket, _)| ticket);
         if let Credential::Controller(by) = &node.seed.credential
             && !node.is_owner()
         {
-            let value: OfController = (*issued?, (**by).clone());
-            return encode(&value);
+            let own = *issued.or_else(|| named.is_of_a_group().then_some(&named))?;
+            let value: OfController = (own, (**by).clone());
+            return Some((key_under(node.seed.me, own), encode(&value)?));
         }
         // An owner may revoke unknown tickets: those issued by controllers or other owners, or by
         // itself after its folder was copied.
         let has_others = node.seed.revokes_unknown
             || node.founder != node.seed.me
             || self.0.values().any(|of| of.controls);
-        (issued.is_some() || has_others && !is_node || named.is_of_a_person()).then(Bytes::new)
+        let may = issued.is_some() || has_others && !is_node || named.is_of_a_group();
+        may.then(|| (named, Bytes::new()))
     }
 
     /// A guest's successor ticket, and whether it is durable yet. It is deterministic: every owner
@@ -254,12 +257,10 @@ impl Tickets {
     /// The tickets to revoke so that a successor and its guest's ticket end together.
     pub(crate) fn to_revoke(&self, revoked: &Revocations) -> Vec<TicketKey> {
         let other = |(ticket, origin): (TicketKey, Origin)| {
-            if revoked.contains(&ticket) {
-                return (!revoked.ends(&origin)).then_some(origin.guest);
-            }
-            revoked.ends(&origin).then_some(ticket)
+            let guest = revoked.contains(&ticket) && !revoked.ends(&origin);
+            ended_with(revoked, ticket, &origin).chain(guest.then_some(origin.guest))
         };
-        self.successors().filter_map(other).collect()
+        self.successors().flat_map(other).collect()
     }
 
     /// The tickets for the person whom `key` stands for.
@@ -278,6 +279,20 @@ impl Tickets {
         // In-flight writes can push the count past the limit.
         assert!(self.0.len() <= ISSUED_MAX + PENDING_MAX, "too many tickets");
     }
+}
+
+/// What an owner revokes if a successor's origin has ended. If a controller has removed the
+/// holder, the holder's guests must stay out when that controller's revocations are dropped.
+pub(crate) fn ended_with(
+    revoked: &Revocations,
+    successor: TicketKey,
+    origin: &Origin,
+) -> impl Iterator<Item = TicketKey> + use<> {
+    let own = revoked.ends(origin).then_some(successor);
+    let guests = revoked
+        .is_ended_by_host(origin)
+        .then(|| successor.of_guests());
+    own.into_iter().chain(guests)
 }
 
 /// The right granted by this node's member tickets.

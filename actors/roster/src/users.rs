@@ -18,31 +18,10 @@ use messages::ports::transport;
 use messages::roster::{AdminRequest, Offer};
 use messages::wire::Deny;
 use messages::{
-    Capabilities, Credential, Inviters, List, Mark, MembersFact, Message, Micros, Mono, Name,
-    NodeId, Predecessor, QueryId, Rank, Replacement, Stamp, Ticket, TicketKey, Title, Wall,
+    Capabilities, Credential, Inviters, List, Mark, MembersFact, Message, Name, NodeId,
+    Predecessor, Proof, QueryId, Rank, Replacement, Stamp, Ticket, TicketKey, Title, Wall,
     catalog_publisher,
 };
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
-
-/// The grace period after a rejoin. A session from the earlier roster may still present the old
-/// ticket, even if this roster believes that it started the session.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Rejoining {
-    until: Mono,
-    /// Peers that have refused once. A second refusal applies to the new ticket.
-    refused: BTreeSet<NodeId>,
-}
-
-impl Rejoining {
-    pub(crate) fn begin(&mut self, now: Mono) {
-        self.until = now + RENEWING;
-    }
-
-    fn doubts(&mut self, peer: NodeId, now: Mono) -> bool {
-        now < self.until && self.refused.insert(peer)
-    }
-}
 
 /// Requests.
 impl Roster {
@@ -98,18 +77,8 @@ impl Roster {
                 self.naming.touch();
                 step.answer(query, Answer::Done);
             }
-            AdminRequest::Renew { peer, .. } if !self.neighbours.sessions().is_active(peer) => {
-                let is_live = self.neighbours.sessions().is_live(peer);
-                return Err(if is_live {
-                    Refusal::Connecting
-                } else {
-                    Refusal::NotConnected
-                });
-            }
             AdminRequest::Renew { peer, ticket } => {
-                let ticket = Ticket::parse(&ticket).map_err(|_| Refusal::NoSuchTicket)?;
-                let credential = membership::join(&ticket, peer);
-                step.session(peer, [ToSession::Renew(credential.into())]);
+                self.renew(peer, &ticket, step)?;
                 step.answer(query, Answer::Done);
             }
             AdminRequest::Choose(choice) => {
@@ -118,6 +87,21 @@ impl Roster {
                 self.choose(choices, Some(query), step);
             }
         }
+        Ok(())
+    }
+
+    fn renew(&mut self, peer: NodeId, ticket: &str, step: &mut Step<'_>) -> Result<(), Refusal> {
+        let ticket = Ticket::parse(ticket).map_err(|_| Refusal::NoSuchTicket)?;
+        let credential = membership::join(&ticket, peer);
+        self.members.offer(peer, &credential);
+        let sessions = self.neighbours.sessions();
+        if !sessions.is_active(peer) {
+            return Err(match sessions.is_live(peer) {
+                true => Refusal::Connecting,
+                false => Refusal::NotConnected,
+            });
+        }
+        step.session(peer, [ToSession::Renew(credential.into())]);
         Ok(())
     }
 
@@ -220,8 +204,8 @@ impl Roster {
     ) -> Result<(), Refusal> {
         let node = &self.node;
         let is_node = self.members.knows(NodeId(ticket.0)) || ticket.0 == node.seed.me.0;
-        let value = self.gate.tickets().revocation_value(node, ticket, is_node);
-        let value = value.ok_or(Refusal::NoSuchTicket)?;
+        let found = self.gate.tickets().revocation(node, ticket, is_node);
+        let (ticket, value) = found.ok_or(Refusal::NoSuchTicket)?;
         // Rewrite a revocation that is not yet durable, so that `Done` is accurate.
         if self.gate.revoked().contains(&ticket) && !self.durable.is_unwritten(ticket) {
             step.answer(query, Answer::Done);
@@ -229,6 +213,9 @@ impl Roster {
         }
         let record = node.revocation(step.wall, ticket, value);
         let record = record.ok_or(Refusal::NoKey)?;
+        if !self.gate.revoked().contains(&ticket) && !self.gate.revoked().has_room_for(&record) {
+            return Err(Refusal::TooManyRevocations);
+        }
         let rows = [Row::Revoked(ticket, record.clone().into())];
         let what = WriteKind::Withdrawn(query, ticket, record);
         step.store([self.durable.commit(what, &rows)]);
@@ -275,12 +262,18 @@ impl Roster {
         if self.durable.is_loading() || !key.is_of_a_person() {
             return;
         }
-        for ticket in self.gate.tickets().of_person(&self.node, key) {
+        let mut tickets = self.gate.tickets().of_person(&self.node, key);
+        if self.node.is_owner() && !key.person_stays() {
+            tickets.extend(Vec::from_iter(
+                tickets.iter().copied().map(TicketKey::of_guests),
+            ));
+        }
+        for ticket in tickets {
             if key.person_stays() && self.has_led_to_a_member(ticket) {
                 continue;
             }
-            let value = (self.gate.tickets()).revocation_value(&self.node, ticket, false);
-            let record = value.and_then(|it| self.node.revocation(step.wall, ticket, it));
+            let value = (self.gate.tickets()).revocation(&self.node, ticket, false);
+            let record = value.and_then(|it| self.node.revocation(step.wall, ticket, it.1));
             let revoked = self.gate.revoked();
             if let Some(record) =
                 record.filter(|it| !revoked.contains(&ticket) && revoked.has_room_for(it))
@@ -358,7 +351,7 @@ impl Roster {
             }
         }
         if self.proof() != before {
-            self.renewed_at = Some(step.now);
+            self.is_renewed = true;
             for peer in self.neighbours.sessions().live_peers() {
                 self.tell_credential(peer, step);
             }
@@ -375,17 +368,16 @@ impl Roster {
     /// renewal, a rejoin or a change of the person's name.
     pub(crate) fn tell_credential(&self, peer: NodeId, step: &mut Step<'_>) {
         let is_known = self.node.is_named() && !self.durable.is_loading();
-        if self.renewed_at.is_some() || is_known {
+        if self.is_renewed || is_known {
             step.session(peer, [ToSession::Credential(self.proof().into())]);
         }
     }
 
-    /// Treats a refusal just after a renewal as a lost link, since it may refer to the old
-    /// credential.
-    pub(crate) fn unless_renewed(&mut self, peer: NodeId, why: Ended, now: Mono) -> Ended {
-        let is_recent = self.renewed_at.is_some_and(|at| now.since(at) < RENEWING);
+    /// Treats a refusal as a lost link unless it is that of the current proof. After a renewal or a
+    /// rejoin, the next handshake decides.
+    pub(crate) fn unless_renewed(&self, why: Ended, refused: Option<&Proof>) -> Ended {
         let is_refusal = matches!(why, Ended::DeniedByPeer(Deny::Revoked | Deny::Expired));
-        if is_refusal && (is_recent || self.rejoining.doubts(peer, now)) {
+        if is_refusal && refused != Some(&self.proof()) {
             return Ended::LinkLost(LinkLoss::ClosedByPeer);
         }
         why
@@ -482,6 +474,3 @@ impl Roster {
         step.tell(Message::Observer(observer::Input::Fact(key, fact)));
     }
 }
-
-/// Grace period after a renewal or rejoin. Longer than the handshake timeout.
-const RENEWING: Micros = Micros::from_secs(6);

@@ -287,7 +287,9 @@ impl Progress {
         }
         self.offered.retain(|offered| {
             let member = member(self.change.renewals[offered.at].node);
-            let is_taken = member.is_some_and(|it| it.basis.depends_on(offered.ticket));
+            // One that has not taken it is listed under it too, once the old ticket is revoked.
+            let is_taken =
+                member.is_some_and(|it| it.is_here && it.basis.depends_on(offered.ticket));
             if is_taken {
                 sometimes!(true, "steward: a member takes its new ticket");
                 self.renewed[offered.at] = Renewed::Taken;

@@ -99,7 +99,5 @@ pub struct TicketRow {
     pub holder: Option<crate::Holder>,
     /// The guest's ticket that ends with it, if it is a successor.
     pub origin: Option<TicketKey>,
-    /// The members through whom its holder came.
-    pub inviters: crate::Inviters,
     pub revoked: bool,
 }

@@ -511,7 +511,7 @@ fn roster_hears(who: Address, network: NetworkId, input: &roster::Input) -> bool
             Address::GossipStore(network)
         }
         Input::Admin { query, .. } if messages::steward::has_asked(*query) => Address::Steward,
-        Input::Admin { .. } | Input::Rejoined => Address::Control,
+        Input::Admin { .. } => Address::Control,
         Input::Wanted { .. } => Address::Router,
         Input::Signaler | Input::Called { .. } | Input::Unanswered(_) => Address::Signaler(network),
         Input::Leave => return false,

@@ -312,7 +312,7 @@ impl World {
         reasons.note_view(message);
         if let Message::Observer(shown) = message {
             reasons.show(shown);
-        } else if let Message::Roster(_, Roster::Ended { peer, why }) = message {
+        } else if let Message::Roster(_, Roster::Ended { peer, why, .. }) = message {
             reasons.ends.push((*peer, why.clone()));
         } else if let Message::Roster(_, Roster::DialFailed { peer, why }) = message {
             reasons.dials.insert(*peer, why.clone());

@@ -629,7 +629,7 @@ fn an_error_has_one_code_whether_the_node_runs_or_not() {
 }
 
 #[test]
-fn a_computer_that_is_away_with_a_command_is_not_mistaken_and_goes_with_its_person() {
+fn a_computer_that_is_away_with_a_command_is_listed_and_goes_with_its_person() {
     let anna = anna();
     let carla = joined("pc", &link(&anna, "carla"));
     out(&anna, &["co-owner", "carla", "--yes"]);
@@ -637,12 +637,7 @@ fn a_computer_that_is_away_with_a_command_is_not_mistaken_and_goes_with_its_pers
     let [mut mac, _macbook, _phone] = ["mac", "macbook", "phone"].map(|it| joined(it, &bens));
     let start = power_cut(&mut mac);
     let removal = json_of(&anna, &["remove", "ben/phone"]);
-    refused_with(
-        &anna,
-        &["remove", "ben/mac"],
-        "has not run its printed command",
-    );
-
+    wait_for_role(&anna, "ben/mac", "controller");
     refused_with(&anna, &["remove", "nobody"], "no name or id");
 
     until("Carla has heard of it", || {
@@ -770,14 +765,8 @@ fn a_removed_computer_cannot_return_by_the_link_that_it_had_before() {
     until("Hal stays", || ask(&hal).status == 200);
 }
 
-/// A join is pending, and no failure, if the refusal takes longer than the command waits.
 fn cannot_return(owner: &Node, removed: &Node, link: &str) {
-    let said = crate::run(removed, &["join", "--json", link]);
-    let report: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
-    assert!(
-        !said.status.success() || report["pending"] == true,
-        "{said:?}"
-    );
+    refused_with(removed, &["join", link], "removed from the network");
     assert_ne!(ask(removed).status, 200);
     assert!(
         !json_of(owner, &["members"])
@@ -863,13 +852,72 @@ fn a_guest_who_is_away_with_a_code_is_asked_about() {
     refused_with(&anna, &["remove", "carla"], "dora");
     let _spare = joined("spare", &link(&carla, "dora"));
     wait_for_role(&anna, "dora/spare", "controller");
-    let name = format!("dora/{}", &pad.id[..10]);
-    refused_with(&anna, &["remove", "carla", "--keep", "dora"], &name);
-    let removal = json_of(&anna, &["remove", "carla", "--keep", &name]);
-    assert_eq!(removal["stayed"], json!([name]));
+    refused_with(&anna, &["remove", "carla", "--keep", "dora"], "dora/pad");
+    let removal = json_of(&anna, &["remove", "carla", "--keep", "dora/pad"]);
+    assert_eq!(removal["stayed"], json!(["dora/pad"]));
     let pad = start_pad();
-    out(&pad, &["join", code.as_str().unwrap()]);
+    refused_with(&pad, &["join", code.as_str().unwrap()], "removed from");
+    out(
+        &pad,
+        &["join", removal["codes"][0]["code"].as_str().unwrap()],
+    );
     until("her pad is back", || ask(&pad).status == 200);
+
+    // She is Anna's guest now.
+    rejoin(&anna, &carla, "carla");
+    let removal = json_of(&anna, &["remove", "carla", "--with-guests"]);
+    assert_eq!(removal["removed"], json!(["carla/laptop"]));
+    is_served(&pad);
+}
+
+#[test]
+fn a_guest_who_is_away_with_a_code_goes_when_another_owner_removes_his_host() {
+    for whom in ["ben", "ben/pc"] {
+        let anna = anna();
+        let bens = link(&anna, "ben");
+        let (mac, pc) = (joined("mac", &bens), joined("pc", &bens));
+        let mut gil = joined("pad", &link(&pc, "gil"));
+        let kim = joined("desk", &link(&anna, "kim"));
+        out(&anna, &["co-owner", "kim/desk", "--yes"]);
+        wait_for_role(&anna, "gil/pad", "controller");
+        rejoin(&anna, &mac, "dora");
+        let start_gil = power_cut(&mut gil);
+        let code = json_of(&anna, &["remove", "dora"])["codes"][0]["code"].take();
+        until("Kim has heard of it", || {
+            let members = out(&kim, &["members"]);
+            members.contains("ben/pc") && !members.contains("gil/")
+        });
+        out(&kim, &["remove", whom, "--with-guests"]);
+        until("Anna has heard of it", || {
+            !out(&anna, &["members"]).contains("gil/")
+        });
+        cannot_return(&anna, &start_gil(), code.as_str().unwrap());
+    }
+}
+
+#[test]
+fn a_member_ends_her_guests_guests_while_no_owner_runs() {
+    let mut anna = anna();
+    let carla = scripted(&home(None, "laptop"), "0", &[]);
+    out(&carla, &["join", &link(&anna, "carla")]);
+    let dora = joined("mac", &link(&carla, "dora"));
+    wait_for_role(&dora, "dora/mac", "controller");
+    let hals = link(&dora, "hal");
+    let (_pc, pad) = (joined("pc", &hals), joined("pad", &hals));
+    wait_for_role(&anna, "hal/pc", "controller");
+    wait_for_role(&anna, "hal/pad", "controller");
+    out(&anna, &["remove", "hal/pc"]);
+    until("Carla knows the replacement", || {
+        let members = out(&carla, &["members"]);
+        members.contains("hal/pad") && !members.contains("hal/pc")
+    });
+    let ida = joined("book", &link(&dora, "ida"));
+    wait_for_role(&carla, "ida/book", "controller");
+    anna.kill();
+    let removal = json_of(&carla, &["remove", "dora", "--with-guests"]);
+    assert_eq!(removal["removed"].as_array().map(Vec::len), Some(3));
+    wait_for_refusal(&pad);
+    wait_for_refusal(&ida);
 }
 
 #[test]

@@ -31,8 +31,6 @@ pub(super) struct Session {
     state: State,
     /// Whether the peer was known when the session began.
     known: bool,
-    /// Whether this incarnation of the roster started it, and so knows the credential it presents.
-    is_own: bool,
     /// The session's links, newest last. Resent if the session restarts.
     links: Vec<Link>,
     /// The tickets with which the peer was admitted.
@@ -128,7 +126,6 @@ impl Sessions {
     pub(super) fn begin(&mut self, peer: NodeId, known: bool, link: Option<Link>) -> Vec<Decision> {
         let session = Session {
             known,
-            is_own: link.is_some(),
             dialled: link.is_some_and(|link| link.dialled),
             links: Vec::from_iter(link),
             ..Session::default()
@@ -197,10 +194,8 @@ impl Sessions {
             return Vec::new();
         }
         self.set(peer, State::Ending(None));
-        // After a rejoin, the denial may refer to the old ticket. A peer that refuses the new
-        // ticket will do so in the next handshake.
-        let is_own = self.map.get(&peer).is_some_and(|session| session.is_own);
-        let is_of_old = (!is_own || matches!(state, State::Active(_)))
+        // The peer may have sent a replacement just before. If not, it refuses the next handshake.
+        let is_of_old = matches!(state, State::Active(_))
             && matches!(why, Ended::DeniedByPeer(Deny::Revoked | Deny::Expired));
         kernel::sometimes!(is_of_old, "roster: a membership ends under a session");
         let (lasted, why) = (state.lasted(now), if is_of_old { RESET } else { why });

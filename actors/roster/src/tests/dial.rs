@@ -402,11 +402,15 @@ fn prefers_published_addresses_when_truncating() {
 }
 
 #[test]
-fn ignores_first_owner_refusal_after_rejoin() {
+fn refusal_counts_only_for_the_current_proof() {
     let mut bench = Fixture::new(seed(ME));
-    bench.tell(Input::Rejoined);
     bench.tell(link_up(OWNER, 1));
-    bench.part(OWNER, Ended::DeniedByPeer(Deny::Revoked));
+    bench.tell(Input::Ended {
+        peer: node(OWNER),
+        why: Ended::DeniedByPeer(Deny::Revoked),
+        refused: None,
+    });
+    bench.session_down(OWNER, Exit::Normal);
     assert!(!bench.on.actor.gate.is_out());
     assert!(!dials(&mut bench, Micros::from_secs(3)).is_empty());
     bench.tell(link_up(OWNER, 2));

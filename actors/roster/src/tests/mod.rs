@@ -365,8 +365,14 @@ impl Fixture {
 
     /// The session reports its end and exits.
     fn part(&mut self, peer: u8, why: Ended) -> Vec<Did> {
-        self.tell(ended(peer, why));
+        self.end(peer, why);
         self.session_down(peer, Exit::Normal)
+    }
+
+    /// Ends a session that has presented the current proof.
+    fn end(&mut self, peer: u8, why: Ended) -> Vec<Did> {
+        let (peer, refused) = (node(peer), Some(self.on.actor.proof().into()));
+        self.tell(Input::Ended { peer, why, refused })
     }
 
     fn session_down(&mut self, peer: u8, why: Exit) -> Vec<Did> {
@@ -493,6 +499,7 @@ fn ended(peer: u8, why: Ended) -> Input {
     Input::Ended {
         peer: node(peer),
         why,
+        refused: Some(seed(ME).credential.into()),
     }
 }
 

@@ -115,7 +115,6 @@ fn requests_and_calls() -> Vec<Row> {
         always("Called, other", NOTHING),
         always("Unanswered", NOTHING),
         ("Seek", [NOTHING, now([Dial]), NOTHING]),
-        always("Rejoined", NOTHING),
         always("Leave", NOTHING),
     ]
 }
@@ -224,7 +223,6 @@ kernel::page_rows!(pub(super) rows_of, TOLD, Input {
     Input::Admin { request: AdminRequest::Renew { .. }, .. } => ["Renew"],
     Input::Admin { request: AdminRequest::Choose(_), .. } => ["Choose"],
     Input::Signaler => ["Signaler"],
-    Input::Rejoined => ["Rejoined"],
     Input::Called { .. } => ["Called", "Called, other"],
     Input::Unanswered(_) => ["Unanswered"],
     Input::Seek { .. } => ["Seek"],
@@ -399,7 +397,6 @@ fn happen(bench: &mut Fixture, row: &str) -> Cell {
         }
         "Own" => Input::Own(Bytes::from_static(b"value")),
         "Signaler" => Input::Signaler,
-        "Rejoined" => Input::Rejoined,
         "Called" | "Called, other" => {
             bench.tell(introduced(OWNER, [relays::with_key(PEER)]));
             relays::called(PEER, if row == "Called" { PEER } else { ME })

@@ -184,7 +184,7 @@ fn removed_node_drops_peers_and_denies_shared_ticket() {
         bench.tell(link_up(OWNER, 9));
         bench.sent.clear();
         let denied = Ended::DeniedByPeer(Deny::Revoked);
-        assert_eq!(bench.tell(ended(OWNER, denied)), [Cut, Cut]);
+        assert_eq!(bench.end(OWNER, denied), [Cut, Cut]);
         assert_eq!(bench.told(11), [peer_session::Input::Cut(Deny::Revoked)]);
         assert_eq!(bench.verdict(11, same), REVOKED);
         let why = crate::gate::no_longer_a_member();
@@ -244,7 +244,12 @@ fn ignores_denial_of_handshake_from_earlier_roster() {
         if was_judged {
             bench.tell(judge(OWNER, credential(OWNER)));
         }
-        bench.part(OWNER, Ended::DeniedByPeer(Deny::Revoked));
+        bench.tell(Input::Ended {
+            peer: node(OWNER),
+            why: Ended::DeniedByPeer(Deny::Revoked),
+            refused: Some(joined(101, ME).into()),
+        });
+        bench.session_down(OWNER, Exit::Normal);
         assert!(!bench.on.actor.gate.is_out());
         let steps = bench.wait(Micros::from_secs(10));
         assert!(steps.contains(&Dial), "{steps:?}");

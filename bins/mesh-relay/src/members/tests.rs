@@ -160,7 +160,6 @@ fn a_later_ticket_that_is_revoked_ends_a_membership_too() {
         closed: false,
         holder: None,
         origin: None,
-        inviters: Default::default(),
         ticket,
         name: Label::truncated(&npub(name)),
         issued,

@@ -399,7 +399,6 @@ fn tickets_are_asked_for_and_revoked_and_a_node_is_stopped_after_a_question() {
         closed: false,
         holder: None,
         origin: None,
-        inviters: Default::default(),
         ticket: TicketKey([n; 32]),
         name: Label::truncated(name),
         issued: Wall(u64::from(n) * 1_000_000),

@@ -138,10 +138,7 @@ pub enum Error {
     #[error("Several invitations match. Use the key of one, as shown by `mesh-node ticket list`.")]
     AmbiguousTicket,
 
-    #[error(
-        "Enter the full name if you mean {0}. To remove a computer that has not run its printed \
-         command, give the command's code to `mesh-node ticket revoke`."
-    )]
+    #[error("Enter the full name if you mean {0}.")]
     PartialName(String),
     #[error("{name} cannot be removed: {why}")]
     MayNotRemove { name: String, why: Obstacle },

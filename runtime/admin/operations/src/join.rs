@@ -168,16 +168,21 @@ fn meet_members(node: &Node, id: NetworkId, awaits_offers: bool) -> Result<Meeti
         let models = peers.flat_map(|(.., peer)| &peer.models);
         BTreeSet::from_iter(models.map(ToString::to_string))
     };
-    let met = node.wait(MEETING, |_, snapshot| {
-        let (_, fact) = snapshot.networks().find(|(of, _)| *of == id)?;
-        (fact.active > 0).then_some(())
+    let fact_in = |all: &Snapshot| Some(all.networks().find(|(of, _)| *of == id)?.1.clone());
+    let is_out = |all: &Snapshot| {
+        all.members().any(|(of, fact)| of == id && fact.is_out)
+            && fact_in(all).is_some_and(|it| it.refused.is_some() && it.active == 0)
+    };
+    let met = node.wait(MEETING, |_, all| {
+        let is_reached = fact_in(all)?.active > 0;
+        (is_reached || is_out(all)).then_some(is_reached)
     });
-    let reached = met?.is_some();
-    if reached && awaits_offers {
+    let has_met = met? == Some(true);
+    if has_met && awaits_offers {
         node.wait(OFFERS, |_, it| {
             let mut facts = it.members();
             let is_named = facts.any(|(of, fact)| of == id && !fact.name.is_empty());
-            (is_named && !models_in(it).is_empty()).then_some(())
+            (is_named && !models_in(it).is_empty() || is_out(it)).then_some(())
         })?;
         node.wait(INTRODUCTION, |_, it| {
             let mut peers = it.peers().filter(|(of, _, it)| *of == id && it.is_active());
@@ -185,9 +190,11 @@ fn meet_members(node: &Node, id: NetworkId, awaits_offers: bool) -> Result<Meeti
         })?;
     }
     let (network, snapshot) = (node.network(id)?, node.snapshot()?.snapshot);
-    let mut facts = snapshot.networks().filter(|(of, _)| *of == id && !reached);
+    // The first to answer may have been another removed computer.
+    let reached = has_met && !is_out(&snapshot);
+    let refused = fact_in(&snapshot).and_then(|it| it.refused);
     Ok(Meeting {
-        refused: facts.find_map(|(_, fact)| fact.refused.as_deref().map(str::to_owned)),
+        refused: refused.filter(|_| !reached).map(|it| it.to_string()),
         reached,
         name: network.name(),
         models: Vec::from_iter(models_in(&snapshot)),

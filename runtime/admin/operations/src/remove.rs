@@ -1,6 +1,5 @@
 //! Ends the membership of a person, or of one computer.
 
-mod away;
 mod plan;
 
 use crate::error::Error;
@@ -16,7 +15,7 @@ use messages::roster::Offer;
 use messages::steward::{Renewal, Renewed};
 use messages::{MemberFact, Name, NodeId, Rank, TicketKey};
 pub use plan::Obstacle;
-use plan::{RemovalPlan, Whom};
+use plan::{Membership, RemovalPlan, Whom};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,8 +109,8 @@ pub(crate) fn removable(node: &Node) -> Result<Outcome<BTreeMap<String, Removabl
             continue;
         };
         let network = node.network(id)?;
-        let (me, others) = (&network.me, network.others());
-        let can = |whom: &Whom| RemovalPlan::new(me, others, &issued, whom, &[]).is_ok();
+        let (known, others) = (membership(&network, &issued), network.others());
+        let can = |whom: &Whom| RemovalPlan::new(&known, whom, &[]).is_ok();
         let computers = others.iter().filter(|it| can(&Whom::Computer(it.node)));
         let invited = issued.iter().filter(|it| !it.revoked);
         let invited = invited.map(|it| Name::new(&it.name).folded());
@@ -140,9 +139,8 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
         name: asked.name.clone(),
         why,
     };
-    let plan = |kept: &[&MemberFact]| {
-        RemovalPlan::new(&network.me, network.others(), &issued, &whom, kept).map_err(refuse)
-    };
+    let known = membership(&network, &issued);
+    let plan = |kept: &[&MemberFact]| RemovalPlan::new(&known, &whom, kept).map_err(refuse);
     let all = plan(&[])?;
     check_kept(&network, &all, asked)?;
     let stays = |guest: &&MemberFact| {
@@ -151,33 +149,32 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     };
     let fewer = plan(&Vec::from_iter(all.guests.iter().copied().filter(stays)))?;
     // A kept guest keeps its earlier links, unless one who must go depends on them.
-    let keeps = |code: &TicketRow| {
-        asked.keep_guests == Some(true) || asked.keep.iter().any(|it| away::means(it, code))
-    };
-    let is_obeyed = (all.guests.iter()).all(|it| stays(it) || fewer.guests.contains(it))
-        && (all.codes.iter()).all(|it| keeps(it) || fewer.codes.contains(it));
+    let is_obeyed = (all.guests.iter()).all(|it| stays(it) || fewer.guests.contains(it));
     let mut plan = if is_obeyed { fewer } else { all };
     let (kept, going): (Vec<_>, Vec<_>) = plan.guests.iter().copied().partition(stays);
-    let earlier = plan.end_earlier_links((&network.me, network.others()), &issued, &going);
-    let earlier = earlier.map_err(refuse)?;
-    let staying = [plan.siblings, kept.clone(), earlier.staying].concat();
-    let renewal = |it: &&MemberFact| match kept.contains(it) {
+    let earlier = plan.end_earlier_links(&known, &going).map_err(refuse)?;
+    let staying = [plan.siblings.clone(), kept.clone(), earlier.staying].concat();
+    let renewal = |it: &&MemberFact| match kept.contains(it) || plan.is_guest(it) {
         true => Renewal::of(it, Offer::Replacement(it.node)),
         false => Renewal::of(it, Offer::Continuation(it.node)),
     };
     let renewals = Vec::from_iter(staying.iter().map(renewal));
-    let mut tickets = Vec::from_iter(plan.tickets);
-    let (open, ended): (Vec<_>, Vec<_>) = plan.codes.iter().partition(|it| keeps(it));
-    tickets.extend(ended.iter().map(|it| it.ticket));
+    let mut tickets = Vec::from_iter(plan.tickets.iter().copied());
+    // Nobody invites by a ticket that a member has made.
+    let may_invite = |key: &&TicketKey| !issued.iter().any(|it| it.ticket == **key && !it.controls);
+    tickets.extend(
+        plan.hosts
+            .iter()
+            .filter(may_invite)
+            .map(|it| it.of_guests()),
+    );
     tickets.extend(key_of_person(&network, &whom)?);
     let report = change_members(node, network.id, &renewals, &tickets)?;
     let name = |member: &&MemberFact| network.names.node(member.node);
     let removed = plan.removed.iter().chain(&going).map(name);
-    let away = away::names_of(ended);
     let mut removal = Removal {
         network: network.name(),
-        removed: removed.chain(away).collect(),
-        stayed: away::names_of(open).into_iter().collect(),
+        removed: removed.collect(),
         ..Removal::default()
     };
     let mut warnings = Vec::from_iter(earlier.returning.iter().map(name).map(|name| {
@@ -192,6 +189,15 @@ pub(crate) fn remove(node: &Node, asked: &Remove) -> Result<Outcome<Removal>, Er
     Ok(Outcome::new(removal)
         .unsaved(report.is_unsaved)
         .warn(warnings))
+}
+
+fn membership<'a>(network: &'a Network, issued: &'a [TicketRow]) -> Membership<'a> {
+    Membership {
+        me: &network.me,
+        others: network.others(),
+        issued,
+        revoked: network.fact.revoked.iter().map(|it| it.0).collect(),
+    }
 }
 
 /// The name of a person means all of their computers, and anything else one computer.
@@ -236,32 +242,27 @@ fn means(network: &Network, text: &str, guest: &MemberFact) -> bool {
 
 /// Checks that the user has said which guests stay, and has named each beyond doubt.
 fn check_kept(network: &Network, plan: &RemovalPlan<'_>, asked: &Remove) -> Result<(), Error> {
-    let RemovalPlan { guests, codes, .. } = plan;
+    let guests = &plan.guests;
     for text in asked.keep.iter().cloned() {
         let meant = Vec::from_iter(guests.iter().filter(|it| means(network, &text, it)));
-        let away = away::names_of(codes.iter().filter(|it| away::means(&text, it)));
         let tickets = BTreeSet::from_iter(meant.iter().map(|it| it.basis.own));
-        match tickets.len() + away.len() {
+        match tickets.len() {
             0 => return Err(Error::UnknownGuest(text)),
             1 => {}
             // The member who is removed can invite itself under the name of a guest.
             _ => {
                 let fitting = meant.iter().map(|it| network.names.node(it.node));
-                let fitting = fitting.chain(away).collect();
+                let fitting = fitting.collect();
                 return Err(Error::AmbiguousGuest { text, fitting });
             }
         }
     }
-    if guests.is_empty() && codes.is_empty()
-        || asked.keep_guests.is_some()
-        || !asked.keep.is_empty()
-    {
+    if guests.is_empty() || asked.keep_guests.is_some() || !asked.keep.is_empty() {
         return Ok(());
     }
     let guest = |member: &&MemberFact| Guest {
         node: member.node,
         name: network.names.node(member.node),
     };
-    let all = guests.iter().map(guest).chain(away::guests_of(codes));
-    Err(Error::GuestsUndecided(all.collect()))
+    Err(Error::GuestsUndecided(guests.iter().map(guest).collect()))
 }

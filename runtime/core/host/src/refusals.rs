@@ -44,7 +44,8 @@ impl Refusals {
                 known.active.insert(*peer);
             }
         }
-        let Effect::Tell(Message::Roster(_, roster::Input::Ended { peer, why })) = effect else {
+        let Effect::Tell(Message::Roster(_, roster::Input::Ended { peer, why, .. })) = effect
+        else {
             return None;
         };
         let was_active = self.0.locked().active.remove(peer);
@@ -96,16 +97,21 @@ mod tests {
         let (log, network, peer) = (Refusals::default(), NetworkId([1; 32]), NodeId([2; 32]));
         let tell = |input| Effect::Tell(Message::Roster(network, input));
         let line = |effect: &Effect| log.line(|| Mono(1), effect);
-        let why = Ended::LinkLost(LinkLoss::TimedOut);
-        let ended = tell(roster::Input::Ended { peer, why });
+        let end = |why| {
+            tell(roster::Input::Ended {
+                peer,
+                why,
+                refused: None,
+            })
+        };
+        let ended = end(Ended::LinkLost(LinkLoss::TimedOut));
         assert_eq!(line(&ended), None);
         assert_eq!(line(&tell(roster::Input::Active { peer })), None);
         let lost = (peer, "a peer is lost", "it stopped responding".to_owned());
         assert_eq!(line(&ended), Some(lost));
         assert_eq!(line(&ended), None);
         assert_eq!(line(&tell(roster::Input::Active { peer })), None);
-        let why = Ended::Left;
-        let left = line(&tell(roster::Input::Ended { peer, why }));
+        let left = line(&end(Ended::Left));
         assert_eq!(left.unwrap().1, "a peer has left");
     }
 

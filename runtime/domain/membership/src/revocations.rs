@@ -1,11 +1,11 @@
 //! The revoked tickets of a network, within limits for the owner and for each controller.
 
-use crate::verify::right_of;
+use crate::verify::{guests_of, right_of};
 use crate::{BY_CONTROLLER_MAX, ISSUED_MAX};
 use messages::{Credential, Grant, Micros, Origin, SignedRecord, TicketKey, Wall};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 /// A grant's date shows how many removals of its person the issuer knew of, which no clock can: it
@@ -23,6 +23,8 @@ pub struct Revocations {
     records: Records,
     /// How many revocations controllers published, by the ticket that makes them controllers.
     by_right: BTreeMap<TicketKey, usize>,
+    /// The guests whom controllers have ended, as [`guests_of`] gives them.
+    guests: BTreeSet<[TicketKey; 2]>,
 }
 
 type Records = BTreeMap<TicketKey, SignedRecord>;
@@ -33,7 +35,12 @@ impl From<Records> for Revocations {
         for right in records.values().filter_map(right_of) {
             *by_right.entry(right).or_default() += 1;
         }
-        Self { records, by_right }
+        let guests = records.values().filter_map(guests_of).collect();
+        Self {
+            records,
+            by_right,
+            guests,
+        }
     }
 }
 
@@ -57,16 +64,35 @@ impl Revocations {
         let mut tickets = tickets.iter().flatten();
         tickets.any(|ticket| self.contains(ticket))
             || credential.origin().is_some_and(|it| self.ends(&it))
-            || self.ends_person(credential)
+            || self.ends_group(credential)
+    }
+
+    /// Whether a revocation that names none of its tickets ends a membership.
+    #[must_use]
+    pub fn ends_group(&self, credential: &Credential) -> bool {
+        // Most networks have removed nobody, and are spared the digests.
+        if self.records.is_empty() || credential.rank().is_owner() {
+            return false;
+        }
+        let hosts = Vec::from_iter(credential.inviters().keys());
+        let is_ended = |(at, host): (usize, &TicketKey)| {
+            let mut above = hosts[at + 1..].iter();
+            self.contains(host) || above.any(|by| self.guests.contains(&[*by, *host]))
+        };
+        self.ends_person(credential) || hosts.iter().enumerate().any(is_ended)
+    }
+
+    /// Whether a revoked key stands for a person or for guests.
+    #[must_use]
+    pub fn is_of_a_group(&self, key: &TicketKey) -> bool {
+        key.is_of_a_group() || self.records.get(key).and_then(guests_of).is_some()
     }
 
     /// Whether a member or its host was invited without knowledge of that person's removal. The
     /// owner cannot name such a ticket if its issuer is off.
-    #[must_use]
-    pub fn ends_person(&self, credential: &Credential) -> bool {
-        // Most networks have removed nobody, and are spared the digests.
+    fn ends_person(&self, credential: &Credential) -> bool {
         let mut keys = self.records.range(TicketKey::first_of_persons()..);
-        if !keys.next().is_some_and(|(it, _)| it.is_of_a_person()) || credential.rank().is_owner() {
+        if !keys.next().is_some_and(|(it, _)| it.is_of_a_person()) {
             return false;
         }
         let (own, host) = (credential.joined(), credential.by_owner());
@@ -110,6 +136,12 @@ impl Revocations {
         self.contains(&origin.guest) || self.records.range(first..=last).next().is_some()
     }
 
+    /// Whether the controller who invited a successor's holder has removed it.
+    #[must_use]
+    pub fn is_ended_by_host(&self, origin: &Origin) -> bool {
+        self.records.get(&origin.guest).and_then(right_of).is_some()
+    }
+
     /// Adds a verified revocation, if there is room. When a controller's own ticket is revoked,
     /// the controller's revocations are dropped: all of its tickets are void anyway.
     pub fn add(&mut self, ticket: TicketKey, record: &SignedRecord) {
@@ -118,9 +150,11 @@ impl Revocations {
         }
         if let Some(right) = right_of(record) {
             *self.by_right.entry(right).or_default() += 1;
+            self.guests.extend(guests_of(record));
         } else if self.by_right.remove(&ticket).is_some() {
             self.records
                 .retain(|_, other| right_of(other) != Some(ticket));
+            self.guests = self.records.values().filter_map(guests_of).collect();
         }
         self.records.insert(ticket, record.clone());
     }

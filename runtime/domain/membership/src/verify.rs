@@ -178,6 +178,13 @@ pub(crate) fn right_of(signed: &SignedRecord) -> Option<TicketKey> {
     of_controller(signed).map(|(_, by)| by.grant.grant.ticket)
 }
 
+/// What a controller revokes to end the guests of one of its guests: the keys that stand for all of
+/// its own guests, and for those.
+pub(crate) fn guests_of(signed: &SignedRecord) -> Option<[TicketKey; 2]> {
+    let (named, by) = of_controller(signed).filter(|it| it.0.is_of_a_group())?;
+    Some([by.grant.grant.ticket.of_guests(), named])
+}
+
 /// The ticket that a record names as revoked; its signature is not checked.
 #[must_use]
 pub fn revoked_ticket(

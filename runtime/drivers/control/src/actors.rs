@@ -1,7 +1,7 @@
 //! How operations reach the actors: by the address of the control driver, which gets the answers.
 
 use host::{Locked, Port};
-use kernel::{Child, Effect, Exit, How};
+use kernel::{Child, Effect, How};
 use messages::gossip_store::Input as Records;
 use messages::ports::control::Answer;
 use messages::ports::transport::Command as Transport;
@@ -136,14 +136,10 @@ impl Actors {
         }
     }
 
-    pub(crate) fn on_down(&self, port: &Port, who: Address, why: &Exit) {
+    pub(crate) fn on_down(&self, port: &Port, who: Address) {
         let child = self.0.0.locked().replacements.remove(&who);
         if let Some(child) = child {
-            let mut effects = vec![Effect::Start(Arc::new(child))];
-            if let (Address::Roster(network), false) = (who, *why == Exit::NoActor) {
-                effects.push(Effect::Tell(Message::Roster(network, Roster::Rejoined)));
-            }
-            port.post(effects);
+            port.post(vec![Effect::Start(Arc::new(child))]);
         }
     }
 }

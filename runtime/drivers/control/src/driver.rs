@@ -149,8 +149,8 @@ impl Driver for ControlSocket {
                     config.actors.on_answer(query, Err(why));
                 }
             }
-            StepInput::Signal(Signal::Down { who, why, .. }) => {
-                config.actors.on_down(port, who, &why);
+            StepInput::Signal(Signal::Down { who, .. }) => {
+                config.actors.on_down(port, who);
             }
             StepInput::Message(_) | StepInput::Deadline => {}
         }

@@ -8,14 +8,14 @@ use host::{ActorSystem, ActorSystemConfig};
 use kernel::{Child, Incarnation, Signal, StepInput};
 use messages::ports::management::{Call, Format, Refusal, Remarks, Reply};
 use messages::ports::transport;
-use messages::{Address, Label, Message, NetworkId, NodeId, QueryId, roster};
+use messages::{Address, Label, Message, NetworkId, NodeId, QueryId};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -134,10 +134,7 @@ fn named(name: &str) -> Call {
     }
 }
 
-async fn system(
-    home: &Path,
-    rejoined: Arc<Notify>,
-) -> (ActorSystem, mpsc::UnboundedReceiver<Begun>) {
+async fn system(home: &Path) -> (ActorSystem, mpsc::UnboundedReceiver<Begun>) {
     let (tell, begun) = mpsc::unbounded_channel();
     let control = config(home);
     let config = ActorSystemConfig::for_test(
@@ -146,8 +143,6 @@ async fn system(
         move |port, input| {
             if let StepInput::Signal(Signal::Started(incarnation)) = input {
                 let _ = tell.send((port.address(), incarnation));
-            } else if let StepInput::Message(Message::Roster(_, roster::Input::Rejoined)) = input {
-                rejoined.notify_one();
             }
             Ok(())
         },
@@ -182,8 +177,7 @@ async fn all(begun: &mut mpsc::UnboundedReceiver<Begun>) -> [Incarnation; 3] {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_network_that_is_joined_has_all_its_actors_and_new_ones_when_joined_again() {
     let home = folder("joining");
-    let rejoined = Arc::new(Notify::new());
-    let (system, mut begun) = system(&home, Arc::clone(&rejoined)).await;
+    let (system, mut begun) = system(&home).await;
     let refused = join(home.clone(), "bad").await;
     assert_eq!(refused, Err("no ticket".to_owned()));
     assert_eq!(join(home.clone(), "good").await, Ok(()));
@@ -194,8 +188,6 @@ async fn a_network_that_is_joined_has_all_its_actors_and_new_ones_when_joined_ag
         assert!(first.n < second.n, "an incarnation of its own");
     }
     assert!(begun.try_recv().is_err(), "and no more");
-    let told = timeout(Duration::from_secs(20), rejoined.notified()).await;
-    assert!(told.is_ok(), "the new roster knows that it had sessions");
     system.stop().await;
 }
 
@@ -227,7 +219,7 @@ async fn a_panic_in_a_connection_restarts_the_driver() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operation_may_take_longer_than_a_command_waits_for_a_silent_node() {
     let home = folder("slow");
-    let (system, _) = system(&home, Arc::default()).await;
+    let (system, _) = system(&home).await;
     assert_eq!(join(home, "slow").await, Ok(()));
     system.stop().await;
 }

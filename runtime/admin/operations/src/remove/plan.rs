@@ -19,6 +19,15 @@ impl Whom {
     }
 }
 
+/// What the removing computer knows of the network.
+pub(super) struct Membership<'a> {
+    pub(super) me: &'a MemberFact,
+    pub(super) others: &'a [MemberFact],
+    /// The tickets that it has made.
+    pub(super) issued: &'a [TicketRow],
+    pub(super) revoked: Vec<TicketKey>,
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RemovalPlan<'a> {
     pub(super) tickets: BTreeSet<TicketKey>,
@@ -27,8 +36,8 @@ pub(super) struct RemovalPlan<'a> {
     pub(super) siblings: Vec<&'a MemberFact>,
     /// All others that do.
     pub(super) guests: Vec<&'a MemberFact>,
-    /// The unused replacements of guests who have been away since an earlier removal.
-    pub(super) codes: Vec<TicketRow>,
+    /// The tickets whose guests go, also those whom this computer does not know.
+    pub(super) hosts: BTreeSet<TicketKey>,
 }
 
 /// Why somebody cannot be removed from this computer.
@@ -49,16 +58,14 @@ pub enum Obstacle {
 }
 
 impl<'a> RemovalPlan<'a> {
-    /// `issued` are the tickets of this computer, `me`. The earlier links of guests who are `kept`
-    /// stay as they are.
+    /// The earlier links of guests who are `kept` stay as they are.
     pub(super) fn new(
-        me: &MemberFact,
-        others: &'a [MemberFact],
-        issued: &[TicketRow],
+        known: &Membership<'a>,
         whom: &Whom,
         kept: &[&MemberFact],
     ) -> Result<Self, Obstacle> {
-        let (removed, others): (Vec<_>, Vec<_>) = others.iter().partition(|it| match whom {
+        let (me, issued) = (known.me, known.issued);
+        let (removed, others): (Vec<_>, Vec<_>) = known.others.iter().partition(|it| match whom {
             Whom::Person(name) => it.person.folded() == *name,
             Whom::Computer(node) => it.node == *node,
         });
@@ -83,7 +90,11 @@ impl<'a> RemovalPlan<'a> {
         let ends = |row: &&TicketRow| is_hers(&row.name) && (is_person || is_open_to_it(row));
         tickets.extend(valid().filter(ends).map(|row| row.ticket));
         let mut ended = BTreeSet::from_iter(removed.iter().flat_map(|it| own_tickets(it)));
-        ended.extend(removed.iter().flat_map(|it| replaced_tickets(it, issued)));
+        ended.extend(
+            removed
+                .iter()
+                .flat_map(|it| replaced_tickets(it, &known.revoked)),
+        );
         // An owner also ends the person's computers that it has not met.
         let ends_all = is_person && me.rank.is_owner() && !whom.stays(me);
         let inviter = person.as_ref().filter(|_| ends_all);
@@ -116,11 +127,8 @@ impl<'a> RemovalPlan<'a> {
             ended.extend(earlier);
         };
         tickets.extend(indirect.into_iter().filter(|_| me.rank.is_owner()));
-        let is_away = |holder| !(others.iter().chain(&removed)).any(|it| holder == it.node.into());
-        let codes = valid().filter(|row| row.holder.is_some_and(is_away));
-        let codes = codes.filter(|row| came_through(&row.inviters, &ended, inviter));
         Ok(Self {
-            codes: codes.cloned().collect(),
+            hosts: ended,
             tickets,
             removed,
             siblings,
@@ -128,14 +136,19 @@ impl<'a> RemovalPlan<'a> {
         })
     }
 
+    /// Whether a member came through one of the `hosts`, and so cannot stay with its inviters.
+    pub(super) fn is_guest(&self, member: &MemberFact) -> bool {
+        came_through(&member.inviters, &self.hosts, None)
+    }
+
     /// Adds the earlier tickets of the removed and of the guests who go. Others who depend on those
     /// have done nothing but share a link, so they stay.
     pub(super) fn end_earlier_links(
         &mut self,
-        (me, others): (&MemberFact, &'a [MemberFact]),
-        issued: &[TicketRow],
+        known: &Membership<'a>,
         going: &[&'a MemberFact],
     ) -> Result<EarlierLinks<'a>, Obstacle> {
+        let (me, others, issued) = (known.me, known.others, known.issued);
         let (mut ended, mut returning) = (BTreeSet::new(), Vec::new());
         for member in self.removed.iter().chain(going) {
             let unused = issued
@@ -171,13 +184,11 @@ pub(super) struct EarlierLinks<'a> {
 }
 
 /// The tickets that a member's replacement continues. Its guests' inviters still name those.
-fn replaced_tickets(member: &MemberFact, issued: &[TicketRow]) -> Vec<TicketKey> {
-    let is_replaced =
-        |key: &TicketKey| (member.predecessors).contains(&Predecessor::new(member.node, *key));
-    let revoked = issued
-        .iter()
-        .filter(|row| row.revoked && !member.predecessors.is_empty());
-    revoked.map(|row| row.ticket).filter(is_replaced).collect()
+fn replaced_tickets(member: &MemberFact, revoked: &[TicketKey]) -> Vec<TicketKey> {
+    let all = &member.predecessors;
+    let is_replaced = |key: &TicketKey| all.contains(&Predecessor::new(member.node, *key));
+    let revoked = revoked.iter().copied().filter(|_| !all.is_empty());
+    revoked.filter(is_replaced).collect()
 }
 
 fn came_through(inviters: &Inviters, tickets: &BTreeSet<TicketKey>, person: Option<&Name>) -> bool {
@@ -290,13 +301,21 @@ mod tests {
             closed: false,
             holder: None,
             origin: None,
-            inviters: Default::default(),
             ticket: key(ticket),
             name: Label::truncated(name),
             issued: Wall(0),
             expires: None,
             controls: true,
             revoked: false,
+        }
+    }
+
+    fn known<'a>(me: &'a MemberFact, others: &'a [MemberFact]) -> Membership<'a> {
+        Membership {
+            me,
+            others,
+            issued: &[],
+            revoked: Vec::new(),
         }
     }
 
@@ -331,7 +350,11 @@ mod tests {
         let plan = |me: usize, issued: &[TicketRow], whom| {
             let mut others = all.to_vec();
             let me = others.remove(me);
-            let plan = RemovalPlan::new(&me, &others, issued, &whom, &[])?;
+            let known = Membership {
+                issued,
+                ..known(&me, &others)
+            };
+            let plan = RemovalPlan::new(&known, &whom, &[])?;
             let nodes = |of: &[&MemberFact]| Vec::from_iter(of.iter().map(|it| it.node.0[0]));
             let tickets = plan.tickets.iter().map(|key| key.0[0]).collect();
             Ok([
@@ -376,13 +399,13 @@ mod tests {
         ];
         let me = member(0, "anna", Rank::Founder, [10, 10]);
         let carla = Whom::Person(Name::new("carla"));
-        let mut plan = RemovalPlan::new(&me, &others, &[], &carla, &[]).unwrap();
+        let mut plan = RemovalPlan::new(&known(&me, &others), &carla, &[]).unwrap();
         let guests = plan.guests.clone();
         assert_eq!(guests, [&others[1], &others[2], &others[3]]);
-        let earlier = plan.end_earlier_links((&me, &others), &[], &guests);
+        let earlier = plan.end_earlier_links(&known(&me, &others), &guests);
         assert_eq!(earlier.unwrap().staying, [&others[5]]);
         assert!(plan.tickets.contains(&key(20)) && plan.tickets.contains(&key(21)));
-        let plan = RemovalPlan::new(&me, &others, &[], &carla, &[&others[1]]).unwrap();
+        let plan = RemovalPlan::new(&known(&me, &others), &carla, &[&others[1]]).unwrap();
         assert!(!plan.tickets.contains(&key(20)) && !plan.guests.contains(&&others[2]));
     }
 
@@ -395,23 +418,19 @@ mod tests {
             member(2, "gil", Rank::Controller, [12, 12]),
         ];
         others[0].predecessors = vec![Predecessor::new(others[0].node, key(20))];
-        others[1].inviters = inviters.clone();
-        let mut issued = [row(20, "ben"), row(13, "ida"), row(11, "ben")];
-        issued[2].holder = Some(others[0].node.into());
-        issued[0].revoked = true;
-        (issued[1].holder, issued[1].inviters) = (Some(NodeId([3; 32]).into()), inviters);
+        others[1].inviters = inviters;
         let me = member(0, "anna", Rank::Founder, [10, 10]);
+        let revoked = vec![key(19), key(20)];
+        let known = Membership {
+            revoked,
+            ..known(&me, &others)
+        };
         for whom in [Whom::Person(ben), Whom::Computer(others[0].node)] {
-            let plan = RemovalPlan::new(&me, &others, &issued, &whom, &[]).unwrap();
+            let plan = RemovalPlan::new(&known, &whom, &[]).unwrap();
             assert!(plan.tickets.contains(&key(12)));
             assert_eq!(plan.guests, [&others[1]]);
-            assert_eq!(plan.codes, issued[1..2]);
+            assert_eq!(Vec::from_iter(plan.hosts), [11, 20].map(key));
         }
-        // Ida's computer is back by another link.
-        let (ben, mut others) = (Whom::Person(Name::new("ben")), others.to_vec());
-        others.push(member(3, "ida", Rank::Controller, [14, 14]));
-        let plan = RemovalPlan::new(&me, &others, &issued, &ben, &[]).unwrap();
-        assert_eq!(plan.codes, []);
     }
 
     #[test]
@@ -436,7 +455,8 @@ mod tests {
         ];
         for person in ["anna", "carla"] {
             let me = member(0, person, Rank::Founder, [10, 10]);
-            let plan = RemovalPlan::new(&me, &others, &[], &Whom::Person(Name::new("carla")), &[]);
+            let plan =
+                RemovalPlan::new(&known(&me, &others), &Whom::Person(Name::new("carla")), &[]);
             let plan = plan.unwrap();
             assert_eq!(plan.guests, [&others[1], &others[5]]);
             assert_eq!(Vec::from_iter(plan.tickets), [11, 12, 16].map(key));
