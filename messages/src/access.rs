@@ -7,6 +7,7 @@ pub use clients::{
     after,
 };
 
+use crate::ports::DriverError;
 use crate::{
     Basis, Class, Coalesce, Digest, Micros, Name, NetworkId, NetworkView, NodeId, QueryId, Token,
     Wall,
@@ -156,7 +157,7 @@ pub enum Input {
     /// The current contents of the grants file.
     Grants(Grants),
     /// A write has completed.
-    Saved(Token, Result<(), String>),
+    Saved(Token, Result<(), DriverError>),
     /// From the lender, which stores the keys with their limits; also the `proxy-keys` setting.
     Keys(NamedKeys, Option<bool>),
     /// From the observer.

@@ -121,6 +121,8 @@ pub struct NetworkFact {
     pub addrs: List<SocketAddr, ADDRS_MAX>,
     /// The reason given for rejecting this node, if any, or [`DUPLICATE`].
     pub refused: Option<Label<REASON_BYTES_MAX>>,
+    /// Whether the only reason is that another node runs with this node's identity.
+    pub is_duplicate: bool,
     /// A subset of the members that could not be dialled.
     pub unreached: List<Unreached, UNREACHED_MAX>,
 }
@@ -193,14 +195,6 @@ impl From<&ModelAdvert> for ModelUse {
             abilities: advert.into(),
             is_upstream: !advert.compute.resumable,
         }
-    }
-}
-
-impl NetworkFact {
-    /// Whether another node runs with this node's identity.
-    #[must_use]
-    pub fn is_duplicate(&self) -> bool {
-        self.refused.as_deref() == Some(DUPLICATE)
     }
 }
 
@@ -284,6 +278,8 @@ pub struct RelayFact {
     pub connected: bool,
     /// The relay's reason for rejecting this node or, if it works, the other relays that are down.
     pub refused: Option<Label<REASON_BYTES_MAX>>,
+    /// Whether the reason is that this node does not trust the relay's certificate.
+    pub has_bad_certificate: bool,
     /// This node's public UDP address as seen by the relay, or `None` if UDP is blocked.
     pub outside: Option<SocketAddr>,
     /// Whether the NAT is symmetric. `None` unless at least two relays have reported an address.
@@ -294,16 +290,6 @@ pub struct RelayFact {
 }
 
 impl RelayFact {
-    /// Identifies certificate failures: every such error from the TLS library contains this word.
-    pub const CERTIFICATE: &str = "certificate";
-
-    /// Whether the relay's certificate was rejected.
-    #[must_use]
-    pub fn has_bad_certificate(&self) -> bool {
-        let why = self.refused.as_deref();
-        why.is_some_and(|why| why.contains(Self::CERTIFICATE))
-    }
-
     /// The likely reason that a peer is reachable only through a relay.
     #[must_use]
     pub fn why_relayed(relay: Option<&Self>) -> &'static str {

@@ -240,7 +240,7 @@ impl Sender {
 }
 
 impl DriverFactory for Sender {
-    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String> {
+    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, Failure> {
         let (at, incarnation) = (child.at, port.incarnation());
         self.call(at, CallKind::Begin(port));
         let sender = self.clone();

@@ -178,7 +178,8 @@ impl Machine for Access {
             Input::Saved(token, result) if token.0 == self.token => {
                 self.is_unsaved = result.is_err();
                 self.retry_at.take_if(|_| result.is_ok());
-                let answer = result.map_or_else(Answer::Unsaved, |()| Answer::Done);
+                let answer =
+                    result.map_or_else(|why| Answer::Unsaved(why.to_string()), |()| Answer::Done);
                 self.waiting
                     .drain(..)
                     .for_each(|query| tell(out, Command::Answer(query, answer.clone())));

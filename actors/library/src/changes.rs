@@ -1,6 +1,7 @@
 //! The inventory updates made by each task.
 
 use messages::library::{Entry, Error, FailedModel, Inventory, ModelInfo};
+use messages::ports::DriverError;
 
 /// Four devices with 64 models each. The whole inventory is cloned to the store on each change.
 const ENTRIES_MAX: usize = 256;
@@ -84,7 +85,11 @@ fn insert<'a>(
 }
 
 /// Replaces the provisional id of a model that was listed at startup.
-pub(crate) fn check(inventory: &mut Inventory, reference: &str, file: &Result<ModelInfo, String>) {
+pub(crate) fn check(
+    inventory: &mut Inventory,
+    reference: &str,
+    file: &Result<ModelInfo, DriverError>,
+) {
     let is_it = |it: &Entry| it.file.reference == reference && !it.file.is_checked;
     let Some(at) = inventory.entries.iter().position(is_it) else {
         return;
@@ -96,7 +101,7 @@ pub(crate) fn check(inventory: &mut Inventory, reference: &str, file: &Result<Mo
             inventory.failed.push(FailedModel {
                 reference: entry.file.reference,
                 name: entry.file.name,
-                why: why.clone(),
+                why: why.to_string(),
                 line: entry.line.filter(|_| !entry.is_unloaded),
             });
         }

@@ -4,6 +4,7 @@ use crate::ATTEMPTS_MAX;
 use crate::tasks::Task;
 use kernel::Deadline;
 use messages::library::ModelInfo;
+use messages::ports::DriverError;
 use messages::{Micros, Mono, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -84,7 +85,11 @@ impl Digests {
     }
 
     /// Returns the tasks that can continue with this result.
-    pub(crate) fn finish(&mut self, token: Token, file: &Result<ModelInfo, String>) -> Vec<Task> {
+    pub(crate) fn finish(
+        &mut self,
+        token: Token,
+        file: &Result<ModelInfo, DriverError>,
+    ) -> Vec<Task> {
         if self.running.take_if(|(it, _)| *it == token).is_none() {
             return Vec::new();
         }
@@ -122,6 +127,6 @@ impl Digests {
             return Vec::new();
         };
         let why = format!("{} could not be checked: {why}", first.file.path);
-        self.finish(token, &Err(why))
+        self.finish(token, &Err(DriverError::new(why)))
     }
 }

@@ -6,6 +6,7 @@ use kernel::{Outbox, sometimes};
 use messages::library::{Error, Inventory, ModelInfo, Reply, Request};
 use messages::limits::MODELS_MAX;
 use messages::model_name::matching;
+use messages::ports::DriverError;
 use messages::ports::model_store::{HomeFile, Operation, Outcome, Purpose, Rejection};
 use messages::scheduler::Order;
 use messages::{Mono, Token};
@@ -40,7 +41,7 @@ pub(crate) enum Goal {
     Read {
         reference: String,
         intent: Intent,
-        file: Option<Result<ModelInfo, String>>,
+        file: Option<Result<ModelInfo, DriverError>>,
     },
     Prune(Vec<String>),
     /// Retries writing the `served` file.
@@ -80,7 +81,7 @@ impl Task {
         Self::new(goal, waiter)
     }
 
-    pub(crate) fn with_file(mut self, result: Result<ModelInfo, String>) -> Self {
+    pub(crate) fn with_file(mut self, result: Result<ModelInfo, DriverError>) -> Self {
         if let Goal::Read { file, .. } = &mut self.goal {
             *file = Some(result);
         }
@@ -193,7 +194,7 @@ impl Library {
         &self,
         reference: &str,
         intent: Intent,
-        file: &Result<ModelInfo, String>,
+        file: &Result<ModelInfo, DriverError>,
         waiter: Option<Token>,
     ) -> Result<Step, Error> {
         let mut next = self.inventory.clone();
@@ -206,9 +207,11 @@ impl Library {
                 return Ok(Step::Apply(next, Purpose::Load(file.id)));
             }
             (Intent::Add | Intent::Load, Err(why)) if self.waiters.is_waiting(waiter) => {
-                return Err(Error::Unreadable(why.clone()));
+                return Err(Error::Unreadable(why.to_string()));
             }
-            (Intent::Add | Intent::Load, Err(why)) => changes::fail(&mut next, reference, why),
+            (Intent::Add | Intent::Load, Err(why)) => {
+                changes::fail(&mut next, reference, &why.to_string())
+            }
             (Intent::Offer, Ok(file)) => {
                 changes::offer(&mut next, file)?;
                 purpose = Purpose::Offer(file.id);
@@ -270,7 +273,7 @@ impl Library {
             | Goal::Save => return,
         };
         self.queue
-            .push_front(load.with_file(Err(error.to_string())));
+            .push_front(load.with_file(Err(DriverError::new(error))));
     }
 
     /// Continues a task with the result of its operation.

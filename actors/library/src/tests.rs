@@ -6,6 +6,7 @@ use messages::ModelId;
 use messages::Wall;
 use messages::library::{ANSWER_WAIT, Entry, FailedModel, ModelInfo};
 use messages::model_name::DEFAULT_HUB;
+use messages::ports::DriverError;
 use messages::ports::model_store::{HomeFile, Rejection};
 use messages::ports::{control, gateway};
 use std::collections::BTreeMap;
@@ -24,11 +25,11 @@ struct Store {
 }
 
 impl Store {
-    fn read(&self, path: &str, is_checked: bool) -> Result<ModelInfo, String> {
+    fn read(&self, path: &str, is_checked: bool) -> Result<ModelInfo, DriverError> {
         let weights = self
             .files
             .get(path)
-            .ok_or_else(|| format!("{path} is no file"))?;
+            .ok_or_else(|| DriverError::new(format!("{path} is no file")))?;
         Ok(ModelInfo {
             reference: path.to_owned(),
             name: name_of(path),

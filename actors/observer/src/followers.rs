@@ -150,7 +150,7 @@ fn standing(id: NetworkId, facts: &Facts) -> Option<Standing> {
     Some(Standing {
         is_own: (members.members.first()).is_some_and(|me| me.node == network.owner),
         is_labelled: !network.label.is_empty(),
-        is_refused: network.refused.is_some() && !network.is_duplicate(),
+        is_refused: network.refused.is_some() && !network.is_duplicate,
         has_sessions: network.active > 0,
     })
 }

@@ -114,6 +114,7 @@ fn network_fact(n: u64) -> Fact {
         accepting: None,
         addrs: List::new(),
         refused: None,
+        is_duplicate: false,
         unreached: List::new(),
     })
 }

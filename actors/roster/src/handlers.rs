@@ -889,10 +889,11 @@ impl Roster {
         self.tell_names(step);
         let seed = &self.node.seed;
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let duplicate = self.duplicate_until.map(|_| DUPLICATE.to_owned());
         let unreached = self.neighbours.unreached(&self.members);
         let late = (!unreached.is_empty() && self.is_late(step.wall)).then(|| LATE.to_owned());
-        let refused = self.gate.why_refused(seed).or(late).or(duplicate);
+        let refused = self.gate.why_refused(seed).or(late);
+        let is_duplicate = refused.is_none() && self.duplicate_until.is_some();
+        let refused = refused.or_else(|| is_duplicate.then(|| DUPLICATE.to_owned()));
         let label = if seed.name.is_empty() {
             &seed.label
         } else {
@@ -906,6 +907,7 @@ impl Roster {
             accepting: self.advert.accepting(),
             addrs: self.advert.addrs().unwrap_or_default(),
             refused: refused.map(|why| Label::truncated(&why)),
+            is_duplicate,
             unreached,
         };
         if self.fact.as_ref() != Some(&fact) {

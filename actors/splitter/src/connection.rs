@@ -3,6 +3,7 @@
 use crate::search::Loss;
 use crate::step::Step;
 use bytes::Bytes;
+use messages::ports::DriverError;
 use messages::ports::split_store;
 use messages::ports::stage_link::Command;
 use messages::wire::stage::{PIECE_BYTES, Stage, ToHelper};
@@ -59,11 +60,11 @@ impl Connection {
 
     pub(crate) fn on_length(
         &mut self,
-        length: Result<u64, String>,
+        length: Result<u64, DriverError>,
         step: &mut Step<'_>,
     ) -> Result<(), Loss> {
         if let (Some(_), Some(stage)) = (self.read_by.take(), &mut self.stage) {
-            stage.bytes = length.map_err(Loss::Unreadable)?;
+            stage.bytes = length.map_err(|why| Loss::Unreadable(why.to_string()))?;
             let frame = ToHelper::Load(*stage);
             self.send_all(vec![frame], step);
         }
@@ -87,13 +88,13 @@ impl Connection {
 
     pub(crate) fn on_read(
         &mut self,
-        chunk: Result<Bytes, String>,
+        chunk: Result<Bytes, DriverError>,
         step: &mut Step<'_>,
     ) -> Result<(), Loss> {
         if self.read_by.take().is_none() {
             return Ok(());
         }
-        let chunk = chunk.map_err(Loss::Unreadable)?;
+        let chunk = chunk.map_err(|why| Loss::Unreadable(why.to_string()))?;
         let offset = self.offset.ok_or(Loss::OutOfTurn)?;
         if chunk.is_empty() {
             return Err(Loss::Unreadable(

@@ -2,6 +2,7 @@
 
 use crate::names::HelperNames;
 use crate::step::Step;
+use messages::ports::DriverError;
 use messages::ports::split_store::{Command, Resolutions};
 use messages::{Micros, Mono, Token};
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,7 @@ struct Write {
 
 impl NameFile {
     /// Only the first load counts: a restarted store rereads the file, which may be stale.
-    pub(crate) fn on_loaded(&mut self, stored: Result<Resolutions, String>) {
+    pub(crate) fn on_loaded(&mut self, stored: Result<Resolutions, DriverError>) {
         self.names.get_or_insert_with(|| HelperNames::new(stored));
     }
 

@@ -7,6 +7,7 @@
 #[cfg(test)]
 mod tests;
 
+use messages::ports::DriverError;
 use messages::ports::split_store::{Pin, Resolution, Resolutions};
 use messages::{MemberFact, Micros, Mono, Name, Names, NetworkView, NodeId};
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct HelperNames {
     /// An error if the file is unreadable, in which case no name resolves.
-    resolutions: Result<Resolutions, String>,
+    resolutions: Result<Resolutions, DriverError>,
     is_changed: bool,
     pending: BTreeMap<String, Pending>,
     /// Each computer's first observed name, kept while a resolution is pending.
@@ -39,7 +40,7 @@ struct Shown {
 }
 
 impl HelperNames {
-    pub(crate) const fn new(resolutions: Result<Resolutions, String>) -> Self {
+    pub(crate) const fn new(resolutions: Result<Resolutions, DriverError>) -> Self {
         Self {
             resolutions,
             is_changed: false,
@@ -71,7 +72,7 @@ impl HelperNames {
             }
             let mut sentence = match &self.resolutions {
                 Ok(_) => describe(written.trim(), resolution.as_ref(), networks, names),
-                Err(why) => why.clone(),
+                Err(why) => why.to_string(),
             };
             if let (Some(Resolution::Pinned(pin)), Some(first)) = (&resolution, pins.first())
                 && pin.network != first.network

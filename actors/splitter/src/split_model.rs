@@ -5,6 +5,7 @@ use crate::connection::Connection;
 use crate::search::{Effect, Input, Loss, Search};
 use crate::step::Step;
 use bytes::Bytes;
+use messages::ports::DriverError;
 use messages::ports::stage_link::Event;
 use messages::ports::{engine, split_store};
 use messages::splitter::{Model, Pass, Run, Update};
@@ -152,12 +153,22 @@ impl Split {
         self.on_each(|_| true, step, |_, _| Err(Loss::Closed(why.to_owned())));
     }
 
-    pub(crate) fn on_length(&mut self, link: Token, of: &Result<u64, String>, step: &mut Step<'_>) {
+    pub(crate) fn on_length(
+        &mut self,
+        link: Token,
+        of: &Result<u64, DriverError>,
+        step: &mut Step<'_>,
+    ) {
         let act = |it: &mut Connection, step: &mut Step<'_>| it.on_length(of.clone(), step);
         self.on_each(|it| it.link == link, step, act);
     }
 
-    pub(crate) fn on_read(&mut self, link: Token, of: &Result<Bytes, String>, step: &mut Step<'_>) {
+    pub(crate) fn on_read(
+        &mut self,
+        link: Token,
+        of: &Result<Bytes, DriverError>,
+        step: &mut Step<'_>,
+    ) {
         let act = |it: &mut Connection, step: &mut Step<'_>| it.on_read(of.clone(), step);
         self.on_each(|it| it.link == link, step, act);
     }
@@ -168,7 +179,11 @@ impl Split {
         self.on_each(is_owed, step, |_, _| Err(Loss::Unreadable(why.to_owned())));
     }
 
-    pub(crate) fn on_measured(&mut self, measured: Result<Offer, String>, step: &mut Step<'_>) {
+    pub(crate) fn on_measured(
+        &mut self,
+        measured: Result<Offer, DriverError>,
+        step: &mut Step<'_>,
+    ) {
         self.measurement = None;
         self.measure_at = self.measure_at.map(|_| step.now + MEASURE_EVERY);
         let why = match (&self.phase, measured) {
@@ -180,7 +195,7 @@ impl Split {
             (Phase::Measuring(_), Ok(own)) => {
                 format!("this computer has only {} of memory for it", size(own.room))
             }
-            (Phase::Measuring(_), Err(why)) => why,
+            (Phase::Measuring(_), Err(why)) => why.to_string(),
             (Phase::Searching(_), Ok(own)) => return self.feed(Input::Room(own.room), step),
             (Phase::Searching(_), Err(_)) | (Phase::Over, _) => return,
         };

@@ -21,3 +21,16 @@ pub mod stage_runner;
 pub mod store;
 pub mod stream;
 pub mod transport;
+
+/// What a driver could not do, in words for the user. An actor can only show it, so nothing decides
+/// by its wording.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
+#[error("{0}")]
+pub struct DriverError(String);
+
+impl DriverError {
+    #[must_use]
+    pub fn new(why: impl std::fmt::Display) -> Self {
+        Self(why.to_string())
+    }
+}

@@ -2,6 +2,7 @@
 
 use crate::library::{Inventory, ModelInfo};
 use crate::model_name::Named;
+use crate::ports::DriverError;
 use crate::{ModelId, Token};
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +65,7 @@ pub enum Outcome {
         changed: Vec<String>,
     },
     /// The response to `Inspect` or `Digest`. Error messages name the file.
-    Read(Result<ModelInfo, String>),
+    Read(Result<ModelInfo, DriverError>),
     /// The inventory was activated.
     Applied {
         /// Whether the `served` file is up to date.

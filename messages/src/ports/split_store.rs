@@ -2,6 +2,7 @@
 //! reads the stages that helpers fetch.
 
 use crate::group::Group;
+use crate::ports::DriverError;
 use crate::splitter::Costs;
 use crate::wire::stage::{Offer, Sample, Span};
 use crate::{ModelId, NetworkId, NodeId, Token};
@@ -55,15 +56,15 @@ pub enum Command {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
     /// The stored name resolutions.
-    Loaded(Result<Resolutions, String>),
+    Loaded(Result<Resolutions, DriverError>),
     /// The active group, and the bytes available for a model on this computer.
     Group(Option<Group>, u64),
     /// Whether a save is durable.
     Saved(Token, bool),
     /// The response to `Measure`. The speed is 0 if even the sample does not fit.
-    Measured(Token, Result<Offer, String>),
-    Length(Token, Result<u64, String>),
-    Read(Token, Result<Bytes, String>),
+    Measured(Token, Result<Offer, DriverError>),
+    Length(Token, Result<u64, DriverError>),
+    Read(Token, Result<Bytes, DriverError>),
     /// Unsplit models that did not fit this computer at startup.
     Oversized(Vec<Oversized>),
 }
@@ -73,7 +74,7 @@ pub enum Event {
 pub struct Oversized {
     pub name: String,
     /// The cost of the model's parts, or why it cannot be split.
-    pub costs: Result<Costs, String>,
+    pub costs: Result<Costs, DriverError>,
     /// The maximum context length that the model was trained for.
     pub context: u32,
     /// The resources that this computer has for the model.

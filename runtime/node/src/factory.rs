@@ -59,7 +59,7 @@ impl Factory {
     }
 
     /// A registered driver, or else the handle.
-    fn app_driver(&self, name: ActorName, port: Port) -> Result<Box<dyn Driver>, String> {
+    fn app_driver(&self, name: ActorName, port: Port) -> Result<Box<dyn Driver>, Failure> {
         let apps = self
             .node
             .apps
@@ -78,7 +78,7 @@ impl Factory {
         Ok(Box::new(BlockingDriver::new(name, function, port)))
     }
 
-    fn engine(&self, device: DeviceId, port: Port) -> Result<Box<dyn Driver>, String> {
+    fn engine(&self, device: DeviceId, port: Port) -> Result<Box<dyn Driver>, Failure> {
         if let Some(server) = self.upstreams.get(&device) {
             return Ok(Box::new(UpstreamEngine::new(server.clone(), device, port)));
         }
@@ -86,11 +86,11 @@ impl Factory {
             Some(EngineConfig::Scripted(config)) => Box::new(ScriptedEngine::new(*config, port)?),
             Some(EngineConfig::Llama(engines)) => {
                 let assignment = engines.assignment(device);
-                let assignment =
-                    assignment.ok_or_else(|| format!("this node has no {}", port.address()))?;
+                let assignment = assignment
+                    .ok_or_else(|| Failure(format!("this node has no {}", port.address())))?;
                 Box::new(LlamaEngine::new(assignment, port))
             }
-            None => return Err("this node has no engine".to_owned()),
+            None => return Err("this node has no engine".into()),
         })
     }
 }
@@ -104,7 +104,7 @@ impl DriverFactory for Factory {
         self.node.apps.as_ref()?.registry.build(seed, ctx)
     }
 
-    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String> {
+    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, Failure> {
         let (at, node) = (child.at, &self.node);
         Ok(match at {
             Address::Transport | Address::Nostr(_) | Address::Lan | Address::Fetcher
@@ -171,7 +171,7 @@ impl DriverFactory for Factory {
             | Address::Proxy(_)
             | Address::Observer
             | Address::Publisher(_)
-            | Address::Signaler(_) => return Err(format!("{at} is no driver")),
+            | Address::Signaler(_) => return Err(Failure(format!("{at} is no driver"))),
         })
     }
 }

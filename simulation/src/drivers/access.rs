@@ -3,6 +3,7 @@
 use super::DriverOut;
 use super::store::{Disk, DiskFault};
 use messages::access::{Answer, Clients, Grants, Input, Table, Visitors};
+use messages::ports::DriverError;
 use messages::ports::access_store::Command;
 use messages::{Address, Message};
 
@@ -40,9 +41,9 @@ impl AccessStore {
                 tell(Input::Grants(files.grants.clone()));
             }
             Command::Publish(table) => self.table = Some(*table),
-            Command::Save(token, visitors) if is_full && *visitors != files.visitors => {
-                tell(Input::Saved(token, Err("the disk is full".to_owned())))
-            }
+            Command::Save(token, visitors) if is_full && *visitors != files.visitors => tell(
+                Input::Saved(token, Err(DriverError::new("the disk is full"))),
+            ),
             Command::Save(token, visitors) => {
                 files.visitors = *visitors;
                 tell(Input::Saved(token, Ok(())));

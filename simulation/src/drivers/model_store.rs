@@ -5,6 +5,7 @@ use super::processes::Processes;
 use super::store::{Disk, DiskFault};
 use crate::event::{Driven, Time};
 use messages::library::{Entry, FailedModel, Input, Inventory, ModelInfo};
+use messages::ports::DriverError;
 use messages::ports::model_store::{
     Command, Event, HomeFile, Operation, Outcome, Purpose, Rejection,
 };
@@ -38,9 +39,9 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    fn inspect(&self, path: &str) -> Result<ModelInfo, String> {
+    fn inspect(&self, path: &str) -> Result<ModelInfo, DriverError> {
         let file = self.models.get(path);
-        let file = file.ok_or_else(|| format!("{path} is no file"))?;
+        let file = file.ok_or_else(|| DriverError::new(format!("{path} is no file")))?;
         let is_checked = file.is_digested || file.gib == 0;
         let provisional = || Digest::of("simulated provisional model", &[path.as_bytes()]).0;
         let HomeFile { name, repo, .. } = home_file(path);
@@ -73,7 +74,7 @@ impl Files {
                 }),
                 Err(why) => inventory.failed.push(FailedModel {
                     line,
-                    ..FailedModel::new(path.clone(), why)
+                    ..FailedModel::new(path.clone(), why.to_string())
                 }),
             }
         }

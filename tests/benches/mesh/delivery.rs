@@ -64,7 +64,7 @@ fn rate(span: Duration) -> f64 {
 async fn through_hosts() -> Result<Duration> {
     let (done, waiting) = oneshot::channel();
     let done = Mutex::new(Some(done));
-    let asker = move |port| -> Result<Box<dyn Driver>, String> {
+    let asker = move |port| -> Result<Box<dyn Driver>, Failure> {
         let done = done.lock().map_err(|error| error.to_string())?.take();
         Ok(Box::new(Asker {
             port,

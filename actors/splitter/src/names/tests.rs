@@ -105,7 +105,9 @@ fn unknown_network_or_corrupt_file_blocks_resolution() {
     all[0].standing.is_refused = true;
     assert_eq!(during(&mut names, 60..62, "desktop", &all), [0; 0]);
     assert_eq!(during(&mut names, 62..63, "desktop", &all), [5]);
-    let mut names = HelperNames::new(Err("helpers.json is damaged".to_owned()));
+    let mut names = HelperNames::new(Err(messages::ports::DriverError::new(
+        "helpers.json is damaged",
+    )));
     assert_eq!(
         during(&mut names, 0..60, "desktop", &networks(&[], &club)),
         [0; 0]

@@ -62,7 +62,7 @@ fn welcome(access: &RelayAccess, signer: &NodeSigner, keys: &Keys) -> Result<Str
     runtime.block_on(async {
         let who = asked.to_authorization(keys).await?;
         let answer = ask_to_enter(&access.relay, signer.secret(), who).await;
-        answer.map_err(|why| anyhow!("{why}"))
+        Ok(answer?)
     })
 }
 

@@ -360,7 +360,7 @@ fn of_network(
         label => format!("network {label}"),
     };
     let mut findings = Vec::new();
-    if fact.is_duplicate() {
+    if fact.is_duplicate {
         findings.push(fault(
             &about,
             DUPLICATE,
@@ -569,7 +569,7 @@ fn of_port_mapping(snapshot: &Snapshot) -> Finding {
 /// Whether members do not let this node in.
 fn is_refused(snapshot: &Snapshot) -> bool {
     let mut networks = snapshot.networks();
-    networks.any(|(_, fact)| fact.refused.is_some() && !fact.is_duplicate())
+    networks.any(|(_, fact)| fact.refused.is_some() && !fact.is_duplicate)
 }
 
 /// The relay, and the router or firewall that it sees this node through.
@@ -578,12 +578,9 @@ fn of_relay(fact: &RelayFact, is_refused: bool) -> Finding {
     if let Some(why) = fact.refused.as_ref().filter(|_| !fact.connected) {
         let next = if is_refused {
             "The relay is for members only. See above for why the network refused this computer."
-        } else if fact.has_bad_certificate() {
+        } else if fact.has_bad_certificate {
             "Renew the relay's certificate, or start mesh-relay without `--certificate`. Members \
              trust the certificate that the relay creates itself."
-        } else if why.contains("part after #") {
-            "Check that the network's owner entered the relay's full address, including the part \
-             after #."
         } else {
             "If that does not explain it, ask whoever runs the relay."
         };

@@ -161,7 +161,7 @@ fn of_network((id, fact): (NetworkId, &NetworkFact), names: &Names) -> Vec<Strin
         format!("           id {id}"),
     ];
     if let Some(why) = &fact.refused {
-        let refused = if fact.is_duplicate() { "" } else { "refused: " };
+        let refused = if fact.is_duplicate { "" } else { "refused: " };
         lines.push(format!("           {refused}{}", &**why));
     }
     let unreached = fact.unreached.iter();

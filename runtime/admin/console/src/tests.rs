@@ -48,6 +48,7 @@ fn snapshot() -> Snapshot {
         accepting: Some(Accepting::Available),
         addrs: List::new(),
         refused: None,
+        is_duplicate: false,
         unreached: List::truncated([Unreached {
             peer: PEER,
             why: DialError::TimedOut,

@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::node::{Node, POLL};
 use crate::outcome::Outcome;
 use driver_engine::bench::{self, Measured};
-use messages::observer::ModelState;
+use messages::observer::{ModelState, Snapshot};
 use models::ipc::bench::{Task, distance};
 use models::ipc::protocol::Placed;
 use models::kernels::KernelConfig;
@@ -202,14 +202,7 @@ impl Node {
 
     /// The names of the running node's models that take memory.
     fn in_memory(&self) -> Vec<String> {
-        let Ok(status) = self.snapshot() else {
-            return Vec::new();
-        };
-        let snapshot = status.snapshot;
-        let files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
-        let loaded =
-            files.filter(|it| matches!(it.state, ModelState::Loaded | ModelState::Loading));
-        loaded.map(|it| it.name.to_string()).collect()
+        (self.snapshot()).map_or_else(|_| Vec::new(), |it| in_memory(&it.snapshot))
     }
 
     fn unload_once(&self) {
@@ -224,14 +217,21 @@ impl Node {
     fn free_memory(&self, watch: Watch<'_>) -> Result<bool, Error> {
         self.unload_once();
         for _ in 0..UNLOAD_LOOKS {
-            if self.in_memory().is_empty() {
+            let freed = self.wait(POLL, |_, it| in_memory(it).is_empty().then_some(()));
+            // A node that has stopped holds no model either.
+            if !matches!(freed, Ok(None)) {
                 return Ok(true);
             }
             if !watch(progress(FREEING, 0)) {
                 return Err(Error::Refused("The measurement was cancelled.".to_owned()));
             }
-            std::thread::sleep(POLL);
         }
         Ok(false)
     }
+}
+
+fn in_memory(snapshot: &Snapshot) -> Vec<String> {
+    let files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
+    let loaded = files.filter(|it| matches!(it.state, ModelState::Loaded | ModelState::Loading));
+    loaded.map(|it| it.name.to_string()).collect()
 }

@@ -62,7 +62,7 @@ impl Node {
         }
         let NodeStatus { about, snapshot } = self.snapshot()?;
         let open = snapshot.networks().filter(|(_, it)| it.label.is_empty());
-        let open = open.filter(|(_, it)| it.refused.is_none() || it.is_duplicate());
+        let open = open.filter(|(_, it)| it.refused.is_none() || it.is_duplicate);
         let (own, joined): (Vec<_>, Vec<_>) = open.partition(|(_, it)| it.owner == about.node);
         if joined.len() > 1 {
             let names = snapshot.names();

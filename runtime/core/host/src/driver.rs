@@ -47,7 +47,7 @@ pub trait DriverFactory: Send + Sync {
     ///
     /// # Errors
     /// Returns the reason for a failed start, which counts against the child's restart budget.
-    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String>;
+    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, Failure>;
 
     /// Builds an application actor, if it is registered. Called at each start.
     fn app(&self, _seed: &app::Seed, _ctx: Ctx) -> Option<Box<dyn DynMachine>> {

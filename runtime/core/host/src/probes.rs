@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// The callback that a probe runs for each input.
 type Step = dyn Fn(&Port, StepInput) -> Result<(), Failure> + Send + Sync;
-type Build = dyn Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync;
+type Build = dyn Fn(Port) -> Result<Box<dyn Driver>, Failure> + Send + Sync;
 
 struct Probe(Port, Arc<Step>);
 
@@ -24,7 +24,7 @@ struct Probes {
 }
 
 impl DriverFactory for Probes {
-    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, String> {
+    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, Failure> {
         match child.at == self.tested {
             true => (self.build)(port),
             false => Ok(Box::new(Probe(port, Arc::clone(&self.step)))),
@@ -37,7 +37,7 @@ impl ActorSystemConfig {
     /// and all other drivers are probes that call `step`.
     pub fn for_test(
         tested: Address,
-        build: impl Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync + 'static,
+        build: impl Fn(Port) -> Result<Box<dyn Driver>, Failure> + Send + Sync + 'static,
         step: impl Fn(&Port, StepInput) -> Result<(), Failure> + Send + Sync + 'static,
     ) -> Self {
         Self {

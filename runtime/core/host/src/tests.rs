@@ -47,7 +47,7 @@ impl Bench {
             result
         };
         // No test starts the transport.
-        let none = |_: Port| Err("it is no probe".to_owned());
+        let none = |_: Port| Err("it is no probe".into());
         let config = ActorSystemConfig {
             machines: |_, ctx| Some(Box::new(kernel::Erased::new(observer::Observer::new(ctx)))),
             ..ActorSystemConfig::for_test(Address::Transport, none, step)

@@ -20,6 +20,12 @@ impl From<Failure> for String {
     }
 }
 
+impl From<&str> for Failure {
+    fn from(why: &str) -> Self {
+        Self(why.to_owned())
+    }
+}
+
 impl From<WrongActor> for Failure {
     fn from(error: WrongActor) -> Self {
         Self(error.to_string())

@@ -9,6 +9,7 @@ use host::{Driver, Locked, Port};
 use kernel::{Effect, Failure, Signal, StepInput};
 use lending::{Account, KeyKind};
 use messages::access::{Answer, Clients, Grants, Input, Request, Table, Visitors};
+use messages::ports::DriverError;
 use messages::ports::access_store::Command;
 use messages::{Address, Message, Token};
 use std::io::ErrorKind;
@@ -264,7 +265,10 @@ async fn keep_files(front: Front, port: Port, work: watch::Sender<Work>) {
                 {
                     tracing::warn!("the list of logins could not be saved: {why}");
                 }
-                to.tell(Message::Access(Input::Saved(token, result)));
+                to.tell(Message::Access(Input::Saved(
+                    token,
+                    result.map_err(DriverError::new),
+                )));
             }
             let is_updated = update
                 .is_some_and(|(before, after)| front.config().node.update_grants(&before, after));

@@ -13,6 +13,7 @@ pub use engines::Engines;
 
 use host::{Driver, Port};
 use kernel::{Failure, StepInput};
+use messages::ports::DriverError;
 use messages::ports::model_store::{Command, Event, Operation, Outcome, Purpose, Rejection};
 use messages::{Message, Token, library};
 use models::files::home_files;
@@ -133,7 +134,7 @@ impl Driver for ModelStore {
                 }
             }),
             Operation::Inspect(reference) => self.run(token, move |engines| {
-                Outcome::Read(engines.files.inspect(&reference))
+                Outcome::Read(engines.files.inspect(&reference).map_err(DriverError::new))
             }),
             Operation::Digest(reference) => {
                 // The library has given up any earlier one.
@@ -141,7 +142,12 @@ impl Driver for ModelStore {
                 let is_cancelled = Arc::clone(&self.digest.0);
                 self.run(token, move |engines| {
                     let progress = engines.progress_of(&reference).until(is_cancelled);
-                    Outcome::Read(engines.files.digest(&reference, &progress))
+                    Outcome::Read(
+                        engines
+                            .files
+                            .digest(&reference, &progress)
+                            .map_err(DriverError::new),
+                    )
                 })
             }
             Operation::Apply { inventory, purpose } => {

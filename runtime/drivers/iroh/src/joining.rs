@@ -5,12 +5,11 @@ use crate::certificates::Pins;
 use crate::codes::exchange::{Exchange, HELLO_BYTES, PROOF_BYTES, Role};
 use crate::codes::{CODE_ALPN, EXCHANGE_WAIT, SERVICE, TRIES_MAX, public_part, read, write};
 use crate::endpoint::momentary;
-use crate::relays::{connect, pin_at, question};
+use crate::relays::{NoAnswer, connect, pin_at, question};
 use crate::shared::{code as end, is_refused};
 use iroh::endpoint::Connection;
 use iroh::{Endpoint, EndpointAddr, EndpointId, RelayConfig, RelayUrl, SecretKey};
 use iroh_mdns_address_lookup::{DiscoveryEvent, MdnsAddressLookup};
-use messages::observer::RelayFact;
 use messages::{Label, Meeting, OFFERS_NAMED_MAX, Relay};
 use n0_future::StreamExt;
 use std::sync::Arc;
@@ -201,41 +200,37 @@ pub async fn ask_to_enter(
     relay: &Relay,
     node_secret: [u8; 32],
     who: String,
-) -> Result<String, String> {
-    let url: RelayUrl = relay.url.parse().map_err(|_| silent(&relay.url, ""))?;
+) -> Result<String, EnterError> {
+    let silent = || EnterError::Silent(relay.url.to_string());
+    let url: RelayUrl = relay.url.parse().map_err(|_| silent())?;
     let pins = Arc::new(Pins::default());
     pins.set(pin_at(&url, relay.serves).into_iter());
     let secret = SecretKey::from_bytes(&node_secret);
     let endpoint = momentary(secret.clone(), pins).await;
-    let endpoint = endpoint.map_err(|why| format!("Could not contact the relay: {why}"))?;
+    let endpoint = endpoint.map_err(|why| EnterError::NoEndpoint(why.to_string()))?;
     let answer = connect(&endpoint, &url, secret, who).await;
     endpoint.close().await;
-    let answer = answer.map_err(|why| silent(&relay.url, &why))?;
-    answer.err().ok_or_else(|| silent(&relay.url, ""))
-}
-
-/// What the user reads where no relay of a community answers.
-fn silent(url: &str, why: &str) -> String {
-    match why.contains(RelayFact::CERTIFICATE) {
-        true => format!(
-            "The certificate at {url} is not signed by a public authority. Enter the whole address \
-             that the relay prints, including the # and everything after it, which identifies its \
-             certificate."
-        ),
-        false => format!("No community relay answers at {url}"),
+    match answer {
+        Ok(Some(answer)) => Ok(answer),
+        Err(NoAnswer::Untrusted) => Err(EnterError::Untrusted(relay.url.to_string())),
+        Ok(None) | Err(NoAnswer::Silent) => Err(silent()),
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::silent;
-
-    #[test]
-    fn a_certificate_that_nobody_vouches_for_is_named() {
-        let url = "https://relay.example.org/";
-        let why = silent(url, "TLS: invalid peer certificate: UnknownIssuer");
-        assert!(why.contains("certificate") && why.contains('#'), "{why}");
-        let why = silent(url, "connection refused");
-        assert!(why.starts_with("No community relay"), "{why}");
-    }
+/// Why a community's relay gave no answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EnterError {
+    /// Its certificate is neither pinned nor signed by an authority.
+    #[error(
+        "The certificate at {0} is not signed by a public authority. Enter the whole address that \
+         the relay prints, including the # and everything after it, which identifies its \
+         certificate."
+    )]
+    Untrusted(String),
+    /// Nothing at this address answers as a community's relay does.
+    #[error("No community relay answers at {0}")]
+    Silent(String),
+    /// This computer cannot open a socket.
+    #[error("Could not contact the relay: {0}")]
+    NoEndpoint(String),
 }

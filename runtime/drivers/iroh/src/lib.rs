@@ -100,7 +100,7 @@ use std::time::Duration;
 pub use certificates::pinned_tls;
 pub use driver::IrohTransport;
 pub use endpoint::local_addresses;
-pub use joining::{RedeemError, ask_to_enter, redeem};
+pub use joining::{EnterError, RedeemError, ask_to_enter, redeem};
 pub use relays::public_relays;
 pub use shared::SavedState;
 

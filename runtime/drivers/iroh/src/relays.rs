@@ -400,12 +400,21 @@ impl Shared {
         let ipv6 = report.as_ref().and_then(|report| report.global_v6);
         let outside = ipv4.map(SocketAddr::V4);
         let varies = report.and_then(|report| report.mapping_varies_by_dest());
+        let away = home.filter(|_| !connected);
+        let denied = away
+            .and_then(RelayStatus::auth_denied_reason)
+            .map(str::to_owned);
+        let failure = away
+            .filter(|_| denied.is_none())
+            .and_then(RelayStatus::last_error);
+        let certificate = failure.and_then(certificate_fault);
         Some(RelayFact {
+            has_bad_certificate: certificate.is_some(),
             url: Label::truncated(url.as_str()),
             connected,
             refused: match connected {
                 true => self.relays.others_away(),
-                false => home.and_then(refusal).map(|why| Label::truncated(&why)),
+                false => denied.or(certificate).map(|why| Label::truncated(&why)),
             },
             outside: outside.or_else(|| ipv6.map(SocketAddr::V6)),
             symmetric: varies.or_else(|| self.is_symmetric(*ipv4?.ip(), home?, known)),
@@ -495,14 +504,17 @@ fn home_relay(endpoint: &Endpoint) -> Option<RelayStatus> {
     endpoint.home_relay_status().get().into_iter().next()
 }
 
-/// Why there is no connection to a relay that answers.
-fn refusal(relay: &RelayStatus) -> Option<String> {
-    let denied = relay.auth_denied_reason().map(str::to_owned);
-    denied.or_else(|| {
-        let why = format!("{:#}", relay.last_error()?);
-        let at = why.find(RelayFact::CERTIFICATE)?;
-        Some(format!("its {}", &why[at..]))
-    })
+/// What is wrong with a relay's certificate. Iroh passes on only the TLS library's text.
+fn certificate_fault(error: &impl std::fmt::Display) -> Option<String> {
+    let why = format!("{error:#}");
+    Some(format!("its {}", &why[why.find("certificate")?..]))
+}
+
+/// Why a relay gave no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoAnswer {
+    Untrusted,
+    Silent,
 }
 
 /// The host of a relay, and the digest of its certificate if that is pinned.
@@ -521,7 +533,7 @@ pub(crate) async fn question(
     secret: SecretKey,
     text: String,
 ) -> Option<String> {
-    connect(endpoint, url, secret, text).await.ok()?.err()
+    connect(endpoint, url, secret, text).await.ok()?
 }
 
 /// Connects to a relay for a moment, as the node with this key. Returns the reason if the relay
@@ -531,19 +543,19 @@ pub(crate) async fn connect(
     url: &RelayUrl,
     secret: SecretKey,
     text: String,
-) -> Result<Result<(), String>, String> {
-    let resolver = endpoint.dns_resolver().map_err(|why| why.to_string())?;
+) -> Result<Option<String>, NoAnswer> {
+    let resolver = endpoint.dns_resolver().map_err(|_| NoAnswer::Silent)?;
     let client = ClientBuilder::new(url.clone(), secret, resolver.clone())
         .tls_client_config(endpoint.tls_config().clone())
         .auth_token(text);
     match timeout(SHOW_WAIT, client.connect()).await {
-        Ok(Ok(_)) => Ok(Ok(())),
+        Ok(Ok(_)) => Ok(None),
         Ok(Err(ConnectError::Handshake {
             source: handshake::Error::ServerDeniedAuth { reason, .. },
             ..
-        })) => Ok(Err(reason)),
-        Ok(Err(why)) => Err(format!("{why:#}")),
-        Err(_) => Err("the connection timed out".to_owned()),
+        })) => Ok(Some(reason)),
+        Ok(Err(why)) if certificate_fault(&why).is_some() => Err(NoAnswer::Untrusted),
+        Ok(Err(_)) | Err(_) => Err(NoAnswer::Silent),
     }
 }
 
@@ -598,3 +610,13 @@ const SHOW_WAIT: Duration = Duration::from_secs(5);
 const KEEP_CONNECTED: Micros = Micros::from_secs(40);
 /// A packet is on its way within this time.
 const SEND_WAIT: Duration = Duration::from_millis(500);
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_certificate_that_nobody_vouches_for_is_named() {
+        let why = super::certificate_fault(&"TLS: invalid peer certificate: UnknownIssuer");
+        assert_eq!(why.as_deref(), Some("its certificate: UnknownIssuer"));
+        assert_eq!(super::certificate_fault(&"connection refused"), None);
+    }
+}

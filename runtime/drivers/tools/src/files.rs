@@ -99,7 +99,7 @@ impl Folder {
             |it: &&std::ffi::OsStr| ENCODED.iter().any(|known| it.eq_ignore_ascii_case(known));
         match plain_text(&bytes).filter(|_| path.extension().filter(is_encoded).is_none()) {
             Some(text) => Ok(text.to_owned()),
-            None => decode(&bytes).map_err(io::Error::other),
+            None => decode(&bytes),
         }
     }
 

@@ -63,7 +63,7 @@ pub struct Choice {
 }
 
 /// Turns a PDF, an office file, or a text in another encoding into text. It may block.
-pub type Decoder = Arc<dyn Fn(&[u8]) -> Result<String, String> + Send + Sync>;
+pub type Decoder = Arc<dyn Fn(&[u8]) -> std::io::Result<String> + Send + Sync>;
 
 /// A tool, as a model is told of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -40,6 +40,7 @@ fn network_fact(addr: &str, why: Option<DialError>) -> NetworkFact {
         accepting: Some(Accepting::Available),
         addrs: List::truncated([addr.parse().unwrap()]),
         refused: None,
+        is_duplicate: false,
         unreached: List::truncated(why.map(|why| Unreached { peer: PEER, why })),
     }
 }
@@ -52,6 +53,7 @@ fn relay_fact() -> RelayFact {
     RelayFact {
         url: Label::truncated("https://relay.example.org/"),
         connected: true,
+        has_bad_certificate: false,
         outside: Some("203.0.113.7:7337".parse().unwrap()),
         ..RelayFact::default()
     }
@@ -147,6 +149,7 @@ fn the_relay_of_another_network_brings_nobody_into_ones_own() {
 fn two_nodes_with_one_identity_are_a_fault_that_names_its_cause() {
     let fact = NetworkFact {
         refused: Some(Label::truncated(DUPLICATE)),
+        is_duplicate: true,
         ..network_fact("203.0.113.7:1", None)
     };
     let found = said(vec![of_network_fact(fact)]).remove(0);

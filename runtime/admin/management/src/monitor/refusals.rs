@@ -12,7 +12,7 @@ impl Refusals {
     /// A line, if this report has another reason than the last one.
     pub(super) fn change(&mut self, id: NetworkId, fact: NetworkFact) -> Option<String> {
         let before = self.0.get(&id);
-        let was_duplicate = before.is_some_and(NetworkFact::is_duplicate);
+        let was_duplicate = before.is_some_and(|it| it.is_duplicate);
         let is_new = before.and_then(|it| it.refused.as_ref()) != fact.refused.as_ref();
         let line = is_new.then(|| line(id, &fact, was_duplicate));
         self.0.insert(id, fact);
@@ -30,7 +30,7 @@ fn line(id: NetworkId, fact: &NetworkFact, was_duplicate: bool) -> String {
             format!("network {network}: no other computer is using this one's identity any more")
         }
         None => format!("this computer can connect to {network} again"),
-        Some(why) if fact.is_duplicate() => format!("network {network}: {why}"),
+        Some(why) if fact.is_duplicate => format!("network {network}: {why}"),
         Some(why) => format!("this computer cannot connect to {network}: {why}"),
     }
 }
@@ -53,6 +53,7 @@ mod tests {
                 accepting: None,
                 addrs: List::new(),
                 refused: refused.map(Label::truncated),
+                is_duplicate: refused == Some(DUPLICATE),
                 unreached: List::new(),
             };
             refusals.change(NetworkId([id; 32]), fact)

@@ -52,6 +52,7 @@ pub(super) fn network_fact(owner: NodeId) -> Fact {
         accepting: Some(Accepting::Limited),
         addrs: List::truncated(["10.0.0.1:5".parse().expect("an address")]),
         refused: None,
+        is_duplicate: false,
         unreached: List::truncated(
             [(9, DialError::WrongPeer), (8, DialError::PeerOutdated)].map(|(n, why)| Unreached {
                 peer: NodeId([n; 32]),
@@ -85,6 +86,7 @@ pub(super) fn snapshot() -> Snapshot {
         url: Label::truncated("https://relay.example.org/"),
         connected: true,
         refused: None,
+        has_bad_certificate: false,
         outside: Some("203.0.113.7:7337".parse().unwrap()),
         symmetric: Some(false),
         ahead: Some(-2),

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use host::{Driver, Locked, Port};
 use kernel::{Failure, Signal, StepInput};
 use messages::group::Group;
+use messages::ports::DriverError;
 use messages::ports::split_store::{CHUNK_BYTES, Command, Event, Oversized, Resolutions};
 use messages::wire::stage::{Offer, Sample, Span};
 use messages::{Message, ModelId, splitter};
@@ -109,7 +110,11 @@ impl Shared {
         self.tell(match command {
             Command::Load => {
                 self.tell(Event::Group(self.engines.group(), self.engines.room()));
-                Event::Loaded(blocking(move || this.load()).await)
+                Event::Loaded(
+                    blocking(move || this.load())
+                        .await
+                        .map_err(DriverError::new),
+                )
             }
             Command::SaveGroup(token, group) => Event::Saved(
                 token,
@@ -122,10 +127,13 @@ impl Shared {
                 token,
                 model,
                 sample,
-            } => Event::Measured(token, this.measure(model, sample).await),
+            } => Event::Measured(
+                token,
+                this.measure(model, sample).await.map_err(DriverError::new),
+            ),
             Command::Length { token, model, span } => {
                 let length = move || this.stage(model, span).map(|stage| stage.view.len());
-                Event::Length(token, blocking(length).await)
+                Event::Length(token, blocking(length).await.map_err(DriverError::new))
             }
             Command::Read {
                 token,
@@ -134,7 +142,9 @@ impl Shared {
                 offset,
             } => Event::Read(
                 token,
-                blocking(move || this.read(model, span, offset)).await,
+                blocking(move || this.read(model, span, offset))
+                    .await
+                    .map_err(DriverError::new),
             ),
             Command::Advise { model, advice } => {
                 return blocking(move || this.advise(&model, advice)).await;
@@ -229,7 +239,7 @@ impl Shared {
             Oversized {
                 costs: layout
                     .map(|layout| costs_of(&model, &layout))
-                    .map_err(String::from),
+                    .map_err(DriverError::new),
                 context: model.header.context_length,
                 name: model.name,
                 own: here.offer(),

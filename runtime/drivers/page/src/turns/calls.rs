@@ -82,7 +82,7 @@ pub(super) async fn run((turns, input): Of<'_>, run: &Run) -> Result<Done, Fault
     let decode = Arc::new(move |file: &[u8]| {
         let (text, left_out) = node
             .document(file, TEXT_BYTES_MAX)
-            .map_err(|why| why.to_string())?;
+            .map_err(std::io::Error::other)?;
         Ok(left_out
             .iter()
             .map(|it| format!("[Left out: {it}]\n"))

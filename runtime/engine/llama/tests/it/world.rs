@@ -64,7 +64,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) async fn of<E>(engine: E) -> Self
     where
-        E: Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync + 'static,
+        E: Fn(Port) -> Result<Box<dyn Driver>, kernel::Failure> + Send + Sync + 'static,
     {
         Self::behind(None, engine).await
     }
@@ -72,7 +72,7 @@ impl World {
     /// Like `of`, but with an optional scheduler between the probe and the engine.
     pub(crate) async fn behind<E>(scheduler: Option<Build>, engine: E) -> Self
     where
-        E: Fn(Port) -> Result<Box<dyn Driver>, String> + Send + Sync + 'static,
+        E: Fn(Port) -> Result<Box<dyn Driver>, kernel::Failure> + Send + Sync + 'static,
     {
         let (sender, seen) = mpsc::unbounded_channel();
         let at = Address::Engine(DEVICE);
