@@ -65,7 +65,11 @@ async fn through_hosts() -> Result<Duration> {
     let (done, waiting) = oneshot::channel();
     let done = Mutex::new(Some(done));
     let asker = move |port| -> Result<Box<dyn Driver>, Failure> {
-        let done = done.lock().map_err(|error| error.to_string())?.take();
+        let done = done
+            .lock()
+            .map_err(|error| error.to_string())
+            .map_err(Failure)?
+            .take();
         Ok(Box::new(Asker {
             port,
             done,

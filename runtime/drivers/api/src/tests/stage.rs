@@ -327,7 +327,7 @@ struct Probes {
 }
 
 impl DriverFactory for Probes {
-    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, Failure> {
+    fn build(&self, child: &Child, port: Port) -> Result<Box<dyn Driver>, kernel::Failure> {
         Ok(if child.at == Address::Gateway {
             Box::new(HttpGateway::new(
                 self.front.clone(),
