@@ -107,7 +107,7 @@ pub use job::{
 };
 pub use json::without_lone_surrogates;
 pub use meeting::{Meeting, OFFERS_NAMED_MAX, PUBLIC_DIGITS};
-pub use members::{MemberFact, MembersFact, Names, NotFound};
+pub use members::{EarlierTicket, MemberFact, MembersFact, Names, NotFound};
 pub use name::Name;
 pub use neighbourhood::{HIGH_WATERMARK_MAX, Neighbourhood, NeighbourhoodFault};
 pub use network_view::{Follower, NetworkView, Sharing, Standing, Suspended};

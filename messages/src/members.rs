@@ -53,10 +53,18 @@ pub struct MemberFact {
     pub predecessors: Vec<Predecessor>,
     /// The tickets that this node has seen it use before its current one. Not serialised.
     #[serde(skip)]
-    pub earlier: Vec<Basis>,
+    pub earlier: Vec<EarlierTicket>,
     /// When this node first saw it connected under its ticket, in this run. Not serialised.
     #[serde(skip)]
     pub since: Option<Wall>,
+}
+
+/// A ticket that a member had before. The order of the fields is part of a stored format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlierTicket {
+    pub basis: Basis,
+    /// The memberships that it continued. Guests who came through those are still the member's.
+    pub predecessors: Vec<Predecessor>,
 }
 
 impl MemberFact {

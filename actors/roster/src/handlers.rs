@@ -294,6 +294,10 @@ impl Roster {
         // Always include owners: every node must know whose limits apply and which owners have
         // left.
         members.extend(self.naming.owners().iter().filter(|it| **it != peer));
+        // And holders of replacements: a peer that missed one has dropped its holder, and must still
+        // be able to remove it.
+        let is_replaced = |of: &Credential| of.replacement().holder.is_some();
+        members.extend(self.members.with_credential(is_replaced));
         members.sort_unstable();
         members.dedup();
         let page = self.introductions.take_page(
@@ -429,10 +433,13 @@ impl Roster {
         // This reads the credentials that are dropped next.
         self.revoke_person(ticket, step);
         self.members.forget_tickets(&tickets);
-        let mut ended = self.members.with_credential(has_ended);
         let is_valid = |of: &Credential| !self.gate.revoked().voids(of);
-        ended.retain(|peer| !self.members.keep_as_offered(*peer, is_valid));
+        let (kept, ended): (Vec<_>, _) = (self.members.with_credential(has_ended).into_iter())
+            .partition(|peer| self.members.keep_as_offered(*peer, is_valid));
         self.drop_members(ended, step);
+        // The others have just dropped them.
+        let kept = kept.iter().filter_map(|it| self.members.introduction(*it));
+        self.pass_on(&Vec::from_iter(kept), self.node.seed.me, step);
     }
 
     /// A revoked key, and if it stands for a group, the tickets of the members that it ends.

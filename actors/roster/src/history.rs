@@ -2,7 +2,7 @@
 //!
 //! It outlives a member's row: a computer whose ticket has ended may return with another one.
 
-use messages::{Basis, List, NodeId, Stamp, TicketKey};
+use messages::{EarlierTicket, List, NodeId, Stamp, TicketKey};
 use serde::{Deserialize, Serialize};
 
 /// Few computers ever change their link, and revoked ones are forgotten.
@@ -16,34 +16,36 @@ pub(crate) struct History {
     /// Counts the changes. An import keeps the row with the higher stamp.
     stamp: Stamp,
     /// The newest first.
-    entries: List<(NodeId, Basis), ENTRIES_MAX>,
+    entries: List<(NodeId, EarlierTicket), ENTRIES_MAX>,
 }
 
 impl History {
-    pub(crate) fn of(&self, node: NodeId) -> Vec<Basis> {
+    pub(crate) fn of(&self, node: NodeId) -> Vec<EarlierTicket> {
         let own = self.entries.iter().filter(|it| it.0 == node);
-        own.map(|it| it.1).collect()
+        own.map(|it| it.1.clone()).collect()
     }
 
     /// Returns whether it is new.
-    pub(crate) fn add(&mut self, node: NodeId, basis: Basis) -> bool {
-        if self.entries.contains(&(node, basis)) {
+    pub(crate) fn add(&mut self, node: NodeId, ticket: EarlierTicket) -> bool {
+        let entry = (node, ticket);
+        if self.entries.contains(&entry) {
             return false;
         }
         let mut own = 0;
-        let has_room = |it: &(NodeId, Basis)| {
+        let has_room = |it: &(NodeId, EarlierTicket)| {
             own += usize::from(it.0 == node);
             it.0 != node || own <= PER_NODE_MAX
         };
-        let all = [(node, basis)].into_iter().chain(self.entries.to_vec());
+        let all = [entry].into_iter().chain(self.entries.to_vec());
         self.set(all.filter(has_room));
         true
     }
 
     /// Returns whether anything was forgotten.
     pub(crate) fn forget(&mut self, revoked: &[TicketKey]) -> bool {
-        let has_ended = |it: &(NodeId, Basis)| revoked.iter().any(|key| it.1.depends_on(*key));
-        let kept = Vec::from_iter(self.entries.iter().copied().filter(|it| !has_ended(it)));
+        let has_ended =
+            |it: &(NodeId, EarlierTicket)| revoked.iter().any(|key| it.1.basis.depends_on(*key));
+        let kept = Vec::from_iter(self.entries.iter().filter(|it| !has_ended(it)).cloned());
         let has_some = kept.len() < self.entries.len();
         if has_some {
             self.set(kept.into_iter());
@@ -54,12 +56,12 @@ impl History {
     /// Takes the stored row, and keeps what was seen while that was loading.
     pub(crate) fn restore(&mut self, stored: Self) {
         let seen = std::mem::replace(self, stored);
-        for (node, basis) in seen.entries.iter().rev() {
-            self.add(*node, *basis);
+        for (node, ticket) in seen.entries.iter().rev() {
+            self.add(*node, ticket.clone());
         }
     }
 
-    fn set(&mut self, entries: impl Iterator<Item = (NodeId, Basis)>) {
+    fn set(&mut self, entries: impl Iterator<Item = (NodeId, EarlierTicket)>) {
         self.stamp = Stamp(self.stamp.0.saturating_add(1));
         self.entries = List::truncated(entries);
     }
@@ -69,12 +71,16 @@ impl History {
 mod tests {
     use super::*;
 
-    fn basis(byte: u8) -> Basis {
+    fn basis(byte: u8) -> EarlierTicket {
         let own = Some(TicketKey([byte; 32]));
-        Basis {
+        let basis = messages::Basis {
             own,
             by_owner: own,
             origin: None,
+        };
+        EarlierTicket {
+            basis,
+            predecessors: Vec::new(),
         }
     }
 

@@ -8,8 +8,8 @@ use messages::limits::{ADDRS_MAX, MEMBERS_MAX};
 use messages::roster::Contact;
 use messages::wire::Introduction;
 use messages::{
-    Accepting, Capabilities, Credential, List, ModelId, Mono, NodeId, NostrKey, SignedRecord,
-    TicketKey, Wall,
+    Accepting, Capabilities, Credential, EarlierTicket, List, ModelId, Mono, NodeId, NostrKey,
+    SignedRecord, TicketKey, Wall,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -216,9 +216,14 @@ impl Members {
 
     /// A promotion changes nothing: a successor ends with the ticket that it derives from.
     fn note_change(&mut self, peer: NodeId, before: &Credential, after: &Credential) {
-        let before = before.basis();
-        if before.own.is_some() && before.invitation() != after.basis().invitation() {
-            self.is_history_dirty |= self.history.add(peer, before);
+        let basis = before.basis();
+        if basis.own.is_some() && basis.invitation() != after.basis().invitation() {
+            let predecessors = before.replacement().predecessors.to_vec();
+            let ticket = EarlierTicket {
+                basis,
+                predecessors,
+            };
+            self.is_history_dirty |= self.history.add(peer, ticket);
         }
     }
 

@@ -206,7 +206,7 @@ fn a_removal_promotes_nobody_and_the_list_of_tickets_names_earlier_promotions() 
     let list = json_of(&anna, &["ticket", "list"]);
     assert!(list["warning"].is_null(), "{list}");
 
-    // This is the ticket that version 0.5 made in that removal.
+    // Stored lists have such a ticket after that removal.
     link(&anna, "lab");
     let list = json_of(&anna, &["ticket", "list"]);
     assert!(
@@ -885,14 +885,29 @@ fn a_guest_who_is_away_with_a_code_goes_when_another_owner_removes_his_host() {
         let code = json_of(&anna, &["remove", "dora"])["codes"][0]["code"].take();
         until("Kim has heard of it", || {
             let members = out(&kim, &["members"]);
-            members.contains("ben/pc") && !members.contains("gil/")
+            members.contains("ben/pc") && members.contains("gil/") && !members.contains("dora/")
         });
+        refused_with(&kim, &["remove", whom], "gil/pad");
         out(&kim, &["remove", whom, "--with-guests"]);
         until("Anna has heard of it", || {
             !out(&anna, &["members"]).contains("gil/")
         });
         cannot_return(&anna, &start_gil(), code.as_str().unwrap());
     }
+}
+
+#[test]
+fn a_guest_stays_his_hosts_when_he_takes_a_new_link_after_a_replacement() {
+    let anna = anna();
+    let bens = link(&anna, "ben");
+    let (mac, pc) = (joined("mac", &bens), joined("pc", &bens));
+    let gil = joined("pad", &link(&pc, "gil"));
+    wait_for_role(&anna, "gil/pad", "controller");
+    rejoin(&anna, &mac, "dora");
+    out(&anna, &["remove", "dora"]);
+    rejoin(&anna, &pc, "ben");
+    out(&anna, &["remove", "ben/pc", "--with-guests"]);
+    wait_for_refusal(&gil);
 }
 
 #[test]

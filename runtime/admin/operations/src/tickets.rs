@@ -104,7 +104,7 @@ pub struct TicketInfo {
 }
 
 /// Warns of each valid ticket for controllers that followed a revoked one for members of the same
-/// name. A removal by version 0.5 or earlier left such pairs. Unnamed tickets are unrelated.
+/// name. Stored lists have such pairs from removals. Unnamed tickets are unrelated.
 fn promotions(rows: &[TicketRow]) -> Vec<String> {
     let mut first = BTreeMap::new();
     let revoked = rows.iter().filter(|it| it.revoked && !it.controls);

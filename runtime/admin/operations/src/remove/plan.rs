@@ -113,9 +113,9 @@ impl<'a> RemovalPlan<'a> {
             hosts.retain(|it| !kept.contains(it));
             let strangers = others.iter().copied().chain([me]);
             let strangers = strangers.filter(|it| !hosts.contains(it) && !is_hers(&it.person));
-            let used = strangers.flat_map(|it| it.earlier.iter().chain([&it.basis]));
+            let used = strangers.flat_map(|it| earlier_of(it).chain([&it.basis]));
             let shared = BTreeSet::from_iter(used.flat_map(tickets_of));
-            let earlier = hosts.iter().flat_map(|it| &it.earlier).filter(|it| {
+            let earlier = hosts.iter().flat_map(|it| earlier_of(it)).filter(|it| {
                 tickets_of(it).any(|key| may(&key) && !tickets.contains(&key))
                     && !tickets_of(it).any(|key| shared.contains(&key))
             });
@@ -155,7 +155,7 @@ impl<'a> RemovalPlan<'a> {
                 .iter()
                 .filter(|it| !it.revoked && it.holder == Some(member.node.into()));
             self.tickets.extend(unused.map(|it| it.ticket));
-            for basis in &member.earlier {
+            for basis in earlier_of(member) {
                 let may = |key: &TicketKey| may_revoke(me, issued, *key);
                 self.tickets.extend(tickets_of(basis).filter(may));
                 if self.tickets.iter().any(|key| basis.depends_on(*key)) {
@@ -183,9 +183,14 @@ pub(super) struct EarlierLinks<'a> {
     pub(super) returning: Vec<&'a MemberFact>,
 }
 
-/// The tickets that a member's replacement continues. Its guests' inviters still name those.
+fn earlier_of(member: &MemberFact) -> impl Iterator<Item = &Basis> {
+    member.earlier.iter().map(|it| &it.basis)
+}
+
+/// The tickets that a member's replacements have continued. Its guests' inviters name those.
 fn replaced_tickets(member: &MemberFact, revoked: &[TicketKey]) -> Vec<TicketKey> {
-    let all = &member.predecessors;
+    let earlier = member.earlier.iter().flat_map(|it| &it.predecessors);
+    let all = Vec::from_iter(earlier.chain(&member.predecessors).copied());
     let is_replaced = |key: &TicketKey| all.contains(&Predecessor::new(member.node, *key));
     let revoked = revoked.iter().copied().filter(|_| !all.is_empty());
     revoked.filter(is_replaced).collect()
@@ -386,7 +391,10 @@ mod tests {
     #[test]
     fn an_earlier_ticket_makes_guests_unless_a_stranger_has_used_it() {
         let had = |ticket, it| MemberFact {
-            earlier: vec![member(9, "", Rank::Controller, [ticket; 2]).basis],
+            earlier: vec![messages::EarlierTicket {
+                basis: member(9, "", Rank::Controller, [ticket; 2]).basis,
+                predecessors: Vec::new(),
+            }],
             ..it
         };
         let others = [
