@@ -212,6 +212,8 @@ impl PeerFact {
 /// A worker's view of its device.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceFact {
+    /// Whether it is not ready because the engine is loading its models.
+    pub is_loading: bool,
     pub ready: bool,
     /// Why the engine is not ready. If it is: where its models run, and why any are not served.
     pub why_not: Option<Label<REASON_BYTES_MAX>>,
@@ -221,16 +223,6 @@ pub struct DeviceFact {
     pub load: Load,
     /// Jobs finished since the worker started.
     pub finished: u64,
-}
-
-impl DeviceFact {
-    /// The not-ready reason while the engine is loading its models.
-    pub const LOADING: &str = "loading";
-
-    #[must_use]
-    pub fn is_loading(&self) -> bool {
-        self.why_not.as_deref() == Some(Self::LOADING)
-    }
 }
 
 /// An engine's view of one of its models.
@@ -243,19 +235,8 @@ pub struct ModelFact {
     pub text: Label<REASON_BYTES_MAX>,
     /// When the model will be unloaded if it stays idle, or `None` if never.
     pub unloads_at: Option<crate::Wall>,
-}
-
-impl ModelFact {
-    /// The text that precedes the list of computers with room for the rest of a model.
-    pub const CAN_RUN_TOGETHER: &str = "it can run together with";
-    /// Appears in the text when a model's placement or context length is limited by memory.
-    pub const NO_MEMORY: &str = "for lack of memory";
-
-    /// Whether the model's placement or context length is limited by memory.
-    #[must_use]
-    pub fn lacks_memory(&self) -> bool {
-        self.text.contains(Self::NO_MEMORY)
-    }
+    /// Whether memory limits its placement or its context length.
+    pub lacks_memory: bool,
 }
 
 /// A model's load state.

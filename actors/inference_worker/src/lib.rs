@@ -278,11 +278,12 @@ impl InferenceWorker {
     fn fact(&self) -> DeviceFact {
         let why_not = match &self.engine.phase {
             _ if self.draining => Some(Label::truncated("this computer is leaving")),
-            Phase::Loading => Some(Label::truncated(DeviceFact::LOADING)),
+            Phase::Loading => Some(Label::truncated("loading")),
             Phase::Failed(why) => Some(Label::truncated(why)),
             Phase::Ready(_) => self.engine.note.clone(),
         };
         DeviceFact {
+            is_loading: matches!(self.engine.phase, Phase::Loading) && !self.draining,
             ready: self.engine.models().is_some() && !self.draining,
             why_not,
             models: self.served(),

@@ -89,23 +89,23 @@ impl Models {
 
     /// Lists unserved models first, so that users still see them if the list is truncated.
     pub(crate) fn facts(&self) -> Vec<ModelFact> {
-        let fact = |name: &str, state, text: &str, unloads_at| ModelFact {
+        let fact = |name: &str, state, text: &str| ModelFact {
             name: Label::truncated(name),
             state,
             text: Label::truncated(text),
-            unloads_at,
+            unloads_at: None,
+            lacks_memory: false,
         };
         let unserved = self.plan.unserved.iter();
-        let unserved = unserved.map(|(name, why)| fact(name, ModelState::Failed, why, None));
+        let unserved = unserved.map(|(name, why)| fact(name, ModelState::Failed, why));
         let mut all = Vec::from_iter(unserved.chain(self.planned().map(|model| {
             let (state, text) = self.describe(model);
             let text = [&[text], &model.spec.remarks[..]].concat().join("; ");
-            fact(
-                &model.spec.name,
-                state,
-                &text,
-                model.child().and_then(|it| it.unloads_at),
-            )
+            ModelFact {
+                unloads_at: model.child().and_then(|it| it.unloads_at),
+                lacks_memory: matches!(&model.state, State::Ready(_, it) if it.lacks_memory),
+                ..fact(&model.spec.name, state, &text)
+            }
         })));
         all.sort_by_key(|fact| !matches!(fact.state, ModelState::Failed | ModelState::Unloaded));
         all

@@ -206,6 +206,7 @@ impl Rig {
                 shown_bytes: (0, 0),
                 helpers: Vec::new(),
                 place: "on the GPU".to_owned(),
+                lacks_memory: false,
                 is_restricted: false,
             })),
         );

@@ -5,7 +5,6 @@
 
 use crate::step::Step;
 use messages::group::{Group, NODES_MAX, Overview, Pool};
-use messages::observer::ModelFact;
 use messages::ports::split_store::{self, Oversized};
 use messages::ports::stage_link::{Command, Event};
 use messages::splitter::Requirements;
@@ -278,7 +277,7 @@ impl Advisor {
         };
         let list = |all: &[&Member]| Vec::from_iter(all.iter().map(|it| &*it.name)).join(" and ");
         if let Some(helpers) = with(Member::lends) {
-            format!("{} {}", ModelFact::CAN_RUN_TOGETHER, list(&helpers))
+            format!("it can run together with {}", list(&helpers))
         } else if let Some(mut helpers) = with(|_| true) {
             helpers.retain(|it| !it.lends());
             format!(

@@ -202,8 +202,10 @@ pub struct Loaded {
     pub helpers: Vec<NodeId>,
     /// Where the model runs, as shown to users.
     pub place: String,
-    /// Whether memory limits the context length or the number of GPU layers.
+    /// Whether the context length or the number of GPU layers is limited.
     pub is_restricted: bool,
+    /// Whether memory is the cause, and no setting.
+    pub lacks_memory: bool,
 }
 
 /// Details of a process exit.

@@ -363,6 +363,7 @@ impl Process {
             shown_bytes: (self.bytes, 0),
             helpers: Vec::new(),
             place: "on the processor".to_owned(),
+            lacks_memory: false,
             is_restricted: false,
         }))
     }

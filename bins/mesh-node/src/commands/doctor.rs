@@ -291,7 +291,7 @@ fn of_device(device: DeviceId, fact: &DeviceFact, files: &[ModelFact]) -> Findin
     if fact.ready {
         // Each model has a finding of its own.
         ok(&about, "ready")
-    } else if fact.is_loading() {
+    } else if fact.is_loading {
         warning(&about, said, "Wait for the model to load.")
     } else if !files.is_empty() && files.iter().all(is_unloaded) {
         warning(
@@ -319,7 +319,7 @@ fn of_model(fact: &ModelFact) -> Finding {
     let next = match fact.state {
         ModelState::Failed => "Fix this problem, then load the model again.",
         ModelState::Loading => "Wait for the model to load.",
-        ModelState::Loaded if fact.lacks_memory() => {
+        ModelState::Loaded if fact.lacks_memory => {
             "A smaller quantisation needs less memory. See docs/guides/performance.md for how \
              to divide memory."
         }

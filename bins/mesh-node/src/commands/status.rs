@@ -9,6 +9,7 @@ use messages::{Accepting, DeviceId, Names, NetworkId};
 use node::operations::{About, ReadTogether, UNSAVED, Update};
 use node::{RulesInForce, status_json};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 
@@ -49,7 +50,9 @@ pub(super) fn show(home: &Path) -> Result<Output> {
         &client(home).rules().unwrap_or_default(),
         &mut value,
     ));
+    let mut offers = BTreeSet::new();
     if let Ok(together) = client(home).run(ReadTogether { survey: false }) {
+        offers.extend(together.value.pools.iter().flat_map(|it| it.models.clone()));
         let shown = super::together::lines(&together.value);
         if !shown.is_empty() {
             value["together"] = json!(together.value.group);
@@ -71,11 +74,8 @@ pub(super) fn show(home: &Path) -> Result<Output> {
     lines.extend(list("models").map(|model| format!("model      {}", names(model))));
     let devices = snapshot.devices();
     lines.extend(devices.flat_map(|(id, fact)| of_device(id, fact, snapshot.files(id))));
-    let files = snapshot.devices().flat_map(|(id, _)| snapshot.files(id));
-    let offers = files.filter(|file| file.text.contains(ModelFact::CAN_RUN_TOGETHER));
-    lines.extend(
-        offers.map(|it| format!("hint       `mesh-node together {}` starts that", &*it.name)),
-    );
+    let hint = |it| format!("hint       `mesh-node together {it}` starts that");
+    lines.extend(offers.iter().map(hint));
     let actors = list("actors").filter(|actor| actor["state"] != "running");
     lines.extend(actors.map(|actor| {
         let (address, state) = (text(&actor["address"]), text(&actor["state"]));

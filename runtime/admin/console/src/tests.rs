@@ -206,6 +206,7 @@ fn a_model_of_this_node_is_unloaded_and_loaded_again() {
     for (state, is_loaded) in [(ModelState::Loaded, true), (ModelState::Unloaded, false)] {
         let mut model = model();
         let files = List::truncated([ModelFact {
+            lacks_memory: false,
             unloads_at: None,
             name: Label::truncated("smol"),
             state,

@@ -119,7 +119,7 @@ impl Node {
     fn is_computing(&self) -> bool {
         self.snapshot().is_ok_and(|status| {
             let mut devices = status.snapshot.devices();
-            devices.any(|(_, it)| it.is_loading() || it.load.active > 0)
+            devices.any(|(_, it)| it.is_loading || it.load.active > 0)
         })
     }
 

@@ -3,18 +3,18 @@
 use crate::error::ApiError;
 use host::Locked;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 /// Whether the node can serve, as `/readyz` reports it. Shared: the node writes, the server reads.
 #[derive(Clone, Debug)]
 pub struct Readiness {
     why_not: Arc<Mutex<Option<String>>>,
+    is_stopping: Arc<AtomicBool>,
     probe: Arc<OnceLock<Probe>>,
     /// Each admitted request holds a clone. `None` once new ones are refused.
     admissions: Arc<Mutex<Option<Arc<()>>>>,
 }
-
-const STOPPING: &str = "the node is stopping";
 
 struct Probe(Box<dyn Fn() -> Option<String> + Send + Sync>);
 
@@ -30,6 +30,7 @@ impl Readiness {
     pub fn not_yet(why: &str) -> Self {
         Self {
             why_not: Arc::new(Mutex::new(Some(why.to_owned()))),
+            is_stopping: Arc::default(),
             probe: Arc::default(),
             admissions: Arc::new(Mutex::new(Some(Arc::default()))),
         }
@@ -53,13 +54,14 @@ impl Readiness {
 
     /// The node has begun to stop.
     pub fn set_stopping(&self) {
-        self.set_not_ready(STOPPING);
+        self.is_stopping.store(true, Ordering::Relaxed);
+        self.set_not_ready("the node is stopping");
     }
 
     /// Whether it has.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
-        self.why_not.locked().as_deref() == Some(STOPPING)
+        self.is_stopping.load(Ordering::Relaxed)
     }
 
     /// Admits a request for a model. A drain waits until the result is dropped.

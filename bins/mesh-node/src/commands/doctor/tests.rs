@@ -209,6 +209,7 @@ fn each_model_of_a_device_has_a_finding_of_its_own() {
     let found = |ready, models: &[(ModelState, &str)]| {
         let models = models.iter().map(|(state, text)| ModelFact {
             unloads_at: None,
+            lacks_memory: text.ends_with("memory"),
             name: Label::truncated("m"),
             state: *state,
             text: Label::truncated(text),

@@ -65,6 +65,7 @@ pub(super) fn network_fact(owner: NodeId) -> Fact {
 /// What the probe of the observer answers.
 pub(super) fn snapshot() -> Snapshot {
     let device_fact = DeviceFact {
+        is_loading: false,
         ready: false,
         why_not: Some(Label::truncated("it loads")),
         models: List::truncated([advert("builtin")]),
@@ -77,6 +78,7 @@ pub(super) fn snapshot() -> Snapshot {
         finished: 9,
     };
     let model_fact = ModelFact {
+        lacks_memory: false,
         unloads_at: None,
         name: Label::truncated("smol"),
         state: ModelState::Loading,

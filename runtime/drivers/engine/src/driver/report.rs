@@ -1,7 +1,6 @@
 //! Describes a loaded model for members and users.
 
 use super::launch::Launch;
-use messages::observer::ModelFact;
 use messages::ports::processes::Loaded;
 use messages::splitter::Helper;
 use messages::{Compute, Digest};
@@ -45,6 +44,7 @@ impl Placement {
             shown_bytes: config.bytes_of(model, placed, placed.room.context),
             helpers: helpers.iter().map(|it| it.node).collect(),
             place,
+            lacks_memory: lacks_memory(config, model, placed),
             is_restricted: !is_whole || failed_gpu.is_some(),
         }
     }
@@ -81,6 +81,16 @@ impl Placement {
     }
 }
 
+const NO_MEMORY: &str = "for lack of memory";
+
+fn lacks_memory(config: &LlamaConfig, model: &ModelFile, placed: Placed) -> bool {
+    let lacks_gpu = match placed.layers {
+        0 => config.is_fitted(model),
+        some => some < placed.layers_all && config.run(model).gpu_layers.is_none(),
+    };
+    lacks_gpu || !model.header.hears() && placed.room.context < config.longest(model)
+}
+
 /// Where a model runs, how long a request may be, and why not longer. Also returns whether there is
 /// no restriction.
 pub(super) fn place(
@@ -93,12 +103,12 @@ pub(super) fn place(
     let gpus: Vec<&str> = config.gpus.iter().map(|gpu| &*gpu.name).collect();
     let gpus = gpus.join(", ");
     let full = match config.run(model).gpu_layers {
-        None => format!(", {}", ModelFact::NO_MEMORY),
+        None => format!(", {NO_MEMORY}"),
         Some(_) => ", as configured".to_owned(),
     };
     let at = match layers {
         0 if config.is_fitted(model) => {
-            format!("on the processor, {} on {gpus}", ModelFact::NO_MEMORY)
+            format!("on the processor, {NO_MEMORY} on {gpus}")
         }
         0 => "on the processor".to_owned(),
         some if some < all => format!("{some} of {all} layers on {gpus}{full}"),
@@ -116,7 +126,7 @@ pub(super) fn place(
     let most = model.header.context_length;
     let wanted = config.run(model).context_max;
     let why = if context < longest {
-        format!(" of {longest}, {}", ModelFact::NO_MEMORY)
+        format!(" of {longest}, {NO_MEMORY}")
     } else if most < wanted && wanted < CONTEXT_MAX {
         // The user has configured this number.
         format!(" of {wanted}, the model's maximum")
