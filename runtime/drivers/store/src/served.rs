@@ -1,11 +1,13 @@
 //! Models that were added while the node ran. They are served again after a restart.
 //!
-//! The file `served` in the home has a reference on each line, as `--model` takes it.
+//! The file `served` in the home has a reference on each line, as `--model` takes it. A path in the
+//! home's `models` is stored relative to the home, so that the home can be moved.
 
 use crate::replace;
+use platform::home::MODELS;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf, absolute};
 
 const NAME: &str = platform::home::SERVED;
 /// More than the models of a node, each with a long path.
@@ -26,7 +28,31 @@ pub fn read(home: &Path) -> io::Result<Vec<String>> {
     }
     let text = fs::read_to_string(file)?;
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    Ok(lines.map(str::to_owned).collect())
+    Ok(lines
+        .map(|it| with_path(it, |path| located(home, path)))
+        .collect())
+}
+
+/// A reference with another path, if `change` has one.
+fn with_path(line: &str, change: impl Fn(&Path) -> Option<PathBuf>) -> String {
+    let is_name = |it: &str| !Path::new(it).is_absolute() && !Path::new(it).starts_with(MODELS);
+    let at = line
+        .find('=')
+        .filter(|at| is_name(&line[..*at]) || line[..*at] == *MODELS);
+    let (name, path) = line.split_at(at.map_or(0, |at| at + 1));
+    change(Path::new(path)).map_or_else(|| line.to_owned(), |it| format!("{name}{}", it.display()))
+}
+
+/// Where a stored path of the home's `models` is now, also one from before the home was moved.
+fn located(home: &Path, stored: &Path) -> Option<PathBuf> {
+    let home = absolute(home).ok()?;
+    if stored.is_relative() {
+        return (stored.parent()?.starts_with(MODELS)).then(|| home.join(stored));
+    }
+    let folders = stored.ancestors().filter(|it| it.ends_with(MODELS));
+    let mut moved =
+        folders.filter_map(|it| Some(home.join(stored.strip_prefix(it.parent()?).ok()?)));
+    moved.find(|it| it.is_file() && !stored.exists())
 }
 
 /// Applies the change from one list to the next. Lines that a user has edited meanwhile stay.
@@ -53,13 +79,39 @@ pub fn remove(home: &Path, is_meant: impl Fn(&str) -> bool) -> io::Result<Vec<St
 }
 
 fn write(home: &Path, all: &[String]) -> io::Result<()> {
-    let lines: String = all.iter().flat_map(|line| [line, "\n"]).collect();
+    let models = absolute(home)?.join(MODELS);
+    let stored = |path: &Path| Some(Path::new(MODELS).join(path.strip_prefix(&models).ok()?));
+    let lines: String = all.iter().map(|it| with_path(it, stored) + "\n").collect();
     replace(&home.join(NAME), lines.as_bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_models_of_a_home_move_with_it() {
+        let root = std::env::temp_dir().join(format!("served-moved-{}", std::process::id()));
+        let [old, new] = ["old", "new"].map(|it| root.join(it));
+        let lines = |home: &Path| {
+            let file = home.join(MODELS).join("a=1.gguf").display().to_string();
+            [
+                format!("named={file}"),
+                file,
+                "/elsewhere/models/b.gguf".to_owned(),
+            ]
+        };
+        fs::create_dir_all(old.join(MODELS)).unwrap();
+        fs::write(old.join(MODELS).join("a=1.gguf"), "").unwrap();
+        update(&old, &[], &lines(&old)).unwrap();
+        assert!(!fs::read_to_string(old.join(NAME)).unwrap().contains("old"));
+        fs::rename(&old, &new).unwrap();
+        assert_eq!(read(&new).unwrap(), lines(&new));
+        // Stored files have whole paths too.
+        fs::write(new.join(NAME), lines(&old).join("\n")).unwrap();
+        assert_eq!(read(&new).unwrap(), lines(&new));
+        fs::remove_dir_all(root).unwrap();
+    }
 
     #[test]
     fn an_update_keeps_the_lines_that_a_user_has_edited() {

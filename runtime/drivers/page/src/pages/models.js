@@ -77,6 +77,7 @@ function ownRow(name, kept, file) {
     actions(
       copies.keepButton(name),
       together.offer(name, isTooLarge ? kept.bytes : Infinity),
+      state === "failed" && !kept && button("Remove", () => task("load", { model: name, loaded: false }), { of: name }),
       !twin && button(action, () => task("load", { model: name, loaded }), { of: name }),
       state === "loaded" && !known?.abilities?.speech && !known?.abilities?.vectors && benchButton(name),
       kept?.from === "mesh-node" && button("Delete", deleting, { of: name }),
